@@ -25,8 +25,8 @@ use weir_solver::advanced::{LinearSystem, Mode, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
-use crate::support::SharedStorage;
-use crate::system::TestSystem;
+use crate::shared_storage::SharedStorage;
+use crate::support::system::TestSystem;
 
 fn system(order: usize, seed: u64) -> LinearSystem {
     gallery::diagonally_dominant(order, 5 * order, seed).unwrap()

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use weir_runtime::storage::folder::FolderStorage;
 
-use crate::http::swarm::node::eventually;
+use crate::support::wait::eventually;
 
 /// Waits until the lock of a closed store is free.
 ///

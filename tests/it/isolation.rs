@@ -2,7 +2,7 @@
 
 use actix::Arbiter;
 
-use crate::system::TestSystem;
+use crate::support::system::TestSystem;
 
 #[test]
 fn panic_of_an_arbiter_is_reported_only_for_its_system() {

@@ -8,19 +8,17 @@ use weir_policy::ids::{NodeId, SessionId, SystemVersion, UpdateKey, UpdateSource
 use weir_protocol::follow::Follow;
 use weir_protocol::frame::{EndReason, Frame, FrameBody};
 use weir_protocol::status::SessionState;
-use weir_protocol::stream_options::StreamOptions;
 use weir_runtime::config::NodeConfig;
 use weir_session::error::NodeError;
 use weir_session::query::Unknowns;
 use weir_session::solve::{SourcedUpdate, UpdateVerdict};
-use weir_solver::advanced::{EditError, LinearSystem, Mode, PartialXLimit, SolverExt};
-use weir_solver::{BoundKind, Change, MethodName, Options, Solver, Update, gallery};
+use weir_solver::advanced::{EditError, LinearSystem};
+use weir_solver::{BoundKind, Change, MethodName, Options, Update, gallery};
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
+use crate::support::live_sessions::{accepted, add_cost, live_session};
+use crate::support::system::TestSystem;
 use crate::support::{dense_solution, to_dense};
-use crate::system::TestSystem;
-
-const TOLERANCE: f64 = 1e-10;
 
 /// A dense copy of the system, which the test updates and solves independently.
 struct DenseOracle {
@@ -38,36 +36,10 @@ impl DenseOracle {
     }
 }
 
-pub fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
-    let options = Options { method, tolerance: TOLERANCE, ..Options::default() };
-    let solver = Solver::open(system, None, None, options, Mode::Live).unwrap();
-    let stream = StreamOptions {
-        live: true,
-        max_x_partial_entries: PartialXLimit::All,
-        ..StreamOptions::default()
-    };
-    NewSession {
-        solver: Box::new(solver),
-        stream,
-        warnings: vec![],
-        subscriber: Some(ClientSocket::default()),
-    }
-}
-
-pub fn add_cost(row: usize, amount: f64) -> SourcedUpdate {
-    let mut update = Update::default();
-    update.edit_b(row, Change::Add(amount), None);
-    SourcedUpdate::new(update, None)
-}
-
 fn set_entry(row: usize, col: usize, value: f64, old_value: Option<f64>) -> SourcedUpdate {
     let mut update = Update::default();
     update.edit_entry(row, col, Change::Set(value), old_value);
     SourcedUpdate::new(update, None)
-}
-
-pub fn accepted(version: u64) -> UpdateVerdict {
-    UpdateVerdict::Accepted { system_version: SystemVersion(version) }
 }
 
 /// A subscriber that maintains its own copy of `x` from the frames that it receives.

@@ -1,7 +1,11 @@
-//! Integration tests of externally visible behavior, built as one binary with one module per topic.
+//! Integration tests of externally visible behavior, with one module per topic. They need only a
+//! POSIX shell and coreutils; those that need other programs are in `tests/tools/`.
+//!
+//! `cargo test` runs them as threads of one process. A test must not measure or change the state of
+//! that process, and must stop what it starts.
+
 mod cases;
 mod cli_analyze;
-mod cli_cluster;
 mod cli_demo;
 mod cli_entries;
 mod cli_help;
@@ -14,7 +18,6 @@ mod fuzz;
 mod http;
 mod isolation;
 mod layers;
-mod links;
 mod live_sessions;
 mod node;
 mod numpy;
@@ -22,14 +25,12 @@ mod persistence;
 mod pipes;
 mod quanta;
 mod resume;
+mod shared_storage;
 mod simulation;
 mod storage;
-mod support;
-mod sweep;
-mod system;
 mod terminal;
 mod wire;
 
-/// The allocator of the `weir` binary, so that in-process servers behave like it.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+#[allow(dead_code, reason = "each target uses only some of the helpers")]
+#[path = "../support/mod.rs"]
+mod support;

@@ -17,7 +17,7 @@ use weir_solver::advanced::{LinearSystem, MatrixArrays, Mode, PartialXLimit, Sol
 use weir_solver::{MethodName, Options, Solver, gallery};
 use weir_stream::frame_channel::ClientSocket;
 
-use crate::system::TestSystem;
+use crate::support::system::TestSystem;
 
 fn solver(side: usize, options: Options) -> Box<Solver> {
     let system = gallery::poisson_2d(side, 3).unwrap();

@@ -18,8 +18,8 @@ use weir_solver::advanced::{Mode, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
-use crate::support::SharedStorage;
-use crate::system::TestSystem;
+use crate::shared_storage::SharedStorage;
+use crate::support::system::TestSystem;
 
 /// Waits for the next `durability` frame, asserts that `durable` equals `expected`, and returns the
 /// frame's detail.

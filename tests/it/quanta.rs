@@ -13,9 +13,9 @@ use weir_solver::advanced::entries::AccuracyTarget;
 use weir_solver::advanced::{Mode, PartialXLimit, SolverExt};
 use weir_solver::{CancelToken, MethodName, Options, OutputSelection, Solver, Update, gallery};
 
-use crate::http::client::post_json;
-use crate::http::server::TestServer;
-use crate::http::websocket::client::{Socket, masked};
+use crate::support::http::client::post_json;
+use crate::support::http::server::TestServer;
+use crate::support::http::websocket::client::{Socket, masked};
 
 /// Runs a quantum in slices of no time, and returns their number and the last report.
 fn run_in_slices(solve: &mut Solve, mut input: QuantumInput) -> (usize, QuantumReport) {

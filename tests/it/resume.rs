@@ -15,7 +15,7 @@ use weir_solver::advanced::{Mode, PartialXLimit, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
-use crate::system::TestSystem;
+use crate::support::system::TestSystem;
 
 const SIDE: usize = 12;
 const ORDER: usize = SIDE * SIDE;

@@ -3,9 +3,8 @@
 
 mod byzantine;
 mod html_report;
-pub mod latencies;
+mod latencies;
 mod protocols;
-mod real_links;
 mod reports;
 mod scheduling;
 mod seeded_bugs;
@@ -29,25 +28,23 @@ use weir_simulation::scenario::Scenario;
 use weir_simulation::trace::{TraceEntry, TraceLog};
 use weir_solver::advanced::{Correction, Strategy};
 
-use crate::sweep::sample_or_full;
+use crate::support::simulation::{HEARTBEATS, SCENARIOS};
+use crate::support::sweep::sample_or_full;
 
 const CONSTANT_STORM: &str = include_str!("../../scenarios/storm.yaml");
 const DRIFT: &str = include_str!("../../scenarios/drift.yaml");
 const MEMORY_CORRUPTION: &str = include_str!("../../scenarios/memory_corruption.yaml");
 const ADVERSARIAL_UPDATES: &str = include_str!("../../scenarios/adversarial_updates.yaml");
 const SWARM_OWNERS: &str = include_str!("../../scenarios/swarm_owners.yaml");
-const BYZANTINE: &str = include_str!("../../scenarios/byzantine.yaml");
 const SWARM_DAY: &str = include_str!("../../scenarios/swarm_day.yaml");
 const SUBSCRIBERS: &str = include_str!("../../scenarios/subscribers.yaml");
-const HEARTBEATS: &str = include_str!("../../scenarios/heartbeats.yaml");
+
 const CRASH: &str = include_str!("../../scenarios/crash.yaml");
 const MIXED_FAULTS: &str = include_str!("../../scenarios/mixed_faults.yaml");
 const CLIENT_DISCONNECT: &str = include_str!("../../scenarios/client_disconnect.yaml");
 
 /// A seed with which the `DRIFT` scenario shows every kind of correction.
 const DRIFT_SEED: u64 = 43;
-
-const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
 
 /// Returns the actors' events for the named session, in order.
 fn events_of<'a>(trace: &'a TraceLog, session: &str) -> impl Iterator<Item = &'a Record> {
@@ -902,11 +899,4 @@ fn shipped_scenarios_match_json_schema() {
         let text = CRASH.replacen(line, "nothing: 1", 1);
         assert!(!check(&text).is_empty(), "{line}");
     }
-}
-
-/// Runs `weir` and returns its exit code and standard output.
-fn weir(arguments: &[&str]) -> (Option<i32>, String) {
-    let output =
-        std::process::Command::new(env!("CARGO_BIN_EXE_weir")).args(arguments).output().unwrap();
-    (output.status.code(), String::from_utf8(output.stdout).unwrap())
 }

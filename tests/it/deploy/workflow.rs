@@ -10,12 +10,12 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{WORKFLOW, edited, run_workflow, stdout, weir};
-use crate::http::access::{ApiKey, access_yaml, problem_code};
-use crate::http::client::{Response, get, get_undocumented, request};
-use crate::http::process::{OPERATOR_KEY, Process};
-use crate::http::swarm::node::IDENTITY;
-use crate::http::systems::poisson;
+use super::edited;
+use crate::support::deploy::{WORKFLOW, run_workflow, stdout, weir};
+use crate::support::http::access::{ApiKey, access_yaml, problem_code};
+use crate::support::http::client::{Response, get, get_undocumented, request};
+use crate::support::http::process::{OPERATOR_KEY, Process};
+use crate::support::http::systems::{IDENTITY, poisson};
 
 #[test]
 fn explanation_covers_every_field() {

@@ -6,8 +6,6 @@ mod pipes;
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
-use std::process::Command;
 
 use serde_json::{Value, json};
 use weir_protocol::backup::{
@@ -16,144 +14,14 @@ use weir_protocol::backup::{
 };
 use weir_protocol::timestamp::Timestamp;
 
-use crate::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};
-use crate::http::client::{Response, get, post_json, request};
-use crate::http::process::{Process, peak_bytes};
-use crate::http::server::TestServer;
-use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node};
-use crate::storage::Redis;
-
-const GRID: &str = r#"{"session_id": "grid", "labels": ["north", "south"], "vector": [1, -0.5],
-    "edges": {"name": ["L", "G"], "from": ["north", "south"], "to": ["south", null],
-              "weight": [4, 16], "limit": [0.8, null]},
-    "outputs": [{"name": "spread", "indices": [0, 1], "values": [1, -1], "max": 3}],
-    "options": {"tolerance": 1e-7, "feeds": ["prices"], "cost_aggregation": "sum"}}"#;
-
-fn command(name: &str, file: &Path, server: SocketAddr) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
-    command.arg(name).arg(file).arg(server.to_string());
-    command
-}
-
-/// Runs a command, checks its exit code, and returns its standard error.
-#[track_caller]
-fn run(name: &str, file: &Path, server: SocketAddr, code: i32) -> String {
-    let output = command(name, file, server).output().unwrap();
-    assert_eq!(output.status.code(), Some(code), "{output:?}");
-    String::from_utf8(output.stderr).unwrap()
-}
-
-/// Creates a session and returns its internal ID.
-fn create(server: SocketAddr, query: &str, body: &str) -> String {
-    let status = post_json(server, &format!("/api/v1/sessions{query}"), body).json();
-    status["internal_id"].as_str().unwrap_or_else(|| panic!("{status}")).to_owned()
-}
-
-fn read(server: SocketAddr, path: &str) -> Response {
-    let response = get(server, &format!("/api/v1/sessions{path}"));
-    assert!(response.status == 200, "{}", response.text());
-    response
-}
-
-fn import(server: SocketAddr, query: &str, record: &[u8]) -> Response {
-    let headers = [("content-type", EXPORT_MEDIA_TYPE)];
-    request(server, &format!("POST /api/v1/import{query}"), &headers, record)
-}
-
-#[track_caller]
-fn update(server: SocketAddr, body: &Value) -> Value {
-    let response = post_json(server, "/api/v1/swarm/costs", &body.to_string());
-    assert!(response.status < 300, "{}", response.text());
-    response.json()
-}
-
-fn report(agent: &str, value: f64) -> Value {
-    json!({"session_id": "grid", "type": "cost_report", "node_id": agent, "local_costs": {"indices": [1], "values": [value]}})
-}
-
-fn session_count(server: SocketAddr) -> usize {
-    read(server, "").json()["sessions"].as_array().unwrap().len()
-}
-
-/// Returns the rows that `weir restore --list` prints for the sessions, split into words.
-fn list(file: &Path) -> Vec<Vec<String>> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
-    let output = command.args(["restore", "--list"]).arg(file).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    let text = String::from_utf8(output.stdout).unwrap();
-    let rows = text.lines().filter(|line| line.contains('/'));
-    rows.map(|row| row.split_whitespace().map(str::to_owned).collect()).collect()
-}
-
-fn listed_names(file: &Path) -> Vec<String> {
-    list(file).into_iter().map(|mut row| row.remove(0)).collect()
-}
-
-#[test]
-fn sessions_move_to_a_cluster_and_back_with_their_state() {
-    let (dir, redis) = (tempfile::tempdir().unwrap(), Redis::start());
-    let file = dir.path().join("backup");
-    let start = |store| Process::start(&["--store", dir.path().join(store).to_str().unwrap()]);
-    let source = start("source");
-    create(source.address, "?persistent=true", GRID);
-    create(source.address, "", IDENTITY);
-    create(source.address, "", &IDENTITY.replace("true", "false"));
-    let price = json!({"feed": "prices", "delta_costs": {"indices": [0], "values": [2]}});
-    let switch = |sequence: u64, weight: f64| json!({"session_id": "grid", "source_node": "a", "sequence": sequence, "edge_updates": [{"edge": "L", "weight": weight}]});
-    // The system is unsolvable when it is backed up.
-    for body in [&report("east", 5.0), &switch(1, 0.0), &price] {
-        update(source.address, body);
-    }
-    run("backup", &file, source.address, 0);
-
-    let _owner = Node::start(&redis, LONG_LEASE);
-    let relay = Node::start(&redis, &format!("{LONG_LEASE} --max-sessions 0"));
-    run("restore", &file, relay.address, 0);
-    run("backup", &file, relay.address, 0);
-    let mut target = start("target");
-    run("restore", &file, target.address, 0);
-    assert_eq!(session_count(target.address), 2);
-    target.kill();
-    let target = start("target");
-
-    let definition = |server| {
-        let mut system = read(server, "/grid/system").json();
-        system["system_version"].take();
-        let status = read(server, "/grid").json();
-        json!([system, status["tolerance"], status["persistent"], status["missed_feed_updates"]])
-    };
-    for server in [relay.address, target.address] {
-        assert_eq!(definition(server), definition(source.address));
-        assert_eq!(post_json(server, "/api/v1/sessions?persistent=true", GRID).status, 200);
-        let retry = update(server, &switch(1, 0.0));
-        assert_eq!(json!([retry["status"], retry["system_version"]]), json!(["duplicate", 0]));
-        for body in [&report("west", 6.0), &switch(2, 5.0), &price] {
-            update(server, body);
-        }
-        // The injections are now 1 + 2 + 2 and 5 + 6.
-        let solution = read(server, "/grid/solution?settled=1").json();
-        assert!((solution["x"][0].as_f64().unwrap() - 2.0).abs() < 1e-5, "{solution}");
-    }
-}
-
-#[test]
-fn backup_has_another_tenants_session_that_no_node_has_loaded() {
-    let (dir, redis, target) = (tempfile::tempdir().unwrap(), Redis::start(), TestServer::start());
-    let file = dir.path().join("backup");
-    let mut owner = Node::start(&redis, LONG_LEASE);
-    // A node with one slot takes over no session in the background.
-    let survivor = Node::start(&redis, &format!("{LONG_LEASE} --max-sessions 1"));
-    create(target.address, "", GRID);
-    let record = read(target.address, "/grid/export").bytes();
-    assert_eq!(import(owner.address, "?tenant=heat", &record).status, 201);
-    owner.drain();
-    survivor.open(IDENTITY);
-    run("backup", &file, survivor.address, 0);
-    run("restore", &file, target.address, 0);
-    let page = read(target.address, "").json();
-    let mut sessions = page["sessions"].as_array().unwrap().iter();
-    assert!(sessions.any(|it| it["tenant"] == "heat" && it["session_id"] == "grid"), "{page}");
-}
+use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};
+use crate::support::http::backup::{
+    GRID, command, create, import, read, report, run, session_count, update,
+};
+use crate::support::http::client::{Response, get, request};
+use crate::support::http::process::{Process, peak_bytes};
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::IDENTITY;
 
 #[test]
 fn damaged_backup_is_rejected_before_anything_changes() {
@@ -222,17 +90,6 @@ fn single_sessions_are_restored_and_an_empty_server_replaces_no_backup() {
             (Some(code), count)
         );
     }
-}
-
-#[test]
-fn manifest_waits_for_the_sessions_that_redis_has_just_lost() {
-    let redis = Redis::start();
-    let owner = Node::start(&redis, "--durability sync --lease 3s");
-    let session = create(owner.address, "", IDENTITY);
-    redis.command(&["FLUSHALL"]);
-    let other = Node::start(&redis, "--lease 3s");
-    let manifest = get(other.address, "/api/v1/backup-manifest").json();
-    assert_eq!(manifest["sessions"][0]["internal_id"], session);
 }
 
 #[test]

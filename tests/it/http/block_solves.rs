@@ -1,15 +1,12 @@
-//! Tests `POST /api/v1/sessions/{id}/solve` against known integer solutions and SciPy.
+//! Tests `POST /api/v1/sessions/{id}/solve` against known integer solutions.
 
 use serde_json::{Value, json};
 
-use crate::http::client::{Response, get, post_json, request};
-use crate::http::monitoring::await_metric;
-use crate::http::replacements::run_python;
-use crate::http::server::TestServer;
-use crate::http::swarm::node::eventually;
-use crate::http::systems::poisson;
-
-const NPZ: &str = "application/x-npz";
+use crate::support::http::client::{Response, get, post_json};
+use crate::support::http::monitoring::await_metric;
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::poisson;
+use crate::support::wait::eventually;
 
 /// A nonsymmetric matrix that needs pivoting.
 const MATRIX: [[i32; 3]; 3] = [[0, 2, 1], [3, 1, 0], [1, -4, 5]];
@@ -27,11 +24,6 @@ fn open_live(server: &TestServer, matrix: [[i32; 3]; 3]) -> String {
 fn solve(server: &TestServer, session: &str, query: &str, vectors: Value) -> Response {
     let body = json!({ "vectors": vectors }).to_string();
     post_json(server.address, &format!("{session}/solve{query}"), &body)
-}
-
-fn post_archive(server: &TestServer, path: &str, archive: &[u8]) -> Response {
-    let headers = [("content-type", NPZ), ("accept", NPZ)];
-    request(server.address, &format!("POST {path}"), &headers, archive)
 }
 
 /// Asserts that the session finds eleven integer solutions from their exact products with `entry`.
@@ -73,57 +65,6 @@ fn solves_use_the_current_matrix_and_leave_the_session_unchanged() {
     let result = assert_solves(&server, &session, "?transposed=1", |i, j| changed[j][i]);
     assert_eq!((&result["system_version"], &result["iterative"]), (&json!(1), &json!(false)));
     assert_eq!(state(), before);
-}
-
-#[test]
-fn archives_in_either_order_match_scipy() {
-    let server = TestServer::start();
-    let directory = tempfile::tempdir().unwrap();
-    let dir = directory.path();
-    run_python(
-        dir,
-        "
-rng = np.random.default_rng(1)
-sp.save_npz('A.npz', sp.random_array((200, 200), density=0.03, rng=rng, format='csr') + 2 * sp.eye_array(200))
-B = rng.standard_normal((200, 19))
-np.savez('c.npz', b=B)
-np.savez_compressed('fortran.npz', b=np.asfortranarray(B, np.float32))
-np.savez('vector.npz', b=np.arange(200))
-B[3, 2] = np.nan
-np.savez('nan.npz', b=B)
-np.savez('unnamed.npz', B)
-np.savez('cube.npz', b=np.ones((200, 2, 2)))
-np.savez_compressed('huge.npz', b=np.zeros((2000, 4000), np.uint8))",
-    );
-    let file = |name: &str| std::fs::read(dir.join(format!("{name}.npz"))).unwrap();
-    let created = request(
-        server.address,
-        "POST /api/v1/sessions?live=true",
-        &[("content-type", NPZ)],
-        &file("A"),
-    );
-    let path = format!("{}/solve?transposed=true", created.header("location").unwrap());
-    for name in ["c", "fortran", "vector"] {
-        let response = post_archive(&server, &path, &file(name));
-        assert_eq!((response.status, response.header("weir-system-version")), (200, Some("0")));
-        std::fs::write(dir.join(format!("{name}_x.npz")), response.bytes()).unwrap();
-    }
-    run_python(
-        dir,
-        "
-A = sp.load_npz('A.npz').toarray()
-for name in ['c', 'fortran', 'vector']:
-    B, result = np.load(f'{name}.npz')['b'].reshape(200, -1).astype(float), np.load(f'{name}_x.npz')
-    np.testing.assert_allclose(result['x'], np.linalg.solve(A.T, B), atol=1e-9, strict=True)
-    assert (result['residual_norms'] <= 1e-8 * np.linalg.norm(B, axis=0)).all()
-    assert result['error_bounds'].shape == result['error_bound_kinds'].shape == B.shape[1:]
-    assert set(result['error_bound_kinds']) <= {b'proven', b'estimated'}
-    assert result['system_version'] == 0 and not result['iterative']",
-    );
-    for (name, status) in [("nan", 422), ("unnamed", 422), ("cube", 422), ("huge", 413)] {
-        assert_eq!(post_archive(&server, &path, &file(name)).status, status, "{name}");
-    }
-    assert_eq!(post_archive(&server, &path, b"PK").status, 400);
 }
 
 #[test]

@@ -1,54 +1,16 @@
 //! Tests of the timeouts and limits that protect a server process from stalled connections.
 
 use std::io::{ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::time::Duration;
+use std::net::{SocketAddr, TcpStream};
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use socket2::{Domain, Socket, Type};
-
-use crate::http::client::{Response, get, post_json, request};
-use crate::http::process::{OPERATOR_KEY, Process};
-use crate::http::swarm::node::{IDENTITY, eventually};
-use crate::http::tls::{Certificate, tunnel};
-use crate::storage::Redis;
-
-const PARTIAL_HEADERS: &[u8] = b"GET /livez HTTP/1.1\r\nhost: localhost\r\nx-slow: ";
-const UPDATE: &str = r#"{"delta_costs": {"indices": [0], "values": [1]}}"#;
-
-/// Connects from `source`. Reads time out long before the default `--keep-alive`.
-fn connect_from(source: impl Into<Ipv4Addr>, server: SocketAddr) -> TcpStream {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-    socket.bind(&SocketAddr::from((source.into(), 0)).into()).unwrap();
-    socket.connect_timeout(&server.into(), Duration::from_secs(20)).unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-    socket.into()
-}
-
-fn connect(server: SocketAddr) -> TcpStream {
-    connect_from(Ipv4Addr::LOCALHOST, server)
-}
-
-/// Sends a `GET` request with these header lines on an open connection, and expects success.
-fn fetch(socket: &mut TcpStream, path: &str, headers: &str) {
-    let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n");
-    socket.write_all(head.as_bytes()).unwrap();
-    let response = Response::read_from(&format!("GET {path}"), socket.try_clone().unwrap());
-    assert_eq!(response.status, 200);
-    response.bytes();
-}
-
-fn authenticated(mut socket: TcpStream) -> TcpStream {
-    fetch(&mut socket, "/api/v1/swarm", &format!("authorization: Bearer {OPERATOR_KEY}\r\n"));
-    socket
-}
-
-/// Completes one request, and starts the headers of another.
-fn stalled(mut socket: TcpStream) -> TcpStream {
-    fetch(&mut socket, "/livez", "");
-    socket.write_all(PARTIAL_HEADERS).unwrap();
-    socket
-}
+use crate::support::http::client::{get, post_json};
+use crate::support::http::connections::{
+    PARTIAL_HEADERS, UPDATE, authenticated, connect, connect_from, fetch, stalled,
+};
+use crate::support::http::process::{OPERATOR_KEY, Process};
+use crate::support::http::systems::IDENTITY;
+use crate::support::http::tls::{Certificate, tunnel};
+use crate::support::wait::eventually;
 
 #[track_caller]
 fn assert_closed(mut socket: &TcpStream) {
@@ -181,39 +143,5 @@ fn localhost_is_not_limited_without_authentication() {
     let server = Process::start(&["--store", "none", "--max-connections-per-address", "1"]);
     for mut socket in [(); 5].map(|()| connect(server.address)) {
         fetch(&mut socket, "/livez", "");
-    }
-}
-
-#[test]
-fn thousand_stalled_connections_block_no_probe_link_or_client() {
-    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
-    let header = format!("Bearer {OPERATOR_KEY}");
-    let headers = [("authorization", header.as_str()), ("content-type", "application/json")];
-    // With one address, its own limit applies, and that address is the one of all other clients.
-    for addresses in [1, 250] {
-        let redis = Redis::start();
-        let start = || {
-            Process::start_with_shell_prelude(
-                &format!("ulimit -n 1024; export WEIR_KEY={OPERATOR_KEY}"),
-                &["--store", &redis.address(), "--header-timeout", "60s", "--lease", "10s"],
-            )
-        };
-        let node = start();
-        let earlier = authenticated(connect(node.address));
-        let source = |index: usize| [127, 0, 0, 1 + (index % addresses) as u8];
-        let _stalled: Vec<TcpStream> =
-            (0..1_000).map(|index| stalled(connect_from(source(index), node.address))).collect();
-
-        assert_eq!(["/livez", "/health"].map(|path| get(node.address, path).status), [200; 2]);
-        authenticated(earlier);
-        let opened = request(node.address, "POST /api/v1/sessions", &headers, IDENTITY.as_bytes());
-        let session = format!("/api/v1/sessions/{}", opened.json()["session_id"].as_str().unwrap());
-        // This node has to open a new link to the owner.
-        let relay = start();
-        let line = format!("POST {session}/costs");
-        let updated = request(relay.address, &line, &headers, UPDATE.as_bytes()).json();
-        // A takeover would have started a new epoch, with much higher versions.
-        assert_eq!(updated["system_version"], 1, "{updated}");
     }
 }

@@ -7,8 +7,8 @@ mod verify;
 
 use serde_json::{Value, json};
 
-use crate::http::client::{post_json, request};
-use crate::http::server::TestServer;
+use crate::support::http::client::{post_json, request};
+use crate::support::http::server::TestServer;
 
 const UNKNOWN_SESSION: &str = "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11";
 

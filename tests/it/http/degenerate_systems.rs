@@ -3,8 +3,8 @@
 
 use serde_json::{Value, json};
 
-use crate::http::client::{get, post_json};
-use crate::http::server::TestServer;
+use crate::support::http::client::{get, post_json};
+use crate::support::http::server::TestServer;
 
 /// Opens a session and returns its URL path.
 fn open(server: &TestServer, system: &Value) -> String {

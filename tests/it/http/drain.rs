@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::http::client::{Response, get, post_json, try_post_json};
-use crate::http::owner::is_relayed;
-use crate::http::process::Process;
-use crate::http::systems::{long_running, poisson};
+use crate::support::http::client::{Response, get, post_json, try_post_json};
+use crate::support::http::owner::is_relayed;
+use crate::support::http::process::Process;
+use crate::support::http::systems::{long_running, poisson};
 
 /// Checks that `signal` ends all streams with reason `draining`, and that the process then exits
 /// promptly.

@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::http::client::{get, post_json};
-use crate::http::server::TestServer;
-use crate::http::systems::poisson;
+use crate::support::http::client::{get, post_json};
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::poisson;
 
 /// Returns a request for Jacobi with a damping factor of 1.5, which diverges on this system.
 pub fn overrelaxed(auto_correction: bool) -> String {

@@ -5,10 +5,9 @@ use weir_protocol::request_encoder::json_request;
 use weir_solver::advanced::{LinearSystem, Rows};
 use weir_solver::gallery;
 
-use crate::http::client::{get, post_json};
-use crate::http::curl::curl;
-use crate::http::server::TestServer;
 use crate::support::dense_solution;
+use crate::support::http::client::{get, post_json};
+use crate::support::http::server::TestServer;
 
 /// Posts the system and the additional `fields`.
 fn query_entries(server: &TestServer, system: &LinearSystem, fields: Value) -> Value {
@@ -82,29 +81,6 @@ fn confidence_allows_probabilistic_bounds_reproducible_by_seed() {
     assert!(first["value"] == again["value"] && first["value"] != other["value"]);
     let proven = first_entry(query_entries(&server, &system, fields(Value::Null, 1)));
     assert_eq!(proven["error_bound"]["kind"], "proven", "{proven}");
-}
-
-#[test]
-fn uploaded_grid_is_solved_with_estimated_error_bounds() {
-    let server = TestServer::start();
-    let grid = "scenarios/systems/case9241pegase";
-    let (matrix, vector) = (format!("matrix=@{grid}.mtx"), format!("vector=@{grid}_b.mtx"));
-    let options = r#"options={"entries": [0, 9000], "accuracy": {"absolute": 1e-6}}"#;
-    let url = server.url("/api/v1/entries");
-    let text = curl(&["-F", &matrix, "-F", &vector, "-F", options, &url]);
-    let response: Value = serde_json::from_str(&text).unwrap();
-    for entry in response["entries"].as_array().unwrap_or_else(|| panic!("{response}")) {
-        assert_eq!((&entry["method"], &entry["end"]), (&json!("solve"), &json!("reached")));
-        assert_eq!(entry["error_bound"]["kind"], "estimated", "{entry}");
-        assert!(entry["error_bound"]["absolute"].as_f64().unwrap() <= 1e-6, "{entry}");
-    }
-    assert!(
-        response["setup"]["summary"].as_str().unwrap().contains("not diagonally dominant"),
-        "{response}"
-    );
-    let again = curl(&["-F", &matrix, "-F", &vector, "-F", "options={}", &url]);
-    let problem: Value = serde_json::from_str(&again).unwrap();
-    assert_eq!(problem["errors"][0]["pointer"], "options/entries", "{problem}");
 }
 
 #[test]

@@ -1,47 +1,17 @@
-//! Tests feeds on a single server. See `swarm/feeds.rs` for feeds in a cluster.
+//! Tests feeds on a single server. See `tests/tools/http/swarm/feeds.rs` for feeds in a cluster.
 
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use crate::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
-use crate::http::client::{get, post_json, request};
-use crate::http::process::Process;
-use crate::http::server::TestServer;
-use crate::http::websocket::client::Socket;
-
-pub const COSTS: &str = "/api/v1/swarm/costs";
-
-/// Returns a request for a session that follows `feeds`. The matrix is the identity, so `x` equals
-/// `b`.
-pub fn system_with_feeds(feeds: Value) -> String {
-    json!({"matrix": [[1, 0], [0, 1]], "vector": [0, 1], "options": {"feeds": feeds}}).to_string()
-}
-
-/// Returns a feed update that adds `amount` to `b[0]`.
-pub fn increment(feed: &str, amount: i64, sequence: Option<u64>) -> Value {
-    json!({
-        "type": "cost_update", "feed": feed, "source_node": "test", "sequence": sequence,
-        "delta_costs": {"indices": [0], "values": [amount]},
-    })
-}
-
-/// Returns the problem document in the session's first `error` frame.
-pub fn first_error(address: SocketAddr, session: &str) -> Value {
-    let mut frames = get(address, &format!("{session}/stream")).frames();
-    frames.find(|frame| frame["type"] == "error").unwrap()["problem"].take()
-}
-
-/// Returns the names of the default tenant's feeds.
-pub fn feed_names(address: SocketAddr) -> Vec<String> {
-    let list = get(address, "/api/v1/feeds").json();
-    let feeds = list["feeds"].as_array().unwrap_or_else(|| panic!("{list}"));
-    feeds.iter().map(|it| it["feed"].as_str().unwrap().to_owned()).collect()
-}
-
-pub fn delete_feed(address: SocketAddr, name: &str) -> u16 {
-    request(address, &format!("DELETE /api/v1/feeds/{name}"), &[], b"").status
-}
+use crate::support::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::feeds::{
+    COSTS, delete_feed, feed_names, first_error, increment, system_with_feeds,
+};
+use crate::support::http::process::Process;
+use crate::support::http::server::TestServer;
+use crate::support::http::websocket::client::Socket;
 
 fn open(address: SocketAddr, query: &str, feeds: Value) -> String {
     session_path(

@@ -5,9 +5,10 @@ use std::fs;
 use serde_json::Value;
 
 use crate::files::{case_path, gzip};
-use crate::http::client::{Response, get, post_json, request};
-use crate::http::server::TestServer;
 use crate::numpy::with_declared_size;
+use crate::support::http::client::{Response, get, post_json, request};
+use crate::support::http::file_formats::{EXAMPLE_POTENTIALS, example_edges};
+use crate::support::http::server::TestServer;
 
 const SOLVE: &str = "POST /api/v1/solve-stream?max_x_partial_entries=all";
 
@@ -114,17 +115,6 @@ fn archive_cannot_inflate_beyond_the_body_limit() {
     let understated = with_declared_size(fs::read(case_path("numpy").join("csr.npz")).unwrap(), 10);
     assert_eq!(post_form(&server, SOLVE, &[("matrix", &understated)]).status, 400);
 }
-
-/// Returns the edge table of the manual's example.
-pub fn example_edges() -> &'static str {
-    let (_, rest) = include_str!("../../../docs/solver/command-line.md")
-        .split_once("edges.csv <<END\n")
-        .unwrap();
-    rest.split_once("END").unwrap().0
-}
-
-/// The potentials of battery, lamp and motor when 1 A divides between paths of 6 Ω and 4 Ω.
-pub const EXAMPLE_POTENTIALS: [f64; 3] = [2.4, 1.6, 1.8];
 
 #[test]
 fn edge_table_is_solved_as_a_resistor_network() {

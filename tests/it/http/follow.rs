@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use crate::http::client::{get, post_json};
-use crate::http::server::TestServer;
-use crate::http::systems::poisson;
-use crate::http::websocket::client::Socket;
+use crate::support::http::client::{get, post_json};
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::poisson;
+use crate::support::http::websocket::client::Socket;
 
 const SIDE: usize = 12;
 const PATH: &str = "/api/v1/sessions/mesh";

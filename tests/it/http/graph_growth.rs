@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use crate::http::access::problem_code;
-use crate::http::client::{Response, post_json, request};
-use crate::http::feeds::COSTS;
-use crate::http::networks::{Session, grid};
-use crate::http::process::Process;
-use crate::http::swarm::node::eventually;
-use crate::http::systems::poisson;
+use crate::support::http::access::problem_code;
+use crate::support::http::client::{Response, post_json, request};
+use crate::support::http::feeds::COSTS;
+use crate::support::http::networks::{Session, grid};
+use crate::support::http::process::Process;
+use crate::support::http::systems::poisson;
+use crate::support::wait::eventually;
 
 /// Enough nodes to need half of the server's memory, by the estimate for growth.
 const MANY_NODES: usize = 2_500;

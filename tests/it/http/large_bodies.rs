@@ -6,9 +6,9 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::http::client::{Response, get, post_json};
-use crate::http::owner::is_relayed;
-use crate::http::process::{Process, peak_bytes};
+use crate::support::http::client::{Response, get, post_json};
+use crate::support::http::owner::is_relayed;
+use crate::support::http::process::{Process, peak_bytes};
 
 const ROWS: usize = 740_000;
 

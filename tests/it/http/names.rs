@@ -5,53 +5,16 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
-use crate::http::client::{Response, get, post_json, request};
-use crate::http::process::Process;
-use crate::http::server::TestServer;
-use crate::http::swarm::node::eventually;
-use crate::http::websocket::client::Socket;
-use crate::sweep::sample_or_full;
-
-/// Returns a request for a session whose solution is `[first, 1]`.
-pub fn system(name: &str, first: i64, options: Value) -> String {
-    let matrix = [[1, 0], [0, 1]];
-    json!({"session_id": name, "matrix": matrix, "vector": [first, 1], "options": options})
-        .to_string()
-}
-
-pub fn create(address: SocketAddr, name: &str, first: i64, options: Value) -> Response {
-    post_json(address, "/api/v1/sessions", &system(name, first, options))
-}
-
-pub fn delete(address: SocketAddr, name: &str) -> u16 {
-    request(address, &format!("DELETE /api/v1/sessions/{name}"), &[], b"").status
-}
-
-/// Adds 1 to `b[0]`.
-pub fn add(address: SocketAddr, name: &str) -> Response {
-    let update = json!({"session_id": name, "delta_costs": {"indices": [0], "values": [1]}});
-    post_json(address, "/api/v1/swarm/costs", &update.to_string())
-}
-
-pub fn first_entry(address: SocketAddr, name: &str) -> Value {
-    let state = get(address, &format!("/api/v1/sessions/{name}/solution?settled=1")).json();
-    assert_eq!(state["settled"], true, "{state}");
-    state["x"][0].clone()
-}
-
-/// Returns the `session_id` of every session, reading `limit` at a time.
-pub fn list_names(address: SocketAddr, limit: usize) -> Vec<String> {
-    let (mut names, mut after) = (vec![], String::new());
-    loop {
-        let page = get(address, &format!("/api/v1/sessions?limit={limit}{after}")).json();
-        let sessions = page["sessions"].as_array().unwrap();
-        assert!(sessions.len() <= limit, "{page}");
-        names.extend(sessions.iter().map(|it| it["session_id"].as_str().unwrap().to_owned()));
-        let Some(next) = page["next"].as_str() else { return names };
-        after = format!("&after={next}");
-    }
-}
+use crate::support::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::names::{
+    add, create, delete, first_entry, list_names, persistent, system,
+};
+use crate::support::http::process::Process;
+use crate::support::http::server::TestServer;
+use crate::support::http::websocket::client::Socket;
+use crate::support::sweep::sample_or_full;
+use crate::support::wait::eventually;
 
 fn status(address: SocketAddr, name: &str) -> Value {
     get(address, &format!("/api/v1/sessions/{name}")).json()
@@ -59,10 +22,6 @@ fn status(address: SocketAddr, name: &str) -> Value {
 
 fn live() -> Value {
     json!({"live": true})
-}
-
-pub fn persistent() -> Value {
-    json!({"persistent": true})
 }
 
 #[test]
@@ -324,7 +283,7 @@ fn persistent_sessions_are_limited_and_need_a_store() {
 
     // A relay always has a store.
     let server = Process::start(&["--store", "none"]);
-    let expected = if crate::http::owner::is_relayed() { 201 } else { 422 };
+    let expected = if crate::support::http::owner::is_relayed() { 201 } else { 422 };
     assert_eq!(create(server.address, "a", 0, persistent()).status, expected);
 }
 

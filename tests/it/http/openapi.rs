@@ -1,11 +1,11 @@
-//! Tests the OpenAPI document, its examples and the API documentation page.
+//! Tests the OpenAPI document and its examples.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use weir_http::router::OPENAPI_DOCUMENT;
 
-use crate::http::browser::run_in_browser;
-use crate::http::client::{get, post_json, request};
-use crate::http::server::TestServer;
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::openapi::without_security;
+use crate::support::http::server::TestServer;
 
 #[test]
 fn openapi_document_is_served_with_valid_schemas() {
@@ -17,17 +17,6 @@ fn openapi_document_is_served_with_valid_schemas() {
     for (name, schema) in served["components"]["schemas"].as_object().unwrap() {
         assert!(jsonschema::meta::is_valid(schema), "{name}: {schema}");
     }
-}
-
-/// Returns `document` as it applies to a server without authentication.
-pub fn without_security(document: &Value) -> Value {
-    let mut document = document.clone();
-    for methods in document["paths"].as_object_mut().unwrap().values_mut() {
-        for operation in methods.as_object_mut().unwrap().values_mut() {
-            operation.as_object_mut().unwrap().remove("security");
-        }
-    }
-    document
 }
 
 #[test]
@@ -111,13 +100,4 @@ fn encode_example(media_type: &str, example: &Value, session: &str) -> (&'static
             ("application/json", text(&example).into_bytes())
         }
     }
-}
-
-#[test]
-fn api_reference_works_offline_and_sends_requests() {
-    let server = TestServer::start();
-    let page = run_in_browser(&server, "docs_page.mjs");
-    assert_eq!(page["errors"], json!([]));
-    assert_eq!(page["external_requests"], json!([]));
-    assert!(page["solved"].as_str().unwrap().contains(r#""reason": "converged""#), "{page}");
 }

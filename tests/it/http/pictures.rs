@@ -4,9 +4,9 @@
 use serde_json::{Value, json};
 use weir_solver::gallery;
 
-use crate::http::client::{get, post_json};
-use crate::http::server::TestServer;
-use crate::http::systems::{poisson, request_for};
+use crate::support::http::client::{get, post_json};
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::{poisson, request_for};
 
 /// Opens a session and returns its URL path.
 fn open(server: &TestServer, body: &str) -> String {

@@ -8,11 +8,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use weir_solver::gallery;
 
-use crate::http::client::{Response, get, post_json, request};
-use crate::http::owner::without_durability;
-use crate::http::server::TestServer;
-use crate::http::streaming::SPEC_EXAMPLE;
-use crate::http::systems::{long_running, poisson};
+use crate::support::http::client::{Response, get, post_json, request};
+use crate::support::http::owner::without_durability;
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::{SPEC_EXAMPLE, long_running, poisson};
 
 /// A live session for `2 x = 2`, `4 y = 4`.
 const DIAGONAL_SYSTEM: &str =
@@ -316,7 +315,8 @@ fn wildcard_accept_header_gets_a_stream() {
 fn selected_entries_after_a_local_change_carry_a_labeled_residual_bound() {
     let server = TestServer::start();
     let system = gallery::heat_step(200, 0.05, 1).unwrap();
-    let body = crate::http::systems::request_for(&system, "hybrid", json!({ "live": true }));
+    let body =
+        crate::support::http::systems::request_for(&system, "hybrid", json!({ "live": true }));
     let created = post_json(server.address, "/api/v1/sessions?wait_ms=30000", &body);
     let session = created.header("location").unwrap();
     let read =

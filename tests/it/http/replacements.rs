@@ -1,9 +1,6 @@
 //! Tests of reading and replacing a session's whole system, and of additions to entries of `A`.
 
-use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
-use std::process::Command;
 
 use serde_json::{Value, json};
 use weir_protocol::agents::JoinRequest;
@@ -11,46 +8,15 @@ use weir_protocol::request_encoder::json_request;
 use weir_solver::gallery;
 
 use crate::files::gzip;
-use crate::http::client::{Response, get, post_json, request};
 use crate::http::file_formats::post_form;
-use crate::http::process::Process;
-use crate::http::server::TestServer;
-use crate::http::systems::poisson;
-
-const JSON: (&str, &str) = ("content-type", "application/json");
-const NPZ: (&str, &str) = ("content-type", "application/x-npz");
-
-/// Returns the system `diag(1, 2, …) x = b` whose solution is `x`.
-pub fn diagonal(x: &[f64]) -> Value {
-    let n = x.len();
-    let values = Vec::from_iter((1..=n).map(|value| value as f64));
-    let vector = Vec::from_iter(values.iter().zip(x).map(|(a, x)| a * x));
-    let data = json!({
-        "row_pointers": Vec::from_iter(0..=n), "col_indices": Vec::from_iter(0..n),
-        "values": values,
-    });
-    json!({"matrix": {"rows": n, "cols": n, "data": data}, "vector": vector})
-}
-
-/// Opens and solves a live session, and returns its path.
-fn open(address: SocketAddr, query: &str, system: &Value) -> String {
-    let path = format!("/api/v1/sessions?live=true&wait_ms=15000{query}");
-    let opened = post_json(address, &path, &system.to_string()).json();
-    let id = opened["session_id"].as_str().unwrap_or_else(|| panic!("{opened}"));
-    format!("/api/v1/sessions/{id}")
-}
-
-pub fn put(address: SocketAddr, session: &str, query: &str, system: &Value) -> Response {
-    let line = format!("PUT {session}/system?{query}");
-    request(address, &line, &[JSON], system.to_string().as_bytes())
-}
+use crate::support::http::client::{Response, get, post_json, request};
+use crate::support::http::process::Process;
+use crate::support::http::replacements::{JSON, diagonal, open, put, system};
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::poisson;
 
 fn update(address: SocketAddr, session: &str, update: &Value) -> Value {
     post_json(address, &format!("{session}/costs"), &update.to_string()).json()
-}
-
-fn system(address: SocketAddr, session: &str) -> Value {
-    get(address, &format!("{session}/system")).json()
 }
 
 fn numbers(array: &Value) -> Vec<f64> {
@@ -89,51 +55,6 @@ fn json_system_round_trips_bit_for_bit() {
     assert!(copy["session_id"].is_string() && !copy.to_string().contains("ignored"), "{copy}");
     let early = get(server.address, &format!("{session}/system?at_least=3")).json();
     assert_eq!(early["type"], "/problems/version-not-reached");
-}
-
-pub fn run_python(dir: &Path, script: &str) {
-    let python = concat!(env!("CARGO_MANIFEST_DIR"), "/.tools/python/bin/python");
-    let script = format!("import numpy as np, scipy.sparse as sp\n{script}");
-    let output = Command::new(python).args(["-c", &script]).current_dir(dir).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-}
-
-#[test]
-fn scipy_reads_the_archive_and_put_accepts_it() {
-    let (server, dir) = (TestServer::start(), tempfile::tempdir().unwrap());
-    let body = json!({"matrix": [[4, 1], [0, 0.1]], "vector": [1, 0.3]});
-    let session = open(server.address, "", &body);
-    run_python(
-        dir.path(),
-        "np.savez('update.npz', delta_matrix_rows=[0, 1], delta_matrix_cols=[0, 0], \
-         delta_matrix_values=[1.0, 0.5])",
-    );
-    let additions = fs::read(dir.path().join("update.npz")).unwrap();
-    assert_eq!(
-        request(server.address, &format!("POST {session}/costs"), &[NPZ], &additions).status,
-        200
-    );
-
-    let accept = [("accept", "application/x-npz")];
-    let response = request(server.address, &format!("GET {session}/system"), &accept, b"");
-    assert_eq!(response.header("weir-system-version"), Some("1"));
-    let archive = response.bytes();
-    fs::write(dir.path().join("system.npz"), &archive).unwrap();
-    run_python(
-        dir.path(),
-        "A, arrays = sp.load_npz('system.npz'), np.load('system.npz')\n\
-         A.check_format()\n\
-         assert A.toarray().tolist() == [[5, 1], [0.5, 0.1]]\n\
-         assert arrays['b'].tolist() == [1, 0.3] and int(arrays['system_version']) == 1\n\
-         np.savez('short.npz', **{**arrays, 'b': [1.0]})",
-    );
-
-    let other = open(server.address, "", &diagonal(&[1.0; 5]));
-    let line = format!("PUT {other}/system");
-    let short = fs::read(dir.path().join("short.npz")).unwrap();
-    assert_eq!(request(server.address, &line, &[NPZ], &short).status, 422);
-    assert_eq!(request(server.address, &line, &[NPZ], &archive).status, 200);
-    assert_eq!(system(server.address, &other), system(server.address, &session));
 }
 
 #[test]

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::http::client::{Response, get, post_json, request};
-use crate::http::server::TestServer;
-use crate::http::streaming::SPEC_EXAMPLE;
+use crate::support::http::client::{Response, get, post_json, request};
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::SPEC_EXAMPLE;
 
 /// Asserts that the response is a problem document with `status` and `code`, and returns the
 /// document.

@@ -9,16 +9,17 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use cases::{Case, chains, cut_all_chains};
+use cases::{Case, cut_all_chains};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use weir_http::router::ALL_ROUTES_DOCUMENT;
 
-use crate::http::access::{ApiKey, access_yaml, problem_code};
-use crate::http::client::{Response, get, request};
-use crate::http::process::{Process, peak_bytes};
-use crate::http::swarm::node::eventually;
-use crate::http::websocket::client::masked;
+use crate::support::http::access::{ApiKey, access_yaml, problem_code};
+use crate::support::http::client::{Response, get, request};
+use crate::support::http::process::{Process, peak_bytes};
+use crate::support::http::request_memory::{chains, entries_of_diagonal};
+use crate::support::http::websocket::client::masked;
+use crate::support::wait::eventually;
 
 const MIB: u64 = 1 << 20;
 /// A tenant's part of the 64 MiB for requests and the 16 MiB for bodies, out of 256 MiB.
@@ -229,7 +230,7 @@ fn watch_reports_a_lack_of_memory_and_then_catches_up() {
 #[test]
 fn entries_of_an_uploaded_system_count_toward_the_quota() {
     let server = Server::start(&cases::star(1, 2.0));
-    let body = cases::entries_of_diagonal(80_000).to_string();
+    let body = entries_of_diagonal(80_000).to_string();
     let send = |tenant| server.send(tenant, "POST /api/v1/entries", &body);
     let rejected = send("greedy");
     assert_eq!(rejected.header("retry-after"), None);

@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::http::client::{get, post_json};
 use crate::http::drift::overrelaxed;
-use crate::http::owner::is_relayed;
-use crate::http::server::TestServer;
-use crate::http::swarm::node::IDENTITY;
+use crate::support::http::client::{get, post_json};
+use crate::support::http::owner::is_relayed;
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::IDENTITY;
 
 #[test]
 fn status_reports_the_latest_requested_check() {

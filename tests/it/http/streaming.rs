@@ -7,27 +7,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 
-use crate::http::client::{Response, get, post_json, request};
-use crate::http::server::TestServer;
-use crate::http::systems::poisson;
-use crate::sweep::sample_or_full;
-
-/// Example 9.1 of the specification, corrected, and with `swarm_enabled` turned off so that the
-/// session ends after the solve.
-pub const SPEC_EXAMPLE: &str = r#"{
-    "matrix": {
-        "rows": 3, "cols": 3,
-        "data": {
-            "values": [2, -1, -1, 2, -1, -1, 2],
-            "row_indices": [0, 1, 0, 1, 2, 1, 2],
-            "col_pointers": [0, 2, 5, 7]
-        },
-        "format": "csr"
-    },
-    "vector": [1, 2, 3],
-    "method": "hybrid",
-    "options": {"tolerance": 1e-8, "swarm_enabled": false}
-}"#;
+use crate::support::http::client::{Response, get, post_json, request};
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::{SPEC_EXAMPLE, poisson};
+use crate::support::sweep::sample_or_full;
 
 fn check_solution(x: &Value) {
     let x: Vec<f64> = serde_json::from_value(x.clone()).unwrap();

@@ -12,10 +12,10 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 use serde_json::{Value, json};
 use weir_runtime::clock::Clock;
 
-use crate::http::client::{get, post_json, request};
-use crate::http::process::Process;
-use crate::http::server::TestServer;
-use crate::http::websocket::client::Socket;
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::process::Process;
+use crate::support::http::server::TestServer;
+use crate::support::http::websocket::client::Socket;
 
 /// Returns the resident set size of a process, in bytes.
 fn resident_bytes(process: &Process) -> u64 {
@@ -201,7 +201,7 @@ fn durability_recovers_after_full_disk() {
         |response: &Value| response["durability"].as_str().unwrap_or_default().to_owned();
     // A session that is too large to persist must not affect the others.
     limit_file_size(&server, Some(100_000));
-    let large = crate::http::systems::poisson(120, "hybrid", json!({"live": true}));
+    let large = crate::support::http::systems::poisson(120, "hybrid", json!({"live": true}));
     assert_eq!(post_json(server.address, "/api/v1/sessions", &large).status, 201);
     for _ in 0..20 {
         assert_eq!(durability(&post_update(server.address, &session, &add).1), "durable");
@@ -433,7 +433,7 @@ fn large_solutions_do_not_block_other_requests() {
     const BYTES: usize = 1_350_000;
     let server = Process::start(&["--store", "none"]);
     let options = json!({"live": true, "max_x_partial_entries": "all"});
-    let system = crate::http::systems::poisson(300, "hybrid", options);
+    let system = crate::support::http::systems::poisson(300, "hybrid", options);
     let opened = post_json(server.address, "/api/v1/sessions?wait_ms=20000", &system);
     let request = format!(
         "GET {}/stream HTTP/1.1\r\nhost: localhost\r\n\r\n",

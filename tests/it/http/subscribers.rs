@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::http::client::{get, post_json, request};
-use crate::http::process::Process;
-use crate::http::server::TestServer;
-use crate::http::streaming::SPEC_EXAMPLE;
-use crate::http::systems::long_running;
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::process::Process;
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::{SPEC_EXAMPLE, long_running};
 
 /// Polls a session's status until `predicate` holds, and returns that status. Panics after
 /// `timeout`.
@@ -60,7 +59,7 @@ fn lingering_session_ends_unless_its_subscriber_reconnects() {
     let server = TestServer::start();
     for (linger_ms, reconnects) in [(60_000, true), (50, false)] {
         let options = serde_json::json!({ "live": true, "linger_ms": linger_ms });
-        let body = crate::http::systems::poisson(6, "hybrid", options);
+        let body = crate::support::http::systems::poisson(6, "hybrid", options);
         let response = post_json(server.address, "/api/v1/solve-stream", &body);
         let session = response.header("weir-session-id").unwrap().to_owned();
         let mut frames = response.frames();
@@ -192,7 +191,7 @@ fn resumed_stream_sends_only_missed_frames() {
 #[test]
 fn resumed_stream_replays_history_or_reports_a_gap() {
     let options = serde_json::json!({"live": true, "tolerance": 1e-9});
-    let body = crate::http::systems::poisson(6, "hybrid", options);
+    let body = crate::support::http::systems::poisson(6, "hybrid", options);
     let send_update = |server: &TestServer, session: &str, value: usize| {
         let update = format!(r#"{{"b_updates": [{{"index": 3, "new_value": {value}}}]}}"#);
         let path = format!("/api/v1/sessions/{session}/costs");

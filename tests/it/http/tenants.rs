@@ -1,163 +1,19 @@
 //! Tests with real server processes that one tenant cannot hurt another: quotas, shares of the
 //! capacity for request bodies, and fair scheduling.
 
-use std::fs;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
-use tempfile::TempDir;
 use weir_solver::gallery;
 
-use crate::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};
-use crate::http::client::{Response, get, request};
-use crate::http::monitoring::Scrape;
-use crate::http::process::Process;
-use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node, eventually};
-use crate::http::swarm::proxy::PartitionMode;
-use crate::http::systems::{poisson, request_for};
-use crate::storage::Redis;
-
-/// The size of an [`IDENTITY`] session in the store: 12 bytes per entry and 20 per row.
-const IDENTITY_BYTES: u64 = 2 * 12 + 2 * 20;
-
-/// A directory with a store and an access file for the tenants `greedy` and `polite`.
-struct Settings(TempDir);
-
-impl Settings {
-    fn new(settings: &str) -> Self {
-        let this = Self(tempfile::tempdir().unwrap());
-        this.set(settings);
-        this
-    }
-
-    fn with_quotas(quotas: &str) -> Self {
-        let this = Self::new("");
-        this.set_quotas(quotas);
-        this
-    }
-
-    fn set(&self, settings: &str) {
-        let yaml = access_yaml(&[&key("greedy"), &key("polite")], settings);
-        fs::write(self.0.path().join("access.yaml"), yaml).unwrap();
-    }
-
-    /// Sets the quotas of the tenant `greedy`.
-    fn set_quotas(&self, quotas: &str) {
-        self.set(&format!("{UNLIMITED}\nquotas: {{tenants: {{greedy: {{{quotas}}}}}}}"));
-    }
-
-    fn start(&self, flags: &str) -> Process {
-        let dir = self.0.path().display();
-        let flags =
-            format!("--access {dir}/access.yaml --store {dir}/db --durability sync {flags}");
-        Process::start(&Vec::from_iter(flags.split_whitespace()))
-    }
-}
-
-/// Starts a cluster node with the access file of `settings`.
-fn join(settings: &Settings, redis: &Redis, flags: &str) -> Node {
-    let dir = settings.0.path().display();
-    Node::start(redis, &format!("{LONG_LEASE} --access {dir}/access.yaml {flags}"))
-}
-
-fn key(tenant: &str) -> ApiKey {
-    ApiKey::new("user", tenant, "solve, change, metrics")
-}
-
-struct Client {
-    address: SocketAddr,
-    authorization: Option<String>,
-}
-
-/// Returns clients of the tenants `greedy` and `polite`.
-fn clients(address: SocketAddr) -> [Client; 2] {
-    ["greedy", "polite"].map(|tenant| Client { address, authorization: Some(key(tenant).header()) })
-}
-
-impl Client {
-    fn send(&self, line: &str, body: &str) -> Response {
-        let mut headers = vec![("content-type", "application/json")];
-        headers.retain(|_| !body.is_empty());
-        headers.extend(self.authorization.as_deref().map(|value| ("authorization", value)));
-        request(self.address, line, &headers, body.as_bytes())
-    }
-
-    fn try_open(&self, body: &str) -> Response {
-        self.send("POST /api/v1/sessions", body)
-    }
-
-    /// Opens a session and returns its path.
-    #[track_caller]
-    fn open(&self, body: &str) -> String {
-        let opened = self.try_open(body).json();
-        let id = opened["session_id"].as_str().unwrap_or_else(|| panic!("{opened}"));
-        format!("/api/v1/sessions/{id}")
-    }
-
-    fn read(&self, session: &str) -> Response {
-        self.send(&format!("GET {session}/solution?settled=1"), "")
-    }
-
-    fn x(&self, session: &str) -> Value {
-        self.read(session).json()["x"].take()
-    }
-
-    fn state(&self, session: &str) -> Value {
-        self.send(&format!("GET {session}"), "").json()["state"].take()
-    }
-
-    /// Adds 1 to an entry of `A`.
-    fn add_entry(&self, session: &str, row: usize, col: usize) -> Response {
-        let update = json!({ "delta_matrix": { "rows": [row], "cols": [col], "values": [1] } });
-        self.send(&format!("POST {session}/costs"), &update.to_string())
-    }
-
-    fn replace(&self, session: &str, side: usize) -> Response {
-        let system: Value = serde_json::from_str(&poisson(side, "cg", json!({}))).unwrap();
-        let body = json!({ "matrix": system["matrix"], "vector": system["vector"] });
-        self.send(&format!("PUT {session}/system"), &body.to_string())
-    }
-
-    /// Solves a system, and returns the frames.
-    fn solve(&self, body: &str) -> Vec<Value> {
-        self.send("POST /api/v1/solve-stream", body).frames().collect()
-    }
-
-    /// Starts a request with a body of `length` bytes, and sends all but the last.
-    fn stall(&self, path: &str, length: usize) -> TcpStream {
-        let authorization =
-            self.authorization.as_ref().map(|it| format!("authorization: {it}\r\n"));
-        let request = format!(
-            "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
-             {}content-length: {length}\r\n\r\n{}",
-            authorization.unwrap_or_default(),
-            " ".repeat(length - 1)
-        );
-        let mut socket = TcpStream::connect(self.address).unwrap();
-        // The server may already have rejected the request.
-        let _ = socket.write_all(request.as_bytes());
-        socket
-    }
-
-    /// Returns how often `quota` has been exceeded, according to the metrics.
-    fn times_exceeded(&self, quota: &str) -> f64 {
-        let scrape = Scrape::parse(&self.send("GET /metrics", "").text());
-        scrape.sum(&format!("weir_quota_exceeded_total{{quota=\"{quota}\"}}"))
-    }
-}
-
-/// Checks that `response` reports `quota` with its `limit`, and returns the problem.
-#[track_caller]
-fn expect_quota(response: Response, quota: &str, limit: u64) -> Value {
-    let problem = response.json();
-    assert_eq!(problem_code(&problem), "tenant-over-quota", "{problem}");
-    assert_eq!((&problem["quota"], &problem["limit"]), (&json!(quota), &json!(limit)));
-    assert!(problem["hint"].is_string(), "{problem}");
-    problem
-}
+use crate::support::http::access::{UNLIMITED, problem_code};
+use crate::support::http::client::get;
+use crate::support::http::systems::{IDENTITY, poisson, request_for};
+use crate::support::http::tenants::{Client, IDENTITY_BYTES, Settings, clients, expect_quota};
+use crate::support::wait::eventually;
 
 /// Returns a request for a system of 2 MB whose factorization needs hundreds of megabytes and more
 /// than 10¹² operations, which takes at least 15 s.
@@ -307,42 +163,6 @@ fn session_that_outgrows_the_memory_quota_is_evicted_or_ends() {
 }
 
 #[test]
-fn owner_applies_quotas_to_relayed_requests_and_a_takeover_loses_no_session() {
-    let (redis, limit) = (Redis::start(), 2 * IDENTITY_BYTES + 12);
-    let settings = Settings::with_quotas(&format!("sessions: 1, stored_bytes: {limit}B"));
-    // Only the owner's file has quotas.
-    let unlimited = Settings::with_quotas("");
-    let relay = join(&unlimited, &redis, "--max-sessions 0");
-    let mut owner = join(&settings, &redis, "--evictable-after 1h");
-    let [greedy, polite] = clients(relay.address);
-    let first = greedy.open(IDENTITY);
-    expect_quota(greedy.try_open(IDENTITY), "sessions", 1);
-    expect_quota(greedy.replace(&first, 3), "stored_bytes", limit);
-    assert_eq!(polite.x(&polite.open(IDENTITY)), json!([0.0, 1.0]));
-
-    // The owner serves no request of its own that would make it reload the file.
-    settings.set_quotas("sessions: 2");
-    let second = eventually("the owner has reloaded its quotas", || {
-        let opened = greedy.try_open(IDENTITY).json();
-        opened["session_id"].as_str().map(|id| format!("/api/v1/sessions/{id}"))
-    });
-    assert_eq!([&first, &second].map(|it| greedy.add_entry(it, 0, 1).status), [200; 2]);
-
-    let strict = Settings::with_quotas("sessions: 1, stored_bytes: 1B");
-    let successor = join(&strict, &redis, "--evictable-after 1h");
-    drop(relay);
-    owner.drain();
-    let [greedy, _] = clients(successor.address);
-    let mut responses = [&first, &second].map(|it| successor.retry_on_503(|| greedy.read(it)));
-    responses.sort_by_key(|response| response.status);
-    let [restored, rejected] = responses;
-    assert_eq!(restored.status, 200);
-    expect_quota(rejected, "sessions", 1);
-    strict.set_quotas("stored_bytes: 1B");
-    assert_eq!([greedy.x(&first), greedy.x(&second)], [json!([-1.0, 1.0]), json!([-1.0, 1.0])]);
-}
-
-#[test]
 fn unfinished_bodies_of_a_link_or_a_tenant_leave_room_for_others() {
     const LENGTH: usize = 120 << 10;
     let settings = Settings::new(UNLIMITED);
@@ -377,20 +197,6 @@ fn unfinished_bodies_of_a_link_or_a_tenant_leave_room_for_others() {
     check_served(&greedy, &sessions[0]);
     exhaust(&greedy, "");
     check_served(&polite, &sessions[1]);
-}
-
-#[test]
-fn reads_of_unknown_sessions_are_rate_limited_and_other_reads_are_not() {
-    let (redis, settings) = (Redis::start(), Settings::new("limits: {user: {requests: 6/1h}}"));
-    let nodes = ["", ""].map(|flags| join(&settings, &redis, flags));
-    let ([at_owner, _], [greedy, polite]) = (clients(nodes[0].address), clients(nodes[1].address));
-    let session = at_owner.open(IDENTITY);
-    assert_eq!(greedy.read(&session).status, 200);
-    let unknown = ["00000000-0000-4000-8000-000000000000", "missing"];
-    let unknown = unknown.map(|name| format!("/api/v1/sessions/{name}"));
-    let statuses = unknown.iter().cycle().take(8).map(|session| greedy.read(session).status);
-    assert_eq!(Vec::from_iter(statuses), [404, 404, 404, 404, 404, 404, 429, 429]);
-    assert_eq!([greedy.read(&session).status, polite.read(&unknown[0]).status], [200, 404]);
 }
 
 #[test]
@@ -465,26 +271,4 @@ fn solves_of_one_tenant_do_not_purge_the_result_of_another() {
         (greedy.read(&first).status == 404).then_some(())
     });
     assert_eq!(polite.read(&result).status, 200);
-}
-
-#[test]
-fn link_holder_does_not_learn_the_address_of_an_unreachable_owner() {
-    let (redis, settings) = (Redis::start(), Settings::new(UNLIMITED));
-    let owner = join(&settings, &redis, "");
-    let flags = format!("--lease 500ms --access {}/access.yaml", settings.0.path().display());
-    let isolated = Node::start(&redis, &flags);
-    owner.partition_from(&isolated, PartitionMode::Disconnect);
-    let ([at_owner, _], [with_key, _]) = (clients(owner.address), clients(isolated.address));
-    let session = at_owner.open(IDENTITY);
-    let link = at_owner.send(&format!("POST {session}/link"), "").json()["link"].take();
-    let (link, address) = (link.as_str().unwrap(), owner.advertised.to_string());
-    let without_key = Client { address: isolated.address, authorization: None };
-    let [solution, stream] = ["solution", "stream"].map(|it| format!("{session}/{it}"));
-    for (path, status) in [(&*solution, 503), (&*stream, 503), ("/api/v1/sessions", 200)] {
-        let is_named = || with_key.send(&format!("GET {path}"), "").text().contains(&address);
-        eventually("the holder of a key sees the address", || is_named().then_some(()));
-        let response = without_key.send(&format!("GET {path}?link={link}"), "");
-        let (found, text) = (response.status, response.text());
-        assert!(found == status && !text.contains(&address), "{path}: {text}");
-    }
 }

@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::http::client::{get, post_json, request};
-use crate::http::feeds::{COSTS, increment, system_with_feeds};
-use crate::http::networks::{Session, grid};
-use crate::http::server::TestServer;
-use crate::http::websocket::client::Socket;
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::feeds::{COSTS, increment, system_with_feeds};
+use crate::support::http::networks::{Session, grid};
+use crate::support::http::server::TestServer;
+use crate::support::http::websocket::client::Socket;
 
 /// Asserts that the first error is at `pointer`, and suggests the field `intended`.
 #[track_caller]

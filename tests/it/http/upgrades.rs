@@ -1,76 +1,17 @@
-//! Tests that stored data in an unknown format is refused and left as it is. `links.rs` covers the
-//! messages between nodes.
+//! Tests that stored data in an unknown format is refused and left as it is.
 
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 use weir_policy::access::Tenant;
 use weir_policy::ids::SessionId;
-use weir_protocol::record::{FORMAT_VERSION, journal_to_bytes};
 use weir_runtime::clock::Clock;
 use weir_runtime::ledger::Ledger;
 use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::{Storage, StorageWrite};
 
 use crate::folder::{await_unlocked, reopen};
-use crate::http::client::{get, post_json, request};
-use crate::http::swarm::node::{LONG_LEASE, Node};
-use crate::storage::Redis;
-
-/// Recomputes the checksum of an edited record.
-fn seal(record: &mut [u8]) {
-    let digest = blake3::hash(&[&record[..2], &record[18..]].concat());
-    record[2..18].copy_from_slice(&digest.as_bytes()[..16]);
-}
-
-/// Returns a record as the next version of the format would write it.
-fn future_record() -> Vec<u8> {
-    let mut record = journal_to_bytes(&"unknown layout");
-    record[0] += 1;
-    seal(&mut record);
-    record
-}
-
-#[track_caller]
-fn assert_names_both_formats(error: &str) {
-    let versions = format!("expected {FORMAT_VERSION}, found {}", FORMAT_VERSION + 1);
-    assert!(error.contains(&versions), "{error}");
-}
-
-#[test]
-fn server_marks_its_store_and_refuses_one_of_another_format() {
-    let (redis, folder) = (Redis::start(), tempfile::tempdir().unwrap());
-    let (marker, partial) = (
-        folder.path().join("format"),
-        folder.path().join(format!("{}.new", SessionId::from_bits(1))),
-    );
-    let serve = || {
-        [redis.address(), folder.path().display().to_string()].map(|store| {
-            // PID 0 is not the server's parent, so the server exits as soon as it is listening.
-            let arguments = ["serve", "--port", "0", "--parent", "0", "--store", &store];
-            Command::new(env!("CARGO_BIN_EXE_weir")).args(arguments).output().unwrap()
-        })
-    };
-    let formats = || {
-        [redis.command(&["GET", "weir:format"]), fs::read_to_string(&marker).unwrap()]
-            .map(|text| text.trim().parse::<u8>().unwrap())
-    };
-    serve();
-    assert_eq!(formats(), [FORMAT_VERSION; 2]);
-    let next = (FORMAT_VERSION + 1).to_string();
-    redis.command(&["FLUSHALL"]);
-    redis.command(&["SET", "weir:format", &next]);
-    fs::write(&marker, &next).unwrap();
-    fs::write(&partial, "").unwrap();
-    for output in serve() {
-        assert_eq!(output.status.code(), Some(2));
-        assert_names_both_formats(&String::from_utf8_lossy(&output.stderr));
-    }
-    assert_eq!(formats(), [FORMAT_VERSION + 1; 2]);
-    assert_eq!(redis.command(&["KEYS", "*"]).trim(), "weir:format");
-    assert!(partial.exists());
-}
+use crate::support::http::upgrades::{assert_names_both_formats, future_record};
 
 #[test]
 fn folder_with_sessions_but_no_format_is_refused() {
@@ -91,29 +32,6 @@ fn folder_that_is_recreated_while_in_use_is_marked_again() {
     let write = StorageWrite::Checkpoint { session, epoch: 0, is_persistent: false, record };
     storage.commit(&[write]).unwrap();
     assert!(folder.path().join("format").exists());
-}
-
-#[test]
-fn session_of_another_format_keeps_its_name_and_records() {
-    let redis = Redis::start();
-    let mut node = Node::start(&redis, LONG_LEASE);
-    let body = r#"{"session_id": "grid", "persistent": true, "matrix": [[1]], "vector": [1]}"#;
-    let path = node.open(body);
-    let status = node.get(&path).json();
-    node.kill();
-    let key = Redis::session_key(status["internal_id"].as_str().unwrap()) + ":log";
-    let mut connection = redis::Client::open(redis.address()).unwrap();
-    let log = [(future_record().len() as u64).to_le_bytes().to_vec(), future_record()].concat();
-    redis::cmd("LSET").arg(&key).arg(0).arg(&log).exec(&mut connection).unwrap();
-    node.restart();
-    let deletion = request(node.address, &format!("DELETE {path}"), &[], b"");
-    for response in
-        [deletion, get(node.address, &path), post_json(node.address, "/api/v1/sessions", body)]
-    {
-        assert_eq!(response.status, 503);
-        assert_names_both_formats(&response.text());
-    }
-    assert_eq!(redis::cmd("LINDEX").arg(&key).arg(0).query(&mut connection), Ok(log));
 }
 
 #[test]

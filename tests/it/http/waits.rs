@@ -1,37 +1,20 @@
 //! Waits that expire or are cancelled release their slots and do not keep their session alive.
 
-use std::io::Write;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
-use serde_json::json;
-
-use crate::http::access::{ApiKey, AuthServer, UNLIMITED};
-use crate::http::client::{Response, get, post_json};
-use crate::http::process::Process;
-use crate::http::server::TestServer;
-use crate::http::swarm::certificates::ValidatorDir;
-use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node, eventually};
-use crate::http::websocket::client::Socket;
-use crate::storage::Redis;
+use crate::support::http::access::{ApiKey, AuthServer, UNLIMITED};
+use crate::support::http::client::{Response, get, post_json};
+use crate::support::http::process::Process;
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::IDENTITY;
+use crate::support::http::waits::{await_idle_timeout, send_get};
+use crate::support::wait::eventually;
 
 /// Maximum number of reads that can wait on one session.
 const SLOTS: usize = 256;
 
 fn open(address: SocketAddr) -> String {
     post_json(address, "/api/v1/sessions", IDENTITY).header("location").unwrap().to_owned()
-}
-
-/// Sends a request without reading the response.
-fn send_get(address: SocketAddr, path: &str) -> TcpStream {
-    let mut socket = TcpStream::connect(address).unwrap();
-    write!(socket, "GET {path} HTTP/1.1\r\nhost: {address}\r\n\r\n").unwrap();
-    socket
-}
-
-/// Waits until the session ends by idle timeout. Polling the status does not count as activity.
-fn await_idle_timeout(address: SocketAddr, session: &str) {
-    let has_ended = || get(address, session).json()["end_reason"] == "idle";
-    eventually("the idle session ends", || has_ended().then_some(()));
 }
 
 #[test]
@@ -96,31 +79,4 @@ fn expired_wait_does_not_prevent_the_idle_timeout() {
     let read = get(server.address, &format!("{session}/solution?at_least=1&wait_ms=200")).json();
     assert!(read["settled"] == false && read["end_reason"].is_null(), "{read}");
     await_idle_timeout(server.address, &session);
-}
-
-#[test]
-fn cancelled_certificate_waits_do_not_prevent_the_idle_timeout() {
-    let (redis, validators) = (Redis::start(), ValidatorDir::new(1));
-    let node = Node::start(&redis, &format!("{LONG_LEASE} --max-idle 2s {}", validators.flags(0)));
-    let [by_http, by_socket] = [(); 2].map(|()| {
-        // The update makes the system singular, so no certificate ever arrives.
-        let session = node.open(&IDENTITY.replace("live", "swarm_enabled"));
-        node.add(&session, json!({"matrix_updates": [{"row": 1, "col": 1, "new_value": 0}]}));
-        session
-    });
-    let reader =
-        send_get(node.address, &format!("{by_http}/certificate?at_least=1&wait_ms=300000"));
-    let mut socket = Socket::open(node.address);
-    let id = by_socket.rsplit('/').next();
-    socket.send_json(
-        &json!({"type": "verify", "session_id": id, "certificate": true, "wait_ms": 300_000}),
-    );
-    // A newer session times out while the two waits keep their sessions alive.
-    await_idle_timeout(node.address, &node.open(IDENTITY));
-    for session in [&by_http, &by_socket] {
-        assert_eq!(node.get(session).json()["state"], "live");
-    }
-    drop((reader, socket));
-    await_idle_timeout(node.address, &by_http);
-    await_idle_timeout(node.address, &by_socket);
 }

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use crate::http::client::{get, post_json, request};
-use crate::http::server::TestServer;
-use crate::http::websocket::client::Socket;
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::server::TestServer;
+use crate::support::http::websocket::client::Socket;
 
 const PATH: &str = "/api/v1/sessions/grid";
 

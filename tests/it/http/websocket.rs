@@ -1,37 +1,19 @@
 //! Tests of the WebSocket API: requests and frames over one socket, and conformance to RFC 6455.
 
-pub mod client;
 mod limits;
-mod real_clients;
 
 use std::time::Duration;
 
-use client::{CONTINUE, PING, PONG, Socket, TEXT, masked};
 use serde_json::{Value, json};
 
-use crate::http::client::{get, post_json, request};
-use crate::http::server::TestServer;
 use crate::http::subscribers::await_status;
-use crate::http::systems::{long_running, poisson};
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::{long_running, poisson};
+use crate::support::http::websocket::client::{self, CONTINUE, PING, PONG, Socket, TEXT, masked};
+use crate::support::http::websocket::{live_session, solve_request};
 
 const UNKNOWN_SESSION: &str = "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11";
-
-/// Opens a live session with 36 unknowns and no subscribers, and returns its ID.
-fn live_session(server: &TestServer) -> String {
-    let options = json!({"live": true, "tolerance": 1e-9});
-    let body = poisson(6, "hybrid", options);
-    let opened = post_json(server.address, "/api/v1/sessions", &body);
-    assert_eq!(opened.status, 201);
-    opened.json()["session_id"].as_str().unwrap().to_owned()
-}
-
-/// Converts an HTTP solve request body into a `solve_request` message.
-fn solve_request(body: &str, request_id: Value) -> Value {
-    let mut message: Value = serde_json::from_str(body).unwrap();
-    message["type"] = json!("solve_request");
-    message["request_id"] = request_id;
-    message
-}
 
 fn cost_update(session: &str, index: usize, value: f64) -> Value {
     json!({

@@ -11,7 +11,8 @@ use weir_simulation::runner::{self, RunOutcome};
 use weir_simulation::scenario::Scenario;
 use weir_simulation::trace::TraceEntry;
 
-use super::{BYZANTINE, run};
+use super::run;
+use crate::support::simulation::BYZANTINE;
 
 /// Returns the `BYZANTINE` scenario with `nodes` nodes and explicit faults instead of random ones.
 /// Each `(node, kind)` in `byzantine_faults` lasts for the whole run, and `faults` is the YAML of

@@ -1,79 +1,12 @@
-//! The HTML report of a simulation, as Chromium shows it.
+//! The invariants that the HTML report of a simulation lists.
 
 use std::collections::BTreeSet;
 use std::fs;
 
-use serde_json::{Value, json};
 use weir_policy::invariants::Invariant;
-use weir_simulation::scenario::Scenario;
 
-use super::{CRASH, SCENARIOS, run, weir};
-use crate::http::browser::run_script;
-
-/// Simulates with `options`, expecting the exit code `code`, and returns what the report shows.
-fn report(text: &str, options: &[&str], code: i32) -> Value {
-    let directory = tempfile::tempdir().unwrap();
-    let [scenario, page] =
-        ["s.yaml", "r.html"].map(|it| format!("{}/{it}", directory.path().display()));
-    fs::write(&scenario, text).unwrap();
-    assert_eq!(
-        weir(&[&["simulate", &scenario, "--report", &page], options].concat()).0,
-        Some(code)
-    );
-    let shown = run_script("report.mjs", &[&page]);
-    assert_eq!(shown["problems"], json!([]));
-    shown["reports"][0].clone()
-}
-
-fn contains(value: &Value, text: &str) -> bool {
-    value.to_string().contains(text)
-}
-
-#[test]
-fn byzantine_report_shows_nodes_votes_and_lies() {
-    let text = fs::read_to_string(format!("{SCENARIOS}/protocols/byzantine_validator.yaml"));
-    let hostile =
-        text.unwrap().replace("name: A certificate", "name: </script><img src=x> /*SCRIPT*/");
-    let crash =
-        hostile.replace("faults:\n", "faults:\n  - { at: 2100 ms, kind: crash, duration: 1 s }\n");
-    let shown =
-        report(&(crash + "expect: [{ source: node-0, event: restarted, by: 4 s }]"), &[], 0);
-    assert_eq!(shown["lanes"], json!(["node-0", "node-1 (Byzantine)", "node-2", "node-3"]));
-    for text in ["Owns grid", "Injected fault", "Takeover", "Vote", "Certificate", "Lie"] {
-        assert!(contains(&shown["legend"], text), "{text}: {shown}");
-    }
-    for text in [
-        "<img src=x>",
-        "invariants held",
-        "crash on node-0",
-        "took over grid",
-        "node-1 was Byzantine",
-    ] {
-        assert!(contains(&shown["overview"], text), "{text}: {shown}");
-    }
-    assert!(contains(&shown["invariants"], "quorums-are-valid"), "{shown}");
-    assert!(!contains(&shown["invariants"], "false-reports-are-masked"), "{shown}");
-}
-
-#[test]
-fn report_of_a_seeded_bug_names_the_node_and_shows_the_minimized_run() {
-    let text = fs::read_to_string(format!("{SCENARIOS}/mixed_faults.yaml")).unwrap();
-    let text = text.replace("durability: interval", "durability: sync");
-    let scenario = Scenario::from_yaml(&text).unwrap();
-    let bug = Some(weir_runtime::seeded_bug::SeededBug::AcknowledgesTooEarly);
-    let fails = |seed: &u64| {
-        let outcome = weir_simulation::runner::run_with_bug(&scenario, *seed, bug).unwrap();
-        !outcome.findings.violations.is_empty()
-    };
-    let seed = [22].into_iter().chain(1..=500).find(fails).unwrap().to_string();
-    let shown = report(&text, &["--seed", &seed, "--bug", "acknowledges_too_early"], 1);
-    for text in ["acknowledged-updates-survive", "after node-0 had acknowledged it as durable"] {
-        assert!(contains(&shown["overview"], text), "{text}: {shown}");
-    }
-    assert!(contains(&shown["relevant"], "node-0 → client/"), "{shown}");
-    let minimized = Scenario::from_yaml(shown["scenario"].as_str().unwrap()).unwrap();
-    assert_eq!((minimized.sessions.len(), minimized.faults.len()), (1, 1));
-}
+use super::{CRASH, run};
+use crate::support::simulation::SCENARIOS;
 
 #[test]
 fn every_invariant_is_checked_in_a_shipped_scenario() {

@@ -1,43 +1,13 @@
 //! The latency histograms of simulations: their percentiles, their log format, and merging.
 
-use std::process::Command;
 use std::time::Duration;
 
-use serde_json::Value;
 use weir_protocol::cluster::TimedOperation;
 use weir_runtime::measurement::LatencySample;
-use weir_simulation::details::Detail;
-use weir_simulation::runner;
-use weir_simulation::scenario::Scenario;
 use weir_telemetry::{HistogramError, LatencyHistograms};
 
-use super::{BYZANTINE, SCENARIOS, weir};
-use crate::sweep::sample_or_full;
-
-fn samples(seed: u64) -> Vec<LatencySample> {
-    let scenario = Scenario::from_yaml(BYZANTINE).unwrap();
-    let outcome = runner::run_with_detail(&scenario, seed, None, Detail::Latencies).unwrap();
-    outcome.trace.details().latencies.clone()
-}
-
-/// Returns the latency of every single operation in nanoseconds, in ascending order.
-fn sorted(samples: &[LatencySample], operation: TimedOperation) -> Vec<f64> {
-    let own = samples.iter().filter(|sample| sample.operation == operation);
-    let times = own.flat_map(|it| vec![it.elapsed.as_nanos() as f64; it.count as usize]);
-    let mut times = Vec::from_iter(times);
-    times.sort_by(f64::total_cmp);
-    times
-}
-
-/// Asserts that `found` is the nearest-rank percentile of `times`, to three significant digits.
-fn assert_percentile(times: &[f64], percentile: f64, found: f64) {
-    let rank = percentile / 100.0 * times.len() as f64;
-    let exact = |rank: f64| times[(rank.ceil() as usize).clamp(1, times.len()) - 1];
-    let is_close = |exact: f64| (found - exact).abs() <= exact / 1e3;
-    // Rounding decides the rank if it is an integer.
-    let (below, above) = (exact(rank - 1e-9), exact(rank + 1e-9));
-    assert!(is_close(below) || is_close(above), "p{percentile} is {below}, not {found}");
-}
+use crate::support::simulation::{assert_percentile, samples, sorted};
+use crate::support::sweep::sample_or_full;
 
 #[test]
 fn percentiles_of_all_five_operations_match_the_raw_samples() {
@@ -70,36 +40,6 @@ fn each_objective_is_judged_separately() {
     assert_eq!(verdicts([49, 51, 0]), [false, true, true]);
     assert_eq!(verdicts([98, 0, 2]), [true, false, true]);
     assert_eq!(verdicts([97, 0, 3]), [true, false, false]);
-}
-
-/// Reads a log with HdrHistogramJS. Returns each tag's count and some percentiles.
-pub fn read_with_javascript(log: &str) -> Value {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/monitoring/read_histogram_log.cjs");
-    let output = Command::new("node").args([script, log]).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    serde_json::from_slice(&output.stdout).unwrap()
-}
-
-#[test]
-fn independent_implementation_reads_logs_merged_across_seeds() {
-    let directory = tempfile::tempdir().unwrap();
-    let [first, rest, all] =
-        ["first", "rest", "all"].map(|name| format!("{}/{name}.hlog", directory.path().display()));
-    let scenario = format!("{SCENARIOS}/byzantine.yaml");
-    assert_eq!(weir(&["simulate", &scenario, "--histograms", &first]).0, Some(0));
-    // Two seeds do not inject every kind of fault, so the exit code is 1.
-    let (_, table) = weir(&["simulate", &scenario, "--seeds", "2..3", "--histograms", &rest]);
-    assert!(table.contains("Swarm consensus"), "{table}");
-    assert_eq!(weir(&["report", &first, &rest, "--histograms", &all]).0, Some(0));
-
-    let (read, samples) = (read_with_javascript(&all), [1, 2, 3].map(samples).concat());
-    for operation in TimedOperation::ALL {
-        let (read, times) = (&read[operation.as_str()], sorted(&samples, operation));
-        assert_eq!(read["count"], times.len(), "{operation:?}");
-        for (percentile, found) in read["percentiles"].as_object().unwrap() {
-            assert_percentile(&times, percentile.parse().unwrap(), found.as_f64().unwrap());
-        }
-    }
 }
 
 #[test]

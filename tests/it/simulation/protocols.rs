@@ -10,8 +10,9 @@ use weir_simulation::protocol_trace::{Granularity, Line, lines, to_text};
 use weir_simulation::runner;
 use weir_simulation::scenario::Scenario;
 
-use super::{BYZANTINE, CRASH, SCENARIOS, weir};
-use crate::sweep::sample_or_full;
+use super::CRASH;
+use crate::support::simulation::{BYZANTINE, SCENARIOS, weir};
+use crate::support::sweep::sample_or_full;
 use crate::wire::reference::check_generated_page;
 
 const PROTOCOLS: [&str; 15] = [

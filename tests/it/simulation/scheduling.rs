@@ -13,7 +13,7 @@ use weir_solver::advanced::LinearSystem;
 use weir_solver::{Change, MethodName, Update, gallery};
 use weir_stream::frame_channel::ClientSocket;
 
-use crate::live_sessions::live_session;
+use crate::support::live_sessions::live_session;
 
 fn with_node(test: impl AsyncFnOnce(Node) + 'static) {
     let text = "

@@ -7,8 +7,9 @@ use weir_simulation::minimize::minimize;
 use weir_simulation::runner;
 use weir_simulation::scenario::Scenario;
 
-use super::{BYZANTINE, MEMORY_CORRUPTION, MIXED_FAULTS, SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS};
-use crate::sweep::sample_or_full;
+use super::{MEMORY_CORRUPTION, MIXED_FAULTS, SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS};
+use crate::support::simulation::BYZANTINE;
+use crate::support::sweep::sample_or_full;
 
 /// The bugs that are always minimized: one on a single node, one in a cluster, and one that does
 /// not show in every run.

@@ -14,8 +14,8 @@ use weir_simulation::scenario::Scenario;
 use weir_simulation::trace::TraceEntry;
 
 use super::{SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS, events_of, frames_of, run};
-use crate::live_sessions::live_session;
-use crate::sweep::sample_or_full;
+use crate::support::live_sessions::live_session;
+use crate::support::sweep::sample_or_full;
 
 fn check_sweep(text: &str, seeds: u64) {
     let scenario = Scenario::from_yaml(text).unwrap();

@@ -1,183 +1,16 @@
-//! Contract tests of every `FeedLog` backend.
+//! Tests of the feed logs in memory and in a folder.
 
 use std::path::Path;
-use std::time::Duration;
 
-use weir_policy::access::Tenant;
-use weir_policy::ids::{FeedName, FeedPosition};
-use weir_protocol::feeds::FeedSummary;
 use weir_runtime::clock::Clock;
-use weir_runtime::feed_log::{
-    AppendOutcome, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog, MAX_FEEDS,
-    MAX_TOMBSTONES, NewEntry, Page,
-};
+use weir_runtime::feed_log::FeedLog;
 use weir_runtime::storage::Storage;
 use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::local_feeds::LocalFeeds;
 
 use crate::folder::{await_unlocked, reopen};
-use crate::storage::{HOUR, Redis, open_storage};
-
-const NO_LIMIT: u64 = u64::MAX;
-
-fn feed(tenant: &str, name: &str) -> FeedId {
-    FeedId { tenant: Tenant::new(tenant), name: FeedName::new(name).unwrap() }
-}
-
-fn entry(key: u8, bytes: usize) -> NewEntry {
-    NewEntry { key: key.into(), content_digest: bytes as u64, record: vec![key; bytes] }
-}
-
-fn read_all_after(log: &mut dyn FeedLog, feed: &FeedId, start: FeedPosition) -> Vec<Entry> {
-    let mut all: Vec<Entry> = vec![];
-    loop {
-        let page = log.read(feed, all.last().map_or(start, |it| it.position)).unwrap();
-        if page.entries.is_empty() {
-            return all;
-        }
-        all.extend(page.entries);
-    }
-}
-
-/// Checks the `FeedLog` contract. Every call to `open` must reopen the same log.
-pub fn check_contract(open: impl Fn() -> Box<dyn FeedLog>) {
-    let (mut log, prices) = (open(), feed("a", "prices"));
-    let start = log.append(&prices, vec![], NO_LIMIT).unwrap().head;
-    let entries = vec![entry(1, 5), entry(2, 5), entry(1, 5), entry(2, 6)];
-    let outcomes = log.append(&prices, entries, NO_LIMIT).unwrap().outcomes;
-    drop(log);
-
-    // Entries and idempotency keys survive a restart.
-    let mut log = open();
-    let [first, second]: [Entry; 2] = read_all_after(&mut *log, &prices, start).try_into().unwrap();
-    let (one, two) = (first.position, second.position);
-    assert_eq!((first.previous, second.previous, second.record), (start, one, vec![2; 5]));
-    use AppendOutcome::{Accepted, Conflict, Duplicate};
-    assert_eq!(outcomes, [Accepted(one), Accepted(two), Duplicate(one), Conflict(two)]);
-    assert_eq!(
-        log.append(&prices, vec![entry(2, 5)], NO_LIMIT).unwrap().outcomes,
-        [Duplicate(two)]
-    );
-
-    // Only three entries of 5 MiB are retained, and the reader can detect that earlier ones were
-    // dropped.
-    for key in 3..=7 {
-        log.append(&prices, vec![entry(key, 5 << 20)], NO_LIMIT).unwrap();
-    }
-    let retained = read_all_after(&mut *log, &prices, two);
-    assert_eq!(retained.iter().map(|it| it.record[0]).collect::<Vec<_>>(), [5, 6, 7]);
-    assert!(retained[0].previous > two);
-
-    // If a reader is ahead of the head, the log has lost entries. The head then moves past the
-    // reader, so that no position is reused.
-    let beyond_head = FeedPosition(retained[2].position.0 + 1_000_000_000);
-    let head = log.read(&prices, beyond_head).unwrap().head;
-    log.append(&prices, vec![entry(1, 5)], NO_LIMIT).unwrap();
-    assert!(head > beyond_head);
-    assert_eq!(read_all_after(&mut *log, &prices, beyond_head)[0].previous, head);
-
-    // A deletion survives a restart, and only a reader that was behind sees a gap.
-    let head = log.append(&prices, vec![], NO_LIMIT).unwrap().head;
-    log.delete(&prices).unwrap();
-    log.keep_alive(&prices).unwrap();
-    drop(log);
-    let mut log = open();
-    assert_eq!(log.list(&prices.tenant).unwrap(), []);
-    for after in [start, head] {
-        assert_eq!(log.read(&prices, after).unwrap(), Page { head, entries: vec![] });
-    }
-    let [other, missing] = [feed("z", "prices"), feed("a", "missing")];
-    let other_head = log.append(&other, vec![], NO_LIMIT).unwrap().head;
-    assert_eq!(
-        log.heads(&[missing, prices.clone(), other]).unwrap(),
-        [None, Some(head), Some(other_head)]
-    );
-    // The idempotency key was deleted with the feed.
-    let position = log.append(&prices, vec![entry(1, 5)], NO_LIMIT).unwrap().head;
-    let only = Entry { previous: head, position, record: vec![1; 5] };
-    assert_eq!(read_all_after(&mut *log, &prices, start), [only]);
-    let bytes = 5 + ENTRY_OVERHEAD_BYTES as u64;
-    assert_eq!(
-        log.list(&prices.tenant).unwrap(),
-        [FeedSummary { feed: prices.name, position, bytes }]
-    );
-}
-
-fn check_quota(log: &mut dyn FeedLog) {
-    let [first, second, third] = ["first", "second", "third"].map(|name| feed("quota", name));
-    let max_bytes = 2 * (100 + ENTRY_OVERHEAD_BYTES as u64);
-    let over_quota = Err(FeedError::OverQuota { max_bytes });
-    let head = log.append(&first, vec![entry(1, 100)], max_bytes).unwrap().head;
-    assert_eq!(log.append(&first, vec![entry(2, 1), entry(3, 1)], max_bytes), over_quota);
-    log.append(&second, vec![entry(1, 100)], max_bytes).unwrap();
-    assert_eq!(log.append(&third, vec![entry(1, 1)], max_bytes), over_quota);
-    assert_eq!(log.list(&first.tenant).unwrap().len(), 2);
-    // A retry needs no room, and other tenants have their own limit.
-    let retry = log.append(&first, vec![entry(1, 100)], 0).unwrap();
-    assert_eq!((retry.head, retry.outcomes), (head, vec![AppendOutcome::Duplicate(head)]));
-    log.append(&feed("other", "first"), vec![entry(1, 100)], max_bytes).unwrap();
-    log.delete(&second).unwrap();
-    log.append(&third, vec![entry(1, 100)], max_bytes).unwrap();
-}
-
-fn check_tombstone_limit(log: &mut dyn FeedLog) {
-    let feeds = Vec::from_iter((0..=MAX_TOMBSTONES).map(|it| feed("churn", &format!("{it:03}"))));
-    for feed in &feeds {
-        log.append(feed, vec![], NO_LIMIT).unwrap();
-        log.delete(feed).unwrap();
-    }
-    let heads = log.heads(&feeds).unwrap();
-    assert_eq!((heads[0], heads.iter().flatten().count()), (None, MAX_TOMBSTONES));
-}
-
-fn check_limits(open: impl Fn(Duration) -> Box<dyn FeedLog>) {
-    let mut log = open(HOUR);
-    log.append(&feed("a", "prices"), vec![entry(1, 5)], NO_LIMIT).unwrap();
-    for number in 1..MAX_FEEDS {
-        log.append(&feed("a", &number.to_string()), vec![], NO_LIMIT).unwrap();
-    }
-    let extra = feed("a", "surplus");
-    assert_eq!(log.append(&extra, vec![], NO_LIMIT), Err(FeedError::TooMany(extra.name)));
-    log.append(&feed("b", "prices"), vec![], NO_LIMIT).unwrap();
-    assert_eq!(read_all_after(&mut *log, &feed("b", "prices"), FeedPosition(0)), []);
-    check_quota(&mut *log);
-    check_tombstone_limit(&mut *log);
-
-    // Expired feeds do not count toward the limit.
-    let mut log = open(Duration::ZERO);
-    for number in 0..=MAX_FEEDS {
-        log.append(&feed("c", &number.to_string()), vec![], NO_LIMIT).unwrap();
-    }
-}
-
-#[test]
-fn redis_satisfies_feed_log_contract() {
-    let redis = Redis::start();
-    let storage = open_storage(&redis, 1, 1);
-    check_contract(|| storage.feeds(&Clock::system(), HOUR).unwrap());
-    check_limits(|time_to_live| storage.feeds(&Clock::system(), time_to_live).unwrap());
-}
-
-#[test]
-fn full_redis_rejects_only_new_entries() {
-    let redis = Redis::start();
-    let mut log = open_storage(&redis, 1, 1).feeds(&Clock::system(), HOUR).unwrap();
-    let [prices, lost] = [feed("a", "prices"), feed("a", "lost")];
-    let head = log.append(&prices, vec![entry(1, 5)], NO_LIMIT).unwrap().head;
-    redis.command(&["CONFIG", "SET", "maxmemory", "1"]);
-    assert_eq!(log.append(&prices, vec![entry(2, 5)], NO_LIMIT), Err(FeedError::Full));
-    assert_eq!(log.append(&lost, vec![], NO_LIMIT), Err(FeedError::Full));
-    let retry = log.append(&prices, vec![entry(1, 5)], NO_LIMIT).unwrap();
-    assert_eq!(retry.outcomes, [AppendOutcome::Duplicate(head)]);
-    log.keep_alive(&prices).unwrap();
-    assert_eq!(read_all_after(&mut *log, &prices, FeedPosition(0)).len(), 1);
-    assert!(log.read(&lost, head).unwrap().head > head);
-    log.delete(&lost).unwrap();
-    assert_eq!(log.list(&prices.tenant).unwrap().len(), 1);
-    log.delete(&prices).unwrap();
-    assert_eq!(log.heads(&[prices]).unwrap(), [Some(head)]);
-    assert_eq!(redis.command(&["KEYS", "weir:feeds:*:*"]).trim(), "");
-}
+use crate::support::storage::HOUR;
+use crate::support::storage::feeds::{NO_LIMIT, check_feed_contract, check_limits, entry, feed};
 
 #[test]
 fn deleting_a_feed_frees_its_file() {
@@ -203,7 +36,7 @@ fn reopen_feeds(folder: &Path) -> Box<dyn FeedLog> {
 #[test]
 fn folder_satisfies_feed_log_contract() {
     let directory = tempfile::tempdir().unwrap();
-    check_contract(|| reopen_feeds(directory.path()));
+    check_feed_contract(|| reopen_feeds(directory.path()));
 }
 
 #[test]

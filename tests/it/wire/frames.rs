@@ -24,16 +24,15 @@ use weir_protocol::timestamp::Timestamp;
 use weir_protocol::verification::VerificationResult;
 use weir_protocol::warning::Warning;
 use weir_protocol::watch::WatchedOutputs;
-use weir_solver::advanced::Claim;
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Correction, LinearSystem, MatrixArrays, RowProbe, Strategy};
+use weir_solver::advanced::{Claim, Correction, LinearSystem, MatrixArrays, RowProbe, Strategy};
 use weir_solver::{
     Accuracy, BoundKind, ErrorBound, Freedom, MethodName, OutputValue, PreconditionerName,
     Undetermined,
 };
 use weir_swarm::message::{CallId, Message, Response};
 
-use crate::http::contract::check_frame;
+use crate::support::http::contract::check_frame;
 
 pub fn frame(sequence: u64, body: FrameBody) -> Frame {
     Frame {

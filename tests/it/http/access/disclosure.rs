@@ -2,12 +2,8 @@
 
 use serde_json::json;
 
-use crate::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
-use crate::http::client::{get, request};
-use crate::http::process::Process;
-use crate::http::swarm::node::IDENTITY;
-use crate::http::websocket::client::upgrade;
-use crate::storage::Redis;
+use crate::support::http::access::{ApiKey, AuthServer, UNLIMITED};
+use crate::support::http::websocket::client::upgrade;
 
 #[test]
 fn rejected_update_reveals_current_values_only_with_the_read_permission() {
@@ -41,7 +37,7 @@ fn rejected_update_suggests_names_only_with_the_read_permission() {
     let owner = ApiKey::new("owner", "grid", "solve, change");
     let meter = ApiKey::new("meter", "grid", "change");
     let server = AuthServer::start(&[&owner, &meter], UNLIMITED);
-    let system = crate::http::networks::grid().to_string();
+    let system = crate::support::http::networks::grid().to_string();
     let opened = server.request("POST /api/v1/sessions", Some(&owner.header()), &system).json();
     let costs = json!({ "indices": ["nort"], "values": [1] });
     let update = json!({ "session_id": opened["session_id"], "delta_costs": costs }).to_string();
@@ -51,27 +47,4 @@ fn rejected_update_suggests_names_only_with_the_read_permission() {
         assert!(response.contains("unknown-name"), "{response}");
         assert_eq!(response.contains("north"), is_revealed, "{response}");
     }
-}
-
-#[test]
-fn link_holder_sees_no_node_addresses() {
-    const KEY: &str = "weir_key-of-the-operator";
-    let redis = Redis::start();
-    let prelude = format!("export WEIR_KEY={KEY}");
-    let node = Process::start_with_shell_prelude(&prelude, &["--store", &redis.address()]);
-    let header = format!("Bearer {KEY}");
-    let headers = [("authorization", header.as_str()), ("content-type", "application/json")];
-    let opened = request(node.address, "POST /api/v1/sessions", &headers, IDENTITY.as_bytes());
-    let session = format!("/api/v1/sessions/{}", opened.json()["session_id"].as_str().unwrap());
-    let with_key = |line: &str| request(node.address, line, &headers[..1], b"");
-    let link = with_key(&format!("POST {session}/link")).json();
-    let with_link =
-        |path: &str| get(node.address, &format!("{path}?link={}", link["link"].as_str().unwrap()));
-    let address = node.address.to_string();
-    for path in ["/api/v1/swarm", &session] {
-        assert!(with_key(&format!("GET {path}")).text().contains(&address), "{path}");
-        assert!(!with_link(path).text().contains(&address), "{path}");
-    }
-    assert_eq!(with_link(&session).status, 200);
-    assert_eq!(problem_code(&with_link("/api/v1/swarm").json()), "insufficient-permissions");
 }

@@ -6,10 +6,10 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::http::access::{ApiKey, UNLIMITED, access_yaml};
-use crate::http::client::request;
-use crate::http::process::Process;
-use crate::http::systems::poisson;
+use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml};
+use crate::support::http::client::request;
+use crate::support::http::process::Process;
+use crate::support::http::systems::poisson;
 
 #[test]
 fn public_address_requires_access_config() {

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use weir_protocol::backup::from_export;
 
-use super::{command, list};
-use crate::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};
-use crate::http::client::{Response, request};
-use crate::http::process::Process;
+use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};
+use crate::support::http::backup::{command, list};
+use crate::support::http::client::{Response, request};
+use crate::support::http::process::Process;
 
 const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/http/backup/version-1.weir");
 const REQUESTS: &str = include_str!("version-1.json");

@@ -6,17 +6,14 @@ use std::{fs, thread};
 
 use serde_json::{Value, json};
 
-use super::{GRID, command, create, import, listed_names, read, run, session_count, update};
-use crate::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};
-use crate::http::client::{get, post_json, request};
-use crate::http::process::Process;
-use crate::http::server::TestServer;
-use crate::http::swarm::node::{IDENTITY, Node, eventually};
-use crate::http::swarm::proxy::PartitionMode;
-use crate::storage::Redis;
-
-/// A new node delays backups for one lease, so this one is as short as a busy machine allows.
-const LEASE: &str = "--lease 2s";
+use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml};
+use crate::support::http::backup::{
+    command, create, delete, import, listed_names, read, run, session_count,
+};
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::process::Process;
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::IDENTITY;
 
 /// Returns the request for a live session whose `x` equals `b`, and takes over 100 kB to store.
 fn large_identity(name: &str) -> String {
@@ -26,10 +23,6 @@ fn large_identity(name: &str) -> String {
     let matrix = json!({"rows": ones.len(), "cols": ones.len(), "data": data});
     json!({"session_id": name, "matrix": matrix, "vector": ones, "options": {"live": true}})
         .to_string()
-}
-
-fn delete(server: SocketAddr, session: &str) -> u16 {
-    request(server, &format!("DELETE /api/v1/sessions/{session}"), &[], b"").status
 }
 
 #[test]
@@ -64,23 +57,6 @@ fn imported_session_survives_an_immediate_crash() {
 }
 
 #[test]
-fn import_that_spills_over_fails_if_redis_rejects_it() {
-    let source = TestServer::start();
-    let session = create(source.address, "", IDENTITY);
-    let export = read(source.address, &format!("/{session}/export")).bytes();
-    let redis = Redis::start();
-    let owner = Node::start(&redis, "--lease 10s");
-    let relay = Node::start(&redis, "--lease 10s --max-sessions 0");
-    relay.await_nodes(2);
-    // Only the records of sessions are lists.
-    assert_eq!(redis.command(&["ACL", "SETUSER", "default", "-rpush"]), "OK\n");
-    for server in [relay.address, owner.address] {
-        assert_eq!(problem_code(&import(server, "", &export).json()), "store-unavailable");
-        assert_eq!(session_count(server), 0);
-    }
-}
-
-#[test]
 fn backup_has_the_sessions_that_exceed_their_tenants_quota() {
     let admin = ApiKey::new("user", "default", "admin");
     let dir = tempfile::tempdir().unwrap();
@@ -99,152 +75,6 @@ fn backup_has_the_sessions_that_exceed_their_tenants_quota() {
     let output = backup.env("WEIR_KEY", &admin.secret).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     assert_eq!(listed_names(&file), ["default/first", "default/second"]);
-}
-
-#[test]
-fn stored_session_is_exported_with_its_updates_and_feeds_by_a_full_cluster() {
-    let redis = Redis::start();
-    let mut owner = Node::start(&redis, &format!("{LEASE} --durability sync"));
-    let full = Node::start(&redis, &format!("{LEASE} --max-sessions 0"));
-    let session = create(owner.address, "?session_id=pump&feeds=prices", IDENTITY);
-    owner.add("/api/v1/sessions/pump", json!({}));
-    owner.drain();
-    // The session must skip the second update, whose index is out of range.
-    for (index, value) in [(0, 10), (7, 100), (1, 1_000)] {
-        let delta = json!({"indices": [index], "values": [value]});
-        update(full.address, &json!({"feed": "prices", "delta_costs": delta}));
-    }
-    let epoch = || redis.command(&["HGET", &Redis::session_key(&session), "epoch"]);
-    let before = epoch();
-    let export = read(full.address, "/pump/export").bytes();
-    assert_eq!(epoch(), before);
-    let target = TestServer::start();
-    assert_eq!(import(target.address, "", &export).status, 201);
-    let solution = read(target.address, "/pump/solution?settled=1").json();
-    assert_eq!(solution["x"], json!([11.0, 1_001.0]));
-}
-
-#[test]
-fn stored_network_is_exported_with_the_nodes_that_its_feed_has_added() {
-    let redis = Redis::start();
-    let mut owner = Node::start(&redis, &format!("{LEASE} --durability sync"));
-    let full = Node::start(&redis, &format!("{LEASE} --max-sessions 0"));
-    let network = crate::http::networks::grid().to_string();
-    create(owner.address, "?session_id=grid&feeds=topology", &network);
-    owner.drain();
-    let edges = json!({"from": ["new"], "to": ["north"], "weight": [1]});
-    update(full.address, &json!({"feed": "topology", "add_nodes": ["new"], "add_edges": edges}));
-    let export = read(full.address, "/grid/export").text();
-    let session: Value = serde_json::from_str(export.lines().nth(1).unwrap()).unwrap();
-    assert!(session["network"]["labels"].as_array().unwrap().contains(&json!("new")));
-}
-
-#[test]
-fn stored_session_whose_name_has_been_taken_is_exported_under_another() {
-    let redis = Redis::start();
-    let mut owner = Node::start(&redis, &format!("{LEASE} --durability sync"));
-    let earlier = create(owner.address, "?session_id=pump", IDENTITY);
-    owner.drain();
-    // Without the leases, no node takes the session over.
-    redis.command(&["DEL", "weir:{nodes}", redis.command(&["KEYS", "weir:names:*"]).trim()]);
-    let other = Node::start(&redis, LEASE);
-    let later = create(other.address, "?session_id=pump", IDENTITY);
-    let exported_name = |session: &str| {
-        let export = read(other.address, &format!("/{session}/export")).text();
-        serde_json::from_str::<Value>(export.lines().nth(1).unwrap()).unwrap()["name"].clone()
-    };
-    assert_eq!(exported_name(&later), "pump");
-    assert_eq!(exported_name(&earlier), format!("displaced-{earlier}"));
-}
-
-/// Flips a bit in the last record of a session.
-fn damage(redis: &Redis, session: &str) {
-    let key = Redis::session_key(session) + ":log";
-    let mut connection = redis::Client::open(redis.address()).unwrap();
-    let mut part: Vec<u8> = redis::cmd("LINDEX").arg(&key).arg(-1).query(&mut connection).unwrap();
-    *part.last_mut().unwrap() ^= 1;
-    redis::cmd("LSET").arg(&key).arg(-1).arg(part).exec(&mut connection).unwrap();
-}
-
-#[test]
-fn backup_names_the_unreadable_sessions_in_redis_and_succeeds_once_they_are_deleted() {
-    let redis = Redis::start();
-    let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("backup");
-    let mut owner = Node::start(&redis, &format!("{LEASE} --durability sync"));
-    create(owner.address, "?session_id=intact", IDENTITY);
-    let export = read(owner.address, "/intact/export").bytes();
-    let foreign = import(owner.address, "?tenant=heat", &export).json();
-    let foreign = foreign["internal_id"].as_str().unwrap();
-    let named = create(owner.address, "", GRID);
-    let unnamed = create(owner.address, "", IDENTITY);
-    owner.kill();
-    for session in [foreign, &named, &unnamed] {
-        damage(&redis, session);
-    }
-    let node = Node::start(&redis, LEASE);
-    let errors = run("backup", &file, node.address, 1);
-    // The first deletion finds its session unreadable, or this read does.
-    assert_eq!(node.get("/api/v1/sessions/grid").status, 404);
-    for session in [&unnamed, "grid", "intact?tenant=heat"] {
-        assert_eq!(delete(node.address, session), 204, "{session}");
-    }
-    for name in ["heat/intact", "default/grid", &unnamed] {
-        assert!(errors.contains(name), "{errors}");
-    }
-    run("backup", &file, node.address, 0);
-    assert_eq!(listed_names(&file), ["default/intact"]);
-    assert_eq!(node.get("/health").json()["status"], "ok");
-}
-
-/// Runs a backup that must fail and name the `lost` sessions, deletes them, and runs another.
-fn assert_backup_needs_deletion_of(lost: &[String], server: SocketAddr) {
-    let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("backup");
-    // A read finds that the session is gone, which must not remove it from the next backup.
-    assert_eq!(get(server, &format!("/api/v1/sessions/{}/solution", lost[0])).status, 404);
-    let errors = run("backup", &file, server, 1);
-    for session in lost {
-        assert!(errors.contains(session), "{errors}");
-        assert_eq!(delete(server, session), 204);
-        assert_eq!(delete(server, session), 404);
-    }
-    run("backup", &file, server, 0);
-    assert_eq!(listed_names(&file), ["default/intact"]);
-}
-
-#[test]
-fn backup_fails_if_redis_has_lost_the_logs_of_a_failed_node() {
-    let redis = Redis::start();
-    let mut owner = Node::start(&redis, &format!("{LEASE} --durability sync"));
-    create(owner.address, "?session_id=intact", IDENTITY);
-    let lost = [GRID, IDENTITY].map(|request| create(owner.address, "", request));
-    owner.add(&format!("/api/v1/sessions/{}", lost[1]), json!({}));
-    owner.kill();
-    let [missing, truncated] = lost.each_ref().map(|session| Redis::session_key(session) + ":log");
-    redis.command(&["DEL", &missing]);
-    redis.command(&["LTRIM", &truncated, "0", "-2"]);
-    let node = Node::start(&redis, LEASE);
-    assert_backup_needs_deletion_of(&lost, node.address);
-}
-
-#[test]
-fn backup_fails_if_redis_is_erased_while_sessions_are_evicted() {
-    let redis = Redis::start();
-    let flags = format!("{LEASE} --durability sync --max-sessions 1 --evictable-after 100ms");
-    let owner = Node::start(&redis, &flags);
-    let other = Node::start(&redis, &format!("{LEASE} --max-sessions 0"));
-    let [first, second, intact] = ["first", "second", "intact"].map(|name| {
-        eventually("the previous session can be evicted", || {
-            let path = format!("/api/v1/sessions?session_id={name}");
-            let created = post_json(owner.address, &path, IDENTITY).json();
-            Some(created["internal_id"].as_str()?.to_owned())
-        })
-    });
-    redis.command(&["FLUSHALL"]);
-    let log = Redis::session_key(&intact) + ":log";
-    eventually("Redis is repaired", || (redis.command(&["EXISTS", &log]) == "1\n").then_some(()));
-    assert_backup_needs_deletion_of(&[first, second], other.address);
 }
 
 #[test]
@@ -323,18 +153,4 @@ fn name_that_is_created_again_during_a_backup_is_in_it() {
 #[test]
 fn backup_fails_if_a_name_is_replaced_before_every_export() {
     assert_eq!(back_up_while_replacing(usize::MAX), None);
-}
-
-#[test]
-fn manifest_fails_while_a_node_cannot_list_its_sessions() {
-    let redis = Redis::start();
-    let node = Node::start(&redis, LEASE);
-    let other = Node::start(&redis, LEASE);
-    node.await_nodes(2);
-    other.partition_from(&node, PartitionMode::Disconnect);
-    let manifest = eventually("the store is known to be complete", || {
-        let manifest = get(node.address, "/api/v1/backup-manifest").json();
-        Some(manifest).filter(|manifest| problem_code(manifest) != "store-unavailable")
-    });
-    assert_eq!(problem_code(&manifest), "owner-unreachable");
 }

@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Output, Stdio};
 
-use super::{GRID, command, create, session_count};
-use crate::http::process::Process;
-use crate::http::server::TestServer;
-use crate::http::swarm::node::IDENTITY;
+use crate::support::http::backup::{GRID, command, create, session_count};
+use crate::support::http::process::Process;
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::IDENTITY;
 
 fn back_up(server: SocketAddr) -> Output {
     let dir = tempfile::tempdir().unwrap();

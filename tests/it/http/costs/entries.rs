@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use super::live::{Oracle, costs_path, dominant_system, open};
 use super::{UNKNOWN_SESSION, pointers, post_rejected};
-use crate::http::client::post_json;
-use crate::http::server::TestServer;
 use crate::support::dense_solution;
+use crate::support::http::client::post_json;
+use crate::support::http::costs::{Oracle, costs_path, dominant_system, open};
+use crate::support::http::server::TestServer;
 
 fn query_entries(address: SocketAddr, session: &str, fields: Value) -> Value {
     let mut body = json!({"session_id": session});

@@ -1,14 +1,13 @@
 //! Tests updates to live sessions against an independent dense solve of the updated system.
 
 use serde_json::{Value, json};
-use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
 use super::{pointers, post_rejected};
-use crate::http::client::{get, post_json, request};
-use crate::http::owner::without_durability;
-use crate::http::server::TestServer;
-use crate::support::{dense_solution, to_dense};
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::costs::{Oracle, costs_path, dominant_system, open, settled_solution};
+use crate::support::http::owner::without_durability;
+use crate::support::http::server::TestServer;
 
 /// The example update from section 2.2 of the specification, verbatim.
 const SPEC_UPDATE_EXAMPLE: &str = r#"{
@@ -31,78 +30,10 @@ const SPEC_UPDATE_EXAMPLE: &str = r#"{
 "propagation_depth": 3
 }"#;
 
-/// A dense copy of a session's system. Tests apply the same updates to it and solve it by Gaussian
-/// elimination.
-pub struct Oracle {
-    pub dense: Vec<Vec<f64>>,
-    pub b: Vec<f64>,
-}
-
-impl Oracle {
-    pub fn new(system: &LinearSystem) -> Self {
-        Self { dense: to_dense(system), b: system.b().to_vec() }
-    }
-
-    /// Waits until the session has settled at `version`, and compares its `x` with the dense
-    /// solution.
-    pub fn check(&self, server: &TestServer, session: &str, version: u64) {
-        let expected = dense_solution(&self.dense, &self.b).expect("the system is nonsingular");
-        let x = settled_solution(server, session, version);
-        let max_norm = expected.iter().fold(0.0f64, |max_norm, x| max_norm.max(x.abs()));
-        for (row, (found, expected)) in x.iter().zip(&expected).enumerate() {
-            assert!(
-                (found - expected).abs() <= 1e-7 * max_norm,
-                "row {row}: expected {expected}, found {found}"
-            );
-        }
-    }
-}
-
-/// Opens a live session and returns its ID.
-pub fn open(server: &TestServer, system: &LinearSystem) -> String {
-    open_with(server, system, json!({"live": true, "tolerance": 1e-10}))
-}
-
-pub fn open_with(server: &TestServer, system: &LinearSystem, options: Value) -> String {
-    let (mut rows, mut cols, mut values) = (vec![], vec![], vec![]);
-    for row in 0..system.order() {
-        let (found_cols, found_values) = system.rows().row(row);
-        rows.extend(found_cols.iter().map(|_| row));
-        cols.extend_from_slice(found_cols);
-        values.extend_from_slice(found_values);
-    }
-    let data = json!({"values": values, "row_indices": rows, "col_indices": cols});
-    let body = json!({
-        "matrix": {"rows": system.order(), "cols": system.order(), "data": data},
-        "vector": system.b(),
-        "options": options,
-    });
-    let created = post_json(server.address, "/api/v1/sessions", &body.to_string());
-    assert_eq!(created.status, 201);
-    created.json()["session_id"].as_str().unwrap().to_owned()
-}
-
-/// Waits until the session has settled and returns `x`. Asserts that the system is at exactly
-/// `version`.
-pub fn settled_solution(server: &TestServer, session: &str, version: u64) -> Vec<f64> {
-    let path = format!("/api/v1/sessions/{session}/solution?at_least={version}");
-    let state = get(server.address, &path).json();
-    assert_eq!((&state["settled"], &state["system_version"]), (&json!(true), &json!(version)));
-    serde_json::from_value(state["x"].clone()).unwrap()
-}
-
-pub fn costs_path(session: &str) -> String {
-    format!("/api/v1/sessions/{session}/costs")
-}
-
 fn post_update(server: &TestServer, session: &str, update: &Value) -> Value {
     let response = post_json(server.address, &costs_path(session), &update.to_string());
     assert_eq!(response.status, 200);
     response.json()
-}
-
-pub fn dominant_system(order: usize) -> LinearSystem {
-    gallery::diagonally_dominant(order, 5 * order, 3).unwrap()
 }
 
 #[test]

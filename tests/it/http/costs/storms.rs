@@ -1,31 +1,20 @@
 //! Tests NDJSON update streams: high volume, slow readers and client disconnects.
 
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::live::{Oracle, costs_path, dominant_system, open};
-use crate::http::client::{Response, get, request};
-use crate::http::server::TestServer;
+use crate::support::http::client::{Response, get, request};
+use crate::support::http::costs::{Oracle, costs_path, dominant_system, line, open};
+use crate::support::http::server::TestServer;
 
 const NDJSON_HEADERS: [(&str, &str); 1] = [("content-type", "application/x-ndjson")];
 
 /// Selects the OpenAPI operation that validates responses to [`start_chunked_request`], for any
 /// session.
 const POST_COSTS: &str = "POST /api/v1/swarm/costs";
-
-/// Returns an NDJSON line with a keyed update that adds `value` to `b[row]`.
-fn line(row: usize, value: f64, sequence: u64) -> String {
-    let update = json!({
-        "delta_costs": {"indices": [row], "values": [value]},
-        "source_node": "storm",
-        "sequence": sequence,
-    });
-    format!("{update}\n")
-}
 
 /// Sends the headers of a chunked NDJSON request. The caller writes the body to the returned
 /// socket.
@@ -43,54 +32,6 @@ fn start_chunked_request(server: &TestServer, path: &str) -> TcpStream {
 
 fn chunk(text: &str) -> String {
     format!("{:x}\r\n{text}\r\n", text.len())
-}
-
-#[test]
-fn ten_thousand_lines_from_curl_are_acknowledged_in_order() {
-    let server = TestServer::start();
-    let system = dominant_system(50);
-    let mut oracle = Oracle::new(&system);
-    let session = open(&server, &system);
-    let mut curl = Command::new("curl")
-        .args(["--silent", "--show-error", "--no-buffer", "-T", ".", "-X", "POST"])
-        .args(["-H", "content-type: application/x-ndjson", &server.url(&costs_path(&session))])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("cannot run curl; check that it is installed");
-    let mut stdin = curl.stdin.take().unwrap();
-    let mut acks = BufReader::new(curl.stdout.take().unwrap()).lines();
-    // The first line is acknowledged while the request is still open: with `-T .`, curl reads the
-    // response while it waits for input.
-    stdin.write_all(line(0, 1.0, 1).as_bytes()).unwrap();
-    stdin.flush().unwrap();
-    let first: Value = serde_json::from_str(&acks.next().unwrap().unwrap()).unwrap();
-    assert_eq!((&first["line"], &first["status"]), (&json!(1), &json!("accepted")));
-    oracle.b[0] += 1.0;
-    let mut rest = String::new();
-    for number in 2..=10_000u64 {
-        let row = number as usize % 50;
-        rest += &line(row, 0.001, number);
-        oracle.b[row] += 0.001;
-    }
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "curl's output is read while its input is written"
-    )]
-    let writer = std::thread::spawn(move || stdin.write_all(rest.as_bytes()).unwrap());
-    let acks: Vec<Value> = acks.map(|ack| serde_json::from_str(&ack.unwrap()).unwrap()).collect();
-    writer.join().unwrap();
-    assert!(curl.wait().unwrap().success());
-    assert_eq!(acks.len(), 10_000);
-    for (ack, number) in acks.iter().zip(2..=10_000u64) {
-        assert_eq!(ack["line"], number, "{ack}");
-        assert_eq!(ack["sequence"], number, "{ack}");
-        assert_eq!(ack["status"], "accepted", "{ack}");
-        assert_eq!(ack["system_version"], number, "{ack}");
-    }
-    let end = json!({"type": "end", "accepted": 10_000, "duplicates": 0, "rejected": 0});
-    assert_eq!(acks.last().unwrap(), &end);
-    oracle.check(&server, &session, 10_000);
 }
 
 #[test]

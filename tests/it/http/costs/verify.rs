@@ -4,10 +4,12 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use super::live::{Oracle, costs_path, dominant_system, open, open_with, settled_solution};
 use super::{UNKNOWN_SESSION, pointers, post_rejected};
-use crate::http::client::{get, post_json};
-use crate::http::server::TestServer;
+use crate::support::http::client::{get, post_json};
+use crate::support::http::costs::{
+    Oracle, costs_path, dominant_system, open, open_with, settled_solution,
+};
+use crate::support::http::server::TestServer;
 
 const PATH: &str = "/api/v1/verify";
 

@@ -7,11 +7,11 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::{JsonLines, SOLVE, WEIR, small_system};
-use crate::http::client::get;
-use crate::http::server::TestServer;
-use crate::http::swarm::node::eventually;
-use crate::http::systems::poisson;
+use crate::support::http::client::get;
+use crate::support::http::mcp::{JsonLines, SOLVE, WEIR, small_system};
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::poisson;
+use crate::support::wait::eventually;
 
 pub(super) fn call(id: u64, name: &str, arguments: Value) -> Value {
     let params = json!({ "name": name, "arguments": arguments, "_meta": { "progressToken": id } });

@@ -6,9 +6,9 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::json;
 
-use super::SOLVE;
 use super::cancellation::{Wire, call};
-use crate::http::process::peak_bytes;
+use crate::support::http::mcp::SOLVE;
+use crate::support::http::process::peak_bytes;
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(vec![], Compression::fast());

@@ -4,20 +4,12 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
 use rustix::process::Signal;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{ADD_ONE, Scrape, await_metric, log_lines, open, start};
-use crate::http::access::{ApiKey, UNLIMITED, access_yaml};
-use crate::http::client::{get, post_json, request};
-use crate::http::names::{create, persistent};
-use crate::http::swarm::node::{IDENTITY, LONG_LEASE, Node};
-use crate::storage::Redis;
-
-/// Reads up to the next line of `event`, and returns the values of its `fields`.
-fn next(lines: &mut impl Iterator<Item = Value>, event: &str, fields: &[&str]) -> Value {
-    let line = lines.find(|line| line["event"] == event).unwrap_or_else(|| panic!("no {event}"));
-    fields.iter().map(|field| line[field].clone()).collect()
-}
+use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml};
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::monitoring::{ADD_ONE, Scrape, log_lines, next, open, start};
+use crate::support::http::systems::IDENTITY;
 
 #[test]
 fn lifecycle_and_denials_have_their_session_tenant_and_request() {
@@ -109,25 +101,6 @@ fn unread_log_blocks_no_client_and_its_losses_are_counted() {
 }
 
 #[test]
-fn expired_lease_and_lost_session_are_logged() {
-    let mut redis = Redis::start();
-    let flags = "--durability sync --lease 1s --max-idle 100ms --log-format json";
-    let [mut owner, other] = [(); 2].map(|()| Node::start(&redis, flags));
-    [&owner, &other].into_iter().for_each(|node| drop(node.await_nodes(2)));
-    let mut lines = log_lines(&mut owner.process);
-    owner.retry_on_503(|| create(owner.address, "grid", 0, persistent()));
-    assert_eq!(next(&mut lines, "session_evicted", &["session"]), json!(["grid"]));
-    await_metric(owner.address, r#"weir_sessions{state="evicted"}"#, 1.0);
-    redis.kill();
-    redis.wipe_data();
-    assert_eq!(next(&mut lines, "lease_expired", &["node"]), json!([owner.advertised]));
-    redis.restart();
-    let lost = next(&mut lines, "session_lost", &["level", "session", "tenant"]);
-    assert_eq!(lost, json!(["ERROR", "grid", "default"]));
-    assert_eq!(Scrape::of(owner.address).sum("weir_sessions_lost_total"), 1.0);
-}
-
-#[test]
 fn garbage_from_a_stranger_is_not_logged() {
     let mut server = start("--log-level warn", &[]);
     let log = server.stderr();
@@ -136,24 +109,4 @@ fn garbage_from_a_stranger_is_not_logged() {
     assert!(BufReader::new(socket).lines().next().unwrap().unwrap().contains("400"));
     server.signal(Signal::TERM);
     assert_eq!(Vec::from_iter(log.lines().map(Result::unwrap)), [""; 0]);
-}
-
-mod heavy {
-    use super::*;
-
-    #[test]
-    fn store_outage_and_takeover_are_logged() {
-        let (mut redis, flags) = (Redis::start(), format!("{LONG_LEASE} --log-format json"));
-        let [mut owner, mut other] = [(); 2].map(|()| Node::start(&redis, &flags));
-        other.await_nodes(2);
-        let (mut lines, session) = (log_lines(&mut other.process), open(owner.address, "grid"));
-        owner.drain();
-        other.solution(&session);
-        assert_eq!(next(&mut lines, "session_taken_over", &["session"]), json!(["grid"]));
-        assert_eq!(Scrape::of(other.address).sum("weir_takeovers_total"), 1.0);
-        redis.kill();
-        assert_eq!(next(&mut lines, "store_failing", &["level"]), json!(["ERROR"]));
-        redis.restart();
-        assert_eq!(next(&mut lines, "store_recovered", &["level"]), json!(["INFO"]));
-    }
 }

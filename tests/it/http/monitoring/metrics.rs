@@ -1,72 +1,18 @@
 //! Compares the metrics of one server with its clients' own counts.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::TcpStream;
 use std::process::Command;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{ADD_ONE, Scrape, await_metric, check_with_promtool, open, send_lines, start};
-use crate::http::access::{ApiKey, AuthServer, problem_code};
-use crate::http::client::{get, post_json, request};
-use crate::http::swarm::node::eventually;
-use crate::http::systems::{long_running, poisson};
-use crate::http::websocket::client::{Socket, upgrade};
-use crate::sweep::sample_or_full;
-
-/// Returns update `number` of a series in which some are retries and some are invalid.
-fn mixed_update(number: u64) -> Value {
-    let (sequence, index) = match number % 20 {
-        7 => (number - 1, 0),
-        13 => (number, 99),
-        17 => return json!({ "delta_costs": "none" }),
-        _ => (number, 0),
-    };
-    let costs = json!({ "indices": [index], "values": [1] });
-    json!({ "source_node": "meter", "sequence": sequence, "delta_costs": costs })
-}
-
-#[test]
-fn counters_equal_the_acknowledgements_of_100_000_updates_over_every_transport() {
-    let server = start("", &[]);
-    let (address, session) = (server.address, open(server.address, "grid"));
-    let (mut updates, mut replies) = ((1..=100_000).map(mixed_update), vec![]);
-    let post = |body: Value| post_json(address, &format!("{session}/costs"), &body.to_string());
-    replies.extend(updates.by_ref().take(200).map(|update| post(update).json()));
-    let mut socket = Socket::open(address);
-    for mut update in updates.by_ref().take(200) {
-        (update["type"], update["session_id"]) = (json!("cost_update"), json!("grid"));
-        socket.send_json(&update);
-        replies.push(socket.json());
-    }
-    let array = post(updates.by_ref().take(9_600).collect()).json();
-    replies.extend(array["results"].as_array().unwrap().clone());
-    for lines in Vec::from_iter(updates.map(|update| update.to_string())).chunks(1_000) {
-        replies.extend(send_lines(address, &session, lines));
-    }
-
-    let mut expected = BTreeMap::<String, f64>::new();
-    for reply in &replies {
-        let problem = if reply["status"].is_number() { reply } else { &reply["problem"] };
-        let series = match reply["status"].as_str() {
-            Some(status @ ("accepted" | "duplicate")) => format!("weir_updates_{status}_total"),
-            _ if problem.is_null() => panic!("{reply}"),
-            _ => format!("weir_updates_rejected_total{{reason=\"{}\"}}", problem_code(problem)),
-        };
-        *expected.entry(series).or_default() += 1.0;
-    }
-    assert_eq!((replies.len(), expected["weir_updates_accepted_total"]), (100_000, 85_000.0));
-    await_metric(address, "weir_update_settle_duration_seconds_count", 85_000.0);
-    let scrape = Scrape::of(address);
-    expected.iter().for_each(|(series, count)| assert_eq!(scrape.sum(series), *count, "{series}"));
-    assert_eq!(scrape.sum("weir_updates_rejected_total"), 10_000.0);
-    assert_eq!(scrape.sum("weir_updates_applied_total"), 85_000.0);
-    let requests = r#"weir_http_requests_total{method="POST",route="/api/v1/sessions/{id}/costs""#;
-    assert_eq!(scrape.sum(requests), 200.0 + 1.0 + 90.0);
-    assert_eq!(scrape.sum("weir_oldest_unsettled_update_age_seconds"), 0.0);
-    check_with_promtool(&get(address, "/metrics").text());
-}
+use crate::support::http::access::{ApiKey, AuthServer};
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::monitoring::{ADD_ONE, Scrape, await_metric, open, start};
+use crate::support::http::systems::{long_running, poisson};
+use crate::support::http::websocket::client::upgrade;
+use crate::support::sweep::sample_or_full;
+use crate::support::wait::eventually;
 
 #[test]
 fn number_of_series_does_not_depend_on_sessions_paths_or_methods() {

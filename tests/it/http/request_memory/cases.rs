@@ -5,6 +5,8 @@ use std::fmt::Display;
 use serde_json::{Value, json};
 use weir_protocol::backup::EXPORT_MEDIA_TYPE;
 
+use crate::support::http::request_memory::{entries_of_diagonal, long_name};
+
 const OK: &str = "HTTP/1.1 200";
 const TOOL_OK: &str = r#""isError":false"#;
 /// The hint for a request that exceeds the budget by itself.
@@ -90,21 +92,9 @@ impl Case {
     }
 }
 
-/// Returns a name of the greatest length, which is six times as long in JSON.
-fn long_name(index: usize) -> String {
-    format!("{index:\u{1}>256}")
-}
-
 /// Returns a JSON array with `count` copies of `item`.
 fn array(item: &str, count: usize) -> String {
     format!("[{}{item}]", format!("{item},").repeat(count - 1))
-}
-
-/// Returns 20 grounded chains of 100 nodes with long labels.
-pub fn chains() -> Value {
-    let to = Vec::from_iter((0..2_000).map(|node| (node % 100 > 0).then(|| node - 1)));
-    let edges = json!({ "from": Vec::from_iter(0..2_000), "to": to, "weight": vec![1; 2_000] });
-    json!({ "labels": Vec::from_iter((0..2_000).map(long_name)), "edges": edges, "vector": vec![1; 2_000] })
 }
 
 pub fn cut_all_chains(cases: usize) -> Value {
@@ -119,13 +109,6 @@ pub fn star(count: usize, limit: f64) -> Value {
         "to": vec![Value::Null; count], "weight": vec![1; count], "limit": vec![limit; count],
     });
     json!({ "edges": edges, "vector": [count] })
-}
-
-pub fn entries_of_diagonal(order: usize) -> Value {
-    let (rows, ones) = (Vec::from_iter(0..order), vec![1; order]);
-    let data = json!({ "values": ones, "row_indices": rows, "col_indices": rows });
-    let matrix = json!({ "rows": order, "cols": order, "format": "coo", "data": data });
-    json!({ "matrix": matrix, "vector": ones, "entries": [0] })
 }
 
 /// Returns the fields of a system in which six bytes of text make an edge.

@@ -1,8 +1,8 @@
 //! Randomized stress test: updates, kills, restarts and malformed requests against a server with
 //! too few session slots. The client keeps its own model of `A` and `b` as the oracle.
 //!
-//! `STRESS_SEEDS=1..1000 cargo nextest run stress` runs any range of seeds. Add
-//! `--success-output final` to see how often each operation occurred.
+//! `STRESS_SEEDS=1..1000 cargo test --test it stress::randomized` runs any range of seeds. Add
+//! `-- --nocapture` to see how often each operation occurred.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -15,11 +15,11 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use weir_runtime::clock::Clock;
 
-use crate::http::client::{get, post_json, request, try_post_json};
-use crate::http::process::Process;
 use crate::http::stress::limit_file_size;
+use crate::support::http::client::{get, post_json, request, try_post_json};
+use crate::support::http::process::Process;
+use crate::support::sweep::sample_or_full;
 use crate::support::{Dense, TestRng, dense_solution};
-use crate::sweep::sample_or_full;
 
 const ORDER: usize = 5;
 const STEPS: usize = 60;

@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::client::{BINARY, CLOSE, CONTINUE, PING, Socket, TEXT, masked};
-use super::{live_session, session_message, solve_request};
-use crate::http::client::get;
-use crate::http::server::TestServer;
-use crate::http::systems::long_running;
+use super::session_message;
+use crate::support::http::client::get;
+use crate::support::http::server::TestServer;
+use crate::support::http::systems::long_running;
+use crate::support::http::websocket::client::{
+    BINARY, CLOSE, CONTINUE, PING, Socket, TEXT, masked,
+};
+use crate::support::http::websocket::{live_session, solve_request};
 
 fn assert_closes(server: &TestServer, bytes: &[u8], code: u16) -> String {
     let mut socket = Socket::open(server.address);

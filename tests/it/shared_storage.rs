@@ -1,0 +1,65 @@
+//! A store that can fill up.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use weir_policy::access::Tenant;
+use weir_policy::ids::SessionId;
+use weir_policy::roster::{Roster, RosterChange};
+use weir_runtime::storage::folder::FolderStorage;
+use weir_runtime::storage::{
+    AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession, WriteFailures, fail_all,
+};
+
+/// A folder store that successive nodes can share, and whose writes fail as on a full disk while
+/// `is_full` is set.
+#[derive(Clone)]
+pub struct SharedStorage {
+    inner: Arc<Mutex<FolderStorage>>,
+    pub is_full: Arc<AtomicBool>,
+}
+
+impl SharedStorage {
+    pub fn in_folder(folder: &Path) -> Self {
+        let inner = FolderStorage::open(&folder.join("sessions")).unwrap();
+        Self { inner: Arc::new(Mutex::new(inner)), is_full: Arc::default() }
+    }
+}
+
+impl Storage for SharedStorage {
+    fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
+        match self.is_full.load(Ordering::Relaxed) {
+            true => Err(fail_all(writes, &StorageError::new("no space left on device"))),
+            false => self.inner.lock().unwrap().commit(writes),
+        }
+    }
+
+    fn roster(
+        &mut self,
+        tenant: &Tenant,
+        change: Option<RosterChange>,
+    ) -> Result<Roster, StorageError> {
+        self.inner.lock().unwrap().roster(tenant, change)
+    }
+
+    fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        self.inner.lock().unwrap().sessions()
+    }
+
+    fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError> {
+        self.inner.lock().unwrap().read(session)
+    }
+
+    fn acquire(
+        &mut self,
+        session: SessionId,
+        from_others: bool,
+    ) -> Result<AcquireOutcome, StorageError> {
+        // Acquiring a session increments its epoch, which is a write.
+        match self.is_full.load(Ordering::Relaxed) {
+            true => Err(StorageError::new("no space left on device")),
+            false => self.inner.lock().unwrap().acquire(session, from_others),
+        }
+    }
+}

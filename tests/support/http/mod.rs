@@ -1,0 +1,33 @@
+//! Servers, clients and requests for the tests of the HTTP API.
+
+pub mod access;
+pub mod backup;
+pub mod client;
+pub mod connections;
+pub mod contract;
+pub mod costs;
+pub mod curl;
+pub mod docs;
+pub mod feeds;
+pub mod file_formats;
+pub mod mcp;
+pub mod monitoring;
+pub mod names;
+pub mod networks;
+pub mod openapi;
+pub mod owner;
+pub mod persistence;
+pub mod process;
+pub mod recording;
+pub mod replacements;
+pub mod reports;
+pub mod request_memory;
+pub mod server;
+pub mod specification;
+pub mod systems;
+pub mod tenants;
+pub mod tls;
+pub mod upgrades;
+pub mod waits;
+pub mod websocket;
+pub mod what_if;

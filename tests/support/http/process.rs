@@ -1,0 +1,179 @@
+//! Runs the server binary as a child process. In relayed mode, a server without a store becomes the
+//! relay node of an [`Owner`].
+
+use std::io::{BufRead, BufReader, Read};
+use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+use crate::support::http::curl::curl;
+use crate::support::http::owner::{Owner, is_relayed};
+
+/// API key for reading the health statistics of a relay node that requires authentication.
+pub const OPERATOR_KEY: &str = "weir_operator-of-the-front";
+
+/// A child process, usually a server. Killed on drop.
+pub struct Process {
+    child: Child,
+    /// Listening address; `0.0.0.0:0` for a process wrapped by [`Self::from_child`].
+    pub address: SocketAddr,
+    /// Base URL from the startup line, including the scheme.
+    pub origin: String,
+    owner: Option<Box<Owner>>,
+}
+
+impl Process {
+    /// Starts a server on a free port, with additional `weir serve` arguments.
+    pub fn start(arguments: &[&str]) -> Self {
+        Self::start_at("127.0.0.1:0".parse().unwrap(), arguments)
+    }
+
+    /// Starts a server on `address`, with additional `weir serve` arguments.
+    pub fn start_at(address: SocketAddr, arguments: &[&str]) -> Self {
+        Self::spawn(address, arguments, None)
+    }
+
+    /// Starts a server that logs at trace level, and closes the read end of its stderr pipe.
+    pub fn start_with_closed_stderr(arguments: &[&str]) -> Self {
+        let mut process = Self::spawn("127.0.0.1:0".parse().unwrap(), arguments, Some("trace"));
+        drop(process.stderr());
+        process
+    }
+
+    /// Starts a server from a shell that first runs the commands in `prelude`.
+    pub fn start_with_shell_prelude(prelude: &str, arguments: &[&str]) -> Self {
+        let mut command = Command::new("sh");
+        let server = env!("CARGO_BIN_EXE_weir");
+        command.args(["-c", &format!("{prelude}; exec \"$0\" \"$@\""), server]);
+        Self::run(command, "127.0.0.1:0".parse().unwrap(), arguments, None)
+    }
+
+    /// Wraps any other child process, so that it is killed on drop.
+    pub fn from_child(child: Child) -> Self {
+        Self { child, address: ([0, 0, 0, 0], 0).into(), origin: String::new(), owner: None }
+    }
+
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Returns the address of the node that runs the sessions, which differs in relayed mode.
+    pub fn owner_address(&self) -> SocketAddr {
+        self.owner.as_ref().map_or(self.address, |owner| owner.address())
+    }
+
+    fn spawn(address: SocketAddr, arguments: &[&str], log: Option<&str>) -> Self {
+        Self::run(Command::new(env!("CARGO_BIN_EXE_weir")), address, arguments, log)
+    }
+
+    fn run(
+        mut command: Command,
+        address: SocketAddr,
+        arguments: &[&str],
+        log: Option<&str>,
+    ) -> Self {
+        command.envs(log.map(|level| ("WEIR_LOG_LEVEL", level))).args([
+            "serve",
+            "--bind",
+            &address.to_string(),
+        ]);
+        let (store, other_args) = take_flag("--store", arguments);
+        match store {
+            None | Some("none") if is_relayed() => Self::start_relay(command, &other_args),
+            _ => Self::spawn_and_await_listening(command.args(arguments)),
+        }
+    }
+
+    /// Starts an owner and a relay node. Both get `arguments`, except that only the owner gets
+    /// `--record`.
+    fn start_relay(mut command: Command, arguments: &[&str]) -> Self {
+        let owner = Owner::start(arguments);
+        command.args(take_flag("--record", arguments).1);
+        command.args(["--store", &owner.store_url(), "--max-sessions", "0"]);
+        command.envs(arguments.contains(&"--access").then_some(("WEIR_KEY", OPERATOR_KEY)));
+        let mut relay = Self::spawn_and_await_listening(&mut command);
+        relay.owner = Some(Box::new(owner));
+        relay
+    }
+
+    /// Checks that a relay node has opened no sessions itself. Must be called before the process
+    /// exits.
+    fn check_relay(&self) {
+        if self.owner.is_some() && !std::thread::panicking() {
+            let url = format!("{}/api/v1/health", self.origin);
+            let health = curl(&["--insecure", "--oauth2-bearer", OPERATOR_KEY, &url]);
+            let health: Value = serde_json::from_str(&health).unwrap();
+            assert_eq!(health["node"]["opened_sessions_total"], 0, "{health}");
+        }
+    }
+
+    /// Runs a command that starts a server, and waits until the server is listening.
+    pub fn spawn_and_await_listening(command: &mut Command) -> Self {
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut line = String::new();
+        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        let origin = line.trim().strip_prefix("weir is listening on ");
+        let origin = origin.unwrap_or_else(|| panic!("{line:?}")).to_owned();
+        let address = origin.split_once("://").unwrap().1.parse().unwrap();
+        Self { child, address, origin, owner: None }
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        self.check_relay();
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
+    }
+
+    /// Kills the process with SIGKILL and waits for it to exit.
+    pub fn kill(&mut self) {
+        self.check_relay();
+        self.child.kill().unwrap();
+        self.wait().unwrap();
+    }
+
+    /// Waits for the process to exit, and checks its stderr for panics.
+    pub fn wait(&mut self) -> std::io::Result<ExitStatus> {
+        let status = self.child.wait();
+        self.owner = None;
+        let mut stderr_text = String::new();
+        if let Some(mut stderr) = self.child.stderr.take() {
+            let _ = stderr.read_to_string(&mut stderr_text);
+        }
+        assert!(std::thread::panicking() || !stderr_text.contains("panicked at"), "{stderr_text}");
+        status
+    }
+
+    /// Takes the process's stderr pipe. Can be called only once.
+    pub fn stderr(&mut self) -> BufReader<ChildStderr> {
+        BufReader::new(self.child.stderr.take().expect("stderr was already taken"))
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // A failed check must not leave the process running.
+        let checked = catch_unwind(AssertUnwindSafe(|| self.check_relay()));
+        let _ = self.child.kill();
+        let _ = self.wait();
+        checked.unwrap_or_else(|panic| resume_unwind(panic));
+    }
+}
+
+/// Returns the value of `flag`, and the arguments without the flag and its value.
+fn take_flag<'a>(flag: &str, arguments: &[&'a str]) -> (Option<&'a str>, Vec<&'a str>) {
+    match arguments.iter().position(|argument| *argument == flag) {
+        Some(index) => {
+            (Some(arguments[index + 1]), [&arguments[..index], &arguments[index + 2..]].concat())
+        }
+        None => (None, arguments.to_vec()),
+    }
+}
+
+/// Returns the peak resident memory of a process, in bytes.
+pub fn peak_bytes(pid: u32) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
+    1_024 * line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
+}

@@ -1,0 +1,241 @@
+//! Runs Redis servers, replicas, Sentinels and clusters as child processes.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use crate::support::wait::eventually;
+
+/// A Redis server for one test, which syncs its append-only file after every write.
+pub struct Redis {
+    server: Option<Child>,
+    port: u16,
+    directory: TempDir,
+    certificates: Option<Certificates>,
+    settings: Vec<String>,
+}
+
+/// Paths of a TLS certificate for 127.0.0.1, its private key and the CA certificate.
+struct Certificates {
+    authority: PathBuf,
+    certificate: PathBuf,
+    key: PathBuf,
+}
+
+impl Redis {
+    pub fn start() -> Self {
+        Self::new(false, vec![])
+    }
+
+    /// Starts Redis with additional command-line arguments.
+    pub fn with_settings(settings: Vec<String>) -> Self {
+        Self::new(false, settings)
+    }
+
+    pub fn with_tls() -> Self {
+        Self::new(true, vec![])
+    }
+
+    /// Starts a Redis Cluster of three primaries. With `has_replica`, a fourth server replicates the
+    /// first.
+    pub fn start_cluster(has_replica: bool) -> Vec<Self> {
+        let start = |_| {
+            let bus = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+            let settings =
+                format!("--cluster-port {bus} --cluster-enabled yes --cluster-node-timeout 2000");
+            Self::with_settings(settings.split(' ').map(str::to_owned).collect())
+        };
+        let servers: Vec<Self> = (0..3 + usize::from(has_replica)).map(start).collect();
+        let slots = [["0", "8000"], ["8001", "12000"], ["12001", "16383"]];
+        for (server, [from, to]) in servers.iter().zip(slots) {
+            server.command(&["CLUSTER", "ADDSLOTSRANGE", from, to]);
+        }
+        let (port, bus) = (servers[0].port.to_string(), &servers[0].settings[1]);
+        servers
+            .iter()
+            .for_each(|it| drop(it.command(&["CLUSTER", "MEET", "127.0.0.1", &port, bus])));
+        servers.iter().for_each(|it| it.await_output(&["CLUSTER", "INFO"], "cluster_state:ok"));
+        if let Some(replica) = servers.get(3) {
+            let id = servers[0].command(&["CLUSTER", "MYID"]);
+            replica.await_output(&["CLUSTER", "REPLICATE", id.trim()], "OK");
+            replica.await_output(&["INFO", "replication"], "master_link_status:up");
+            servers.iter().for_each(|it| it.await_output(&["CLUSTER", "NODES"], "slave"));
+        }
+        servers
+    }
+
+    /// Starts a replica of this server, and waits until it has the data.
+    pub fn start_replica(&self) -> Self {
+        let settings = ["--replicaof", "127.0.0.1", &self.port.to_string()];
+        let replica = Self::new(false, settings.map(str::to_owned).to_vec());
+        replica.await_output(&["INFO", "replication"], "master_link_status:up");
+        replica
+    }
+
+    /// Starts a Sentinel that monitors this server as `main`, and waits until it knows `replicas`.
+    pub fn start_sentinel(&self, replicas: usize) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let (path, primary) = (directory.path().join("sentinel.conf"), self.port);
+        let settings = format!(
+            "bind 127.0.0.1\nport {port}\nsentinel monitor main 127.0.0.1 {primary} 1\n\
+             sentinel down-after-milliseconds main 2000\nsentinel failover-timeout main 5000\n"
+        );
+        std::fs::write(&path, settings).unwrap();
+        let server =
+            Command::new("redis-server").arg(path).arg("--sentinel").stdout(Stdio::null()).spawn();
+        let sentinel =
+            Self { server: server.ok(), port, directory, certificates: None, settings: vec![] };
+        eventually("the Sentinel is ready", || sentinel.is_ready().then_some(()));
+        sentinel.await_output(&["INFO", "sentinel"], &format!("slaves={replicas}"));
+        sentinel
+    }
+
+    fn await_output(&self, arguments: &[&str], expected: &str) {
+        eventually(expected, || self.command(arguments).contains(expected).then_some(()));
+    }
+
+    /// Returns the number that follows `label` in the output of `INFO`, or 0.
+    pub fn statistic(&self, label: &str) -> usize {
+        let info = self.command(&["INFO", "everything"]);
+        let rest = info.lines().find_map(|line| line.strip_prefix(label)).unwrap_or("0");
+        rest.split(',').next().unwrap().trim().parse().unwrap()
+    }
+
+    /// Returns the key of a session's state, given its ID or its path.
+    pub fn session_key(session: &str) -> String {
+        format!("weir:session:{{{}}}", session.trim_start_matches("/api/v1/sessions/"))
+    }
+
+    /// Returns the path of the CA certificate. The server must use TLS.
+    pub fn authority(&self) -> &Path {
+        &self.certificates.as_ref().unwrap().authority
+    }
+
+    pub fn socket(&self) -> SocketAddr {
+        ([127, 0, 0, 1], self.port).into()
+    }
+
+    /// Runs a command with `redis-cli` and returns its output.
+    pub fn command(&self, arguments: &[&str]) -> String {
+        self.try_command(arguments).expect("Redis responds")
+    }
+
+    /// Works like [`command`](Self::command), but returns `None` if the connection fails.
+    pub fn try_command(&self, arguments: &[&str]) -> Option<String> {
+        let port = self.port.to_string();
+        let output =
+            Command::new("redis-cli").args(["-p", &port]).args(arguments).output().unwrap();
+        output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(self.server.as_ref().unwrap()), signal).unwrap();
+    }
+
+    fn new(with_tls: bool, settings: Vec<String>) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let certificates = with_tls.then(|| Certificates::generate(directory.path()));
+        let mut redis = Self { server: None, port, directory, certificates, settings };
+        redis.restart();
+        redis
+    }
+
+    pub fn address(&self) -> String {
+        let scheme = if self.certificates.is_some() { "rediss" } else { "redis" };
+        format!("{scheme}://127.0.0.1:{}", self.port)
+    }
+
+    /// Starts the server process on the existing data directory, and waits until it is ready.
+    pub fn restart(&mut self) {
+        let port = self.port.to_string();
+        let mut command = Command::new("redis-server");
+        command.current_dir(self.directory.path()).stdout(Stdio::null());
+        command.args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "yes"]);
+        command.args(["--appendfsync", "always", "--repl-diskless-sync-delay", "0"]);
+        command.args(&self.settings);
+        match &self.certificates {
+            None => command.args(["--port", &port]),
+            Some(Certificates { authority, certificate, key }) => command
+                .args(["--port", "0", "--tls-port", &port, "--tls-auth-clients", "no"])
+                .args(["--tls-ca-cert-file".as_ref(), authority.as_os_str()])
+                .args(["--tls-cert-file".as_ref(), certificate.as_os_str()])
+                .args(["--tls-key-file".as_ref(), key.as_os_str()]),
+        };
+        self.server = Some(command.spawn().expect("redis-server is installed"));
+        while !self.is_ready() {
+            let exit_status = self.server.as_mut().unwrap().try_wait().unwrap();
+            assert!(exit_status.is_none(), "redis-server exited: {exit_status:?}");
+        }
+    }
+
+    /// Returns whether the server has loaded its data and answers `PING`, possibly with `NOAUTH`.
+    /// With TLS, only checks that the port accepts connections.
+    fn is_ready(&self) -> bool {
+        let Ok(mut socket) = TcpStream::connect(("127.0.0.1", self.port)) else { return false };
+        if self.certificates.is_some() {
+            return true;
+        }
+        let mut reply = [0; 5];
+        let result = socket.write_all(b"PING\r\n").and_then(|()| socket.read_exact(&mut reply));
+        result.is_ok() && matches!(&reply, b"+PONG" | b"-NOAU")
+    }
+
+    /// Deletes the persisted data. The server must not be running.
+    pub fn wipe_data(&self) {
+        std::fs::remove_dir_all(self.directory.path().join("appendonlydir")).unwrap();
+    }
+
+    pub fn kill(&mut self) {
+        let mut server = self.server.take().unwrap();
+        server.kill().unwrap();
+        server.wait().unwrap();
+    }
+}
+
+impl Drop for Redis {
+    fn drop(&mut self) {
+        if let Some(mut server) = self.server.take() {
+            let _ = server.kill();
+            let _ = server.wait();
+        }
+    }
+}
+
+impl Certificates {
+    fn generate(directory: &Path) -> Self {
+        let [authority, authority_key, certificate, key, request] =
+            ["ca.pem", "ca.key", "own.pem", "own.key", "own.csr"].map(|name| directory.join(name));
+        let extensions = directory.join("extensions");
+        std::fs::write(&extensions, "subjectAltName=IP:127.0.0.1\n").unwrap();
+        let openssl = |arguments: &[&std::ffi::OsStr]| {
+            let output =
+                Command::new("openssl").args(arguments).output().expect("openssl is installed");
+            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        };
+        let split_arguments = |text: &'static str| text.split(' ').map(std::ffi::OsStr::new);
+        let ca_arguments: Vec<_> = split_arguments("req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=ca -keyout")
+            .chain([authority_key.as_os_str(), "-out".as_ref(), authority.as_os_str()])
+            .collect();
+        openssl(&ca_arguments);
+        let csr_arguments: Vec<_> = split_arguments(
+            "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=redis -keyout",
+        )
+        .chain([key.as_os_str(), "-out".as_ref(), request.as_os_str()])
+        .collect();
+        openssl(&csr_arguments);
+        let sign_arguments: Vec<_> = split_arguments("x509 -req -days 2 -CAcreateserial -in")
+            .chain([request.as_os_str(), "-CA".as_ref(), authority.as_os_str()])
+            .chain(["-CAkey".as_ref(), authority_key.as_os_str()])
+            .chain(["-extfile".as_ref(), extensions.as_os_str()])
+            .chain(["-out".as_ref(), certificate.as_os_str()])
+            .collect();
+        openssl(&sign_arguments);
+        Self { authority, certificate, key }
+    }
+}

@@ -1,0 +1,83 @@
+//! The contract of every `Storage` backend.
+
+pub mod feeds;
+
+use std::time::Duration;
+
+use weir_policy::access::Tenant;
+use weir_policy::ids::{PublicKey, SessionId};
+use weir_policy::roster::{Roster, RosterChange};
+use weir_runtime::storage::{AcquireOutcome, Storage, StorageWrite, StoredSession};
+
+pub fn update_write(session: SessionId, number: u64) -> StorageWrite {
+    StorageWrite::Updates { session, number, record: vec![number as u8; 3] }
+}
+
+fn check_rosters(mut open: impl FnMut() -> Box<dyn Storage>) {
+    let mut roster = |tenant, change| open().roster(&Tenant::new(tenant), change).unwrap();
+    let add = |name: &str, key| Some(RosterChange::Add(name.into(), PublicKey([key; 32])));
+    let only = |name: &str, key| Roster([(name.into(), PublicKey([key; 32]))].into());
+    assert_eq!(roster("../grid", add("é", 1)), only("é", 1));
+    assert_eq!(roster("../grid", add("é", 2)), only("é", 1));
+    assert_eq!(roster("heat", None), Roster::default());
+    roster("../grid", add("b", 3));
+    roster("../grid", Some(RosterChange::Remove("é".into())));
+    assert_eq!(roster("../grid", None), only("b", 3));
+}
+
+/// Checks the `Storage` contract. Every call to `open` must reopen the same store.
+pub fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn Storage>) {
+    check_rosters(&mut open);
+    let [first, second] = [1, 2].map(SessionId::from_random_bits);
+    let record: Vec<u8> = (0..chunk_bytes / 2 * 3).map(|offset| (offset / 7) as u8).collect();
+    let mut storage = open();
+    assert_eq!(storage.sessions().unwrap(), []);
+    let large = StorageWrite::Checkpoint {
+        session: first,
+        epoch: 0,
+        is_persistent: false,
+        record: record.clone(),
+    };
+    let small = StorageWrite::Checkpoint {
+        session: second,
+        epoch: 0,
+        is_persistent: false,
+        record: vec![9],
+    };
+    storage.commit(&[large, small, update_write(first, 2), update_write(first, 300)]).unwrap();
+    storage.commit(&[update_write(second, 1), StorageWrite::Delete(second)]).unwrap();
+    drop(storage);
+
+    for epoch in 1..3 {
+        let mut storage = open();
+        assert_eq!(storage.sessions().unwrap(), [first]);
+        let stored = storage.acquire(first, false).unwrap().acquired().unwrap();
+        let expected = vec![vec![2; 3], vec![44; 3]];
+        assert!(stored.checkpoint == record, "{} bytes", stored.checkpoint.len());
+        assert_eq!((stored.epoch, stored.updates), (epoch, expected));
+        assert_eq!(storage.acquire(second, true).unwrap(), AcquireOutcome::Missing);
+    }
+    let mut storage = open();
+    storage.acquire(first, false).unwrap();
+    let checkpoint = StorageWrite::Checkpoint {
+        session: first,
+        epoch: 3,
+        is_persistent: false,
+        record: vec![5; 4],
+    };
+    storage.commit(&[checkpoint]).unwrap();
+    let stored = storage.acquire(first, false).unwrap().acquired().unwrap();
+    let expected = StoredSession {
+        epoch: 4,
+        checkpoint: vec![5; 4],
+        updates: vec![],
+        is_truncated: false,
+        is_takeover: false,
+    };
+    assert_eq!(stored, expected);
+    storage.commit(&[StorageWrite::Delete(first)]).unwrap();
+    let found = storage.acquire(first, true).unwrap();
+    assert_eq!((storage.sessions().unwrap(), found), (vec![], AcquireOutcome::Missing));
+}
+
+pub const HOUR: Duration = Duration::from_secs(3_600);

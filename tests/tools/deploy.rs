@@ -1,0 +1,4 @@
+//! Deployment with Redis: the Kubernetes manifests and the probes.
+
+mod kubernetes;
+mod probes;

@@ -1,0 +1,175 @@
+//! The generated manifests are current, and their arguments, variables, volumes and probes work.
+//!
+//! The test plays the kubelet for local processes. It changes only where things are: paths get the
+//! pod's directory as a prefix, and addresses are on the loopback interface.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::support::deploy::{WORKFLOW, run_workflow, stdout, weir};
+use crate::support::http::client::{get, request};
+use crate::support::http::process::Process;
+use crate::support::http::systems::poisson;
+use crate::support::redis::Redis;
+use crate::support::wait::eventually;
+
+const NAME: &str = "distributed-sublinear-solver";
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_else(|| panic!("expected a string, found {value}"))
+}
+
+fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn secrets(directory: &Path) -> String {
+    stdout(run_workflow(WORKFLOW, &["--secrets", directory.to_str().unwrap()]))
+}
+
+struct Objects(Vec<Value>);
+
+impl Objects {
+    fn get(&self, kind: &str, name: &str) -> &Value {
+        let found = self.0.iter().find(|it| it["kind"] == kind && it["metadata"]["name"] == name);
+        found.unwrap_or_else(|| panic!("there is no {kind} {name}"))
+    }
+
+    /// Creates the volumes of a pod below `root`, and returns its arguments and variables.
+    fn prepare(
+        &self,
+        workload: &Value,
+        pod: &str,
+        root: &Path,
+    ) -> (Vec<String>, BTreeMap<String, String>) {
+        let spec = &workload["spec"]["template"]["spec"];
+        let (container, mut variables) = (&spec["containers"][0], BTreeMap::new());
+        for variable in items(&container["env"]) {
+            let (source, secret) = (&variable["valueFrom"], &variable["valueFrom"]["secretKeyRef"]);
+            let value = match source {
+                Value::Null => text(&variable["value"]),
+                _ if source["fieldRef"]["fieldPath"] == "metadata.name" => pod,
+                _ => text(
+                    &self.get("Secret", text(&secret["name"]))["stringData"][text(&secret["key"])],
+                ),
+            };
+            variables.insert(text(&variable["name"]).to_owned(), expand(value, &variables));
+        }
+        for mount in items(&container["volumeMounts"]) {
+            let path = root.join(&text(&mount["mountPath"])[1..]);
+            let files = self.volume(workload, &mount["name"]);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            if let Some(file) = mount.get("subPath").or(mount.get("subPathExpr")) {
+                fs::write(path, text(&files[expand(text(file), &variables)])).unwrap();
+                continue;
+            }
+            fs::create_dir_all(&path).unwrap();
+            for (file, contents) in files.as_object().unwrap() {
+                fs::write(path.join(file), text(contents)).unwrap();
+            }
+        }
+        let relocate = |it: String| it.replace("=/", &format!("={}/", root.display()));
+        let arguments = items(&container["args"]).map(|it| relocate(expand(text(it), &variables)));
+        (arguments.collect(), variables)
+    }
+
+    /// Returns the files of a workload's volume, by name.
+    fn volume(&self, workload: &Value, name: &Value) -> Value {
+        let mut volumes = items(&workload["spec"]["template"]["spec"]["volumes"]);
+        let Some(volume) = volumes.find(|volume| volume["name"] == *name) else {
+            assert_eq!(workload["spec"]["volumeClaimTemplates"][0]["metadata"]["name"], *name);
+            return json!({});
+        };
+        match volume.get("secret") {
+            Some(secret) => self.get("Secret", text(&secret["secretName"]))["stringData"].clone(),
+            None => self.get("ConfigMap", text(&volume["configMap"]["name"]))["data"].clone(),
+        }
+    }
+}
+
+/// Replaces each `$(NAME)` in `text` with the value of that variable.
+fn expand(text: &str, variables: &BTreeMap<String, String>) -> String {
+    variables
+        .iter()
+        .fold(text.to_owned(), |text, (name, value)| text.replace(&format!("$({name})"), value))
+}
+
+#[test]
+fn pods_form_a_cluster_that_certifies_and_fails_over() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, manifests) =
+        (|name: &str| dir.path().join(name), stdout(run_workflow(WORKFLOW, &["--kubernetes"])));
+    let secrets_text = secrets(&path("secrets"));
+    assert_eq!(secrets(&path("secrets")), secrets_text, "a second run replaces no key");
+    let documents = [&manifests, &secrets_text].into_iter().flat_map(|it| it.split("\n---\n"));
+    let objects = Objects(documents.map(|it| serde_saphyr::from_str(it).unwrap()).collect());
+
+    let redis_name = format!("{NAME}-redis");
+    let redis = Redis::with_settings(
+        objects.prepare(objects.get("StatefulSet", &redis_name), "", &path("redis")).0,
+    );
+    assert!(redis.command(&["ping"]).starts_with("NOAUTH"));
+    let service =
+        format!("{redis_name}:{}", objects.get("Service", &redis_name)["spec"]["ports"][0]["port"]);
+    let mut nodes = vec![];
+    for agent in ["primary-solver", "verifier", "cost-aggregator"] {
+        let workload = objects.get("StatefulSet", &format!("{NAME}-{agent}"));
+        for index in 0..workload["spec"]["replicas"].as_u64().unwrap() {
+            let pod = format!("{NAME}-{agent}-{index}");
+            let (arguments, mut variables) = objects.prepare(workload, &pod, &path(&pod));
+            variables
+                .values_mut()
+                .for_each(|it| *it = it.replace(&service, &redis.socket().to_string()));
+            // The image sets WEIR_BIND.
+            let node = Process::spawn_and_await_listening(
+                weir().env("WEIR_BIND", "127.0.0.1:0").envs(variables).args(arguments),
+            );
+            for probe in ["readinessProbe", "livenessProbe"] {
+                let probe = &workload["spec"]["template"]["spec"]["containers"][0][probe];
+                assert_eq!(get(node.address, text(&probe["httpGet"]["path"])).status, 200);
+            }
+            nodes.push(node);
+        }
+    }
+
+    let relay = nodes[5].address;
+    let send = |key: &str, line: &str, body: &str| {
+        let bearer = format!("Bearer {}", key.trim());
+        let headers = [("authorization", &*bearer), ("content-type", "application/json")];
+        request(relay, line, &headers[..if body.is_empty() { 1 } else { 2 }], body.as_bytes())
+    };
+    let metrics = text(&objects.get("Secret", &format!("{NAME}-metrics"))["stringData"]["key"]);
+    assert_eq!(
+        ["GET /metrics", "GET /api/v1/sessions"].map(|line| send(metrics, line, "").status),
+        [200, 403]
+    );
+    let admin = fs::read_to_string(path("secrets/admin.key")).unwrap();
+    let opened =
+        send(&admin, "POST /api/v1/sessions", &poisson(4, "cg", json!({"swarm_enabled": true})));
+    let session = opened.header("location").unwrap().to_owned();
+    let certify = || {
+        let request = json!({"session_id": session.rsplit('/').next(), "certificate": true});
+        let response = eventually("a certificate is issued", || {
+            let response = send(&admin, "POST /api/v1/verify", &request.to_string());
+            (response.status != 503).then(|| response.text())
+        });
+        fs::write(path("response.json"), response).unwrap();
+        let verify =
+            ["verify-certificate", "response.json", "--validators", "secrets/validators.json"];
+        stdout(weir().current_dir(&dir).args(verify).output().unwrap());
+        let owner = send(&admin, &format!("GET {session}"), "").json()["owner"].take();
+        nodes[..3].iter().position(|it| owner == it.origin).expect("only solvers own sessions")
+    };
+    let owner = certify();
+    let update =
+        r#"{"source_node": "a", "sequence": 1, "delta_costs": {"indices": [0], "values": [1]}}"#;
+    let send_update = || send(&admin, &format!("POST {session}/costs"), update).json();
+    assert_eq!(send_update()["durability"], "durable");
+    nodes[owner].signal(Signal::KILL);
+    eventually("the update survives", || (send_update()["status"] == "duplicate").then_some(()));
+    assert_ne!(certify(), owner, "five of six validators are a quorum");
+}

@@ -1,0 +1,3 @@
+//! Tests the endpoints that update `A` and `b` with curl.
+
+mod storms;

@@ -1,0 +1,211 @@
+//! Runs the commands in the README and the manual in order.
+//!
+//! Code blocks marked `sh` or `python` are executed; blocks marked `shell` are not. A `text` block
+//! lists the expected output of the block before it: its lines must appear in order, possibly among
+//! others, and `…` matches any text. A `python` block that does not start with `import` continues
+//! in the interpreter of the one before it.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+
+use crate::http::browser::run_script;
+use crate::support::http::docs::{MANUAL_DIR, ROOT, pages};
+use crate::support::http::process::Process;
+
+/// Pages that need pandapower, scikit-fem, JAX or Matplotlib, which only `.ci/run system` installs.
+const HEAVY_PAGES: [&str; 8] = [
+    "docs/solver/gradients.md",
+    "docs/networks/pandapower.md",
+    "docs/networks/power-grids.md",
+    "docs/solver/gaussian-field.md",
+    "docs/solver/heat-equation.md",
+    "docs/solver/inverse-problem.md",
+    "docs/networks/pagerank.md",
+    "docs/networks/power-grid.md",
+];
+
+/// Start of every script: stops at the first failing command, and replaces `cargo run --release --`
+/// with the binary under test.
+const SHELL_PRELUDE: &str = "set -e\n\
+    cargo() { [ \"$1 $2 $3\" = 'run --release --' ] && shift 3 && weir \"$@\"; }\n";
+
+/// The Python in which `.ci/run` installs SciPy and the `weir` package from this repository.
+const PYTHON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/.tools/python/bin/python");
+
+const CLUSTER: &str = "weir cluster --nodes 4 --validators --port 3100 &";
+/// Replacement for [`CLUSTER`] that uses free ports. `timeout` stops the cluster if a later command
+/// fails.
+const CLUSTER_ON_FREE_PORTS: &str = ": > cluster; timeout 60 weir cluster --nodes 4 --validators --port 0 > cluster &\n\
+    until grep -q Ctrl-C cluster; do kill -0 $!; done\n\
+    CLUSTER=$(grep -m1 -o '127.0.0.1:[0-9]*' cluster)";
+/// Separator printed after the output of each block.
+const END_OF_BLOCK: char = '\u{1e}';
+
+#[derive(Debug)]
+struct Block {
+    language: String,
+    text: String,
+}
+
+impl Block {
+    fn continues_python(&self) -> bool {
+        self.language == "python" && !self.text.starts_with("import ")
+    }
+}
+
+fn blocks(document: &str) -> Vec<Block> {
+    let mut blocks = vec![];
+    let mut lines = document.lines();
+    while let Some(line) = lines.next() {
+        let Some(language) = line.strip_prefix("```") else { continue };
+        let text: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
+        blocks.push(Block { language: language.to_owned(), text: text.join("\n") });
+    }
+    blocks
+}
+
+/// Returns a document's commands that run websocat, with their output, and all its other blocks.
+fn partition_by_websocat(path: &str) -> (Vec<Block>, Vec<Block>) {
+    let document = fs::read_to_string(Path::new(ROOT).join(path)).unwrap();
+    let mut runs_websocat = false;
+    blocks(&document).into_iter().partition(|block| {
+        if block.language != "text" {
+            runs_websocat = block.language == "sh" && block.text.contains("websocat");
+        }
+        runs_websocat
+    })
+}
+
+/// Checks a document's commands, except those that run websocat.
+fn check_commands(path: &str, server: &Process) {
+    let (_, blocks) = partition_by_websocat(path);
+    check_blocks(path, &blocks, server);
+}
+
+/// Runs blocks of the document at `path` in one shell and checks their output. The working directory
+/// is a temporary one that contains only `scenarios/`.
+fn check_blocks(path: &str, blocks: &[Block], server: &Process) {
+    let dir = tempfile::tempdir().unwrap();
+    symlink(Path::new(ROOT).join("scenarios"), dir.path().join("scenarios")).unwrap();
+    let mut script = SHELL_PRELUDE.to_owned();
+    let mut is_in_python = false;
+    for (index, Block { language, text }) in blocks.iter().enumerate() {
+        let text = text.replace("127.0.0.1:3000", &server.address.to_string());
+        let text =
+            text.replace("127.0.0.1:3100", "$CLUSTER").replace(CLUSTER, CLUSTER_ON_FREE_PORTS);
+        match language.as_str() {
+            // A server is already running, on another port.
+            "sh" if text == "weir serve" => {}
+            // Readers run this in a second terminal, so run it in the background.
+            "sh" if text.starts_with("weir serve ") => {
+                script += &text.replace("$HOST:3000", "$HOST:0 --store none");
+                script += " > served & trap \"kill $!\" EXIT\nuntil grep -q listening served; do :; done\n\
+                           PORT=$(head -1 served | grep -o '[0-9]*$')";
+            }
+            "sh" => script += &text.replace("$HOST:3000", "$HOST:$PORT"),
+            "python" if is_in_python => script += &text,
+            "python" => {
+                write!(script, "{PYTHON} - <<'END OF PYTHON'\n{text}").unwrap();
+                is_in_python = true;
+            }
+            _ => {}
+        }
+        let next = blocks[index + 1..].iter().find(|block| block.language != "text");
+        if is_in_python && !next.is_some_and(Block::continues_python) {
+            script += "\nEND OF PYTHON";
+            is_in_python = false;
+        }
+        if is_in_python {
+            write!(script, "\nprint(end='{END_OF_BLOCK}')\n").unwrap();
+        } else {
+            write!(script, "\nprintf '{END_OF_BLOCK}'\n").unwrap();
+        }
+    }
+    let binary = Path::new(env!("CARGO_BIN_EXE_weir"));
+    let system_path = std::env::var("PATH").unwrap();
+    let output = Command::new("sh")
+        .args(["-c", &script])
+        .current_dir(dir.path())
+        .env("PATH", format!("{}:{system_path}", binary.parent().unwrap().display()))
+        .output()
+        .unwrap();
+    let output_text = String::from_utf8_lossy(&output.stdout);
+    let printed: Vec<&str> = output_text.split(END_OF_BLOCK).collect();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let last_block = blocks.get(printed.len() - 1);
+    assert!(output.status.success(), "{path}: this block failed: {last_block:#?}\n{errors}");
+    for (index, block) in blocks.iter().enumerate().filter(|(_, block)| block.language == "text") {
+        assert!(
+            ["sh", "python"].contains(&blocks[index - 1].language.as_str()),
+            "{path}: a `text` block must follow an `sh` or `python` block:\n{}",
+            block.text
+        );
+        let mut lines = printed[index - 1].lines();
+        for expected in block.text.lines() {
+            let is_printed = lines.any(|line| matches(line.trim(), expected.trim()));
+            assert!(
+                is_printed,
+                "{path}: expected the line\n{expected}\nin the output\n{}",
+                printed[index - 1]
+            );
+        }
+    }
+}
+
+/// Returns whether `line` matches `expected`, in which `…` is a wildcard.
+fn matches(line: &str, expected: &str) -> bool {
+    let mut parts = expected.split('…');
+    let first = parts.next().unwrap_or_default();
+    let Some(mut rest) = line.strip_prefix(first) else { return false };
+    let Some(last) = parts.next_back() else { return rest.is_empty() };
+    for part in parts {
+        let Some((_, after)) = rest.split_once(part) else { return false };
+        rest = after;
+    }
+    rest.ends_with(last)
+}
+
+#[test]
+fn readme_commands_run_in_order() {
+    check_commands("README.md", &Process::start(&[]));
+}
+
+#[test]
+fn manual_commands_run_in_order() {
+    let store = tempfile::tempdir().unwrap();
+    let server = Process::start(&["--store", store.path().to_str().unwrap()]);
+    for page in pages(MANUAL_DIR).iter().filter(|page| !HEAVY_PAGES.contains(&page.as_str())) {
+        check_commands(page, &server);
+    }
+}
+
+mod heavy {
+    use super::*;
+
+    #[test]
+    fn websocat_commands_run() {
+        let server = Process::start(&[]);
+        let mut checked_blocks = 0;
+        for page in pages(MANUAL_DIR).into_iter().chain(["README.md".to_owned()]) {
+            let (blocks, _) = partition_by_websocat(&page);
+            check_blocks(&page, &blocks, &server);
+            checked_blocks += blocks.len();
+        }
+        assert!(checked_blocks > 0);
+    }
+
+    #[test]
+    fn pages_with_heavy_packages_run_and_the_dashboard_shows_the_worst_outage() {
+        let store = tempfile::tempdir().unwrap();
+        let server = Process::start(&["--store", store.path().to_str().unwrap()]);
+        for page in HEAVY_PAGES {
+            check_commands(page, &server);
+        }
+        let banner = run_script("power_grid_tutorial.mjs", &[&format!("{}/", server.origin)]);
+        let banner = banner.as_str().unwrap();
+        assert!(["line 26", "line 28", "160"].iter().all(|it| banner.contains(it)), "{banner}");
+    }
+}

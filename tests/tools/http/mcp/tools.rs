@@ -1,0 +1,320 @@
+//! The schemas, results and errors of the tools.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::{Client, MAX_RESULT_CHARS, ROOT, values};
+use crate::support::http::mcp::{SOLVE, small_system};
+use crate::support::http::server::TestServer;
+
+const IDENTITY: &str = "%%MatrixMarket matrix coordinate real general\n2 2 2\n1 1 1\n2 2 1\n";
+
+#[track_caller]
+fn assert_solution(summary: &Value, expected: &[f64]) {
+    let (found, bound) = (values(summary), summary["error_bound"]["absolute"].as_f64().unwrap());
+    let is_close =
+        found.iter().zip(expected).all(|(found, expected)| (found - expected).abs() <= bound);
+    assert!(is_close && found.len() == expected.len() && bound < 1e-6, "{summary}");
+}
+
+fn check_schema(schema: &Value) {
+    let keywords =
+        schema.as_object().unwrap_or_else(|| panic!("the schema `{schema}` is not an object"));
+    assert!(!keywords.is_empty() && !keywords.keys().any(|it| it.starts_with('$')), "{schema}");
+    let fields = schema["properties"].as_object().into_iter().flat_map(|it| it.values());
+    let choices =
+        ["anyOf", "oneOf", "allOf"].into_iter().filter_map(|it| schema[it].as_array()).flatten();
+    let others = schema.get("additionalProperties").filter(|it| **it != false);
+    fields.chain(choices).chain(schema.get("items")).chain(others).for_each(check_schema);
+}
+
+#[test]
+fn tools_have_a_stable_order_and_self_contained_schemas() {
+    let tools = Client::stdio(ROOT).tools;
+    let listed = Value::from_iter(
+        tools.iter().map(|it| json!([it["name"], it["annotations"]["readOnlyHint"]])),
+    );
+    let expected = json!([
+        [SOLVE, false],
+        ["solver_verification", true],
+        ["analyze_matrix", true],
+        ["update_session", false],
+        ["read_entries", true],
+        ["what_if", true],
+        ["sensitivities", true],
+        ["list_sessions", true],
+        ["delete_session", false],
+    ]);
+    assert_eq!(listed, expected);
+    for schema in tools.iter().flat_map(|tool| [&tool["inputSchema"], &tool["outputSchema"]]) {
+        check_schema(schema);
+        assert!(schema["type"] == "object" && schema["anyOf"].is_null(), "{schema}");
+    }
+    let size = json!(tools).to_string().chars().count();
+    assert!(size + 200 <= MAX_RESULT_CHARS, "{size}");
+}
+
+#[test]
+fn network_is_screened_and_updated_by_name() {
+    let mut client = Client::stdio(ROOT);
+    let mut grid = crate::support::http::what_if::grid();
+    grid["session_id"] = "s".into();
+    client.ok(SOLVE, grid);
+    let screened = client.ok("what_if", json!({ "session_id": "s" }));
+    assert_eq!(["cases", "with_violations", "with_islands"].map(|it| &screened[it]), [6, 1, 2]);
+    assert_eq!(screened["worst"][0]["name"], "L1");
+    let update = json!({ "session_id": "s", "edge_updates": [{ "edge": "L1", "weight": 0 }] });
+    client.ok("update_session", update);
+    let found = client.ok("sensitivities", json!({ "session_id": "s", "output": "L2" }));
+    let flows = [&found["output"], &screened["worst"][0]["values"][0]];
+    let [flow, predicted] = flows.map(|it| it["value"].as_f64().unwrap());
+    assert!((flow - predicted).abs() < 1e-12 && found["b"][0]["unknown"] == "north", "{found}");
+    let load = |k: usize| json!({ "delta_costs": { "indices": ["town"], "values": [k] } });
+    let cases = Vec::from_iter((0..300).map(load));
+    let many = json!({ "session_id": "s", "cases": cases, "report": { "outputs": "all" } });
+    let screened = client.ok("what_if", many);
+    assert!(screened.get("with_violations").is_none() && screened["base_undetermined"] == 0);
+    let worst = &screened["worst"];
+    assert_eq!((&worst[0]["index"], worst.as_array().unwrap().len()), (&json!(299), 10));
+    client.fails("sensitivities", json!({ "session_id": "s", "output": "spru" }), &["`spur`"]);
+}
+
+#[test]
+fn session_is_solved_updated_analyzed_listed_and_deleted() {
+    let mut client = Client::stdio(ROOT);
+    let name = json!({ "session_id": "s" });
+    assert_solution(
+        &client.ok(SOLVE, small_system(json!({ "session_id": "s", "method": "cg" }))),
+        &[1.0, 2.0],
+    );
+    assert_eq!(client.ok(SOLVE, name.clone())["method"], "cg");
+    let update = json!({ "session_id": "s", "update_id": "once", "delta_costs": { "indices": [0, 1], "values": [5, 4] } });
+    for duplicate in [false, true] {
+        let updated = client.ok("update_session", update.clone());
+        assert_eq!(updated["duplicate"], duplicate);
+        assert_solution(&updated["solution"], &[2.0, 3.0]);
+    }
+    let stiffer =
+        json!({ "session_id": "s", "matrix_updates": [{ "row": 0, "col": 0, "new_value": 8 }] });
+    assert_eq!(client.ok("update_session", stiffer)["system_version"], 2);
+    assert_eq!(client.ok("analyze_matrix", name.clone())["norm_infinity"], 9.0);
+    assert_eq!(
+        client.ok("analyze_matrix", json!({ "matrix": [[1, 2], [0, 1]] }))["symmetry"]["values"],
+        false
+    );
+    let stale = client.request(json!({ "uri": "weir://sessions/s/x?version=1" }));
+    assert!(stale["error"]["message"].as_str().unwrap().contains("now at version 2"), "{stale}");
+
+    let once = json!({ "real_time": false, "verification_enabled": false });
+    (0..45).for_each(|it| {
+        drop(client.ok(
+            SOLVE,
+            small_system(json!({ "session_id": format!("{it:064}"), "stream_options": once })),
+        ))
+    });
+    let first = client.ok("list_sessions", json!({}));
+    let second = client.ok("list_sessions", json!({ "after": first["next"] }));
+    assert_eq!([&first, &second].map(|page| page["sessions"].as_array().unwrap().len()), [40, 6]);
+    client.ok("delete_session", name.clone());
+    client.fails("read_entries", name, &["list_sessions"]);
+}
+
+#[test]
+fn repeated_solve_warns_that_its_session_has_been_updated() {
+    let (mut client, system) = (Client::stdio(ROOT), small_system(json!({ "session_id": "s" })));
+    client.ok(SOLVE, system.clone());
+    assert_eq!(client.ok(SOLVE, system.clone())["warnings"], json!([]));
+    let change = json!({ "indices": [0], "values": [1] });
+    client.ok("update_session", json!({ "session_id": "s", "delta_costs": change }));
+    assert!(client.ok(SOLVE, system)["warnings"][0].as_str().unwrap().contains("has been updated"));
+}
+
+#[test]
+fn numbers_round_trip_to_the_last_bit() {
+    let numbers =
+        [0.1 + 0.2, 1.0 / 3.0, -2.225073858507201e-20, 1.7976931348623157e20, 9007199254740993.0];
+    let server = TestServer::start();
+    for mut client in [Client::stdio(ROOT), Client::http(&server.url("/mcp"), "")] {
+        for number in numbers {
+            let result = client.call(SOLVE, json!({ "matrix": [[1]], "vector": [number] }));
+            assert_eq!(values(&result["structuredContent"]), [number]);
+        }
+    }
+}
+
+#[test]
+fn bad_arguments_and_unsolvable_systems_are_results_that_explain() {
+    let mut client = Client::stdio(ROOT);
+    let few_iterations =
+        json!({ "method": "jacobi", "options": { "max_iterations": 2, "auto_correction": false } });
+    for (arguments, parts) in [
+        (json!({}), &["no system", "`matrix` and `vector`"][..]),
+        (json!({ "matrix": [[1]] }), &["/vector"]),
+        (json!({ "matrix": [[1, 2]], "vector": [1] }), &["square"]),
+        (json!({ "matrix": [["a"]], "vector": [1] }), &["/matrix/0/0"]),
+        (
+            json!({ "matrix": [[1, -1], [-1, 1]], "vector": [1, 0] }),
+            &["singular", "x[", "solve again"],
+        ),
+        (small_system(json!({ "metod": "cg" })), &["`metod`", "`method`"]),
+        (small_system(json!({ "method": "sor" })), &["sor", "gauss_seidel"]),
+        (small_system(json!({ "entries": [2] })), &["less than 2"]),
+        (small_system(json!({ "entries": [-1] })), &["entries[0]"]),
+        (small_system(json!({ "entries": vec![0; 101] })), &["at most 100", "resource"]),
+        (small_system(json!({ "session_id": "a b" })), &["session_id"]),
+        (
+            small_system(json!({ "stream_options": { "swarm_coordination": true } })),
+            &["--validators"],
+        ),
+        (small_system(json!({ "options": { "tolerance": 2 } })), &["tolerance"]),
+        (small_system(json!({ "x".repeat(100_000): 1 })), &["Invalid request"]),
+        (small_system(few_iterations), &["max_iterations"]),
+    ] {
+        client.fails(SOLVE, arguments, parts);
+    }
+    client.ok(SOLVE, json!({ "session_id": "s", "matrix": [[1, 0], [0, 1]], "vector": [1, 1] }));
+    let remove = json!([{ "row": 1, "col": 1, "new_value": 0 }]);
+    client.fails("update_session", json!({ "session_id": "s" }), &["delta_costs"]);
+    client.fails(
+        "update_session",
+        json!({ "session_id": "s", "matrix_updates": remove, "entries": [2] }),
+        &["less than 2"],
+    );
+    client.fails(
+        "update_session",
+        json!({ "session_id": "s", "matrix_updates": remove }),
+        &["applied as version 1", "singular"],
+    );
+    client.fails("read_entries", json!({ "session_id": "s" }), &["singular", "update_session"]);
+    client.fails("solver_verification", json!({ "session_id": "s", "probe_count": 101 }), &["100"]);
+    assert_eq!(client.call("solve", json!({}))["error"]["code"], -32602);
+    assert_eq!(client.ok("list_sessions", json!({}))["sessions"].as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn files_are_read_in_every_format_but_only_below_the_directory() {
+    let outer = tempfile::tempdir().unwrap();
+    let root = outer.path().join("root");
+    fs::create_dir_all(root.join("sub")).unwrap();
+    for (name, text) in [
+        ("../secret.mtx", IDENTITY),
+        ("../secret.txt", "8\n9"),
+        ("sub/a.mtx", IDENTITY),
+        ("sub/a_b.mtx", "3\n4"),
+        ("own_b.mtx", "7\n8"),
+        ("leak.mtx", IDENTITY),
+        ("-", IDENTITY),
+        ("net.csv", "from,to,ohm\na,b,2\nb,c,3\n"),
+    ] {
+        fs::write(root.join(name), text).unwrap();
+    }
+    for (target, link) in [
+        ("../secret.mtx", "link.mtx"),
+        ("..", "up"),
+        ("../secret.txt", "leak_b.mtx"),
+        ("sub/a.mtx", "inside.mtx"),
+        ("sub/a.mtx", "own.mtx"),
+    ] {
+        symlink(target, root.join(link)).unwrap();
+    }
+    assert!(Command::new("mkfifo").arg(root.join("pipe.mtx")).status().unwrap().success());
+    let mut client = Client::stdio(&root);
+    for path in ["sub/a.mtx", "sub/../inside.mtx", root.join("sub/a.mtx").to_str().unwrap()] {
+        assert_solution(&client.ok(SOLVE, json!({ "matrix_file": path })), &[3.0, 4.0]);
+    }
+    assert!(
+        client.ok(SOLVE, json!({ "matrix_file": "-" }))["warnings"][0]
+            .as_str()
+            .unwrap()
+            .contains("all ones")
+    );
+    assert_solution(&client.ok(SOLVE, json!({ "matrix_file": "own.mtx" })), &[7.0, 8.0]);
+    client.ok("analyze_matrix", json!({ "matrix_file": "leak.mtx" }));
+    client.fails("analyze_matrix", json!({ "matrix_file": "net.csv" }), &["solve it first"]);
+    client.fails(SOLVE, json!({ "matrix_file": "net.csv" }), &["`inject`", "amount"]);
+    let inject = json!([{ "node": "a", "amount": 1 }]);
+    let network = json!({ "matrix_file": "net.csv", "ground": ["c"], "inject": inject });
+    assert_solution(&client.ok(SOLVE, network), &[5.0, 3.0]);
+    for file in ["it/cases/numpy/coo.npz", "fuzz/corpus/matrix_market/harwell_boeing.rsa"] {
+        fs::copy(format!("{ROOT}/tests/{file}"), root.join("copy")).unwrap();
+        client.ok("analyze_matrix", json!({ "matrix_file": "copy" }));
+    }
+    let secret = outer.path().join("secret.mtx");
+    for path in [
+        "../secret.mtx",
+        "../missing.mtx",
+        "link.mtx",
+        "up/secret.mtx",
+        "leak.mtx",
+        "pipe.mtx",
+        "sub",
+        secret.to_str().unwrap(),
+    ] {
+        client.fails(SOLVE, json!({ "matrix_file": path }), &["is not a file below"]);
+    }
+    client.fails(
+        SOLVE,
+        json!({ "matrix_file": "sub/a.mtx", "b_file": "../secret.txt" }),
+        &["is not a file below"],
+    );
+}
+
+#[test]
+fn results_stay_small_with_a_million_unknowns() {
+    let dir = tempfile::tempdir().unwrap();
+    let entries = String::from_iter(
+        (1..=1_000_000).map(|row| format!("{row} {row} -{}e-101\n", 3_000_001 - row)),
+    );
+    let header = "%%MatrixMarket matrix coordinate real general\n1000000 1000000 1000000\n";
+    fs::write(dir.path().join("a.mtx"), header.to_owned() + &entries).unwrap();
+    let mut client = Client::stdio(dir.path());
+    let solved = client.ok(SOLVE, json!({ "session_id": "s", "matrix_file": "a.mtx", "stream_options": { "real_time": false } }));
+    let indices =
+        solved["entries"].as_array().unwrap().iter().map(|it| it["index"].as_u64().unwrap());
+    assert!(indices.eq((999_990..1_000_000).rev()), "{solved}");
+    client.ok(
+        "read_entries",
+        json!({ "session_id": "s", "entries": Vec::from_iter(999_900..1_000_000) }),
+    );
+    client.ok("solver_verification", json!({ "session_id": "s", "probe_count": 100 }));
+    client.ok("solver_verification", json!({ "session_id": "s", "exhaustive": true }));
+    client.ok("analyze_matrix", json!({ "session_id": "s" }));
+    assert_eq!(client.read_x(&json!("weir://sessions/s/x?start=999000")).len(), 1_000);
+}
+
+#[test]
+fn graph_is_grounded_changed_and_read_by_label() {
+    let mut client = Client::stdio(ROOT);
+    let edges = json!({ "from": ["b"], "to": ["a"], "weight": [1], "limit": [2] });
+    client.ok(SOLVE, json!({ "session_id": "s", "labels": ["a", "b"], "vector": [0, 1], "edges": edges, "ground": ["a"] }));
+    let updated = client.ok(
+        "update_session",
+        json!({
+            "session_id": "s", "entries": ["z", "b"], "add_nodes": ["z"],
+            "add_edges": { "from": ["z"], "to": ["b"], "weight": [1] },
+            "delta_costs": { "indices": ["z"], "values": [2] },
+        }),
+    );
+    assert_solution(&updated["solution"], &[5.0, 3.0]);
+    assert_eq!(updated["violations"][0]["state"], "violated");
+    let updated = client.ok("update_session", json!({ "session_id": "s", "remove_nodes": ["z"] }));
+    assert_solution(&updated["solution"], &[0.0, 1.0]);
+    assert!(updated["violations"].is_null() && updated["solution"]["entries"][1]["label"] == "b");
+    client.fails("read_entries", json!({ "session_id": "s", "entries": ["z"] }), &["`z`"]);
+    let file = json!({ "matrix_file": "scenarios/systems/ieee118.json", "entries": ["bus59"] });
+    assert_eq!(client.ok(SOLVE, file)["entries"][0]["label"], "bus59");
+}
+
+#[test]
+fn update_with_a_misspelled_field_is_rejected_with_a_suggestion() {
+    let mut client = Client::stdio(ROOT);
+    client.ok(SOLVE, small_system(json!({ "session_id": "s" })));
+    let nested = json!([{ "index": 0, "new_value": 1, "old_vaule": 9 }]);
+    let arguments = json!({ "session_id": "s", "b_updates": nested });
+    client.fails("update_session", arguments, &["did you mean `old_value`?"]);
+    let arguments = json!({ "session_id": "s", "b_update": [] });
+    client.fails("update_session", arguments, &["did you mean `b_updates`?"]);
+}

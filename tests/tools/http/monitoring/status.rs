@@ -1,0 +1,43 @@
+//! Tests `weir status` on a cluster.
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::http::swarm::certificates::ValidatorDir;
+use crate::http::swarm::node::LONG_LEASE;
+use crate::support::http::monitoring::{open, status};
+use crate::support::redis::Redis;
+use crate::support::wait::eventually;
+
+#[test]
+fn status_covers_every_node_and_reports_one_that_does_not_respond() {
+    let (redis, dir) = (Redis::start(), ValidatorDir::new(2));
+    let [first, mut second] = [0, 1].map(|index| dir.start(&redis, index, LONG_LEASE));
+    first.await_nodes(2);
+    for (node, name) in [(&first, "north"), (&second, "south")] {
+        let session = open(node.address, name);
+        (0..3).for_each(|_| assert_eq!(node.add(&session, json!({})).status, 200));
+        node.solution(&session);
+    }
+    let url = first.address.to_string();
+    let text = eventually("both validators are known", || {
+        Some(status(&[&url], "")).filter(|it| it.0 == 0)
+    })
+    .1;
+    for part in ["Healthy", &first.name(), &second.name(), "2 of 2 reachable", "north", "south"] {
+        assert!(text.contains(part), "{part} is missing from {text}");
+    }
+    let document: Value = serde_json::from_str(&status(&[&url, "--json"], "").1).unwrap();
+    let settle = &document["latencies"][2];
+    assert_eq!(json!([settle["operation"], settle["count"]]), json!(["update_settle", 6]));
+
+    second.process.signal(Signal::STOP);
+    let (code, text) = status(&[&url], "");
+    assert!(code == 1 && text.contains(&format!("{} is unreachable", second.name())), "{text}");
+    second.kill();
+    let departure = format!("Node {} on", second.name());
+    let (code, text) = eventually("the node has left", || {
+        Some(status(&[&url], "")).filter(|it| it.1.contains(&departure))
+    });
+    assert!(code == 1 && text.contains("no quorum"), "{text}");
+}

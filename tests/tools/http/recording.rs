@@ -1,0 +1,99 @@
+//! Tests `weir serve --record` and the HTML report that `weir report` generates from a recording.
+
+use std::path::Path;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::http::browser::run_script;
+use crate::simulation::latencies::read_with_javascript;
+use crate::support::http::client::{get, post_json};
+use crate::support::http::owner::is_relayed;
+use crate::support::http::process::Process;
+use crate::support::http::recording::report;
+
+/// Extracts the data embedded in an HTML report.
+fn report_data(page: &Path) -> Value {
+    let text = std::fs::read_to_string(page).unwrap();
+    let data = text.split("const report = ").nth(1).unwrap().split(";\n").next().unwrap();
+    serde_json::from_str(data).unwrap()
+}
+
+#[test]
+fn server_recording_renders_as_a_report() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, page) = (dir.path().join("today.ndjson"), dir.path().join("today.html"));
+    let path = file.to_str().unwrap();
+    let mut server = Process::start(&["--record", path, "--store", "none"]);
+    let body = json!({
+        "matrix": [[4, -1, 0], [-1, 4, -1], [0, -1, 4]],
+        "vector": [1, 2, 3],
+        "options": { "live": true },
+    });
+    let opened = post_json(server.address, "/api/v1/sessions", &body.to_string());
+    let opened: Value = serde_json::from_str(&opened.text()).unwrap();
+    let session = opened["session_id"].as_str().unwrap().to_owned();
+    for _ in 0..5 {
+        let update = json!({ "delta_costs": { "indices": [1], "values": [0.5] } });
+        let costs = format!("/api/v1/sessions/{session}/costs");
+        assert_eq!(post_json(server.address, &costs, &update.to_string()).status, 200);
+    }
+    let status = get(server.address, &format!("/api/v1/sessions/{session}")).json();
+    assert_eq!(status["system_version"], 5, "{status}");
+    let solved = format!("/api/v1/sessions/{session}/solution?settled=1");
+    assert_eq!(get(server.address, &solved).status, 200);
+    let verify = json!({ "session_id": session }).to_string();
+    assert_eq!(post_json(server.address, "/api/v1/verify", &verify).status, 200);
+    let solve = json!({ "matrix": [[2, 1], [1, 2]], "vector": [1, 0], "method": "jacobi" });
+    assert!(
+        post_json(server.address, "/api/v1/solve-stream", &solve.to_string())
+            .text()
+            .contains("end")
+    );
+    let metrics = get(server.owner_address(), "/metrics").text();
+    server.signal(Signal::TERM);
+    assert!(server.wait().unwrap().success());
+
+    let log = dir.path().join("today.hlog");
+    let (code, text) = report(&[path, "--histograms", log.to_str().unwrap()]);
+    assert_eq!(code, Some(0), "{text}");
+    assert!(text.contains("1 node show 2 sessions") && !text.contains("warning"), "{text}");
+    let data = report_data(&page);
+    assert_eq!(data["timeline"]["lanes"][0]["name"], "today");
+    assert_eq!(data["timeline"]["lanes"][0]["spans"].as_array().unwrap().len(), 2);
+    assert!(data["timeline"]["residuals"][&session[..8]]["count"].as_u64() > Some(0), "{data}");
+
+    // The histograms have the samples that Prometheus has.
+    let read = read_with_javascript(log.to_str().unwrap());
+    assert_eq!(read["update_settle"]["count"], 5);
+    for (operation, metric) in [
+        ("stream_open", "weir_stream_open_duration_seconds"),
+        ("iteration", "weir_iteration_duration_seconds"),
+        ("update_settle", "weir_update_settle_duration_seconds"),
+        ("verification", "weir_verification_duration_seconds"),
+    ] {
+        // In relayed mode the owner records, but the relay node opens the streams.
+        let count = read[operation]["count"].as_u64().unwrap_or(0);
+        assert_eq!(count == 0, operation == "stream_open" && is_relayed(), "{operation}");
+        let line = format!("{metric}_count {count}\n");
+        assert!(metrics.contains(&line), "{line}{metrics}");
+    }
+
+    // A second node adds a lane and its samples.
+    let other = dir.path().join("other.ndjson");
+    std::fs::copy(&file, &other).unwrap();
+    assert_eq!(report(&[path, other.to_str().unwrap()]).0, Some(0));
+    let data = report_data(&page);
+    assert_eq!(data["timeline"]["lanes"][1]["name"], "other");
+    assert_eq!(data["latencies"][2]["measured"]["count"], 10);
+
+    // Any part of the recording gives an error, or a report that says that it is incomplete.
+    let whole = std::fs::read(&file).unwrap();
+    for length in (0..whole.len() - 1).step_by(whole.len() / 23) {
+        std::fs::write(&file, &whole[..length]).unwrap();
+        let (code, text) = report(&[path]);
+        let is_flagged = code == Some(0) && report_data(&page)["warnings"] != json!([]);
+        assert!(code == Some(2) || is_flagged && text.contains("warning"), "{length}: {text}");
+    }
+    assert_eq!(run_script("report.mjs", &[page.to_str().unwrap()])["problems"], json!([]));
+}

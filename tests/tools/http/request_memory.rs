@@ -1,0 +1,4 @@
+//! The budget for request memory in a cluster.
+
+mod charges;
+mod subscriptions;

@@ -1,0 +1,118 @@
+//! Cluster tests with real server processes that share a Redis store. This file covers Redis
+//! outages and misconfiguration.
+
+pub mod certificates;
+mod clients;
+mod consistency;
+mod failover;
+mod faults;
+mod feeds;
+mod growth;
+mod memory;
+mod names;
+mod networks;
+pub mod node;
+mod outcomes;
+pub mod proxy;
+mod redis;
+mod relay;
+mod replacements;
+mod reports;
+mod sentinel;
+mod session_status;
+
+use std::process::Command;
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::json;
+use weir_runtime::clock::Clock;
+
+use crate::http::swarm::node::{Node, idempotency_key};
+use crate::support::http::client::get;
+use crate::support::http::process::Process;
+use crate::support::http::systems::IDENTITY;
+use crate::support::redis::Redis;
+use crate::support::wait::eventually;
+
+#[test]
+#[allow(clippy::disallowed_methods, reason = "Redis is frozen for a fixed wall-clock time")]
+fn update_is_not_reported_pending_while_redis_is_frozen() {
+    let redis = Redis::start();
+    let node = Node::start(&redis, "");
+    let session = node.open(IDENTITY);
+    let send = || node.add(&session, json!({})).json()["durability"].clone();
+    eventually("the store keeps up", || (send() == "pending").then_some(()));
+    redis.signal(Signal::STOP);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            std::thread::sleep(Duration::from_secs(1));
+            redis.signal(Signal::CONT);
+        });
+        // The server cannot detect the freeze within one durability interval. After that, responses
+        // wait for the write.
+        let durability = std::iter::repeat_with(send).find(|durability| durability != "pending");
+        assert_eq!(durability.unwrap(), "durable");
+    });
+}
+
+#[test]
+fn all_nodes_stop_serving_persisted_sessions_until_redis_is_back() {
+    let mut redis = Redis::start();
+    let [node, other] = ["--durability sync --lease 1s"; 2].map(|flags| Node::start(&redis, flags));
+    node.await_nodes(2);
+    other.await_nodes(2);
+    let session = node.open(IDENTITY);
+    redis.kill();
+    let clock = Clock::system();
+    let start = clock.now();
+    let problem = node.add(&session, idempotency_key(1)).json();
+    assert_eq!(problem["type"], "/problems/outcome-unknown", "{problem}");
+    let waited = clock.now().since(start);
+    assert!(waited < Duration::from_secs(10), "{waited:?}");
+    let problem = get(node.address, &format!("{session}/solution")).json();
+    assert_eq!(problem["type"], "/problems/lease-expired", "{problem}");
+    assert_eq!([&node, &other].map(|it| get(it.address, "/health").status), [503; 2]);
+    // An unpersisted session is still served, because no other node can take it over.
+    let unpersisted = node.open(&IDENTITY.replace("true", "false"));
+    assert_eq!(get(node.address, &format!("{unpersisted}/solution")).status, 200);
+    redis.restart();
+    // The update with the unknown outcome was applied, and is durable by now.
+    let response = node.retry_on_503(|| node.add(&session, idempotency_key(1))).json();
+    assert_eq!(
+        (&response["status"], &response["durability"]),
+        (&"duplicate".into(), &"durable".into())
+    );
+    assert_eq!([&node, &other].map(|it| it.get("/health").status), [200; 2]);
+}
+
+/// Runs a server with `flags` until it exits, and returns its exit code and stderr.
+fn run_server(redis: &Redis, flags: &[&str]) -> (Option<i32>, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+    // PID 0 is not the server's parent, so the server exits as soon as it is listening.
+    command.args(["serve", "--port", "0", "--parent", "0", "--store", &redis.address()]);
+    let output = command.args(flags).output().unwrap();
+    (output.status.code(), String::from_utf8(output.stderr).unwrap())
+}
+
+#[test]
+fn startup_warns_of_unsafe_config_and_rejects_duplicate_address() {
+    let redis = Redis::start();
+    let first = Process::start(&["--store", &redis.address()]);
+    let (code, stderr) = run_server(&redis, &["--advertise", &first.address.to_string()]);
+    assert_eq!(code, Some(2), "{stderr}");
+    assert!(stderr.contains(&format!("is already running at {}", first.address)), "{stderr}");
+
+    let remote = Process::start(&["--store", &redis.address(), "--advertise", "10.0.0.9:3000"]);
+    let (_, stderr) = run_server(&redis, &[]);
+    assert!(stderr.contains("the node at 10.0.0.9:3000 cannot reach this node"), "{stderr}");
+    drop(remote);
+
+    redis.command(&["CONFIG", "SET", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru"]);
+    let (_, stderr) = run_server(&redis, &[]);
+    assert!(stderr.contains("set it to noeviction"), "{stderr}");
+    let server = Process::start(&["--store", &redis.address()]);
+    let health = get(server.address, "/api/v1/health").json();
+    let warnings = health["node"]["store"]["warnings"].as_array().unwrap();
+    assert!(warnings[0].as_str().unwrap().contains("noeviction"), "{health}");
+}

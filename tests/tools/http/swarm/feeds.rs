@@ -1,0 +1,261 @@
+//! Tests of feeds under node and Redis failures. Solutions are compared with the sum of the
+//! acknowledged updates.
+
+use std::collections::BTreeMap;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::http::swarm::node::{LONG_LEASE, Node};
+use crate::support::TestRng;
+use crate::support::http::access::problem_code;
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::feeds::{
+    COSTS, delete_feed, feed_names, first_error, increment, system_with_feeds,
+};
+use crate::support::http::monitoring::Scrape;
+use crate::support::http::systems::IDENTITY;
+use crate::support::redis::Redis;
+use crate::support::wait::eventually;
+
+fn send(node: &Node, update: &Value) -> Value {
+    post_json(node.address, COSTS, &update.to_string()).json()
+}
+
+#[test]
+fn feed_updates_apply_once_and_in_order_across_failovers() {
+    let redis = Redis::start();
+    // Without `sync`, a killed owner has applied more updates than it has persisted.
+    let mut nodes = ["--lease 500ms", "--lease 500ms", "--lease 500ms --durability sync"]
+        .map(|flags| Node::start(&redis, flags));
+    let (mut rng, mut total, mut sequence) = (TestRng::seeded(36), 0, 0);
+    // Each session is paired with the running total at the time it was opened.
+    let mut sessions = vec![];
+    for victim in [0, 1, 2] {
+        nodes.iter().for_each(|node| drop(node.await_nodes(3)));
+        let body = json!({"matrix": [[1, 0], [0, 1]], "vector": [0, sequence], "options": {"feeds": ["a", "b"]}});
+        let session = nodes[victim].open(&body.to_string());
+        eventually("the session is durable", || {
+            (nodes[victim].get(&session).json()["durability"] == "durable").then_some(())
+        });
+        sessions.push((session, total));
+        for step in 0..30 {
+            if step == 20 {
+                nodes[victim].kill();
+            }
+            let amounts = [0; 2].map(|_| 1 + rng.below(1_000) as i64);
+            let mut any_node =
+                || &nodes[(victim + 1 + rng.below(if step < 20 { 3 } else { 2 })) % 3];
+            // `old_value` makes this update valid only directly after its predecessor.
+            let mut keyed = increment("a", amounts[0], Some(sequence));
+            keyed["b_updates"] =
+                json!([{"index": 1, "old_value": sequence, "new_value": sequence + 1}]);
+            assert_eq!(send(any_node(), &keyed)["status"], "accepted");
+            assert_eq!(send(any_node(), &increment("b", amounts[1], None))["status"], "accepted");
+            assert_eq!(send(any_node(), &keyed)["status"], "duplicate");
+            total += amounts[0] + amounts[1];
+            sequence += 1;
+        }
+        let survivor = &nodes[(victim + 1) % 3];
+        for (session, before) in &sessions {
+            assert_eq!(survivor.additions(session), total - before);
+            for cursor in survivor.get(session).json()["feeds"].as_array().unwrap() {
+                assert_eq!([&cursor["rejected"], &cursor["gaps"]], [0, 0]);
+            }
+        }
+        nodes[victim].restart();
+    }
+}
+
+#[test]
+fn feed_update_at_another_node_is_pushed_to_subscribers() {
+    let redis = Redis::start();
+    let [owner, other] = [LONG_LEASE; 2].map(|flags| Node::start(&redis, flags));
+    let session = owner.open(&system_with_feeds(json!(["prices"])));
+    let mut frames = owner.get(&format!("{session}/stream")).frames();
+    assert!(frames.any(|frame| frame["type"] == "session_opened"));
+    send(&other, &increment("prices", 1, None));
+    assert!(
+        frames
+            .take_while(|frame| frame["type"] != "heartbeat")
+            .any(|frame| frame["system_version"] == 1)
+    );
+}
+
+#[test]
+fn evicted_session_catches_up_and_reports_feed_gaps() {
+    let redis = Redis::start();
+    let node =
+        Node::start(&redis, &format!("{LONG_LEASE} --max-sessions 1 --evictable-after 100ms"));
+    let other = node.open(IDENTITY);
+    let body = system_with_feeds(json!(["prices"]));
+    let session = eventually("the node has capacity for a new session", || {
+        let opened = post_json(node.address, "/api/v1/sessions", &body).json();
+        Some(format!("/api/v1/sessions/{}", opened["session_id"].as_str()?))
+    });
+    let fetch = |session: &str| {
+        eventually("the node has capacity to restore the session", || {
+            Some(
+                node.get(&format!("{session}/solution?settled=1")).json()["x"][0].as_f64()?.round(),
+            )
+        })
+    };
+    let add = |amount| send(&node, &increment("prices", amount, None));
+    add(1);
+    assert_eq!(fetch(&session), 1.0);
+    fetch(&other);
+    // Enough updates to fill more than one page of the feed log.
+    assert_eq!(send(&node, &vec![increment("prices", 2, None); 2_000].into())["accepted"], 2_000);
+    assert_eq!(node.get(&session).json()["state"], "evicted");
+    assert_eq!(fetch(&session), 4_001.0);
+
+    fetch(&other);
+    add(4);
+    add(8);
+    let keys = redis.command(&["KEYS", "weir:feeds:*:log"]);
+    redis.command(&["XTRIM", keys.trim(), "MAXLEN", "1"]);
+    assert_eq!(fetch(&session), 4_009.0);
+    assert_eq!(node.get(&session).json()["feeds"][0]["gaps"], 1);
+}
+
+#[test]
+fn redis_outage_and_feed_loss_are_reported() {
+    let mut redis = Redis::start();
+    let node = Node::start(&redis, LONG_LEASE);
+    let session = node.open(&system_with_feeds(json!(["prices"])));
+    let [first, second] = [1, 2].map(|it| increment("prices", it, Some(it as u64)));
+    send(&node, &first);
+    assert_eq!(node.additions(&session), 1);
+
+    redis.kill();
+    assert_eq!(problem_code(&send(&node, &second)), "outcome-unknown");
+    let read = get(node.address, &format!("{session}/solution?settled=1")).json();
+    let opened =
+        post_json(node.address, "/api/v1/sessions", &system_with_feeds(json!(["prices"]))).json();
+    assert_eq!([problem_code(&read), problem_code(&opened)], ["store-unavailable"; 2]);
+
+    redis.restart();
+    redis.command(&["FLUSHALL"]);
+    // The feed has lost the first idempotency key, but the session still remembers it.
+    assert_eq!(send(&node, &json!([first, second]))["accepted"], 2);
+    assert_eq!(node.additions(&session), 3);
+    assert_eq!(problem_code(&first_error(node.address, &session)), "feed-gap");
+    assert_eq!(Scrape::of(node.address).sum("weir_feed_gaps_total"), 1.0);
+}
+
+/// Returns how often Redis has executed each command, including those that scripts call.
+fn command_counts(redis: &Redis) -> BTreeMap<String, u64> {
+    let stats = redis.command(&["INFO", "commandstats"]);
+    let counts = stats.lines().filter_map(|line| {
+        let (command, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
+        Some((command.to_owned(), rest.split(',').next()?.parse().ok()?))
+    });
+    counts.collect()
+}
+
+#[test]
+fn idle_feeds_cost_one_command_per_poll() {
+    const POLLS: u64 = 50;
+    let redis = Redis::start();
+    let node = Node::start(&redis, LONG_LEASE);
+    for first in [0, 8, 16, 24] {
+        let feeds = (first..first + 8).map(|it| it.to_string()).collect();
+        node.solution(&node.open(&system_with_feeds(feeds)));
+    }
+    let uptime_ms = || node.get("/api/v1/status").json()["node"]["uptime_ms"].as_u64().unwrap();
+    let started_ms = uptime_ms();
+    redis.command(&["CONFIG", "RESETSTAT"]);
+    let mut counts = eventually("the node has polled its feeds", || {
+        Some(command_counts(&redis)).filter(|counts| counts.get("hmget") >= Some(&POLLS))
+    });
+    let polls = counts.remove("hmget").unwrap();
+    assert!(polls <= (uptime_ms() - started_ms) / 20 + 2, "{polls} polls");
+    counts.remove("info");
+    // The other commands renew the lease.
+    assert!(counts.values().sum::<u64>() < 2 * polls, "{counts:?}");
+}
+
+#[test]
+fn deleting_a_feed_empties_a_full_redis() {
+    let redis = Redis::start();
+    let [owner, other] = [LONG_LEASE; 2].map(|flags| Node::start(&redis, flags));
+    let session = owner.open(&system_with_feeds(json!(["prices"])));
+    send(&other, &increment("prices", 1, None));
+    assert_eq!(owner.additions(&session), 1);
+    let bulk = json!({
+        "feed": "bulk", "delta_costs": {"indices": vec![0; 30_000], "values": vec![0.1; 30_000]},
+    });
+    for _ in 0..30 {
+        assert_eq!(send(&other, &bulk)["status"], "accepted");
+    }
+    // The limit is exceeded for as long as at least half of the large feed exists.
+    let feed_bytes = owner.get("/api/v1/feeds").json()["feeds"][0]["bytes"].as_u64().unwrap();
+    let memory = redis.command(&["INFO", "memory"]);
+    let used = memory.lines().find_map(|line| line.strip_prefix("used_memory:")).unwrap();
+    let limit = used.trim().parse::<u64>().unwrap() - feed_bytes / 2;
+    redis.command(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
+
+    let update = increment("prices", 2, None);
+    let rejected = post_json(other.address, COSTS, &update.to_string());
+    assert_eq!(rejected.status, 507);
+    assert_eq!(problem_code(&rejected.json()), "store-full");
+    assert_eq!(owner.additions(&session), 1);
+    assert_eq!(feed_names(owner.address), ["bulk", "prices"]);
+
+    assert_eq!(["prices", "bulk"].map(|name| delete_feed(other.address, name)), [204; 2]);
+    assert!(feed_names(owner.address).is_empty());
+    assert_eq!(send(&other, &update)["status"], "accepted");
+    assert_eq!(owner.additions(&session), 3);
+    assert_eq!(owner.get(&session).json()["feeds"][0]["gaps"], 0);
+}
+
+#[test]
+fn missed_feed_updates_are_reported_until_the_system_is_replaced() {
+    const MARKER: &str = "missed_feed_updates";
+    let redis = Redis::start();
+    let mut owner = Node::start(&redis, LONG_LEASE);
+    let other = Node::start(&redis, LONG_LEASE);
+    let session = owner.open(&system_with_feeds(json!(["prices"])));
+    send(&other, &increment("prices", 1, None));
+    assert_eq!(owner.additions(&session), 1);
+    let assert_marker = |node: &Node, is_expected: bool| {
+        let solution = node.get(&format!("{session}/solution?settled=1"));
+        assert_eq!(solution.header("weir-missed-feed-updates"), is_expected.then_some("true"));
+        let query = json!({"session_id": session.rsplit('/').next(), "entries": [0]}).to_string();
+        let entries = node.retry_on_503(|| post_json(node.address, "/api/v1/entries", &query));
+        assert_eq!(entries.status, 200);
+        let frames = node.get(&format!("{session}/stream")).frames();
+        let frame = frames
+            .take_while(|frame| frame["type"] != "heartbeat")
+            .find(|frame| frame["converged"] == true && (frame[MARKER] == true || !is_expected));
+        for document in [solution.json(), entries.json(), node.get(&session).json(), frame.unwrap()]
+        {
+            assert_eq!(document.get(MARKER), is_expected.then_some(&json!(true)), "{document}");
+        }
+        eventually("the session is durable", || {
+            (node.get(&session).json()["durability"] == "durable").then_some(())
+        });
+    };
+    assert_marker(&other, false);
+
+    // The update is discarded before the session can read it.
+    owner.process.signal(Signal::STOP);
+    send(&other, &increment("prices", 2, None));
+    assert_eq!(delete_feed(other.address, "prices"), 204);
+    owner.process.signal(Signal::CONT);
+    assert_marker(&other, true);
+    assert_eq!(other.additions(&session), 1);
+    drop(other);
+    owner.kill();
+    owner.restart();
+    assert_marker(&owner, true);
+
+    let system = br#"{"matrix": [[1, 0], [0, 1]], "vector": [3, 1]}"#;
+    let (line, headers) = (format!("PUT {session}/system"), [("content-type", "application/json")]);
+    assert_eq!(owner.retry_on_503(|| request(owner.address, &line, &headers, system)).status, 200);
+    assert_marker(&owner, false);
+    owner.kill();
+    owner.restart();
+    assert_marker(&owner, false);
+    assert_eq!(owner.additions(&session), 3);
+}

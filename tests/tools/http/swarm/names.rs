@@ -1,0 +1,174 @@
+//! Session names and persistent sessions in a cluster.
+
+use std::sync::Barrier;
+
+use rustix::process::Signal;
+use serde_json::json;
+
+use crate::http::swarm::node::Node;
+use crate::support::http::names::{add, create, delete, first_entry, list_names, persistent};
+use crate::support::redis::Redis;
+use crate::support::wait::eventually;
+
+fn cluster<const N: usize>(redis: &Redis, flags: &str) -> [Node; N] {
+    let nodes = [flags; N].map(|flags| Node::start(redis, flags));
+    nodes.iter().for_each(|node| drop(node.await_nodes(N)));
+    nodes
+}
+
+#[test]
+fn nodes_that_create_one_name_at_once_produce_one_session() {
+    let redis = Redis::start();
+    let nodes: [Node; 2] = cluster(&redis, "--durability sync");
+    let names: Vec<String> = (0..30).map(|round| format!("s{round:02}")).collect();
+    for (round, name) in names.iter().enumerate() {
+        // In every other round the two systems differ.
+        let (barrier, firsts) = (Barrier::new(2), [0, round as i64 % 2]);
+        let race = |index: usize| {
+            barrier.wait();
+            let send = || create(nodes[index].address, name, firsts[index], persistent());
+            let response = nodes[index].retry_on_503(send);
+            (response.status, firsts[index], response.json()["internal_id"].clone())
+        };
+        let mut outcomes = std::thread::scope(|scope| {
+            [0, 1].map(|index| scope.spawn(move || race(index))).map(|it| it.join().unwrap())
+        });
+        outcomes.sort_by_key(|outcome| outcome.0 != 201);
+        let [(created, first, winner), (other, _, loser)] = outcomes;
+        assert_eq!((created, other), (201, [200, 409][round % 2]));
+        assert!(other == 409 || winner == loser);
+        nodes.iter().for_each(|node| assert_eq!(first_entry(node.address, name), first as f64));
+    }
+    assert_eq!(list_names(nodes[0].address, 7), names);
+}
+
+#[test]
+fn name_follows_deletion_and_recreation_through_another_node() {
+    let redis = Redis::start();
+    let nodes: [Node; 3] = cluster(&redis, "--max-persistent-sessions 1");
+    for round in 0..6 {
+        let [creator, reader, deleter] = [0, 1, 2].map(|role| nodes[(round + role) % 3].address);
+        assert_eq!(create(creator, "grid", round as i64, persistent()).status, 201);
+        assert_eq!(create(reader, "other", 0, persistent()).status, 409, "the limit is shared");
+        assert_eq!(add(reader, "grid").status, 200);
+        assert_eq!(first_entry(deleter, "grid"), round as f64 + 1.0);
+        assert_eq!(delete(deleter, "grid"), 204);
+        assert_eq!(add(reader, "grid").status, 404);
+    }
+    assert_eq!(redis.command(&["KEYS", "weir:names:*"]).trim(), "");
+}
+
+#[test]
+fn persistent_session_never_expires_and_survives_failover_while_evicted() {
+    let redis = Redis::start();
+    let flags = "--durability sync --lease 1s --max-session-duration 300ms --max-idle 200ms \
+                 --evictable-after 100ms";
+    let [mut owner, other] = cluster(&redis, flags);
+    let created = owner.retry_on_503(|| create(owner.address, "grid", 5, persistent())).json();
+    assert_eq!(other.retry_on_503(|| add(other.address, "grid")).status, 200);
+    eventually("the idle session is evicted", || {
+        (other.get("/api/v1/sessions/grid").json()["state"] == "evicted").then_some(())
+    });
+    let key = Redis::session_key(created["internal_id"].as_str().unwrap());
+    assert_eq!(redis.command(&["PTTL", &key]).trim(), "-1");
+    owner.kill();
+    assert_eq!(list_names(other.address, 10), ["grid"]);
+    assert_eq!(other.solution("/api/v1/sessions/grid"), [6.0, 1.0]);
+}
+
+#[test]
+fn name_without_a_session_does_not_use_up_the_limit() {
+    let redis = Redis::start();
+    let [node] = cluster(&redis, "--lease 1s --max-persistent-sessions 1");
+    let created = node.retry_on_503(|| create(node.address, "old", 5, persistent())).json();
+    let key = redis.command(&["KEYS", "weir:names:*"]);
+    assert_eq!(delete(node.address, "old"), 204);
+    // A command that timed out during an outage can have this effect.
+    let binding = format!("{} 1 0", created["internal_id"].as_str().unwrap());
+    redis.command(&["HSET", key.trim(), "stale", &binding]);
+    assert_eq!(node.retry_on_503(|| create(node.address, "new", 5, persistent())).status, 201);
+    assert_eq!(create(node.address, "more", 5, persistent()).status, 409);
+    assert_eq!(list_names(node.address, 10), ["new"]);
+}
+
+#[test]
+fn name_is_bound_again_after_redis_loses_its_data() {
+    let redis = Redis::start();
+    let [owner, other] = cluster(&redis, "--durability sync --lease 2s");
+    assert_eq!(owner.retry_on_503(|| create(owner.address, "grid", 5, persistent())).status, 201);
+    redis.command(&["FLUSHALL"]);
+    assert_eq!(other.retry_on_503(|| create(other.address, "grid", 6, persistent())).status, 409);
+    assert_eq!(other.solution("/api/v1/sessions/grid"), [5.0, 1.0]);
+}
+
+#[test]
+fn name_of_a_session_that_was_lost_with_its_node_is_free() {
+    let redis = Redis::start();
+    let [mut owner, other] = cluster(&redis, "--lease 1s");
+    assert_eq!(owner.retry_on_503(|| create(owner.address, "once", 5, json!({}))).status, 201);
+    assert_eq!(other.solution("/api/v1/sessions/once"), [5.0, 1.0]);
+    owner.kill();
+    assert_eq!(other.retry_on_503(|| create(other.address, "once", 6, json!({}))).status, 201);
+    assert_eq!(other.solution("/api/v1/sessions/once"), [6.0, 1.0]);
+}
+
+#[test]
+fn paused_node_learns_that_its_name_has_been_taken() {
+    let redis = Redis::start();
+    let [paused, other] = cluster(&redis, "");
+    assert_eq!(create(paused.address, "grid", 5, json!({})).status, 201);
+    assert_eq!(first_entry(paused.address, "grid"), 5.0);
+    paused.process.signal(Signal::STOP);
+    other.await_nodes(1);
+    assert_eq!(other.retry_on_503(|| create(other.address, "grid", 7, json!({}))).status, 201);
+    paused.process.signal(Signal::CONT);
+    other.await_nodes(2);
+    assert_eq!(paused.solution("/api/v1/sessions/grid")[0], 7.0);
+}
+
+#[test]
+fn records_and_name_of_a_named_live_session_do_not_expire() {
+    let redis = Redis::start();
+    let [node] = cluster(&redis, "--durability sync --max-session-duration 1s");
+    create(node.address, "grid", 5, json!({"live": true}));
+    let key = |pattern| redis.command(&["KEYS", pattern]).trim().to_owned();
+    let seconds = |pattern| redis.command(&["TTL", &key(pattern)]).trim().parse::<i64>().unwrap();
+    assert_eq!(seconds("weir:session:*:log"), -1);
+    redis.command(&["EXPIRE", &key("weir:names:*:grid"), "300"]);
+    eventually("the name is renewed", || (seconds("weir:names:*:grid") > 300).then_some(()));
+}
+
+#[test]
+fn name_is_freed_when_a_failed_deletion_is_retried() {
+    let redis = Redis::start();
+    let [node] = cluster(&redis, "--durability sync");
+    assert_eq!(create(node.address, "grid", 5, persistent()).status, 201);
+    redis.command(&["ACL", "SETUSER", "default", "-unlink"]);
+    assert_eq!(delete(node.address, "grid"), 503);
+    redis.command(&["ACL", "SETUSER", "default", "+unlink"]);
+    let is_free = || redis.command(&["KEYS", "weir:names:*"]).trim().is_empty();
+    eventually("the name is free", || is_free().then_some(()));
+}
+
+#[test]
+fn recreated_name_survives_a_failover_to_a_lagging_and_full_replica() {
+    let mut primary = Redis::start();
+    let replica = primary.start_replica();
+    let store = format!("redis://{},{}", primary.socket(), replica.socket());
+    let [first, second] =
+        [(); 2].map(|()| Node::with_store(&store, "--durability sync --lease 2s"));
+    assert_eq!(create(first.address, "grid", 5, persistent()).status, 201);
+    let has_key = |pattern| !replica.command(&["KEYS", pattern]).trim().is_empty();
+    eventually("the replica has the name", || has_key("weir:names:*").then_some(()));
+    replica.command(&["REPLICAOF", "127.0.0.1", "1"]);
+    assert_eq!(delete(first.address, "grid"), 204);
+    let created = create(second.address, "grid", 7, persistent()).json();
+    primary.kill();
+    replica.command(&["CONFIG", "SET", "maxmemory", "1"]);
+    replica.command(&["REPLICAOF", "NO", "ONE"]);
+    eventually("the name stands for the new session", || {
+        let status =
+            crate::support::http::client::get(first.address, "/api/v1/sessions/grid").json();
+        (status["internal_id"] == created["internal_id"]).then_some(())
+    });
+}

@@ -1,0 +1,387 @@
+//! Redis as it is operated: failovers, slow links, full memory and lost data. Writers record every
+//! acknowledged update, and each test compares their count with the solution.
+
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use crate::http::swarm::node::{Node, idempotency_key, reserve_port};
+use crate::http::swarm::proxy::Proxy;
+use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml};
+use crate::support::http::client::{get, post_json, request};
+use crate::support::http::systems::IDENTITY;
+use crate::support::redis::Redis;
+use crate::support::wait::{eventually, pause};
+
+const FLAGS: &str = "--durability sync --lease 2s";
+
+fn start_nodes(store: &str) -> [Node; 2] {
+    let nodes = [(); 2].map(|()| Node::with_store(store, FLAGS));
+    nodes.iter().for_each(|node| drop(node.await_nodes(2)));
+    nodes
+}
+
+/// Runs `disturb` while each node's session gets updates through the other node. `disturb` receives
+/// a function that waits until every writer has made progress. Afterward, the first node is killed,
+/// so that the second has to restore its session from Redis.
+fn check_under_updates(mut nodes: [Node; 2], disturb: impl FnOnce(&[Node; 2], &dyn Fn())) {
+    let sessions = nodes.each_ref().map(|node| node.open(IDENTITY));
+    let (counts, is_done) = ([0, 0].map(AtomicU64::new), AtomicBool::new(false));
+    let write = |node: &Node, session: &str, count: &AtomicU64| {
+        while !is_done.load(SeqCst) {
+            let response = eventually("the update is acknowledged", || {
+                let response = node.add(session, idempotency_key(count.load(SeqCst) + 1));
+                (response.status != 503).then(|| response.json())
+            });
+            assert_eq!(response["durability"], "durable", "{response}");
+            count.fetch_add(1, SeqCst);
+            pause();
+        }
+    };
+    std::thread::scope(|scope| {
+        let writers = [0, 1].map(|index| {
+            let (node, session, count) = (&nodes[1 - index], &sessions[index], &counts[index]);
+            scope.spawn(move || write(node, session, count))
+        });
+        let await_progress = || {
+            for (count, writer) in counts.iter().zip(&writers) {
+                let goal = count.load(SeqCst) + 5;
+                eventually("writes continue", || {
+                    assert!(!writer.is_finished(), "a writer has failed");
+                    (count.load(SeqCst) >= goal).then_some(())
+                });
+            }
+        };
+        let _stop = SetOnDrop(&is_done);
+        await_progress();
+        disturb(&nodes, &await_progress);
+        await_progress();
+    });
+    nodes[0].kill();
+    for (session, count) in sessions.iter().zip(&counts) {
+        assert_eq!(nodes[1].additions(session), count.load(SeqCst) as i64);
+    }
+}
+
+/// Stops the writers even if the test fails.
+struct SetOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, SeqCst);
+    }
+}
+
+fn await_role(redis: &Redis, role: &str) {
+    eventually(role, || redis.command(&["ROLE"]).starts_with(role).then_some(()));
+}
+
+/// Starts a proxy in front of `redis`, and returns it with its URL.
+fn proxy_to(redis: &Redis) -> (Proxy, String) {
+    let proxy = Proxy::start(([127, 0, 0, 1], 0).into(), redis.socket());
+    let url = format!("redis://{}", proxy.address());
+    (proxy, url)
+}
+
+#[test]
+fn writes_resume_after_a_planned_failover() {
+    let primary = Redis::start();
+    let replica = primary.start_replica();
+    check_under_updates(start_nodes(&primary.address()), |_, await_progress| {
+        for (from, to) in [(&primary, &replica), (&replica, &primary)] {
+            eventually("FAILOVER starts", || (from.command(&["FAILOVER"]) == "OK\n").then_some(()));
+            await_role(to, "master");
+            await_progress();
+        }
+    });
+}
+
+#[test]
+fn nodes_reconnect_to_the_new_primary_after_the_listed_one_is_gone() {
+    let mut primary = Redis::start();
+    let replica = primary.start_replica();
+    check_under_updates(start_nodes(&primary.address()), |_, await_progress| {
+        eventually("FAILOVER starts", || (primary.command(&["FAILOVER"]) == "OK\n").then_some(()));
+        await_role(&replica, "master");
+        await_progress();
+        primary.kill();
+        replica.command(&["CLIENT", "KILL", "TYPE", "normal"]);
+    });
+}
+
+#[test]
+fn writes_resume_when_a_name_moves_to_another_primary() {
+    let mut primary = Redis::start();
+    let (replica, port) = (primary.start_replica(), reserve_port());
+    let name = port.local_addr().unwrap().as_socket().unwrap();
+    let mut proxy = Some(Proxy::start(name, primary.socket()));
+    check_under_updates(start_nodes(&format!("redis://{name}")), |_, await_progress| {
+        // The replica misses the latest writes, which the nodes have to write again.
+        replica.command(&["REPLICAOF", "NO", "ONE"]);
+        await_progress();
+        primary.kill();
+        drop(proxy.take());
+        proxy = Some(Proxy::start(name, replica.socket()));
+    });
+}
+
+#[test]
+fn writes_resume_after_sentinel_replaces_a_dead_primary() {
+    let mut primary = Redis::start();
+    let _replicas = [(); 2].map(|()| primary.start_replica());
+    let sentinel = primary.start_sentinel(2);
+    // Nothing listens at the first Sentinel's address.
+    let store = format!("redis+sentinel://127.0.0.1:1,{}/main?replicas=1", sentinel.socket());
+    check_under_updates(start_nodes(&store), |_, _| primary.kill());
+}
+
+#[test]
+fn restarted_node_leaves_a_session_to_the_owner_whose_takeover_was_lost() {
+    let mut primary = Redis::start();
+    let replica = primary.start_replica();
+    let store = format!("redis://{},{}", primary.socket(), replica.socket());
+    let [mut first, second] = start_nodes(&store);
+    let session = first.open(IDENTITY);
+    let is_replicated = || replica.command(&["EXISTS", &Redis::session_key(&session)]) == "1\n";
+    eventually("the replica has the session", || is_replicated().then_some(()));
+    replica.command(&["REPLICAOF", "127.0.0.1", "1"]);
+    first.kill();
+    for sequence in 1..=10 {
+        let response = second.retry_on_503(|| second.add(&session, idempotency_key(sequence)));
+        assert_eq!(response.json()["durability"], "durable");
+    }
+    // The pause lets the restarted node reach the new primary first.
+    second.process.signal(Signal::STOP);
+    primary.kill();
+    replica.command(&["REPLICAOF", "NO", "ONE"]);
+    std::thread::scope(|scope| {
+        scope.spawn(|| first.restart());
+        let has_listed = || replica.command(&["INFO", "commandstats"]).contains("smembers");
+        eventually("the node restores its sessions", || has_listed().then_some(()));
+        second.process.signal(Signal::CONT);
+    });
+    assert_eq!([&first, &second].map(|node| node.additions(&session)), [10; 2]);
+}
+
+#[test]
+fn nodes_leave_a_running_primary_that_sentinel_has_replaced() {
+    let primary = Redis::start();
+    let replica = primary.start_replica();
+    let sentinel = primary.start_sentinel(1);
+    let store = format!("redis+sentinel://{}/main", sentinel.socket());
+    check_under_updates(start_nodes(&store), |_, _| {
+        let fail_over = || sentinel.command(&["SENTINEL", "FAILOVER", "main"]);
+        eventually("the failover starts", || (fail_over() == "OK\n").then_some(()));
+        eventually("the nodes have moved", || {
+            // Sentinel closes all client connections when it promotes the replica.
+            let clients = replica.try_command(&["CLIENT", "LIST"])?;
+            (clients.matches("cmd=eval").count() >= 2).then_some(())
+        });
+        assert!(primary.command(&["ROLE"]).starts_with("master"), "it still accepts writes");
+    });
+}
+
+#[test]
+fn writes_resume_after_the_seed_of_a_redis_cluster_dies() {
+    let mut servers = Redis::start_cluster(true);
+    let nodes = start_nodes(&servers[0].address());
+    let seeds: Vec<String> = servers.iter().map(|it| it.socket().to_string()).collect();
+    check_under_updates(nodes, |_, await_progress| {
+        servers[0].kill();
+        await_role(&servers[3], "master");
+        await_progress();
+        Node::with_store(&format!("redis://{}", seeds.join(",")), FLAGS).await_nodes(3);
+    });
+}
+
+/// Returns the request for a live session whose solution is all ones. Its record has about 32 bytes
+/// per unknown.
+fn diagonal_system(order: usize) -> String {
+    let (indices, values) = (Vec::from_iter(0..order), vec![2; order]);
+    let data = json!({"row_indices": indices, "col_indices": indices, "values": values});
+    let matrix = json!({"rows": order, "cols": order, "format": "coo", "data": data});
+    json!({"matrix": matrix, "vector": values, "options": {"live": true}}).to_string()
+}
+
+/// Opens `count` sessions on `node`, and waits until they are stored.
+fn open_many(node: &Node, count: usize) -> Vec<String> {
+    (0..count).map(|_| node.open(IDENTITY)).collect()
+}
+
+fn delete(address: SocketAddr, path: &str) -> u16 {
+    request(address, &format!("DELETE {path}"), &[], b"").status
+}
+
+#[test]
+fn full_redis_rejects_writes_and_can_be_emptied() {
+    let redis = Redis::start();
+    let [mut owner, other] = start_nodes(&redis.address());
+    let (large, small) = (owner.open(&diagonal_system(100_000)), owner.open(IDENTITY));
+    let limit = redis.statistic("used_memory:") - 1_000_000;
+    redis.command(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
+    let is_full = |problem: Value| (problem["type"] == "/problems/store-full").then_some(());
+    eventually("an update is rejected", || is_full(other.add(&small, idempotency_key(1)).json()));
+    eventually("a session is rejected", || {
+        is_full(post_json(other.address, "/api/v1/sessions", IDENTITY).json())
+    });
+    // Leases, takeovers and deletions still work.
+    owner.kill();
+    assert_eq!(other.get(&small).json()["owner"], other.name());
+    assert_eq!(other.get("/health").status, 200);
+    eventually("the session is deleted", || (delete(other.address, &large) == 204).then_some(()));
+    eventually("an update is accepted", || {
+        (other.add(&small, idempotency_key(1)).status == 200).then_some(())
+    });
+    assert_eq!(other.additions(&small), 1);
+}
+
+#[test]
+fn session_that_does_not_fit_is_rejected_and_leaves_nothing() {
+    let redis = Redis::start();
+    let node = Node::start(&redis, FLAGS);
+    let limit = redis.statistic("used_memory:") + 2_500_000;
+    redis.command(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
+    let body = diagonal_system(200_000);
+    assert_eq!(
+        node.retry_on_503(|| post_json(node.address, "/api/v1/sessions", &body)).status,
+        507
+    );
+    assert_eq!(redis.command(&["KEYS", "weir:session:*:*"]).trim(), "");
+}
+
+#[test]
+fn node_that_was_alone_accepts_no_write_without_its_lease() {
+    let redis = Redis::start();
+    let (link, store) = proxy_to(&redis);
+    let former = Node::with_store(&store, "--lease 1s");
+    let session = former.open(IDENTITY);
+    eventually("the session is durable", || {
+        (former.get(&session).json()["durability"] == "durable").then_some(())
+    });
+    link.refuse();
+    link.break_connections();
+    let other = Node::start(&redis, "--lease 1s");
+    eventually("the session has moved", || {
+        (other.get(&session).json()["owner"] == other.name()).then_some(())
+    });
+    let created = post_json(former.address, "/api/v1/sessions", IDENTITY);
+    for response in [former.add(&session, json!({})), created] {
+        assert_eq!(response.json()["type"], "/problems/lease-expired");
+    }
+    assert_eq!(get(former.address, "/health").status, 503);
+}
+
+#[test]
+fn lost_records_of_a_failed_node_and_an_erased_store_are_counted() {
+    let redis = Redis::start();
+    let [mut owner, other] = start_nodes(&redis.address());
+    let session = owner.open(IDENTITY);
+    owner.kill();
+    redis.command(&["DEL", &Redis::session_key(&session)]);
+    let await_count = |name: &str| {
+        let line = format!("\n{name} 1\n");
+        eventually(name, || other.get("/metrics").text().contains(&line).then_some(()));
+    };
+    await_count("weir_sessions_lost_total");
+    redis.command(&["FLUSHALL"]);
+    await_count("weir_store_erasures_total");
+}
+
+#[test]
+fn signed_link_works_on_a_node_that_starts_after_redis_was_erased() {
+    let (redis, dir) = (Redis::start(), tempfile::tempdir().unwrap());
+    let (key, file) = (ApiKey::new("maker", "ours", "solve, read"), dir.path().join("access.yaml"));
+    std::fs::write(&file, access_yaml(&[&key], UNLIMITED)).unwrap();
+    let start = || Node::start(&redis, &format!("{FLAGS} --access {}", file.display()));
+    let owner = start();
+    let post = |path: &str, body: &str| {
+        let headers = [("authorization", &*key.header()), ("content-type", "application/json")];
+        let headers = &headers[..if body.is_empty() { 1 } else { 2 }];
+        request(owner.address, &format!("POST {path}"), headers, body.as_bytes()).json()
+    };
+    let id = post("/api/v1/sessions", IDENTITY)["session_id"].clone();
+    let session = format!("/api/v1/sessions/{}", id.as_str().unwrap());
+    let link = post(&format!("{session}/link"), "")["link"].clone();
+
+    redis.command(&["FLUSHALL"]);
+    let is_stored = || redis.command(&["EXISTS", &Redis::session_key(&session)]) == "1\n";
+    eventually("the owner has written the session again", || is_stored().then_some(()));
+    let (newcomer, url) = (start(), format!("{session}?link={}", link.as_str().unwrap()));
+    for node in [&newcomer, &owner] {
+        assert_eq!(node.retry_on_503(|| get(node.address, &url)).status, 200);
+    }
+}
+
+mod heavy {
+    use super::*;
+
+    #[test]
+    fn writes_resume_after_the_only_seed_of_a_redis_cluster_hangs() {
+        let servers = Redis::start_cluster(true);
+        check_under_updates(start_nodes(&servers[0].address()), |_, _| {
+            servers[0].signal(Signal::STOP);
+            await_role(&servers[3], "master");
+        });
+    }
+
+    #[test]
+    fn sessions_that_take_longer_than_the_lease_to_write_survive() {
+        const ORDER: usize = 200_000;
+        let redis = Redis::start();
+        let (link, store) = proxy_to(&redis);
+        link.throttle(2e6, Duration::ZERO);
+        let await_stored = || {
+            let has_all = || redis.command(&["KEYS", "weir:session:*:log"]).lines().count() == 3;
+            eventually("all sessions are stored", || has_all().then_some(()));
+        };
+        check_under_updates(start_nodes(&store), |nodes, await_progress| {
+            let large = nodes[0].open(&diagonal_system(ORDER));
+            await_stored();
+            assert!(link.forwarded_bytes() > 5_000_000, "the write takes longer than the lease");
+            redis.command(&["FLUSHALL"]);
+            await_stored();
+            await_progress();
+            assert_eq!(nodes[1].get(&large).json()["owner"], nodes[0].name());
+            let state = nodes[1].get(&format!("{large}/solution?settled=1&indices={}", ORDER - 1));
+            assert_eq!(state.json()["settled"], true);
+        });
+    }
+
+    #[test]
+    fn lost_connection_costs_a_node_with_many_sessions_few_round_trips() {
+        const SESSIONS: usize = 900;
+        let redis = Redis::start();
+        let (link, store) = proxy_to(&redis);
+        let node = Node::with_store(&store, "--durability sync --max-sessions 1000");
+        let sessions = open_many(&node, SESSIONS);
+        link.throttle(f64::INFINITY, Duration::from_micros(1_250));
+        redis.command(&["CONFIG", "RESETSTAT"]);
+        link.break_connections();
+        eventually("the node has verified its sessions", || {
+            (redis.statistic("cmdstat_hmget:calls=") >= SESSIONS).then_some(())
+        });
+        let response = node.retry_on_503(|| node.add(&sessions[0], idempotency_key(1))).json();
+        assert_eq!(response["durability"], "durable", "{response}");
+        assert!(link.round_trips() < SESSIONS as u64 / 4, "{}", link.round_trips());
+        assert!(redis.statistic("cmdstat_hmget:calls=") < 3 * SESSIONS, "it does not verify again");
+    }
+
+    #[test]
+    fn sessions_of_a_drained_node_are_taken_over_without_a_pause() {
+        // With a lease period between batches, this would take longer than `eventually` waits.
+        const SESSIONS: usize = 400;
+        let redis = Redis::start();
+        let flags = "--durability sync --lease 10s --max-sessions 1000";
+        let [mut owner, other] = [(); 2].map(|()| Node::start(&redis, flags));
+        open_many(&owner, SESSIONS);
+        assert_eq!(owner.drain(), Some(0));
+        eventually("all sessions are taken over", || {
+            let health = other.get("/api/v1/health").json();
+            (health["node"]["store"]["restored_sessions"] == SESSIONS).then_some(())
+        });
+    }
+}

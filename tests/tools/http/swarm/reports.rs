@@ -1,0 +1,59 @@
+//! Tests that agents and their reports survive failovers, restarts and store outages.
+
+use crate::http::reports::signed;
+use crate::http::swarm::node::{Node, SHORT_LEASE};
+use crate::support::http::client::request;
+use crate::support::http::reports::{Session, join, problem_summary, report, withdrawal};
+use crate::support::redis::Redis;
+use crate::support::wait::eventually;
+
+#[test]
+fn agents_are_shared_by_all_nodes_and_reports_survive_two_failovers() {
+    let redis = Redis::start();
+    let [mut first, mut second] = [SHORT_LEASE; 2].map(|flags| Node::start(&redis, flags));
+    let mut session = Session::open(first.address, Some("sum"));
+    let send = |session: &Session, body| {
+        eventually("the report is applied", || session.send(&body)["system_version"].as_u64())
+    };
+    session.server = second.address;
+    for (name, value) in [("a", 1), ("b", 2), ("c", 4)] {
+        join(second.address, name, value);
+        send(&session, signed(&session, report(name, 5, value.into()), value));
+    }
+    assert_eq!(problem_summary(&join(first.address, "a", 9)), "409 agent-conflict /node_id");
+    // The second owner restores these reports from the log, the third from a checkpoint.
+    first.kill();
+    send(&session, withdrawal("b"));
+    let third = Node::start(&redis, SHORT_LEASE);
+    second.kill();
+    session.server = third.address;
+    assert_eq!(
+        send(&session, report("c", 5, 4.0)),
+        3,
+        "the report was already applied in the first epoch"
+    );
+    send(&session, report("a", 6, 8.0));
+    session.assert_first_cost(12.0);
+
+    first.restart();
+    request(first.address, "DELETE /api/v1/swarm/agents/a", &[], b"");
+    let late = signed(&session, report("a", 6, 8.0), 1);
+    eventually("the owner notices that the agent was removed", || {
+        (session.send(&late)["status"] == 403).then_some(())
+    });
+}
+
+#[test]
+fn redis_outage_gives_503_only_to_signed_reports_of_unknown_agents() {
+    let mut redis = Redis::start();
+    let node = Node::start(&redis, "");
+    let session = Session::open(node.address, None);
+    join(node.address, "a", 1);
+    let [known, unknown] =
+        [("a", 1), ("b", 2)].map(|(name, secret)| signed(&session, report(name, 1, 3.0), secret));
+    redis.kill();
+    assert_eq!(join(node.address, "b", 2)["status"], 503);
+    let response = session.send(&[known, unknown, report("c", 1, 5.0)].into());
+    assert_eq!(response["results"][1]["problem"]["status"], 503, "{response}");
+    session.assert_first_cost(4.0);
+}

@@ -1,0 +1,3 @@
+//! Tests of the WebSocket API with third-party clients.
+
+mod real_clients;

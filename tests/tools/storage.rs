@@ -1,0 +1,566 @@
+//! Contract tests of the Redis store, and tests of Redis failures.
+
+mod feeds;
+
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use weir_policy::access::Tenant;
+use weir_policy::ids::{PublicKey, SessionId, SessionName};
+use weir_policy::names::{Binding, NameChange, NameKey, NameTable};
+use weir_policy::ownership::Ownership;
+use weir_runtime::clock::Clock;
+use weir_runtime::storage::redis::{NodeIdentity, RedisStorage};
+use weir_runtime::storage::{
+    AcquireOutcome, NodeAddress, Storage, StorageError, StorageWrite, WriteFailures,
+};
+
+use crate::http::swarm::proxy::{PartitionMode, Proxy};
+use crate::support::TestRng;
+use crate::support::redis::Redis;
+use crate::support::storage::feeds::check_feed_contract;
+use crate::support::storage::{HOUR, check_contract, update_write};
+use crate::support::wait::eventually;
+
+const LEASE: Duration = Duration::from_millis(300);
+
+/// Returns the identity of a node on `port`. `run` distinguishes restarts of the same node.
+fn identity(port: u16, run: u64) -> NodeIdentity {
+    let (address, key) = (([127, 0, 0, 1], port).into(), PublicKey([run as u8; 32]));
+    NodeIdentity { address, key, is_encrypted: false, host: "test".to_owned(), run, lease: LEASE }
+}
+
+fn open_storage(redis: &Redis, port: u16, run: u64) -> RedisStorage {
+    RedisStorage::open(&redis.address(), HOUR, identity(port, run)).unwrap()
+}
+
+fn checkpoint_write(session: SessionId, epoch: u64) -> StorageWrite {
+    StorageWrite::Checkpoint { session, epoch, is_persistent: false, record: vec![9; 4] }
+}
+
+/// Commits `write` and returns the error for its session, if any.
+fn write_error(storage: &mut RedisStorage, write: StorageWrite) -> Option<StorageError> {
+    let session = write.session();
+    storage
+        .commit(&[write])
+        .err()
+        .map(|mut failures: WriteFailures| failures.remove(&session).unwrap())
+}
+
+#[test]
+fn redis_satisfies_storage_contract() {
+    let (redis, mut run) = (Redis::start(), 0);
+    check_contract(1 << 20, || {
+        run += 1;
+        Box::new(open_storage(&redis, 1, run))
+    });
+}
+
+#[test]
+fn redis_reconnects_and_abandoned_sessions_expire() {
+    let mut redis = Redis::start();
+    let mut storage = open_storage(&redis, 1, 1);
+    let session = SessionId::from_random_bits(1);
+    storage
+        .commit(&[StorageWrite::Checkpoint {
+            session,
+            epoch: 0,
+            is_persistent: false,
+            record: vec![1],
+        }])
+        .unwrap();
+    redis.kill();
+    assert!(storage.commit(&[update_write(session, 1)]).is_err());
+    redis.restart();
+    storage.commit(&[checkpoint_write(session, 0), update_write(session, 2)]).unwrap();
+    // The next request detects the broken connection, reconnects and succeeds.
+    redis.kill();
+    redis.restart();
+    assert_eq!(storage.sessions().unwrap(), [session]);
+    let stored = storage.acquire(session, false).unwrap().acquired().unwrap();
+    assert_eq!((stored.checkpoint, stored.updates), (vec![9; 4], vec![vec![2; 3]]));
+
+    let short_ttl = Duration::from_millis(1);
+    let mut storage = RedisStorage::open(&redis.address(), short_ttl, identity(2, 1)).unwrap();
+    let session = SessionId::from_random_bits(2);
+    storage.commit(&[checkpoint_write(session, 0)]).unwrap();
+    while storage.acquire(session, true).unwrap() != AcquireOutcome::Missing {}
+    assert_eq!(storage.sessions().unwrap(), []);
+}
+
+#[test]
+fn deletion_leaves_only_a_small_marker_that_expires() {
+    let redis = Redis::start();
+    let (mut storage, session) = (open_storage(&redis, 1, 1), SessionId::from_random_bits(1));
+    let key = Redis::session_key(&session.to_string());
+    let record = vec![1; 1 << 20];
+    storage
+        .commit(&[StorageWrite::Checkpoint { session, epoch: 0, is_persistent: true, record }])
+        .unwrap();
+    (0..2).for_each(|_| storage.commit(&[StorageWrite::Delete(session)]).unwrap());
+    assert_eq!(redis.command(&["KEYS", "weir:[so]*"]).trim(), key);
+    assert_eq!(redis.command(&["HVALS", &key]), "0\nended\n0\n0\n");
+    assert!(redis.command(&["PTTL", &key]).trim().parse::<i64>().unwrap() > 0);
+    assert_eq!(write_error(&mut storage, checkpoint_write(session, 0)), Some(StorageError::Fenced));
+}
+
+#[test]
+fn large_write_is_invisible_until_it_is_complete() {
+    let redis = Redis::start();
+    let (mut storage, session) = (open_storage(&redis, 1, 1), SessionId::from_random_bits(1));
+    let limit = redis.statistic("used_memory:") + 3_000_000;
+    redis.command(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
+    let large = StorageWrite::Checkpoint {
+        session,
+        epoch: 0,
+        is_persistent: false,
+        record: vec![1; 8 << 20],
+    };
+    assert_eq!(write_error(&mut storage, large.clone()), Some(StorageError::Full));
+    assert!(redis.statistic("cmdstat_rpush:calls=") > 1, "some parts were written");
+    assert_eq!(open_storage(&redis, 2, 1).acquire(session, true), Ok(AcquireOutcome::Missing));
+    // The other node has not fenced the session, and a failed write leaves the stored one intact.
+    storage.commit(&[checkpoint_write(session, 0)]).unwrap();
+    assert_eq!(write_error(&mut storage, large), Some(StorageError::Full));
+    assert_eq!(storage.acquire(session, false).unwrap().acquired().unwrap().checkpoint, [9; 4]);
+}
+
+#[test]
+fn takeover_fences_the_previous_owner() {
+    let redis = Redis::start();
+    let (mut first, mut second) = (open_storage(&redis, 1, 1), open_storage(&redis, 2, 1));
+    let [session, other] = [1, 2].map(SessionId::from_random_bits);
+    first
+        .commit(&[
+            checkpoint_write(session, 0),
+            checkpoint_write(other, 0),
+            update_write(session, 1),
+        ])
+        .unwrap();
+    let owner = NodeAddress { socket: identity(1, 1).address, is_encrypted: false };
+    assert_eq!(second.acquire(session, true).unwrap(), AcquireOutcome::OwnedBy(owner));
+    let mut leases = second.take_leases().unwrap();
+    let renewal = leases.renew(None).unwrap();
+    assert_eq!((renewal.peers[0].address, renewal.peers.len()), (owner, 1));
+
+    // The first node stops renewing its lease. After the lease expires, the second takes over only
+    // if `from_others` is set.
+    let is_expired = |outcome: &AcquireOutcome| !matches!(outcome, AcquireOutcome::OwnedBy(_));
+    while !is_expired(&second.acquire(session, false).unwrap()) {}
+    while !leases.renew(None).unwrap().peers.is_empty() {}
+    assert_eq!(second.acquire(session, false).unwrap(), AcquireOutcome::RetryLater);
+    let mut orphans = second.orphans(8).unwrap().stored;
+    orphans.sort_unstable();
+    assert_eq!(orphans, [session, other]);
+    let stored = second.acquire(session, true).unwrap().acquired().unwrap();
+    assert_eq!(
+        (stored.epoch, stored.checkpoint, stored.updates),
+        (1, vec![9; 4], vec![vec![1; 3]])
+    );
+    assert_eq!(second.orphans(8).unwrap().stored, [other]);
+
+    // The first node resumes. Its writes are fenced for the session that was taken over, and
+    // succeed for the other one.
+    assert_eq!(write_error(&mut first, update_write(other, 2)), None);
+    assert_eq!(write_error(&mut first, update_write(session, 2)), Some(StorageError::Fenced));
+    assert_eq!(write_error(&mut first, checkpoint_write(session, 0)), Some(StorageError::Fenced));
+    assert_eq!(write_error(&mut first, StorageWrite::Delete(session)), Some(StorageError::Fenced));
+    assert_eq!(write_error(&mut second, update_write(session, 3)), None);
+    assert!(
+        first.take_leases().unwrap().renew(None).unwrap().store_was_reset
+            && first.verify_owned(Ownership::Confirmed).unwrap().is_empty()
+    );
+    drop(second);
+    let mut second = open_storage(&redis, 2, 2);
+    assert_eq!(second.sessions().unwrap(), [session]);
+    assert_eq!(second.acquire(session, false).unwrap(), AcquireOutcome::RetryLater);
+    let stored = second.acquire(session, true).unwrap().acquired().unwrap();
+    assert_eq!((stored.epoch, stored.updates), (2, vec![vec![1; 3], vec![3; 3]]));
+}
+
+#[test]
+fn settings_that_can_lose_acknowledged_writes_cause_a_warning() {
+    let redis = Redis::start();
+    let warnings = |query| {
+        RedisStorage::open(&(redis.address() + query), HOUR, identity(1, 1))
+            .unwrap()
+            .warnings()
+            .concat()
+    };
+    assert_eq!(warnings(""), "");
+    let _replica = redis.start_replica();
+    assert!(warnings("").contains("?replicas") && warnings("?replicas=1").is_empty());
+    for [enabled, policy] in [["yes", "everysec"], ["no", "always"]] {
+        redis.command(&["CONFIG", "SET", "appendonly", enabled, "appendfsync", policy]);
+        assert!(warnings("?replicas=1").contains("appendfsync always"));
+    }
+}
+
+#[test]
+fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
+    let servers = Redis::start_cluster(true);
+    let url = format!("{}?replicas=1", servers[0].address());
+    let mut storage = RedisStorage::open(&url, HOUR, identity(1, 1)).unwrap();
+    // Only the primary of the first slots has a replica.
+    for is_replicated in [true, false] {
+        let is_suitable = |session: &SessionId| {
+            let slot = servers[0].command(&["CLUSTER", "KEYSLOT", &session.to_string()]);
+            (slot.trim().parse::<u32>().unwrap() <= 8_000) == is_replicated
+        };
+        let session = (1..).map(SessionId::from_random_bits).find(is_suitable).unwrap();
+        assert_eq!(
+            write_error(&mut storage, StorageWrite::Delete(session)).is_none(),
+            is_replicated
+        );
+    }
+    // The key that makes a write wait must not be that of a name.
+    let session = SessionId::from_random_bits(1);
+    let binding = Binding { session, request_digest: 0, is_persistent: false, token: 0 };
+    let bind = |tenant: u8| {
+        let name = SessionName::new("wait").unwrap();
+        let key = NameKey { tenant: Tenant::new(&tenant.to_string()), name };
+        let change = NameChange::Bind { binding, max_persistent: 0 };
+        storage.names(&[(key.clone(), Some(change))]).is_ok().then_some(key)
+    };
+    let key = (0..=u8::MAX).find_map(bind).unwrap();
+    assert_eq!(storage.names(&[(key, None)]).unwrap()[0].map(|it| it.session), Some(session));
+}
+
+#[test]
+fn all_nodes_see_a_new_run_after_any_shard_fails_over_or_is_erased() {
+    let servers = Redis::start_cluster(true);
+    let open = |port| open_storage(&servers[1], port, 1).take_leases().unwrap();
+    let mut leases = open(1);
+    let mut previous = leases.renew(None).unwrap().run;
+    // The former primary keeps running as a replica.
+    let faults: [(usize, &[&str]); 4] =
+        [(0, &["FLUSHALL"]), (1, &["FLUSHALL"]), (2, &["FLUSHALL"]), (3, &["CLUSTER", "FAILOVER"])];
+    for (server, command) in faults {
+        assert_eq!(servers[server].command(command), "OK\n");
+        previous = eventually("an old and a new node agree on a new run", || {
+            let run = leases.renew(None).ok()?.run;
+            (run != previous && open(2).renew(None).ok()?.run == run).then_some(run)
+        });
+    }
+}
+
+#[test]
+fn sessions_of_all_shards_are_listed_without_the_sets_of_their_owners() {
+    let servers = Redis::start_cluster(false);
+    let mut storage = open_storage(&servers[0], 1, 1);
+    let sessions = Vec::from_iter((1..=20).map(SessionId::from_random_bits));
+    sessions.iter().for_each(|session| storage.commit(&[checkpoint_write(*session, 0)]).unwrap());
+    storage.commit(&[StorageWrite::Delete(sessions[0])]).unwrap();
+    servers.iter().for_each(|server| drop(server.command(&["DEL", "weir:owned:127.0.0.1:1"])));
+    assert_eq!(storage.all_sessions().unwrap(), sessions[1..]);
+}
+
+#[test]
+fn later_binding_wins_in_redis_as_in_the_model_and_replaces_a_malformed_one() {
+    let redis = Redis::start();
+    let mut storage = open_storage(&redis, 1, 1);
+    let mut model = NameTable::default();
+    let key = NameKey { tenant: Tenant::default(), name: SessionName::new("grid").unwrap() };
+    let mut rng = TestRng::seeded(1);
+    let mut apply = |change| storage.names(&[(key.clone(), Some(change))]).unwrap()[0];
+    let binding = |number: usize, token: usize| Binding {
+        session: SessionId::from_random_bits(number as u128),
+        request_digest: number as u128,
+        is_persistent: number == 0,
+        token: token as u64,
+    };
+    for _ in 0..300 {
+        let binding = binding(rng.below(3), rng.below(4));
+        let change = match rng.below(5) {
+            0 => NameChange::Bind { binding, max_persistent: rng.below(2) },
+            1 | 2 => NameChange::Rebind(binding),
+            _ => NameChange::Release(binding.session),
+        };
+        let found = apply(change);
+        assert_eq!(found, model.apply(&key, Some(change), found.map_or(0, |it| it.token)));
+    }
+    let latest = binding(1, 1 << 52);
+    apply(NameChange::Rebind(latest));
+    let stored = redis.command(&["KEYS", "weir:names:*:grid"]);
+    for (change, expected) in
+        [(NameChange::Rebind(latest), Some(latest)), (NameChange::Release(latest.session), None)]
+    {
+        redis.command(&["SET", stored.trim(), "damaged"]);
+        assert_eq!(apply(change), expected);
+    }
+}
+
+#[test]
+fn silent_request_moves_to_the_new_primary_with_the_other_connections() {
+    let (former, promoted) = (Redis::start(), Redis::start());
+    let proxy = Proxy::start(([127, 0, 0, 1], 0).into(), former.socket());
+    let url = format!("redis://{},{}", proxy.address(), promoted.socket());
+    let mut storage = RedisStorage::open(&url, HOUR, identity(1, 1)).unwrap();
+    let mut feeds = storage.feeds(&Clock::system(), HOUR).unwrap();
+    let session = SessionId::from_random_bits(1);
+    let has_session = |redis: &Redis| {
+        redis.command(&["EXISTS", &Redis::session_key(&session.to_string())]) == "1\n"
+    };
+    proxy.partition(std::process::id(), PartitionMode::HoldResponses);
+    std::thread::scope(|scope| {
+        let write = scope.spawn(|| write_error(&mut storage, checkpoint_write(session, 0)));
+        eventually("the request is in flight", || has_session(&former).then_some(()));
+        proxy.refuse();
+        feeds.list(&Tenant::default()).unwrap();
+        assert_eq!(write.join().unwrap(), None);
+    });
+    assert!(has_session(&promoted));
+}
+
+#[test]
+fn repeated_deletion_succeeds_although_the_takeover_was_lost() {
+    let (redis, session) = (Redis::start(), SessionId::from_random_bits(1));
+    let (mut first, mut second) = (open_storage(&redis, 1, 1), open_storage(&redis, 2, 2));
+    first.commit(&[checkpoint_write(session, 0)]).unwrap();
+    let deletion = |token| StorageWrite::DeleteAgain { session, token };
+    assert_eq!(write_error(&mut second, deletion(None)), Some(StorageError::Fenced));
+    assert_eq!(write_error(&mut second, deletion(Some(1))), None);
+    assert_eq!(first.acquire(session, true).unwrap(), AcquireOutcome::Missing);
+}
+
+/// Saves the stored state of `session`, and returns a function that makes Redis lose all later writes
+/// of it.
+fn save_point(redis: &Redis, session: SessionId) -> impl Fn() {
+    let key = Redis::session_key(&session.to_string());
+    let copy = move |from: &str, to: &str| {
+        for key in [key.clone(), format!("{key}:log")] {
+            let (from, to) = (format!("{key}{from}"), format!("{key}{to}"));
+            assert_eq!(redis.command(&["COPY", &from, &to, "REPLACE"]).trim(), "1");
+        }
+    };
+    copy("", ":saved");
+    move || copy(":saved", "")
+}
+
+/// Returns two nodes with leases, and a stored session that a third one has released.
+fn released_session(redis: &Redis) -> ([RedisStorage; 2], SessionId) {
+    let (mut first, session) = (open_storage(redis, 1, 1), SessionId::from_random_bits(1));
+    first.commit(&[checkpoint_write(session, 0)]).unwrap();
+    first.release(session).unwrap();
+    let open = |port| {
+        let identity = NodeIdentity { lease: HOUR, ..identity(port, 2) };
+        RedisStorage::open(&redis.address(), HOUR, identity).unwrap()
+    };
+    ([2, 3].map(open), session)
+}
+
+#[test]
+fn released_session_is_listed_for_a_backup_and_needs_a_takeover() {
+    let redis = Redis::start();
+    let ([mut node, _], session) = released_session(&redis);
+    assert_eq!(node.all_sessions(), Ok(vec![session]));
+    assert_eq!(node.acquire(session, false), Ok(AcquireOutcome::RetryLater));
+    assert!(node.acquire(session, true).unwrap().acquired().is_some());
+    assert_eq!(redis.command(&["EXISTS", "weir:owned:none"]).trim(), "0");
+}
+
+#[test]
+fn owner_reclaims_a_lost_takeover_although_redis_is_full() {
+    let redis = Redis::start();
+    let ([mut owner, mut other], session) = released_session(&redis);
+    let roll_back = save_point(&redis, session);
+    let epoch = owner.acquire(session, true).unwrap().acquired().unwrap().epoch;
+    roll_back();
+    redis.command(&["CONFIG", "SET", "maxmemory", "1"]);
+    let lost = owner.verify_owned(Ownership::Confirmed).unwrap();
+    assert_eq!(lost, [(session, StorageError::DataLost)].into());
+    assert!(matches!(other.acquire(session, true), Ok(AcquireOutcome::OwnedBy(_))));
+    redis.command(&["CONFIG", "SET", "maxmemory", "0"]);
+    assert_eq!(write_error(&mut owner, update_write(session, 1)), Some(StorageError::DataLost));
+    assert_eq!(write_error(&mut owner, checkpoint_write(session, epoch)), None);
+}
+
+#[test]
+fn former_owner_with_a_lost_later_epoch_does_not_displace_the_current_one() {
+    let redis = Redis::start();
+    let ([mut former, mut current], session) = released_session(&redis);
+    let roll_back = save_point(&redis, session);
+    let acquire =
+        |node: &mut RedisStorage| node.acquire(session, true).unwrap().acquired().unwrap().epoch;
+    let lost_epoch = acquire(&mut former).max(acquire(&mut former));
+    roll_back();
+    // A node waits for a lease before it takes over.
+    let (token, now) =
+        (former.fencing_token(session).unwrap(), || std::time::UNIX_EPOCH.elapsed().unwrap());
+    while now().as_millis() <= token.into() {}
+    let epoch = acquire(&mut current);
+    assert!(epoch < lost_epoch);
+    let returned = write_error(&mut former, checkpoint_write(session, lost_epoch));
+    assert_eq!(returned, Some(StorageError::Fenced));
+    assert_eq!(write_error(&mut current, checkpoint_write(session, epoch)), None);
+}
+
+#[test]
+fn lease_is_revoked_only_if_key_matches() {
+    let redis = Redis::start();
+    let (old, current) = (identity(1, 1), NodeIdentity { lease: HOUR, ..identity(1, 2) });
+    let (address, key) = (current.address, current.key);
+    let _current = RedisStorage::open(&redis.address(), HOUR, current).unwrap();
+    let mut other = open_storage(&redis, 2, 3).take_leases().unwrap();
+    other.end(address, old.key).unwrap();
+    assert_eq!(other.renew(None).unwrap().peers[0].key, Some(key));
+    other.end(address, key).unwrap();
+    assert!(other.renew(None).unwrap().peers.is_empty());
+}
+
+/// The shared secret lets each server validate the signed links that the others create.
+#[test]
+fn nodes_share_a_secret_that_survives_data_loss() {
+    let redis = Redis::start();
+    let start = |port: u16| {
+        let mut storage = open_storage(&redis, port, 1);
+        (storage.get_or_init_secret([port as u8; 32]).unwrap(), storage.take_leases().unwrap())
+    };
+    let ((first, mut first_leases), (second, _)) = (start(1), start(2));
+    assert_eq!([first.get(), second.get()], [[1; 32]; 2]);
+    redis.command(&["FLUSHALL"]);
+    // This node starts before a running one has stored the secret again.
+    let (early, mut early_leases) = start(3);
+    assert!(first_leases.renew(None).unwrap().was_erased);
+    early_leases.renew(None).unwrap();
+    assert_eq!([first.get(), early.get(), start(4).0.get()], [[1; 32]; 3]);
+}
+
+#[test]
+fn concurrent_takeover_has_one_winner() {
+    let redis = Redis::start();
+    let session = SessionId::from_random_bits(1);
+    open_storage(&redis, 9, 1).commit(&[checkpoint_write(session, 0)]).unwrap();
+    let is_acquired = &AtomicBool::new(false);
+    let epochs = std::thread::scope(|scope| {
+        let contender = |port| {
+            let redis = &redis;
+            move || {
+                let mut storage = open_storage(redis, port, 1);
+                let mut leases = storage.take_leases().unwrap();
+                loop {
+                    leases.renew(None).unwrap();
+                    match storage.acquire(session, true).unwrap() {
+                        AcquireOutcome::Acquired(stored) => {
+                            is_acquired.store(true, Ordering::Relaxed);
+                            break stored.epoch;
+                        }
+                        _ if is_acquired.load(Ordering::Relaxed) => break 0,
+                        AcquireOutcome::OwnedBy(_) | AcquireOutcome::RetryLater => {}
+                        AcquireOutcome::Missing => panic!("the session is missing from the store"),
+                    }
+                }
+            }
+        };
+        let nodes: Vec<_> = (1..5).map(|port| scope.spawn(contender(port))).collect();
+        nodes.into_iter().map(|handle| handle.join().unwrap()).collect::<Vec<_>>()
+    });
+    assert_eq!(epochs.iter().sum::<u64>(), 1, "{epochs:?}");
+}
+
+#[test]
+fn redis_data_loss_is_detected() {
+    let redis = Redis::start();
+    let mut storage = open_storage(&redis, 1, 1);
+    let session = SessionId::from_random_bits(1);
+    let key = Redis::session_key(&session.to_string());
+    let log = format!("{key}:log");
+    for (command, expected) in [
+        (vec!["FLUSHALL"], Some(StorageError::DataLost)),
+        // A rollback of the last write, and an eviction.
+        (vec!["HINCRBY", &key, "sequence", "-1"], Some(StorageError::DataLost)),
+        (vec!["DEL", &log], Some(StorageError::DataLost)),
+        (vec!["PING"], None),
+    ] {
+        storage.commit(&[checkpoint_write(session, 0), update_write(session, 1)]).unwrap();
+        redis.command(&command);
+
+        let found = storage.verify_owned(Ownership::Confirmed).unwrap().remove(&session);
+        assert_eq!(
+            (found, write_error(&mut storage, update_write(session, 2))),
+            (expected.clone(), expected),
+            "{command:?}"
+        );
+        assert_eq!(redis.command(&["EXISTS", "weir:format"]), "1\n");
+    }
+}
+
+#[test]
+fn redis_cluster_satisfies_storage_contract() {
+    let servers = Redis::start_cluster(false);
+    let mut run = 0;
+    check_contract(1 << 20, || {
+        run += 1;
+        Box::new(open_storage(&servers[1], 1, run))
+    });
+    // One commit spans many sessions, which are spread over all Redis nodes.
+    let mut storage = open_storage(&servers[2], 2, 1);
+    let sessions = (11..60).map(SessionId::from_random_bits);
+    let checkpoints: Vec<StorageWrite> =
+        sessions.map(|session| checkpoint_write(session, 0)).collect();
+    storage.commit(&checkpoints).unwrap();
+    assert_eq!(storage.sessions().unwrap().len(), 49);
+    check_feed_contract(|| storage.feeds(&Clock::system(), HOUR).unwrap());
+}
+
+#[test]
+fn commit_requires_the_configured_replicas() {
+    let redis = Redis::start();
+    let open = || {
+        RedisStorage::open(&format!("{}?replicas=1", redis.address()), HOUR, identity(1, 1))
+            .unwrap()
+    };
+    let session = SessionId::from_random_bits(1);
+    let failures = open().commit(&[checkpoint_write(session, 0)]).unwrap_err();
+    assert!(failures[&session].to_string().contains("0 of 1 Redis replicas"), "{failures:?}");
+    let replica = redis.start_replica();
+
+    open().commit(&[checkpoint_write(SessionId::from_random_bits(2), 0)]).unwrap();
+    // The address of a replica leads to its primary.
+    assert_eq!(open_storage(&replica, 1, 2).sessions().unwrap().len(), 2);
+}
+
+#[test]
+fn the_manuals_acl_suffices() {
+    let redis = Redis::start();
+    let manual = include_str!("../../docs/operations/clustering.md");
+    let command = manual.lines().find(|line| line.starts_with("ACL SETUSER")).unwrap();
+    assert_eq!(redis.command(&Vec::from_iter(command.split(' '))), "OK\n");
+    let (url, mut run) = (format!("redis://weir:PASSWORD@{}", redis.socket()), 0);
+    let mut open = || {
+        run += 1;
+        RedisStorage::open(&url, HOUR, identity(1, run)).unwrap()
+    };
+    check_contract(1 << 20, || Box::new(open()));
+    let storage = open();
+    check_feed_contract(|| storage.feeds(&Clock::system(), HOUR).unwrap());
+}
+
+#[test]
+fn redis_tls_trusts_only_system_certificates() {
+    let redis = Redis::with_tls();
+    let serve = |authority: Option<&Path>| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+        // `--parent 0` is not the real parent process, so the server exits right after startup.
+        command.args(["serve", "--port", "0", "--parent", "0", "--store", &redis.address()]);
+        authority.map(|path| command.env("SSL_CERT_FILE", path));
+        let output = command.output().unwrap();
+        (output.status.code(), String::from_utf8(output.stderr).unwrap())
+    };
+    let (code, stderr) = serve(Some(redis.authority()));
+    assert_eq!(code, Some(0), "{stderr}");
+    let (code, stderr) = serve(None);
+    assert_eq!(code, Some(2), "{stderr}");
+}
+
+#[test]
+fn missing_or_wrong_redis_password_is_named_as_the_cause() {
+    let redis = Redis::with_settings(vec!["--requirepass".to_owned(), "secret".to_owned()]);
+    for credentials in ["", ":wrong@"] {
+        let url = format!("redis://{credentials}{}", redis.socket());
+        let error = RedisStorage::open(&url, HOUR, identity(1, 1)).err().unwrap().to_string();
+        assert!(error.contains(":PASSWORD@"), "{error}");
+    }
+}
