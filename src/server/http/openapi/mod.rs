@@ -1,7 +1,7 @@
 //! The parts of the OpenAPI 3.1 document that belong to no single endpoint, and the builder for
 //! operations. The schemas are derived from the types in `protocol`.
 //!
-//! `tests/it/http/contract.rs` validates two things against the document: every response that the
+//! `tests/support/http/contract.rs` validates two things against the document: every response that the
 //! tests' clients read, and every JSON body that the server accepts from them.
 
 mod operation;
