@@ -13,7 +13,6 @@ mod cli_solve;
 mod deploy;
 mod eviction;
 mod files;
-mod folder;
 mod fuzz;
 mod http;
 mod isolation;

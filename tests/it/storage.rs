@@ -2,7 +2,6 @@
 
 mod feeds;
 
-use std::path::Path;
 use std::process::Command;
 
 use weir_policy::ids::{SessionId, SystemVersion};
@@ -11,14 +10,13 @@ use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::{Storage, StorageWrite};
 use weir_solver::{Change, Update};
 
-use crate::folder::{await_unlocked, reopen};
 use crate::support::TestRng;
 use crate::support::storage::check_contract;
 
 #[test]
 fn folder_satisfies_storage_contract() {
     let directory = tempfile::tempdir().unwrap();
-    check_contract(1 << 20, || Box::new(reopen(directory.path())));
+    check_contract(1 << 20, || Box::new(FolderStorage::open(directory.path()).unwrap()));
 }
 
 /// Encodes an update record for `session` that adds `version` to 40 entries of `b`.
@@ -39,13 +37,8 @@ fn record(session: SessionId, version: u64) -> Vec<u8> {
 /// or `None` if the store or a record's checksum detects corruption.
 ///
 /// Asserts that the recovered records equal the written ones.
-fn recovered_updates(
-    storage: &mut FolderStorage,
-    folder: &Path,
-    session: SessionId,
-) -> Option<(usize, bool)> {
+fn recovered_updates(storage: &mut FolderStorage, session: SessionId) -> Option<(usize, bool)> {
     storage.close();
-    await_unlocked(folder);
     let stored =
         storage.acquire(session, false).ok()?.acquired().expect("the session is in the store");
     let records = || [&stored.checkpoint].into_iter().chain(&stored.updates);
@@ -83,26 +76,21 @@ fn corruption_is_detected_and_affects_only_one_session() {
         let offset = rng.below(file.len());
         file[offset] ^= 1 << rng.below(8);
         std::fs::write(&path, &file).unwrap();
-        assert_eq!(recovered_updates(&mut storage, folder, damaged), None, "byte {offset}");
+        assert_eq!(recovered_updates(&mut storage, damaged), None, "byte {offset}");
         assert_eq!(
             std::fs::read(&path).unwrap()[24..],
             file[24..],
             "a corrupted file must be left unchanged"
         );
     }
-    assert_eq!(recovered_updates(&mut storage, folder, other), Some((UPDATES, false)));
+    assert_eq!(recovered_updates(&mut storage, other), Some((UPDATES, false)));
 
     // Losing acknowledged data is corruption, even if the file is cut at a record boundary.
     let update_bytes = record(damaged, 1).len() + 25;
     let boundaries = (0..=UPDATES).map(|records| 24 + records * update_bytes);
     for length in boundaries.chain((0..100).map(|_| rng.below(file.len()))) {
         std::fs::write(&path, &file[..length]).unwrap();
-        assert_eq!(
-            recovered_updates(&mut storage, folder, damaged),
-            None,
-            "{length} of {}",
-            file.len()
-        );
+        assert_eq!(recovered_updates(&mut storage, damaged), None, "{length} of {}", file.len());
     }
 
     // A power loss can leave a partial record, possibly followed by zeros.
@@ -113,7 +101,7 @@ fn corruption_is_detected_and_affects_only_one_session() {
     };
     for _ in 0..100 {
         std::fs::write(&path, &file).unwrap();
-        assert_eq!(recovered_updates(&mut storage, folder, damaged), Some((UPDATES, false)));
+        assert_eq!(recovered_updates(&mut storage, damaged), Some((UPDATES, false)));
         let before = std::fs::read(&path).unwrap();
         storage.commit(&next()).unwrap();
         let after = std::fs::read(&path).unwrap();
@@ -123,14 +111,14 @@ fn corruption_is_detected_and_affects_only_one_session() {
         std::fs::write(&path, &truncated).unwrap();
         let is_truncated = truncated.len() > before.len();
         assert_eq!(
-            recovered_updates(&mut storage, folder, damaged),
+            recovered_updates(&mut storage, damaged),
             Some((UPDATES, is_truncated)),
             "{length}"
         );
         // The next commit must be readable despite the torn write.
         storage.commit(&next()).unwrap();
         assert_eq!(
-            recovered_updates(&mut storage, folder, damaged),
+            recovered_updates(&mut storage, damaged),
             Some((UPDATES + 1, false)),
             "{length}"
         );

@@ -13,7 +13,6 @@ use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::{Storage, StorageWrite};
 use weir_solver::gallery;
 
-use crate::folder::await_unlocked;
 use crate::support::http::client::{get, post_json, request};
 use crate::support::http::persistence::{
     ORDER, ReferenceSystem, Sender, TOLERANCE, check_solution, kill_under_load, open_request,
@@ -166,7 +165,6 @@ fn corrupt_records_are_reported_and_never_served() {
     }
     storage.commit(&writes).unwrap();
     drop(storage);
-    await_unlocked(&file);
 
     let mut server = Process::start(&args);
     let lines = server.stderr().lines().map(Result::unwrap);

@@ -10,7 +10,6 @@ use weir_runtime::ledger::Ledger;
 use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::{Storage, StorageWrite};
 
-use crate::folder::{await_unlocked, reopen};
 use crate::support::http::upgrades::{assert_names_both_formats, future_record};
 
 #[test]
@@ -37,11 +36,10 @@ fn folder_that_is_recreated_while_in_use_is_marked_again() {
 #[test]
 fn feed_journal_of_another_format_is_not_deleted() {
     let folder = tempfile::tempdir().unwrap();
-    let journal = || reopen(&folder.path().join("feeds"));
+    let journal = || FolderStorage::open(&folder.path().join("feeds")).unwrap();
     let (session, record) = (SessionId::from_bits(1), future_record());
     let write = StorageWrite::Checkpoint { session, epoch: 0, is_persistent: false, record };
     journal().commit(&[write]).unwrap();
-    await_unlocked(&folder.path().join("feeds"));
     let feeds = FolderStorage::open(folder.path())
         .unwrap()
         .feeds(&Clock::system(), Duration::from_secs(60));

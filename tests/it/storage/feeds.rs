@@ -8,7 +8,6 @@ use weir_runtime::storage::Storage;
 use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::local_feeds::LocalFeeds;
 
-use crate::folder::{await_unlocked, reopen};
 use crate::support::storage::HOUR;
 use crate::support::storage::feeds::{NO_LIMIT, check_feed_contract, check_limits, entry, feed};
 
@@ -29,8 +28,7 @@ fn in_memory_feeds_enforce_the_same_limits() {
 }
 
 fn reopen_feeds(folder: &Path) -> Box<dyn FeedLog> {
-    await_unlocked(&folder.join("feeds"));
-    reopen(folder).feeds(&Clock::system(), HOUR).unwrap()
+    FolderStorage::open(folder).unwrap().feeds(&Clock::system(), HOUR).unwrap()
 }
 
 #[test]

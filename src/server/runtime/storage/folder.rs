@@ -43,10 +43,20 @@ pub struct FolderStorage {
     /// The file with the store's format version. The journal of feeds, inside a store, has none.
     marker: Option<PathBuf>,
     /// The held lock file, or `None` while the store is closed. The next call reopens it.
-    lock: Option<File>,
+    lock: Option<LockedFile>,
     /// The length of each file as this process last wrote or read it, to detect external
     /// modification.
     lengths: BTreeMap<SessionId, u64>,
+}
+
+/// A file whose lock is released on drop. Closing it would not be enough: a child process has a
+/// copy of every file descriptor between `fork` and `exec`, and that copy holds the lock too.
+struct LockedFile(File);
+
+impl Drop for LockedFile {
+    fn drop(&mut self) {
+        let _ = self.0.unlock();
+    }
 }
 
 /// The header that precedes each record.
@@ -148,7 +158,7 @@ impl FolderStorage {
             Ok((locked.dev(), locked.ino()) == (found.dev(), found.ino()))
         };
         match &self.lock {
-            Some(locked) if is_ours(locked).unwrap_or(false) => return Ok(&self.path),
+            Some(locked) if is_ours(&locked.0).unwrap_or(false) => return Ok(&self.path),
             // Writes to a deleted folder would not be durable.
             Some(_) if !self.path.exists() => {
                 return Err(StorageError::new(
@@ -175,6 +185,7 @@ impl FolderStorage {
             ),
             TryLockError::Error(error) => StorageError::new(error),
         })?;
+        let file = LockedFile(file);
         self.remove_temp_files().map_err(StorageError::new)?;
         if let Some(marker) = self.marker.as_ref().filter(|marker| !marker.exists()) {
             write_atomic(marker, format!("{FORMAT_VERSION}\n").as_bytes())
@@ -528,5 +539,16 @@ mod tests {
         let mut storage = FolderStorage::open(folder.path()).unwrap();
         assert_eq!(storage.sessions(), Ok(vec![]));
         assert_eq!(std::fs::read(&notes).unwrap(), b"mine");
+    }
+
+    #[test]
+    fn closed_store_is_unlocked_while_a_child_process_has_its_descriptor() {
+        let folder = tempfile::tempdir().unwrap();
+        let storage = FolderStorage::open(folder.path()).unwrap();
+        let _inherited = storage.lock.as_ref().unwrap().0.try_clone().unwrap();
+
+        drop(storage);
+
+        assert!(FolderStorage::open(folder.path()).is_ok());
     }
 }
