@@ -100,7 +100,6 @@
 //! | `schemars` | no | Derives `JsonSchema` for analyses, diagnoses and method names. Implies `serde`. |
 
 #![warn(missing_docs)]
-
 #![warn(unnameable_types, clippy::self_named_module_files)]
 
 pub mod advanced;

@@ -1,6 +1,6 @@
 """A real API server accepts the generated manifests, and its controllers create their pods.
 
-No kubelet runs, so the pods stay pending. tests/it/deploy/kubernetes.rs runs their commands.
+No kubelet runs, so the pods stay pending. tests/tools/deploy/kubernetes.rs runs their commands.
 """
 
 import json

@@ -61,7 +61,9 @@ impl LoadedScenario {
 /// Parses the value of `--bug`.
 pub fn parse_bug(text: &str) -> Result<SeededBug, String> {
     if !cfg!(debug_assertions) {
-        return Err("a release build has no seeded bugs; use `cargo run` without `--release`".into());
+        return Err(
+            "a release build has no seeded bugs; use `cargo run` without `--release`".into()
+        );
     }
     let names = SeededBug::ALL.map(bug_name);
     let position = names.iter().position(|name| name == text);

@@ -15,7 +15,7 @@ use crate::http::browser::run_script;
 use crate::support::http::docs::{MANUAL_DIR, ROOT, pages};
 use crate::support::http::process::Process;
 
-/// Pages that need pandapower, scikit-fem, JAX or Matplotlib, which only `.ci/run system` installs.
+/// Pages that need pandapower, scikit-fem, JAX or Matplotlib, which only `.ci/run heavy` installs.
 const HEAVY_PAGES: [&str; 8] = [
     "docs/solver/gradients.md",
     "docs/networks/pandapower.md",

@@ -39,7 +39,7 @@ fn fuzz(document: &Value, server_args: &[&str], key: &str) {
         .args(["--url", &format!("http://{}", server.address)])
         .env("WEIR_FUZZER_KEY", key)
         .output()
-        .expect("cannot run schemathesis; install it with `.ci/run setup`");
+        .expect("cannot run schemathesis; `.ci/run heavy` installs it");
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{stdout}\n{}", String::from_utf8_lossy(&output.stderr));
 }

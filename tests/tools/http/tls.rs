@@ -300,7 +300,7 @@ mod heavy {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("websocat should be installed; run `.ci/run setup`");
+            .expect("cannot run websocat; `.ci/run heavy` installs it");
         let mut request: Value = serde_json::from_str(&poisson(8, "cg", json!({}))).unwrap();
         request["type"] = json!("solve_request");
         writeln!(child.stdin.as_mut().unwrap(), "{request}").unwrap();

@@ -7,7 +7,7 @@ use crate::support::http::server::TestServer;
 
 #[test]
 fn conformance_suite_passes() {
-    let node = std::env::var("NODE_22").expect("`.ci/run system` sets NODE_22 to Node.js 22");
+    let node = std::env::var("NODE_22").expect("`.ci/run heavy` sets NODE_22 to Node.js 22");
     let server = TestServer::start();
     for revision in REVISIONS {
         let output = Command::new(&node)

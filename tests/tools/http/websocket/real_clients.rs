@@ -32,7 +32,7 @@ mod heavy {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("websocat should be installed; run `.ci/run setup`");
+            .expect("cannot run websocat; `.ci/run heavy` installs it");
         child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         let output = child.wait_with_output().unwrap();
         assert!(output.status.success());
