@@ -11,7 +11,7 @@ use crate::harness::{median, percentiles, wall_time};
 use crate::http::{Client, SMALL_UPDATE, Storm};
 use crate::process::Process;
 
-pub fn run(updates: u32, requests: u32) {
+pub(crate) fn run(updates: u32, requests: u32) {
     // A temporary directory in memory would make syncing the validators' ledgers free.
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))
         .expect("a temporary directory can be created");

@@ -10,7 +10,7 @@ use crate::harness::{median, wall_time};
 use crate::http::{Client, SMALL_UPDATE};
 use crate::process::Process;
 
-pub fn run(sessions: usize) {
+pub(crate) fn run(sessions: usize) {
     let times: Vec<Duration> = (0..5).map(|_| fail_over(sessions)).collect();
     println!(
         "system power-grid, sessions: {sessions}; median failover time {:.1?}",

@@ -10,7 +10,7 @@ use crate::harness::{median, print_comparison, wall_time};
 use crate::http::{Client, SMALL_UPDATE, Storm, count_frames, slow_solve, small_system};
 use crate::process::Process;
 
-pub fn run(count: u32) {
+pub(crate) fn run(count: u32) {
     let redis = Process::redis();
     // The node with `--max-sessions 0` opens its sessions on the other node, so it always relays.
     let nodes = ["1000", "0"]

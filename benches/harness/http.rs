@@ -14,18 +14,18 @@ use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::random::{uniform_index, uniform_signed};
 use weir_solver::gallery;
 
-pub const HOST: &str = "host: localhost\r\n";
+pub(crate) const HOST: &str = "host: localhost\r\n";
 
 /// An update of one entry of `b`.
-pub const SMALL_UPDATE: &str = r#"{"delta_costs": {"indices": [7], "values": [0.001]}}"#;
+pub(crate) const SMALL_UPDATE: &str = r#"{"delta_costs": {"indices": [7], "values": [0.001]}}"#;
 
 /// Returns a system of 100 unknowns, for measurements of overhead.
-pub fn small_system() -> LinearSystem {
+pub(crate) fn small_system() -> LinearSystem {
     gallery::poisson_2d(10, 1).expect("the size is in range")
 }
 
 /// Returns the body of a request that opens a live session. `extra` adds or overrides options.
-pub fn live_request(system: &LinearSystem, extra: &Value) -> Vec<u8> {
+pub(crate) fn live_request(system: &LinearSystem, extra: &Value) -> Vec<u8> {
     let mut options = json!({"live": true, "include_solution": false, "max_x_partial_entries": 4});
     for (name, value) in extra.as_object().expect("options are an object") {
         options[name] = value.clone();
@@ -34,7 +34,7 @@ pub fn live_request(system: &LinearSystem, extra: &Value) -> Vec<u8> {
 }
 
 /// Returns the bytes of a request. `target` is the method and the path. `headers` includes `host`.
-pub fn encode_request(target: &str, headers: &str, body: &[u8]) -> Vec<u8> {
+pub(crate) fn encode_request(target: &str, headers: &str, body: &[u8]) -> Vec<u8> {
     let length = body.len();
     let head = format!(
         "{target} HTTP/1.1\r\n{headers}content-type: application/json\r\n\
@@ -44,7 +44,7 @@ pub fn encode_request(target: &str, headers: &str, body: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the head of a request with a chunked NDJSON body.
-pub fn encode_upload(target: &str, headers: &str) -> String {
+pub(crate) fn encode_upload(target: &str, headers: &str) -> String {
     format!(
         "{target} HTTP/1.1\r\n{headers}content-type: application/x-ndjson\r\n\
          transfer-encoding: chunked\r\n\r\n"
@@ -52,26 +52,26 @@ pub fn encode_upload(target: &str, headers: &str) -> String {
 }
 
 /// A persistent connection.
-pub struct Client {
+pub(crate) struct Client {
     reader: BufReader<TcpStream>,
     /// Extra header lines for every request, each with its line ending.
     pub headers: String,
 }
 
 impl Client {
-    pub fn connect(address: SocketAddr) -> Self {
+    pub(crate) fn connect(address: SocketAddr) -> Self {
         let socket = TcpStream::connect(address).expect("the server is listening");
         socket.set_nodelay(true).expect("the socket is open");
         Self { reader: BufReader::with_capacity(1 << 16, socket), headers: String::new() }
     }
 
     /// Sends a request without reading the response. `target` is the method and the path.
-    pub fn send(&mut self, target: &str, body: impl AsRef<[u8]>) {
+    pub(crate) fn send(&mut self, target: &str, body: impl AsRef<[u8]>) {
         self.write(&encode_request(target, &format!("{HOST}{}", self.headers), body.as_ref()));
     }
 
     /// Sends a request, and returns the status and the body of the response.
-    pub fn try_request(&mut self, target: &str, body: impl AsRef<[u8]>) -> (u64, String) {
+    pub(crate) fn try_request(&mut self, target: &str, body: impl AsRef<[u8]>) -> (u64, String) {
         self.send(target, body);
         let head: Vec<String> = self.lines().take_while(|line| !line.is_empty()).collect();
         let mut body = vec![];
@@ -86,7 +86,7 @@ impl Client {
     }
 
     /// Sends a request that must succeed, and returns the body of the response.
-    pub fn request(&mut self, target: &str, body: impl AsRef<[u8]>) -> String {
+    pub(crate) fn request(&mut self, target: &str, body: impl AsRef<[u8]>) -> String {
         let (status, body) = self.try_request(target, body);
         assert!(status < 300, "{target}: {status} {body}");
         body
@@ -94,7 +94,7 @@ impl Client {
 
     /// Opens a live session, waits until it is solved, and returns it. `extra` adds or overrides
     /// options.
-    pub fn open_session(&mut self, system: &LinearSystem, extra: Value) -> Session {
+    pub(crate) fn open_session(&mut self, system: &LinearSystem, extra: Value) -> Session {
         let body = self.request("POST /api/v1/sessions", live_request(system, &extra));
         let opened: Value = serde_json::from_str(&body).expect("the response is JSON");
         let session = Session {
@@ -106,7 +106,7 @@ impl Client {
     }
 
     /// Returns the frames of an NDJSON response, up to and including its `end` frame.
-    pub fn frames(&mut self) -> impl Iterator<Item = String> {
+    pub(crate) fn frames(&mut self) -> impl Iterator<Item = String> {
         self.lines().take_while(|header| !header.is_empty()).for_each(drop);
         let mut chunk = Cursor::new(vec![]);
         let mut frames = std::iter::from_fn(move || {
@@ -128,7 +128,7 @@ impl Client {
 
     /// Starts a request with a chunked NDJSON body, and returns a second handle for reading the
     /// response.
-    pub fn start_upload(&mut self, target: &str) -> Self {
+    pub(crate) fn start_upload(&mut self, target: &str) -> Self {
         self.write(encode_upload(target, HOST).as_bytes());
         let socket = self.reader.get_ref().try_clone().expect("the socket is open");
         Self { reader: BufReader::with_capacity(1 << 16, socket), headers: String::new() }
@@ -136,7 +136,7 @@ impl Client {
 
     /// Uploads `count` lines and ends the body. Line `k` is due `k / rate` seconds after `start`,
     /// or immediately if there is no rate. Returns the due time of each line.
-    pub fn upload(
+    pub(crate) fn upload(
         &mut self,
         pace: (Instant, Option<u64>),
         count: usize,
@@ -146,7 +146,7 @@ impl Client {
         upload_lines(write, pace, count, line).expect("the connection is open")
     }
 
-    pub fn into_socket(self) -> TcpStream {
+    pub(crate) fn into_socket(self) -> TcpStream {
         self.reader.into_inner()
     }
 
@@ -173,7 +173,7 @@ impl Client {
 }
 
 /// Passes the chunks of an [`upload`](Client::upload) to `write`, until that fails.
-pub fn upload_lines(
+pub(crate) fn upload_lines(
     mut write: impl FnMut(&[u8]) -> io::Result<()>,
     (start, rate): (Instant, Option<u64>),
     count: usize,
@@ -203,46 +203,46 @@ pub fn upload_lines(
     Ok(due)
 }
 
-pub struct Session {
+pub(crate) struct Session {
     pub id: String,
 }
 
 impl Session {
     /// Returns the method and path of a request to this session.
-    pub fn target(&self, method: &str, suffix: &str) -> String {
+    pub(crate) fn target(&self, method: &str, suffix: &str) -> String {
         format!("{method} /api/v1/sessions/{}{suffix}", self.id)
     }
 }
 
 /// Returns when line `index` of an upload with `rate` lines per second is due.
-pub fn due_time(start: Instant, rate: u64, index: usize) -> Instant {
+pub(crate) fn due_time(start: Instant, rate: u64, index: usize) -> Instant {
     start + Duration::from_micros(index as u64 * 1_000_000 / rate)
 }
 
 /// Returns whether `line` is a frame of this type.
-pub fn is_frame(line: &str, kind: &str) -> bool {
+pub(crate) fn is_frame(line: &str, kind: &str) -> bool {
     let rest = line.strip_prefix(r#"{"type":""#).and_then(|rest| rest.strip_prefix(kind));
     rest.is_some_and(|rest| rest.starts_with('"'))
 }
 
 /// Returns the integer that follows `prefix` in `text`.
-pub fn number_after(text: &str, prefix: &str) -> Option<u64> {
+pub(crate) fn number_after(text: &str, prefix: &str) -> Option<u64> {
     text.split_once(prefix)?.1.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
 }
 
 /// The time at which a subscriber first saw each version solved, starting with version 1.
 #[derive(Default)]
-pub struct SolvedTimes(pub Vec<Instant>);
+pub(crate) struct SolvedTimes(pub Vec<Instant>);
 
 impl SolvedTimes {
-    pub fn record(&mut self, frame: &str) {
+    pub(crate) fn record(&mut self, frame: &str) {
         // The field follows the entries of `x`, which can be many.
         let tail = &frame[frame.floor_char_boundary(frame.len().saturating_sub(2_000))..];
         self.record_field(is_frame(frame, "iteration_update").then_some(tail), "settled_version");
     }
 
     /// Records the version in a `field` of `text`.
-    pub fn record_field(&mut self, text: Option<&str>, field: &str) {
+    pub(crate) fn record_field(&mut self, text: Option<&str>, field: &str) {
         let version = text.and_then(|text| number_after(text, &format!(r#""{field}":"#)));
         let version = version.unwrap_or(0) as usize;
         if version > self.0.len() {
@@ -252,12 +252,12 @@ impl SolvedTimes {
 }
 
 /// Returns `‖b‖∞`.
-pub fn b_max(system: &LinearSystem) -> f64 {
+pub(crate) fn b_max(system: &LinearSystem) -> f64 {
     system.b().iter().fold(0.0, |max, value| max.max(value.abs()))
 }
 
 /// Returns a generator of NDJSON updates, each of which adds `±1e-4 ‖b‖∞` to a random entry of `b`.
-pub fn update_lines(system: &LinearSystem) -> impl FnMut(usize) -> String + use<> {
+pub(crate) fn update_lines(system: &LinearSystem) -> impl FnMut(usize) -> String + use<> {
     // The server deduplicates updates by source and sequence number, so each generator needs its
     // own source.
     static SOURCES: AtomicU32 = AtomicU32::new(0);
@@ -275,7 +275,7 @@ pub fn update_lines(system: &LinearSystem) -> impl FnMut(usize) -> String + use<
 }
 
 /// A cost storm: many updates through one request.
-pub struct Storm {
+pub(crate) struct Storm {
     /// The due time of each update. Measuring latency from here avoids coordinated omission when
     /// the client is blocked.
     pub due: Vec<Instant>,
@@ -285,7 +285,7 @@ pub struct Storm {
 
 impl Storm {
     /// Sends `count` updates at `rate` per second, or as fast as possible. All must be accepted.
-    pub fn run(
+    pub(crate) fn run(
         address: SocketAddr,
         session: &Session,
         system: &LinearSystem,
@@ -307,14 +307,14 @@ impl Storm {
     }
 
     /// Returns the latency of each update, from its due time to its entry in `times`.
-    pub fn latencies(&self, times: &[Instant]) -> Vec<Duration> {
+    pub(crate) fn latencies(&self, times: &[Instant]) -> Vec<Duration> {
         times.iter().zip(&self.due).map(|(time, due)| *time - *due).collect()
     }
 }
 
 /// Returns a solve request that runs `iterations` very short iterations and publishes a frame for
 /// each.
-pub fn slow_solve(iterations: u32) -> Vec<u8> {
+pub(crate) fn slow_solve(iterations: u32) -> Vec<u8> {
     let options = json!({
         "max_iterations": iterations, "update_every": 1, "max_x_partial_entries": 4, "tolerance": 1e-14,
         "damping": 1e-3, "verification_enabled": false, "include_solution": false,
@@ -324,7 +324,7 @@ pub fn slow_solve(iterations: u32) -> Vec<u8> {
 
 /// Streams a [`slow_solve`] and returns the number of frames received, which is lower if the server
 /// conflates them.
-pub fn count_frames(address: SocketAddr, request: &[u8]) -> u32 {
+pub(crate) fn count_frames(address: SocketAddr, request: &[u8]) -> u32 {
     let mut client = Client::connect(address);
     client.send("POST /api/v1/solve-stream", request);
     let (count, last) = (1..).zip(client.frames()).last().expect("the stream has frames");

@@ -3,7 +3,7 @@
 //! `http.rs` and `process.rs` in this directory are included only by the targets that run a server.
 #![allow(dead_code, reason = "each benchmark target uses only some of these items")]
 
-pub mod systems;
+pub(crate) mod systems;
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ struct Arguments<B: Subcommand> {
 }
 
 /// Returns the benchmark named on the command line. Without a name, lists the benchmarks and exits.
-pub fn selected_benchmark<B: Subcommand>() -> B {
+pub(crate) fn selected_benchmark<B: Subcommand>() -> B {
     Arguments::parse().benchmark.unwrap_or_else(|| {
         Arguments::<B>::command().print_help().expect("standard output is open");
         std::process::exit(0)
@@ -33,7 +33,7 @@ pub fn selected_benchmark<B: Subcommand>() -> B {
 }
 
 /// Returns the elapsed time of `work`, and its result.
-pub fn wall_time<T>(work: impl FnOnce() -> T) -> (Duration, T) {
+pub(crate) fn wall_time<T>(work: impl FnOnce() -> T) -> (Duration, T) {
     let start = Instant::now();
     let result = work();
     (start.elapsed(), result)
@@ -41,52 +41,55 @@ pub fn wall_time<T>(work: impl FnOnce() -> T) -> (Duration, T) {
 
 /// Returns the CPU time that this process uses during `work`, and the result of `work`. CPU time is
 /// insensitive to load from other processes.
-pub fn cpu_time<T>(work: impl FnOnce() -> T) -> (Duration, T) {
+pub(crate) fn cpu_time<T>(work: impl FnOnce() -> T) -> (Duration, T) {
     let start = ProcessTime::now();
     let result = work();
     (start.elapsed(), result)
 }
 
 /// Runs `work` on a rayon pool of one thread.
-pub fn single_threaded(work: impl FnOnce() + Send) {
+pub(crate) fn single_threaded(work: impl FnOnce() + Send) {
     let pool = rayon::ThreadPoolBuilder::new().num_threads(1).build();
     pool.expect("a thread can be started").install(work);
 }
 
-pub fn median(times: &[Duration]) -> Duration {
+pub(crate) fn median(times: &[Duration]) -> Duration {
     quantile(times, 0.5)
 }
 
 /// Returns the quantile at `fraction`, from 0 to 1.
-pub fn quantile(times: &[Duration], fraction: f64) -> Duration {
+pub(crate) fn quantile(times: &[Duration], fraction: f64) -> Duration {
     let mut sorted = times.to_vec();
     sorted.sort_unstable();
     sorted[((sorted.len() - 1) as f64 * fraction) as usize]
 }
 
 /// Formats the median, the 99th percentile and the maximum.
-pub fn percentiles(times: &[Duration]) -> String {
+pub(crate) fn percentiles(times: &[Duration]) -> String {
     let [median, p99, max] = [0.5, 0.99, 1.0].map(|fraction| quantile(times, fraction));
     format!("median {median:.2?}, p99 {p99:.2?}, max {max:.2?}")
 }
 
 /// One side of a comparison: its name, and a function that runs it once and returns the time.
-pub struct Contender<'a>(String, Box<dyn FnMut() -> Duration + 'a>);
+pub(crate) struct Contender<'a>(String, Box<dyn FnMut() -> Duration + 'a>);
 
 impl<'a> Contender<'a> {
-    pub fn new(name: impl Into<String>, run: impl FnMut() -> Duration + 'a) -> Self {
+    pub(crate) fn new(name: impl Into<String>, run: impl FnMut() -> Duration + 'a) -> Self {
         Self(name.into(), Box::new(run))
     }
 
     /// Creates a contender that measures the CPU time of `work`.
-    pub fn cpu<T>(name: &str, mut work: impl FnMut() -> T + 'a) -> Self {
+    pub(crate) fn cpu<T>(name: &str, mut work: impl FnMut() -> T + 'a) -> Self {
         Self::new(name, move || cpu_time(|| std::hint::black_box(work())).0)
     }
 }
 
 /// Runs the contenders interleaved, so that background load affects them equally. Returns their
 /// names and median times.
-pub fn interleave(runs: usize, mut contenders: Vec<Contender<'_>>) -> Vec<(String, Duration)> {
+pub(crate) fn interleave(
+    runs: usize,
+    mut contenders: Vec<Contender<'_>>,
+) -> Vec<(String, Duration)> {
     let mut times = vec![vec![]; contenders.len()];
     for _ in 0..runs {
         for (Contender(_, run), times) in contenders.iter_mut().zip(&mut times) {
@@ -97,7 +100,7 @@ pub fn interleave(runs: usize, mut contenders: Vec<Contender<'_>>) -> Vec<(Strin
 }
 
 /// Prints each time with its ratio to the first.
-pub fn print_comparison(title: &str, times: &[(String, Duration)]) {
+pub(crate) fn print_comparison(title: &str, times: &[(String, Duration)]) {
     println!("\n{title}");
     for (name, time) in times {
         println!("  {name:<56} {time:>10.2?} {:>9.3}x", time.div_duration_f64(times[0].1));

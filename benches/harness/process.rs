@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// A server process that is killed on drop.
-pub struct Process {
+pub(crate) struct Process {
     child: Child,
     pub address: SocketAddr,
 }
 
 impl Process {
     /// Starts `weir serve` on a free port.
-    pub fn weir(arguments: &[&str]) -> Self {
+    pub(crate) fn weir(arguments: &[&str]) -> Self {
         let mut command = weir();
         command.args(["serve", "--port", "0"]).args(arguments);
         let mut child = command.stdout(Stdio::piped()).spawn().expect("weir starts");
@@ -27,7 +27,7 @@ impl Process {
 
     /// Starts a cluster of `count` validators, with their keys and ledgers in the current directory.
     /// `extra` returns further arguments for node 1, 2 and so on, separated by spaces.
-    pub fn validators(count: u32, redis: &Self, extra: impl Fn(u32) -> String) -> Vec<Self> {
+    pub(crate) fn validators(count: u32, redis: &Self, extra: impl Fn(u32) -> String) -> Vec<Self> {
         for node in 1..=count {
             let output = weir().args(["keygen", &format!("{node}.key"), "--add", "list"]).output();
             assert!(output.is_ok_and(|output| output.status.success()));
@@ -42,7 +42,7 @@ impl Process {
     }
 
     /// Starts Redis without persistence on a free port.
-    pub fn redis() -> Self {
+    pub(crate) fn redis() -> Self {
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|free| free.local_addr());
         let address = free.expect("a port is free");
         let mut command = Command::new("redis-server");
@@ -53,24 +53,24 @@ impl Process {
     }
 
     /// Returns the value of `--store` for this Redis.
-    pub fn redis_url(&self) -> String {
+    pub(crate) fn redis_url(&self) -> String {
         format!("redis://{}", self.address)
     }
 
     /// Sends SIGTERM.
-    pub fn terminate(&self) {
+    pub(crate) fn terminate(&self) {
         kill_process(Pid::from_child(&self.child), Signal::TERM).expect("the process is running");
     }
 
     /// Waits for the process to exit, and kills it if it still runs at `deadline`.
-    pub fn wait_until(mut self, deadline: Instant) {
+    pub(crate) fn wait_until(mut self, deadline: Instant) {
         while matches!(self.child.try_wait(), Ok(None)) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
     /// Returns the total CPU time of the server, in steps of 10 ms.
-    pub fn cpu_time(&self) -> Duration {
+    pub(crate) fn cpu_time(&self) -> Duration {
         // Unlike a sum over the threads, this includes those that have exited.
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id()));
         let stat = stat.expect("the process is running");
@@ -80,13 +80,13 @@ impl Process {
     }
 
     /// Returns the CPU time that this server uses during `work`, and the result of `work`.
-    pub fn cpu_time_during<T>(&self, work: impl FnOnce() -> T) -> (Duration, T) {
+    pub(crate) fn cpu_time_during<T>(&self, work: impl FnOnce() -> T) -> (Duration, T) {
         let before = self.cpu_time();
         let result = work();
         (self.cpu_time() - before, result)
     }
 
-    pub fn resident_megabytes(&self) -> f64 {
+    pub(crate) fn resident_megabytes(&self) -> f64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()));
         let status = status.expect("the process is running");
         let value = status.split("VmRSS:").nth(1).and_then(|rest| rest.split_whitespace().next());
@@ -102,7 +102,7 @@ impl Drop for Process {
 }
 
 /// Returns the command `weir`. `WEIR_BIN` selects another build, for a comparison.
-pub fn weir() -> Command {
+pub(crate) fn weir() -> Command {
     Command::new(std::env::var_os("WEIR_BIN").unwrap_or(env!("CARGO_BIN_EXE_weir").into()))
 }
 

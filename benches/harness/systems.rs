@@ -11,7 +11,7 @@ use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum System {
+pub(crate) enum System {
     /// Random, nonsymmetric, diagonally dominant, n = 10,000
     #[value(name = "dominant-10k")]
     Dominant10k,
@@ -42,7 +42,7 @@ pub enum System {
 }
 
 impl System {
-    pub fn build(self) -> LinearSystem {
+    pub(crate) fn build(self) -> LinearSystem {
         let generated = match self {
             Self::Dominant10k => gallery::diagonally_dominant(10_000, 50_000, 1),
             Self::Dominant1m => gallery::diagonally_dominant(1_000_000, 5_000_000, 2),
@@ -65,12 +65,12 @@ impl fmt::Display for System {
 }
 
 /// Reads a system from `scenarios/systems`.
-pub fn power_grid(name: &str) -> LinearSystem {
+pub(crate) fn power_grid(name: &str) -> LinearSystem {
     read(&Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("scenarios/systems/{name}.mtx")))
 }
 
 /// Reads `NAME.mtx` and its right-hand side `NAME_b.mtx`.
-pub fn read(path: &Path) -> LinearSystem {
+pub(crate) fn read(path: &Path) -> LinearSystem {
     let open = |path: &Path| match File::open(path) {
         Ok(file) => BufReader::new(file),
         Err(error) => panic!("{}: {error}", path.display()),

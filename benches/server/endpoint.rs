@@ -11,12 +11,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 #[derive(Clone)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     address: SocketAddr,
     /// The `host` and `authorization` lines of every request.
     headers: Arc<str>,
@@ -25,13 +25,13 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// Returns the endpoint of a server on this machine, without authentication.
-    pub fn local(address: SocketAddr) -> Self {
+    pub(crate) fn local(address: SocketAddr) -> Self {
         Self { address, headers: crate::http::HOST.into(), tls: None }
     }
 
     /// Resolves a URL such as `https://node-1.example.com:3000`. The API key is `WEIR_KEY`, and
     /// `SSL_CERT_FILE` replaces the system's certificate authorities.
-    pub fn from_url(url: &str) -> Result<Self, String> {
+    pub(crate) fn from_url(url: &str) -> Result<Self, String> {
         let expected = || "expected a URL such as `https://HOST:PORT`, without a path".to_owned();
         let url: Uri = url.parse().map_err(|_| expected())?;
         let (is_tls, default_port) = match (url.scheme_str(), url.path()) {
@@ -55,11 +55,11 @@ impl Endpoint {
         Ok(Self { address, headers: headers.into(), tls: is_tls.then(|| (connector(), name)) })
     }
 
-    pub fn headers(&self) -> &str {
+    pub(crate) fn headers(&self) -> &str {
         &self.headers
     }
 
-    pub async fn connect(&self) -> io::Result<Box<dyn Connection>> {
+    pub(crate) async fn connect(&self) -> io::Result<Box<dyn Connection>> {
         let socket = TcpStream::connect(self.address).await?;
         socket.set_nodelay(true)?;
         Ok(match &self.tls {

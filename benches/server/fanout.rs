@@ -18,7 +18,7 @@ const ORDER: usize = 1_000;
 const STALLED: usize = 10;
 
 #[derive(clap::Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     #[arg(long, default_value_t = 1_000)]
     sessions: usize,
     #[arg(long, default_value_t = 1_000)]
@@ -33,7 +33,7 @@ pub struct Arguments {
     warm_up: u64,
 }
 
-pub fn run(arguments: &Arguments) {
+pub(crate) fn run(arguments: &Arguments) {
     let &Arguments { sessions: session_count, streams, rate, seconds, warm_up } = arguments;
     let server =
         Process::weir(&["--store", "none", "--max-sessions", "4000", "--max-streams", "4000"]);

@@ -49,7 +49,7 @@ const DOWNLOAD_TIME: Duration = Duration::from_secs(3);
 const STREAM: &str = "/stream?include_solution=false";
 
 #[derive(clap::Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// Time in seconds during which the users arrive
     #[arg(long, default_value_t = 60)]
     ramp_up: u64,
@@ -101,7 +101,7 @@ struct UpdateOutcomes {
     solved: Vec<Outcome>,
 }
 
-pub fn run(arguments: &Arguments) {
+pub(crate) fn run(arguments: &Arguments) {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("load");
     let _ = std::fs::remove_dir_all(&dir);
     std::fs::create_dir_all(&dir).expect("the directory can be created");
@@ -496,7 +496,7 @@ fn from_now(seconds: u64) -> Period {
 
 /// Prints the CPU time per update of one server without a store. Each of 200 sessions has a diagonal
 /// system and a subscriber.
-pub fn overhead(rate: u64) {
+pub(crate) fn overhead(rate: u64) {
     let (server, runtime) = (crate::start_server(), start_runtime());
     let system = gallery::diagonally_dominant(LIGHT, LIGHT, 1).expect("sizes in range");
     let address = server.address;

@@ -12,13 +12,13 @@ use crate::endpoint::{Connection, Endpoint};
 use crate::http::{encode_request, number_after};
 
 /// Time after which a request is abandoned.
-pub const TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection from which the body of a response can be read.
-pub type Response = BufReader<Box<dyn Connection>>;
+pub(crate) type Response = BufReader<Box<dyn Connection>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// The server responded with an error, such as 429 or 503.
     Rejected,
     /// The request timed out, or its connection failed.
@@ -31,7 +31,7 @@ impl From<io::Error> for Failure {
     }
 }
 
-pub struct Outcome<T = ()> {
+pub(crate) struct Outcome<T = ()> {
     pub due: Instant,
     /// When the request completed, failed or was abandoned.
     pub ended: Instant,
@@ -41,14 +41,14 @@ pub struct Outcome<T = ()> {
 impl<T> Outcome<T> {
     /// Returns the time since the request was due. A failure counts as at least [`TIMEOUT`], so
     /// that rejecting requests cannot improve a percentile.
-    pub fn latency(&self) -> Duration {
+    pub(crate) fn latency(&self) -> Duration {
         let elapsed = self.ended - self.due;
         if self.result.is_ok() { elapsed } else { elapsed.max(TIMEOUT) }
     }
 }
 
 /// Starts the thread on which all requests run.
-pub fn start_runtime() -> Handle {
+pub(crate) fn start_runtime() -> Handle {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime can be created");
     let handle = runtime.handle().clone();
@@ -57,7 +57,7 @@ pub fn start_runtime() -> Handle {
 }
 
 /// Starts `count` requests at even intervals from `start` to `end`, and waits for their outcomes.
-pub fn offer<T: Send + 'static, F: Future<Output = Result<T, Failure>> + Send + 'static>(
+pub(crate) fn offer<T: Send + 'static, F: Future<Output = Result<T, Failure>> + Send + 'static>(
     runtime: &Handle,
     (start, end): (Instant, Instant),
     count: usize,
@@ -76,16 +76,18 @@ pub fn offer<T: Send + 'static, F: Future<Output = Result<T, Failure>> + Send + 
     runtime.block_on(join_all(tasks)).into_iter().map(|it| it.expect("no request panics")).collect()
 }
 
-pub fn sleep_until(time: Instant) {
+pub(crate) fn sleep_until(time: Instant) {
     std::thread::sleep(time - Instant::now());
 }
 
-pub async fn with_timeout<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+pub(crate) async fn with_timeout<T>(
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
     tokio::time::timeout(TIMEOUT, work).await.unwrap_or(Err(Failure::Unfinished))
 }
 
 /// Sends a request, and returns the body of its response.
-pub async fn fetch(
+pub(crate) async fn fetch(
     node: &Endpoint,
     target: &str,
     headers: &str,
@@ -102,13 +104,15 @@ pub async fn fetch(
 }
 
 /// Opens a stream, and waits for its first frame.
-pub async fn subscribe(node: &Endpoint, target: String) -> Result<Response, Failure> {
+pub(crate) async fn subscribe(node: &Endpoint, target: String) -> Result<Response, Failure> {
     let mut response = send(node, &encode_request(&target, node.headers(), b"")).await?;
     while !read_line(&mut response).await?.starts_with('{') {}
     Ok(response)
 }
 
-pub async fn read_line(response: &mut (impl AsyncBufRead + Unpin)) -> Result<String, Failure> {
+pub(crate) async fn read_line(
+    response: &mut (impl AsyncBufRead + Unpin),
+) -> Result<String, Failure> {
     let mut line = String::new();
     if response.read_line(&mut line).await? == 0 { Err(Failure::Unfinished) } else { Ok(line) }
 }

@@ -10,7 +10,7 @@ use weir_solver::gallery;
 use crate::harness::{Contender, interleave, print_comparison};
 use crate::http::update_lines;
 
-pub fn run() {
+pub(crate) fn run() {
     let generic = |text: &[u8]| serde_json::from_slice::<Value>(text).expect("valid JSON");
     let system = gallery::diagonally_dominant(250_000, 1_250_000, 1).expect("sizes in range");
 

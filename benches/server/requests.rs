@@ -12,7 +12,7 @@ use crate::process::Process;
 
 const KEY: &str = "weir_a-key-for-this-bench-alone";
 
-pub fn authentication(requests: u32) {
+pub(crate) fn authentication(requests: u32) {
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
     let access = format!(
         "keys: [{{name: a, permissions: [solve, change], hash: {}}}]\n\
@@ -37,7 +37,7 @@ pub fn authentication(requests: u32) {
     }
 }
 
-pub fn monitoring(requests: u32) {
+pub(crate) fn monitoring(requests: u32) {
     let server = Process::weir(&["--store", "none"]);
     let contenders =
         [("no scrape", false), ("a scrape every second", true)].map(|(name, scrapes)| {
@@ -64,7 +64,7 @@ pub fn monitoring(requests: u32) {
     println!("server CPU time per scrape: {:.0?}", server.cpu_time_during(scrape).0 / 1_000);
 }
 
-pub fn persistence(requests: u32) {
+pub(crate) fn persistence(requests: u32) {
     // A temporary directory in memory would make syncing free.
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
     let (path, redis) = (dir.path().to_str().expect("a UTF-8 path"), Process::redis());

@@ -8,7 +8,7 @@ use crate::harness::systems::System;
 use crate::http::{Client, SolvedTimes, Storm, b_max, is_frame};
 use crate::start_server;
 
-pub fn run(name: System, rate: u64, seconds: u64, follow: Option<usize>) {
+pub(crate) fn run(name: System, rate: u64, seconds: u64, follow: Option<usize>) {
     let (server, system) = (start_server(), name.build());
     let count = (rate * seconds) as usize;
     // Limit each residual entry to 1e-8 ‖b‖∞. The tolerance is relative to ‖b‖₂, so convert it.

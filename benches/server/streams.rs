@@ -10,7 +10,7 @@ use crate::harness::{percentiles, wall_time};
 use crate::http::{Client, count_frames, slow_solve};
 use crate::start_server;
 
-pub fn first_frame() {
+pub(crate) fn first_frame() {
     let server = start_server();
     let body =
         json_request(&System::Dominant10k.build(), "hybrid", &json!({"include_solution": false}));
@@ -29,7 +29,7 @@ pub fn first_frame() {
     println!("  to the last frame: {}", percentiles(&last));
 }
 
-pub fn throughput(streams: u32, iterations: u32) {
+pub(crate) fn throughput(streams: u32, iterations: u32) {
     let (server, request) = (start_server(), slow_solve(iterations / streams));
     let read_all = || {
         std::thread::scope(|scope| {

@@ -13,7 +13,7 @@ use crate::start_server;
 /// Updates per second in a storm.
 const RATE: u64 = 10_000;
 
-pub fn run(name: System, seconds: u64) {
+pub(crate) fn run(name: System, seconds: u64) {
     let (server, system) = (start_server(), name.build());
     let connect = || Client::connect(server.address);
     let storm = |session: &Session| {

@@ -29,7 +29,7 @@ impl Timer for Meter {
 }
 
 /// Prints the nanoseconds per unit of work of each kind of step, and its work in passes over `A`.
-pub fn run(name: &str, system: &LinearSystem) {
+pub(crate) fn run(name: &str, system: &LinearSystem) {
     let mut totals = Totals::default();
     for (method, preconditioner) in [
         (MethodName::Direct, None),

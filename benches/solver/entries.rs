@@ -7,7 +7,7 @@ use weir_solver::{Options, gallery, solve};
 
 use crate::harness::{Contender, cpu_time, interleave, print_comparison};
 
-pub fn run(order: usize) {
+pub(crate) fn run(order: usize) {
     let side = order.isqrt();
     let run = |name, system: Result<_, _>| compare(name, &system.expect("the size is in range"));
     run("heat step", gallery::heat_step(side, 1.0, 1));

@@ -6,7 +6,7 @@ use weir_solver::advanced::analysis::Analysis;
 use crate::harness::systems::System;
 use crate::harness::{Contender, interleave, print_comparison};
 
-pub fn run(name: System) {
+pub(crate) fn run(name: System) {
     let system = name.build();
     let n = system.order();
     let x: Vec<f64> = (0..n).map(|i| 1.0 + i as f64 / n as f64).collect();

@@ -17,12 +17,12 @@ use crate::harness::{Contender, interleave, print_comparison};
 const FLOPS_PER_SECOND: f64 = 2e10;
 
 /// Prints every method that takes at most ten times as long as `hybrid`.
-pub fn all(system: System) {
+pub(crate) fn all(system: System) {
     print_comparison(&format!("system {system}: setup and solve"), &compare(&system.build(), 10));
 }
 
 /// Prints one row for each file, or for each of a fixed set of systems if there are no files.
-pub fn choice(files: &[PathBuf]) {
+pub(crate) fn choice(files: &[PathBuf]) {
     println!("| system | n | hybrid | time | fastest single method | time | ratio |");
     println!("|---|---|---|---|---|---|---|");
     if files.is_empty() {

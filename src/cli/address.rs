@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, ToSocketAddrs};
 
 /// Parses `HOST:PORT`, resolving a host name and preferring IPv4.
-pub fn parse_address(text: &str) -> Result<SocketAddr, String> {
+pub(crate) fn parse_address(text: &str) -> Result<SocketAddr, String> {
     let resolved = text.to_socket_addrs().ok().and_then(|mut addresses| {
         let all: Vec<SocketAddr> = addresses.by_ref().collect();
         all.iter().find(|address| address.is_ipv4()).or(all.first()).copied()
@@ -16,7 +16,7 @@ pub fn parse_address(text: &str) -> Result<SocketAddr, String> {
 
 /// Parses an address that other nodes can connect to: not a wildcard, not multicast, and not port
 /// 0.
-pub fn parse_reachable(text: &str) -> Result<SocketAddr, String> {
+pub(crate) fn parse_reachable(text: &str) -> Result<SocketAddr, String> {
     let address = parse_address(text)?;
     match address.ip().is_unspecified() || address.ip().is_multicast() || address.port() == 0 {
         true => Err("expected an address that other nodes can connect to, such as 10.0.0.7:3000 \
@@ -28,7 +28,7 @@ pub fn parse_reachable(text: &str) -> Result<SocketAddr, String> {
 
 /// Parses a bare host name. A scheme, port or path is rejected, because it would never match a
 /// request's host.
-pub fn parse_host(text: &str) -> Result<String, String> {
+pub(crate) fn parse_host(text: &str) -> Result<String, String> {
     let name = text.trim().strip_suffix('.').unwrap_or(text.trim());
     let is_address = name.starts_with('[') && name.ends_with(']');
     let is_name = !name.is_empty() && !name.contains([':', '/', '@', ' ']);

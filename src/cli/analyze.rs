@@ -29,7 +29,7 @@ Examples:
 /// verdicts "certain" and "impossible" are given only when a theorem guarantees them.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-pub struct AnalyzeArguments {
+pub(crate) struct AnalyzeArguments {
     /// Square matrix in Matrix Market, Harwell-Boeing, .npz or .npy format; - reads standard input
     #[arg(value_name = "A.mtx")]
     matrix: PathBuf,
@@ -67,7 +67,7 @@ struct JsonReport<'a> {
 
 /// Runs `weir analyze`. Exits with code 2 if the matrix cannot be read or the plot cannot be
 /// written.
-pub fn run(arguments: &AnalyzeArguments) -> ExitCode {
+pub(crate) fn run(arguments: &AnalyzeArguments) -> ExitCode {
     match analyze(arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(OutputFormat::from_json_flag(arguments.json), &error),

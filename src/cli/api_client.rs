@@ -11,14 +11,14 @@ use weir_telemetry::http_client::{self, Redirects, describe_error};
 
 const MAX_JSON_BYTES: usize = 64 << 20;
 
-pub struct ApiClient {
+pub(crate) struct ApiClient {
     client: Client,
     base: String,
     timeout: Duration,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum ApiError {
+pub(crate) enum ApiError {
     #[error("cannot reach {base}: {error}\nhint: start `weir serve`, or pass the server's URL")]
     Unreachable { base: String, error: String },
     #[error("{base} is not a weir server: it responded with {status}")]
@@ -30,7 +30,7 @@ pub enum ApiError {
 }
 
 impl ApiClient {
-    pub fn new(url: &str, timeout: Duration) -> Self {
+    pub(crate) fn new(url: &str, timeout: Duration) -> Self {
         let base = url.trim_end_matches('/').trim_end_matches("/status");
         let base = if base.contains("://") { base.to_owned() } else { format!("http://{base}") };
         Self { client: http_client::build(timeout, Redirects::Ignore), base, timeout }
@@ -45,15 +45,15 @@ impl ApiClient {
         }
     }
 
-    pub async fn get(&self, path: &str, max_bytes: usize) -> Result<Bytes, ApiError> {
+    pub(crate) async fn get(&self, path: &str, max_bytes: usize) -> Result<Bytes, ApiError> {
         self.read(self.request(Method::GET, path).send(), max_bytes).await
     }
 
-    pub async fn get_json<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
+    pub(crate) async fn get_json<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
         self.parse(StatusCode::OK, &self.get(path, MAX_JSON_BYTES).await?)
     }
 
-    pub async fn post<T: DeserializeOwned>(
+    pub(crate) async fn post<T: DeserializeOwned>(
         &self,
         path: &str,
         media_type: &str,

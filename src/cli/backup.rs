@@ -26,7 +26,7 @@ use crate::cli::{OutputFormat, fail};
 /// Exits with code 0 if the backup is complete, 1 if it lacks some sessions, and 2 if no backup was
 /// written. An empty backup never replaces one that has sessions.
 #[derive(Debug, Args)]
-pub struct BackupArguments {
+pub(crate) struct BackupArguments {
     /// The backup file, or - for standard output
     file: PathBuf,
     /// URL of any node
@@ -43,7 +43,7 @@ pub struct BackupArguments {
 /// Exits with code 0 if all sessions were restored and are durable, 1 if some were not, and 2 if the
 /// backup or the server cannot be used.
 #[derive(Debug, Args)]
-pub struct RestoreArguments {
+pub(crate) struct RestoreArguments {
     /// The backup file, or - for standard input
     file: PathBuf,
     /// URL of any node
@@ -84,7 +84,7 @@ impl From<io::Error> for Error {
     }
 }
 
-pub fn run_backup(BackupArguments { file, url }: &BackupArguments) -> ExitCode {
+pub(crate) fn run_backup(BackupArguments { file, url }: &BackupArguments) -> ExitCode {
     let result = actix::System::new().block_on(async {
         match is_standard_stream(file) {
             true => create::to_stdout(&Server::new(url)).await,
@@ -94,7 +94,9 @@ pub fn run_backup(BackupArguments { file, url }: &BackupArguments) -> ExitCode {
     exit_code(result, file, "standard output")
 }
 
-pub fn run_restore(RestoreArguments { file, url, only, list }: &RestoreArguments) -> ExitCode {
+pub(crate) fn run_restore(
+    RestoreArguments { file, url, only, list }: &RestoreArguments,
+) -> ExitCode {
     let result = match list {
         true => list::run(file),
         false => actix::System::new()

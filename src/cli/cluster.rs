@@ -32,7 +32,7 @@ const KEY_DIR: &str = "validators";
 /// then prints commands that demonstrate failover. All processes stop when this command exits. For
 /// a cluster of several machines, run `weir serve --store redis://HOST` on each.
 #[derive(Debug, Args)]
-pub struct ClusterArguments {
+pub(crate) struct ClusterArguments {
     /// Number of server processes in the cluster; the default is 4 with --validators
     #[arg(long, value_name = "COUNT", default_value_t = 3, default_value_if("validators", "true", "4"), value_parser = clap::value_parser!(u16).range(1..=16))]
     nodes: u16,
@@ -72,7 +72,7 @@ impl Drop for ChildProcess {
 }
 
 /// Runs the cluster until SIGTERM or SIGINT. Exits with code 2 if it cannot start.
-pub fn run(arguments: &ClusterArguments) -> ExitCode {
+pub(crate) fn run(arguments: &ClusterArguments) -> ExitCode {
     match start(arguments) {
         Ok(children) => supervise(children),
         Err(error) => {

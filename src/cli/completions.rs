@@ -16,13 +16,13 @@ Examples:
 /// Print shell completions
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-pub struct CompletionsArguments {
+pub(crate) struct CompletionsArguments {
     /// Shell to generate completions for
     shell: Shell,
 }
 
 /// Prints the shell completion script for the subcommands and flags of `command`.
-pub fn run(arguments: &CompletionsArguments, mut command: Command) -> ExitCode {
+pub(crate) fn run(arguments: &CompletionsArguments, mut command: Command) -> ExitCode {
     // Buffer the script, because `clap_complete` panics on a broken pipe.
     let mut script = Vec::new();
     clap_complete::generate(arguments.shell, &mut command, "weir", &mut script);

@@ -37,7 +37,7 @@ const NEXT_STEPS: &str = "  in your unchanged program       python -m weir --rep
 /// while its lines change. Then screens the outage of every line, and crashes a node of a simulated
 /// cluster. Takes a few seconds, and exits with code 0 only if all results pass their checks.
 #[derive(Debug, Args)]
-pub struct DemoArguments {}
+pub(crate) struct DemoArguments {}
 
 /// An error that stops the demo before its checks are complete.
 #[derive(Debug, thiserror::Error)]
@@ -55,7 +55,7 @@ impl DemoError {
 }
 
 /// Runs the demo. Exits with code 0 if all checks pass, and 1 otherwise.
-pub fn run(_: &DemoArguments) -> ExitCode {
+pub(crate) fn run(_: &DemoArguments) -> ExitCode {
     let clock = Clock::system();
     let started = clock.now();
     let mut screen = Screen::default();

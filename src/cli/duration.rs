@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-pub use weir_protocol::duration::parse_duration;
+pub(crate) use weir_protocol::duration::parse_duration;
 
 /// Parses a timeout of at least 1 ms. A zero timeout would expire immediately.
 ///
 /// # Errors
 /// Returns a message if [`parse_duration`] fails or the value is too small.
-pub fn parse_limit(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_limit(text: &str) -> Result<Duration, String> {
     parse_at_least(Duration::from_millis(1), text)
 }
 
@@ -16,7 +16,7 @@ pub fn parse_limit(text: &str) -> Result<Duration, String> {
 ///
 /// # Errors
 /// Returns a message if [`parse_duration`] fails or the value is too small.
-pub fn parse_interval(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_interval(text: &str) -> Result<Duration, String> {
     parse_at_least(Duration::from_millis(100), text)
 }
 
@@ -24,7 +24,7 @@ pub fn parse_interval(text: &str) -> Result<Duration, String> {
 ///
 /// # Errors
 /// Returns a message if [`parse_duration`] fails or the value is out of range.
-pub fn parse_lease(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_lease(text: &str) -> Result<Duration, String> {
     let lease = parse_interval(text)?;
     match lease <= Duration::from_secs(10) {
         true => Ok(lease),

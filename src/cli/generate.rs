@@ -25,7 +25,7 @@ Examples:
 /// seed produce identical files on every machine.
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
-pub struct GenerateArguments {
+pub(crate) struct GenerateArguments {
     #[command(subcommand)]
     kind: Kind,
     /// Seed for the random values
@@ -41,7 +41,7 @@ pub struct GenerateArguments {
 
 /// A family of test systems and its parameters.
 #[derive(Debug, Clone, Copy, Subcommand)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// 2D Poisson equation: positive definite, n = side²
     #[command(name = "poisson-2d")]
     Poisson2d {
@@ -124,7 +124,7 @@ impl Kind {
         }
     }
 
-    pub fn system(self, seed: u64) -> Result<LinearSystem, GalleryError> {
+    pub(crate) fn system(self, seed: u64) -> Result<LinearSystem, GalleryError> {
         match self {
             Self::Poisson2d { side } => gallery::poisson_2d(side, seed),
             Self::Poisson3d { side } => gallery::poisson_3d(side, seed),
@@ -150,7 +150,7 @@ impl Kind {
     }
 
     /// Formats the subcommand and its flags as a command line.
-    pub fn to_command_line(self) -> String {
+    pub(crate) fn to_command_line(self) -> String {
         let name = self.name();
         let option = |flag: &str, value: Option<usize>| {
             value.map(|value| format!(" --{flag} {value}")).unwrap_or_default()
@@ -192,7 +192,7 @@ enum InputError {
 }
 
 /// Runs `weir generate`. Exits with code 2 if a size is out of range or a file cannot be written.
-pub fn run(arguments: &GenerateArguments) -> ExitCode {
+pub(crate) fn run(arguments: &GenerateArguments) -> ExitCode {
     match generate(arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

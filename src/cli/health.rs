@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 /// Prints the status from /health, and exits with code 0 if the server accepts sessions, or else 1.
 /// It needs no key. It uses HTTPS if WEIR_TLS_CERT is set, and does not verify the certificate.
 #[derive(Debug, Args)]
-pub struct HealthArguments {
+pub(crate) struct HealthArguments {
     /// Address on which the server listens
     #[arg(short, long, value_name = "ADDRESS", default_value = "127.0.0.1:3000", env = "WEIR_BIND", value_parser = parse_address)]
     bind: SocketAddr,
@@ -34,7 +34,7 @@ pub struct HealthArguments {
     tls: bool,
 }
 
-pub fn run(&HealthArguments { bind, port, tls }: &HealthArguments) -> ExitCode {
+pub(crate) fn run(&HealthArguments { bind, port, tls }: &HealthArguments) -> ExitCode {
     let mut bind = port.map_or(bind, |port| (Ipv4Addr::LOCALHOST, port).into());
     if bind.ip().is_unspecified() {
         let is_v4 = bind.is_ipv4();

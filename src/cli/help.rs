@@ -3,7 +3,7 @@
 use clap::Command;
 
 /// What weir is, at the top of `weir --help` and of the man page.
-pub const INTRODUCTION: &str = "\
+pub(crate) const INTRODUCTION: &str = "\
 weir keeps A x = b solved by reusing its work, in three ways:
   1. in your unchanged program       python -m weir simulation.py
   2. as a live system in your code   weir.live(A, b)
@@ -36,7 +36,7 @@ pub const COMMAND_GROUPS: &[CommandGroup] = &[
 ///
 /// Man pages need the plain definition, because `clap_mangen` omits the description of a flag that
 /// is hidden from `-h`.
-pub fn with_layout(weir: Command) -> Command {
+pub(crate) fn with_layout(weir: Command) -> Command {
     let overview = overview(&weir);
     weir.override_help(overview)
         .mut_subcommand("solve", |solve| abridge(solve, &["output", "json", "method", "tolerance"]))

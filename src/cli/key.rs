@@ -34,7 +34,7 @@ Examples:
 /// recovered.
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
-pub struct KeyArguments {
+pub(crate) struct KeyArguments {
     /// Name of the key's user. Keys with the same name share their rate limits
     #[arg(long, value_parser = parse_name)]
     name: String,
@@ -94,7 +94,7 @@ enum AddKeyError {
 }
 
 /// Generates and prints an API key. Exits with code 2 if it cannot be added to the access file.
-pub fn run(arguments: &KeyArguments) -> ExitCode {
+pub(crate) fn run(arguments: &KeyArguments) -> ExitCode {
     let KeyArguments { name, tenant, permissions, requests, streams, add } = arguments;
     let key = generate_key();
     let permissions =
@@ -134,7 +134,7 @@ pub fn run(arguments: &KeyArguments) -> ExitCode {
 }
 
 /// Returns a new API key, with 256 random bits.
-pub fn generate_key() -> String {
+pub(crate) fn generate_key() -> String {
     let random: [u8; 32] = Entropy::system(NodeId::default()).stream("key").random();
     format!("{KEY_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(random))
 }
@@ -143,7 +143,7 @@ pub fn generate_key() -> String {
 ///
 /// # Errors
 /// Returns a message if the file is invalid or cannot be written.
-pub fn add_key(file: &Path, key: &str, name: &str, permissions: &str) -> Result<(), String> {
+pub(crate) fn add_key(file: &Path, key: &str, name: &str, permissions: &str) -> Result<(), String> {
     let added = add_line(file, &entry(key, name, "default", permissions, ""));
     added.map_err(|error| format!("{}: {error}", file.display()))
 }

@@ -23,7 +23,7 @@ use super::{OutputFormat, fail};
 /// use `weir key`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  weir keygen node-1.key --add validators.json")]
-pub struct KeygenArguments {
+pub(crate) struct KeygenArguments {
     /// File for the secret signing key; created if it does not exist
     #[arg(value_name = "FILE")]
     key: PathBuf,
@@ -34,7 +34,7 @@ pub struct KeygenArguments {
 }
 
 /// Runs `weir keygen`. Exits with code 2 if a file cannot be read or written.
-pub fn run(KeygenArguments { key, add }: &KeygenArguments) -> ExitCode {
+pub(crate) fn run(KeygenArguments { key, add }: &KeygenArguments) -> ExitCode {
     let result = load_or_create_validator(key).and_then(|validator| {
         if let Some(list) = add {
             // Exclude concurrent runs. The list is replaced by a rename, so the lock is on its
@@ -62,7 +62,7 @@ pub fn run(KeygenArguments { key, add }: &KeygenArguments) -> ExitCode {
 
 /// Returns the validator whose signing key is in `path`, generating the key if the file does not
 /// exist. The validator's name is the file stem.
-pub fn load_or_create_validator(path: &Path) -> Result<ValidatorInfo, String> {
+pub(crate) fn load_or_create_validator(path: &Path) -> Result<ValidatorInfo, String> {
     match File::options().write(true).create_new(true).mode(0o600).open(path) {
         Ok(mut file) => {
             let secret: [u8; 32] = Entropy::system(NodeId(0)).stream("signing key").random();
@@ -79,7 +79,7 @@ pub fn load_or_create_validator(path: &Path) -> Result<ValidatorInfo, String> {
 }
 
 /// Reads a signing key stored in hexadecimal.
-pub fn read_key(path: &Path) -> Result<SigningKey, String> {
+pub(crate) fn read_key(path: &Path) -> Result<SigningKey, String> {
     let secret = fs::read_to_string(path).map_err(io_error_at(path))?.trim().parse();
     let Hex(secret) = secret.map_err(|error| {
         with_path(path)(format!("{error}; generate a signing key with `weir keygen`"))
@@ -87,12 +87,12 @@ pub fn read_key(path: &Path) -> Result<SigningKey, String> {
     Ok(SigningKey::from_secret(secret))
 }
 
-pub fn read_validators(path: &Path) -> Result<ValidatorSet, String> {
+pub(crate) fn read_validators(path: &Path) -> Result<ValidatorSet, String> {
     ValidatorSet::from_json(&fs::read(path).map_err(io_error_at(path))?).map_err(with_path(path))
 }
 
 /// Atomically replaces the file that lists the validators' names and public keys.
-pub fn write_validators(path: &Path, validators: Vec<ValidatorInfo>) -> Result<(), String> {
+pub(crate) fn write_validators(path: &Path, validators: Vec<ValidatorInfo>) -> Result<(), String> {
     let validators = ValidatorSet::new(validators).map_err(with_path(path))?;
     let text = serde_json::to_string_pretty(&validators).map_err(with_path(path))? + "\n";
     let temp_path = path.with_added_extension("new");
@@ -102,11 +102,11 @@ pub fn write_validators(path: &Path, validators: Vec<ValidatorInfo>) -> Result<(
 }
 
 /// Returns a function that describes an I/O error on `path`, with advice.
-pub fn io_error_at(path: &Path) -> impl Fn(std::io::Error) -> String {
+pub(crate) fn io_error_at(path: &Path) -> impl Fn(std::io::Error) -> String {
     move |error| format!("{}: {error}; check the path and its permissions", path.display())
 }
 
 /// Returns a function that prefixes an error with `path`.
-pub fn with_path<E: Display>(path: &Path) -> impl Fn(E) -> String {
+pub(crate) fn with_path<E: Display>(path: &Path) -> impl Fn(E) -> String {
     move |error| format!("{}: {error}", path.display())
 }

@@ -16,7 +16,7 @@ Examples:
 /// Show the man page of weir or of one command
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-pub struct ManArguments {
+pub(crate) struct ManArguments {
     /// Command to describe, such as solve [default: weir itself]
     command: Option<String>,
 }
@@ -35,7 +35,7 @@ fn show_in_pager(page: &[u8]) -> bool {
 }
 
 /// Prints the man page of `weir` or of one command. Exits with code 2 if the command is unknown.
-pub fn run(arguments: &ManArguments, mut weir: Command) -> ExitCode {
+pub(crate) fn run(arguments: &ManArguments, mut weir: Command) -> ExitCode {
     weir.build();
     let page = match &arguments.command {
         None => weir,

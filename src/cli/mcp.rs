@@ -29,7 +29,7 @@ In the configuration of an MCP client:
 /// /mcp of `weir serve` instead.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-pub struct McpArguments {
+pub(crate) struct McpArguments {
     /// Memory limit for all sessions together [default: about 3/8 of the memory of the machine or
     /// the container]
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "WEIR_MAX_MEMORY")]
@@ -40,7 +40,7 @@ pub struct McpArguments {
     max_request_memory: Option<u64>,
 }
 
-pub fn run(arguments: &McpArguments) -> ExitCode {
+pub(crate) fn run(arguments: &McpArguments) -> ExitCode {
     let _log = LogWriter::install(LevelFilter::ERROR, LogFormat::Text);
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let memory = MemoryLimit::detect(None);

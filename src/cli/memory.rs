@@ -4,7 +4,7 @@ use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System, get_current_pid};
 use weir_protocol::byte_size::parse_bytes;
 
 /// The least limit that may be requested.
-pub const MIN_LIMIT_BYTES: u64 = 128 << 20;
+pub(crate) const MIN_LIMIT_BYTES: u64 = 128 << 20;
 
 /// Memory for the program, its threads and its connections.
 const RESERVED_BYTES: u64 = 64 << 20;
@@ -14,19 +14,19 @@ const FALLBACK_BYTES: u64 = 1 << 30;
 
 /// The memory limit of the whole process, from which the defaults of the other limits follow.
 #[derive(Debug, Clone, Copy)]
-pub struct MemoryLimit(pub u64);
+pub(crate) struct MemoryLimit(pub u64);
 
 impl MemoryLimit {
     /// Returns the least of the machine's memory, the limits of the process's cgroup (v1 or v2) and
     /// its ancestors, and `requested`.
-    pub fn detect(requested: Option<u64>) -> Self {
+    pub(crate) fn detect(requested: Option<u64>) -> Self {
         let known = [detected_limit(), requested].into_iter().flatten();
         Self(known.min().unwrap_or(FALLBACK_BYTES))
     }
 
     /// Makes the allocator return freed memory at once, if there is less than 1 GiB per core. By
     /// default it waits a second, in which each busy core can free several hundred megabytes.
-    pub fn tune_allocator(self, cores: usize) {
+    pub(crate) fn tune_allocator(self, cores: usize) {
         /// `mi_option_purge_delay`, for which the bindings have no name.
         const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
         if self.0 >> 30 < cores as u64 {
@@ -38,33 +38,33 @@ impl MemoryLimit {
     /// Returns the limit for sessions and a validator's replicas together. The rest is for request
     /// bodies, streams and checkpoints, and for sessions that are being stopped: under overload,
     /// the process was measured at up to 3 times this limit.
-    pub fn systems(self) -> u64 {
+    pub(crate) fn systems(self) -> u64 {
         (self.0.saturating_sub(RESERVED_BYTES) / 8 * 3).max(self.0 / 8)
     }
 
     /// Returns the limit for one request body. Its decoded form can be eight times as large.
-    pub fn body(self) -> u64 {
+    pub(crate) fn body(self) -> u64 {
         (self.0 / 32).min(50 << 20)
     }
 
     /// Returns the limit for all request bodies, which is also that for feeds held in memory.
-    pub fn buffers(self) -> u64 {
+    pub(crate) fn buffers(self) -> u64 {
         (self.0 / 16).min(512 << 20)
     }
 
     /// Returns the limit for decoded requests and for responses.
-    pub fn requests(self) -> u64 {
+    pub(crate) fn requests(self) -> u64 {
         self.0 / 4
     }
 
     /// Returns the limit on the number of streams. A compressed one takes about 0.5 MiB.
-    pub fn streams(self) -> usize {
+    pub(crate) fn streams(self) -> usize {
         (self.0 >> 21).clamp(1, 1_000) as usize
     }
 }
 
 /// Parses a size of at least [`MIN_LIMIT_BYTES`].
-pub fn parse_memory_limit(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_memory_limit(text: &str) -> Result<u64, String> {
     let bytes = Some(parse_bytes(text)?).filter(|bytes| *bytes >= MIN_LIMIT_BYTES);
     bytes.ok_or_else(|| "expected at least 128MiB".to_owned())
 }

@@ -9,10 +9,10 @@ use std::sync::OnceLock;
 static FIRST_ERROR: OnceLock<io::Error> = OnceLock::new();
 
 /// Standard output. Writes always succeed, and the first error is reported when the command ends.
-pub struct Stdout;
+pub(crate) struct Stdout;
 
 impl Stdout {
-    pub fn print(bytes: &[u8]) {
+    pub(crate) fn print(bytes: &[u8]) {
         if FIRST_ERROR.get().is_none()
             && let Err(error) = io::stdout().write_all(bytes).and_then(|()| io::stdout().flush())
         {
@@ -21,7 +21,7 @@ impl Stdout {
     }
 
     /// Returns the first error, unless it is a broken pipe, as with `| head`.
-    pub fn error() -> Option<&'static io::Error> {
+    pub(crate) fn error() -> Option<&'static io::Error> {
         FIRST_ERROR.get().filter(|error| error.kind() != io::ErrorKind::BrokenPipe)
     }
 }
@@ -38,7 +38,7 @@ impl Write for Stdout {
 }
 
 /// Writes `text` to `path`, or to standard output.
-pub fn write_output(text: &str, path: Option<&Path>) -> Result<(), String> {
+pub(crate) fn write_output(text: &str, path: Option<&Path>) -> Result<(), String> {
     match path {
         Some(path) => write_file(path, text)?,
         None => Stdout::print(text.as_bytes()),
@@ -46,13 +46,13 @@ pub fn write_output(text: &str, path: Option<&Path>) -> Result<(), String> {
     Ok(())
 }
 
-pub fn write_file(path: &Path, contents: impl AsRef<[u8]>) -> Result<(), String> {
+pub(crate) fn write_file(path: &Path, contents: impl AsRef<[u8]>) -> Result<(), String> {
     fs::write(path, contents)
         .map_err(|error| format!("cannot write {}: {error}; choose another path", path.display()))
 }
 
 /// Checks that no input is counted twice, and that no output overwrites another file of the command.
-pub fn check_distinct<'p>(paths: impl Iterator<Item = &'p PathBuf>) -> Result<(), String> {
+pub(crate) fn check_distinct<'p>(paths: impl Iterator<Item = &'p PathBuf>) -> Result<(), String> {
     let mut seen = BTreeSet::new();
     for path in paths {
         let absolute = path.canonicalize().or_else(|_| std::path::absolute(path));

@@ -28,7 +28,7 @@ Examples:
 /// section sets the defaults of --show, --from and --to.
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
-pub struct ReplayArguments {
+pub(crate) struct ReplayArguments {
     /// Scenario to simulate (YAML file)
     #[arg(value_name = "FILE")]
     scenario: PathBuf,
@@ -76,7 +76,7 @@ enum Parties {
     Actors,
 }
 
-pub fn run(arguments: &ReplayArguments) -> ExitCode {
+pub(crate) fn run(arguments: &ReplayArguments) -> ExitCode {
     match replay(arguments) {
         Ok(has_passed) => ExitCode::from(u8::from(!has_passed)),
         Err(message) => {

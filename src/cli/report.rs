@@ -31,7 +31,7 @@ Examples:
 /// HTML page. Its timeline has one lane per recording, named after the file.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-pub struct ReportArguments {
+pub(crate) struct ReportArguments {
     /// Recordings from `weir serve --record`, whose servers may still be running, or logs from
     /// `--histograms`
     #[arg(value_name = "FILE", required = true)]
@@ -53,7 +53,7 @@ pub struct ReportArguments {
 
 /// Writes the report and prints the latencies. Exits with code 2 if a file is not a recording or a
 /// histogram log, or if an output cannot be written.
-pub fn run(arguments: &ReportArguments) -> ExitCode {
+pub(crate) fn run(arguments: &ReportArguments) -> ExitCode {
     match write_report(arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {

@@ -63,7 +63,7 @@ Examples:
 /// The start page is at /, and the API reference at /api/v1/docs.
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
-pub struct ServeArguments {
+pub(crate) struct ServeArguments {
     /// Address to listen on
     ///
     /// Port 0 picks a free port. A non-loopback address requires --access, WEIR_KEY or --no-auth
@@ -301,7 +301,7 @@ impl ServeArguments {
 }
 
 /// Returns the parser of this command's flags.
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     ServeArguments::augment_args(Command::new("weir serve"))
 }
 
@@ -326,7 +326,7 @@ fn apply_workflow(
 
 /// Serves until SIGTERM or SIGINT. Exits with code 0 after a graceful shutdown, 1 on a runtime
 /// failure, and 2 if the configuration is invalid or the address cannot be bound.
-pub fn run(arguments: ServeArguments) -> ExitCode {
+pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
     let (arguments, assignment) = match apply_workflow(arguments) {
         Ok(applied) => applied,
         Err(error) => return fail(OutputFormat::Text, &error),
@@ -572,7 +572,7 @@ async fn wait_for_parent_exit(parent: Option<u32>) {
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Waits for the next SIGTERM or SIGINT.
-pub async fn next_signal(terminate: &mut Signal, interrupt: &mut Signal) {
+pub(crate) async fn next_signal(terminate: &mut Signal, interrupt: &mut Signal) {
     let (terminate, interrupt) = (pin!(terminate.recv()), pin!(interrupt.recv()));
     select(terminate, interrupt).await;
 }

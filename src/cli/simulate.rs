@@ -44,7 +44,7 @@ Examples:
 /// them are waiting. The same scenario and seed produce a byte-identical trace.
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
-pub struct SimulateArguments {
+pub(crate) struct SimulateArguments {
     /// Scenario to simulate (YAML file)
     #[arg(value_name = "FILE", required_unless_present = "schema")]
     scenario: Option<PathBuf>,
@@ -75,7 +75,7 @@ pub struct SimulateArguments {
 
 /// Runs `weir simulate`: simulates a scenario with one seed or a range of seeds, or prints the
 /// scenario schema. Exits with code 0 if all checks pass, 1 if one fails, and 2 for invalid input.
-pub fn run(arguments: &SimulateArguments) -> ExitCode {
+pub(crate) fn run(arguments: &SimulateArguments) -> ExitCode {
     let result = match &arguments.scenario {
         None => write_output(&Scenario::schema(), None).map(|()| true),
         Some(path) => simulate(arguments, path),

@@ -57,7 +57,7 @@ Examples:
 /// immediately.
 #[derive(Debug, Args)]
 #[command(after_long_help = EXIT_CODES)]
-pub struct SolveArguments {
+pub(crate) struct SolveArguments {
     /// Square matrix A in Matrix Market, Harwell-Boeing, .npz or .npy format, or the edge table of
     /// a network (.csv); - reads standard input
     #[arg(value_name = "A.mtx")]
@@ -235,7 +235,7 @@ impl SolveArguments {
 
 /// Runs `weir solve`. Exits with code 0 if the solve converged, 1 if it did not, and 2 for invalid
 /// input.
-pub fn run(arguments: &SolveArguments) -> ExitCode {
+pub(crate) fn run(arguments: &SolveArguments) -> ExitCode {
     if !arguments.entries.entries.is_empty() {
         return entries::run(arguments);
     }

@@ -31,7 +31,7 @@ const DARK: Color = [0x0b, 0x1f, 0x4b];
 
 /// Returns the maximum number of cells per side for a matrix with `entries` nonzeros. With few
 /// nonzeros, a cell is at least 2 × 2 pixels, because isolated pixels are hard to see.
-pub fn max_cells(entries: usize) -> usize {
+pub(crate) fn max_cells(entries: usize) -> usize {
     match entries < MAX_PIXELS * MAX_PIXELS / 8 {
         true => MAX_PIXELS / 2,
         false => MAX_PIXELS,
@@ -39,7 +39,7 @@ pub fn max_cells(entries: usize) -> usize {
 }
 
 /// A sparsity pattern with its title, axes and legend.
-pub struct SparsityPlot<'a> {
+pub(crate) struct SparsityPlot<'a> {
     grid: &'a DensityGrid,
     name: &'a str,
     /// Side length, in pixels, of one cell of the sparsity plot. A cell covers a square block of
@@ -50,7 +50,7 @@ pub struct SparsityPlot<'a> {
 impl<'a> SparsityPlot<'a> {
     /// Creates a sparsity plot with the title `name` from `grid`, which counts the nonzeros in each
     /// block of the matrix.
-    pub fn new(grid: &'a DensityGrid, name: &'a str) -> Self {
+    pub(crate) fn new(grid: &'a DensityGrid, name: &'a str) -> Self {
         Self { grid, name, scale: (MAX_PIXELS / grid.cells).clamp(1, 96) }
     }
 
@@ -120,12 +120,12 @@ impl<'a> SparsityPlot<'a> {
     }
 
     /// Encodes the matrix's sparsity pattern, without labels, as a PNG image.
-    pub fn to_png(&self) -> Vec<u8> {
+    pub(crate) fn to_png(&self) -> Vec<u8> {
         self.pattern().to_png()
     }
 
     /// Renders the matrix's sparsity pattern with its title, axes and legend as SVG.
-    pub fn to_svg(&self) -> String {
+    pub(crate) fn to_svg(&self) -> String {
         let (width, height, side) = (self.width(), self.height(), self.side());
         let mut svg = String::new();
         // Writing into a String cannot fail.

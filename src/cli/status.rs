@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// Exits with code 0 if all is well, 1 if a node is unhealthy, a critical alert is active or a
 /// validator is unreachable, and 2 if the status cannot be read.
 #[derive(Debug, Args)]
-pub struct StatusArguments {
+pub(crate) struct StatusArguments {
     /// URL of any node
     #[arg(default_value = "http://127.0.0.1:3000", env = "WEIR_URL")]
     url: String,
@@ -36,7 +36,7 @@ pub struct StatusArguments {
     json: bool,
 }
 
-pub fn run(arguments: &StatusArguments) -> ExitCode {
+pub(crate) fn run(arguments: &StatusArguments) -> ExitCode {
     let format = OutputFormat::from_json_flag(arguments.json);
     let (cluster, page) = match actix::System::new().block_on(fetch(arguments)) {
         Ok(fetched) => fetched,

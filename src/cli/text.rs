@@ -5,7 +5,7 @@ use std::time::Duration;
 use comfy_table::{CellAlignment, Table, presets};
 
 /// Formats a count with thousands separators: `1,234,567`.
-pub fn format_count(number: usize) -> String {
+pub(crate) fn format_count(number: usize) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
     for (index, digit) in digits.chars().enumerate() {
@@ -18,13 +18,13 @@ pub fn format_count(number: usize) -> String {
 }
 
 /// Formats a count with its noun: `1 node`, `1,200 votes`.
-pub fn plural(count: usize, noun: &str) -> String {
+pub(crate) fn plural(count: usize, noun: &str) -> String {
     format!("{} {noun}{}", format_count(count), if count == 1 { "" } else { "s" })
 }
 
 /// Formats a duration in µs, ms or s, with up to two decimals to give three significant digits:
 /// `412 µs`, `1.25 ms`, `31.0 s`.
-pub fn format_duration(duration: Duration) -> String {
+pub(crate) fn format_duration(duration: Duration) -> String {
     let seconds = duration.as_secs_f64();
     let (value, unit) = match seconds {
         magnitude if magnitude < 1e-3 => (seconds * 1e6, "µs"),
@@ -40,7 +40,7 @@ pub fn format_duration(duration: Duration) -> String {
 }
 
 /// Creates a borderless table in which all columns but the first are right-aligned.
-pub fn table<'t>(header: impl IntoIterator<Item = &'t str>) -> Table {
+pub(crate) fn table<'t>(header: impl IntoIterator<Item = &'t str>) -> Table {
     let mut table = Table::new();
     table.load_style(presets::NOTHING).set_header(header.into_iter().collect::<Vec<_>>());
     table.column_iter_mut().skip(1).for_each(|column| {

@@ -36,7 +36,7 @@ Examples:
 /// their digests; pass your own files to check that it refers to them.
 #[derive(Debug, Args)]
 #[command(after_long_help = EXAMPLES)]
-pub struct VerifyArguments {
+pub(crate) struct VerifyArguments {
     /// Certificate file: the response of GET /api/v1/sessions/ID/certificate or POST /api/v1/verify
     #[arg(value_name = "FILE")]
     certificate: PathBuf,
@@ -76,7 +76,7 @@ struct Inputs {
 
 /// Runs `weir verify-certificate`. Exits with code 0 if the certificate is valid, 1 if it is not,
 /// and 2 if a file cannot be read.
-pub fn run(arguments: &VerifyArguments) -> ExitCode {
+pub(crate) fn run(arguments: &VerifyArguments) -> ExitCode {
     let inputs = match arguments.read() {
         Ok(Some(inputs)) => inputs,
         Ok(None) => {

@@ -38,7 +38,7 @@ Examples:
 /// a DC power flow tells nothing about voltages.
 #[derive(Debug, Args)]
 #[command(after_long_help = EXIT_CODES)]
-pub struct WhatIfArguments {
+pub(crate) struct WhatIfArguments {
     /// The body of a request that creates a session (.json), an edge table (.csv), or a matrix file
     /// as for `weir solve`
     #[arg(value_name = "SYSTEM")]
@@ -59,7 +59,7 @@ pub struct WhatIfArguments {
     network: NetworkArguments,
 }
 
-pub fn run(arguments: &WhatIfArguments) -> ExitCode {
+pub(crate) fn run(arguments: &WhatIfArguments) -> ExitCode {
     let format = OutputFormat::from_json_flag(arguments.json);
     screen(arguments, format).unwrap_or_else(|error| fail(format, &error))
 }

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Command};
 use serde_json::Value;
-pub use spec::{Agent, Requirement, Workflow};
+pub(crate) use spec::{Agent, Requirement, Workflow};
 
 use crate::cli::{OutputFormat, fail};
 
@@ -28,7 +28,7 @@ Examples:
 /// Exits with code 2, and reports the line, if a field is invalid or cannot be honored.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-pub struct WorkflowArguments {
+pub(crate) struct WorkflowArguments {
     /// SolverWorkflow file
     #[arg(value_name = "FILE.yaml")]
     file: PathBuf,
@@ -45,7 +45,7 @@ pub struct WorkflowArguments {
 }
 
 /// Runs `weir workflow`. `serve` has the flags that a workflow may set.
-pub fn run(arguments: &WorkflowArguments, serve: &Command) -> ExitCode {
+pub(crate) fn run(arguments: &WorkflowArguments, serve: &Command) -> ExitCode {
     let output = Workflow::read(&arguments.file, serve).and_then(|workflow| {
         Ok(match &arguments.secrets {
             Some(directory) => to_yaml(&secrets::manifests(&workflow, directory)?),

@@ -12,16 +12,16 @@ use weir_runtime::tasks::race;
 type Job = Box<dyn FnOnce(Access) -> LocalBoxFuture<'static, ()> + Send>;
 
 #[derive(Debug, Clone)]
-pub struct Executor(mpsc::UnboundedSender<Job>);
+pub(crate) struct Executor(mpsc::UnboundedSender<Job>);
 
 /// Cancels all jobs of an [`Executor`] when it is dropped.
-pub struct ExecutorGuard {
+pub(crate) struct ExecutorGuard {
     _task: JoinSet<()>,
 }
 
 impl Executor {
     /// Starts an executor on the current actix thread.
-    pub fn start(access: Access) -> (Self, ExecutorGuard) {
+    pub(crate) fn start(access: Access) -> (Self, ExecutorGuard) {
         let (sender, mut receiver) = mpsc::unbounded_channel::<Job>();
         let mut task = JoinSet::new();
         task.spawn_local(async move {
@@ -36,7 +36,7 @@ impl Executor {
 
     /// Runs `job`, and cancels it if this future is dropped. Returns `None` if it panics or the
     /// executor has stopped.
-    pub async fn run<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
         job: impl AsyncFnOnce(Access) -> T + Send + 'static,
     ) -> Option<T> {

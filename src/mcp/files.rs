@@ -19,11 +19,11 @@ const EXPANSION: u64 = 8;
 
 /// A directory, as an absolute path without symbolic links.
 #[derive(Debug, Clone)]
-pub struct FileRoot(PathBuf);
+pub(crate) struct FileRoot(PathBuf);
 
 /// The files that hold a system, as relative or absolute paths.
 #[derive(Debug)]
-pub struct SystemFiles {
+pub(crate) struct SystemFiles {
     pub matrix: String,
     pub vector: Option<String>,
     /// For a table of edges, the grounded nodes and the injected currents.
@@ -32,7 +32,7 @@ pub struct SystemFiles {
 }
 
 impl FileRoot {
-    pub fn new(directory: &Path) -> io::Result<Self> {
+    pub(crate) fn new(directory: &Path) -> io::Result<Self> {
         directory.canonicalize().map(Self)
     }
 
@@ -40,7 +40,7 @@ impl FileRoot {
     ///
     /// # Errors
     /// Fails if a file is outside the root, unreadable, invalid or too large.
-    pub fn read(
+    pub(crate) fn read(
         &self,
         files: SystemFiles,
         options: RequestOptions,
@@ -96,7 +96,7 @@ impl FileRoot {
     ///
     /// # Errors
     /// Fails like [`read`](Self::read), and for a table of edges.
-    pub fn read_matrix(
+    pub(crate) fn read_matrix(
         &self,
         path: &str,
         memory: &mut Reservation,

@@ -40,7 +40,7 @@ const LIST_TTL_MS: u64 = 60_000;
 
 /// Over HTTP both fields are `None`, and each request brings its own executor.
 #[derive(Debug, Clone, Default)]
-pub struct Handler {
+pub(crate) struct Handler {
     pub executor: Option<Executor>,
     pub files: Option<FileRoot>,
 }

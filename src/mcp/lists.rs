@@ -18,7 +18,7 @@ use crate::tool::invalid_arguments;
 
 #[derive(Deserialize, JsonSchema)]
 #[schemars(deny_unknown_fields, extend("required" = ["from", "to", "weight"]))]
-pub struct EdgeItem {
+pub(crate) struct EdgeItem {
     name: Option<Name>,
     from: Option<Id>,
     to: Option<Id>,
@@ -32,7 +32,7 @@ pub struct EdgeItem {
 
 #[derive(Deserialize, JsonSchema)]
 #[schemars(deny_unknown_fields)]
-pub struct Injection {
+pub(crate) struct Injection {
     pub node: Name,
     pub amount: f64,
 }
@@ -41,12 +41,12 @@ pub struct Injection {
 ///
 /// # Errors
 /// Points to the invalid fields of its items, as do the other functions of this module.
-pub fn parse<T: Request>(list: &Value, pointer: &str) -> Result<Vec<T>, Problem> {
+pub(crate) fn parse<T: Request>(list: &Value, pointer: &str) -> Result<Vec<T>, Problem> {
     Json::new(list.to_string().as_bytes()).at(pointer).read(|items: Vec<T>, _| Some(items))
 }
 
 /// Converts a list of edges to columns. Anything else is left to the parser of columns.
-pub fn edges_to_columns(
+pub(crate) fn edges_to_columns(
     edges: &mut Value,
     pointer: &str,
     default_name: DefaultName,
@@ -93,7 +93,7 @@ impl EdgeItem {
 }
 
 /// Returns the nodes that the `columns` of edges name, in order of first appearance.
-pub fn node_labels(columns: &Value) -> Result<Vec<String>, Problem> {
+pub(crate) fn node_labels(columns: &Value) -> Result<Vec<String>, Problem> {
     let text = columns.to_string();
     let edges = Json::new(text.as_bytes())
         .at("/edges")
@@ -116,7 +116,7 @@ pub fn node_labels(columns: &Value) -> Result<Vec<String>, Problem> {
 }
 
 /// Returns the `b` that has the sum of the injections at each of `labels`.
-pub fn injections_to_vector(inject: &Value, labels: &[String]) -> Result<Vec<f64>, Problem> {
+pub(crate) fn injections_to_vector(inject: &Value, labels: &[String]) -> Result<Vec<f64>, Problem> {
     let order = labels.len();
     let labels = Some(labels.to_vec());
     let network = build_network(NetworkDefinition { order, labels, ..Default::default() })?;
@@ -138,13 +138,13 @@ pub fn injections_to_vector(inject: &Value, labels: &[String]) -> Result<Vec<f64
 
 /// The form in which the caller sent `delta_costs`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum CostsForm {
+pub(crate) enum CostsForm {
     Columns,
     List,
 }
 
 /// Converts the lists in the update or what-if case at `pointer` to columns.
-pub fn edits_to_columns(edits: &mut Value, pointer: &str) -> Result<CostsForm, Problem> {
+pub(crate) fn edits_to_columns(edits: &mut Value, pointer: &str) -> Result<CostsForm, Problem> {
     if let Some(edges) = edits.get_mut("add_edges") {
         edges_to_columns(edges, &format!("{pointer}/add_edges"), name_after_ends)?;
     }
@@ -160,7 +160,7 @@ pub fn edits_to_columns(edits: &mut Value, pointer: &str) -> Result<CostsForm, P
 
 impl CostsForm {
     /// Makes the errors in the columns of `delta_costs` point to what the caller sent.
-    pub fn relocate(self, problem: &mut Problem) {
+    pub(crate) fn relocate(self, problem: &mut Problem) {
         if self == Self::Columns {
             return;
         }

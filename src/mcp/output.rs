@@ -15,19 +15,19 @@ const MAX_RESULT_BYTES: usize = 19_000;
 const MAX_TEXT_CHARS: usize = 600;
 const MAX_LISTED_ERRORS: usize = 8;
 
-pub struct Output {
+pub(crate) struct Output {
     pub text: String,
     pub structured: Value,
 }
 
 impl Output {
-    pub fn new(text: String, structured: &impl Serialize) -> Self {
+    pub(crate) fn new(text: String, structured: &impl Serialize) -> Self {
         let structured = serde_json::to_value(structured).expect("a result has only string keys");
         Self { text, structured }
     }
 }
 
-pub fn to_result(outcome: Result<Output, Problem>) -> CallToolResult {
+pub(crate) fn to_result(outcome: Result<Output, Problem>) -> CallToolResult {
     let Output { text, structured } = match outcome {
         Ok(output) => output,
         Err(problem) => return CallToolResult::error(vec![ContentBlock::text(describe(&problem))]),
@@ -43,7 +43,7 @@ pub fn to_result(outcome: Result<Output, Problem>) -> CallToolResult {
 }
 
 /// Says what is wrong and what would work, in a bounded number of characters.
-pub fn describe(problem: &Problem) -> String {
+pub(crate) fn describe(problem: &Problem) -> String {
     let title = match problem.kind {
         ProblemKind::SolutionNotReady => "No solution",
         kind => kind.title(),
@@ -66,7 +66,7 @@ pub fn describe(problem: &Problem) -> String {
 }
 
 /// Describes an output, such as `L2 = 1.25 ± 1e-15 (proven), was 0.5, violated, loading 125%`.
-pub fn describe_value(output: &OutputValue) -> String {
+pub(crate) fn describe_value(output: &OutputValue) -> String {
     let OutputValue { name, value, error_bound, error_bound_kind, state, loading, base, .. } =
         output;
     let Some(value) = value else { return format!("{name} is undetermined") };
@@ -99,7 +99,7 @@ fn tool_hint(kind: ProblemKind) -> Option<&'static str> {
 }
 
 /// Truncates `text`, and replaces the control characters that would grow sixfold in JSON.
-pub fn shorten(text: &str) -> String {
+pub(crate) fn shorten(text: &str) -> String {
     let printable = text.chars().map(|it| if it.is_control() { ' ' } else { it });
     let mut short: String = printable.take(MAX_TEXT_CHARS).collect();
     short.extend(text.chars().nth(MAX_TEXT_CHARS).map(|_| '…'));

@@ -16,8 +16,8 @@ use weir_solver::ErrorBound;
 use crate::summary::{self, resource_uri};
 use crate::tool::{invalid_arguments, session_name};
 
-pub const TEMPLATE: &str = "weir://sessions/{session_id}/x{?start,version}";
-pub const DESCRIPTION: &str = "The solution x of a session, 500 entries at a time from index \
+pub(crate) const TEMPLATE: &str = "weir://sessions/{session_id}/x{?start,version}";
+pub(crate) const DESCRIPTION: &str = "The solution x of a session, 500 entries at a time from index \
     `start`. Each page has the URI of the `next` one.";
 /// A number has at most 25 characters with its comma.
 const PAGE_ENTRIES: u32 = 500;
@@ -69,7 +69,7 @@ async fn read_named(
 ///
 /// # Errors
 /// Fails if the URI is invalid, the session has no solution, or its version has changed.
-pub async fn read(access: &Access, uri: &str) -> Result<String, HttpProblem> {
+pub(crate) async fn read(access: &Access, uri: &str) -> Result<String, HttpProblem> {
     let (name, Query { start, version }) = parse(uri)?;
     let ids = (start..start.saturating_add(PAGE_ENTRIES)).map(|index| (index as usize).into());
     let page = Unknowns { ids: Some(ids.collect()), with_labels: true };

@@ -10,7 +10,7 @@ const MAX_NAME_BYTES: u64 = 1_600;
 
 /// Returns up to `count` of `outputs`: the violated ones, then the most loaded, then the largest.
 /// O(`count`) per output.
-pub fn main_outputs(outputs: &[OutputValue], count: usize) -> Vec<OutputValue> {
+pub(crate) fn main_outputs(outputs: &[OutputValue], count: usize) -> Vec<OutputValue> {
     let mut main: Vec<&OutputValue> = vec![];
     for output in outputs {
         main.insert(main.partition_point(|other| compare(other, output).is_ge()), output);

@@ -13,10 +13,10 @@ use weir_protocol::schema::{non_null, normalize, optional_fields};
 
 // An object whose fields the argument's description lists, which is shorter than a schema.
 #[derive(JsonSchema)]
-pub struct AnyObject {}
+pub(crate) struct AnyObject {}
 
 /// The schema of an argument that is either a list of `Item`s or an `Object`.
-pub struct ListOr<Item, Object = AnyObject>(PhantomData<(Item, Object)>);
+pub(crate) struct ListOr<Item, Object = AnyObject>(PhantomData<(Item, Object)>);
 
 impl<Item: JsonSchema, Object: JsonSchema> JsonSchema for ListOr<Item, Object> {
     fn schema_name() -> Cow<'static, str> {
@@ -29,13 +29,13 @@ impl<Item: JsonSchema, Object: JsonSchema> JsonSchema for ListOr<Item, Object> {
     }
 }
 
-pub fn input<T: JsonSchema>() -> Map<String, Value> {
+pub(crate) fn input<T: JsonSchema>() -> Map<String, Value> {
     generate::<T>(SchemaSettings::draft2020_12().for_deserialize(), &[])
 }
 
 /// Gives only the names and types of the top-level fields. The rest would double the size of the
 /// list of tools, which an agent reads in every conversation.
-pub fn output<T: JsonSchema>() -> Map<String, Value> {
+pub(crate) fn output<T: JsonSchema>() -> Map<String, Value> {
     const OMITTED: [&str; 7] =
         ["description", "required", "minimum", "maximum", "maxLength", "pattern", "enum"];
     let mut schema = generate::<T>(SchemaSettings::draft2020_12().for_serialize(), &OMITTED);
@@ -77,7 +77,7 @@ fn generate<T: JsonSchema>(mut settings: SchemaSettings, omitted: &[&str]) -> Ma
 }
 
 /// The options of the HTTP API that matter without a stream.
-pub fn solver_options(generator: &mut SchemaGenerator) -> Schema {
+pub(crate) fn solver_options(generator: &mut SchemaGenerator) -> Schema {
     const LISTED: [&str; 4] = ["tolerance", "max_iterations", "preconditioner", "persistent"];
     let mut schema = Options::json_schema(generator);
     let options = schema.get_mut("properties").and_then(Value::as_object_mut);

@@ -9,11 +9,11 @@ use weir_solver::{Id, NetworkError, OutputSelection};
 
 use crate::tool::invalid_arguments;
 
-pub const MAX_ENTRIES: usize = 100;
-pub const MAX_OUTPUTS: usize = 50;
+pub(crate) const MAX_ENTRIES: usize = 100;
+pub(crate) const MAX_OUTPUTS: usize = 50;
 
 #[derive(Debug, Clone)]
-pub struct Selection {
+pub(crate) struct Selection {
     pub unknowns: Unknowns,
     outputs: Vec<RequestedOutput>,
 }
@@ -30,7 +30,7 @@ struct RequestedOutput {
 impl Selection {
     /// # Errors
     /// Fails for too many entries.
-    pub fn new(entries: Option<Vec<Id>>) -> Result<Self, Problem> {
+    pub(crate) fn new(entries: Option<Vec<Id>>) -> Result<Self, Problem> {
         let count = entries.as_ref().map_or(0, Vec::len);
         if count > MAX_ENTRIES {
             let detail = format!("entries: expected at most {MAX_ENTRIES} indices, found {count}");
@@ -45,7 +45,7 @@ impl Selection {
     ///
     /// # Errors
     /// Fails for too many outputs.
-    pub fn with_outputs(mut self, names: Vec<String>) -> Result<Self, Problem> {
+    pub(crate) fn with_outputs(mut self, names: Vec<String>) -> Result<Self, Problem> {
         for (index, name) in names.into_iter().enumerate() {
             let pointer = format!("/outputs/{index}");
             self.add_output(RequestedOutput { id: name.into(), pointer, label_error: None })?;
@@ -68,7 +68,7 @@ impl Selection {
     ///
     /// # Errors
     /// Also fails for too many outputs.
-    pub async fn resolve(&self, node: &Node, session: SessionId) -> Result<Self, Problem> {
+    pub(crate) async fn resolve(&self, node: &Node, session: SessionId) -> Result<Self, Problem> {
         let mut resolved = self.clone();
         let mut ids = self.unknowns.ids.clone().unwrap_or_default();
         let has_names = ids.iter().any(|id| matches!(id, Id::Name(_)));
@@ -88,7 +88,7 @@ impl Selection {
 
     /// # Errors
     /// Fails if an index is not less than `unknowns`.
-    pub fn check(&self, unknowns: usize) -> Result<(), Problem> {
+    pub(crate) fn check(&self, unknowns: usize) -> Result<(), Problem> {
         let mut ids = self.unknowns.ids.iter().flatten();
         let Some(index) = ids.find(|id| matches!(id, Id::Index(index) if *index >= unknowns))
         else {
@@ -103,7 +103,7 @@ impl Selection {
     ///
     /// # Errors
     /// Points to the first unknown name.
-    pub async fn read_outputs(
+    pub(crate) async fn read_outputs(
         &self,
         node: &Node,
         session: SessionId,

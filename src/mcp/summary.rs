@@ -31,7 +31,7 @@ const MAX_LABEL_BYTES: u64 = 3_000;
 const MAX_NOTES: usize = 3;
 
 #[derive(Serialize, JsonSchema)]
-pub struct Summary {
+pub(crate) struct Summary {
     #[schemars(with = "String")]
     pub session_id: SessionName,
     pub system_version: SystemVersion,
@@ -64,7 +64,7 @@ pub struct Summary {
 }
 
 #[derive(Serialize, JsonSchema)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub index: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
@@ -101,7 +101,7 @@ impl Summary {
     ///
     /// # Errors
     /// Gives the diagnosis if the session has no solution.
-    pub fn new(
+    pub(crate) fn new(
         (result, settled): &(ReadResult, bool),
         selection: &Selection,
         warnings: &[Warning],
@@ -145,7 +145,7 @@ impl Summary {
     ///
     /// # Errors
     /// Fails for an unknown name.
-    pub async fn add_selected_outputs(
+    pub(crate) async fn add_selected_outputs(
         &mut self,
         node: &Node,
         session: SessionId,
@@ -162,7 +162,7 @@ impl Summary {
 
     /// Adds the main outputs of a solved network, unless others were selected. The caller has not
     /// asked for them, so a failure is only a warning.
-    pub async fn add_main_outputs(&mut self, node: &Node, session: SessionId) {
+    pub(crate) async fn add_main_outputs(&mut self, node: &Node, session: SessionId) {
         if !self.settled || self.output_count == 0 || !self.outputs.is_empty() {
             return;
         }
@@ -193,7 +193,9 @@ impl Summary {
 ///
 /// # Errors
 /// Says why it has neither.
-pub fn solution(ReadResult { status, state, .. }: &ReadResult) -> Result<&SolutionState, Problem> {
+pub(crate) fn solution(
+    ReadResult { status, state, .. }: &ReadResult,
+) -> Result<&SolutionState, Problem> {
     check_not_expired(status)?;
     let name = status.session_id;
     if let Some(reason) = &status.unsolvable_reason {
@@ -252,6 +254,6 @@ impl fmt::Display for Summary {
 }
 
 /// Returns the URI of the first page of a session's `x`.
-pub fn resource_uri(session: SessionName) -> String {
+pub(crate) fn resource_uri(session: SessionName) -> String {
     format!("weir://sessions/{session}/x")
 }

@@ -19,12 +19,12 @@ use crate::files::FileRoot;
 use crate::output::Output;
 use crate::schema;
 
-pub type Outcome = Result<Output, HttpProblem>;
+pub(crate) type Outcome = Result<Output, HttpProblem>;
 
 /// The arguments that refer to files, which only `weir mcp` offers.
 const FILE_ARGUMENTS: [&str; 2] = ["matrix_file", "b_file"];
 
-pub struct Tool {
+pub(crate) struct Tool {
     pub name: &'static str,
     pub title: &'static str,
     pub description: &'static str,
@@ -39,7 +39,7 @@ pub struct Tool {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     ReadOnly,
     /// Creates a session, and changes no other.
     Additive,
@@ -47,7 +47,7 @@ pub enum Effect {
 }
 
 impl Tool {
-    pub fn describe(&self, files: Option<&FileRoot>) -> rmcp::model::Tool {
+    pub(crate) fn describe(&self, files: Option<&FileRoot>) -> rmcp::model::Tool {
         let mut input = (self.input)();
         if let (None, Some(Value::Object(properties))) = (files, input.get_mut("properties")) {
             properties.retain(|name, _| !FILE_ARGUMENTS.contains(&name.as_str()));
@@ -63,7 +63,7 @@ impl Tool {
     }
 }
 
-pub struct Call {
+pub(crate) struct Call {
     pub access: Access,
     pub arguments: Map<String, Value>,
     /// `None` over HTTP.
@@ -77,7 +77,7 @@ impl Call {
     ///
     /// # Errors
     /// Names the argument that is missing, unknown or of the wrong type.
-    pub fn parse<T: DeserializeOwned + JsonSchema>(&mut self) -> Result<T, Problem> {
+    pub(crate) fn parse<T: DeserializeOwned + JsonSchema>(&mut self) -> Result<T, Problem> {
         let mut arguments = std::mem::take(&mut self.arguments);
         arguments.retain(|_, value| !value.is_null());
         serde_path_to_error::deserialize(Value::Object(arguments)).map_err(|error| {
@@ -90,7 +90,7 @@ impl Call {
     ///
     /// # Errors
     /// Fails over HTTP.
-    pub fn file_root(&self) -> Result<FileRoot, Problem> {
+    pub(crate) fn file_root(&self) -> Result<FileRoot, Problem> {
         self.files.clone().ok_or_else(|| {
             invalid_arguments("files cannot be read over HTTP").with_hint(
                 "pass `matrix`, or upload the file with `POST /api/v1/sessions` and pass its `session_id`",
@@ -99,12 +99,12 @@ impl Call {
     }
 
     /// Returns the internal ID of the session `name`, which the caller must be able to read.
-    pub async fn resolve(&self, name: &str) -> Result<SessionId, HttpProblem> {
+    pub(crate) async fn resolve(&self, name: &str) -> Result<SessionId, HttpProblem> {
         Ok(self.access.node.resolve(Permission::Read, session_name(name)?).await?)
     }
 
     /// Notifies the client of progress. `step` must increase from one notification to the next.
-    pub async fn report_progress(&self, step: u64, message: String) {
+    pub(crate) async fn report_progress(&self, step: u64, message: String) {
         if let Some((peer, token)) = &self.progress {
             let progress = ProgressNotificationParam::new(token.clone(), step as f64);
             // A client that has disconnected also cancels the call.
@@ -124,21 +124,21 @@ fn argument_hint(path: &str, schema: &Map<String, Value>) -> String {
     }
 }
 
-pub fn session_name(name: &str) -> Result<SessionName, HttpProblem> {
+pub(crate) fn session_name(name: &str) -> Result<SessionName, HttpProblem> {
     weir_http::request::params::parse_session_name(name)
 }
 
-pub fn invalid_arguments(detail: impl Into<String>) -> Problem {
+pub(crate) fn invalid_arguments(detail: impl Into<String>) -> Problem {
     Problem::new(ProblemKind::InvalidRequest, detail.into())
 }
 
 /// Encodes the fields that are present as the body of the equivalent HTTP request.
-pub fn request_body<const N: usize>(fields: [(&str, Option<Value>); N]) -> Vec<u8> {
+pub(crate) fn request_body<const N: usize>(fields: [(&str, Option<Value>); N]) -> Vec<u8> {
     request_object(fields).to_string().into_bytes()
 }
 
 /// Returns an object with the fields that are present.
-pub fn request_object<const N: usize>(fields: [(&str, Option<Value>); N]) -> Value {
+pub(crate) fn request_object<const N: usize>(fields: [(&str, Option<Value>); N]) -> Value {
     let present = fields.into_iter().filter_map(|(name, value)| Some((name, value?)));
     Value::from_iter(present)
 }

@@ -10,12 +10,12 @@ mod update;
 mod verify;
 mod what_if;
 
-pub use list::list_page;
+pub(crate) use list::list_page;
 
 use crate::tool::Tool;
 
 /// The order is stable, so that clients can cache the prompts that contain this list.
-pub static TOOLS: [Tool; 9] = [
+pub(crate) static TOOLS: [Tool; 9] = [
     solve::TOOL,
     verify::TOOL,
     analyze::TOOL,

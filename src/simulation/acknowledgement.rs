@@ -9,7 +9,7 @@ use weir_session::solve::UpdateVerdict;
 use crate::store::Rollback;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Acknowledgement {
+pub(crate) struct Acknowledgement {
     pub version: SystemVersion,
     /// Time of the first attempt that may have produced `version`.
     pub sent_at: Moment,
@@ -18,7 +18,7 @@ pub struct Acknowledgement {
 
 impl Acknowledgement {
     /// Reads the response to one update. Returns `None` unless the update is applied.
-    pub fn new(response: &UpdateVerdicts, sent_at: Moment) -> Option<Self> {
+    pub(crate) fn new(response: &UpdateVerdicts, sent_at: Moment) -> Option<Self> {
         let (UpdateVerdict::Accepted { system_version: version }
         | UpdateVerdict::Duplicate { system_version: version }) = response.verdicts[0]
         else {
@@ -29,13 +29,13 @@ impl Acknowledgement {
     }
 
     /// Returns the rollback that has destroyed the update, if any.
-    pub fn excuse<'a>(&self, rollbacks: &'a [Rollback]) -> Option<&'a Rollback> {
+    pub(crate) fn excuse<'a>(&self, rollbacks: &'a [Rollback]) -> Option<&'a Rollback> {
         rollbacks.iter().find(|it| it.includes(self.version, self.sent_at))
     }
 
     /// Returns whether a state of `epoch` must include the update. After a rollback, an epoch no
     /// longer identifies the process that has the pending updates.
-    pub fn must_survive(&self, epoch: u64, rollbacks: &[Rollback]) -> bool {
+    pub(crate) fn must_survive(&self, epoch: u64, rollbacks: &[Rollback]) -> bool {
         match self.is_durable {
             true => self.excuse(rollbacks).is_none(),
             false => epoch_of(self.version.0) == epoch && rollbacks.is_empty(),

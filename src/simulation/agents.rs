@@ -40,7 +40,7 @@ const SOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Simulates honest and Byzantine agents that report values for entries of `b` to one session, and
 /// checks that the aggregated values stay within the range of the honest ones.
-pub struct Agents {
+pub(crate) struct Agents {
     pub label: String,
     pub rng: ChaCha8Rng,
     pub clock: Clock,
@@ -63,7 +63,7 @@ struct AppliedReport {
 impl Agents {
     /// Has each simulated agent report values for `b` once per round, in random order, and checks
     /// the aggregated values after each report. Stops early if the session disappears.
-    pub async fn run(mut self, plan: AgentsPlan) {
+    pub(crate) async fn run(mut self, plan: AgentsPlan) {
         // Set the model's `b` to 0 in the reported rows, so that its residual there is `−A x`.
         let mut zero_rows = Update::default();
         (0..REPORTED_ROWS.min(self.order))

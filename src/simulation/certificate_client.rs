@@ -27,7 +27,7 @@ const MAX_FRESH_WAIT: Duration = Duration::from_millis(400);
 /// The part of a simulated client that requests certificates of one session's solution, and checks
 /// that they arrive in time and are signed by a quorum of validators.
 #[derive(Clone)]
-pub struct CertificateClient {
+pub(crate) struct CertificateClient {
     pub label: String,
     pub session: SessionId,
     pub auditor: Auditor,
@@ -40,7 +40,7 @@ pub struct CertificateClient {
 impl CertificateClient {
     /// Requests the latest certificate and a fresh one in the background, after every third update
     /// (`index` 1, 4, 7 and so on).
-    pub fn after_update(&self, index: usize) {
+    pub(crate) fn after_update(&self, index: usize) {
         if index % 3 == 1 {
             for freshness in
                 [Freshness::AtLeast(None), Freshness::Fresh(format!("update {}", index + 1))]
@@ -52,7 +52,7 @@ impl CertificateClient {
     }
 
     /// Checks that the idle session gets a certificate on its own, and then a fresh one on request.
-    pub async fn final_check(&self) {
+    pub(crate) async fn final_check(&self) {
         self.await_certificate(Freshness::AtLeast(None), MAX_ROUTINE_WAIT).await;
         self.await_certificate(Freshness::Fresh("at rest".to_owned()), MAX_FRESH_WAIT).await;
     }

@@ -41,7 +41,7 @@ use crate::unkeyed::UnkeyedUpdates;
 
 /// A simulated client that opens one session, sends its updates, reads its stream and checks every
 /// frame against the invariants.
-pub struct Client {
+pub(crate) struct Client {
     pub label: String,
     pub plan: SessionPlan,
     /// Builds a fresh solver and stream options for the simulated client's request to open a
@@ -84,7 +84,7 @@ impl Client {
     /// Opens the session and reads its stream until it ends or the client is due to disconnect. A
     /// reconnecting client starts over if the session is lost. Returns whether the client finished
     /// as planned.
-    pub async fn run(mut self) -> bool {
+    pub(crate) async fn run(mut self) -> bool {
         self.clock.sleep(self.plan.client.opens_at.0).await;
         let mut used = vec![];
         loop {

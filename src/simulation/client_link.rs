@@ -19,7 +19,7 @@ const SLOW_LINK_DELAY: Duration = Duration::from_millis(20);
 /// The simulated network path between one node and all of its clients, which faults can cut, slow
 /// down or make drop responses. Clones share state.
 #[derive(Clone)]
-pub struct ClientLink(Rc<State>);
+pub(crate) struct ClientLink(Rc<State>);
 
 struct State {
     clock: Clock,
@@ -40,7 +40,7 @@ impl State {
 }
 
 impl ClientLink {
-    pub fn new(clock: Clock) -> Self {
+    pub(crate) fn new(clock: Clock) -> Self {
         Self(Rc::new(State {
             clock,
             cut_count: Watched::default(),
@@ -51,7 +51,7 @@ impl ClientLink {
     }
 
     /// Breaks all connections and refuses new ones for `duration`.
-    pub fn cut_for(&self, duration: Duration) {
+    pub(crate) fn cut_for(&self, duration: Duration) {
         self.0.extend(&self.0.cut_until, duration);
         let cut_count = *self.0.cut_count.borrow();
         self.0.cut_count.replace(cut_count + 1);
@@ -59,17 +59,17 @@ impl ClientLink {
 
     /// Delivers requests but drops responses for `duration`, and then breaks the affected
     /// connections.
-    pub fn drop_replies_for(&self, duration: Duration) {
+    pub(crate) fn drop_replies_for(&self, duration: Duration) {
         self.0.extend(&self.0.drop_replies_until, duration);
     }
 
-    pub fn slow_down_for(&self, duration: Duration) {
+    pub(crate) fn slow_down_for(&self, duration: Duration) {
         self.0.extend(&self.0.slow_until, duration);
     }
 
     /// Returns the extra latency of a message between a simulated node and a client: 20 ms during a
     /// slow-link fault, and zero otherwise.
-    pub fn delay(&self) -> Duration {
+    pub(crate) fn delay(&self) -> Duration {
         match self.0.clock.now() < self.0.slow_until.get() {
             true => SLOW_LINK_DELAY,
             false => Duration::ZERO,
@@ -78,7 +78,7 @@ impl ClientLink {
 
     /// Awaits the response to a simulated client's request, subject to the network faults between
     /// client and node. Returns `None` if the connection breaks before the response arrives.
-    pub async fn round_trip<T>(&self, exchange: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn round_trip<T>(&self, exchange: impl Future<Output = T>) -> Option<T> {
         let State { clock, cut_count, cut_until, drop_replies_until, .. } = &*self.0;
         if clock.now() < cut_until.get() {
             return None;

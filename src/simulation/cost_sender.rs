@@ -36,7 +36,7 @@ use crate::trace::Trace;
 use crate::unkeyed::UnkeyedUpdates;
 
 /// The part of a simulated client that sends updates to a live session.
-pub struct CostSender {
+pub(crate) struct CostSender {
     pub label: String,
     pub rng: ChaCha8Rng,
     pub clock: Clock,
@@ -65,7 +65,7 @@ pub struct CostSender {
 
 /// An update to `A` or `b` that a simulated client has sent, with whether it is known to be durable
 /// and the epoch in which it was last confirmed as applied.
-pub struct SentUpdate {
+pub(crate) struct SentUpdate {
     update: SourcedUpdate,
     /// Time of the first attempt, or of the latest one that was accepted as new.
     sent_at: Moment,
@@ -106,7 +106,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 impl CostSender {
     /// Sends the planned updates, each after the response to the previous one. A reconnecting
     /// client then verifies that all of them were applied.
-    pub async fn run(mut self, plan: CostsPlan) {
+    pub(crate) async fn run(mut self, plan: CostsPlan) {
         let plan = if plan.randomized { plan.randomize(&mut self.rng) } else { plan };
         let now = self.clock.now().since(Default::default());
         self.clock.sleep(plan.starts_at.0.saturating_sub(now)).await;

@@ -11,7 +11,7 @@ use crate::checker::solve_augmented;
 const SPREAD: &str = "spread";
 
 #[derive(Debug, Clone)]
-pub struct EdgeTable {
+pub(crate) struct EdgeTable {
     /// `injection.len()` stands for the ground. The first edge connects bus 0 to it.
     pub ends: Vec<(usize, usize)>,
     pub weights: Vec<f64>,
@@ -27,7 +27,7 @@ pub struct EdgeTable {
 }
 
 /// The exact state of a network.
-pub struct Flows {
+pub(crate) struct Flows {
     /// The value of each output, or `None` in an unbalanced island.
     pub values: Vec<Option<f64>>,
     /// The potential of each bus. It has no meaning in an island.
@@ -40,7 +40,7 @@ impl EdgeTable {
     /// Generates a ring with one parallel edge and some chords, and a third of the `buses` on
     /// bridges. The last bus has no injection, so its island is balanced. Flows are near their
     /// limits.
-    pub fn generate(buses: usize, seed: u64) -> Self {
+    pub(crate) fn generate(buses: usize, seed: u64) -> Self {
         let (mut rng, ring) = (ChaCha8Rng::seed_from_u64(seed), buses - buses / 3);
         let mut ends = vec![(0, buses), (0, 1)];
         ends.extend((0..ring).map(|bus| (bus, (bus + 1) % ring)));
@@ -66,11 +66,11 @@ impl EdgeTable {
         Self { limits: table.solve().values.into_iter().flatten().map(limit).collect(), ..table }
     }
 
-    pub fn output_name(&self, output: usize) -> String {
+    pub(crate) fn output_name(&self, output: usize) -> String {
         if output < self.ends.len() { format!("L{output}") } else { SPREAD.to_owned() }
     }
 
-    pub fn label(&self, bus: usize) -> String {
+    pub(crate) fn label(&self, bus: usize) -> String {
         format!("bus-{}", self.numbers[bus])
     }
 
@@ -84,7 +84,7 @@ impl EdgeTable {
         }
     }
 
-    pub fn network(&self) -> Network {
+    pub(crate) fn network(&self) -> Network {
         let order = self.injection.len();
         let spread = Output {
             name: SPREAD.to_owned(),
@@ -106,7 +106,7 @@ impl EdgeTable {
     /// Makes a random change, and returns the update for it: an outage, a reconnection, a new
     /// offset, limit or injection, or a change of the structure.
     /// `magnitude` bounds the change of an injection or offset.
-    pub fn change(&mut self, rng: &mut ChaCha8Rng, magnitude: f64) -> Update {
+    pub(crate) fn change(&mut self, rng: &mut ChaCha8Rng, magnitude: f64) -> Update {
         let (mut update, edge) = (Update::default(), rng.random_range(1..self.ends.len()));
         let step = magnitude * rng.random_range(-1.0..1.0);
         let first_outage = self.weights.iter().position(|weight| *weight == 0.0);
@@ -180,7 +180,7 @@ impl EdgeTable {
         }
     }
 
-    pub fn solve(&self) -> Flows {
+    pub(crate) fn solve(&self) -> Flows {
         let (ground, parts) = (self.injection.len(), self.parts());
         let mut rows = vec![vec![0.0; ground + 2]; ground + 1];
         let mut imbalances = vec![0.0; ground + 1];

@@ -24,7 +24,7 @@ const PAUSE_PROBABILITY: f64 = 0.05;
 /// Longest pause, and longest wait before a subscription.
 const MAX_PAUSE: Duration = Duration::from_millis(800);
 
-pub struct Follower {
+pub(crate) struct Follower {
     pub label: String,
     pub session: SessionId,
     pub selection: Selection,
@@ -37,7 +37,7 @@ pub struct Follower {
 
 impl Follower {
     /// Follows the session until this future is dropped.
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let (mut copy, mut from) = (SubscriberCopy::new(self.selection), None);
         loop {
             self.pause().await;
@@ -81,7 +81,7 @@ impl Follower {
 }
 
 /// Applies `frame` to a subscriber's `copy`, and records its comparison with the solver's `x`.
-pub fn check_copy(
+pub(crate) fn check_copy(
     copy: &mut SubscriberCopy,
     frame: &Frame,
     machines: &MachinePool,

@@ -13,7 +13,7 @@ fn settled_suffix(frame: &Frame, settled: Option<SystemVersion>) -> String {
 }
 
 /// Formats a frame on one line, with three significant digits and without `x`.
-pub fn describe(frame: &Frame) -> String {
+pub(crate) fn describe(frame: &Frame) -> String {
     let name = frame.body.type_name();
     let sequence = frame.sequence.0;
     let details = match &frame.body {

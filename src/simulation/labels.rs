@@ -13,7 +13,7 @@ use weir_stream::frame_channel::FrameReceiver;
 use crate::frame_format::describe;
 
 /// A node's response to a client.
-pub trait ClientResponse {
+pub(crate) trait ClientResponse {
     fn label(&self) -> Label;
 
     fn opens_stream(&self) -> bool {
@@ -67,7 +67,7 @@ impl ClientResponse for () {
     }
 }
 
-pub fn frame_label(frame: &Frame) -> Label {
+pub(crate) fn frame_label(frame: &Frame) -> Label {
     let version = format!("version {}", frame.system_version.0);
     let detail = match &frame.body {
         FrameBody::IterationUpdate(update) if update.skipped > 0 => format!("{version}, conflated"),

@@ -15,7 +15,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Deletes all sessions, and returns a failure if any session or memory remains after the timeout.
-pub async fn check_for_leaks(machines: &[Machine], clock: &Clock) -> Option<CheckFailure> {
+pub(crate) async fn check_for_leaks(machines: &[Machine], clock: &Clock) -> Option<CheckFailure> {
     let started = clock.now();
     let mut detail = String::new();
     while clock.now().since(started) < RELEASE_TIMEOUT {

@@ -34,7 +34,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// Magnitude of the first diagonal entry after an update.
 const DIAGONAL: f64 = 100.0;
 
-pub struct NameClient {
+pub(crate) struct NameClient {
     pub label: String,
     pub name: SessionName,
     pub plan: ReusePlan,
@@ -48,7 +48,7 @@ pub struct NameClient {
 
 /// The sessions that have had the name.
 #[derive(Default)]
-pub struct History {
+pub(crate) struct History {
     /// In the order of their creation.
     created: Vec<SessionId>,
     /// Those whose deletion was acknowledged.
@@ -66,7 +66,7 @@ struct DurableState {
 }
 
 impl NameClient {
-    pub async fn run(self, mut rng: ChaCha8Rng) -> bool {
+    pub(crate) async fn run(self, mut rng: ChaCha8Rng) -> bool {
         let reading = Box::pin(self.read(ChaCha8Rng::from_rng(&mut rng)));
         race(Box::pin(self.take_steps(&mut rng)), reading).await;
         Box::pin(self.final_check()).await;

@@ -22,7 +22,7 @@ use weir_runtime::links::{ByteStream, Links};
 use weir_runtime::moment::Moment;
 
 use self::connection::{Connection, Socket};
-pub use self::decoder::Decoder;
+pub(crate) use self::decoder::Decoder;
 use crate::store::node_at;
 use crate::trace::Trace;
 

@@ -43,7 +43,7 @@ const CATCH_UP_PROBABILITY: f64 = 0.25;
 /// Dead band of the watch of the limits.
 const DEAD_BAND: f64 = 0.02;
 
-pub struct NetworkClient {
+pub(crate) struct NetworkClient {
     pub label: String,
     /// The session's name in the trace.
     pub name: String,
@@ -84,7 +84,7 @@ impl NetworkClient {
     /// Sends the planned updates and checks all results. After a rollback has destroyed one of them, a
     /// version no longer identifies a network, so the client checks what has survived and continues
     /// in a new session.
-    pub async fn run(mut self, mut rng: ChaCha8Rng) -> bool {
+    pub(crate) async fn run(mut self, mut rng: ChaCha8Rng) -> bool {
         self.clock.sleep(self.opens_at).await;
         let mut session = Box::pin(self.open()).await;
         let now = self.clock.now().since(Default::default());

@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Selects the simulated machine that gets a client's next request: the same one until it fails and
 /// then the next, or a random one if load-balanced. Clones share the selection.
 #[derive(Clone)]
-pub struct MachinePool {
+pub(crate) struct MachinePool {
     /// The client's name in the protocol trace.
     client: Rc<str>,
     machines: Rc<[Machine]>,
@@ -44,7 +44,7 @@ pub struct MachinePool {
 impl MachinePool {
     /// Creates a simulated client's list of machines to fail over between, with requests going to
     /// the one at index `first` initially.
-    pub fn new(client: &str, machines: &[Machine], first: u16, clock: Clock) -> Self {
+    pub(crate) fn new(client: &str, machines: &[Machine], first: u16, clock: Clock) -> Self {
         Self {
             client: client.into(),
             machines: machines.into(),
@@ -55,38 +55,38 @@ impl MachinePool {
     }
 
     /// Returns an independent pool of the same machines that starts at machine `first`.
-    pub fn starting_at(&self, first: u16) -> Self {
+    pub(crate) fn starting_at(&self, first: u16) -> Self {
         Self::new(&self.client, &self.machines, first, self.clock.clone())
     }
 
     /// Returns the same pool for another client.
-    pub fn for_client(&self, client: &str) -> Self {
+    pub(crate) fn for_client(&self, client: &str) -> Self {
         Self { client: client.into(), ..self.clone() }
     }
 
     /// Returns a pool that picks a random machine for each request.
-    pub fn load_balanced(&self, rng: ChaCha8Rng) -> Self {
+    pub(crate) fn load_balanced(&self, rng: ChaCha8Rng) -> Self {
         Self { balancer: Some(Rc::new(RefCell::new(rng))), ..self.clone() }
     }
 
     /// Returns whether there is more than one machine.
-    pub fn is_cluster(&self) -> bool {
+    pub(crate) fn is_cluster(&self) -> bool {
         self.machines.len() > 1
     }
 
     /// Returns whether any machine has a running process.
-    pub fn is_up(&self) -> bool {
+    pub(crate) fn is_up(&self) -> bool {
         self.machines.iter().any(|machine| machine.running().is_some())
     }
 
     /// Returns the machine that runs `process`.
-    pub fn machine(&self, process: &Process) -> &Machine {
+    pub(crate) fn machine(&self, process: &Process) -> &Machine {
         &self.machines[process.machine_index]
     }
 
     /// Returns a trace suffix such as ` at node-1`, or an empty string if there is only one
     /// machine.
-    pub fn location_suffix(&self, process: &Process) -> String {
+    pub(crate) fn location_suffix(&self, process: &Process) -> String {
         if self.is_cluster() {
             format!(" at {}", self.machine(process).name())
         } else {
@@ -96,7 +96,7 @@ impl MachinePool {
 
     /// Returns the node process to which a simulated client sends its next request, skipping
     /// machines that are down and waiting if all are.
-    pub async fn process(&self) -> Process {
+    pub(crate) async fn process(&self) -> Process {
         if !self.is_cluster() {
             return self.machines[0].process().await;
         }
@@ -116,7 +116,11 @@ impl MachinePool {
 
     /// Runs `request` on `process`. If the process exits or the connection breaks first, returns
     /// `None` and fails over to the next machine.
-    pub async fn call<T>(&self, process: &Process, request: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn call<T>(
+        &self,
+        process: &Process,
+        request: impl Future<Output = T>,
+    ) -> Option<T> {
         let reply = self.machine(process).call(process, request).await;
         if reply.is_none() && self.current.get() == process.machine_index {
             self.rotate();
@@ -126,7 +130,7 @@ impl MachinePool {
 
     /// Runs `request` like [`call`](Self::call), and adds it and its response to the protocol trace.
     /// `label` describes the request, and the response to an update repeats its detail.
-    pub async fn request<T: ClientResponse, E: Debug>(
+    pub(crate) async fn request<T: ClientResponse, E: Debug>(
         &self,
         process: &Process,
         session: Option<SessionId>,
@@ -161,12 +165,12 @@ impl MachinePool {
     }
 
     /// Records what the HTTP server measures for a stream whose request arrived at `started`.
-    pub fn measure_stream_open(&self, process: &Process, started: Moment) {
+    pub(crate) fn measure_stream_open(&self, process: &Process, started: Moment) {
         let opened = Measurement::StreamOpened { elapsed: self.clock.now().since(started) };
         process.node.record(&Scope::default(), Event::Measured(opened));
     }
 
-    pub fn trace_sent(
+    pub(crate) fn trace_sent(
         &self,
         process: &Process,
         session: Option<SessionId>,
@@ -180,7 +184,7 @@ impl MachinePool {
         });
     }
 
-    pub fn trace_received(
+    pub(crate) fn trace_received(
         &self,
         process: &Process,
         session: Option<SessionId>,
@@ -195,12 +199,12 @@ impl MachinePool {
     }
 
     /// Adds a frame that the client has read from `process` to both traces.
-    pub fn trace_frame(&self, process: &Process, frame: &Arc<Frame>) {
+    pub(crate) fn trace_frame(&self, process: &Process, frame: &Arc<Frame>) {
         self.trace().log_frame(self.clock.now(), &self.client, frame);
         self.trace_received(process, Some(frame.session_id), || frame_label(frame));
     }
 
-    pub fn trace_note(&self, label: impl FnOnce() -> Label) {
+    pub(crate) fn trace_note(&self, label: impl FnOnce() -> Label) {
         self.trace().log_note(self.clock.now(), || (self.party(), label()));
     }
 
@@ -213,18 +217,18 @@ impl MachinePool {
     }
 
     /// Directs the simulated client's further requests to the next machine, in round-robin order.
-    pub fn rotate(&self) {
+    pub(crate) fn rotate(&self) {
         self.current.set((self.current.get() + 1) % self.machines.len());
     }
 
     /// Returns the start of `node`'s current store outage, if any.
-    pub fn store_unreachable_since(&self, node: NodeId) -> Option<Moment> {
+    pub(crate) fn store_unreachable_since(&self, node: NodeId) -> Option<Moment> {
         self.machines[usize::from(node.0)].store_unreachable_since()
     }
 
     /// Returns the time since `start` or since the last machine recovered from a fault, whichever
     /// is shorter.
-    pub fn healthy_time_since(&self, start: Moment) -> Duration {
+    pub(crate) fn healthy_time_since(&self, start: Moment) -> Duration {
         self.machines
             .iter()
             .map(|machine| machine.healthy_time_since(start))
@@ -233,28 +237,28 @@ impl MachinePool {
     }
 
     /// Returns the time since a session's memory was first corrupted.
-    pub fn corrupted_for(&self, session: SessionId) -> Option<Duration> {
+    pub(crate) fn corrupted_for(&self, session: SessionId) -> Option<Duration> {
         self.machines.iter().find_map(|machine| machine.corrupted_for(session))
     }
 
     /// Returns the injectors of all machines, which know the states that they have published.
-    pub fn injectors(&self) -> impl Iterator<Item = &PlannedInjector> {
+    pub(crate) fn injectors(&self) -> impl Iterator<Item = &PlannedInjector> {
         self.machines.iter().map(Machine::injector)
     }
 
     /// Returns the versions of a session that injected faults have destroyed for good.
-    pub fn rollbacks(&self, session: SessionId) -> Vec<Rollback> {
+    pub(crate) fn rollbacks(&self, session: SessionId) -> Vec<Rollback> {
         self.machines[0].store().map_or(vec![], |store| store.rollbacks(session))
     }
 
     /// Returns why a node may report a stored session as missing, or `None` if no node may.
-    pub fn absence_cause(&self, session: SessionId) -> Option<LossCause> {
+    pub(crate) fn absence_cause(&self, session: SessionId) -> Option<LossCause> {
         self.machines[0].store()?.absence_cause(session)
     }
 
     /// Returns why a request that was sent at `sent_at` may miss a change of `session` that the store
     /// has lost. An author that returns ends its excuse, one lease after all faults are over.
-    pub fn excuse(
+    pub(crate) fn excuse(
         &self,
         session: SessionId,
         kind: ChangeKind,
@@ -269,27 +273,27 @@ impl MachinePool {
     }
 
     /// Returns the processes that are running.
-    pub fn running(&self) -> Vec<Process> {
+    pub(crate) fn running(&self) -> Vec<Process> {
         self.machines.iter().filter_map(Machine::running).collect()
     }
 
     /// Returns a session's epoch as recorded in the store, if the session is stored.
-    pub fn stored_epoch(&self, session: SessionId) -> Option<u64> {
+    pub(crate) fn stored_epoch(&self, session: SessionId) -> Option<u64> {
         self.machines[0].stored_epoch(session)
     }
 
     /// Returns the interval at which an idle live session verifies its memory.
-    pub fn memory_check_interval(&self) -> Duration {
+    pub(crate) fn memory_check_interval(&self) -> Duration {
         self.machines[0].memory_check_interval()
     }
 
     /// Returns the extra latency of a message to the selected machine.
-    pub fn message_delay(&self) -> Duration {
+    pub(crate) fn message_delay(&self) -> Duration {
         self.machines[self.current.get()].message_delay()
     }
 
     /// Returns whether any machine's wall clock is skewed.
-    pub fn has_clock_skew(&self) -> bool {
+    pub(crate) fn has_clock_skew(&self) -> bool {
         self.machines.iter().any(Machine::has_clock_skew)
     }
 }

@@ -44,7 +44,7 @@ const SETTLING_TIME: Duration = Duration::from_millis(100);
 /// Delay before the opening of a session is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-pub struct Script {
+pub(crate) struct Script {
     pub prepare: Box<dyn Fn() -> PreparedSession>,
     pub time_limit: Duration,
     pub plan: SessionPlan,
@@ -80,7 +80,7 @@ struct Request {
 
 impl Script {
     /// Carries out all steps. Returns `false` if the stream of a `solve` was interrupted.
-    pub async fn run(self) -> bool {
+    pub(crate) async fn run(self) -> bool {
         let (script, clients) = (Rc::new(self), RefCell::new(BTreeMap::new()));
         let start = async |step: &ScriptStep| {
             let now = script.clock.now().since(Moment::default());

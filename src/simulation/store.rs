@@ -22,11 +22,11 @@ use std::time::Duration;
 use connections::{Connection, Outage};
 use leases::MountedLeases;
 use losses::Loss;
-pub use losses::Rollback;
+pub(crate) use losses::Rollback;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use repetitions::LostChange;
-pub use repetitions::{ChangeKind, Excuse};
+pub(crate) use repetitions::{ChangeKind, Excuse};
 use shutdowns::Shutdown;
 use weir_policy::access::Tenant;
 use weir_policy::ids::{NodeId, PublicKey, SessionId, SessionName};
@@ -190,10 +190,10 @@ pub struct MountedStore {
 }
 
 /// Age up to which an acknowledged commit can be lost by `store_loses_latest`.
-pub const LOSS_WINDOW: Duration = Duration::from_millis(100);
+pub(crate) const LOSS_WINDOW: Duration = Duration::from_millis(100);
 
 /// Returns the address of a simulated node.
-pub fn socket_address(node: NodeId) -> SocketAddr {
+pub(crate) fn socket_address(node: NodeId) -> SocketAddr {
     let [high, low] = node.0.to_be_bytes();
     (Ipv4Addr::new(10, 0, high, low + 1), 3000).into()
 }
@@ -203,7 +203,7 @@ fn node_address(node: NodeId) -> NodeAddress {
 }
 
 /// Returns the simulated node whose made-up socket address is `address`, if any.
-pub fn node_at(address: SocketAddr) -> Option<NodeId> {
+pub(crate) fn node_at(address: SocketAddr) -> Option<NodeId> {
     (0..=u16::from(u8::MAX)).map(NodeId).find(|node| socket_address(*node) == address)
 }
 

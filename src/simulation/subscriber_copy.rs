@@ -20,20 +20,20 @@ pub struct StateDigest(u64);
 
 /// The entries of `x` that a simulated subscriber follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Selection {
+pub(crate) enum Selection {
     All,
     Listed,
 }
 
 impl Selection {
-    pub fn follow(self) -> Follow {
+    pub(crate) fn follow(self) -> Follow {
         match self {
             Self::All => Follow::All,
             Self::Listed => Follow::Entries(LISTED.into()),
         }
     }
 
-    pub fn digest(self, x: &[f64]) -> StateDigest {
+    pub(crate) fn digest(self, x: &[f64]) -> StateDigest {
         let mut hasher = DefaultHasher::new();
         hasher.write_usize(x.len());
         let add = |value: &f64| hasher.write_u64(value.to_bits());
@@ -47,19 +47,19 @@ impl Selection {
 
 /// What a subscriber knows of `x`. Entries that it has not received are NaN.
 #[derive(Debug)]
-pub struct SubscriberCopy {
+pub(crate) struct SubscriberCopy {
     selection: Selection,
     x: Vec<f64>,
 }
 
 impl SubscriberCopy {
-    pub fn new(selection: Selection) -> Self {
+    pub(crate) fn new(selection: Selection) -> Self {
         Self { selection, x: vec![] }
     }
 
     /// Applies `frame`. If it says that `x` is settled, returns the outcome of a comparison with the
     /// solver: `has_published` returns whether that had a state with a digest at one of some versions.
-    pub fn apply(
+    pub(crate) fn apply(
         &mut self,
         frame: &Frame,
         has_published: impl Fn(StateDigest, RangeInclusive<SystemVersion>) -> bool,
@@ -105,11 +105,11 @@ impl SubscriberCopy {
 
 /// The label and value that a subscriber has received for each position.
 #[derive(Debug, Default)]
-pub struct LabeledCopy(BTreeMap<u32, (String, f64)>);
+pub(crate) struct LabeledCopy(BTreeMap<u32, (String, f64)>);
 
 impl LabeledCopy {
     /// Applies `frame`, and returns the copy if it is said to solve the frame's version.
-    pub fn apply(&mut self, frame: &Frame) -> Option<Vec<(String, f64)>> {
+    pub(crate) fn apply(&mut self, frame: &Frame) -> Option<Vec<(String, f64)>> {
         let is_solved = match &frame.body {
             FrameBody::SessionOpened(_) | FrameBody::SystemReplaced(_) => {
                 self.0.clear();

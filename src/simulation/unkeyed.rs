@@ -19,7 +19,7 @@ use crate::store::Rollback;
 /// Tracks the outcomes of the updates that a simulated client has sent to one session without an
 /// idempotency key, to check that none is applied twice or wrongly lost.
 #[derive(Debug)]
-pub struct UnkeyedUpdates {
+pub(crate) struct UnkeyedUpdates {
     /// Number of unknowns.
     order: usize,
     outcomes: Vec<Outcome>,
@@ -35,13 +35,13 @@ enum Outcome {
 }
 
 impl UnkeyedUpdates {
-    pub fn new(order: usize) -> Self {
+    pub(crate) fn new(order: usize) -> Self {
         Self { order, outcomes: vec![] }
     }
 
     /// Returns the next update to send without an idempotency key, which adds 1 to one entry of
     /// `b`, cycling through the rows.
-    pub fn next_update(&self) -> Update {
+    pub(crate) fn next_update(&self) -> Update {
         let mut update = Update::default();
         update.edit_b(self.outcomes.len() % self.order, Change::Add(1.0), None);
         update
@@ -49,7 +49,11 @@ impl UnkeyedUpdates {
 
     /// Records whether the update just sent without an idempotency key was accepted, was rejected
     /// or has an unknown outcome. `result` is `None` if there was no response.
-    pub fn record(&mut self, result: Option<&Result<UpdateVerdicts, NodeError>>, sent_at: Moment) {
+    pub(crate) fn record(
+        &mut self,
+        result: Option<&Result<UpdateVerdicts, NodeError>>,
+        sent_at: Moment,
+    ) {
         self.outcomes.push(match result {
             Some(Ok(it)) if it.verdicts == [UpdateVerdict::OutcomeUnknown] => Outcome::Unknown,
             Some(Ok(it)) => {
@@ -60,7 +64,7 @@ impl UnkeyedUpdates {
         });
     }
 
-    pub fn acknowledgements(&self) -> impl Iterator<Item = &Acknowledgement> {
+    pub(crate) fn acknowledgements(&self) -> impl Iterator<Item = &Acknowledgement> {
         self.outcomes.iter().filter_map(|outcome| match outcome {
             Outcome::Accepted(acknowledgement) => Some(acknowledgement),
             Outcome::Unknown | Outcome::Rejected => None,
@@ -72,7 +76,7 @@ impl UnkeyedUpdates {
     ///
     /// # Errors
     /// Returns a failure if the number applied in a row is inconsistent with the responses.
-    pub fn applied_sum(
+    pub(crate) fn applied_sum(
         &self,
         residual: &[f64],
         epoch: u64,

@@ -41,7 +41,7 @@ pub(crate) enum Plan {
 }
 
 impl Costs {
-    pub fn plan(&self) -> Plan {
+    pub(crate) fn plan(&self) -> Plan {
         let setup = self.update.min(self.factor.setup);
         let is_repaid = setup.is_finite()
             && self.factor.solve < self.iteration
@@ -56,12 +56,12 @@ impl Costs {
     }
 
     /// Returns the work of the cheaper way to a solution with a factor.
-    pub fn with_factor(&self) -> f64 {
+    pub(crate) fn with_factor(&self) -> f64 {
         self.update.min(self.factor.setup) + self.factor.solve
     }
 
     /// Returns the work of a factorization above which its ordering is not worth keeping.
-    pub fn factor_limit(&self) -> f64 {
+    pub(crate) fn factor_limit(&self) -> f64 {
         KEPT_ORDERING_RATIO * (self.iteration + self.credit)
     }
 }

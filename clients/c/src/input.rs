@@ -66,7 +66,7 @@ pub(crate) struct Pattern {
 impl Pattern {
     /// # Safety
     /// The arrays of `matrix` must be null, or have the lengths that it states.
-    pub unsafe fn new(matrix: &Matrix) -> Result<Self> {
+    pub(crate) unsafe fn new(matrix: &Matrix) -> Result<Self> {
         let flags = matrix.flags;
         if flags > ALL_FLAGS || flags & WEIR_LOWER != 0 && flags & WEIR_UPPER != 0 {
             return Err(invalid("flags", "known flags with at most one triangle", flags));
@@ -117,16 +117,16 @@ impl Pattern {
     }
 
     /// Returns whether one of the `flags` is set.
-    pub fn has(&self, flags: u32) -> bool {
+    pub(crate) fn has(&self, flags: u32) -> bool {
         self.flags & flags != 0
     }
 
     /// Returns the caller's first index.
-    pub fn base(&self) -> i64 {
+    pub(crate) fn base(&self) -> i64 {
         self.has(WEIR_ONE_BASED).into()
     }
 
-    pub fn with_values<'a, T: Scalar>(&'a self, values: &'a [T]) -> MatrixRef<'a, T> {
+    pub(crate) fn with_values<'a, T: Scalar>(&'a self, values: &'a [T]) -> MatrixRef<'a, T> {
         let matrix = match self.has(WEIR_CSR) {
             true => MatrixRef::from_csr(self.n, &self.pointers, &self.indices, values),
             false => MatrixRef::from_csc(self.n, &self.pointers, &self.indices, values),

@@ -1,5 +1,7 @@
 //! The C interface of weir-solver. cbindgen turns the public items and their comments into `include/weir.h`.
 
+#![expect(unreachable_pub, reason = "cbindgen omits items that are not `pub` from the header")]
+
 mod call;
 mod factor;
 mod input;

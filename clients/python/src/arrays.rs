@@ -72,7 +72,7 @@ impl<'py, T: Element> Compressed<'py, T> {
 }
 
 /// Copies a square SciPy matrix in CSR or CSC format with `float64` values.
-pub fn matrix(a: &Bound<'_, PyAny>) -> PyResult<Matrix> {
+pub(crate) fn matrix(a: &Bound<'_, PyAny>) -> PyResult<Matrix> {
     let a = Compressed::of(a)?;
     let values = vector(&a.values)?;
     with_structure!(a, pointers, indices => {
@@ -86,7 +86,7 @@ pub fn matrix(a: &Bound<'_, PyAny>) -> PyResult<Matrix> {
 }
 
 /// Returns the size of such a matrix, or of its real form if `T` is complex. An iteration needs that.
-pub fn size<T>(a: &Bound<'_, PyAny>) -> PyResult<Size> {
+pub(crate) fn size<T>(a: &Bound<'_, PyAny>) -> PyResult<Size> {
     let parts = size_of::<T>() / size_of::<f64>();
     let pointers = a.getattr(intern!(a.py(), "indptr"))?.len()?;
     let entries = a.getattr(intern!(a.py(), "data"))?.len()?;
@@ -94,7 +94,7 @@ pub fn size<T>(a: &Bound<'_, PyAny>) -> PyResult<Size> {
 }
 
 /// Calls `borrow` with the arrays of such a matrix, whose values have the type `T`.
-pub fn with_matrix<T: Scalar + Element, R>(
+pub(crate) fn with_matrix<T: Scalar + Element, R>(
     a: &Bound<'_, PyAny>,
     borrow: impl FnOnce(MatrixRef<T>) -> PyResult<R>,
 ) -> PyResult<R> {
@@ -110,7 +110,7 @@ pub fn with_matrix<T: Scalar + Element, R>(
 ///
 /// Use this instead of `as_array`, which misreads an array whose stride is not a multiple of its
 /// item size, such as a field of a structured array.
-pub fn elements<'a, T: Element + Copy>(
+pub(crate) fn elements<'a, T: Element + Copy>(
     array: &'a PyReadonlyArray1<'_, T>,
 ) -> PyResult<Cow<'a, [T]>> {
     if let Ok(elements) = array.as_slice() {
@@ -122,12 +122,12 @@ pub fn elements<'a, T: Element + Copy>(
 }
 
 /// Copies a one-dimensional array.
-pub fn vector(array: &PyReadonlyArray1<'_, f64>) -> PyResult<Vec<f64>> {
+pub(crate) fn vector(array: &PyReadonlyArray1<'_, f64>) -> PyResult<Vec<f64>> {
     Ok(elements(array)?.into_owned())
 }
 
 /// Copies indices that are known to be non-negative.
-pub fn indices(array: &PyReadonlyArray1<'_, i64>) -> PyResult<Vec<usize>> {
+pub(crate) fn indices(array: &PyReadonlyArray1<'_, i64>) -> PyResult<Vec<usize>> {
     Ok(elements(array)?.iter().map(|&index| index as usize).collect())
 }
 

@@ -13,7 +13,7 @@ use crate::{error, threads};
 /// # Errors
 /// Raises `KeyboardInterrupt` after Ctrl-C, the typed exception for a solver error, or `WeirError`
 /// for a panic.
-pub fn run<T: Send>(
+pub(crate) fn run<T: Send>(
     py: Python<'_>,
     work: impl FnOnce(&CancelToken) -> Result<T, Error> + Send,
 ) -> PyResult<T> {

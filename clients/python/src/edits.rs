@@ -3,7 +3,7 @@
 use weir_solver::{Change, Update};
 
 /// Values for entries of `A` or, without `cols`, of `b`. All indices are in range, and may repeat.
-pub struct Edits {
+pub(crate) struct Edits {
     pub rows: Vec<usize>,
     pub cols: Option<Vec<usize>>,
     pub values: Vec<f64>,
@@ -12,7 +12,7 @@ pub struct Edits {
 impl Edits {
     /// Returns an update that adds the values. Those for the same entry of `A` are summed first, as
     /// the client of a server does.
-    pub fn to_additions(&self) -> Update {
+    pub(crate) fn to_additions(&self) -> Update {
         let Some(cols) = &self.cols else { return self.to_update(Change::Add) };
         let positions =
             self.rows.iter().zip(cols).map(|(&row, &col)| (row as u64) << 32 | col as u64);
@@ -26,7 +26,7 @@ impl Edits {
         update
     }
 
-    pub fn to_update(&self, change: fn(f64) -> Change) -> Update {
+    pub(crate) fn to_update(&self, change: fn(f64) -> Change) -> Update {
         let mut update = Update::new();
         for (k, (&row, &value)) in self.rows.iter().zip(&self.values).enumerate() {
             match &self.cols {

@@ -7,7 +7,7 @@ use weir_solver::advanced::entries::{
 use weir_solver::{CancelToken, Error, Solver};
 
 /// An entry of `x` with the bound on its absolute error.
-pub struct Entry {
+pub(crate) struct Entry {
     pub value: f64,
     pub bound: f64,
     pub kind: BoundKind,
@@ -16,7 +16,7 @@ pub struct Entry {
 
 /// Reads the entries at `indices`, which are in range, from the current `x`. Only if one of them
 /// misses the accuracy does it start an entry query, which can take O(n).
-pub fn read(
+pub(crate) fn read(
     solver: &mut Solver,
     indices: &[usize],
     accuracy: AccuracyTarget,
@@ -52,7 +52,7 @@ pub fn read(
 
 /// Recomputes the residuals of distinct `rows` of a settled system. Returns whether they confirm
 /// the solution, and the faulty ones.
-pub fn verify(solver: &mut Solver, rows: &[usize]) -> (bool, Vec<usize>) {
+pub(crate) fn verify(solver: &mut Solver, rows: &[usize]) -> (bool, Vec<usize>) {
     let (claim, probe) = solver.probe();
     let (mut norm, mut rounding, mut faulty) = (0.0_f64, 0.0_f64, vec![]);
     for probed in rows.iter().copied().map(probe) {

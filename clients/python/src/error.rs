@@ -7,7 +7,7 @@ use weir_solver::advanced::Diagnosis;
 use weir_solver::{Error, ErrorKind};
 
 /// Returns the exception for a solver error, with its code as `reason` and its `hint`.
-pub fn exception(py: Python<'_>, error: &Error) -> PyErr {
+pub(crate) fn exception(py: Python<'_>, error: &Error) -> PyErr {
     let is_unknown_name =
         matches!(error.diagnosis(), Diagnosis::Network(error) if error.is_unknown_name);
     let (class, reason) = match error.kind() {
@@ -38,7 +38,7 @@ pub fn exception(py: Python<'_>, error: &Error) -> PyErr {
 }
 
 /// Returns the `WeirError` for the payload of a panic.
-pub fn from_panic(py: Python<'_>, payload: &(dyn Any + Send)) -> PyErr {
+pub(crate) fn from_panic(py: Python<'_>, payload: &(dyn Any + Send)) -> PyErr {
     let cause = (payload.downcast_ref::<String>().map(String::as_str))
         .or_else(|| payload.downcast_ref::<&str>().copied())
         .unwrap_or("unknown cause");
@@ -47,7 +47,13 @@ pub fn from_panic(py: Python<'_>, payload: &(dyn Any + Send)) -> PyErr {
 }
 
 /// Creates an exception of `class`, a subclass of `WeirError` in `weir._errors`.
-pub fn new(py: Python<'_>, class: &str, message: &str, reason: &str, hint: Option<&str>) -> PyErr {
+pub(crate) fn new(
+    py: Python<'_>,
+    class: &str,
+    message: &str,
+    reason: &str,
+    hint: Option<&str>,
+) -> PyErr {
     py.import("weir._errors")
         .and_then(|errors| errors.call_method1(class, (message, reason, hint)))
         .map_or_else(|error| error, PyErr::from_value)

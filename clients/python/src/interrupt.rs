@@ -48,14 +48,14 @@ impl Cancellation {
 }
 
 /// The cancel token of one call. Dropping it restores Python's signal handler.
-pub struct Interrupt {
+pub(crate) struct Interrupt {
     token: CancelToken,
     replaced: Option<signal::Action>,
 }
 
 impl Interrupt {
     /// Starts to watch for Ctrl-C, if it would raise `KeyboardInterrupt` in this thread.
-    pub fn watch(py: Python<'_>) -> PyResult<Self> {
+    pub(crate) fn watch(py: Python<'_>) -> PyResult<Self> {
         if !threads::is_main_thread() || !has_default_handler(py)? {
             let token = THREAD_TOKEN.with_borrow(Clone::clone).unwrap_or_default();
             return Ok(Self { token, replaced: None });
@@ -68,7 +68,7 @@ impl Interrupt {
         Ok(interrupt)
     }
 
-    pub fn token(&self) -> &CancelToken {
+    pub(crate) fn token(&self) -> &CancelToken {
         &self.token
     }
 }
@@ -91,10 +91,10 @@ fn has_default_handler(py: Python<'_>) -> PyResult<bool> {
 
 #[cfg(unix)]
 mod signal {
-    pub type Action = libc::sigaction;
+    pub(crate) type Action = libc::sigaction;
 
     /// Installs [`super::handle_interrupt`], and returns the action that it replaces.
-    pub fn install_handler() -> Action {
+    pub(crate) fn install_handler() -> Action {
         // SAFETY: all zeros is a valid `sigaction`, and the handler is async-signal-safe.
         unsafe {
             let (mut action, mut replaced): (Action, Action) = std::mem::zeroed();
@@ -105,7 +105,7 @@ mod signal {
         }
     }
 
-    pub fn restore(replaced: &Action) {
+    pub(crate) fn restore(replaced: &Action) {
         // SAFETY: `replaced` was returned by `sigaction` for the same signal.
         unsafe { libc::sigaction(libc::SIGINT, replaced, std::ptr::null_mut()) };
     }
@@ -113,10 +113,10 @@ mod signal {
 
 #[cfg(windows)]
 mod signal {
-    pub type Action = libc::sighandler_t;
+    pub(crate) type Action = libc::sighandler_t;
 
     /// Installs [`super::handle_interrupt`], and returns the handler that it replaces.
-    pub fn install_handler() -> Action {
+    pub(crate) fn install_handler() -> Action {
         extern "C" fn handle(signal: libc::c_int) {
             // The C runtime has reset the handler, so a second Ctrl-C would end the process.
             install_handler();
@@ -126,7 +126,7 @@ mod signal {
         unsafe { libc::signal(libc::SIGINT, handle as extern "C" fn(libc::c_int) as Action) }
     }
 
-    pub fn restore(replaced: &Action) {
+    pub(crate) fn restore(replaced: &Action) {
         // SAFETY: `replaced` was returned by `signal` for the same signal.
         unsafe { libc::signal(libc::SIGINT, *replaced) };
     }

@@ -32,7 +32,7 @@ const MIN_REUSED_READING: u64 = 192 << 20;
 
 /// The numbers of rows and of stored entries of a real matrix.
 #[derive(Clone, Copy)]
-pub struct Size {
+pub(crate) struct Size {
     pub order: usize,
     pub entries: usize,
 }
@@ -40,15 +40,15 @@ pub struct Size {
 /// Room for what no memory limit of the solver covers: its copies of the matrix, the ordering and the
 /// vectors. `tests/test_memory.py` checks these figures.
 #[derive(Clone, Copy)]
-pub struct Reserve {
+pub(crate) struct Reserve {
     entry_bytes: u64,
     row_bytes: u64,
 }
 
 impl Reserve {
-    pub const SYSTEM: Self = Self { entry_bytes: 48, row_bytes: 128 };
+    pub(crate) const SYSTEM: Self = Self { entry_bytes: 48, row_bytes: 128 };
     /// A drop-in that iterates holds a system beside its own copy of the matrix.
-    pub const DROP_IN: Self = Self { entry_bytes: 96, row_bytes: 256 };
+    pub(crate) const DROP_IN: Self = Self { entry_bytes: 96, row_bytes: 256 };
 
     fn bytes(self, size: Size) -> u64 {
         self.entry_bytes * size.entries as u64 + self.row_bytes * size.order as u64
@@ -59,7 +59,7 @@ impl Reserve {
 ///
 /// # Errors
 /// Raises `SolveError` if there is not even room to iterate.
-pub fn limit(py: Python<'_>, size: Size, reserve: Reserve) -> PyResult<u64> {
+pub(crate) fn limit(py: Python<'_>, size: Size, reserve: Reserve) -> PyResult<u64> {
     let Some(free) = (size.entries >= MIN_ENTRIES).then(free_bytes).flatten() else {
         return Ok(u64::MAX);
     };
@@ -78,23 +78,23 @@ pub fn limit(py: Python<'_>, size: Size, reserve: Reserve) -> PyResult<u64> {
 }
 
 /// Raises `MemoryError` unless there is room for the workspace of a solve with so many unknowns.
-pub fn require_vectors(order: usize) -> PyResult<()> {
+pub(crate) fn require_vectors(order: usize) -> PyResult<()> {
     require(Reserve::DROP_IN.row_bytes as usize * order)
 }
 
 /// Returns the most memory that a cache may retain, which now holds `held_bytes`. The program may need the rest.
-pub fn cache_limit(size: Size, held_bytes: impl FnOnce() -> u64) -> Option<u64> {
+pub(crate) fn cache_limit(size: Size, held_bytes: impl FnOnce() -> u64) -> Option<u64> {
     let free = (size.entries >= MIN_ENTRIES).then(free_bytes).flatten()?;
     Some(free.saturating_add(held_bytes()) / 4)
 }
 
 /// Returns the number of threads for which the address space has room.
-pub fn max_threads() -> usize {
+pub(crate) fn max_threads() -> usize {
     free_address_space().map_or(usize::MAX, |free| (free / THREAD_ADDRESS_BYTES) as usize)
 }
 
 /// Raises `MemoryError` unless a result of so many `bytes` can be allocated. Small ones are not checked.
-pub fn require(bytes: usize) -> PyResult<()> {
+pub(crate) fn require(bytes: usize) -> PyResult<()> {
     match (bytes > MAX_UNCHECKED_BYTES)
         .then(free_bytes)
         .flatten()

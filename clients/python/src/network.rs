@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use weir_solver::{Edge, EdgeChange, Ground, Id, Limits, NetworkDefinition, Output, Update};
 
 /// An argument or a result that is converted by its serde implementation.
-pub struct Json<T>(pub T);
+pub(crate) struct Json<T>(pub T);
 
 impl<T: DeserializeOwned> FromPyObject<'_, '_> for Json<T> {
     type Error = PyErr;
@@ -27,7 +27,7 @@ impl<'py, T: Serialize> IntoPyObject<'py> for Json<T> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Definition {
+pub(crate) struct Definition {
     labels: Option<Vec<String>>,
     edges: Option<Edges>,
     #[serde(default)]
@@ -36,11 +36,11 @@ pub struct Definition {
 }
 
 impl Definition {
-    pub fn edge_count(&self) -> usize {
+    pub(crate) fn edge_count(&self) -> usize {
         self.edges.as_ref().map_or(0, |edges| edges.name.len())
     }
 
-    pub fn complete(self, order: usize, b: Vec<f64>) -> NetworkDefinition {
+    pub(crate) fn complete(self, order: usize, b: Vec<f64>) -> NetworkDefinition {
         let (edges, outputs) = (self.edges.map(Edges::into_rows), outputs(self.outputs));
         NetworkDefinition { order, labels: self.labels, edges, b, ground: self.ground, outputs }
     }

@@ -10,7 +10,7 @@ use weir_solver::Options;
 use crate::{error, memory};
 
 /// Returns the options for a matrix of this `size`. The solver checks their ranges.
-pub fn from_dict(
+pub(crate) fn from_dict(
     given: &Bound<'_, PyDict>,
     size: memory::Size,
     reserve: memory::Reserve,
@@ -31,7 +31,7 @@ pub fn from_dict(
 }
 
 /// Returns the memory limit that was given, or the default.
-pub fn max_memory_bytes(given: &Bound<'_, PyDict>) -> PyResult<u64> {
+pub(crate) fn max_memory_bytes(given: &Bound<'_, PyDict>) -> PyResult<u64> {
     Ok(count(given, "max_memory_bytes")?.unwrap_or(Options::default().max_memory_bytes))
 }
 

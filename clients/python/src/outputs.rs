@@ -6,7 +6,10 @@ use pyo3::prelude::*;
 use weir_solver::{Error, ErrorKind, Id, LimitState, OutputSelection, OutputValue, Solver};
 
 /// Solves as far as possible, and returns outputs. Their bounds also hold if the solve has failed.
-pub fn read(solver: &mut Solver, selection: &OutputSelection) -> Result<Vec<OutputValue>, Error> {
+pub(crate) fn read(
+    solver: &mut Solver,
+    selection: &OutputSelection,
+) -> Result<Vec<OutputValue>, Error> {
     use ErrorKind::{Cancelled, Corrupted};
     match solver.settle() {
         Err(error) if matches!(error.kind(), Cancelled | Corrupted) => Err(error),

@@ -6,7 +6,7 @@ use weir_solver::advanced::SolverExt;
 
 /// The measured residual, the error bound and the method of the current `x`.
 #[pyclass(frozen, get_all, module = "weir._native")]
-pub struct Status {
+pub(crate) struct Status {
     is_settled: bool,
     nonzeros: usize,
     residual_norm: f64,
@@ -21,7 +21,7 @@ pub struct Status {
 
 impl Status {
     /// Measures the residual, in O(nnz) at most.
-    pub fn of(solver: &mut Solver) -> Self {
+    pub(crate) fn of(solver: &mut Solver) -> Self {
         let (residual_norm, bound) = (solver.residual_norm(), solver.error_bound());
         let (b_norm, selection) = (solver.state().b_norm, solver.selection());
         Self {

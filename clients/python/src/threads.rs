@@ -31,7 +31,7 @@ static DEFAULT_COUNT: AtomicUsize = AtomicUsize::new(0);
 static POOL: AtomicPtr<Mutex<Option<Arc<ThreadPool>>>> = AtomicPtr::new(ptr::null_mut());
 
 /// Records Python's main thread, and registers the handler for `fork`.
-pub fn initialize(py: Python<'_>) -> PyResult<()> {
+pub(crate) fn initialize(py: Python<'_>) -> PyResult<()> {
     let main_thread = py.import("threading")?.call_method0("main_thread")?;
     MAIN_THREAD.store(main_thread.getattr("ident")?.extract()?, Relaxed);
     // SAFETY: the handler only stores to atomics.
@@ -43,20 +43,20 @@ pub fn initialize(py: Python<'_>) -> PyResult<()> {
 }
 
 /// Returns whether this is the thread in which Python runs signal handlers.
-pub fn is_main_thread() -> bool {
+pub(crate) fn is_main_thread() -> bool {
     current_thread() == MAIN_THREAD.load(Relaxed)
 }
 
 /// Sets the number of threads. 0 restores the default.
 #[pyfunction]
-pub fn set_num_threads(count: usize) {
+pub(crate) fn set_num_threads(count: usize) {
     REQUESTED_COUNT.store(count, Relaxed);
     DEFAULT_COUNT.store(0, Relaxed);
 }
 
 /// Returns the number of threads. It needs the GIL, so that Python does not change the environment meanwhile.
 #[pyfunction]
-pub fn get_num_threads(_py: Python<'_>) -> usize {
+pub(crate) fn get_num_threads(_py: Python<'_>) -> usize {
     if DEFAULT_COUNT.load(Relaxed) == 0 {
         DEFAULT_COUNT.store(default_count(), Relaxed);
     }
@@ -64,7 +64,7 @@ pub fn get_num_threads(_py: Python<'_>) -> usize {
 }
 
 /// Runs `work` without the GIL, and its parallel parts on the pool.
-pub fn run<T: Send>(py: Python<'_>, work: impl FnOnce() -> T + Send) -> T {
+pub(crate) fn run<T: Send>(py: Python<'_>, work: impl FnOnce() -> T + Send) -> T {
     get_num_threads(py);
     py.detach(|| advanced::with_thread_pool(pool, work))
 }

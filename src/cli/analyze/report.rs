@@ -13,7 +13,7 @@ const LINE_WIDTH: usize = 100;
 
 /// Renders the text output of `weir analyze`: the properties of the matrix, then a verdict for each
 /// solution method. Has no trailing newline.
-pub fn render(matrix: &str, analysis: &Analysis) -> String {
+pub(crate) fn render(matrix: &str, analysis: &Analysis) -> String {
     let mut text = format!("{}\n\n", matrix.if_supports_color(Stream::Stdout, |name| name.bold()));
     for (label, finding) in findings(analysis) {
         text += &wrap_labeled(&format!("{label:<LABEL_WIDTH$}"), LABEL_WIDTH, &finding);

@@ -32,7 +32,7 @@ struct Backup<W> {
     failures: Vec<(ManifestEntry, Error)>,
 }
 
-pub async fn to_stdout(server: &Server) -> Result<ExitCode, Error> {
+pub(crate) async fn to_stdout(server: &Server) -> Result<ExitCode, Error> {
     let sessions = server.sessions().await?;
     let backup = Backup::write(server, sessions, io::stdout()).await?;
     if !backup.failures.is_empty() {
@@ -45,7 +45,7 @@ pub async fn to_stdout(server: &Server) -> Result<ExitCode, Error> {
     Ok(ExitCode::SUCCESS)
 }
 
-pub async fn to_file(server: &Server, path: &Path) -> Result<ExitCode, Error> {
+pub(crate) async fn to_file(server: &Server, path: &Path) -> Result<ExitCode, Error> {
     if path.exists() && !path.is_file() {
         return Err(io::Error::other("not a regular file (use - for a pipe)").into());
     }

@@ -14,7 +14,7 @@ use super::{Error, is_standard_stream, name_of};
 use crate::cli::text::{format_count, plural, table};
 
 /// What the list shows of a session.
-pub struct SessionSummary {
+pub(crate) struct SessionSummary {
     /// `TENANT/NAME`.
     pub name: String,
     unknowns: usize,
@@ -25,7 +25,7 @@ pub struct SessionSummary {
     size: ByteSize,
 }
 
-pub fn run(path: &Path) -> Result<ExitCode, Error> {
+pub(crate) fn run(path: &Path) -> Result<ExitCode, Error> {
     let mut reader = BackupReader::new(open(path)?)?;
     let mut sessions = summarize(&mut reader)?;
     sessions.sort_by(|first, second| first.name.cmp(&second.name));
@@ -52,7 +52,7 @@ pub fn run(path: &Path) -> Result<ExitCode, Error> {
 }
 
 /// Opens a file, or standard input.
-pub fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
+pub(crate) fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
     Ok(match is_standard_stream(path) {
         true => Box::new(io::stdin().lock()),
         false => Box::new(BufReader::new(File::open(path)?)),
@@ -60,7 +60,7 @@ pub fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
 }
 
 /// Validates the rest of a backup, and returns its sessions in order.
-pub fn summarize(
+pub(crate) fn summarize(
     reader: &mut BackupReader<impl BufRead>,
 ) -> Result<Vec<SessionSummary>, BackupError> {
     let mut sessions = vec![];

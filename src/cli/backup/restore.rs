@@ -13,7 +13,7 @@ use super::server::Server;
 use super::{Error, is_standard_stream};
 use crate::cli::api_client::ApiError;
 
-pub async fn run(server: &Server, path: &Path, only: &[String]) -> Result<ExitCode, Error> {
+pub(crate) async fn run(server: &Server, path: &Path, only: &[String]) -> Result<ExitCode, Error> {
     let mut file = open_seekable(path)?;
     let sessions = summarize(&mut BackupReader::new(BufReader::new(&file))?)?;
     // Checks the URL, the permission and the store before anything changes.

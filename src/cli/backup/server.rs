@@ -30,24 +30,24 @@ const READ_ERRORS: [ProblemKind; 6] = [
 const IMPORT_ERRORS: [ProblemKind; 4] =
     [Busy, TooManySessions, InsufficientMemory, TenantOverQuota];
 
-pub struct Server(ApiClient);
+pub(crate) struct Server(ApiClient);
 
 impl Server {
-    pub fn new(url: &str) -> Self {
+    pub(crate) fn new(url: &str) -> Self {
         Self(ApiClient::new(url, TIMEOUT))
     }
 
-    pub async fn sessions(&self) -> Result<Vec<ManifestEntry>, ApiError> {
+    pub(crate) async fn sessions(&self) -> Result<Vec<ManifestEntry>, ApiError> {
         let send = async || self.0.get_json::<BackupManifest>("/api/v1/backup-manifest").await;
         Ok(retry(&READ_ERRORS, send).await?.sessions)
     }
 
-    pub async fn export(&self, session: SessionId) -> Result<Bytes, ApiError> {
+    pub(crate) async fn export(&self, session: SessionId) -> Result<Bytes, ApiError> {
         let path = format!("/api/v1/sessions/{session}/export");
         retry(&READ_ERRORS, async || self.0.get(&path, MAX_EXPORT_BYTES).await).await
     }
 
-    pub async fn import(&self, export: Bytes) -> Result<SessionStatus, ApiError> {
+    pub(crate) async fn import(&self, export: Bytes) -> Result<SessionStatus, ApiError> {
         let send = async || self.0.post("/api/v1/import", EXPORT_MEDIA_TYPE, export.clone()).await;
         retry(&IMPORT_ERRORS, send).await
     }

@@ -13,21 +13,25 @@ use serde::de::DeserializeOwned;
 
 use crate::cli::demo::DemoError;
 
-pub struct Client {
+pub(crate) struct Client {
     http: awc::Client,
     address: SocketAddr,
 }
 
 impl Client {
-    pub fn new(address: SocketAddr) -> Self {
+    pub(crate) fn new(address: SocketAddr) -> Self {
         Self { http: awc::Client::builder().disable_timeout().finish(), address }
     }
 
-    pub async fn get(&self, path: &str) -> Result<Response, DemoError> {
+    pub(crate) async fn get(&self, path: &str) -> Result<Response, DemoError> {
         Response::receive(self.http.get(self.url(path)).send()).await
     }
 
-    pub async fn post(&self, path: &str, body: &impl Serialize) -> Result<Response, DemoError> {
+    pub(crate) async fn post(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<Response, DemoError> {
         Response::receive(self.http.post(self.url(path)).send_json(body)).await
     }
 
@@ -37,7 +41,7 @@ impl Client {
 }
 
 /// The body of a successful response, in JSON or NDJSON.
-pub struct Response {
+pub(crate) struct Response {
     chunks: LocalBoxStream<'static, Result<Bytes, PayloadError>>,
     unread: BytesMut,
 }
@@ -53,7 +57,7 @@ impl Response {
     }
 
     /// Parses the whole body.
-    pub async fn json<T: DeserializeOwned>(mut self) -> Result<T, DemoError> {
+    pub(crate) async fn json<T: DeserializeOwned>(mut self) -> Result<T, DemoError> {
         while let Some(chunk) = self.chunks.next().await {
             self.unread.extend_from_slice(&chunk.map_err(DemoError::server)?);
         }
@@ -61,7 +65,7 @@ impl Response {
     }
 
     /// Waits for the next line, and parses it.
-    pub async fn line<T: DeserializeOwned>(&mut self) -> Result<T, DemoError> {
+    pub(crate) async fn line<T: DeserializeOwned>(&mut self) -> Result<T, DemoError> {
         loop {
             if let Some(end) = self.unread.iter().position(|&byte| byte == b'\n') {
                 let line = self.unread.split_to(end + 1);

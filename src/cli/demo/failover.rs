@@ -13,7 +13,7 @@ use crate::cli::text::format_duration;
 const SCENARIO: &str = include_str!("../../../scenarios/failover.yaml");
 const SEED: u64 = 1;
 
-pub fn show(screen: &mut Screen) {
+pub(crate) fn show(screen: &mut Screen) {
     show_scenario(SCENARIO, screen);
 }
 

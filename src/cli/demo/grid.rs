@@ -8,11 +8,11 @@ use crate::cli::demo::DemoError;
 use crate::cli::demo::client::Client;
 
 /// The server's default tolerance for the relative residual.
-pub const TOLERANCE: f64 = 1e-8;
+pub(crate) const TOLERANCE: f64 = 1e-8;
 
 /// A DC model in MW, in the form of a request that creates a session.
 #[derive(Serialize, Deserialize)]
-pub struct Grid {
+pub(crate) struct Grid {
     #[serde(rename = "vector")]
     injections: Vec<f64>,
     edges: Lines,
@@ -30,21 +30,21 @@ struct Lines {
 }
 
 impl Grid {
-    pub fn unknowns(&self) -> usize {
+    pub(crate) fn unknowns(&self) -> usize {
         self.injections.len()
     }
 
-    pub fn lines(&self) -> usize {
+    pub(crate) fn lines(&self) -> usize {
         self.edges.name.len()
     }
 
-    pub fn line_named(&self, name: &str) -> Result<usize, DemoError> {
+    pub(crate) fn line_named(&self, name: &str) -> Result<usize, DemoError> {
         let position = self.edges.name.iter().position(|other| other == name);
         position.ok_or_else(|| DemoError::server(format!("it reported the unknown line {name}")))
     }
 
     /// Returns the flow on a line for the voltage angles `x`.
-    pub fn flow(&self, line: usize, x: &[f64]) -> f64 {
+    pub(crate) fn flow(&self, line: usize, x: &[f64]) -> f64 {
         let Lines { from, to, weight, offset, .. } = &self.edges;
         if weight[line] == 0.0 {
             return 0.0;
@@ -54,7 +54,7 @@ impl Grid {
     }
 
     /// Computes `‖b − A x‖₂ / ‖b‖₂`, sharing no code with the solver.
-    pub fn relative_residual(&self, x: &[f64]) -> f64 {
+    pub(crate) fn relative_residual(&self, x: &[f64]) -> f64 {
         self.imbalance(x) / self.imbalance(&vec![0.0; x.len()])
     }
 
@@ -75,13 +75,13 @@ impl Grid {
 }
 
 #[derive(Deserialize)]
-pub struct Solution {
+pub(crate) struct Solution {
     pub x: Vec<f64>,
     pub error_bound: ErrorBound,
 }
 
 #[derive(Deserialize)]
-pub struct ErrorBound {
+pub(crate) struct ErrorBound {
     pub kind: String,
     pub absolute: f64,
 }
@@ -92,7 +92,7 @@ struct Session {
 }
 
 /// A live session, and a copy of its grid that receives the same changes.
-pub struct LiveGrid {
+pub(crate) struct LiveGrid {
     client: Client,
     session: Session,
     grid: Grid,
@@ -100,26 +100,26 @@ pub struct LiveGrid {
 
 impl LiveGrid {
     /// Opens a session for the server's example of the European grid.
-    pub async fn open(client: Client) -> Result<Self, DemoError> {
+    pub(crate) async fn open(client: Client) -> Result<Self, DemoError> {
         let grid: Grid = client.get("/examples/case9241pegase.json").await?.json().await?;
         let session = client.post("/api/v1/sessions?live=true", &grid).await?.json().await?;
         Ok(Self { client, session, grid })
     }
 
-    pub fn client(&self) -> &Client {
+    pub(crate) fn client(&self) -> &Client {
         &self.client
     }
 
-    pub fn grid(&self) -> &Grid {
+    pub(crate) fn grid(&self) -> &Grid {
         &self.grid
     }
 
-    pub fn path(&self, endpoint: &str) -> String {
+    pub(crate) fn path(&self, endpoint: &str) -> String {
         format!("/api/v1/sessions/{}/{endpoint}", self.session.session_id)
     }
 
     /// Multiplies a line's susceptance by `factor`. Zero takes the line out of service.
-    pub async fn scale_line(&mut self, line: usize, factor: f64) -> Result<(), DemoError> {
+    pub(crate) async fn scale_line(&mut self, line: usize, factor: f64) -> Result<(), DemoError> {
         let weight = &mut self.grid.edges.weight[line];
         *weight *= factor;
         let update = json!({"edge_updates": [{"edge": line, "weight": weight}]});
@@ -128,7 +128,7 @@ impl LiveGrid {
     }
 
     /// Waits until all changes are solved, and returns all of `x`.
-    pub async fn solution(&self) -> Result<Solution, DemoError> {
+    pub(crate) async fn solution(&self) -> Result<Solution, DemoError> {
         self.client.get(&self.path("solution?settled=1")).await?.json().await
     }
 }

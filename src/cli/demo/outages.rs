@@ -35,7 +35,7 @@ struct Overload {
     loading: f64,
 }
 
-pub async fn show(
+pub(crate) async fn show(
     live: &mut LiveGrid,
     clock: &Clock,
     screen: &mut Screen,

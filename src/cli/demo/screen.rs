@@ -4,22 +4,22 @@ use owo_colors::{OwoColorize, Stream};
 
 /// Writes the demo's output, and remembers whether a check has failed.
 #[derive(Default)]
-pub struct Screen {
+pub(crate) struct Screen {
     has_failed: bool,
 }
 
 impl Screen {
-    pub fn title(&self, text: &str) {
+    pub(crate) fn title(&self, text: &str) {
         outln!("\n{}", text.if_supports_color(Stream::Stdout, |text| text.bold()));
     }
 
     /// Prints `text` after a fixed-width label.
-    pub fn line(&self, label: &str, text: &str) {
+    pub(crate) fn line(&self, label: &str, text: &str) {
         let label = format!("{label:<13}");
         outln!("  {} {text}", label.if_supports_color(Stream::Stdout, |label| label.dimmed()));
     }
 
-    pub fn check(&mut self, holds: bool, claim: &str) {
+    pub(crate) fn check(&mut self, holds: bool, claim: &str) {
         if holds {
             outln!("  {} {claim}", "✓".if_supports_color(Stream::Stdout, |mark| mark.green()));
         } else {
@@ -28,7 +28,7 @@ impl Screen {
         }
     }
 
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.has_failed
     }
 }

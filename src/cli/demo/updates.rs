@@ -14,7 +14,7 @@ use crate::cli::text::format_duration;
 const UPDATES: usize = 500;
 const SOLVES_FROM_SCRATCH: usize = 5;
 
-pub async fn show(
+pub(crate) async fn show(
     live: &mut LiveGrid,
     clock: &Clock,
     screen: &mut Screen,

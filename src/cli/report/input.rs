@@ -19,7 +19,7 @@ const MAX_LOG_BYTES: u64 = 256 << 20;
 const EXPECTED: &str = "expected a file from `weir serve --record` or from `--histograms`";
 
 /// An opened file.
-pub struct Input<'p> {
+pub(crate) struct Input<'p> {
     pub path: &'p Path,
     /// When the recording began, or `None` for a histogram log.
     pub started: Option<Timestamp>,
@@ -27,7 +27,7 @@ pub struct Input<'p> {
 }
 
 /// What the inputs contain, within a range of time since the first recording began.
-pub struct Contents {
+pub(crate) struct Contents {
     pub range: RangeInclusive<Duration>,
     pub timeline: Timeline,
     pub latencies: LatencyHistograms,
@@ -38,7 +38,7 @@ pub struct Contents {
 
 impl<'p> Input<'p> {
     /// Opens a file, and checks that it is a recording or a histogram log.
-    pub fn open(path: &'p Path) -> Result<Self, String> {
+    pub(crate) fn open(path: &'p Path) -> Result<Self, String> {
         let invalid = |problem: &str| format!("{}: {problem}; {EXPECTED}", path.display());
         let unreadable = |error: io::Error| invalid(&error.to_string());
         let reader = BufReader::new(File::open(path).map_err(unreadable)?);
@@ -69,13 +69,13 @@ impl<'p> Input<'p> {
 }
 
 impl Contents {
-    pub fn new(range: RangeInclusive<Duration>) -> Self {
+    pub(crate) fn new(range: RangeInclusive<Duration>) -> Self {
         let timeline = Timeline::new(*range.start(), Default::default());
         let (latencies, warnings, end) = Default::default();
         Self { range, timeline, latencies, warnings, end }
     }
 
-    pub fn read_log(&mut self, input: Input) -> Result<(), String> {
+    pub(crate) fn read_log(&mut self, input: Input) -> Result<(), String> {
         let (path, mut log) = (input.path.display(), vec![]);
         let read = input.reader.take(MAX_LOG_BYTES).read_to_end(&mut log);
         read.map_err(|error| format!("{path}: {error}"))?;
@@ -86,7 +86,7 @@ impl Contents {
     }
 
     /// Adds the readable part of a recording that began at `offset`, as the lane `name`.
-    pub fn read_recording(&mut self, mut input: Input, name: String, offset: Duration) {
+    pub(crate) fn read_recording(&mut self, mut input: Input, name: String, offset: Duration) {
         let lane = self.timeline.add_lane(name);
         let (mut last, mut dropped) = (offset, 0_u64);
         let mut numbers = 2_u64..;

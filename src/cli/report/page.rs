@@ -25,7 +25,7 @@ const SCRIPTS: [&str; 5] = [
 ];
 
 #[derive(Debug, Default, Serialize)]
-pub struct Page {
+pub(crate) struct Page {
     pub title: String,
     /// What happened, in a few sentences.
     pub summary: Vec<String>,
@@ -40,7 +40,7 @@ pub struct Page {
 }
 
 #[derive(Debug, Serialize)]
-pub struct Simulation {
+pub(crate) struct Simulation {
     /// The command that reproduces the run.
     pub command: String,
     /// The invariants that were checked or violated.
@@ -51,7 +51,7 @@ pub struct Simulation {
 }
 
 #[derive(Debug, Serialize)]
-pub struct InvariantRow {
+pub(crate) struct InvariantRow {
     pub code: &'static str,
     pub description: &'static str,
     pub checks: u64,
@@ -60,7 +60,7 @@ pub struct InvariantRow {
 
 /// The first violation of a run, after minimization.
 #[derive(Debug, Serialize)]
-pub struct Failure {
+pub(crate) struct Failure {
     pub invariant: &'static str,
     pub description: &'static str,
     pub source: String,
@@ -73,7 +73,7 @@ pub struct Failure {
 }
 
 #[derive(Debug, Serialize)]
-pub struct MessageRow {
+pub(crate) struct MessageRow {
     pub at: f64,
     pub from: String,
     /// Absent for a note.
@@ -83,7 +83,7 @@ pub struct MessageRow {
 }
 
 impl Page {
-    pub fn write(&self, path: &Path) -> Result<(), String> {
+    pub(crate) fn write(&self, path: &Path) -> Result<(), String> {
         // Escape `<`, so that the data cannot close the script element.
         let data = serde_json::to_string(self).expect("a page is JSON").replace('<', "\\u003c");
         let script = format!("const report = {data};\n{}", SCRIPTS.concat());
@@ -93,7 +93,7 @@ impl Page {
 }
 
 /// Formats a table of the five operations, each compared with its objectives.
-pub fn latency_table(histograms: &LatencyHistograms) -> String {
+pub(crate) fn latency_table(histograms: &LatencyHistograms) -> String {
     let header = ["", "count", "median", "p99", "slowest", "target", "maximum", "within it", "SLA"];
     let mut table = table(header);
     let time = |microseconds: f64| format_duration(Duration::from_secs_f64(microseconds / 1e6));

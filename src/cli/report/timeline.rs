@@ -20,7 +20,7 @@ const MAX_CURVES: usize = 6;
 const MAX_LISTED: usize = 4;
 
 #[derive(Debug, Default, Serialize)]
-pub struct Timeline {
+pub(crate) struct Timeline {
     lanes: Vec<Lane>,
     /// Time and residual norm of the first sessions' states.
     residuals: BTreeMap<String, Thinned<(f64, f64)>>,
@@ -107,23 +107,23 @@ impl<T> Thinned<T> {
     }
 }
 
-pub fn microseconds(time: Duration) -> f64 {
+pub(crate) fn microseconds(time: Duration) -> f64 {
     time.as_nanos() as f64 / 1e3
 }
 
 impl Timeline {
     /// Creates an empty timeline. `names` override the names under which sessions are acquired.
-    pub fn new(start: Duration, names: BTreeMap<SessionId, String>) -> Self {
+    pub(crate) fn new(start: Duration, names: BTreeMap<SessionId, String>) -> Self {
         Self { start, names, ..Self::default() }
     }
 
     /// Adds a lane, and returns its index.
-    pub fn add_lane(&mut self, name: String) -> usize {
+    pub(crate) fn add_lane(&mut self, name: String) -> usize {
         self.lanes.push(Lane { name, ..Lane::default() });
         self.lanes.len() - 1
     }
 
-    pub fn add(&mut self, lane: usize, at: Duration, activity: &Activity) {
+    pub(crate) fn add(&mut self, lane: usize, at: Duration, activity: &Activity) {
         match activity {
             Activity::Event(event) => self.add_event(lane, at, event),
             Activity::Fault(fault) => self.add_fault(lane, at, fault),
@@ -196,7 +196,7 @@ impl Timeline {
     }
 
     /// Ends the ownership of all sessions of a lane.
-    pub fn end_lane(&mut self, lane: usize, at: Duration, reason: Option<&str>) {
+    pub(crate) fn end_lane(&mut self, lane: usize, at: Duration, reason: Option<&str>) {
         for session in Vec::from_iter(self.lanes[lane].owned.keys().copied()) {
             self.release(lane, session, at, reason);
         }
@@ -230,7 +230,7 @@ impl Timeline {
     }
 
     /// Returns the number of sessions that were opened.
-    pub fn sessions(&self) -> usize {
+    pub(crate) fn sessions(&self) -> usize {
         let spans = self.lanes.iter().flat_map(|lane| &lane.spans);
         let names = std::collections::BTreeSet::from_iter(spans.map(|span| &span.session));
         names.len() + self.omitted_spans
@@ -238,7 +238,7 @@ impl Timeline {
 
     /// Returns a sentence each on the faults, the moves of sessions, each Byzantine node and the
     /// certificates, as far as there were any.
-    pub fn summary(&self) -> Vec<String> {
+    pub(crate) fn summary(&self) -> Vec<String> {
         let lies = self.lanes.iter().filter(|lane| !lane.lies.is_empty()).map(|lane| {
             let kinds =
                 lane.lies.iter().map(|(kind, count)| format!("{} ({count})", kind.as_str()));

@@ -17,7 +17,7 @@ use weir_runtime::storage::Storage;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Authentication")]
-pub struct AccessArguments {
+pub(crate) struct AccessArguments {
     /// Access file with the accepted API keys and tokens
     ///
     /// It is reloaded when it changes. `weir key` adds keys to it. A key in the environment
@@ -65,7 +65,7 @@ const MIN_KEY_BYTES: usize = 20;
 
 impl AccessArguments {
     /// Returns whether neither a flag nor a variable turns authentication on or off.
-    pub fn is_undecided(&self) -> bool {
+    pub(crate) fn is_undecided(&self) -> bool {
         self.access.is_none() && admin_key().is_none() && !self.no_auth
     }
 
@@ -78,7 +78,7 @@ impl AccessArguments {
     /// # Errors
     /// Prints the error and returns exit code 2 if `WEIR_KEY` is too short, the access file or the
     /// secret cannot be loaded, or a non-loopback address has neither keys nor `--no-auth`.
-    pub fn authenticator(
+    pub(crate) fn authenticator(
         &self,
         bound: SocketAddr,
         storage: Option<&mut (dyn Storage + 'static)>,

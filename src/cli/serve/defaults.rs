@@ -11,7 +11,7 @@ use weir_protocol::stream_format::StreamFormat;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Defaults for requests")]
-pub struct DefaultArguments {
+pub(crate) struct DefaultArguments {
     /// Format of a stream whose request accepts either
     #[arg(long, value_name = "FORMAT", default_value = "ndjson", env = "WEIR_STREAM_FORMAT")]
     stream_format: Format,
@@ -57,7 +57,7 @@ fn parse_tolerance(text: &str) -> Result<f64, String> {
 }
 
 impl DefaultArguments {
-    pub fn request_defaults(&self) -> RequestDefaults {
+    pub(crate) fn request_defaults(&self) -> RequestDefaults {
         let mut options = RequestOptions::default();
         options.solve.tolerance = self.tolerance;
         options.solve.auto_correction = self.auto_correction;

@@ -13,7 +13,7 @@ use weir_telemetry::{Destination, LogFormat, LogWriter, TelemetryConfig, TraceEx
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Monitoring")]
-pub struct MonitoringArguments {
+pub(crate) struct MonitoringArguments {
     /// Least severe level to log to standard error
     #[arg(long, value_name = "LEVEL", default_value = "info", env = "WEIR_LOG_LEVEL", value_parser = level_parser())]
     log_level: LevelFilter,
@@ -54,7 +54,7 @@ impl MonitoringArguments {
     ///
     /// # Errors
     /// Prints the error and returns exit code 2 if a destination is invalid.
-    pub fn start(&self) -> Result<(TelemetryConfig, WorkerGuard), ExitCode> {
+    pub(crate) fn start(&self) -> Result<(TelemetryConfig, WorkerGuard), ExitCode> {
         if self
             .metrics_path
             .as_ref()
@@ -77,12 +77,12 @@ impl MonitoringArguments {
         Ok((TelemetryConfig { log: Some(log), alertmanager, traces, ..Default::default() }, guard))
     }
 
-    pub fn aliases(&self) -> Vec<PathAlias> {
+    pub(crate) fn aliases(&self) -> Vec<PathAlias> {
         self.metrics_path.iter().chain(&self.health_path).cloned().collect()
     }
 
     /// Returns whether tracing is on, so that a collector is expected.
-    pub fn wants_traces(&self) -> bool {
+    pub(crate) fn wants_traces(&self) -> bool {
         self.tracing
     }
 
@@ -126,7 +126,7 @@ impl MonitoringArguments {
 
 /// Returns the name by which logs, alerts and spans identify the server. Where it can, this is the
 /// address at which Prometheus would scrape it.
-pub fn instance_name(advertised: Option<SocketAddr>, bound: SocketAddr) -> String {
+pub(crate) fn instance_name(advertised: Option<SocketAddr>, bound: SocketAddr) -> String {
     match advertised.unwrap_or(bound) {
         any if any.ip().is_unspecified() => {
             format!("{}:{}", uname().nodename().to_string_lossy(), any.port())

@@ -21,7 +21,7 @@ use crate::cli::duration::{parse_lease, parse_limit};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Persistence and clustering")]
-pub struct PersistenceArguments {
+pub(crate) struct PersistenceArguments {
     /// Store for live sessions: a directory, a Redis URL, or none
     ///
     /// The URL is redis://HOSTS, rediss://HOSTS or redis+sentinel://HOSTS/NAME
@@ -55,7 +55,7 @@ enum DurabilityMode {
 }
 
 impl PersistenceArguments {
-    pub fn durability(&self) -> Durability {
+    pub(crate) fn durability(&self) -> Durability {
         match self.durability {
             DurabilityMode::Sync => Durability::Sync,
             DurabilityMode::Interval => Durability::Interval(self.durability_interval),
@@ -71,7 +71,7 @@ impl PersistenceArguments {
     ///
     /// # Errors
     /// Prints the error and returns exit code 2 if `--store` is invalid or cannot be opened.
-    pub fn open_storage(
+    pub(crate) fn open_storage(
         &self,
         port: u16,
         bound: SocketAddr,

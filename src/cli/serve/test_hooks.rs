@@ -7,11 +7,11 @@ use std::time::Duration;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_runtime::environment::FaultInjector;
 
-pub fn alert_interval() -> Option<Duration> {
+pub(crate) fn alert_interval() -> Option<Duration> {
     number("WEIR_TEST_ALERT_INTERVAL_MS").map(Duration::from_millis)
 }
 
-pub fn fault_injector() -> Option<Arc<dyn FaultInjector>> {
+pub(crate) fn fault_injector() -> Option<Arc<dyn FaultInjector>> {
     number("WEIR_TEST_PANIC_AT_VERSION")
         .map(|version| Arc::new(PanicAt(SystemVersion(version))) as _)
 }

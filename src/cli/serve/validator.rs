@@ -14,7 +14,7 @@ use crate::cli::keygen::{read_key, read_validators, with_path};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Certificates")]
-pub struct ValidatorArguments {
+pub(crate) struct ValidatorArguments {
     /// Validator list, which must be identical on all nodes. The validators certify sessions opened
     /// with swarm_enabled
     #[arg(long, value_name = "FILE", env = "WEIR_VALIDATORS")]
@@ -33,7 +33,7 @@ pub struct ValidatorArguments {
 }
 
 impl ValidatorArguments {
-    pub fn is_validator(&self) -> bool {
+    pub(crate) fn is_validator(&self) -> bool {
         self.validator_key.is_some()
     }
 
@@ -42,7 +42,7 @@ impl ValidatorArguments {
     ///
     /// # Errors
     /// Returns a message if a file cannot be loaded or the key is not in the list.
-    pub fn keyring(&self) -> Result<Option<Arc<Keyring>>, String> {
+    pub(crate) fn keyring(&self) -> Result<Option<Arc<Keyring>>, String> {
         let Some(list) = &self.validators else { return Ok(None) };
         let validators = read_validators(list)?;
         let signer =

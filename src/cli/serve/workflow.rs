@@ -9,7 +9,7 @@ use crate::cli::workflow::{Agent, Requirement, Workflow};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Configuration file")]
-pub struct WorkflowArguments {
+pub(crate) struct WorkflowArguments {
     /// SolverWorkflow file
     ///
     /// Flags and environment variables override it; `weir workflow` explains it
@@ -21,7 +21,7 @@ pub struct WorkflowArguments {
 }
 
 /// A workflow, and the agent in it that this node runs as.
-pub struct Assignment {
+pub(crate) struct Assignment {
     pub workflow: Workflow,
     agent: Agent,
 }
@@ -31,7 +31,7 @@ impl WorkflowArguments {
     ///
     /// # Errors
     /// Returns a message if the file is invalid or has no such agent.
-    pub fn read(&self, serve: &Command) -> Result<Option<Assignment>, String> {
+    pub(crate) fn read(&self, serve: &Command) -> Result<Option<Assignment>, String> {
         let read = |path: &Path| {
             let workflow = Workflow::read(path, serve)?;
             let agent = workflow.agent(self.workflow_agent.as_deref())?.clone();
@@ -43,7 +43,7 @@ impl WorkflowArguments {
 
 impl Assignment {
     /// Returns `serve` with the workflow's values as the defaults of its flags.
-    pub fn apply(&self, serve: Command) -> Command {
+    pub(crate) fn apply(&self, serve: Command) -> Command {
         let flags = self.workflow.flags.iter().chain(&self.agent.flags);
         flags.fold(serve, |serve, (flag, value)| {
             // The parser is built once per process.
@@ -53,7 +53,7 @@ impl Assignment {
     }
 
     /// Logs a warning for each field that needs something that this node was not given.
-    pub fn warn_of_unmet(&self, is_met: impl Fn(Requirement) -> bool) {
+    pub(crate) fn warn_of_unmet(&self, is_met: impl Fn(Requirement) -> bool) {
         for &(requirement, _) in self.workflow.requirements.iter().filter(|it| !is_met(it.0)) {
             let warning = self.workflow.describe_unmet(requirement).unwrap_or_default();
             tracing::warn!(event = "configuration", "{warning}");

@@ -12,7 +12,7 @@ use crate::cli::text::{format_count, table};
 
 /// Formats a table of how often the simulator injected each kind of fault, in total and by session
 /// phase. An injection is counted under every phase that some session was in at the time.
-pub fn fault_table(faults: &BTreeMap<FaultKind, FaultStats>) -> String {
+pub(crate) fn fault_table(faults: &BTreeMap<FaultKind, FaultStats>) -> String {
     if faults.is_empty() {
         return String::new();
     }
@@ -28,7 +28,7 @@ pub fn fault_table(faults: &BTreeMap<FaultKind, FaultStats>) -> String {
 }
 
 /// Formats a table of how many times the simulator checked each invariant.
-pub fn invariant_table(checks: &BTreeMap<Invariant, u64>) -> String {
+pub(crate) fn invariant_table(checks: &BTreeMap<Invariant, u64>) -> String {
     let mut table = table(["invariant", "checks"]);
     for (invariant, &count) in checks {
         table.add_row([invariant.code().to_owned(), format_total(count)]);

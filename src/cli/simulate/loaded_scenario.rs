@@ -10,14 +10,14 @@ use weir_simulation::minimize::{MinimalCase, minimize};
 use weir_simulation::runner::{self, RunOutcome};
 use weir_simulation::scenario::Scenario;
 
-pub struct LoadedScenario {
+pub(crate) struct LoadedScenario {
     pub path: PathBuf,
     pub scenario: Scenario,
     bug: Option<SeededBug>,
 }
 
 impl LoadedScenario {
-    pub fn read(path: &Path, bug: Option<SeededBug>) -> Result<Self, String> {
+    pub(crate) fn read(path: &Path, bug: Option<SeededBug>) -> Result<Self, String> {
         let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
         let text = fs::read_to_string(path).map_err(|error| {
             with_path(&format!("{error}; pass a readable scenario file (YAML)"))
@@ -27,12 +27,12 @@ impl LoadedScenario {
         Ok(Self { path: path.to_owned(), scenario, bug })
     }
 
-    pub fn run(&self, seed: u64, detail: Detail) -> Result<RunOutcome, String> {
+    pub(crate) fn run(&self, seed: u64, detail: Detail) -> Result<RunOutcome, String> {
         self.run_variant(&self.scenario, seed, detail)
     }
 
     /// Runs a scenario that was derived from this one.
-    pub fn run_variant(
+    pub(crate) fn run_variant(
         &self,
         scenario: &Scenario,
         seed: u64,
@@ -43,23 +43,23 @@ impl LoadedScenario {
     }
 
     /// Returns `None` if the run does not fail again, as one that is not deterministic may not.
-    pub fn minimize(&self, seed: u64) -> Result<Option<MinimalCase>, String> {
+    pub(crate) fn minimize(&self, seed: u64) -> Result<Option<MinimalCase>, String> {
         minimize(&self.scenario, seed, self.bug).map_err(|error| error.to_string())
     }
 
     /// Returns the command that runs `seed`.
-    pub fn command(&self, seed: u64) -> String {
+    pub(crate) fn command(&self, seed: u64) -> String {
         self.command_for(&self.path, seed)
     }
 
-    pub fn command_for(&self, path: &Path, seed: u64) -> String {
+    pub(crate) fn command_for(&self, path: &Path, seed: u64) -> String {
         let bug = self.bug.map_or(String::new(), |bug| format!(" --bug {}", bug_name(bug)));
         format!("weir simulate {} --seed {seed}{bug}", path.display())
     }
 }
 
 /// Parses the value of `--bug`.
-pub fn parse_bug(text: &str) -> Result<SeededBug, String> {
+pub(crate) fn parse_bug(text: &str) -> Result<SeededBug, String> {
     if !cfg!(debug_assertions) {
         return Err(
             "a release build has no seeded bugs; use `cargo run` without `--release`".into()

@@ -23,7 +23,7 @@ const MAX_MESSAGES: usize = 10_000;
 
 /// Describes the run with `seed`. `findings` are its own, and `minimal` is its minimized scenario if
 /// it failed.
-pub fn page(
+pub(crate) fn page(
     loaded: &LoadedScenario,
     seed: u64,
     findings: &Findings,

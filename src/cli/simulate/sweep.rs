@@ -29,7 +29,7 @@ use crate::cli::text::{format_count, format_duration};
 /// An inclusive range of random seeds, written `FIRST..LAST`. A scenario is simulated once with
 /// each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SeedRange {
+pub(crate) struct SeedRange {
     first: u64,
     last: u64,
 }
@@ -108,7 +108,7 @@ impl SweepSummary {
 /// # Errors
 /// Returns a message if the scenario cannot be instantiated or the minimized scenario cannot be
 /// written.
-pub fn run(
+pub(crate) fn run(
     loaded: &LoadedScenario,
     seeds: SeedRange,
     arguments: &SimulateArguments,

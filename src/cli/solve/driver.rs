@@ -13,7 +13,7 @@ use weir_solver::{Error, Solver};
 /// Why a command-line solve ended: it converged, the solver gave up, the time limit passed, or the
 /// user pressed Ctrl-C.
 #[derive(Debug, Clone, PartialEq)]
-pub enum EndReason {
+pub(crate) enum EndReason {
     Converged,
     Stopped(Error),
     TimeBudget(Duration),
@@ -24,7 +24,7 @@ pub enum EndReason {
 /// The result of running a command-line solve with [`drive`]: why it ended, its setups and method
 /// switches, and the time spent on setup and on iterating.
 #[derive(Debug, Clone, PartialEq)]
-pub struct RunOutcome {
+pub(crate) struct RunOutcome {
     pub end_reason: EndReason,
     pub preparations: Vec<String>,
     pub switches: Vec<MethodSwitch>,
@@ -35,7 +35,7 @@ pub struct RunOutcome {
 
 /// Is notified of each preconditioner or factorization setup, iteration and method switch of a
 /// running solve, for example to show a progress bar.
-pub trait Observer {
+pub(crate) trait Observer {
     fn on_setup(&mut self, preparation: &Preparation);
     /// Receives the iteration count and residual norm after every solver iteration, so it must be
     /// cheap.
@@ -46,13 +46,13 @@ pub trait Observer {
 /// The time limit and the Ctrl-C flag that stop a solve early. They are checked between solver
 /// steps, so a long setup can overrun them.
 #[derive(Debug, Clone, Default)]
-pub struct Limits {
+pub(crate) struct Limits {
     pub time: Option<Duration>,
     pub interrupted: Arc<AtomicBool>,
 }
 
 /// Advances `solver` until it finishes, runs out of time or is interrupted.
-pub fn drive(
+pub(crate) fn drive(
     solver: &mut Solver,
     limits: &Limits,
     clock: &Clock,

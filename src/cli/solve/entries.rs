@@ -21,19 +21,19 @@ use crate::cli::text::{format_count, format_duration};
 use crate::cli::{OutputFormat, fail};
 
 /// Parses a relative accuracy in (0, 1).
-pub fn parse_relative_accuracy(text: &str) -> Result<f64, String> {
+pub(crate) fn parse_relative_accuracy(text: &str) -> Result<f64, String> {
     parse_number(text, "a number greater than 0 and less than 1", |value| {
         value > 0.0 && value < 1.0
     })
 }
 
 /// Parses a positive, finite absolute accuracy.
-pub fn parse_absolute_accuracy(text: &str) -> Result<f64, String> {
+pub(crate) fn parse_absolute_accuracy(text: &str) -> Result<f64, String> {
     parse_number(text, "a finite number greater than 0", |value| value > 0.0 && value.is_finite())
 }
 
 /// Parses a confidence level of at least 0.5 and below 1.
-pub fn parse_confidence(text: &str) -> Result<f64, String> {
+pub(crate) fn parse_confidence(text: &str) -> Result<f64, String> {
     parse_number(text, "a number of at least 0.5 and less than 1", |value| {
         (0.5..1.0).contains(&value)
     })
@@ -46,7 +46,7 @@ fn parse_number(text: &str, expected: &str, is_valid: impl Fn(f64) -> bool) -> R
 
 /// Runs `weir solve --entries`. Exits with code 0 if every entry reaches the requested accuracy, 1
 /// if one does not or the computation fails, and 2 for invalid input.
-pub fn run(arguments: &SolveArguments) -> ExitCode {
+pub(crate) fn run(arguments: &SolveArguments) -> ExitCode {
     match query_entries(arguments) {
         Ok(response) => {
             let text = match arguments.json {

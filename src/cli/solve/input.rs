@@ -13,7 +13,7 @@ use crate::cli::solve::{InputError, SolveArguments};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Networks (edge table: .csv)")]
-pub struct NetworkArguments {
+pub(crate) struct NetworkArguments {
     /// Node to ground at potential 0, such as the slack bus. May be repeated. The table has the
     /// columns from, to, and either weight (also siemens) or its inverse ohm (also x, reactance).
     /// Optional columns: name, offset, and limit or min and max
@@ -25,7 +25,7 @@ pub struct NetworkArguments {
 }
 
 /// Reads an edge table, and warns about the columns that it ignores.
-pub fn open_table(path: &Path) -> Result<EdgeTable, EdgeTableError> {
+pub(crate) fn open_table(path: &Path) -> Result<EdgeTable, EdgeTableError> {
     let table = EdgeTable::open(path)?;
     if !table.ignored_columns.is_empty() {
         let columns = table.ignored_columns.join("`, `");
@@ -40,14 +40,14 @@ fn parse_injection(text: &str) -> Result<Injection, String> {
 }
 
 /// The system to solve and where it came from.
-pub struct Input {
+pub(crate) struct Input {
     pub system: LinearSystem,
     pub b: BSource,
     pub network: Option<Network>,
 }
 
 /// A resistor network and its table, which also has the grounded nodes.
-pub struct Network {
+pub(crate) struct Network {
     table: EdgeTable,
     network: weir_solver::Network,
     system: LinearSystem,
@@ -58,7 +58,7 @@ const MAX_REFINEMENTS: usize = 4;
 
 impl SolveArguments {
     /// Returns whether the input is an edge table rather than a matrix.
-    pub fn is_network(&self) -> bool {
+    pub(crate) fn is_network(&self) -> bool {
         is_csv(&self.matrix)
     }
 
@@ -89,7 +89,7 @@ impl SolveArguments {
 
 impl Network {
     /// Describes an undetermined component by its node names. Returns the description and a hint.
-    pub fn describe_undetermined(&self, undetermined: &Undetermined) -> (String, String) {
+    pub(crate) fn describe_undetermined(&self, undetermined: &Undetermined) -> (String, String) {
         let name = |unknown: u32| self.labels()[unknown as usize].clone();
         let node = name(undetermined.col);
         let is_plain = node.chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));
@@ -124,7 +124,7 @@ impl Network {
     ///
     /// Summing conductances of very different magnitudes loses digits in the matrix, so the
     /// residual is computed from the edge currents instead.
-    pub fn refine(&self, x: &mut [f64]) -> Option<f64> {
+    pub(crate) fn refine(&self, x: &mut [f64]) -> Option<f64> {
         let mut last = None;
         for _ in 0..MAX_REFINEMENTS {
             if !self.table.is_badly_scaled() || last.is_some_and(|size| size <= 1e-14 * max_norm(x))
@@ -140,7 +140,7 @@ impl Network {
     }
 
     /// Returns the potential of each node, which is 0 for grounded nodes.
-    pub fn potentials(self, x: &[f64]) -> Vec<Potential> {
+    pub(crate) fn potentials(self, x: &[f64]) -> Vec<Potential> {
         // The labels are the ungrounded nodes, in the same order.
         let mut unknowns = self.labels().iter().zip(x).peekable();
         let potentials = self.table.nodes.iter().map(|node| {
@@ -155,6 +155,6 @@ fn max_norm(x: &[f64]) -> f64 {
     x.iter().fold(0.0, |max, value| max.max(value.abs()))
 }
 
-pub fn is_csv(path: &Path) -> bool {
+pub(crate) fn is_csv(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("csv"))
 }

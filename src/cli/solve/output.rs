@@ -12,7 +12,7 @@ use crate::cli::solve::report::Report;
 
 /// Checks before the solve that `path` is not a directory or an `.npz` file, and that its parent
 /// directory exists. Does not check permissions.
-pub fn check_writable(path: &Path) -> Result<(), InputError> {
+pub(crate) fn check_writable(path: &Path) -> Result<(), InputError> {
     let output_error = |source: io::Error| InputError::Output { path: path.to_owned(), source };
     if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("npz")) {
         let hint = "a single vector is saved as .npy, not .npz";
@@ -30,7 +30,7 @@ pub fn check_writable(path: &Path) -> Result<(), InputError> {
 
 /// Writes `x` as a NumPy array for `.npy`, as a table of nodes or unknowns for `.csv`, and
 /// otherwise as a Matrix Market array.
-pub fn write_solution(path: &Path, report: &Report, x: &[f64]) -> Result<(), InputError> {
+pub(crate) fn write_solution(path: &Path, report: &Report, x: &[f64]) -> Result<(), InputError> {
     let write = |output: &mut dyn Write| {
         let mut buffered = BufWriter::with_capacity(1 << 16, output);
         let extension = path.extension().map(|extension| extension.to_ascii_lowercase());

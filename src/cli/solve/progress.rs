@@ -18,19 +18,19 @@ const REDRAW_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The base-10 logarithms of the initial and the target residual norm.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Decades {
+pub(crate) struct Decades {
     start: f64,
     target: f64,
 }
 
 impl Decades {
-    pub fn new(residual_norm: f64, residual_threshold: f64) -> Self {
+    pub(crate) fn new(residual_norm: f64, residual_threshold: f64) -> Self {
         Self { start: residual_norm.log10(), target: residual_threshold.log10() }
     }
 
     /// Returns how far the residual has fallen from its initial norm toward the target, from 0 to 1
     /// on a logarithmic scale.
-    pub fn fraction(&self, residual_norm: f64) -> f64 {
+    pub(crate) fn fraction(&self, residual_norm: f64) -> f64 {
         if residual_norm.is_nan() {
             return 0.0;
         }
@@ -41,7 +41,7 @@ impl Decades {
 }
 
 /// A progress bar whose position and residual are refreshed at most 20 times per second.
-pub struct ProgressDisplay {
+pub(crate) struct ProgressDisplay {
     bar: ProgressBar,
     decades: Decades,
     convergence: ConvergenceTracker,
@@ -52,7 +52,7 @@ pub struct ProgressDisplay {
 
 impl ProgressDisplay {
     /// Shows the solve's progress bar on standard error, or hides it if that is not a terminal.
-    pub fn start(solver: &mut Solver, clock: &Clock) -> Self {
+    pub(crate) fn start(solver: &mut Solver, clock: &Clock) -> Self {
         let residual_norm = solver.residual_norm();
         let threshold = solver.state().residual_threshold;
         let mut convergence = ConvergenceTracker::new(threshold);
@@ -75,7 +75,7 @@ impl ProgressDisplay {
     }
 
     /// Clears the progress bar from the terminal to make way for the solve's report.
-    pub fn finish(self) {
+    pub(crate) fn finish(self) {
         self.bar.finish_and_clear();
     }
 }
@@ -110,7 +110,7 @@ impl Observer for ProgressDisplay {
     }
 }
 
-pub fn style() -> ProgressStyle {
+pub(crate) fn style() -> ProgressStyle {
     ProgressStyle::with_template("{elapsed:>4} [{bar:24.cyan/dim}] {percent:>3} % {wide_msg}")
         .expect("the template is valid")
         .progress_chars("━╸─")

@@ -21,7 +21,7 @@ use crate::cli::text::{format_count, format_duration, table};
 /// A stopwatch with the time that `weir solve` spent on each phase: reading, analysis, setup and
 /// iteration.
 #[derive(Debug, Clone)]
-pub struct Timing {
+pub(crate) struct Timing {
     clock: Clock,
     started: Moment,
     lap: Moment,
@@ -32,7 +32,7 @@ pub struct Timing {
 }
 
 impl Timing {
-    pub fn start(clock: &Clock) -> Self {
+    pub(crate) fn start(clock: &Clock) -> Self {
         let now = clock.now();
         Self {
             clock: clock.clone(),
@@ -47,7 +47,7 @@ impl Timing {
 
     /// Returns the time since the previous call, or since the stopwatch started if this is the
     /// first.
-    pub fn lap(&mut self) -> Duration {
+    pub(crate) fn lap(&mut self) -> Duration {
         let now = self.clock.now();
         now.since(std::mem::replace(&mut self.lap, now))
     }
@@ -90,7 +90,7 @@ impl BoundReport {
 
 /// The report of one `weir solve` run. Its serialized form is the output of `--json`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Report {
+pub(crate) struct Report {
     matrix: String,
     /// The origin of `b`: `explicit`, `sibling` (a file next to the matrix), `embedded` (in the
     /// matrix file), `injections` or `ones`.
@@ -143,7 +143,7 @@ pub struct Report {
 
 /// The potential of a named network node.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Potential {
+pub(crate) struct Potential {
     pub node: String,
     pub potential: f64,
 }
@@ -151,7 +151,7 @@ pub struct Potential {
 impl Report {
     /// Creates the report of a `weir solve` run with what is known before solving: the input files,
     /// the size and properties of the matrix, and the requested method.
-    pub fn new(
+    pub(crate) fn new(
         matrix: &Path,
         b: &BSource,
         system: &LinearSystem,
@@ -200,7 +200,7 @@ impl Report {
     }
 
     /// Records the outcome of the solve, with the final residual and error bound.
-    pub fn record_run(&mut self, outcome: &RunOutcome, solver: &mut Solver) {
+    pub(crate) fn record_run(&mut self, outcome: &RunOutcome, solver: &mut Solver) {
         let residual_norm = solver.residual_norm();
         let b_norm = solver.state().b_norm;
         self.method = solver.selection().method.as_str();
@@ -225,7 +225,7 @@ impl Report {
     }
 
     /// Refines `x` for a network, and restates the results in terms of its node names.
-    pub fn record_network(&mut self, network: Network, x: &mut [f64]) {
+    pub(crate) fn record_network(&mut self, network: Network, x: &mut [f64]) {
         if self.converged
             && let Some(absolute) = network.refine(x)
         {
@@ -274,14 +274,14 @@ impl Report {
 
     /// Stores in the report the error message and hint for a solution method that was rejected
     /// before it started.
-    pub fn record_rejection(&mut self, error: &Error) {
+    pub(crate) fn record_rejection(&mut self, error: &Error) {
         self.detail = error.to_string();
         self.hint = error.hint().map(str::to_owned);
     }
 
     /// Stops the clock and stores in the report the seconds spent on reading, analysis, setup and
     /// iteration, and in total.
-    pub fn finish(&mut self, mut timing: Timing) {
+    pub(crate) fn finish(&mut self, mut timing: Timing) {
         timing.lap();
         self.seconds = Some(Seconds {
             read: timing.read.as_secs_f64(),
@@ -294,7 +294,7 @@ impl Report {
 
     /// Returns the one-line comment for the header of a solution file: the matrix file, how the
     /// solve ended, the relative residual, the method and the iteration count.
-    pub fn solution_comment(&self) -> String {
+    pub(crate) fn solution_comment(&self) -> String {
         format!(
             "solution of A x = b for {}: {}, relative residual {:.3e}, method {}, iterations: {}",
             self.matrix,
@@ -305,13 +305,13 @@ impl Report {
         )
     }
 
-    pub fn to_json(&self) -> String {
+    pub(crate) fn to_json(&self) -> String {
         serde_json::to_string_pretty(self).expect("a report contains only numbers and strings")
     }
 
     /// Renders the text output of `weir solve`: the system, the method and why it was chosen, and
     /// the result. Has no trailing newline.
-    pub fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         let mut text = String::new();
         let mut line = |label: &str, value: &str| {
             writeln!(text, "{label:<17}{value}").expect("writing to a string cannot fail");

@@ -1,21 +1,21 @@
 //! An RGB image that is filled with rectangles and encoded as PNG.
 
 /// An 8-bit RGB color.
-pub type Color = [u8; 3];
+pub(crate) type Color = [u8; 3];
 
-pub struct Canvas {
+pub(crate) struct Canvas {
     width: usize,
     height: usize,
     pixels: Vec<Color>,
 }
 
 impl Canvas {
-    pub fn new(width: usize, height: usize, color: Color) -> Self {
+    pub(crate) fn new(width: usize, height: usize, color: Color) -> Self {
         Self { width, height, pixels: vec![color; width * height] }
     }
 
     /// Fills a rectangle, clipped to the canvas.
-    pub fn fill(&mut self, x: usize, y: usize, width: usize, height: usize, color: Color) {
+    pub(crate) fn fill(&mut self, x: usize, y: usize, width: usize, height: usize, color: Color) {
         let right = (x + width).min(self.width);
         for row in y..(y + height).min(self.height) {
             if x < right {
@@ -25,7 +25,7 @@ impl Canvas {
     }
 
     /// Encodes the canvas as an 8-bit RGB PNG.
-    pub fn to_png(&self) -> Vec<u8> {
+    pub(crate) fn to_png(&self) -> Vec<u8> {
         let mut bytes = vec![];
         let mut encoder = png::Encoder::new(&mut bytes, self.width as u32, self.height as u32);
         encoder.set_color(png::ColorType::Rgb);

@@ -13,14 +13,14 @@ const MAX_ENTRIES: usize = 700;
 
 /// A scalar in a document. `path` is like `spec.agents[0].name`.
 #[derive(Debug, Clone)]
-pub struct Field {
+pub(crate) struct Field {
     pub path: String,
     pub line: u64,
     pub value: String,
 }
 
 /// Reads the fields of a document, and collects the errors in them.
-pub struct Document {
+pub(crate) struct Document {
     /// Every mapping, list and scalar, in the order of the file.
     entries: Vec<Entry>,
     /// The paths that were asked for, and their ancestors. Any other entry is an error.
@@ -47,7 +47,7 @@ impl Document {
     ///
     /// # Errors
     /// Returns the line and description of a syntax error.
-    pub fn parse(text: &str) -> Result<Self, (u64, String)> {
+    pub(crate) fn parse(text: &str) -> Result<Self, (u64, String)> {
         let options = serde_saphyr::options! { with_snippet: false, strict_booleans: true };
         let root: Node = serde_saphyr::from_str_with_options(text, options).map_err(|error| {
             let line = error.location().map_or(1, |location| location.line());
@@ -96,7 +96,7 @@ impl Document {
     }
 
     /// Returns the scalar at `path`, if there is one.
-    pub fn optional(&mut self, path: &str) -> Option<Field> {
+    pub(crate) fn optional(&mut self, path: &str) -> Option<Field> {
         self.known.extend(ancestors(path).chain([path]).map(str::to_owned));
         let Entry { line, value, .. } = self.entry(path)?;
         let (line, value) = (*line, value.clone().filter(|value| !value.is_empty()));
@@ -107,32 +107,32 @@ impl Document {
         Some(Field { path: path.to_owned(), line, value: value? })
     }
 
-    pub fn contains(&self, path: &str) -> bool {
+    pub(crate) fn contains(&self, path: &str) -> bool {
         self.entry(path).is_some()
     }
 
     /// Records an error if there is nothing at `path`.
-    pub fn require(&mut self, path: &str) {
+    pub(crate) fn require(&mut self, path: &str) {
         if !self.contains(path) {
             self.reject_at(path, "this field is required");
         }
     }
 
     /// Returns the paths of the items of the list at `path`.
-    pub fn items(&mut self, path: &str) -> Vec<String> {
+    pub(crate) fn items(&mut self, path: &str) -> Vec<String> {
         self.known.extend(ancestors(path).chain([path]).map(str::to_owned));
         let paths = (0..).map(|index| format!("{path}[{index}]"));
         paths.take_while(|item| self.entry(item).is_some()).collect()
     }
 
     /// Records an error at the line of `path`, or of its closest ancestor that exists.
-    pub fn reject_at(&mut self, path: &str, reason: impl fmt::Display) {
+    pub(crate) fn reject_at(&mut self, path: &str, reason: impl fmt::Display) {
         let entry = [path].into_iter().chain(ancestors(path)).find_map(|path| self.entry(path));
         self.errors.push((entry.map_or(1, |entry| entry.line), format!("{path}: {reason}")));
     }
 
     /// Parses the value of `field`, and records an error if that fails.
-    pub fn parse_value<T>(
+    pub(crate) fn parse_value<T>(
         &mut self,
         field: &Field,
         parse: impl FnOnce(&str) -> Result<T, String>,
@@ -143,7 +143,7 @@ impl Document {
     }
 
     /// Returns all errors by line, including one for each field that was never asked for.
-    pub fn into_errors(mut self) -> Vec<(u64, String)> {
+    pub(crate) fn into_errors(mut self) -> Vec<(u64, String)> {
         for Entry { path, parent, line, value } in &self.entries {
             let children = |of: &str| {
                 let names = self.known.iter().filter(|it| ancestors(it).next().unwrap_or("") == of);

@@ -2,9 +2,9 @@
 
 /// A field under `spec` that sets a flag of `weir serve`: its path, the flag, the unit that is
 /// appended to its value, and what it controls.
-pub type FlagField = (&'static str, &'static str, &'static str, &'static str);
+pub(crate) type FlagField = (&'static str, &'static str, &'static str, &'static str);
 
-pub const FLAG_FIELDS: [FlagField; 17] = [
+pub(crate) const FLAG_FIELDS: [FlagField; 17] = [
     (
         "streaming.protocol",
         "stream-format",
@@ -39,13 +39,13 @@ pub const FLAG_FIELDS: [FlagField; 17] = [
     (SESSIONS, "user-streams", "", "so that one user can follow them all"),
 ];
 
-pub const TOKENS: &str = "authentication.flow_nexus_integration";
-pub const REQUESTS: &str = "rate_limiting.requests_per_hour";
-pub const SESSIONS: &str = "rate_limiting.concurrent_sessions";
+pub(crate) const TOKENS: &str = "authentication.flow_nexus_integration";
+pub(crate) const REQUESTS: &str = "rate_limiting.requests_per_hour";
+pub(crate) const SESSIONS: &str = "rate_limiting.concurrent_sessions";
 
 /// Fields under `spec` that state how weir always works: the path, the only value that can be
 /// honored, and why.
-pub const FIXED_FIELDS: [(&str, &str, &str); 3] = [
+pub(crate) const FIXED_FIELDS: [(&str, &str, &str); 3] = [
     ("topology", "mesh", "nodes that share a Redis store all connect to each other"),
     ("swarm.cost_propagation", "true", "every node relays updates to the owner of their session"),
     (

@@ -11,7 +11,7 @@ const USER: u32 = 65_532;
 const REDIS_USER: u32 = 999;
 
 /// Returns all objects but the Secrets.
-pub fn manifests(workflow: &Workflow, image: &str) -> Vec<Value> {
+pub(crate) fn manifests(workflow: &Workflow, image: &str) -> Vec<Value> {
     let data = json!({"data": {"workflow.yaml": workflow.text}});
     let mut objects =
         vec![object(workflow, "ConfigMap", "-workflow", data), scrape_config(workflow)];
@@ -25,12 +25,12 @@ pub fn manifests(workflow: &Workflow, image: &str) -> Vec<Value> {
 }
 
 /// Returns the name of the workload of `agent`. Its pods append `-0`, `-1` and so on.
-pub fn workload_name(workflow: &Workflow, agent: &Agent) -> String {
+pub(crate) fn workload_name(workflow: &Workflow, agent: &Agent) -> String {
     format!("{}-{}", workflow.name, agent.name)
 }
 
 /// Returns an object whose name is the workflow's followed by `suffix`, with the fields of `body`.
-pub fn object(workflow: &Workflow, kind: &str, suffix: &str, body: Value) -> Value {
+pub(crate) fn object(workflow: &Workflow, kind: &str, suffix: &str, body: Value) -> Value {
     let version = match kind {
         "Deployment" | "StatefulSet" => "apps/v1",
         "PodDisruptionBudget" => "policy/v1",

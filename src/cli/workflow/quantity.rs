@@ -3,14 +3,14 @@
 use crate::cli::memory::MIN_LIMIT_BYTES;
 
 /// Parses an amount of CPU, and returns the number of threads that can use it.
-pub fn parse_cores(text: &str) -> Result<u16, String> {
+pub(crate) fn parse_cores(text: &str) -> Result<u16, String> {
     let cores = scale(text, &[("m", 1e-3)]).filter(|cores| (0.001..=256.0).contains(cores));
     let expected = "expected at most 256 cores, such as 2, or thousandths of one, such as 500m";
     cores.map(|cores| cores.ceil() as u16).ok_or_else(|| expected.to_owned())
 }
 
 /// Parses an amount of memory, in bytes.
-pub fn parse_memory(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_memory(text: &str) -> Result<u64, String> {
     let binary = [("Ki", 1), ("Mi", 2), ("Gi", 3), ("Ti", 4)];
     let binary = binary.map(|(suffix, power)| (suffix, 1_024f64.powi(power)));
     let units = [binary, [("k", 1e3), ("M", 1e6), ("G", 1e9), ("T", 1e12)]];

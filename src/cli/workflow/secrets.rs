@@ -20,7 +20,7 @@ use crate::cli::keygen::{
 ///
 /// # Errors
 /// Returns a message if a file cannot be written or is invalid.
-pub fn manifests(workflow: &Workflow, directory: &Path) -> Result<Vec<Value>, String> {
+pub(crate) fn manifests(workflow: &Workflow, directory: &Path) -> Result<Vec<Value>, String> {
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)

@@ -20,11 +20,11 @@ const MAX_FILE_BYTES: u64 = 64 << 10;
 const MAX_WORKLOAD_NAME: usize = 52;
 
 /// Flags of `weir serve`, without their dashes, and their values.
-pub type Flags = Vec<(&'static str, String)>;
+pub(crate) type Flags = Vec<(&'static str, String)>;
 
 /// A valid `SolverWorkflow` file.
 #[derive(Default)]
-pub struct Workflow {
+pub(crate) struct Workflow {
     path: PathBuf,
     pub text: String,
     pub name: String,
@@ -44,7 +44,7 @@ pub struct Workflow {
 
 /// A group of identical nodes.
 #[derive(Clone, Default)]
-pub struct Agent {
+pub(crate) struct Agent {
     pub name: String,
     pub owns_sessions: bool,
     pub replicas: usize,
@@ -56,7 +56,7 @@ pub struct Agent {
 
 /// Something that a field needs and a workflow cannot contain, such as an address or a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Requirement {
+pub(crate) enum Requirement {
     Redis,
     Validators,
     Credentials,
@@ -70,7 +70,7 @@ impl Workflow {
     ///
     /// # Errors
     /// Returns a message with one line, `FILE:LINE: FIELD: REASON`, for each error.
-    pub fn read(path: &Path, serve: &Command) -> Result<Self, String> {
+    pub(crate) fn read(path: &Path, serve: &Command) -> Result<Self, String> {
         let mut text = String::new();
         let read =
             File::open(path).and_then(|it| it.take(MAX_FILE_BYTES).read_to_string(&mut text));
@@ -96,7 +96,7 @@ impl Workflow {
     }
 
     /// Returns the agent called `name`, or else the first that owns sessions.
-    pub fn agent(&self, name: Option<&str>) -> Result<&Agent, String> {
+    pub(crate) fn agent(&self, name: Option<&str>) -> Result<&Agent, String> {
         let is_chosen = |agent: &&Agent| name.map_or(agent.owns_sessions, |it| it == agent.name);
         self.agents.iter().find(is_chosen).ok_or_else(|| {
             let names = Vec::from_iter(self.agents.iter().map(|it| it.name.as_str())).join(", ");
@@ -105,17 +105,17 @@ impl Workflow {
         })
     }
 
-    pub fn flag(&self, name: &str) -> Option<&str> {
+    pub(crate) fn flag(&self, name: &str) -> Option<&str> {
         self.flags.iter().find(|(flag, _)| *flag == name).map(|(_, value)| value.as_str())
     }
 
     /// Returns the number of nodes.
-    pub fn replicas(&self) -> usize {
+    pub(crate) fn replicas(&self) -> usize {
         self.agents.iter().map(|agent| agent.replicas).sum()
     }
 
     /// Describes the field that cannot be honored without `requirement`, if there is one.
-    pub fn describe_unmet(&self, requirement: Requirement) -> Option<String> {
+    pub(crate) fn describe_unmet(&self, requirement: Requirement) -> Option<String> {
         let (_, Field { path, line, .. }) =
             self.requirements.iter().find(|it| it.0 == requirement)?;
         let reason = match requirement {

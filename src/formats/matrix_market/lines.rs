@@ -21,12 +21,12 @@ pub(super) struct LineReader<R> {
 }
 
 impl<R: BufRead> LineReader<R> {
-    pub fn new(input: R) -> Self {
+    pub(crate) fn new(input: R) -> Self {
         Self { input, buffer: Vec::with_capacity(128), line_number: 0, peeked: false }
     }
 
     /// Returns the 1-based number of the last line read.
-    pub fn line_number(&self) -> usize {
+    pub(crate) fn line_number(&self) -> usize {
         self.line_number
     }
 
@@ -61,12 +61,12 @@ impl<R: BufRead> LineReader<R> {
     }
 
     /// Returns the last line read.
-    pub fn line(&self) -> Line<'_> {
+    pub(crate) fn line(&self) -> Line<'_> {
         Line { bytes: &self.buffer, pos: 0, token_start: 0, line_number: self.line_number }
     }
 
     /// Peeks at the first line and returns whether it is a Matrix Market header.
-    pub fn starts_with_banner(&mut self) -> Result<bool, MatrixMarketError> {
+    pub(crate) fn starts_with_banner(&mut self) -> Result<bool, MatrixMarketError> {
         self.peeked = self.advance()?;
         let token = self.line().next_token().to_ascii_lowercase();
         // Some programs write a single `%`, which SciPy also accepts.
@@ -74,17 +74,17 @@ impl<R: BufRead> LineReader<R> {
     }
 
     /// Returns the next line, even if it is blank or a comment.
-    pub fn next_raw(&mut self) -> Result<Option<Line<'_>>, MatrixMarketError> {
+    pub(crate) fn next_raw(&mut self) -> Result<Option<Line<'_>>, MatrixMarketError> {
         Ok(self.advance()?.then(|| self.line()))
     }
 
     /// Returns the next line that is neither blank nor a `%` comment.
-    pub fn next_line(&mut self) -> Result<Option<Line<'_>>, MatrixMarketError> {
+    pub(crate) fn next_line(&mut self) -> Result<Option<Line<'_>>, MatrixMarketError> {
         self.next_uncommented(b"%")
     }
 
     /// Returns the next line that is neither blank nor a `%` or `#` comment.
-    pub fn next_plain_line(&mut self) -> Result<Option<Line<'_>>, MatrixMarketError> {
+    pub(crate) fn next_plain_line(&mut self) -> Result<Option<Line<'_>>, MatrixMarketError> {
         self.next_uncommented(b"%#")
     }
 
@@ -107,7 +107,7 @@ impl<R: BufRead> LineReader<R> {
     /// # Errors
     /// Returns [`MatrixMarketError::Io`] if reading fails. `block` then contains the complete lines
     /// read so far.
-    pub fn next_block(
+    pub(crate) fn next_block(
         &mut self,
         block: &mut Vec<u8>,
         bytes: usize,
@@ -132,16 +132,20 @@ impl<R: BufRead> LineReader<R> {
     }
 
     /// Advances the line number past the lines in `block`.
-    pub fn count_block(&mut self, block: &[u8]) {
+    pub(crate) fn count_block(&mut self, block: &[u8]) {
         let unterminated = block.last().is_some_and(|&byte| byte != b'\n');
         self.line_number += memchr::memchr_iter(b'\n', block).count() + usize::from(unterminated);
     }
 
-    pub fn unsupported(&self, feature: &'static str, hint: &'static str) -> MatrixMarketError {
+    pub(crate) fn unsupported(
+        &self,
+        feature: &'static str,
+        hint: &'static str,
+    ) -> MatrixMarketError {
         MatrixMarketError::Unsupported { line: self.line_number, feature, hint }
     }
 
-    pub fn truncated(
+    pub(crate) fn truncated(
         &self,
         quantity: &'static str,
         expected: usize,
@@ -150,12 +154,16 @@ impl<R: BufRead> LineReader<R> {
         MatrixMarketError::Truncated { line: self.line_number, quantity, expected, found }
     }
 
-    pub fn trailing_data(&self, quantity: &'static str, expected: usize) -> MatrixMarketError {
+    pub(crate) fn trailing_data(
+        &self,
+        quantity: &'static str,
+        expected: usize,
+    ) -> MatrixMarketError {
         MatrixMarketError::TrailingData { line: self.line_number, quantity, expected }
     }
 
     /// Builds a syntax error for something that is missing at the end of the input.
-    pub fn eof_error(&self, expected: String, found: &str) -> MatrixMarketError {
+    pub(crate) fn eof_error(&self, expected: String, found: &str) -> MatrixMarketError {
         let line = self.line_number.max(1);
         MatrixMarketError::Syntax { line, column: 1, expected, found: found.to_owned() }
     }
@@ -170,13 +178,13 @@ pub(super) struct ChunkLines<'a> {
 impl<'a> ChunkLines<'a> {
     /// Creates a reader for `text`, which starts at a line boundary after `lines_before` lines of
     /// input.
-    pub fn new(text: &'a [u8], lines_before: usize) -> Self {
+    pub(crate) fn new(text: &'a [u8], lines_before: usize) -> Self {
         Self { rest: text, line_number: lines_before }
     }
 
     /// Returns the next line that is neither blank nor a `%` comment.
     #[inline]
-    pub fn next_line(&mut self) -> Result<Option<Line<'a>>, MatrixMarketError> {
+    pub(crate) fn next_line(&mut self) -> Result<Option<Line<'a>>, MatrixMarketError> {
         while !self.rest.is_empty() {
             let end = memchr::memchr(b'\n', self.rest).map_or(self.rest.len(), |pos| pos + 1);
             let (raw_line, rest) = self.rest.split_at(end);
@@ -219,25 +227,25 @@ pub(super) struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
-    pub fn line_number(&self) -> usize {
+    pub(crate) fn line_number(&self) -> usize {
         self.line_number
     }
 
     /// Iterates over all tokens before any comment, regardless of the cursor position.
-    pub fn tokens(&self) -> impl Iterator<Item = &'a [u8]> {
+    pub(crate) fn tokens(&self) -> impl Iterator<Item = &'a [u8]> {
         let tokens = self.bytes.split(u8::is_ascii_whitespace).filter(|token| !token.is_empty());
         tokens.take_while(|token| token[0] != b'%')
     }
 
     /// Returns a cursor over the fixed-width field of `width` bytes at offset `start`.
-    pub fn columns(&self, start: usize, width: usize) -> Self {
+    pub(crate) fn columns(&self, start: usize, width: usize) -> Self {
         let end = start.saturating_add(width).min(self.bytes.len());
         let pos = start.min(end);
         Line { bytes: &self.bytes[..end], pos, token_start: pos, line_number: self.line_number }
     }
 
     /// Returns a cursor whose last token is the whole line, for use in error messages.
-    pub fn whole_line(&self) -> Self {
+    pub(crate) fn whole_line(&self) -> Self {
         Line {
             bytes: self.bytes,
             pos: self.bytes.len(),
@@ -248,7 +256,7 @@ impl<'a> Line<'a> {
 
     /// Returns the next token, or an empty slice at the end of the line.
     #[inline]
-    pub fn next_token(&mut self) -> &'a [u8] {
+    pub(crate) fn next_token(&mut self) -> &'a [u8] {
         let bytes = self.bytes;
         let mut pos = self.pos;
         while pos < bytes.len() && bytes[pos].is_ascii_whitespace() {
@@ -263,7 +271,7 @@ impl<'a> Line<'a> {
     }
 
     /// Matches the next token against `choices`, ignoring case, and returns the index of the match.
-    pub fn keyword(&mut self, choices: &[&str]) -> Result<usize, MatrixMarketError> {
+    pub(crate) fn keyword(&mut self, choices: &[&str]) -> Result<usize, MatrixMarketError> {
         let keyword = self.next_token();
         let chosen = choices.iter().position(|name| keyword.eq_ignore_ascii_case(name.as_bytes()));
         chosen.ok_or_else(|| {
@@ -273,7 +281,11 @@ impl<'a> Line<'a> {
     }
 
     /// Parses the next token as a count of at most `limit`.
-    pub fn size(&mut self, label: &'static str, limit: usize) -> Result<usize, MatrixMarketError> {
+    pub(crate) fn size(
+        &mut self,
+        label: &'static str,
+        limit: usize,
+    ) -> Result<usize, MatrixMarketError> {
         let token = self.next_token();
         let Some(size) = parse_unsigned(token) else {
             return Err(self.syntax_error(format!("the number of {label} (digits only)")));
@@ -286,7 +298,7 @@ impl<'a> Line<'a> {
 
     /// Parses the next token as a 1-based index of at most `bound`, and returns it 0-based.
     #[inline]
-    pub fn index(&mut self, label: &str, bound: usize) -> Result<u32, MatrixMarketError> {
+    pub(crate) fn index(&mut self, label: &str, bound: usize) -> Result<u32, MatrixMarketError> {
         let token = self.next_token();
         match parse_unsigned(token) {
             Some(index) if index >= 1 && index <= bound as u64 => Ok((index - 1) as u32),
@@ -300,7 +312,7 @@ impl<'a> Line<'a> {
     }
 
     #[inline]
-    pub fn real(&mut self) -> Result<f64, MatrixMarketError> {
+    pub(crate) fn real(&mut self) -> Result<f64, MatrixMarketError> {
         let token = self.next_token();
         let value = std::str::from_utf8(token).ok().and_then(|text| text.parse::<f64>().ok());
         match value.or_else(|| parse_fortran_real(token)) {
@@ -311,7 +323,7 @@ impl<'a> Line<'a> {
     }
 
     /// Parses the next token as an integer that `f64` represents exactly.
-    pub fn integer(&mut self) -> Result<f64, MatrixMarketError> {
+    pub(crate) fn integer(&mut self) -> Result<f64, MatrixMarketError> {
         const MAX_EXACT_INTEGER: u64 = 1 << 53;
         let token = self.next_token();
         let value = std::str::from_utf8(token).ok().and_then(|text| text.parse::<i64>().ok());
@@ -327,7 +339,7 @@ impl<'a> Line<'a> {
 
     /// Checks that the rest of the line is empty or a comment.
     #[inline]
-    pub fn expect_end(&mut self) -> Result<(), MatrixMarketError> {
+    pub(crate) fn expect_end(&mut self) -> Result<(), MatrixMarketError> {
         match self.next_token() {
             [] | [b'%', ..] => Ok(()),
             _ => Err(self.syntax_error(
@@ -337,7 +349,7 @@ impl<'a> Line<'a> {
     }
 
     /// Returns whether the line ended where a token was expected.
-    pub fn is_token_missing(&self) -> bool {
+    pub(crate) fn is_token_missing(&self) -> bool {
         self.token_start == self.pos
     }
 
@@ -355,7 +367,7 @@ impl<'a> Line<'a> {
     }
 
     /// Builds a syntax error that reports the token just read, and `expected` in its place.
-    pub fn syntax_error(&self, expected: String) -> MatrixMarketError {
+    pub(crate) fn syntax_error(&self, expected: String) -> MatrixMarketError {
         let found = self.describe_token();
         MatrixMarketError::Syntax {
             line: self.line_number,
@@ -366,7 +378,7 @@ impl<'a> Line<'a> {
     }
 
     /// Builds a syntax error for a file of unknown format. It may hold secrets, so it is not quoted.
-    pub fn unquoted_error(&self, expected: &str) -> MatrixMarketError {
+    pub(crate) fn unquoted_error(&self, expected: &str) -> MatrixMarketError {
         let (line, column) = (self.line_number, self.token_start + 1);
         MatrixMarketError::Syntax {
             line,
@@ -378,17 +390,30 @@ impl<'a> Line<'a> {
 
     /// Builds an error that reports the token just read as contradicting what the header
     /// `declared`.
-    pub fn header_mismatch(&self, declared: &'static str, hint: &'static str) -> MatrixMarketError {
+    pub(crate) fn header_mismatch(
+        &self,
+        declared: &'static str,
+        hint: &'static str,
+    ) -> MatrixMarketError {
         let (line, found) = (self.line_number, self.describe_token());
         MatrixMarketError::HeaderMismatch { line, declared, found, hint }
     }
 
-    pub fn too_large(&self, quantity: &'static str, found: u64, limit: usize) -> MatrixMarketError {
+    pub(crate) fn too_large(
+        &self,
+        quantity: &'static str,
+        found: u64,
+        limit: usize,
+    ) -> MatrixMarketError {
         let hint = "correct the declared size, or use a smaller matrix";
         MatrixMarketError::TooLarge { line: self.line_number, quantity, found, limit, hint }
     }
 
-    pub fn unsupported(&self, feature: &'static str, hint: &'static str) -> MatrixMarketError {
+    pub(crate) fn unsupported(
+        &self,
+        feature: &'static str,
+        hint: &'static str,
+    ) -> MatrixMarketError {
         MatrixMarketError::Unsupported { line: self.line_number, feature, hint }
     }
 }

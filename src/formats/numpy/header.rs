@@ -8,14 +8,14 @@ const MAX_HEADER_BYTES: usize = 1 << 16;
 
 /// The element type of an array.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Dtype {
+pub(crate) struct Dtype {
     pub kind: DtypeKind,
     pub bytes: usize,
     pub is_big_endian: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DtypeKind {
+pub(crate) enum DtypeKind {
     Float,
     Signed,
     Unsigned,
@@ -27,7 +27,7 @@ pub enum DtypeKind {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Header {
+pub(crate) struct Header {
     pub dtype: Dtype,
     pub fortran_order: bool,
     pub shape: Vec<usize>,
@@ -38,7 +38,7 @@ pub struct Header {
 impl Header {
     /// Parses the `.npy` header at the start of `file`, which gives the array's element type, shape
     /// and storage order. `name` identifies the array in errors.
-    pub fn read(name: &str, file: &[u8]) -> Result<Self, NumpyError> {
+    pub(crate) fn read(name: &str, file: &[u8]) -> Result<Self, NumpyError> {
         let malformed = |message: &str| NumpyError::Malformed {
             array: name.to_owned(),
             message: message.to_owned(),

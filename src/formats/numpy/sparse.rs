@@ -10,7 +10,7 @@ const HINT: &str = "save the matrix with `scipy.sparse.save_npz`";
 
 /// Reads the sparse matrix that SciPy saved in the `.npz` `archive`, in whichever storage format it
 /// declares.
-pub fn read(archive: &Archive<'_>, limits: ReadLimits) -> Result<RawMatrix, NumpyError> {
+pub(crate) fn read(archive: &Archive<'_>, limits: ReadLimits) -> Result<RawMatrix, NumpyError> {
     let format = required(archive, "format")?.into_text()?;
     let shape = required(archive, "shape")?;
     let &[rows, cols] = &to_indices(shape)?[..] else {

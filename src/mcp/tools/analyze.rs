@@ -20,7 +20,7 @@ use crate::output::Output;
 use crate::schema;
 use crate::tool::{Call, Effect, Outcome, Tool, invalid_arguments, request_body};
 
-pub const TOOL: Tool = Tool {
+pub(crate) const TOOL: Tool = Tool {
     name: "analyze_matrix",
     title: "Analyze a matrix",
     description: "Reports the symmetry, diagonal dominance, definiteness, connected components and \

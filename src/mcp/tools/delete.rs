@@ -9,7 +9,7 @@ use crate::output::Output;
 use crate::schema;
 use crate::tool::{Call, Effect, Outcome, Tool};
 
-pub const TOOL: Tool = Tool {
+pub(crate) const TOOL: Tool = Tool {
     name: "delete_session",
     title: "Delete a session",
     description: "Deletes a session and its system for all of its clients. This cannot be undone.",

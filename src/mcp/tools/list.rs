@@ -18,7 +18,7 @@ use crate::tool::{Call, Effect, Outcome, Tool, invalid_arguments};
 
 const PAGE_SIZE: usize = 40;
 
-pub const TOOL: Tool = Tool {
+pub(crate) const TOOL: Tool = Tool {
     name: "list_sessions",
     title: "List sessions",
     description: "Lists the systems on the server, ordered by name.",
@@ -57,7 +57,10 @@ struct Row {
     system_version: Option<SystemVersion>,
 }
 
-pub async fn list_page(access: &Access, after: Option<&str>) -> Result<SessionPage, HttpProblem> {
+pub(crate) async fn list_page(
+    access: &Access,
+    after: Option<&str>,
+) -> Result<SessionPage, HttpProblem> {
     let invalid = || invalid_arguments("expected the cursor that the previous page returned");
     let after = after.map(|text| parse_position(text).ok_or_else(invalid)).transpose()?;
     Ok(access.node.list_page(after, PAGE_SIZE).await?)

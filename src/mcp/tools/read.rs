@@ -14,7 +14,7 @@ use crate::selection::{MAX_ENTRIES, MAX_OUTPUTS, Selection};
 use crate::summary::Summary;
 use crate::tool::{Call, Effect, Outcome, Tool, session_name};
 
-pub const TOOL: Tool = Tool {
+pub(crate) const TOOL: Tool = Tool {
     name: "read_entries",
     title: "Read entries and flows",
     description: "Returns entries of a session's current solution x, and flows of edges or other \

@@ -17,7 +17,7 @@ use crate::tool::{Call, Effect, Outcome, Tool, invalid_arguments, request_body, 
 
 const MAX_LARGEST: u32 = 50;
 
-pub const TOOL: Tool = Tool {
+pub(crate) const TOOL: Tool = Tool {
     name: "sensitivities",
     title: "Find what an output depends on",
     description: "Returns the largest derivatives of an edge's flow or an output with respect to \

@@ -40,7 +40,7 @@ const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(30);
 const ALREADY_UPDATED: &str = "the session already existed and has been updated, so x does NOT \
     solve the given system; use another `session_id` for that";
 
-pub const TOOL: Tool = Tool {
+pub(crate) const TOOL: Tool = Tool {
     name: "sublinear_solver_stream",
     title: "Solve a linear system",
     description: "Solves the sparse linear system A x = b, and returns entries of x with their \

@@ -28,7 +28,7 @@ use crate::tool::{Call, Effect, Outcome, Tool, request_object, session_name};
 const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_VIOLATIONS: usize = 5;
 
-pub const TOOL: Tool = Tool {
+pub(crate) const TOOL: Tool = Tool {
     name: "update_session",
     title: "Change a system",
     description: "Changes entries of b or A, edges or nodes in a live session, atomically, and \

@@ -16,7 +16,7 @@ use crate::output::Output;
 use crate::schema;
 use crate::tool::{Call, Effect, Outcome, Tool, request_body};
 
-pub const TOOL: Tool = Tool {
+pub(crate) const TOOL: Tool = Tool {
     name: "solver_verification",
     title: "Verify a solution",
     description: "Verifies the solution of a session with random probes, each of which recomputes \

@@ -24,7 +24,7 @@ const MAX_VALUES: usize = 30;
 const MAX_ISLANDS: usize = 2;
 const MAX_ISLAND_UNKNOWNS: usize = 5;
 
-pub const TOOL: Tool = Tool {
+pub(crate) const TOOL: Tool = Tool {
     name: "what_if",
     title: "Evaluate changes",
     description: "Evaluates changes without applying them, and returns the 10 worst cases. DC \

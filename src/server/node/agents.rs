@@ -56,7 +56,7 @@ pub enum AgentError {
 }
 
 impl Agents {
-    pub fn new(static_roster: Option<Arc<Roster>>) -> Self {
+    pub(crate) fn new(static_roster: Option<Arc<Roster>>) -> Self {
         Self { static_roster, ..Self::default() }
     }
 

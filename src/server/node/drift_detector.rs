@@ -14,7 +14,7 @@ use weir_session::messages::{ClearResiduals, DriftDetected, GetResiduals, Observ
 /// norm, or a gap between the solver's running residual and the true `b − A x`. It uses at most 24
 /// KB per session.
 #[derive(Default)]
-pub struct DriftDetector {
+pub(crate) struct DriftDetector {
     sessions: BTreeMap<SessionId, ObservedSession>,
 }
 

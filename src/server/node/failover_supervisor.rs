@@ -23,11 +23,11 @@ const MAX_CONCURRENT_TAKEOVERS: usize = 16;
 
 /// A callback that makes this node the owner of a session whose node has failed, by restoring the
 /// session from the shared store. Returns whether the session has an owner now.
-pub type TakeOverFn = Box<dyn Fn(SessionId) -> LocalBoxFuture<'static, bool> + Send>;
+pub(crate) type TakeOverFn = Box<dyn Fn(SessionId) -> LocalBoxFuture<'static, bool> + Send>;
 
 /// The actor that periodically scans the shared store for sessions whose node has failed, and
 /// restores some of them on this node if it has spare capacity.
-pub struct FailoverSupervisor {
+pub(crate) struct FailoverSupervisor {
     pub clock: Clock,
     /// Delay between scans of the shared store for sessions whose node has failed.
     pub interval: Duration,

@@ -24,7 +24,7 @@ const MAX_REVOKED: usize = 1_000;
 /// Access to the lease. The store actor shares it with the [`LeaseRenewer`], because a takeover
 /// needs a renewal of its own. The lock is held only for calls to the [`LeaseStore`].
 #[derive(Clone)]
-pub struct Lease {
+pub(crate) struct Lease {
     duration: Duration,
     environment: Environment,
     health: Arc<StoreHealth>,
@@ -40,7 +40,7 @@ struct Connection {
 
 impl Lease {
     /// Attempts the first renewal, so that the node knows its peers from the start.
-    pub fn acquire(
+    pub(crate) fn acquire(
         store: Box<dyn LeaseStore>,
         duration: Duration,
         environment: Environment,
@@ -54,7 +54,7 @@ impl Lease {
     }
 
     /// Renews the lease and rereads the peers. Returns whether that succeeded.
-    pub fn renew(&self) -> bool {
+    pub(crate) fn renew(&self) -> bool {
         let Environment { clock, recorder, .. } = &self.environment;
         let connection = &mut *self.connection();
         let Some(store) = &mut connection.store else { return false };
@@ -88,7 +88,7 @@ impl Lease {
     }
 
     /// Ends the lease for good, so that other nodes can take over without waiting for its expiry.
-    pub fn release(&self) {
+    pub(crate) fn release(&self) {
         let own = self.health.membership().and_then(|membership| membership.own.contact());
         if let Some((mut store, Contact { address, key })) = self.connection().store.take().zip(own)
         {
@@ -105,7 +105,7 @@ impl Lease {
 }
 
 /// The actor that renews the lease three times per lease period.
-pub struct LeaseRenewer {
+pub(crate) struct LeaseRenewer {
     lease: Lease,
     store: WeakRecipient<CheckStore>,
     /// Peers whose leases this node has recently revoked. None is revoked twice: a peer that
@@ -114,7 +114,7 @@ pub struct LeaseRenewer {
 }
 
 impl LeaseRenewer {
-    pub fn new(lease: Lease, store: WeakRecipient<CheckStore>) -> Self {
+    pub(crate) fn new(lease: Lease, store: WeakRecipient<CheckStore>) -> Self {
         Self { lease, store, revoked: VecDeque::new() }
     }
 

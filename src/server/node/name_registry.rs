@@ -28,14 +28,14 @@ const MAX_RELEASED: usize = 1_000;
 /// may have lost them, and at least once per `interval`.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub struct MaintainNames {
+pub(crate) struct MaintainNames {
     pub names: Weak<Names>,
     pub interval: Duration,
 }
 
 /// A node's view of the session names.
 #[derive(Debug)]
-pub struct Names {
+pub(crate) struct Names {
     /// All names, or a cache of them if there is a `shared` store.
     pub(crate) table: Mutex<NameTable>,
     /// The names of the sessions that this node owns, including evicted ones.
@@ -49,14 +49,14 @@ pub struct Names {
 
 /// The name of one of this node's sessions.
 #[derive(Debug, Clone)]
-pub struct OwnedName {
+pub(crate) struct OwnedName {
     pub key: NameKey,
     pub binding: Binding,
     pub state: NameState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NameState {
+pub(crate) enum NameState {
     /// The session is being created, and has not got its name yet.
     New,
     /// The store was not asked since the session was taken over, or has bound the name to another one.
@@ -65,7 +65,7 @@ pub enum NameState {
 }
 
 impl Names {
-    pub fn new(resident: SessionIndex, shared: Option<Recipient<SyncName>>) -> Self {
+    pub(crate) fn new(resident: SessionIndex, shared: Option<Recipient<SyncName>>) -> Self {
         Self {
             table: Mutex::default(),
             owned: Mutex::default(),
@@ -77,7 +77,7 @@ impl Names {
     }
 
     /// Applies `change`, if any, and returns the name's binding afterward.
-    pub async fn apply(
+    pub(crate) async fn apply(
         &self,
         key: &NameKey,
         change: Option<NameChange>,
@@ -92,7 +92,12 @@ impl Names {
     }
 
     /// Records the `binding` that the shared store has after `change`.
-    pub fn observe(&self, key: &NameKey, change: Option<NameChange>, binding: Option<Binding>) {
+    pub(crate) fn observe(
+        &self,
+        key: &NameKey,
+        change: Option<NameChange>,
+        binding: Option<Binding>,
+    ) {
         self.update_state(key, change, binding);
         let Some(binding) = binding else { return };
         let cache = &mut lock(&self.table).0;
@@ -121,13 +126,13 @@ impl Names {
     }
 
     /// Returns a name's binding as this node last saw it.
-    pub fn cached(&self, key: &NameKey) -> Option<Binding> {
+    pub(crate) fn cached(&self, key: &NameKey) -> Option<Binding> {
         lock(&self.table).0.get(key).copied()
     }
 
     /// Records that this node owns `session`, unless it is known to. Returns the session's name, if it
     /// needs one.
-    pub fn adopt(
+    pub(crate) fn adopt(
         &self,
         session: SessionId,
         tenant: &Tenant,
@@ -143,38 +148,38 @@ impl Names {
     }
 
     /// Returns the name of `session`, if it is one of this node's named or persistent sessions.
-    pub fn owned(&self, session: SessionId) -> Option<OwnedName> {
+    pub(crate) fn owned(&self, session: SessionId) -> Option<OwnedName> {
         lock(&self.owned).get(&session).cloned()
     }
 
-    pub fn is_owned(&self, session: SessionId) -> bool {
+    pub(crate) fn is_owned(&self, session: SessionId) -> bool {
         lock(&self.owned).contains_key(&session)
     }
 
     /// Returns whether `session` is one of this node's persistent sessions.
-    pub fn is_persistent(&self, session: SessionId) -> bool {
+    pub(crate) fn is_persistent(&self, session: SessionId) -> bool {
         self.owned(session).is_some_and(|name| name.binding.is_persistent)
     }
 
     /// Returns whether `session` is being created on this node.
-    pub fn is_new(&self, session: SessionId) -> bool {
+    pub(crate) fn is_new(&self, session: SessionId) -> bool {
         self.owned(session).is_some_and(|name| name.state == NameState::New)
     }
 
     /// Returns the binding of `session` if it is this node's, and had `name` when the store was last
     /// asked.
-    pub fn confirmed(&self, session: SessionId, name: SessionName) -> Option<Binding> {
+    pub(crate) fn confirmed(&self, session: SessionId, name: SessionName) -> Option<Binding> {
         let owned = self.owned(session)?;
         (owned.state == NameState::Bound && owned.key.name == name).then_some(owned.binding)
     }
 
-    pub fn unconfirmed(&self) -> Vec<OwnedName> {
+    pub(crate) fn unconfirmed(&self) -> Vec<OwnedName> {
         let owned = lock(&self.owned);
         owned.values().filter(|name| name.state == NameState::Unconfirmed).cloned().collect()
     }
 
     /// Gives one of this node's sessions another name, which has yet to be bound.
-    pub fn rename(&self, session: SessionId, name: SessionName) -> Option<OwnedName> {
+    pub(crate) fn rename(&self, session: SessionId, name: SessionName) -> Option<OwnedName> {
         let mut owned = lock(&self.owned);
         let renamed = owned.get_mut(&session)?;
         renamed.key.name = name;
@@ -184,7 +189,7 @@ impl Names {
 
     /// Returns the changes that repeat the recent releases, and bind the names of this node's sessions
     /// again.
-    pub fn to_changes(&self) -> Vec<(NameKey, Option<NameChange>)> {
+    pub(crate) fn to_changes(&self) -> Vec<(NameKey, Option<NameChange>)> {
         let released = lock(&self.released).clone().into_iter();
         let releases = released.map(|(key, session)| (key, Some(NameChange::Release(session))));
         let owned = lock(&self.owned);
@@ -195,34 +200,34 @@ impl Names {
     }
 
     /// Records that the names were bound again after so many `resets` of the store.
-    pub fn record_verification(&self, resets: u64) {
+    pub(crate) fn record_verification(&self, resets: u64) {
         self.verified_resets.store(resets, Ordering::SeqCst);
     }
 
-    pub fn is_verified_after(&self, resets: u64) -> bool {
+    pub(crate) fn is_verified_after(&self, resets: u64) -> bool {
         self.verified_resets.load(Ordering::SeqCst) == resets
     }
 
     /// Records that `session` has left this node. Its name stays bound.
-    pub fn disown(&self, session: SessionId) {
+    pub(crate) fn disown(&self, session: SessionId) {
         lock(&self.owned).remove(&session);
     }
 
     /// Frees the name of a session that the store lacks, but only once, because an owner that is cut
     /// off may return with it.
-    pub fn release_lost(&self, session: SessionId) {
+    pub(crate) fn release_lost(&self, session: SessionId) {
         self.release(session);
         self.forget_release(session);
     }
 
     /// Stops repeating the release of a session's name.
-    pub fn forget_release(&self, session: SessionId) {
+    pub(crate) fn forget_release(&self, session: SessionId) {
         lock(&self.released).retain(|(_, released)| *released != session);
     }
 
     /// Frees the name of a session that this node has removed. A shared store is updated in the
     /// background. If that fails, the next client that creates or deletes the name frees it.
-    pub fn release(&self, session: SessionId) {
+    pub(crate) fn release(&self, session: SessionId) {
         // An ended session is retained for some time after its records are deleted.
         if self.resident.get(session).is_some() {
             return;

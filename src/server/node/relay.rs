@@ -49,7 +49,7 @@ use crate::messages::{RefreshPeers, RevokeLease};
 use crate::{Node, Placement, StoreHandle};
 
 /// A cluster node's connections, route cache and other state for reaching its peers.
-pub struct Relay {
+pub(crate) struct Relay {
     link_context: Arc<LinkContext>,
     peers: Arc<Peers>,
     spawner: Spawner,
@@ -193,13 +193,13 @@ impl Relay {
 
     /// Ends this node's client streams. Resolves when all have received their end frames or the
     /// drain timeout expires.
-    pub async fn drain(&self) {
+    pub(crate) async fn drain(&self) {
         self.clock().timeout(self.config.drain_timeout, self.draining.start_and_wait()).await;
     }
 
     /// Waits up to one lease period for peers' open calls to finish, so that no outcome is left
     /// unknown.
-    pub async fn close_links(&self) {
+    pub(crate) async fn close_links(&self) {
         self.clock().timeout(self.link_context.lease, self.closing.start_and_wait()).await;
     }
 
@@ -229,7 +229,7 @@ impl Relay {
     }
 
     /// Renews this node's lease and rereads the peer list, to discover nodes that have just joined.
-    pub async fn refresh_peers(&self) {
+    pub(crate) async fn refresh_peers(&self) {
         let refreshed = self.renewer.send(RefreshPeers { since: self.clock().now() });
         // If the store does not respond, continue with the last known peers.
         self.clock().timeout(self.link_context.lease / 3, refreshed).await;

@@ -52,10 +52,10 @@ use crate::messages::{
 use crate::name_registry::Names;
 
 /// A factory that starts a session actor and returns its handle.
-pub type StartSession = Box<dyn Fn(SessionSeed) -> SessionHandle + Send>;
+pub(crate) type StartSession = Box<dyn Fn(SessionSeed) -> SessionHandle + Send>;
 
 /// The actor that tracks a node's sessions and enforces its session and memory limits.
-pub struct SessionDirectory {
+pub(crate) struct SessionDirectory {
     environment: Environment,
     capacity: Capacity,
     quotas: SharedQuotas,
@@ -142,7 +142,7 @@ impl Entry {
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 impl SessionDirectory {
-    pub fn new(
+    pub(crate) fn new(
         environment: Environment,
         config: &NodeConfig,
         start_session: StartSession,

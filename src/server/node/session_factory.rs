@@ -34,7 +34,7 @@ pub(crate) struct SessionThread {
 }
 
 impl SessionThread {
-    pub fn start(executor: Executor, inline: WorkerId) -> Self {
+    pub(crate) fn start(executor: Executor, inline: WorkerId) -> Self {
         let id = Arc::new(OnceLock::new());
         let own_id = Arc::clone(&id);
         let detector = executor.start(move |_| {
@@ -62,7 +62,7 @@ pub(crate) struct SessionFactory {
 
 impl SessionFactory {
     /// Returns the function with which the directory starts sessions.
-    pub fn into_fn(self) -> impl Fn(SessionSeed) -> SessionHandle + Send {
+    pub(crate) fn into_fn(self) -> impl Fn(SessionSeed) -> SessionHandle + Send {
         let opened = std::cell::RefCell::new(vec![0; self.threads.len()]);
         move |seed| {
             let thread = place_session(&mut opened.borrow_mut(), self.client_thread(&seed));

@@ -48,7 +48,7 @@ const MAX_TOMBSTONES: usize = 1_000;
 
 /// The actor that writes sessions' checkpoints and updates to the store in group commits,
 /// and acknowledges them. It has exclusive access to the node's storage.
-pub struct SessionStore {
+pub(crate) struct SessionStore {
     storage: Box<dyn Storage>,
     durability: Durability,
     environment: Environment,
@@ -107,7 +107,7 @@ pub struct SessionStore {
 struct Commit;
 
 impl SessionStore {
-    pub fn new(
+    pub(crate) fn new(
         storage: Box<dyn Storage>,
         durability: Durability,
         environment: Environment,

@@ -16,12 +16,12 @@ pub struct Slot {
 }
 
 impl<K: Ord> Slots<K> {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Mutex::default())
     }
 
     /// Takes a slot, unless `key` already has `limit`.
-    pub fn take(&self, key: K, limit: u64) -> Option<Slot> {
+    pub(crate) fn take(&self, key: K, limit: u64) -> Option<Slot> {
         let mut counts = lock(&self.0);
         counts.retain(|_, count| count.strong_count() > 0);
         let count = counts.get(&key).and_then(Weak::upgrade).unwrap_or_default();

@@ -24,7 +24,7 @@ use weir_solver::advanced::{Strategy, Work};
 use crate::messages::WorkerReady;
 
 /// The actor that runs quanta (time slices of a solve) and background setups.
-pub struct SolverWorker {
+pub(crate) struct SolverWorker {
     worker: WorkerId,
     lane: Lane,
     /// Number of jobs waiting in the queue that this worker serves, which
@@ -38,7 +38,7 @@ pub struct SolverWorker {
 }
 
 impl SolverWorker {
-    pub fn new(
+    pub(crate) fn new(
         worker: WorkerId,
         (lane, queue_length): (Lane, QueueLength),
         environment: Environment,

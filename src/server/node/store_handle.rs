@@ -42,7 +42,7 @@ pub(crate) struct StoreHandle {
 
 impl StoreHandle {
     /// Starts the store's actor, and for a shared store the actor that renews the node's lease.
-    pub fn start(
+    pub(crate) fn start(
         mut storage: Box<dyn Storage>,
         durability: Durability,
         environment: &Environment,
@@ -86,7 +86,7 @@ impl StoreHandle {
     }
 
     /// Returns a new session's connection to the store.
-    pub fn link(&self) -> StoreLink {
+    pub(crate) fn link(&self) -> StoreLink {
         StoreLink {
             writes: self.writes.clone(),
             queued: self.address.clone().recipient(),
@@ -96,19 +96,19 @@ impl StoreHandle {
         }
     }
 
-    pub fn unreadable(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
+    pub(crate) fn unreadable(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
         lock(&self.unreadable)
     }
 
     /// Returns whether writes must be durable before they are acknowledged.
-    pub fn is_sync(&self) -> bool {
+    pub(crate) fn is_sync(&self) -> bool {
         self.durability == Durability::Sync
     }
 
     /// Returns whether a deletion must be committed before it is acknowledged. This holds for
     /// synchronous durability, so that a restart cannot bring the session back, and for a shared
     /// store, where another node may own the session.
-    pub fn flushes_deletes(&self) -> bool {
+    pub(crate) fn flushes_deletes(&self) -> bool {
         self.is_sync() || self.is_shared
     }
 }

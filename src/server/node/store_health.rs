@@ -20,7 +20,7 @@ const MAX_DEPARTED: usize = 32;
 /// The store's failure state and the cluster membership. The store actor and the lease
 /// write them, and any thread can read them.
 #[derive(Debug, Default)]
-pub struct StoreHealth {
+pub(crate) struct StoreHealth {
     failures: Mutex<Failures>,
     /// The nodes that have recently lost their leases, with the time at which that was noticed.
     departed: Mutex<VecDeque<(Peer, Moment)>>,
@@ -34,7 +34,7 @@ pub struct StoreHealth {
 
 /// The current reasons why the store is not working.
 #[derive(Debug, Default)]
-pub struct Failures {
+pub(crate) struct Failures {
     pub commit: Option<StorageError>,
     pub renewal: Option<StorageError>,
     full: Option<StorageError>,
@@ -59,17 +59,17 @@ pub struct Membership {
 }
 
 impl StoreHealth {
-    pub fn is_failing(&self) -> bool {
+    pub(crate) fn is_failing(&self) -> bool {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner).first().is_some()
     }
 
     /// Returns the error of the last lease renewal, if it failed.
-    pub fn renewal_error(&self) -> Option<StorageError> {
+    pub(crate) fn renewal_error(&self) -> Option<StorageError> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner).renewal.clone()
     }
 
     /// Changes the reasons for a failure, and records an event if the store starts or stops failing.
-    pub fn update(&self, recorder: &Recorder, change: impl FnOnce(&mut Failures)) {
+    pub(crate) fn update(&self, recorder: &Recorder, change: impl FnOnce(&mut Failures)) {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         let was_failing = failures.first().is_some();
         change(&mut failures);
@@ -82,59 +82,59 @@ impl StoreHealth {
         }
     }
 
-    pub fn departed(&self) -> MutexGuard<'_, VecDeque<(Peer, Moment)>> {
+    pub(crate) fn departed(&self) -> MutexGuard<'_, VecDeque<(Peer, Moment)>> {
         self.departed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the number of lease renewals that found that the store may have lost data.
-    pub fn resets(&self) -> u64 {
+    pub(crate) fn resets(&self) -> u64 {
         self.resets.load(Ordering::Relaxed)
     }
 
     /// Returns the cluster membership, or `None` if the storage is not shared.
-    pub fn membership(&self) -> Option<Membership> {
+    pub(crate) fn membership(&self) -> Option<Membership> {
         self.lock().clone()
     }
 
     /// Returns this node's advertised address, if it is in a cluster.
-    pub fn own_address(&self) -> Option<NodeAddress> {
+    pub(crate) fn own_address(&self) -> Option<NodeAddress> {
         self.lock().as_ref().map(|membership| membership.own.address)
     }
 
     /// Returns the first peer that matches `predicate`, if it holds a lease and supports links.
     /// Costs O(nodes).
-    pub fn find_peer(&self, predicate: impl Fn(&Peer) -> bool) -> Option<Contact> {
+    pub(crate) fn find_peer(&self, predicate: impl Fn(&Peer) -> bool) -> Option<Contact> {
         self.lock().as_ref()?.others.iter().find(|peer| predicate(peer))?.contact()
     }
 
     /// Returns the time since this node's lease expired, by the local clock, or `None` if no other
     /// node can have taken over its sessions. See [`LeaseState`].
-    pub fn outdated_for(&self, now: Duration) -> Option<Duration> {
+    pub(crate) fn outdated_for(&self, now: Duration) -> Option<Duration> {
         self.lock().as_ref()?.lease_state.stale_for(now)
     }
 
     /// Returns whether a seeded bug makes this node disregard its lease because it has no peers.
-    pub fn continues_alone(&self, environment: &Environment) -> bool {
+    pub(crate) fn continues_alone(&self, environment: &Environment) -> bool {
         environment.has_seeded_bug(SeededBug::ContinuesAlone) && self.find_peer(|_| true).is_none()
     }
 
     /// Returns whether the store has no room for new sessions, or for writes of `session`.
-    pub fn is_full(&self, session: Option<SessionId>) -> bool {
+    pub(crate) fn is_full(&self, session: Option<SessionId>) -> bool {
         self.is_full.load(Ordering::Relaxed)
             || session.is_some_and(|it| self.oversized().contains(&it))
     }
 
-    pub fn oversized(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
+    pub(crate) fn oversized(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
         self.oversized.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Applies `action` to the state of the lease. Returns `None` before the first renewal.
-    pub fn with_lease<T>(&self, action: impl FnOnce(&mut LeaseState) -> T) -> Option<T> {
+    pub(crate) fn with_lease<T>(&self, action: impl FnOnce(&mut LeaseState) -> T) -> Option<T> {
         self.lock().as_mut().map(|membership| action(&mut membership.lease_state))
     }
 
     /// Records a successful renewal of a lease of the given duration.
-    pub fn record_renewal(
+    pub(crate) fn record_renewal(
         &self,
         recorder: &Recorder,
         renewal: LeaseRenewal,

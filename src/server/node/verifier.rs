@@ -15,13 +15,13 @@ use weir_session::query::RowSample;
 
 /// The actor that verifies a session's solution by having it check random or given rows of
 /// `A x = b`, and all rows if the sample looks suspicious.
-pub struct Verifier {
+pub(crate) struct Verifier {
     rng: ChaCha8Rng,
     environment: Environment,
 }
 
 impl Verifier {
-    pub fn new(environment: &Environment) -> Self {
+    pub(crate) fn new(environment: &Environment) -> Self {
         Self { rng: environment.entropy.stream("verifier"), environment: environment.clone() }
     }
 }

@@ -22,7 +22,7 @@ use crate::messages::WorkerReady;
 /// The actor that queues sessions' time slices and background setups, and hands each to an idle
 /// worker thread. Each lane has its own queue and workers.
 #[derive(Default)]
-pub struct WorkQueue {
+pub(crate) struct WorkQueue {
     brief: FifoLane,
     short: FifoLane,
     heavy: HeavyLane,
@@ -105,7 +105,7 @@ impl HeavyLane {
 
 impl WorkQueue {
     /// Returns a shared counter of the jobs waiting in `lane`.
-    pub fn length(&self, lane: Lane) -> QueueLength {
+    pub(crate) fn length(&self, lane: Lane) -> QueueLength {
         match lane {
             Lane::Inline | Lane::Brief => self.brief.length.clone(),
             Lane::Short => self.short.length.clone(),

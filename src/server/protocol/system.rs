@@ -222,12 +222,17 @@ mod matrix_arrays {
 
     use super::{CsrMatrix, Rows, checked_matrix};
 
-    pub fn serialize<S: Serializer>(matrix: &CsrMatrix, serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(
+        matrix: &CsrMatrix,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
         let rows = Rows::from_matrix(matrix);
         (rows.pointers(), rows.indices(), rows.values()).serialize(serializer)
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<CsrMatrix, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<CsrMatrix, D::Error> {
         let (pointers, indices, values) = Deserialize::deserialize(deserializer)?;
         checked_matrix(pointers, indices, values)
             .ok_or_else(|| de::Error::custom("the arrays are not a valid matrix"))

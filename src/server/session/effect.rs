@@ -151,7 +151,7 @@ pub enum Effect {
 
 /// A session's reply to a batch of updates: whether each was applied and whether they are durable,
 /// or why the whole batch failed.
-pub type UpdateReply = Result<UpdateVerdicts, NodeError>;
+pub(crate) type UpdateReply = Result<UpdateVerdicts, NodeError>;
 
 /// What a session's timer is for: its deadline, a heartbeat, an idle check, the wait for a
 /// subscriber, or a store retry. At most one of each kind is pending.

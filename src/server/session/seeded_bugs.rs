@@ -16,7 +16,7 @@ use crate::query::{ProbeResult, QueryResult, SolutionState};
 
 /// Injects at most one deliberate bug into a session by tampering with its inputs and effects, to
 /// test that the simulator detects it.
-pub struct SeededBugs {
+pub(crate) struct SeededBugs {
     bug: Option<SeededBug>,
     /// Whether the session's solver is currently out on a worker for a time slice.
     is_on_worker: bool,
@@ -27,14 +27,14 @@ pub struct SeededBugs {
 }
 
 impl SeededBugs {
-    pub fn new(environment: &Environment) -> Self {
+    pub(crate) fn new(environment: &Environment) -> Self {
         let bug = SeededBug::ALL.into_iter().find(|bug| environment.has_seeded_bug(*bug));
         Self { bug, is_on_worker: false, delayed: vec![], premature: vec![] }
     }
 
     /// Applies the deliberately injected bug, if any, to an event bound for the session. Returns
     /// the events to deliver instead: `input` may be altered or held back.
-    pub fn filter_input(&mut self, mut input: Input) -> Vec<Input> {
+    pub(crate) fn filter_input(&mut self, mut input: Input) -> Vec<Input> {
         let Some(bug) = self.bug else { return vec![input] };
         match (&mut input, bug) {
             (Input::QuantumDone(result), _) => {
@@ -64,13 +64,13 @@ impl SeededBugs {
     }
 
     /// Takes the next fake store acknowledgement, if any.
-    pub fn pop_premature(&mut self) -> Option<Input> {
+    pub(crate) fn pop_premature(&mut self) -> Option<Input> {
         self.premature.pop()
     }
 
     /// Applies the deliberately injected bug, if any, to the actions that a session requested,
     /// altering or dropping some. Returns those to perform.
-    pub fn filter_effects(&mut self, mut effects: Vec<Effect>) -> Vec<Effect> {
+    pub(crate) fn filter_effects(&mut self, mut effects: Vec<Effect>) -> Vec<Effect> {
         let Some(bug) = self.bug else { return effects };
         effects.retain_mut(|effect| {
             match (effect, bug) {

@@ -40,7 +40,7 @@ use crate::solve::{RecordOptions, SourcedUpdate, UpdateVerdict};
 
 /// Maximum number of edits to `A` or `b` that may wait in one session's queue (about 50 MB).
 /// Further batches are rejected.
-pub const MAX_PENDING_EDITS: usize = 1 << 20;
+pub(crate) const MAX_PENDING_EDITS: usize = 1 << 20;
 
 /// Maximum number of edits to `A` or `b` handed to a worker for one time slice, unless a single
 /// batch is larger.
@@ -55,7 +55,7 @@ const MAX_UNPERSISTED_EDITS: usize = 1 << 20;
 const STORE_WAIT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The pending, in-flight and unacknowledged updates of one session, and their persistence state.
-pub struct UpdateLog {
+pub(crate) struct UpdateLog {
     pending: VecDeque<Batch>,
     pending_edits: usize,
     /// The number of queued edits to `A` or `b` (`pending_edits`), shared so that the worker
@@ -137,7 +137,7 @@ struct PendingWrite {
 impl UpdateLog {
     /// Creates an empty log for queuing, persisting and acknowledging a session's updates. If
     /// `durability` is `None`, nothing is persisted.
-    pub fn new(
+    pub(crate) fn new(
         durability: Option<Durability>,
         store_activity: StoreActivity,
         options: Options,
@@ -174,32 +174,32 @@ impl UpdateLog {
     }
 
     /// Marks the log as belonging to a restored session, which already has a stored checkpoint.
-    pub fn restored(mut self) -> Self {
+    pub(crate) fn restored(mut self) -> Self {
         self.store.has_checkpoint = true;
         self
     }
 
     /// Returns whether no updates are waiting to be dispatched.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.pending.is_empty()
     }
 
     /// Returns a gauge of the pending edits that other threads can read.
-    pub fn pending_edits_gauge(&self) -> QueueLength {
+    pub(crate) fn pending_edits_gauge(&self) -> QueueLength {
         self.pending_edits_gauge.clone()
     }
 
-    pub fn batches_received(&self) -> u64 {
+    pub(crate) fn batches_received(&self) -> u64 {
         self.received
     }
 
-    pub fn batches_dispatched(&self) -> u64 {
+    pub(crate) fn batches_dispatched(&self) -> u64 {
         self.dispatched
     }
 
     /// Queues a batch of updates. If too many edits are pending, or it has a replacement and
     /// another one is pending, rejects the batch and returns `false`.
-    pub fn enqueue(
+    pub(crate) fn enqueue(
         &mut self,
         updates: Vec<SourcedUpdate>,
         reply_to: oneshot::Sender<UpdateReply>,
@@ -227,13 +227,13 @@ impl UpdateLog {
     }
 
     /// Returns whether the next batch to be dispatched has a replacement.
-    pub fn is_replacement_next(&self) -> bool {
+    pub(crate) fn is_replacement_next(&self) -> bool {
         self.pending.front().is_some_and(|batch| batch.has_replacement)
     }
 
     /// Takes the updates for the next quantum: whole batches, up to `MAX_QUANTUM_EDITS`. A batch
     /// with a replacement is taken alone.
-    pub fn dispatch(&mut self) -> Vec<SourcedUpdate> {
+    pub(crate) fn dispatch(&mut self) -> Vec<SourcedUpdate> {
         let mut taken = vec![];
         let (mut edits, is_replacement) = (0, self.is_replacement_next());
         while let Some(batch) = self.pending.front() {
@@ -258,7 +258,7 @@ impl UpdateLog {
 
     /// Returns the part of a quantum's `verdicts` that belongs to batch number `batch`, or `None`
     /// if that quantum did not process it.
-    pub fn batch_verdicts<'v>(
+    pub(crate) fn batch_verdicts<'v>(
         &self,
         batch: u64,
         verdicts: &'v [UpdateVerdict],
@@ -272,7 +272,7 @@ impl UpdateLog {
 
     /// Replies to the in-flight batches with their verdicts, or defers each reply until its batch
     /// is persisted if the durability setting requires that.
-    pub fn on_verdicts(
+    pub(crate) fn on_verdicts(
         &mut self,
         verdicts: Vec<UpdateVerdict>,
         now: Moment,
@@ -318,7 +318,7 @@ impl UpdateLog {
     }
 
     /// Replies with `error` to the sender of every batch of updates that is queued or on a worker.
-    pub fn reject_all(&mut self, error: &NodeError, effects: &mut Vec<Effect>) {
+    pub(crate) fn reject_all(&mut self, error: &NodeError, effects: &mut Vec<Effect>) {
         let pending = self.pending.drain(..).map(|batch| batch.reply_to);
         let undecided = self.in_flight.drain(..).map(|(_, reply_to)| reply_to).chain(pending);
         effects
@@ -328,44 +328,44 @@ impl UpdateLog {
     }
 
     /// Returns the arrival time of the oldest batch that has no verdicts yet.
-    pub fn oldest_arrival(&self) -> Option<Moment> {
+    pub(crate) fn oldest_arrival(&self) -> Option<Moment> {
         let in_flight = self.in_flight.first().map(|_| self.in_flight_since);
         in_flight.or(self.pending.front().map(|batch| batch.received_at))
     }
 
     /// Returns the arrival time of the oldest batch of updates among those last handed to a worker.
-    pub fn in_flight_since(&self) -> Moment {
+    pub(crate) fn in_flight_since(&self) -> Moment {
         self.in_flight_since
     }
 
     /// Returns which records the next quantum must produce for the store: accepted updates, a
     /// checkpoint, or both.
-    pub fn recording(&self) -> RecordOptions {
+    pub(crate) fn recording(&self) -> RecordOptions {
         let StoreState { checkpoint_ticket, wants_checkpoint, .. } = &self.store;
         RecordOptions { updates: checkpoint_ticket.is_some(), checkpoint: *wants_checkpoint }
     }
 
     /// Returns whether a checkpoint of the session has been requested, so that the solver must go
     /// to a worker to take it.
-    pub fn needs_checkpoint(&self) -> bool {
+    pub(crate) fn needs_checkpoint(&self) -> bool {
         self.store.wants_checkpoint
     }
 
     /// Makes the worker copy the system and `x` for the store (a checkpoint) in the solver's next
     /// time slice.
-    pub fn request_checkpoint(&mut self) {
+    pub(crate) fn request_checkpoint(&mut self) {
         self.store.wants_checkpoint = true;
     }
 
     /// Returns whether the store has acknowledged the session's entire state.
-    pub fn is_fully_persisted(&self) -> bool {
+    pub(crate) fn is_fully_persisted(&self) -> bool {
         let StoreState { checkpoint_ticket, acked_ticket, sent_ticket, failures, .. } = &self.store;
         checkpoint_ticket.is_some() && acked_ticket == sent_ticket && *failures == 0
     }
 
     /// Returns whether the session's state is durable, still being written, or not durable because
     /// the store is failing. `None` if the session is not persisted.
-    pub fn durability(&self) -> Option<SessionDurability> {
+    pub(crate) fn durability(&self) -> Option<SessionDurability> {
         self.store.durability?;
         Some(match self.store.failures {
             0 if self.is_fully_persisted() => SessionDurability::Durable,
@@ -377,28 +377,28 @@ impl UpdateLog {
     /// Returns whether the store has, or is about to have, a checkpoint to restore from. Updates
     /// applied since a store failure may be missing from it. A retry in flight counts too, because
     /// its success acknowledges the waiting updates as durable.
-    pub fn is_stored(&self) -> bool {
+    pub(crate) fn is_stored(&self) -> bool {
         self.store.has_checkpoint || self.store.checkpoint_ticket.is_some()
     }
 
     /// Returns whether the store has, or is about to have, a checkpoint and is not failing, so that
     /// a restart would restore the session. Writes may still be in flight.
-    pub fn survives_restart(&self) -> bool {
+    pub(crate) fn survives_restart(&self) -> bool {
         self.is_stored() && self.store.failures == 0
     }
 
     /// Returns the estimated size of the checkpoints in flight, in bytes.
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.store.bytes_in_flight
     }
 
     /// Returns the solver options as the client requested them.
-    pub fn options(&self) -> &Options {
+    pub(crate) fn options(&self) -> &Options {
         &self.store.options
     }
 
     /// Sends a checkpoint to the store, which replaces all earlier records.
-    pub fn persist_checkpoint(
+    pub(crate) fn persist_checkpoint(
         &mut self,
         record: SessionRecord,
         now: Moment,
@@ -425,7 +425,7 @@ impl UpdateLog {
 
     /// Appends accepted updates and moved feed cursors to the stored log. Does nothing after a
     /// failure, until the next checkpoint.
-    pub fn persist_updates(
+    pub(crate) fn persist_updates(
         &mut self,
         updates: Vec<UpdateRecord>,
         cursors: Vec<FeedCursor>,
@@ -459,7 +459,12 @@ impl UpdateLog {
     /// Writes the close marker with the last frame's sequence number, so that subscribers can
     /// resume without a gap after a restore. Does nothing after a store failure, until the next
     /// checkpoint.
-    pub fn persist_close(&mut self, last: FrameSequence, now: Moment, effects: &mut Vec<Effect>) {
+    pub(crate) fn persist_close(
+        &mut self,
+        last: FrameSequence,
+        now: Moment,
+        effects: &mut Vec<Effect>,
+    ) {
         if self.store.checkpoint_ticket.is_some() {
             let ticket = self.store.next_ticket(0, 0, now);
             effects.push(Effect::Persist { ticket, record: StoreWrite::Close(last) });
@@ -468,7 +473,7 @@ impl UpdateLog {
 
     /// Finalizes the log of an ended session. Its stored records are deleted unless it will resume
     /// here or on another node.
-    pub fn close(
+    pub(crate) fn close(
         &mut self,
         reason: EndReason,
         last: FrameSequence,
@@ -489,14 +494,14 @@ impl UpdateLog {
 
     /// Fails the replies that are waiting for another checkpoint, which an ended session will never
     /// write.
-    pub fn fail_stranded(&mut self, now: Moment, effects: &mut Vec<Effect>) {
+    pub(crate) fn fail_stranded(&mut self, now: Moment, effects: &mut Vec<Effect>) {
         if self.store.defers_replies && self.store.checkpoint_ticket.is_none() {
             self.fail_in_doubt(Duration::ZERO, now, effects);
         }
     }
 
     /// Handles the store's result for all writes up to and including `ticket`.
-    pub fn on_persist_done(
+    pub(crate) fn on_persist_done(
         &mut self,
         ticket: u64,
         result: Result<(), StorageError>,
@@ -565,7 +570,7 @@ impl UpdateLog {
 
     /// Counts a store failure. Returns whether it is the first in a row, and the retry delay unless
     /// a retry is already scheduled.
-    pub fn record_failure(&mut self, error: &StorageError) -> (bool, Option<Duration>) {
+    pub(crate) fn record_failure(&mut self, error: &StorageError) -> (bool, Option<Duration>) {
         let store = &mut self.store;
         let is_first_failure = store.failures == 0;
         store.failures = store.failures.saturating_add(1);
@@ -582,7 +587,7 @@ impl UpdateLog {
     }
 
     /// Retries the store after a failure by requesting a checkpoint.
-    pub fn retry_store(&mut self) {
+    pub(crate) fn retry_store(&mut self) {
         self.store.is_retrying = false;
         self.store.wants_checkpoint |= self.store.checkpoint_ticket.is_none();
     }
@@ -590,7 +595,7 @@ impl UpdateLog {
 
 /// What the result of a store write means for the session: nothing new, the store failed or
 /// recovered, it lost the session, or another node took over.
-pub enum StoreEvent {
+pub(crate) enum StoreEvent {
     None,
     /// The store has recovered from a failure and has the entire session again.
     Recovered,

@@ -9,7 +9,7 @@ use weir_solver::Accuracy;
 /// The latest progress frames of a session, and the `x` of a subscriber that has applied every
 /// frame.
 #[derive(Default)]
-pub struct LatestState {
+pub(crate) struct LatestState {
     /// `None` while the frames so far do not determine all of `x`.
     x: Option<Arc<Vec<f64>>>,
     labels: Option<Arc<Vec<String>>>,
@@ -25,7 +25,7 @@ pub struct LatestState {
 impl LatestState {
     /// Applies a published frame. Linear in its entries of `x`, or in n if a queued frame still
     /// shares `x`.
-    pub fn apply(&mut self, frame: &Arc<Frame>) {
+    pub(crate) fn apply(&mut self, frame: &Arc<Frame>) {
         match &frame.body {
             FrameBody::IterationUpdate(update) => {
                 (self.update, self.solution) = (Some(Arc::clone(frame)), None);
@@ -55,7 +55,7 @@ impl LatestState {
     }
 
     /// Returns the published label of each entry of `x`, or nothing.
-    pub fn labels(&self) -> &[String] {
+    pub(crate) fn labels(&self) -> &[String] {
         self.labels.as_ref().map_or(&[], |labels| labels)
     }
 
@@ -80,7 +80,7 @@ impl LatestState {
     /// Returns the frames that give this state to a subscriber that has all frames before `since`.
     /// With `include_x`, a snapshot precedes the iteration update and the signal for its `x`, and
     /// earlier frames are left out.
-    pub fn frames(&self, since: FrameSequence, include_x: bool) -> Vec<Arc<Frame>> {
+    pub(crate) fn frames(&self, since: FrameSequence, include_x: bool) -> Vec<Arc<Frame>> {
         let latest = [&self.update, &self.signal, &self.verification, &self.solution];
         let mut frames: Vec<_> = latest.into_iter().flatten().cloned().collect();
         frames.retain(|frame| frame.sequence >= since);

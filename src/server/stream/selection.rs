@@ -8,7 +8,7 @@ use weir_protocol::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial
 
 /// Returns `frame` as a subscriber receives it, or `None` if it does not. O(k log n) for k selected
 /// entries.
-pub fn select_frame(frame: &Arc<Frame>, follow: &Follow) -> Option<Arc<Frame>> {
+pub(crate) fn select_frame(frame: &Arc<Frame>, follow: &Follow) -> Option<Arc<Frame>> {
     let body = match (&frame.body, follow) {
         (FrameBody::IterationUpdate(update), _) => select_changes(update, follow),
         (FrameBody::Solution(_) | FrameBody::Snapshot(_), _) if !follow.includes_solution() => {
@@ -66,7 +66,7 @@ fn select_entries(solution: &Solution, indices: &[u32]) -> Solution {
 }
 
 /// Replaces the labels in `requested` by their positions among `candidates`.
-pub fn locate<'a>(
+pub(crate) fn locate<'a>(
     requested: &Follow,
     candidates: impl Iterator<Item = (u32, &'a String)>,
 ) -> Follow {
@@ -76,7 +76,7 @@ pub fn locate<'a>(
 }
 
 /// Iterates over the positions and labels that `frame` announces.
-pub fn new_labels(frame: &Frame) -> impl Iterator<Item = (u32, &String)> {
+pub(crate) fn new_labels(frame: &Frame) -> impl Iterator<Item = (u32, &String)> {
     let all = if let FrameBody::Solution(it) = &frame.body { it.labels.as_deref() } else { None };
     let changed = frame.update().into_iter().flat_map(|update| &update.x_partial.labels);
     (0..).zip(all.into_iter().flatten()).chain(changed.map(|(index, label)| (*index, label)))

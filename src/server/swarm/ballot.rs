@@ -14,7 +14,7 @@ use crate::validator_message::{DeclineReason, Proposal, ValidatorReply};
 
 /// Counts the validators' signed votes on one proposed solution, and builds the certificate once a
 /// quorum has confirmed it.
-pub struct Ballot {
+pub(crate) struct Ballot {
     proposal: Arc<Proposal>,
     quorum: usize,
     results: Vec<ValidatorReport>,
@@ -38,7 +38,7 @@ pub struct ValidatorResult {
 }
 
 impl Ballot {
-    pub fn new(
+    pub(crate) fn new(
         proposal: Arc<Proposal>,
         validators: &ValidatorSet,
         environment: &Environment,
@@ -66,7 +66,11 @@ impl Ballot {
     ///
     /// # Panics
     /// Panics if a reply from this validator has already been recorded.
-    pub fn record(&mut self, response: ValidatorResult, validators: &ValidatorSet) -> Option<Vote> {
+    pub(crate) fn record(
+        &mut self,
+        response: ValidatorResult,
+        validators: &ValidatorSet,
+    ) -> Option<Vote> {
         let report = &mut self.results[response.validator];
         assert_eq!(report.outcome, ValidatorOutcome::TimedOut);
         report.replica_fetched = response.replica_fetched;
@@ -101,22 +105,22 @@ impl Ballot {
         Some(vote)
     }
 
-    pub fn statement(&self) -> &Statement {
+    pub(crate) fn statement(&self) -> &Statement {
         &self.proposal.statement
     }
 
-    pub fn is_certified(&self) -> bool {
+    pub(crate) fn is_certified(&self) -> bool {
         self.confirmations.len() >= self.quorum
     }
 
     /// Returns whether every validator has replied or is known to be unreachable.
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.results.iter().all(|result| result.outcome != ValidatorOutcome::TimedOut)
     }
 
     /// Records evidence against validators that contradict the quorum. Does nothing until a quorum
     /// is reached.
-    pub fn report_outvoted(&self, evidence: &Evidence) {
+    pub(crate) fn report_outvoted(&self, evidence: &Evidence) {
         if self.is_certified() {
             self.objections
                 .iter()
@@ -126,7 +130,7 @@ impl Ballot {
 
     /// Returns the current tally. Once a quorum is reached, it includes the certificate and the
     /// certified solution `x`.
-    pub fn outcome(&self) -> Certification {
+    pub(crate) fn outcome(&self) -> Certification {
         let certificate = self.is_certified().then(|| Certificate {
             statement: self.proposal.statement.clone(),
             signatures: self.confirmations.iter().map(|vote| vote.signed.clone()).collect(),

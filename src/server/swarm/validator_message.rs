@@ -82,12 +82,15 @@ mod packed {
 
     use super::Update;
 
-    pub fn serialize<S: Serializer>(updates: &[Update], serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(
+        updates: &[Update],
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
         let edits = Vec::from_iter(updates.iter().map(Update::parts));
         serializer.serialize_bytes(&postcard::to_stdvec(&edits).map_err(ser::Error::custom)?)
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Vec<Update>, D::Error> {
         let bytes = ByteBuf::deserialize(deserializer)?;
@@ -100,12 +103,15 @@ mod packed {
 /// Encodes a replica as CSR arrays and `b`. Decoding validates them like any other input system.
 mod csr_arrays {
     use serde::{Serialize, Serializer};
-    pub use weir_protocol::system::system_arrays::deserialize;
+    pub(crate) use weir_protocol::system::system_arrays::deserialize;
     use weir_solver::advanced::Rows;
 
     use super::Replica;
 
-    pub fn serialize<S: Serializer>(replica: &Replica, serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(
+        replica: &Replica,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
         let mut merged = replica.clone();
         let rows = Rows::from_matrix(merged.matrix());
         (rows.pointers(), rows.indices(), rows.values(), replica.b()).serialize(serializer)

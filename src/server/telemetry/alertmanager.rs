@@ -15,7 +15,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(200);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Posts all current alerts once per interval, and whenever one is urgent. Never returns.
-pub async fn send_alerts(alerts: Arc<Alerts>, destination: Destination, instance: String) {
+pub(crate) async fn send_alerts(alerts: Arc<Alerts>, destination: Destination, instance: String) {
     let (mut delay, mut outages) = (alerts.interval, OutageLog::default());
     loop {
         alerts.clock.timeout(delay, alerts.urgent.notified()).await;

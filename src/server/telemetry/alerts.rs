@@ -60,7 +60,7 @@ const CERTIFICATE_EXPIRING: Kind =
     Kind::condition("tls_certificate_expiring", "The TLS certificate expires soon").warning();
 
 #[derive(Debug, Clone)]
-pub struct Alert {
+pub(crate) struct Alert {
     pub status: AlertStatus,
     /// The session, tenant and request of the latest occurrence.
     pub scope: Scope,
@@ -78,7 +78,7 @@ impl Alert {
 }
 
 /// The alerts to send, each with its end time.
-pub struct Batch {
+pub(crate) struct Batch {
     pub alerts: Vec<(Alert, Timestamp)>,
     revision: u64,
 }
@@ -91,7 +91,7 @@ struct Table {
     delivered_revision: u64,
 }
 
-pub struct Alerts {
+pub(crate) struct Alerts {
     table: Mutex<Table>,
     /// Notified when there is something that must be sent at once.
     pub urgent: Notify,
@@ -102,11 +102,11 @@ pub struct Alerts {
 }
 
 impl Alerts {
-    pub fn new(clock: Clock, interval: Duration, delivery: Option<Delivery>) -> Self {
+    pub(crate) fn new(clock: Clock, interval: Duration, delivery: Option<Delivery>) -> Self {
         Self { table: Mutex::default(), urgent: Notify::new(), clock, interval, delivery }
     }
 
-    pub fn observe(&self, event: &Event, scope: &Scope) {
+    pub(crate) fn observe(&self, event: &Event, scope: &Scope) {
         let raise = |kind| self.raise(&mut lock(&self.table), kind, event, scope);
         let resolve = |kind| self.resolve(&mut lock(&self.table), kind);
         match event {
@@ -197,7 +197,7 @@ impl Alerts {
     }
 
     /// Removes the alerts that ended so long ago that the receiver has timed them out too.
-    pub fn remove_ended(&self) {
+    pub(crate) fn remove_ended(&self) {
         let now = self.clock.wall();
         let is_obsolete = |_: &Kind, alert: &mut Alert| {
             alert.ends_at.is_some_and(|ends_at| self.hold_from(ends_at) <= now)
@@ -206,22 +206,22 @@ impl Alerts {
         table.alerts.extract_if(.., is_obsolete).for_each(|(_, it)| self.count_if_dropped(&it));
     }
 
-    pub fn unresolved(&self) -> Vec<AlertStatus> {
+    pub(crate) fn unresolved(&self) -> Vec<AlertStatus> {
         let (table, now) = (lock(&self.table), self.clock.wall());
         table.alerts.values().filter(|it| !it.has_ended(now)).map(|it| it.status.clone()).collect()
     }
 
-    pub fn sessions_without_quorum(&self) -> usize {
+    pub(crate) fn sessions_without_quorum(&self) -> usize {
         lock(&self.table).sessions_without_quorum.len()
     }
 
-    pub fn wake_sender(&self) {
+    pub(crate) fn wake_sender(&self) {
         self.urgent.notify_one();
     }
 
     /// Returns the unresolved alerts, and the others whose latest state has not been delivered. A
     /// condition is given an end time too, so that it resolves if this node dies.
-    pub fn batch(&self) -> Batch {
+    pub(crate) fn batch(&self) -> Batch {
         let (table, now) = (lock(&self.table), self.clock.wall());
         let is_due = |it: &&Alert| !it.has_ended(now) || it.revision > table.delivered_revision;
         let with_end = |it: &Alert| (it.clone(), it.ends_at.unwrap_or(self.hold_from(now)));
@@ -229,7 +229,7 @@ impl Alerts {
         Batch { alerts, revision: table.revision }
     }
 
-    pub fn mark_delivered(&self, batch: &Batch) {
+    pub(crate) fn mark_delivered(&self, batch: &Batch) {
         let mut table = lock(&self.table);
         table.delivered_revision = batch.revision;
         for alert in table.alerts.values_mut() {
@@ -239,7 +239,7 @@ impl Alerts {
     }
 
     /// Returns whether nothing is waiting to be sent.
-    pub fn is_delivered(&self) -> bool {
+    pub(crate) fn is_delivered(&self) -> bool {
         let table = lock(&self.table);
         self.delivery.is_none() || table.delivered_revision == table.revision
     }

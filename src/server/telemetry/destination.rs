@@ -92,7 +92,7 @@ impl std::fmt::Debug for Destination {
 
 /// The counters of one destination.
 #[derive(Debug, Clone)]
-pub struct Delivery {
+pub(crate) struct Delivery {
     /// Alerts or spans that never arrived.
     pub dropped: IntCounter,
     /// Failed attempts to post.
@@ -101,12 +101,17 @@ pub struct Delivery {
 
 /// Logs when a destination starts and stops failing.
 #[derive(Debug, Default)]
-pub struct OutageLog {
+pub(crate) struct OutageLog {
     is_failing: bool,
 }
 
 impl OutageLog {
-    pub fn record(&mut self, what: &str, destination: &Destination, result: &Result<(), String>) {
+    pub(crate) fn record(
+        &mut self,
+        what: &str,
+        destination: &Destination,
+        result: &Result<(), String>,
+    ) {
         let (was_failing, url) = (self.is_failing, destination.url());
         self.is_failing = result.is_err();
         match result {

@@ -10,16 +10,16 @@ use weir_protocol::cluster::{Latency, TimedOperation};
 use crate::lock::lock;
 
 /// Upper bounds of the buckets of every histogram, in seconds. They include each operation's target.
-pub const BUCKETS: [f64; 16] = [
+pub(crate) const BUCKETS: [f64; 16] = [
     1e-4, 2.5e-4, 5e-4, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0,
 ];
 
 /// The period that recent latencies cover, give or take one snapshot interval.
 pub const WINDOW: Duration = Duration::from_secs(300);
-pub const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The number of samples at or below each of the [`BUCKETS`], followed by the total.
-pub type CumulativeCounts = [u64; BUCKETS.len() + 1];
+pub(crate) type CumulativeCounts = [u64; BUCKETS.len() + 1];
 
 /// The histogram of each [`TimedOperation`], in the order of [`TimedOperation::ALL`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,7 +72,7 @@ fn quantile(counts: &CumulativeCounts, fraction: f64) -> f64 {
 }
 
 /// The snapshots of the last [`WINDOW`], oldest first.
-pub struct RecentLatencies(Mutex<VecDeque<LatencyCounts>>);
+pub(crate) struct RecentLatencies(Mutex<VecDeque<LatencyCounts>>);
 
 impl Default for RecentLatencies {
     fn default() -> Self {
@@ -83,13 +83,13 @@ impl Default for RecentLatencies {
 
 impl RecentLatencies {
     /// Replaces the oldest snapshot. Call this once per [`SNAPSHOT_INTERVAL`].
-    pub fn push(&self, snapshot: LatencyCounts) {
+    pub(crate) fn push(&self, snapshot: LatencyCounts) {
         let mut snapshots = lock(&self.0);
         snapshots.pop_front();
         snapshots.push_back(snapshot);
     }
 
-    pub fn since_oldest(&self, current: LatencyCounts) -> LatencyCounts {
+    pub(crate) fn since_oldest(&self, current: LatencyCounts) -> LatencyCounts {
         current.combine(lock(&self.0)[0], u64::saturating_sub)
     }
 }

@@ -8,7 +8,7 @@ use weir_protocol::problem::ProblemKind;
 use weir_runtime::event::{Event, LeaveReason, RemovalReason, ServedRequest};
 
 /// Returns the level and the value of the `event` field, or `None` if the event is never logged.
-pub fn classify(event: &Event) -> Option<(Level, &'static str)> {
+pub(crate) fn classify(event: &Event) -> Option<(Level, &'static str)> {
     Some(match event {
         Event::QuantumFailed { .. } | Event::SetupFailed { .. } => (Level::ERROR, "worker_panic"),
         Event::RestoreFailed { .. } => (Level::ERROR, "restore_failed"),
@@ -91,7 +91,7 @@ fn classify_request(request: &ServedRequest) -> (Level, &'static str) {
 }
 
 /// Describes an event for an operator. The fields of the log line identify its session and request.
-pub fn message(event: &Event) -> String {
+pub(crate) fn message(event: &Event) -> String {
     match event {
         Event::QuantumFailed { message, .. } | Event::SetupFailed { message, .. } => {
             format!("a solver worker failed: {message}")
@@ -186,7 +186,7 @@ pub fn message(event: &Event) -> String {
 }
 
 /// Returns what an operator should do about an event, if anything.
-pub fn hint(event: &Event) -> Option<&'static str> {
+pub(crate) fn hint(event: &Event) -> Option<&'static str> {
     Some(match event {
         Event::QuantumFailed { .. } | Event::SetupFailed { .. } => {
             "report this bug, with the backtrace from the log"

@@ -69,7 +69,7 @@ impl LogWriter {
 }
 
 /// Turns events into log lines.
-pub struct Logs {
+pub(crate) struct Logs {
     node: String,
     writer: Option<LogWriter>,
     repeats: Mutex<Repeats>,
@@ -78,12 +78,12 @@ pub struct Logs {
 }
 
 impl Logs {
-    pub fn new(node: String, writer: Option<LogWriter>, metrics: &Metrics) -> Self {
+    pub(crate) fn new(node: String, writer: Option<LogWriter>, metrics: &Metrics) -> Self {
         let (suppressed, dropped) = (metrics.suppressed_lines(), metrics.dropped("log").into());
         Self { node, writer, repeats: Mutex::default(), suppressed, dropped }
     }
 
-    pub fn observe(&self, event: &Event, scope: &Scope) {
+    pub(crate) fn observe(&self, event: &Event, scope: &Scope) {
         let Some((level, name)) = log_line::classify(event) else { return };
         if level > LevelFilter::current() {
             return;
@@ -97,7 +97,7 @@ impl Logs {
     }
 
     /// Resets the rate limits, and logs how many lines they have suppressed.
-    pub fn end_window(&self) {
+    pub(crate) fn end_window(&self) {
         let suppressed = lock(&self.repeats).end_window();
         for (kind, count) in suppressed {
             tracing::warn!(
@@ -111,7 +111,7 @@ impl Logs {
     }
 
     /// Brings the counter of dropped lines up to date with the writer's.
-    pub fn count_dropped(&self) {
+    pub(crate) fn count_dropped(&self) {
         let counter = lock(&self.dropped);
         let total = self.writer.as_ref().map_or(0, |writer| writer.dropped.dropped_lines());
         counter.inc_by(total as u64 - counter.get());

@@ -27,14 +27,14 @@ use crate::latency::{CumulativeCounts, LatencyCounts};
 /// The `method` of an incremental solve in which no strategy has changed `x`.
 const NO_STRATEGY: &str = "none";
 
-pub struct Metrics {
+pub(crate) struct Metrics {
     registrar: Registrar,
     catalog: Catalog,
     gauges: GaugeMetrics,
 }
 
 impl Metrics {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut registrar = Registrar::default();
         let (gauges, catalog) = (GaugeMetrics::new(&mut registrar), Catalog::new(&mut registrar));
         registrar.add_process_metrics();
@@ -49,7 +49,7 @@ impl Metrics {
         Self { registrar, catalog, gauges }
     }
 
-    pub fn observe(&self, event: &Event) {
+    pub(crate) fn observe(&self, event: &Event) {
         let metrics = &self.catalog;
         match event {
             Event::Measured(measurement) => self.measure(*measurement),
@@ -180,31 +180,31 @@ impl Metrics {
         }
     }
 
-    pub fn render(&self, gauges: &Gauges, sessions_without_quorum: usize) -> String {
+    pub(crate) fn render(&self, gauges: &Gauges, sessions_without_quorum: usize) -> String {
         self.gauges.set(gauges);
         self.catalog.sessions_without_quorum.set(sessions_without_quorum as f64);
         let text = TextEncoder::new().encode_to_string(&self.registrar.registry.gather());
         text.expect("`gather` returns only families that have a name and a metric")
     }
 
-    pub fn into_reference(self) -> Vec<MetricInfo> {
+    pub(crate) fn into_reference(self) -> Vec<MetricInfo> {
         self.registrar.reference
     }
 
-    pub fn delivery(&self, destination: &str) -> Delivery {
+    pub(crate) fn delivery(&self, destination: &str) -> Delivery {
         let failures = self.catalog.export_failures.with_label_values(&[destination]);
         Delivery { dropped: self.dropped(destination), failures }
     }
 
-    pub fn dropped(&self, destination: &str) -> IntCounter {
+    pub(crate) fn dropped(&self, destination: &str) -> IntCounter {
         self.catalog.dropped.with_label_values(&[destination])
     }
 
-    pub fn suppressed_lines(&self) -> IntCounter {
+    pub(crate) fn suppressed_lines(&self) -> IntCounter {
         self.catalog.suppressed_lines.clone()
     }
 
-    pub fn latency_counts(&self) -> LatencyCounts {
+    pub(crate) fn latency_counts(&self) -> LatencyCounts {
         LatencyCounts(TimedOperation::ALL.map(|it| cumulative_counts(self.histogram(it))))
     }
 
@@ -218,7 +218,7 @@ impl Metrics {
         }
     }
 
-    pub fn totals(&self) -> NodeTotals {
+    pub(crate) fn totals(&self) -> NodeTotals {
         let metrics = &self.catalog;
         NodeTotals {
             costs_accepted_total: metrics.updates_applied.get(),

@@ -26,7 +26,7 @@ const CAPACITY: usize = 8_192;
 const WRITE_INTERVAL: Duration = Duration::from_millis(4);
 const LATENCY_INTERVAL: Duration = Duration::from_secs(1);
 
-pub struct RecordingQueue {
+pub(crate) struct RecordingQueue {
     lines: mpsc::Sender<RecordedLine>,
     unwritten: Arc<Unwritten>,
     dropped: IntCounter,
@@ -41,13 +41,13 @@ struct Unwritten {
 
 impl RecordingQueue {
     /// Spawns the task that writes to `recording` on the current thread.
-    pub fn start(recording: Recording, clock: &Clock, dropped: IntCounter) -> Self {
+    pub(crate) fn start(recording: Recording, clock: &Clock, dropped: IntCounter) -> Self {
         let ((lines, queue), unwritten) = (mpsc::channel(CAPACITY), Arc::default());
         actix_rt::spawn(write_all(queue, Arc::clone(&unwritten), recording, clock.clone()));
         Self { lines, unwritten, dropped, clock: clock.clone() }
     }
 
-    pub fn push(&self, Record { at, event, .. }: &Record, scope: &Scope) {
+    pub(crate) fn push(&self, Record { at, event, .. }: &Record, scope: &Scope) {
         if let Event::Measured(measurement) = event
             && let Some(sample) = measurement.latency()
         {
@@ -63,7 +63,7 @@ impl RecordingQueue {
     }
 
     /// Writes what is still queued, and the end marker.
-    pub async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         let (at_ns, event) = (self.clock.now().nanoseconds(), RecordedEvent::RecordingStopped);
         // An error means that the recording has already stopped.
         let _ = self.lines.send(RecordedLine { at_ns, event }).await;

@@ -9,7 +9,7 @@ const MAX_PER_KIND: u32 = 1_000;
 
 /// The lines of the current window, by kind of event.
 #[derive(Debug, Default)]
-pub struct Repeats(BTreeMap<&'static str, Lines>);
+pub(crate) struct Repeats(BTreeMap<&'static str, Lines>);
 
 #[derive(Debug, Default)]
 struct Lines {
@@ -20,7 +20,7 @@ struct Lines {
 
 impl Repeats {
     /// Counts a line about `subject`, such as a session or a client, and returns whether to write it.
-    pub fn admit(&mut self, kind: &'static str, subject: String) -> bool {
+    pub(crate) fn admit(&mut self, kind: &'static str, subject: String) -> bool {
         let lines = self.0.entry(kind).or_default();
         if lines.written < MAX_PER_KIND
             && let count = lines.by_subject.entry(subject).or_default()
@@ -35,7 +35,7 @@ impl Repeats {
     }
 
     /// Starts a new window. Returns the number of suppressed lines of each kind that had any.
-    pub fn end_window(&mut self) -> Vec<(&'static str, u64)> {
+    pub(crate) fn end_window(&mut self) -> Vec<(&'static str, u64)> {
         let lines = std::mem::take(&mut self.0).into_iter();
         lines
             .map(|(kind, lines)| (kind, lines.suppressed))

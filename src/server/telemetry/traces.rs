@@ -53,7 +53,7 @@ impl Extractor for Traceparent<'_> {
     }
 }
 
-pub fn request_span(traceparent: Option<&str>, sampling: Sampling) -> Option<SpanIds> {
+pub(crate) fn request_span(traceparent: Option<&str>, sampling: Sampling) -> Option<SpanIds> {
     let parent = traceparent.map(|header| {
         TraceContextPropagator::new().extract(&Traceparent(header)).span().span_context().clone()
     });
@@ -68,7 +68,7 @@ pub fn request_span(traceparent: Option<&str>, sampling: Sampling) -> Option<Spa
     Some(child_span(SpanIds { trace_id, span_id, parent_id: 0 }))
 }
 
-pub fn child_span(parent: SpanIds) -> SpanIds {
+pub(crate) fn child_span(parent: SpanIds) -> SpanIds {
     SpanIds { span_id: rand::random_range(1..=u64::MAX), parent_id: parent.span_id, ..parent }
 }
 
@@ -110,7 +110,7 @@ impl TraceExporter {
     }
 }
 
-pub struct Traces {
+pub(crate) struct Traces {
     queue: Mutex<Vec<SpanData>>,
     pending: AtomicUsize,
     has_batch: Notify,
@@ -118,7 +118,7 @@ pub struct Traces {
 }
 
 impl Traces {
-    pub fn observe(&self, event: &Event, scope: &Scope) {
+    pub(crate) fn observe(&self, event: &Event, scope: &Scope) {
         let Some(span) = to_span(event, scope) else { return };
         let mut queue = lock(&self.queue);
         if self.pending.load(Ordering::Relaxed) >= MAX_PENDING_SPANS {
@@ -131,11 +131,11 @@ impl Traces {
         }
     }
 
-    pub fn wake_sender(&self) {
+    pub(crate) fn wake_sender(&self) {
         self.has_batch.notify_one();
     }
 
-    pub fn is_delivered(&self) -> bool {
+    pub(crate) fn is_delivered(&self) -> bool {
         self.pending.load(Ordering::Relaxed) == 0
     }
 

@@ -16,7 +16,7 @@ use crate::network::Decoder;
 /// A simulated Byzantine node's connection to another node, which decodes the messages so that an
 /// interceptor can observe incoming ones and falsify outgoing ones. Writes are buffered until the
 /// next flush.
-pub struct ByzantineStream {
+pub(crate) struct ByzantineStream {
     inner: Box<dyn ByteStream>,
     interceptor: Interceptor,
     incoming: Decoder,

@@ -25,7 +25,7 @@ const SLOW_READ_BYTES: usize = 64;
 const SLOW_READ_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
-pub struct Connection {
+pub(crate) struct Connection {
     nodes: [NodeId; 2],
     /// The two one-way byte queues of a simulated connection; `pipes[i]` holds the data sent by
     /// `nodes[i]`.
@@ -50,7 +50,7 @@ struct Pipe {
 /// One node's end of a simulated TCP-like connection, which reads and writes bytes subject to the
 /// network's latency and faults.
 #[derive(Debug)]
-pub struct Socket {
+pub(crate) struct Socket {
     network: Network,
     connection: u64,
     /// Which end of the simulated connection this socket is: 0 or 1, an index into the connection's
@@ -77,7 +77,7 @@ impl Timer {
 impl Connection {
     /// Discards further writes by `node` and resets the connection at `at`. Does nothing unless the
     /// connection is between `node` and `peer`.
-    pub fn schedule_reset(&mut self, node: NodeId, peer: NodeId, at: Moment) {
+    pub(crate) fn schedule_reset(&mut self, node: NodeId, peer: NodeId, at: Moment) {
         let sides = [[node, peer], [peer, node]];
         let Some(side) = sides.iter().position(|nodes| *nodes == self.nodes) else { return };
         self.pipes[side].drops_writes = true;
@@ -113,7 +113,7 @@ impl Pipe {
 impl Socket {
     /// Creates a byte-stream connection between two nodes on the simulated network, and returns its
     /// two sockets in the order of `nodes`.
-    pub fn pair(network: &Network, nodes: [NodeId; 2]) -> [Self; 2] {
+    pub(crate) fn pair(network: &Network, nodes: [NodeId; 2]) -> [Self; 2] {
         let mut state = network.state();
         state.connection_count += 1;
         let (connection, pipes) = (state.connection_count, Default::default());

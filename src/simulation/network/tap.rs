@@ -13,7 +13,7 @@ use weir_swarm::message::{CallId, Message, Operation};
 use super::Decoder;
 use crate::trace::Trace;
 
-pub struct Tap {
+pub(crate) struct Tap {
     trace: Trace,
     /// The dialer, which sends the requests, and the other node.
     nodes: [NodeId; 2],
@@ -24,12 +24,12 @@ pub struct Tap {
 }
 
 impl Tap {
-    pub fn new(trace: Trace, nodes: [NodeId; 2]) -> Self {
+    pub(crate) fn new(trace: Trace, nodes: [NodeId; 2]) -> Self {
         Self { trace, nodes, decoders: [Decoder::new(), Decoder::new()], calls: BTreeMap::new() }
     }
 
     /// Traces the messages that are complete once `bytes` from `nodes[sender]` have been read.
-    pub fn observe(&mut self, at: Moment, sender: usize, bytes: &[u8]) {
+    pub(crate) fn observe(&mut self, at: Moment, sender: usize, bytes: &[u8]) {
         self.decoders[sender].feed(bytes);
         while let Some(message) = self.decoders[sender].next_message() {
             let (id, label) = match &message {

@@ -14,11 +14,11 @@ const ACCURACY: f64 = 1e-4;
 const STEP: f64 = 1e-4;
 
 /// A description of the first difference from the oracle.
-pub type Comparison = Result<(), String>;
+pub(crate) type Comparison = Result<(), String>;
 
 /// What a client may expect of reported outputs.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Expectation {
+pub(crate) struct Expectation {
     /// Whether the values must be accurate, and not only within their error bounds.
     pub is_solved: bool,
     pub dead_band: f64,
@@ -27,7 +27,7 @@ pub struct Expectation {
 const SOLVED: Expectation = Expectation { is_solved: true, dead_band: 0.0 };
 
 /// Checks the value, error bound and state of each of `outputs`.
-pub fn check_outputs(
+pub(crate) fn check_outputs(
     table: &EdgeTable,
     outputs: &[OutputValue],
     expected: Expectation,
@@ -79,7 +79,11 @@ fn is_possible(state: LimitState, excess: Option<f64>, bound: f64, dead_band: f6
 
 /// Checks the state of every output as a watch of the limits has reported it. An output that is not
 /// among the `reported` ones counts as within its limits.
-pub fn check_states(table: &EdgeTable, reported: &[OutputValue], dead_band: f64) -> Comparison {
+pub(crate) fn check_states(
+    table: &EdgeTable,
+    reported: &[OutputValue],
+    dead_band: f64,
+) -> Comparison {
     table.solve().values.into_iter().enumerate().try_for_each(|(index, exact)| {
         let (name, limit) = (table.output_name(index), table.limits[index]);
         let latest = reported.iter().rfind(|output| output.name == name);
@@ -92,7 +96,7 @@ pub fn check_states(table: &EdgeTable, reported: &[OutputValue], dead_band: f64)
 }
 
 /// Checks a case that takes the edges `outages` out of service and reports all outputs.
-pub fn check_case(table: &EdgeTable, outages: &[usize], case: &CaseResult) -> Comparison {
+pub(crate) fn check_case(table: &EdgeTable, outages: &[usize], case: &CaseResult) -> Comparison {
     let mut changed = table.clone();
     outages.iter().for_each(|edge| changed.weights[*edge] = 0.0);
     let found = (case.values.len(), case.island_count);
@@ -107,7 +111,11 @@ pub fn check_case(table: &EdgeTable, outages: &[usize], case: &CaseResult) -> Co
 
 /// Compares all sensitivities of `output` with finite differences. Those that are not listed must
 /// be 0. Derivatives are not compared while the network has islands.
-pub fn check_sensitivities(table: &EdgeTable, output: usize, found: &Sensitivities) -> Comparison {
+pub(crate) fn check_sensitivities(
+    table: &EdgeTable,
+    output: usize,
+    found: &Sensitivities,
+) -> Comparison {
     check_outputs(table, std::slice::from_ref(&found.output), SOLVED)?;
     if !table.solve().islands.is_empty() {
         return Ok(());
@@ -142,7 +150,7 @@ pub fn check_sensitivities(table: &EdgeTable, output: usize, found: &Sensitiviti
 }
 
 /// Checks a subscriber's labels and values of a solved state. It follows `listed`, or else all.
-pub fn check_nodes(
+pub(crate) fn check_nodes(
     table: &EdgeTable,
     listed: Option<&[String]>,
     found: &[(String, f64)],

@@ -27,7 +27,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(80);
 const DROP_PROBABILITY: f64 = 0.03;
 
 /// The outputs of all frames of a watch's current subscription, in order. `None` before the first.
-pub type Reported = RefCell<Option<Vec<OutputValue>>>;
+pub(crate) type Reported = RefCell<Option<Vec<OutputValue>>>;
 
 impl NetworkSession<'_> {
     /// Watches outputs, with pauses and dropped connections, until this future is dropped.

@@ -29,7 +29,7 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    pub fn extra_latency(&self, now: Moment) -> Duration {
+    pub(crate) fn extra_latency(&self, now: Moment) -> Duration {
         if now < self.slow_until { self.slow_latency } else { Duration::ZERO }
     }
 

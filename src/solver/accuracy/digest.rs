@@ -12,18 +12,18 @@ pub(crate) struct RowDigest(u32);
 
 impl RowDigest {
     /// Computes the checksum of a row from its `(column, value)` pairs and its right-hand side.
-    pub fn new(entries: impl Iterator<Item = (u32, f64)>, b: f64) -> Self {
+    pub(crate) fn new(entries: impl Iterator<Item = (u32, f64)>, b: f64) -> Self {
         let entries = entries.map(|(col, value)| hash(col, value));
         Self(entries.fold(hash(B_COLUMN, b), u32::wrapping_add))
     }
 
     /// Updates the checksum after the entry in column `col` has changed from `old` to `new`.
-    pub fn update_entry(&mut self, col: usize, old: f64, new: f64) {
+    pub(crate) fn update_entry(&mut self, col: usize, old: f64, new: f64) {
         self.update(col as u32, old, new);
     }
 
     /// Updates the checksum after the row's entry of `b` has changed from `old` to `new`.
-    pub fn update_b(&mut self, old: f64, new: f64) {
+    pub(crate) fn update_b(&mut self, old: f64, new: f64) {
         self.update(B_COLUMN, old, new);
     }
 

@@ -24,18 +24,18 @@ pub(crate) struct Goal {
 }
 
 impl Goal {
-    pub fn new(tolerance: f64, aim: f64) -> Self {
+    pub(crate) fn new(tolerance: f64, aim: f64) -> Self {
         let aim = aim.max(ROW_ROUNDING / tolerance).min(1.0);
         Self { tolerance, aim, update_limit: f64::INFINITY, ..Self::default() }
     }
 
     /// Returns the largest acceptable `‖r‖₂`.
-    pub fn threshold(&self, measurement: &Measurement) -> f64 {
+    pub(crate) fn threshold(&self, measurement: &Measurement) -> f64 {
         self.tolerance * measurement.b_norm
     }
 
     /// Returns the largest acceptable `|rᵢ| / ‖aᵢ‖₁` where the unknowns have the magnitude `x_max`.
-    pub fn row_limit(&self, x_max: f64) -> f64 {
+    pub(crate) fn row_limit(&self, x_max: f64) -> f64 {
         (self.tolerance.max(ROW_ROUNDING) * x_max).max(f64::MIN_POSITIVE)
     }
 }

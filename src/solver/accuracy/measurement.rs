@@ -48,7 +48,7 @@ pub(crate) struct RowData<'a> {
 
 impl Sums {
     #[inline(always)]
-    pub fn of(rows: RowData) -> Self {
+    pub(crate) fn of(rows: RowData) -> Self {
         let RowData { r, slacks, b, x, inverse_norms, row_margins, column_margins } = rows;
         let add = |sum: f64, term: f64| sum + term;
         let mut sums = Self {
@@ -74,7 +74,7 @@ impl Sums {
     }
 
     #[inline(always)]
-    pub fn merge(self, other: &Self) -> Self {
+    pub(crate) fn merge(self, other: &Self) -> Self {
         Self {
             r_square: self.r_square + other.r_square,
             b_square: self.b_square + other.b_square,
@@ -126,7 +126,7 @@ pub(crate) struct Measurement {
 
 impl Measurement {
     /// Returns only the norms and the largest entries of `r`, `b` and `x`.
-    pub fn of_vectors(r: &[f64], b: &[f64], x: &[f64]) -> Self {
+    pub(crate) fn of_vectors(r: &[f64], b: &[f64], x: &[f64]) -> Self {
         let r_square = kernel::dot(r, r);
         let b_square = kernel::dot(b, b);
         let r_max = kernel::max_abs(r);
@@ -135,7 +135,7 @@ impl Measurement {
     }
 
     /// Reads `r` or `b` only if its squares have underflowed or overflowed.
-    pub fn new(sums: Sums, r: &[f64], b: &[f64]) -> Self {
+    pub(crate) fn new(sums: Sums, r: &[f64], b: &[f64]) -> Self {
         let is_zero = sums.r_max == 0.0 && sums.r_square == 0.0;
         let norm = if is_zero { 0.0 } else { kernel::norm_from_square(sums.r_square, r) };
         let b_norm = kernel::norm_from_square(sums.b_square, b);
@@ -162,10 +162,10 @@ pub(crate) struct MeasurementTree {
 }
 
 impl MeasurementTree {
-    pub const LEAF_ROWS: usize = 16;
+    pub(crate) const LEAF_ROWS: usize = 16;
     const FANOUT: usize = 8;
 
-    pub fn new(leaves: Vec<Sums>) -> Self {
+    pub(crate) fn new(leaves: Vec<Sums>) -> Self {
         let mut levels = vec![leaves];
         while let Some(level) = levels.last().filter(|level| level.len() > 1) {
             levels.push(level.chunks(Self::FANOUT).map(Self::total).collect());
@@ -174,7 +174,7 @@ impl MeasurementTree {
     }
 
     /// Recomputes the leaves at the ascending `indices` with `leaf`, and their ancestors.
-    pub fn update(&mut self, mut indices: Vec<u32>, mut leaf: impl FnMut(usize) -> Sums) {
+    pub(crate) fn update(&mut self, mut indices: Vec<u32>, mut leaf: impl FnMut(usize) -> Sums) {
         indices.iter().for_each(|&index| self.levels[0][index as usize] = leaf(index as usize));
         for level in 1..self.levels.len() {
             indices.iter_mut().for_each(|index| *index /= Self::FANOUT as u32);
@@ -186,15 +186,15 @@ impl MeasurementTree {
         }
     }
 
-    pub fn root(&self) -> Sums {
+    pub(crate) fn root(&self) -> Sums {
         self.levels[self.levels.len() - 1][0]
     }
 
-    pub fn total(parts: &[Sums]) -> Sums {
+    pub(crate) fn total(parts: &[Sums]) -> Sums {
         parts.iter().fold(Sums::default(), Sums::merge)
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.levels.iter().map(|level| size_of_val(&level[..]) as u64).sum()
     }
 }

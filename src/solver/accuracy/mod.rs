@@ -12,5 +12,5 @@ pub(crate) mod scaling_vector;
 
 pub(crate) use goal::Goal;
 pub(crate) use measurement::{Measurement, MeasurementTree, RowData, Sums, reduce};
-pub use residual::Residual;
-pub use scaling_vector::{ScalingVector, ScalingVectorError};
+pub(crate) use residual::Residual;
+pub(crate) use scaling_vector::{ScalingVector, ScalingVectorError};

@@ -4,14 +4,14 @@ use crate::accuracy::rounding::{add_up, sum_slack};
 
 /// A computed residual entry `(b − A x)_i`, with a bound `slack` on its rounding error.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Residual {
+pub(crate) struct Residual {
     pub value: f64,
     pub slack: f64,
 }
 
 impl Residual {
     /// Computes `b − Σ a x` from the `(a, x)` pairs of a row.
-    pub fn from_terms(b: f64, products: impl Iterator<Item = (f64, f64)>) -> Self {
+    pub(crate) fn from_terms(b: f64, products: impl Iterator<Item = (f64, f64)>) -> Self {
         let mut value = b;
         let mut magnitude = b.abs();
         let mut terms = 0;
@@ -27,7 +27,7 @@ impl Residual {
     }
 
     /// Returns an upper bound on `|b − A x|_i`, or infinity on overflow.
-    pub fn magnitude(self) -> f64 {
+    pub(crate) fn magnitude(self) -> f64 {
         let magnitude = add_up(self.value.abs(), self.slack);
         if magnitude.is_nan() { f64::INFINITY } else { magnitude }
     }

@@ -38,7 +38,7 @@ impl ResidualGap {
     ///
     /// `rounding_limit` returns the rounding error of one residual computation, and is called only
     /// if needed.
-    pub fn excess(
+    pub(crate) fn excess(
         self,
         (tracked, measured): (f64, f64),
         scale: f64,

@@ -15,7 +15,7 @@ use crate::types::decimal::Decimal;
 /// satisfies `|A⁻¹| ≤ ⟨A⟩⁻¹` (Ostrowski 1937), so every `x` has
 /// `|x* − x|_i ≤ v_i max_k |r_k| / w_k`.
 #[derive(Debug, Clone, PartialEq)]
-pub struct ScalingVector {
+pub(crate) struct ScalingVector {
     v: Weights,
     /// For each row, a lower bound on `(⟨A⟩ v)_i = |a_ii| v_i − Σ_{j≠i} |a_ij| v_j`, its margin of
     /// diagonal dominance under the weights `v`.
@@ -29,7 +29,7 @@ pub struct ScalingVector {
 
 /// The entries of `v`. They are not stored if all are 1, as for a strictly dominant matrix.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Weights(Vec<f64>);
+pub(crate) struct Weights(Vec<f64>);
 
 impl Index<usize> for Weights {
     type Output = f64;
@@ -41,7 +41,7 @@ impl Index<usize> for Weights {
 
 /// Why no scaling vector was found or verified.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub enum ScalingVectorError {
+pub(crate) enum ScalingVectorError {
     #[error("the diagonal entry of row {row} is 0, so the matrix is not an H-matrix")]
     ZeroDiagonal { row: usize },
     /// `A` is provably not an H-matrix: an H-matrix has `⟨A⟩⁻¹ ≥ 0`, so `⟨A⟩ v > 0` would imply
@@ -74,7 +74,7 @@ pub enum ScalingVectorError {
 impl ScalingVectorError {
     /// Returns whether the error proves that `A` is not an H-matrix, so that no scaling vector
     /// exists.
-    pub fn disproves_h_matrix(&self) -> bool {
+    pub(crate) fn disproves_h_matrix(&self) -> bool {
         match self {
             Self::ZeroDiagonal { .. } | Self::NotHMatrix { .. } => true,
             Self::NotFound { .. } | Self::Length { .. } | Self::NotFinite { .. } => false,
@@ -89,7 +89,7 @@ impl ScalingVector {
     /// Returns [`ScalingVectorError::NotHMatrix`] if `⟨A⟩ v > 0` but `v` is not positive, which
     /// proves that no scaling vector exists. Returns [`ScalingVectorError::NotFound`] with the
     /// worst row if `⟨A⟩ v > 0` does not hold.
-    pub fn verify(rows: Rows, v: Vec<f64>) -> Result<Self, ScalingVectorError> {
+    pub(crate) fn verify(rows: Rows, v: Vec<f64>) -> Result<Self, ScalingVectorError> {
         if v.len() != rows.count() {
             return Err(ScalingVectorError::Length { expected: rows.count(), found: v.len() });
         }
@@ -122,19 +122,19 @@ impl ScalingVector {
     }
 
     /// Returns the order of the matrix, n.
-    pub fn order(&self) -> usize {
+    pub(crate) fn order(&self) -> usize {
         self.w.len()
     }
 
     /// Returns a copy of `v`.
-    pub fn to_vec(&self) -> Vec<f64> {
+    pub(crate) fn to_vec(&self) -> Vec<f64> {
         (0..self.order()).map(|row| self.v[row]).collect()
     }
 
     /// Returns the relative margin of diagonal dominance under the scaling vector `v`:
     /// `min_i w_i / (|a_ii| v_i)`, where `w = ⟨A⟩ v`. Each Jacobi iteration reduces the `v`-weighted
     /// maximum norm of the error by at least this fraction. O(n).
-    pub fn min_relative_gap(&self, rows: Rows) -> f64 {
+    pub(crate) fn min_relative_gap(&self, rows: Rows) -> f64 {
         let gap = |row: usize| {
             let diagonal = rows.diagonal(row).unwrap_or(0.0).abs();
             self.w()[row] / (diagonal * self.v()[row])
@@ -144,37 +144,37 @@ impl ScalingVector {
 
     /// Returns the n positive column weights `v` that are meant to make every row of `A` strictly
     /// diagonally dominant.
-    pub fn v(&self) -> &Weights {
+    pub(crate) fn v(&self) -> &Weights {
         &self.v
     }
 
     /// Returns the n lower bounds on `⟨A⟩ v`. All are positive if [`is_valid`](Self::is_valid) is
     /// true.
-    pub fn w(&self) -> &[f64] {
+    pub(crate) fn w(&self) -> &[f64] {
         &self.w
     }
 
     /// Returns an upper bound on the entries of `v`, for use in `‖A⁻¹‖∞ ≤ max v / min w`.
-    pub fn v_max(&self) -> f64 {
+    pub(crate) fn v_max(&self) -> f64 {
         self.v_max
     }
 
     /// Returns whether the vector currently proves that `A` is an H-matrix. O(1).
-    pub fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.violated_rows == 0
     }
 
     /// Returns the number of rows whose `w` is not positive.
-    pub fn violated_rows(&self) -> usize {
+    pub(crate) fn violated_rows(&self) -> usize {
         self.violated_rows
     }
 
     /// Returns the row with the smallest dominance margin `w_i = (⟨A⟩ v)_i`, and that margin. O(n).
-    pub fn w_min(&self) -> (usize, f64) {
+    pub(crate) fn w_min(&self) -> (usize, f64) {
         argmin(&self.w)
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         8 * (self.v.0.len() + self.w.len()) as u64
     }
 }

@@ -20,11 +20,11 @@ pub(crate) struct ColumnSum {
 }
 
 impl ColumnSum {
-    pub fn entries(&self) -> usize {
+    pub(crate) fn entries(&self) -> usize {
         self.entries as usize
     }
 
-    pub fn to_line_sum(self, diagonal: f64) -> LineSum {
+    pub(crate) fn to_line_sum(self, diagonal: f64) -> LineSum {
         LineSum::from_parts(diagonal, self.off_diagonal, self.entries())
     }
 

@@ -87,7 +87,7 @@ pub(crate) struct LineSum {
 
 impl LineSum {
     #[inline(always)]
-    pub fn new(line: u32, indices: &[u32], values: &[f64]) -> Self {
+    pub(crate) fn new(line: u32, indices: &[u32], values: &[f64]) -> Self {
         let mut diagonal = 0.0;
         let mut sum = 0.0;
         for (&index, &value) in indices.iter().zip(values) {
@@ -104,7 +104,7 @@ impl LineSum {
     /// (Higham 2002, §4.2), where `u` is half of [`f64::EPSILON`]. Four times that bound also
     /// covers our own summation, later scaling of the entries by the caller, and entries that were
     /// themselves sums.
-    pub fn from_parts(diagonal: f64, sum: f64, entries: usize) -> Self {
+    pub(crate) fn from_parts(diagonal: f64, sum: f64, entries: usize) -> Self {
         // Scale each term before adding, because their unscaled sum may overflow.
         let unit = (entries as f64 + 2.0) * f64::EPSILON;
         let rounding = unit * f64::abs(diagonal) + unit * sum;
@@ -113,11 +113,11 @@ impl LineSum {
 
     /// Returns the rounded gap `|a_ii| − Σ_{j≠i} |a_ij|`. It is always finite, even if the sum
     /// overflowed.
-    pub fn gap(&self) -> f64 {
+    pub(crate) fn gap(&self) -> f64 {
         (self.diagonal.abs() - self.off_diagonal).max(-f64::MAX)
     }
 
-    pub fn dominance(&self) -> LineDominance {
+    pub(crate) fn dominance(&self) -> LineDominance {
         match self.gap() {
             _ if self.off_diagonal.is_infinite() => LineDominance::Violated,
             gap if gap.abs() <= self.rounding => LineDominance::Equal,
@@ -165,7 +165,7 @@ impl Default for DominanceCounts {
 }
 
 impl DominanceCounts {
-    pub fn record(&mut self, line: usize, sum: &LineSum, dominance: LineDominance) {
+    pub(crate) fn record(&mut self, line: usize, sum: &LineSum, dominance: LineDominance) {
         let gap = match dominance {
             LineDominance::Strict | LineDominance::Violated => sum.gap(),
             LineDominance::Equal => 0.0,
@@ -192,7 +192,7 @@ impl DominanceCounts {
         }
     }
 
-    pub fn merge(&mut self, later: Self) {
+    pub(crate) fn merge(&mut self, later: Self) {
         if later.min_gap < self.min_gap {
             self.min_gap = later.min_gap;
             self.min_gap_line = later.min_gap_line;
@@ -207,7 +207,7 @@ impl DominanceCounts {
 
     /// Turns the accumulated per-row (or per-column) counts into the [`Dominance`] of the whole
     /// matrix. Calls `connectivity` only if the gaps alone do not determine the kind of dominance.
-    pub fn finish(&self, connectivity: impl FnOnce() -> Connectivity) -> Dominance {
+    pub(crate) fn finish(&self, connectivity: impl FnOnce() -> Connectivity) -> Dominance {
         Dominance {
             kind: self.kind(connectivity),
             min_gap: self.min_gap,

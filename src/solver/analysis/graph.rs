@@ -50,7 +50,7 @@ pub(crate) struct ColumnPattern {
 impl ColumnPattern {
     /// Builds the column-wise nonzero pattern of a CSR matrix, omitting explicit zeros, in O(nnz)
     /// time.
-    pub fn new(matrix: Rows<'_>) -> Self {
+    pub(crate) fn new(matrix: Rows<'_>) -> Self {
         let nonzeros = || {
             (0..matrix.count()).flat_map(move |row| {
                 let (cols, values) = matrix.row(row);
@@ -76,7 +76,7 @@ impl ColumnPattern {
     }
 
     /// Returns the row indices of the nonzeros in a column, in ascending order.
-    pub fn rows_in(&self, column: usize) -> &[u32] {
+    pub(crate) fn rows_in(&self, column: usize) -> &[u32] {
         &self.rows[self.pointers[column] as usize..self.pointers[column + 1] as usize]
     }
 }

@@ -7,12 +7,12 @@
 //! column differ only by rounding error, they are treated as equal when theorems are applied.
 
 pub(crate) mod columns;
-pub mod definiteness;
-pub mod dominance;
+pub(crate) mod definiteness;
+pub(crate) mod dominance;
 mod graph;
 pub(crate) mod matching;
 mod stats;
-pub mod suitability;
+pub(crate) mod suitability;
 mod symmetry;
 
 pub use definiteness::Definiteness;
@@ -31,7 +31,7 @@ use stats::Columns;
 
 /// Largest relative difference between `a_ij` and `a_ji` that is attributed to rounding in the
 /// caller's arithmetic.
-pub const SYMMETRY_ROUNDING: f64 = 1e-12;
+pub(crate) const SYMMETRY_ROUNDING: f64 = 1e-12;
 
 /// Structural and numerical properties of an n × n matrix `A`.
 #[derive(Debug, Clone, PartialEq)]

@@ -30,13 +30,13 @@ pub(crate) enum Columns<'a> {
 }
 
 impl<'a> Columns<'a> {
-    pub fn summed(rows: Rows<'a>, sums: Vec<ColumnSum>) -> Self {
+    pub(crate) fn summed(rows: Rows<'a>, sums: Vec<ColumnSum>) -> Self {
         Self::Summed { rows, sums, pattern: OnceLock::new() }
     }
 
     /// Returns the graph of `Aᵀ`. For a nonsymmetric matrix, the first call builds the column
     /// pattern.
-    pub fn graph(&self, rows: Rows<'a>) -> Digraph<'_> {
+    pub(crate) fn graph(&self, rows: Rows<'a>) -> Digraph<'_> {
         match self {
             Self::Symmetric => Digraph::Rows(rows),
             Self::Summed { rows, pattern, .. } => {
@@ -86,7 +86,7 @@ pub(crate) struct EmptyLines {
 }
 
 impl EmptyLines {
-    pub fn into_structure(self, rank: StructuralRank) -> Structure {
+    pub(crate) fn into_structure(self, rank: StructuralRank) -> Structure {
         Structure {
             empty_rows: self.rows,
             first_empty_row: self.first_row,

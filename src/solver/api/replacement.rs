@@ -26,7 +26,11 @@ pub(crate) enum Replacement<'a> {
 impl<'a> Replacement<'a> {
     /// Compares the current system of `driver` with `a` and `b`. Also returns the number of entries
     /// that differ. O(nnz + n), or O(n) without `a`.
-    pub fn new(driver: &mut Driver, a: Option<&'a CsrMatrix>, b: Option<&[f64]>) -> (Self, usize) {
+    pub(crate) fn new(
+        driver: &mut Driver,
+        a: Option<&'a CsrMatrix>,
+        b: Option<&[f64]>,
+    ) -> (Self, usize) {
         let b = b.unwrap_or_default();
         let mut update = Update::new();
         let rows = count_changes(driver.b(), b);

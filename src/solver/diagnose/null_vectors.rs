@@ -56,7 +56,7 @@ pub(crate) struct Singularity {
 
 impl Singularity {
     /// Returns the reason why there is no solution, if `b` is out of balance in some part.
-    pub fn stop_reason(&mut self) -> Option<StopReason> {
+    pub(crate) fn stop_reason(&mut self) -> Option<StopReason> {
         if self.is_unproven {
             *self = Self::default();
             let evidence = "and its null space could only be partly determined".to_owned();
@@ -76,13 +76,13 @@ impl Singularity {
     }
 
     /// Forgets the imbalances, because an unconverged `x` is no evidence of one.
-    pub fn discard_imbalances(&mut self) {
+    pub(crate) fn discard_imbalances(&mut self) {
         self.is_unproven = false;
         self.undetermined.iter_mut().for_each(|part| part.excess = 0.0);
     }
 
     /// Converts the diagnosis of a scaled system to the caller's scale.
-    pub fn unscaled(mut self, scaling: Scaling) -> Self {
+    pub(crate) fn unscaled(mut self, scaling: Scaling) -> Self {
         for Undetermined { excess, .. } in &mut self.undetermined {
             *excess = scaling.unscale_norm(excess.abs()).copysign(*excess);
         }
@@ -98,7 +98,11 @@ pub(crate) struct PinnedSystem<'a> {
 }
 
 impl<'a> PinnedSystem<'a> {
-    pub fn new(original: &'a LinearSystem, pinned: Rows<'a>, factor: Option<&'a Factor>) -> Self {
+    pub(crate) fn new(
+        original: &'a LinearSystem,
+        pinned: Rows<'a>,
+        factor: Option<&'a Factor>,
+    ) -> Self {
         Self { original, pinned, factor }
     }
 
@@ -123,7 +127,7 @@ impl<'a> PinnedSystem<'a> {
     /// values, so that `A' = A + P S Qᵀ` is nonsingular. `A` has the same nullity as the small
     /// capacitance matrix `C = I − S Qᵀ A'⁻¹ P` (Sylvester's determinant identity). The null space
     /// of `C` determines which rows and columns to pin.
-    pub fn essential_pins(&self, pins: &Pins, max_bytes: u64) -> Option<Pins> {
+    pub(crate) fn essential_pins(&self, pins: &Pins, max_bytes: u64) -> Option<Pins> {
         let guessed = pins.tentative();
         let rows = self.original.rows();
         let fits = (16 * guessed.len() * rows.count()) as u64 <= max_bytes;
@@ -165,7 +169,7 @@ impl<'a> PinnedSystem<'a> {
 
     /// Removes the null space from the solution `x` of the pinned system, and describes it.
     /// `is_negligible(row, residual, x_max)` decides whether a row counts as solved.
-    pub fn release(
+    pub(crate) fn release(
         &self,
         pins: &Pins,
         x: &mut [f64],

@@ -49,29 +49,29 @@ pub(super) enum PinKind {
 impl PinKind {
     /// Returns whether fixing this unknown at 0 to remove a singularity is only a guess, because
     /// the unknown is not yet known to be undetermined.
-    pub fn is_tentative(&self) -> bool {
+    pub(crate) fn is_tentative(&self) -> bool {
         matches!(self, Self::Structural | Self::Numerical)
     }
 }
 
 impl Pins {
     /// Returns the pins that the sparsity pattern and the zero row sums call for, often none.
-    pub fn structural(rows: Rows, analysis: &Analysis) -> Self {
+    pub(crate) fn structural(rows: Rows, analysis: &Analysis) -> Self {
         let list = structural_pins(rows, analysis);
         Self { list, is_symmetric: analysis.symmetry.values, is_final: false }
     }
 
-    pub fn none(is_symmetric: bool) -> Self {
+    pub(crate) fn none(is_symmetric: bool) -> Self {
         Self { list: vec![], is_symmetric, is_final: false }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 
     /// Adds the pins that a factorization has found. Returns `false` if there are none, or if no
     /// more can be added.
-    pub fn add_numerical(&mut self, found: Vec<Pin>) -> bool {
+    pub(crate) fn add_numerical(&mut self, found: Vec<Pin>) -> bool {
         let count = self.list.iter().filter(|(_, kind)| *kind == PinKind::Numerical).count();
         let is_possible = !found.is_empty() && count < MAX_NUMERICAL_PINS && !self.is_final;
         if is_possible {
@@ -86,12 +86,12 @@ impl Pins {
     }
 
     /// Returns the number of solves that checking and releasing the pins takes.
-    pub fn solve_count(&self) -> u64 {
+    pub(crate) fn solve_count(&self) -> u64 {
         SOLVES_PER_PIN * self.tentative().len().min(MAX_NUMERICAL_PINS) as u64
     }
 
     /// Describes the pins, for a progress report.
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let unknowns = Vec::from_iter(
             self.list.iter().take(MAX_NAMED_PINS).map(|(pin, _)| format!("x[{}]", pin.col)),
         );
@@ -108,7 +108,7 @@ impl Pins {
 
     /// Returns the system with an entry added for each pin, as large as the norm of its row.
     /// O(nnz).
-    pub fn apply(&self, system: &LinearSystem) -> LinearSystem {
+    pub(crate) fn apply(&self, system: &LinearSystem) -> LinearSystem {
         let n = system.order();
         let rows = system.rows();
         let largest = kernel::max_abs(rows.values());

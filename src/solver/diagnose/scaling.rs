@@ -19,14 +19,14 @@ pub(crate) struct Scaling {
 impl Scaling {
     /// Chooses the powers of two that bring the largest entries of `A` and of `b` close to 1, or
     /// returns `None` unless one of them is extreme. O(nnz).
-    pub fn for_system(system: &LinearSystem) -> Option<Self> {
+    pub(crate) fn for_system(system: &LinearSystem) -> Option<Self> {
         let matrix_exponent = exponent(system.rows().values());
         let b_exponent = exponent(system.b());
         (matrix_exponent != 0 || b_exponent != 0).then_some(Self { matrix_exponent, b_exponent })
     }
 
     /// Returns the scaled copy of `system`.
-    pub fn apply(self, system: &LinearSystem) -> LinearSystem {
+    pub(crate) fn apply(self, system: &LinearSystem) -> LinearSystem {
         let mut scaled = system.clone();
         let (values, b) = scaled.values_mut();
         values.iter_mut().for_each(|value| *value = ldexp(*value, -self.matrix_exponent));
@@ -36,19 +36,19 @@ impl Scaling {
 
     /// Converts an entry of the caller's `x` to the solution `x̂` of the internally scaled system.
     /// The result may overflow to infinity or underflow to zero.
-    pub fn scale_x(self, x: f64) -> f64 {
+    pub(crate) fn scale_x(self, x: f64) -> f64 {
         ldexp(x, self.matrix_exponent - self.b_exponent)
     }
 
     /// Converts an entry of the internally scaled solution `x̂` back to the caller's `x`. The
     /// result may overflow to infinity.
-    pub fn unscale_x(self, x: f64) -> f64 {
+    pub(crate) fn unscale_x(self, x: f64) -> f64 {
         ldexp(x, self.b_exponent - self.matrix_exponent)
     }
 
     /// Converts a residual norm of the internally scaled system back to the caller's scale,
     /// saturating at `f64::MAX`.
-    pub fn unscale_norm(self, norm: f64) -> f64 {
+    pub(crate) fn unscale_norm(self, norm: f64) -> f64 {
         ldexp(norm, self.b_exponent).min(f64::MAX)
     }
 }

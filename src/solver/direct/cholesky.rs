@@ -49,21 +49,21 @@ impl From<FactorError> for CholeskyError {
 
 impl Factor {
     /// Returns a Cholesky factor that is not ready. A given `order` must be a permutation.
-    pub fn cholesky(order: EliminationOrder) -> Self {
+    pub(crate) fn cholesky(order: EliminationOrder) -> Self {
         Self { cholesky_order: Some(order), ..Self::default() }
     }
 
-    pub fn cholesky_order(&self) -> Option<&EliminationOrder> {
+    pub(crate) fn cholesky_order(&self) -> Option<&EliminationOrder> {
         self.cholesky_order.as_ref()
     }
 
-    pub fn is_cholesky(&self) -> bool {
+    pub(crate) fn is_cholesky(&self) -> bool {
         self.cholesky_order.is_some()
     }
 
     /// Makes a Cholesky factor of the real `matrix` ready. A matrix that is singular to working
     /// precision is not positive definite, however its last pivot is rounded.
-    pub fn complete_cholesky(
+    pub(crate) fn complete_cholesky(
         &mut self,
         matrix: MatrixView,
         workspace: &mut FactorWorkspace,
@@ -113,7 +113,7 @@ impl Factor {
     }
 
     /// Returns the unknowns of a Cholesky factor in an order in which `L` is lower triangular.
-    pub fn cholesky_permutation(&self, n: usize) -> Vec<u32> {
+    pub(crate) fn cholesky_permutation(&self, n: usize) -> Vec<u32> {
         let given = self.cholesky_order.as_ref().and_then(|order| order.permutation(n));
         given.unwrap_or_else(|| {
             self.cholesky_kernel().elimination_order().map(|node| node as u32).collect()
@@ -121,7 +121,7 @@ impl Factor {
     }
 
     /// Returns the entry of `D` for each unknown of a Cholesky factor.
-    pub fn pivots(&self) -> Vec<f64> {
+    pub(crate) fn pivots(&self) -> Vec<f64> {
         let kernel = self.cholesky_kernel();
         let mut pivots = vec![0.0; kernel.elimination_order().count()];
         let mut unknowns = kernel.elimination_order();
@@ -133,7 +133,7 @@ impl Factor {
 
     /// Calls `visit` with the row, the column and the value of each nonzero entry below the unit
     /// diagonal of `L`. Rows and columns have the numbering of `A`.
-    pub fn for_each_lower_entry(&self, mut visit: impl FnMut(usize, usize, f64)) {
+    pub(crate) fn for_each_lower_entry(&self, mut visit: impl FnMut(usize, usize, f64)) {
         self.cholesky_kernel().for_each_lower_entry(|row, col, value| {
             if value != 0.0 {
                 visit(row as usize, col as usize, value);
@@ -143,7 +143,7 @@ impl Factor {
 
     /// Overwrites `block` with `L⁻¹ block`, or with `L⁻ᵀ D⁻¹ block` if it is transposed. Its rows have
     /// the numbering of `A`.
-    pub fn solve_lower<const K: usize>(
+    pub(crate) fn solve_lower<const K: usize>(
         &self,
         block: &mut [[f64; K]],
         orientation: Orientation,

@@ -71,7 +71,7 @@ impl InverseNorm {
     ///
     /// Source: Hager 1984; Higham, *Accuracy and Stability of Numerical Algorithms*, 2nd ed.,
     /// Algorithm 15.1.
-    pub fn estimate(
+    pub(crate) fn estimate(
         weights: &[f64],
         steps: usize,
         mut solve: impl FnMut(&mut [f64], Orientation),
@@ -124,11 +124,11 @@ pub(crate) struct Condition {
 
 impl Condition {
     /// Returns whether a typical solution may have fewer than three correct digits.
-    pub fn is_nearly_singular(&self) -> bool {
+    pub(crate) fn is_nearly_singular(&self) -> bool {
         self.typical > NEARLY_SINGULAR
     }
 
-    pub fn is_ill_conditioned(&self) -> bool {
+    pub(crate) fn is_ill_conditioned(&self) -> bool {
         self.sensitivity >= WELL_CONDITIONED
     }
 }
@@ -150,12 +150,12 @@ pub(super) struct TestWorkspace {
 
 impl TestWorkspace {
     /// Returns the right-hand side, of length `n`, of the last test.
-    pub fn probe(&mut self, n: usize) -> &[f64] {
+    pub(crate) fn probe(&mut self, n: usize) -> &[f64] {
         aligned_block::<1>(&mut self.vectors, n).as_flattened()
     }
 
     /// Returns the largest absolute value in the solution of `factor` for `b`.
-    pub fn largest_entry(&mut self, factor: &Factor, b: &[f64]) -> f64 {
+    pub(crate) fn largest_entry(&mut self, factor: &Factor, b: &[f64]) -> f64 {
         let x = aligned_block::<1>(&mut self.vectors, b.len());
         x.as_flattened_mut().copy_from_slice(b);
         factor.solve_with(x, Orientation::Normal, &mut self.scratch);
@@ -333,7 +333,7 @@ impl Factor {
 
     /// Returns the result of inverse iteration with a factor that has turned out to be singular, or
     /// `None` if it has no values. Its largest entry is 1, and its rounding noise is 0.
-    pub fn null_vector(&self, matrix: MatrixView) -> Option<Vec<f64>> {
+    pub(crate) fn null_vector(&self, matrix: MatrixView) -> Option<Vec<f64>> {
         self.kernel.as_ref().filter(|(kernel, _)| kernel.has_values())?;
         let mut norms = vec![0.0; matrix.real_order()];
         matrix.row_norms(Orientation::Normal, &mut norms);
@@ -350,7 +350,7 @@ impl Factor {
 
     /// Estimates `‖ |A⁻¹| (|A| |x| + |b|) ‖∞ / ‖x‖∞`, the condition number for one solution, as
     /// LAPACK's `xGERFS` does.
-    pub fn condition_for(&self, matrix: MatrixView, b: &[f64], x: &[f64]) -> f64 {
+    pub(crate) fn condition_for(&self, matrix: MatrixView, b: &[f64], x: &[f64]) -> f64 {
         let mut sizes = vec![0.0; x.len()];
         matrix.for_each_residual(Orientation::Normal, [b], x.as_chunks().0, &mut vec![], |row| {
             sizes[row.row] = row.size[0];

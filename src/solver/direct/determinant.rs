@@ -57,7 +57,7 @@ impl Factor {
     /// Returns the determinant of `matrix`, of which this is the ready factor. Costs a weighted
     /// matching and one solve. If the factor is inaccurate, the matrix is scaled and factorized again,
     /// with partial pivoting.
-    pub fn determinant(
+    pub(crate) fn determinant(
         &self,
         matrix: MatrixView,
         cancel: &CancelToken,
@@ -77,7 +77,7 @@ impl Factor {
 
     /// Returns the determinant of a `matrix` that has failed the test of its factors, or `None` unless
     /// its pivots are reliable. Those of a triangular matrix are, even if its inverse overflows.
-    pub fn reliable_determinant(
+    pub(crate) fn reliable_determinant(
         matrix: MatrixView,
         options: FactorOptions,
         cancel: &CancelToken,
@@ -155,7 +155,7 @@ pub(super) struct Scaling {
 
 impl Scaling {
     /// Takes them from a weighted matching. They are 0 if none is found.
-    pub fn new(matrix: MatrixView, cancel: &CancelToken) -> Self {
+    pub(crate) fn new(matrix: MatrixView, cancel: &CancelToken) -> Self {
         let magnitudes =
             Vec::from_iter((0..matrix.nonzeros()).map(|entry| matrix.magnitude(entry)));
         match scaling_exponents(Rows::new(matrix.pattern(), &magnitudes), cancel) {
@@ -176,14 +176,14 @@ impl Scaling {
     }
 
     /// Multiplies each of `values` by the scale of its row.
-    pub fn scale_rows(&self, values: &mut [f64]) {
+    pub(crate) fn scale_rows(&self, values: &mut [f64]) {
         for (value, &exponent) in values.iter_mut().zip(&self.rows) {
             *value = times_power_of_two(*value, exponent);
         }
     }
 
     /// Returns the size of an entry at this position that would be scaled to 1.
-    pub fn unit(&self, row: usize, col: usize) -> f64 {
+    pub(crate) fn unit(&self, row: usize, col: usize) -> f64 {
         times_power_of_two(1.0, -self.rows[row] - self.cols[col])
     }
 

@@ -26,13 +26,14 @@ pub(crate) struct Weights {
 }
 
 impl Weights {
-    pub const SIMPLICIAL: Self =
+    pub(crate) const SIMPLICIAL: Self =
         Self { flops_per_unit: 3.0, per_entry: 6.0, per_solved_entry: 1.0 };
-    pub const MULTIFRONTAL: Self =
+    pub(crate) const MULTIFRONTAL: Self =
         Self { flops_per_unit: 24.0, per_entry: 6.0, per_solved_entry: 0.5 };
-    pub const PIVOTED: Self = Self { flops_per_unit: 6.0, per_entry: 12.0, per_solved_entry: 1.0 };
+    pub(crate) const PIVOTED: Self =
+        Self { flops_per_unit: 6.0, per_entry: 12.0, per_solved_entry: 1.0 };
 
-    pub fn of_flops(self, flops: f64) -> f64 {
+    pub(crate) fn of_flops(self, flops: f64) -> f64 {
         flops / self.flops_per_unit
     }
 }
@@ -92,12 +93,12 @@ pub(crate) struct FillEstimate {
 
 impl FillEstimate {
     /// Returns the work of the numeric kernel.
-    pub fn kernel_work(&self) -> f64 {
+    pub(crate) fn kernel_work(&self) -> f64 {
         self.weights.of_flops(self.flops) + self.weights.per_entry * self.entries
     }
 
     /// Returns the cost of the factor once a matrix of this `size` is ordered.
-    pub fn cost(&self, size: MatrixSize) -> FactorCost {
+    pub(crate) fn cost(&self, size: MatrixSize) -> FactorCost {
         let substitution = self.solve_work().nonzeros as f64 * self.weights.per_solved_entry;
         FactorCost {
             setup: self.kernel_work() + test_work(size),
@@ -106,7 +107,7 @@ impl FillEstimate {
     }
 
     /// Returns the work of one forward and one back substitution.
-    pub fn solve_work(&self) -> Work {
+    pub(crate) fn solve_work(&self) -> Work {
         let entries = self.entries as u64;
         Work { nonzeros: 2 * entries, flops: 4 * entries }
     }

@@ -33,7 +33,7 @@ impl Factor {
     ///
     /// # Errors
     /// Fails if another factor would exceed the memory limit of this one, or on cancellation.
-    pub fn negative_eigenvalues(
+    pub(crate) fn negative_eigenvalues(
         &self,
         rows: Rows,
         cancel: &CancelToken,

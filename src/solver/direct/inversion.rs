@@ -32,7 +32,7 @@ impl Factor {
     ///
     /// # Errors
     /// Fails if it needs more than `max_bytes` in addition to this factor, or is cancelled.
-    pub fn transposed_inverse(
+    pub(crate) fn transposed_inverse(
         &self,
         matrix: MatrixView,
         tolerance: f64,

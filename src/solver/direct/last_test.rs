@@ -23,12 +23,12 @@ pub(super) struct LastTest {
 }
 
 impl LastTest {
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.condition = None;
     }
 
     /// Remembers the pivots of `kernel`, whose test has solved for `probe` and found `condition`.
-    pub fn record(&mut self, kernel: &Kernel, probe: &[f64], condition: Condition) {
+    pub(crate) fn record(&mut self, kernel: &Kernel, probe: &[f64], condition: Condition) {
         self.condition = Some(condition);
         self.inverses.clear();
         self.inverses.reserve_exact(probe.len());
@@ -38,7 +38,7 @@ impl LastTest {
     }
 
     /// Returns the condition of the new values of `factor`, or `None` if they need a test.
-    pub fn infer_condition(
+    pub(crate) fn infer_condition(
         &self,
         factor: &Factor,
         workspace: &mut TestWorkspace,

@@ -148,31 +148,31 @@ enum KernelError {
 }
 
 impl Factor {
-    pub fn new(options: FactorOptions) -> Self {
+    pub(crate) fn new(options: FactorOptions) -> Self {
         Self { options, ..Self::default() }
     }
 
-    pub fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         self.condition.is_some()
     }
 
-    pub fn is_pivoted(&self) -> bool {
+    pub(crate) fn is_pivoted(&self) -> bool {
         self.level >= Level::Pivoted
     }
 
     /// Returns whether entries were changed by [`update`](Self::update) since the factorization.
-    pub fn is_updated(&self) -> bool {
+    pub(crate) fn is_updated(&self) -> bool {
         self.drift.is_some()
     }
 
     /// Returns whether partial pivoting has chosen the pivots for the current values.
-    pub fn has_best_pivots(&self) -> bool {
+    pub(crate) fn has_best_pivots(&self) -> bool {
         self.is_pivoted() && !self.pivoted_lu().is_some_and(PivotedLu::is_replayed)
     }
 
     /// Discards the values, because `A` has changed. The ordering and the pivots are reused if the
     /// new matrix allows.
-    pub fn invalidate(&mut self) {
+    pub(crate) fn invalidate(&mut self) {
         self.condition = None;
         self.drift = None;
         self.has_changed = true;
@@ -182,19 +182,19 @@ impl Factor {
     /// Returns whether the next matrix, of this `size`, should start with static pivots again.
     /// One that needed partial pivoting must not impose an expensive factor on successors that have
     /// shown that they do not, and neither must one that was singular.
-    pub fn is_worth_restarting(&self, size: MatrixSize) -> bool {
+    pub(crate) fn is_worth_restarting(&self, size: MatrixSize) -> bool {
         self.next_work(size).nonzeros as f64 > EXPENSIVE_ORDERINGS * ordering_work(size)
             && self.pivoted_lu().is_some_and(|lu| !self.is_ready() || lu.has_preferred_pivots())
     }
 
     /// Discards the factor in favor of one with partial pivoting.
-    pub fn require_pivoting(&mut self) {
+    pub(crate) fn require_pivoting(&mut self) {
         *self = self.at_level(Level::Pivoted);
     }
 
     /// Returns a factor, which is not ready, with the next better pivots for the same `matrix`. Returns
     /// `None` if there are none.
-    pub fn with_better_pivots(&self, matrix: MatrixView) -> Option<Self> {
+    pub(crate) fn with_better_pivots(&self, matrix: MatrixView) -> Option<Self> {
         match self.level {
             _ if self.is_cholesky() => None,
             // An update leaves the rounding errors of the old entries behind.
@@ -221,7 +221,7 @@ impl Factor {
 
     /// Returns a factor, which is not ready, with static pivots, unless they have been tried for these
     /// values. They can preserve tiny entries of `x` that partial pivoting loses.
-    pub fn with_skipped_pivots(&self) -> Option<Self> {
+    pub(crate) fn with_skipped_pivots(&self) -> Option<Self> {
         (self.is_pivoted() && self.has_changed).then(|| self.at_level(Level::Matched))
     }
 
@@ -242,7 +242,7 @@ impl Factor {
 
     /// Returns the predicted work of [`prepare`](Self::prepare) for a matrix of this `size`, or of a
     /// refactorization if the factor is ready.
-    pub fn next_work(&self, size: MatrixSize) -> Work {
+    pub(crate) fn next_work(&self, size: MatrixSize) -> Work {
         match &self.kernel {
             None => Work::from_entries(ordering_work(size) as u64),
             Some((_, fill)) => {
@@ -252,43 +252,43 @@ impl Factor {
     }
 
     /// Returns the cost of a refactorization and of a solve, or `None` before the ordering.
-    pub fn cost(&self, size: MatrixSize) -> Option<FactorCost> {
+    pub(crate) fn cost(&self, size: MatrixSize) -> Option<FactorCost> {
         self.kernel.as_ref().map(|(_, fill)| fill.cost(size))
     }
 
     /// Returns the memory that [`prepare`](Self::prepare) needs in addition to
     /// [`memory_bytes`](Self::memory_bytes), for a matrix of the given order.
-    pub fn next_step_bytes(&self, order: usize) -> u64 {
+    pub(crate) fn next_step_bytes(&self, order: usize) -> u64 {
         let peak = self.kernel.as_ref().map_or(0, |(_, fill)| fill.peak_bytes);
         let search =
             if self.level == Level::Perturbed { null_space::search_bytes(order) } else { 0 };
         peak.saturating_sub(self.memory_bytes()) + search
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let Some((kernel, fill)) = &self.kernel else { return 0 };
         fill.symbolic_bytes + if kernel.has_values() { fill.factor_bytes } else { 0 }
     }
 
     /// Returns the most memory that the factorization needs, or `None` before the ordering.
-    pub fn peak_bytes(&self) -> Option<u64> {
+    pub(crate) fn peak_bytes(&self) -> Option<u64> {
         self.kernel.as_ref().map(|(_, fill)| fill.peak_bytes)
     }
 
     /// Returns the work of one forward and one back substitution, or `None` before the ordering.
-    pub fn solve_work(&self) -> Option<Work> {
+    pub(crate) fn solve_work(&self) -> Option<Work> {
         self.kernel.as_ref().map(|(_, fill)| fill.solve_work())
     }
 
     /// Returns the predicted work of [`update`](Self::update) for `count` changed entries, or
     /// `None` if this factor cannot be updated.
-    pub fn update_work(&self, count: usize) -> Option<Work> {
+    pub(crate) fn update_work(&self, count: usize) -> Option<Work> {
         Some(self.static_lu()?.update_work()? * count as u64)
     }
 
     /// Applies `changes`, sorted by position, to the ready factor, which then belongs to `rows`. If
     /// that is impossible or would lose too many digits, the factor is no longer ready.
-    pub fn update(&mut self, changes: &[EntryChange], rows: Rows) {
+    pub(crate) fn update(&mut self, changes: &[EntryChange], rows: Rows) {
         let Some((Kernel::Static(kernel), fill)) = &mut self.kernel else {
             return self.invalidate();
         };
@@ -320,7 +320,7 @@ impl Factor {
     ///
     /// # Panics
     /// Panics unless the factor is ready.
-    pub fn condition(&self) -> &Condition {
+    pub(crate) fn condition(&self) -> &Condition {
         self.condition.as_ref().expect("the factor is ready")
     }
 
@@ -349,13 +349,13 @@ impl Factor {
 
     /// Overwrites the n × `K` `block` with `A⁻¹ block` or `A⁻ᴴ block`, without refinement. Each
     /// column's result is independent of the other columns.
-    pub fn solve<const K: usize>(&self, block: &mut [[f64; K]], orientation: Orientation) {
+    pub(crate) fn solve<const K: usize>(&self, block: &mut [[f64; K]], orientation: Orientation) {
         cancellable::check_cancelled();
         self.solve_with(block, orientation, &mut vec![]);
     }
 
     /// Works like [`solve`](Self::solve), and allocates only if `scratch` is too short.
-    pub fn solve_with<const K: usize>(
+    pub(crate) fn solve_with<const K: usize>(
         &self,
         block: &mut [[f64; K]],
         orientation: Orientation,
@@ -369,7 +369,7 @@ impl Factor {
 
     /// Works like [`solve`](Self::solve) with `A`, for a `block` that is 0 outside the rows
     /// `support`. The forward substitution visits only their paths in the elimination tree.
-    pub fn solve_sparse<const K: usize>(
+    pub(crate) fn solve_sparse<const K: usize>(
         &self,
         support: impl Iterator<Item = u32>,
         block: &mut [[f64; K]],
@@ -381,7 +381,7 @@ impl Factor {
     }
 
     /// Returns `A⁻¹[unknowns, unknowns]` by rows. The n rows of `scratch` are 0 before and after.
-    pub fn inverse_entries<const K: usize>(
+    pub(crate) fn inverse_entries<const K: usize>(
         &self,
         unknowns: &[u32],
         scratch: &mut [[f64; K]],
@@ -454,10 +454,10 @@ impl Kernel {
 
 impl FactorError {
     /// The indices of the factor would overflow.
-    pub const TOO_LARGE: Self = Self::OutOfMemory { needed_bytes: u64::MAX, limit_bytes: 0 };
+    pub(crate) const TOO_LARGE: Self = Self::OutOfMemory { needed_bytes: u64::MAX, limit_bytes: 0 };
 
     /// Returns the reason with which a solve stops after this error, if it is a final one.
-    pub fn stop_reason(&self) -> Option<StopReason> {
+    pub(crate) fn stop_reason(&self) -> Option<StopReason> {
         match *self {
             Self::Cancelled | Self::TooExpensive(_) => None,
             Self::OutOfMemory { needed_bytes, limit_bytes } => {

@@ -34,7 +34,7 @@ pub(crate) enum Convergence {
 
 impl Convergence {
     /// Judges a step that has changed some measure of the error from `previous` to `error`.
-    pub fn of(error: f64, previous: f64, target: f64) -> Self {
+    pub(crate) fn of(error: f64, previous: f64, target: f64) -> Self {
         if error <= target {
             Self::Converged
         } else if error < MAX_CONTRACTION * previous {
@@ -82,17 +82,18 @@ pub(crate) struct Refinement {
 }
 
 impl Refinement {
-    pub const INITIAL: Self = Self { correction: None, contraction: 0.0, count: 0, is_done: false };
+    pub(crate) const INITIAL: Self =
+        Self { correction: None, contraction: 0.0, count: 0, is_done: false };
 
     /// Returns the state after a solve that has changed `x` by `step`, in the maximum norm.
-    pub fn after_solve(step: f64) -> Self {
+    pub(crate) fn after_solve(step: f64) -> Self {
         Self { correction: Some(step), count: 1, ..Self::INITIAL }
     }
 
     /// Records one step of iterative refinement and decides whether refinement has converged or
     /// stalled. `correction` and `x_norm` are the infinity norms of the correction and of the
     /// corrected `x`.
-    pub fn record(&mut self, correction: f64, x_norm: f64) {
+    pub(crate) fn record(&mut self, correction: f64, x_norm: f64) {
         self.count += 1;
         // If the unknowns are scaled very differently, the second correction may undo most of the
         // first. Only the third shows whether they shrink.
@@ -122,7 +123,7 @@ impl Refinement {
     ///
     /// The first corrections can shrink faster than later ones: a `b` that is small relative to the
     /// matrix entries is solved for more accurately than the rounding errors that remain.
-    pub fn assume_contraction(&mut self, contraction: f64, x_norm: f64) {
+    pub(crate) fn assume_contraction(&mut self, contraction: f64, x_norm: f64) {
         let can_improve = self.has_converged() && contraction < MAX_CONTRACTION;
         if let Some(correction) = self.correction.filter(|_| can_improve) {
             self.contraction = self.contraction.max(contraction);
@@ -142,20 +143,20 @@ impl Refinement {
 
     /// Returns whether refinement ended with shrinking corrections. If they do not shrink, the
     /// factor does not approximate this matrix.
-    pub fn has_converged(&self) -> bool {
+    pub(crate) fn has_converged(&self) -> bool {
         self.is_done
             && self.contraction < MAX_CONTRACTION
             && self.correction.is_some_and(f64::is_finite)
     }
 
     /// Returns whether refinement ended because the corrections grew or barely shrank.
-    pub fn has_stalled(&self) -> bool {
+    pub(crate) fn has_stalled(&self) -> bool {
         self.is_done && !self.has_converged()
     }
 
     /// Returns an estimated bound on `‖x* − x‖∞`, given `x_norm = ‖x‖∞`, or `None` unless
     /// refinement has converged.
-    pub fn error_estimate(&self, x_norm: f64) -> Option<f64> {
+    pub(crate) fn error_estimate(&self, x_norm: f64) -> Option<f64> {
         let correction = self.correction.filter(|_| self.has_converged())?;
         Some(
             correction * self.contraction / (1.0 - self.contraction)
@@ -183,7 +184,7 @@ pub(crate) struct RefinementWorkspace {
 impl Factor {
     /// Refines the n × `K` block `x` toward the solutions of `system`, until every column's
     /// `refinements` is done, or for `max_steps` steps. A correction that does not shrink is not applied.
-    pub fn refine<const K: usize>(
+    pub(crate) fn refine<const K: usize>(
         &self,
         system: Block<K>,
         x: &mut [[f64; K]],
@@ -224,7 +225,7 @@ impl Factor {
     }
 
     /// Solves with `matrix` or its transpose for `b`, to full precision.
-    pub fn solve_refined(
+    pub(crate) fn solve_refined(
         &self,
         matrix: MatrixView,
         orientation: Orientation,

@@ -40,7 +40,7 @@ impl Factor {
     ///
     /// # Errors
     /// See [`FactorError`]. The limits are checked before any large allocation.
-    pub fn prepare(
+    pub(crate) fn prepare(
         &mut self,
         rows: Rows,
         cancel: &CancelToken,
@@ -57,7 +57,7 @@ impl Factor {
     }
 
     /// Takes steps until the factor is ready, and returns their number.
-    pub fn complete(
+    pub(crate) fn complete(
         &mut self,
         matrix: MatrixView,
         workspace: &mut FactorWorkspace,
@@ -72,7 +72,7 @@ impl Factor {
     }
 
     /// Takes one step of [`complete`](Self::complete).
-    pub fn take_step(
+    pub(crate) fn take_step(
         &mut self,
         matrix: MatrixView,
         workspace: &mut FactorWorkspace,
@@ -96,7 +96,11 @@ impl Factor {
     }
 
     /// Chooses the kernel and its ordering.
-    pub fn analyze(&mut self, matrix: MatrixView, cancel: &CancelToken) -> Result<(), FactorError> {
+    pub(crate) fn analyze(
+        &mut self,
+        matrix: MatrixView,
+        cancel: &CancelToken,
+    ) -> Result<(), FactorError> {
         let (kernel, fill) = match &self.cholesky_order {
             Some(order) => self.build(Plan::definite(matrix, order, self.options)?, matrix)?,
             None if self.is_pivoted() => self.analyze_pivoted(matrix)?,

@@ -12,7 +12,7 @@ const MAX_TRIAL_ENTRIES: u64 = 8_000_000;
 
 /// The method to recommend after a failed solve.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum AlternativeMethod {
+pub(crate) enum AlternativeMethod {
     /// No recommendation: the method did not cause the failure, or no other method solves the
     /// system.
     #[default]
@@ -30,7 +30,7 @@ impl Driver {
     /// Searches for a method that solves the system, if the current method caused the solve to
     /// fail. Reads or writes at most [`MAX_TRIAL_ENTRIES`] entries, and temporarily copies the
     /// system.
-    pub fn find_alternative_method(&self) -> AlternativeMethod {
+    pub(crate) fn find_alternative_method(&self) -> AlternativeMethod {
         if !self.is_method_failure() {
             return AlternativeMethod::None;
         }

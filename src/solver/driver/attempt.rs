@@ -65,7 +65,12 @@ pub(super) struct IterationCount {
 }
 
 impl Attempt {
-    pub fn new(version: u64, demand: Demand, iterations: IterationCount, rung: Rung) -> Self {
+    pub(crate) fn new(
+        version: u64,
+        demand: Demand,
+        iterations: IterationCount,
+        rung: Rung,
+    ) -> Self {
         Self {
             version,
             demand,
@@ -79,12 +84,12 @@ impl Attempt {
         }
     }
 
-    pub fn rung(&self) -> Rung {
+    pub(crate) fn rung(&self) -> Rung {
         self.ladder.rung()
     }
 
     /// Returns whether a factor may still take over from the rung.
-    pub fn may_factorize(&self, settings: &Settings) -> bool {
+    pub(crate) fn may_factorize(&self, settings: &Settings) -> bool {
         self.rung() < Rung::LastResort(0)
             && settings.allows_factor()
             && self.setbacks.factor_failure.is_none()
@@ -92,14 +97,14 @@ impl Attempt {
 }
 
 impl Demand {
-    pub fn new(goal: Goal) -> Self {
+    pub(crate) fn new(goal: Goal) -> Self {
         Self { goal, is_first: false, edited_entries: 0 }
     }
 }
 
 impl Setbacks {
     /// Records that a method has failed for this `reason`.
-    pub fn record_failure(&mut self, reason: StopReason) {
+    pub(crate) fn record_failure(&mut self, reason: StopReason) {
         let text = format!("{reason}; the solve recovers automatically");
         self.latest = Some(Setback { text, cause: Some(reason.clone()) });
         self.last_failure = Some(reason);
@@ -108,7 +113,7 @@ impl Setbacks {
 
 impl Setback {
     /// Explains why the planner has abandoned `method`.
-    pub fn of_cost(method: MethodName) -> Self {
+    pub(crate) fn of_cost(method: MethodName) -> Self {
         let text = match method == MethodName::Direct {
             true => "a factorization would cost more than iterating",
             false => "convergence is too slow: another method is predicted to cost less",
@@ -119,23 +124,23 @@ impl Setback {
 
 impl IterationCount {
     /// Returns the count for a new version, after `total` iterations.
-    pub fn after(total: u64) -> Self {
+    pub(crate) fn after(total: u64) -> Self {
         Self { total, earlier: total }
     }
 
-    pub fn total(self) -> u64 {
+    pub(crate) fn total(self) -> u64 {
         self.total
     }
 
-    pub fn of_version(self) -> u64 {
+    pub(crate) fn of_version(self) -> u64 {
         self.total - self.earlier
     }
 
-    pub fn left(self, max_iterations: u64) -> u64 {
+    pub(crate) fn left(self, max_iterations: u64) -> u64 {
         max_iterations.saturating_sub(self.of_version())
     }
 
-    pub fn add(&mut self, count: u64) {
+    pub(crate) fn add(&mut self, count: u64) {
         self.total += count;
     }
 }

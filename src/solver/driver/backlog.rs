@@ -48,40 +48,40 @@ pub(crate) struct CurrentSystem<'a> {
 }
 
 impl Backlog {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty() && !self.has_entries()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.rows.len() + self.entries.len() + self.values().map_or(0, <[f64]>::len)
     }
 
-    pub fn has_entries(&self) -> bool {
+    pub(crate) fn has_entries(&self) -> bool {
         !self.entries.is_empty() || self.values.is_some()
     }
 
     /// Returns the current `b`, if it may differ from the system's.
-    pub fn b(&self) -> Option<&[f64]> {
+    pub(crate) fn b(&self) -> Option<&[f64]> {
         (!self.rows.is_empty()).then_some(&self.b)
     }
 
-    pub fn values(&self) -> Option<&[f64]> {
+    pub(crate) fn values(&self) -> Option<&[f64]> {
         self.values.as_deref()
     }
 
     /// Returns the current values of the compressed entries, if those are all of the current `A`.
-    pub fn values_on<'a>(&'a self, storage: &'a Storage) -> Option<&'a [f64]> {
+    pub(crate) fn values_on<'a>(&'a self, storage: &'a Storage) -> Option<&'a [f64]> {
         let is_compressed = self.entries.is_empty() && storage.overlay().is_empty();
         is_compressed.then(|| self.values().unwrap_or(storage.compressed().rows().values()))
     }
 
-    pub fn replace_b(&mut self, b: Vec<f64>) {
+    pub(crate) fn replace_b(&mut self, b: Vec<f64>) {
         self.rows = (0..b.len()).collect();
         self.b = b;
     }
 
     /// Replaces the result of [`values_on`](Self::values_on).
-    pub fn replace_values(&mut self, values: Vec<f64>) {
+    pub(crate) fn replace_values(&mut self, values: Vec<f64>) {
         self.values = Some(values);
     }
 
@@ -96,7 +96,7 @@ impl Backlog {
         replaced.chain(self.entries.iter().map(|(&position, &value)| (position, value)))
     }
 
-    pub fn add(&mut self, edits: &Edits, system: &System) {
+    pub(crate) fn add(&mut self, edits: &Edits, system: &System) {
         if self.rows.is_empty() && !edits.b.is_empty() {
             self.b = system.storage().b().to_vec();
         }
@@ -113,7 +113,7 @@ impl Backlog {
     }
 
     /// Returns the edits that turn `system` into the current version.
-    pub fn to_edits(&self, system: &System) -> Edits {
+    pub(crate) fn to_edits(&self, system: &System) -> Edits {
         let storage = system.storage();
         let b = |&row: &usize| PlannedEdit {
             position: BIndex { row },
@@ -132,14 +132,14 @@ impl Backlog {
         edits
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let values = self.b.len() + self.values().map_or(0, <[f64]>::len);
         (8 * values + 16 * self.rows.len() + 48 * self.entries.len()) as u64
     }
 }
 
 impl View {
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let undo = self.undo.as_ref().map_or(0, |edits| 40 * (edits.b.len() + edits.entries.len()));
         (undo + 8 * self.x.as_ref().map_or(0, Vec::len)) as u64
     }
@@ -148,7 +148,7 @@ impl View {
 impl Driver {
     /// Returns the system as callers see it: with the backlog applied and, before the solver is
     /// live, with the progress of the engine in `x`.
-    pub fn current(&mut self) -> &mut System {
+    pub(crate) fn current(&mut self) -> &mut System {
         if self.view.undo.is_none() && !self.backlog.is_empty() {
             let mut edits = self.backlog.to_edits(&self.system);
             self.system.write(&edits);
@@ -164,7 +164,7 @@ impl Driver {
 
     /// Returns the current version while an iteration solves an earlier one, if `A` has a scaling vector. A
     /// backlog of edits of `b` alone is not written, because that would require a new measurement.
-    pub fn current_with_b(&mut self) -> Option<CurrentSystem<'_>> {
+    pub(crate) fn current_with_b(&mut self) -> Option<CurrentSystem<'_>> {
         // A measurement rewrites `r`. Only a run is unaffected by that, because it has its own copy.
         self.system.scaling().filter(|_| self.is_live() && self.iterative.is_running())?;
         if self.backlog.has_entries() {
@@ -183,7 +183,7 @@ impl Driver {
 
     /// Shows the progress of a live iteration in `x` until the next step or update. Returns whether
     /// one is running.
-    pub fn show_progress(&mut self) -> bool {
+    pub(crate) fn show_progress(&mut self) -> bool {
         let is_running = self.iterative.is_running() && self.attempt.end.is_none();
         if is_running {
             self.knowledge.x_moves();
@@ -236,20 +236,20 @@ impl Driver {
         self.backlog = Backlog::default();
     }
 
-    pub fn order(&self) -> usize {
+    pub(crate) fn order(&self) -> usize {
         self.system.order()
     }
 
-    pub fn nonzeros(&self) -> usize {
+    pub(crate) fn nonzeros(&self) -> usize {
         self.system.nonzeros() + self.backlog.new_entries
     }
 
-    pub fn b(&self) -> &[f64] {
+    pub(crate) fn b(&self) -> &[f64] {
         self.backlog.b().unwrap_or(self.system.storage().b())
     }
 
     /// Returns `A[row, col]` if it is stored.
-    pub fn entry(&self, row: usize, col: usize) -> Option<f64> {
+    pub(crate) fn entry(&self, row: usize, col: usize) -> Option<f64> {
         if let Some(values) = self.backlog.values() {
             return self.system.storage().slot(row, col).map(|slot| values[slot]);
         }
@@ -258,7 +258,7 @@ impl Driver {
     }
 
     /// Returns the stored entries in the rows and columns `nodes`, which ascend. Some may repeat.
-    pub fn incident_entries(&mut self, nodes: &[u32]) -> Vec<EntryIndex> {
+    pub(crate) fn incident_entries(&mut self, nodes: &[u32]) -> Vec<EntryIndex> {
         self.system.build_columns();
         let stored =
             nodes.iter().flat_map(|&node| self.system.storage().row_and_column(node as usize));
@@ -271,17 +271,17 @@ impl Driver {
         stored.chain(waiting.copied()).collect()
     }
 
-    pub fn x(&mut self) -> &[f64] {
+    pub(crate) fn x(&mut self) -> &[f64] {
         if self.is_live() { self.system.x() } else { self.current().x() }
     }
 
     /// See [`System::take_moved_rows`].
-    pub fn take_moved_rows(&mut self) -> Option<Vec<u32>> {
+    pub(crate) fn take_moved_rows(&mut self) -> Option<Vec<u32>> {
         self.system.take_moved_rows()
     }
 
     /// Returns a copy of the current system. O(nnz).
-    pub fn to_system(&self) -> LinearSystem {
+    pub(crate) fn to_system(&self) -> LinearSystem {
         if self.backlog.is_empty() {
             return self.system.storage().to_system();
         }
@@ -293,13 +293,13 @@ impl Driver {
         storage.into_system()
     }
 
-    pub fn into_system(mut self) -> LinearSystem {
+    pub(crate) fn into_system(mut self) -> LinearSystem {
         self.keep_view();
         self.system.into_system()
     }
 
     /// Returns the analysis of the current `A`. O(nnz) after `A` has changed.
-    pub fn analysis(&self) -> &Analysis {
+    pub(crate) fn analysis(&self) -> &Analysis {
         self.analysis.get_or_init(|| {
             match self.backlog.has_entries() || !self.system.storage().overlay().is_empty() {
                 true => Analysis::new(&self.to_system()),

@@ -13,7 +13,7 @@ const BULK_DIVISOR: usize = 32;
 
 impl Driver {
     /// Returns whether this many changed values are cheaper to write in bulk than as edits.
-    pub fn is_bulk(&self, changes: usize) -> bool {
+    pub(crate) fn is_bulk(&self, changes: usize) -> bool {
         BULK_DIVISOR * changes > self.nonzeros() + self.order()
     }
 
@@ -67,7 +67,7 @@ impl Driver {
 
     /// Replaces the values of `A` on the pattern of [`merged`](Self::merged), `b`, or both. They
     /// must be valid for a live system. O(nnz + n), or O(n) for `b` alone.
-    pub fn overwrite(&mut self, values: Option<&[f64]>, b: Option<&[f64]>) {
+    pub(crate) fn overwrite(&mut self, values: Option<&[f64]>, b: Option<&[f64]>) {
         self.catch_up();
         self.count_update(b.map_or(0, <[f64]>::len), values.map_or(0, <[f64]>::len));
         self.write_bulk(values, b);

@@ -13,7 +13,7 @@ use crate::types::probe::RowProbe;
 
 impl Driver {
     /// Starts to maintain checksums and, in a live solve, the second copy of `A`. O(nnz).
-    pub fn enable_verification(&mut self) {
+    pub(crate) fn enable_verification(&mut self) {
         self.hide_current();
         self.system.enable_verification();
         if self.is_live() {
@@ -22,7 +22,7 @@ impl Driver {
     }
 
     /// Returns `‖x‖∞`, and a function that recomputes one row of the current system.
-    pub fn probe(&mut self) -> (f64, impl Fn(usize) -> RowProbe + '_) {
+    pub(crate) fn probe(&mut self) -> (f64, impl Fn(usize) -> RowProbe + '_) {
         let system = self.current();
         let x_max = system.measure().x_max;
         let system = &*system;
@@ -46,7 +46,7 @@ impl Driver {
 
     /// Returns whether a growing residual norm indicates divergence. That holds for Jacobi and
     /// Gauss-Seidel without a guarantee, before updates make the norm grow too.
-    pub fn growth_means_divergence(&self) -> bool {
+    pub(crate) fn growth_means_divergence(&self) -> bool {
         let working = self.working();
         self.is_cold()
             && working.active_candidate().is_some_and(Candidate::is_relaxation)
@@ -54,7 +54,7 @@ impl Driver {
     }
 
     /// Returns which remedies would change anything now.
-    pub fn available_corrections(&self) -> AvailableCorrections {
+    pub(crate) fn available_corrections(&self) -> AvailableCorrections {
         let working = self.working();
         let selector = &working.selector;
         let candidate = working.active_candidate();
@@ -80,7 +80,7 @@ impl Driver {
     ///
     /// # Errors
     /// Returns [`StopReason::Corrupted`] if rows cannot be repaired. The version has then failed.
-    pub fn correct(
+    pub(crate) fn correct(
         &mut self,
         correction: Correction,
     ) -> Result<Option<CorrectionReport>, StopReason> {
@@ -164,7 +164,7 @@ impl Driver {
     }
 
     /// Corrupts a value in memory, for fault injection.
-    pub fn inject_fault(&mut self, fault: MemoryFault) {
+    pub(crate) fn inject_fault(&mut self, fault: MemoryFault) {
         self.hide_current();
         let is_in_x = fault.target == FaultTarget::Solution;
         if is_in_x && self.iterative.is_running() && !self.is_live() {

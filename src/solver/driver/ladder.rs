@@ -133,9 +133,9 @@ fn escalate(rung: Rung, outcome: Outcome) -> Action {
 
 impl Rung {
     /// The first rung of a version for which a push is not tried.
-    pub const FIRST_GLOBAL: Self = Self::CheapFactor(FactorStage::Reused);
+    pub(crate) const FIRST_GLOBAL: Self = Self::CheapFactor(FactorStage::Reused);
 
-    pub fn engine(self) -> Engine {
+    pub(crate) fn engine(self) -> Engine {
         match self {
             Self::Push => Engine::Push,
             Self::CheapFactor(_) | Self::Factor(_) => Engine::Direct,
@@ -144,12 +144,12 @@ impl Rung {
         }
     }
 
-    pub fn needs_pivoting(self) -> bool {
+    pub(crate) fn needs_pivoting(self) -> bool {
         matches!(self, Self::CheapFactor(FactorStage::Pivoted) | Self::Factor(FactorStage::Pivoted))
     }
 
     /// Returns whether a direct solve on this rung may start from the previous `x`.
-    pub fn may_reuse_x(self) -> bool {
+    pub(crate) fn may_reuse_x(self) -> bool {
         matches!(self, Self::CheapFactor(FactorStage::Reused) | Self::Factor(FactorStage::Reused))
     }
 }
@@ -161,16 +161,16 @@ pub(super) struct Ladder {
 }
 
 impl Ladder {
-    pub fn starting_at(rung: Rung) -> Self {
+    pub(crate) fn starting_at(rung: Rung) -> Self {
         Self { rung }
     }
 
-    pub fn rung(&self) -> Rung {
+    pub(crate) fn rung(&self) -> Rung {
         self.rung
     }
 
     /// Ends the current rung with `outcome`, and moves to the next one if there is one.
-    pub fn climb(&mut self, outcome: Outcome) -> Action {
+    pub(crate) fn climb(&mut self, outcome: Outcome) -> Action {
         let action = escalate(self.rung, outcome);
         if let Action::Climb(next) = action {
             assert!(next > self.rung, "the rung only rises");

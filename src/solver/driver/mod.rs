@@ -49,7 +49,7 @@ use crate::types::cancel::CancelToken;
 use crate::types::options::Options;
 use crate::types::outcome::{MethodError, StopReason, Work};
 
-pub use alternatives::AlternativeMethod;
+pub(crate) use alternatives::AlternativeMethod;
 use attempt::{Attempt, Demand, IterationCount};
 pub(crate) use backlog::CurrentSystem;
 use backlog::{Backlog, View};
@@ -125,7 +125,7 @@ impl Driver {
     /// Takes one step. If `may_detach`, a long setup is returned as a job instead of being run, and the
     /// caller must [complete](Self::complete) it. After cancellation a step may achieve nothing, so the
     /// caller checks the token.
-    pub fn step(&mut self, may_detach: bool) -> Step {
+    pub(crate) fn step(&mut self, may_detach: bool) -> Step {
         let Some(task) = self.task() else { return Step::Idle };
         self.hide_current();
         self.attempt.is_started = true;
@@ -163,7 +163,7 @@ impl Driver {
 
     /// Steps until the current version has ended, and returns `true`. Returns `false` if the next
     /// step would exceed `budget`, which counts down, or after cancellation or `may_continue`.
-    pub fn run_within(&mut self, budget: &mut u64, may_continue: impl Fn() -> bool) -> bool {
+    pub(crate) fn run_within(&mut self, budget: &mut u64, may_continue: impl Fn() -> bool) -> bool {
         while self.is_solving()
             && let Some(next) = self.next(false)
         {
@@ -179,7 +179,7 @@ impl Driver {
 
     /// Returns the predicted cost of the next step, or `None` if it would be idle. O(1), or O(nnz)
     /// before an incomplete factorization.
-    pub fn next(&self, may_detach: bool) -> Option<NextStep> {
+    pub(crate) fn next(&self, may_detach: bool) -> Option<NextStep> {
         self.task().map(|task| self.predict(task, may_detach))
     }
 
@@ -215,7 +215,7 @@ impl Driver {
     ///
     /// # Errors
     /// Fails if an option or the guess is invalid, or the requested method cannot work on `A`.
-    pub fn new(
+    pub(crate) fn new(
         system: LinearSystem,
         analysis: Option<Analysis>,
         guess: Option<Vec<f64>>,
@@ -323,65 +323,65 @@ impl Driver {
         self.settings.problem(self.system.storage().compressed(), self.iterations())
     }
 
-    pub fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         self.task().is_some()
     }
 
     /// Returns whether `x` has changed since it last solved a version, and no run holds back more.
-    pub fn is_x_moving(&self) -> bool {
+    pub(crate) fn is_x_moving(&self) -> bool {
         self.settlement().is_none() && !self.iterative.is_running() && !self.is_surrogate_running()
     }
 
-    pub fn is_solving(&self) -> bool {
+    pub(crate) fn is_solving(&self) -> bool {
         self.state == State::Solving
     }
 
     /// Returns whether the next step only judges the result of the last.
-    pub fn is_judging(&self) -> bool {
+    pub(crate) fn is_judging(&self) -> bool {
         self.is_solving() && self.attempt.end.is_some() && self.engine() != Engine::Surrogate
     }
 
-    pub fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         self.state == State::Settled
     }
 
-    pub fn failure(&self) -> Option<&Failure> {
+    pub(crate) fn failure(&self) -> Option<&Failure> {
         if let State::Failed(failure) = &self.state { Some(failure) } else { None }
     }
 
-    pub fn stop_reason(&self) -> Option<&StopReason> {
+    pub(crate) fn stop_reason(&self) -> Option<&StopReason> {
         if let Some(Failure::Stopped(reason, _)) = self.failure() { Some(reason) } else { None }
     }
 
-    pub fn is_live(&self) -> bool {
+    pub(crate) fn is_live(&self) -> bool {
         self.settings.is_live
     }
 
-    pub fn mode(&self) -> Mode {
+    pub(crate) fn mode(&self) -> Mode {
         self.settings.mode
     }
 
-    pub fn iterations(&self) -> u64 {
+    pub(crate) fn iterations(&self) -> u64 {
         self.attempt.iterations.total()
     }
 
-    pub fn options(&self) -> &Options {
+    pub(crate) fn options(&self) -> &Options {
         &self.settings.options
     }
 
-    pub fn selection(&self) -> &Selection {
+    pub(crate) fn selection(&self) -> &Selection {
         self.selector.reported()
     }
 
-    pub fn take_replaced_guess(&mut self) -> Option<Vec<f64>> {
+    pub(crate) fn take_replaced_guess(&mut self) -> Option<Vec<f64>> {
         self.replaced_guess.take()
     }
 
-    pub fn cancel_token(&self) -> &CancelToken {
+    pub(crate) fn cancel_token(&self) -> &CancelToken {
         &self.settings.cancel
     }
 
-    pub fn set_cancel_token(&mut self, cancel: CancelToken) {
+    pub(crate) fn set_cancel_token(&mut self, cancel: CancelToken) {
         if let Some(surrogate) = &mut self.surrogate {
             surrogate.driver.set_cancel_token(cancel.clone());
         }
@@ -389,7 +389,7 @@ impl Driver {
     }
 
     /// Lowers the memory limit. Call it before the first step.
-    pub fn limit_memory(&mut self, max_bytes: u64) {
+    pub(crate) fn limit_memory(&mut self, max_bytes: u64) {
         let limit = &mut self.settings.options.max_memory_bytes;
         *limit = max_bytes.clamp(1, *limit);
         if let Some(surrogate) = &mut self.surrogate {
@@ -398,7 +398,7 @@ impl Driver {
     }
 
     /// Frees what only further steps need. `x` and its accuracy can still be read.
-    pub fn release_workspace(&mut self) {
+    pub(crate) fn release_workspace(&mut self) {
         self.freeze_accuracy();
         self.keep_view();
         self.discard_engines();
@@ -413,7 +413,7 @@ impl Driver {
         self.surrogate = None;
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.system.memory_bytes()
             + self.backlog.memory_bytes()
             + self.view.memory_bytes()

@@ -148,7 +148,7 @@ pub(crate) enum Step {
 
 impl Step {
     /// Replaces the work of a step that reports nothing else about it.
-    pub fn with_work(mut self, total: Work) -> Self {
+    pub(crate) fn with_work(mut self, total: Work) -> Self {
         if let Self::Continued(work) | Self::Switched(_, work) | Self::Settled(_, work) = &mut self
         {
             *work = total;
@@ -156,7 +156,7 @@ impl Step {
         self
     }
 
-    pub fn work(&self) -> Work {
+    pub(crate) fn work(&self) -> Work {
         match self {
             Self::Idle => Work::default(),
             Self::Prepared(Preparation { work, .. })

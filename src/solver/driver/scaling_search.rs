@@ -12,7 +12,7 @@ use crate::types::options::Options;
 
 /// Work and memory limits for a scaling vector search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SearchLimits {
+pub(crate) struct SearchLimits {
     /// Maximum number of matrix entries read or written.
     pub max_entries: u64,
     /// Memory limit for the solver that computes a candidate scaling vector from `⟨A⟩ v = 1`. Does
@@ -61,7 +61,7 @@ const MAX_UNSCALED_DIAGONAL: f64 = 1e60;
 /// # Errors
 /// Fails if no vector is found. [`ScalingVectorError::disproves_h_matrix`] distinguishes a proof
 /// that none exists from an inconclusive search.
-pub fn find(rows: Rows, limits: SearchLimits) -> Result<ScalingVector, ScalingVectorError> {
+pub(crate) fn find(rows: Rows, limits: SearchLimits) -> Result<ScalingVector, ScalingVectorError> {
     search(rows, None, limits, &CancelToken::new(), &mut 0)
 }
 

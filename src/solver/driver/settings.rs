@@ -46,7 +46,7 @@ pub(super) enum PinnedSolver {
 }
 
 impl Settings {
-    pub fn new(options: Options, mode: Mode, role: Role) -> Self {
+    pub(crate) fn new(options: Options, mode: Mode, role: Role) -> Self {
         Self {
             options,
             mode,
@@ -58,20 +58,20 @@ impl Settings {
     }
 
     /// Returns the settings of a driver that solves a copy of the system in this `role`.
-    pub fn for_copy(&self, role: Role) -> Self {
+    pub(crate) fn for_copy(&self, role: Role) -> Self {
         let copy = Self::new(self.options.clone(), self.mode, role);
         Self { is_assembled: self.is_assembled, cancel: self.cancel.clone(), ..copy }
     }
 
     /// Returns the goal of a version after the first, before its updates tighten it.
-    pub fn goal(&self) -> Goal {
+    pub(crate) fn goal(&self) -> Goal {
         let aim = if self.role == Role::Main { 1.0 } else { PINNED_AIM };
         Goal::new(self.options.tolerance, aim)
     }
 
     /// Returns the goal of the first version. In time stepping, its error carries into every later
     /// state, so a live system aims for more than the tolerance.
-    pub fn first_goal(&self, order: usize) -> Goal {
+    pub(crate) fn first_goal(&self, order: usize) -> Goal {
         let Options { method, tolerance, update_tolerance, .. } = self.options;
         if self.role != Role::Main || self.mode != Mode::Live || update_tolerance == 0.0 {
             return self.goal();
@@ -84,17 +84,17 @@ impl Settings {
     }
 
     /// Returns whether the requested method includes a factorization.
-    pub fn allows_factor(&self) -> bool {
+    pub(crate) fn allows_factor(&self) -> bool {
         matches!(self.options.method, MethodName::Hybrid | MethodName::Direct)
     }
 
     /// Returns whether the driver that this one works for needs a factor of the system.
-    pub fn needs_factor(&self) -> bool {
+    pub(crate) fn needs_factor(&self) -> bool {
         matches!(self.role, Role::Pinned { solver: PinnedSolver::Factor, .. })
     }
 
     /// Returns `system` as the input of a method, after so many `iterations`.
-    pub fn problem<'a>(&'a self, system: &'a LinearSystem, iterations: u64) -> Problem<'a> {
+    pub(crate) fn problem<'a>(&'a self, system: &'a LinearSystem, iterations: u64) -> Problem<'a> {
         Problem {
             iteration: iterations,
             max_memory_bytes: self.options.max_memory_bytes,
@@ -103,7 +103,7 @@ impl Settings {
     }
 
     /// Returns the end of an engine at `max_iterations`. The failure of the version adds the norm.
-    pub fn iteration_limit(&self) -> Halt {
+    pub(crate) fn iteration_limit(&self) -> Halt {
         let max_iterations = self.options.max_iterations;
         Halt::Failed(StopReason::IterationLimit { max_iterations, residual_norm: 0.0 })
     }

@@ -34,7 +34,7 @@ impl Driver {
     ///
     /// # Errors
     /// Fails if `A` is singular, or on cancellation.
-    pub fn share_factor(&mut self, solves: f64) -> Result<Option<Arc<Factor>>, FactorError> {
+    pub(crate) fn share_factor(&mut self, solves: f64) -> Result<Option<Arc<Factor>>, FactorError> {
         if self.backlog.has_entries() {
             self.catch_up();
         }
@@ -61,47 +61,51 @@ impl Driver {
     }
 
     /// Returns the factor if there is one, with the changes of `A` that are cheap to apply.
-    pub fn updated_factor(&mut self) -> Option<&Arc<Factor>> {
+    pub(crate) fn updated_factor(&mut self) -> Option<&Arc<Factor>> {
         self.hide_current();
         self.direct.update(&mut self.system);
         self.last_factor()
     }
 
     /// Returns the factor if there is one, whether or not `A` has changed since.
-    pub fn last_factor(&self) -> Option<&Arc<Factor>> {
+    pub(crate) fn last_factor(&self) -> Option<&Arc<Factor>> {
         self.direct.ready_factor()
     }
 
     /// Returns the work of a refactorization relative to that at the first call, if there is a factor.
-    pub fn factor_growth(&mut self) -> Option<f64> {
+    pub(crate) fn factor_growth(&mut self) -> Option<f64> {
         self.direct.growth(self.system.size())
     }
 
     /// Returns the cost of a factor, or its best prediction so far.
-    pub fn factor_cost(&self) -> FactorCost {
+    pub(crate) fn factor_cost(&self) -> FactorCost {
         self.direct.factor_cost(self.system.size())
     }
 
     /// Makes a driver that has taken no step start with an iteration, because a factor of its matrix is
     /// known to have this `cost`.
-    pub fn iterate_first(&mut self, cost: FactorCost) {
+    pub(crate) fn iterate_first(&mut self, cost: FactorCost) {
         self.selector.prefer_iteration();
         self.direct.raise_prediction(cost);
         self.start_attempt(self.attempt.demand);
     }
 
     /// Returns whether the iterative method is set up and idle.
-    pub fn has_method(&self) -> bool {
+    pub(crate) fn has_method(&self) -> bool {
         self.iterative.has_method() && !self.iterative.is_running()
     }
 
-    pub fn known_analysis(&self) -> Option<&Analysis> {
+    pub(crate) fn known_analysis(&self) -> Option<&Analysis> {
         self.analysis.get()
     }
 
     /// Runs `solve` on this driver, which has taken no step, with what `owner` has learned about the same
     /// matrix: its iterative method with the setup, and the cost of a factor.
-    pub fn borrow_method<T>(&mut self, owner: &mut Self, solve: impl FnOnce(&mut Self) -> T) -> T {
+    pub(crate) fn borrow_method<T>(
+        &mut self,
+        owner: &mut Self,
+        solve: impl FnOnce(&mut Self) -> T,
+    ) -> T {
         let can_borrow = owner.has_method()
             && owner.selector.deviation() <= Deviation::Changed
             && !owner.backlog.has_entries()

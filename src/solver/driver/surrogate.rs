@@ -51,27 +51,27 @@ enum Retry {
 }
 
 impl Surrogate {
-    pub fn is_scaled(&self) -> bool {
+    pub(crate) fn is_scaled(&self) -> bool {
         matches!(self.mapping, Mapping::Scaled(_))
     }
 
     /// Returns the inner `x` in the caller's scale, clamped to the range of f64.
-    pub fn x(&mut self) -> Vec<f64> {
+    pub(crate) fn x(&mut self) -> Vec<f64> {
         let mut x = self.driver.x().to_vec();
         x.iter_mut().for_each(|x| *x = self.unscale_x(*x).clamp(f64::MIN, f64::MAX));
         x
     }
 
-    pub fn unscale_x(&self, value: f64) -> f64 {
+    pub(crate) fn unscale_x(&self, value: f64) -> f64 {
         if let Mapping::Scaled(scaling) = self.mapping { scaling.unscale_x(value) } else { value }
     }
 
-    pub fn unscale_norm(&self, norm: f64) -> f64 {
+    pub(crate) fn unscale_norm(&self, norm: f64) -> f64 {
         if let Mapping::Scaled(scaling) = self.mapping { scaling.unscale_norm(norm) } else { norm }
     }
 
     /// Converts the `bound` of the copy to one for the original system, whose `‖x‖∞` is `x_max`.
-    pub fn map_bound(&self, bound: ErrorBound, x_max: f64) -> ErrorBound {
+    pub(crate) fn map_bound(&self, bound: ErrorBound, x_max: f64) -> ErrorBound {
         let underflow = if bound.absolute > 0.0 { UNDERFLOW_ERROR } else { 0.0 };
         let error = self.unscale_x(bound.absolute) + underflow;
         match self.mapping {
@@ -83,7 +83,7 @@ impl Surrogate {
         }
     }
 
-    pub fn predict_release(&self) -> NextStep {
+    pub(crate) fn predict_release(&self) -> NextStep {
         let solves = if let Mapping::Pinned(pins) = &self.mapping { pins.solve_count() } else { 0 };
         let size = self.driver.system.size();
         let solve = match self.driver.direct.ready_factor() {

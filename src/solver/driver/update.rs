@@ -52,7 +52,7 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    pub fn new(system: &LinearSystem, options: &Options) -> Self {
+    pub(crate) fn new(system: &LinearSystem, options: &Options) -> Self {
         Self {
             version: 0,
             b_norm: kernel::norm2(system.b()),
@@ -64,7 +64,7 @@ impl Ledger {
     }
 
     /// Replaces the tracked `‖b‖₂` by a measured one.
-    pub fn set_b_norm(&mut self, b_norm: f64) {
+    pub(crate) fn set_b_norm(&mut self, b_norm: f64) {
         self.b_norm = b_norm;
     }
 }
@@ -75,20 +75,20 @@ fn entries_within(bytes: u64) -> usize {
 }
 
 impl Driver {
-    pub fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.ledger.version
     }
 
-    pub fn b_norm(&self) -> f64 {
+    pub(crate) fn b_norm(&self) -> f64 {
         self.ledger.b_norm
     }
 
-    pub fn max_entries(&self) -> usize {
+    pub(crate) fn max_entries(&self) -> usize {
         self.ledger.max_entries
     }
 
     /// Raises the memory limit, and with it the limit on entries, unless they are higher.
-    pub fn raise_memory_limit(&mut self, max_bytes: u64) {
+    pub(crate) fn raise_memory_limit(&mut self, max_bytes: u64) {
         let limit = &mut self.settings.options.max_memory_bytes;
         *limit = max_bytes.max(*limit);
         self.ledger.max_entries = entries_within(max_bytes).max(self.ledger.max_entries);
@@ -98,7 +98,7 @@ impl Driver {
     }
 
     /// Numbers the versions and iterations from these values. Call it before the first step.
-    pub fn start_at(&mut self, version: u64, iterations: u64) {
+    pub(crate) fn start_at(&mut self, version: u64, iterations: u64) {
         self.ledger.version = version;
         self.attempt.version = version;
         self.attempt.iterations = IterationCount::after(iterations);
@@ -108,7 +108,7 @@ impl Driver {
     }
 
     /// Checks whether the system can accept updates.
-    pub fn check_live(&self) -> Result<(), LiveStartError> {
+    pub(crate) fn check_live(&self) -> Result<(), LiveStartError> {
         if self.surrogate.as_ref().is_some_and(|surrogate| surrogate.is_scaled()) {
             return Err(LiveStartError::Magnitude);
         }
@@ -119,7 +119,7 @@ impl Driver {
     }
 
     /// Starts to accept updates. O(1), or O(nnz) with verification.
-    pub fn go_live(&mut self) -> Result<(), LiveStartError> {
+    pub(crate) fn go_live(&mut self) -> Result<(), LiveStartError> {
         if !self.is_live() {
             self.check_live()?;
             self.hide_current();
@@ -133,7 +133,7 @@ impl Driver {
     ///
     /// # Errors
     /// Returns the errors of the invalid edits. Nothing is changed in that case.
-    pub fn apply(&mut self, update: &Update) -> Result<(), Vec<UpdateError>> {
+    pub(crate) fn apply(&mut self, update: &Update) -> Result<(), Vec<UpdateError>> {
         if update.as_assignments().and_then(|assignments| self.assign(assignments)).is_some() {
             return Ok(());
         }
@@ -165,7 +165,11 @@ impl Driver {
     ///
     /// # Errors
     /// Same as [`apply`](Self::apply).
-    pub fn grow_for(&mut self, update: &Update, order: usize) -> Result<(), Vec<UpdateError>> {
+    pub(crate) fn grow_for(
+        &mut self,
+        update: &Update,
+        order: usize,
+    ) -> Result<(), Vec<UpdateError>> {
         let old_order = self.order();
         let nonzeros = self.nonzeros() + order - old_order;
         let max_entries = self.max_entries();
@@ -279,14 +283,14 @@ impl Driver {
     }
 
     /// Returns the current system without an overlay, and solves that version from now on.
-    pub fn merged(&mut self) -> &LinearSystem {
+    pub(crate) fn merged(&mut self) -> &LinearSystem {
         self.catch_up();
         self.system.merged()
     }
 
     /// Returns the rows of `A`. They are those of the current version after
     /// [`merged`](Self::merged).
-    pub fn compressed_rows(&self) -> Rows<'_> {
+    pub(crate) fn compressed_rows(&self) -> Rows<'_> {
         self.system.storage().compressed().rows()
     }
 

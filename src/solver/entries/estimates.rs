@@ -49,13 +49,13 @@ pub(crate) fn estimate(
 
 /// The matrix and `x` of a live system, with a right-hand side that may be more recent.
 #[derive(Debug, Clone, Copy)]
-pub struct LiveSource<'a> {
+pub(crate) struct LiveSource<'a> {
     system: &'a System,
     b: &'a [f64],
 }
 
 impl<'a> LiveSource<'a> {
-    pub fn new(system: &'a System) -> Self {
+    pub(crate) fn new(system: &'a System) -> Self {
         Self { system, b: system.storage().b() }
     }
 }

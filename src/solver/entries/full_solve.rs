@@ -53,7 +53,7 @@ impl FullSolve {
     /// # Errors
     /// Fails if the method cannot start, or stops for a reason other than the precision limit, such
     /// as breakdown or divergence.
-    pub fn new(
+    pub(crate) fn new(
         system: LinearSystem,
         options: &EntryOptions,
         budget: &mut Budget,
@@ -91,7 +91,7 @@ impl FullSolve {
 
     /// Returns one entry of `x` with its bound. If the bound misses the accuracy target, first
     /// solves once more with a tighter tolerance; the result may still miss the target.
-    pub fn read(
+    pub(crate) fn read(
         &mut self,
         entry: usize,
         accuracy: AccuracyTarget,

@@ -17,7 +17,7 @@ use crate::types::outcome::Work;
 
 /// Maximum matrix entries that the pushes of one query may read: about 5 ms. For more accuracy,
 /// settle the whole system.
-pub const MAX_PUSH_ENTRIES: u64 = 1 << 21;
+pub(crate) const MAX_PUSH_ENTRIES: u64 = 1 << 21;
 
 /// The pushes for one entry may read at most 1 / `PUSH_BUDGET_DIVISOR` of the entries that a solve
 /// with the factor would.

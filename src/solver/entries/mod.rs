@@ -26,7 +26,7 @@ pub use push::PushWorkspace;
 pub use sequence::{
     BoundKind, EntryMethod, EntryOptions, EntryResult, EntrySetup, EntrySolveError, EntrySolver,
 };
-pub use source::{CsrSource, EntrySource};
+pub(crate) use source::{CsrSource, EntrySource};
 pub use target::{AccuracyTarget, Deadline};
 
 use crate::accuracy::scaling_vector::ScalingVector;
@@ -34,7 +34,7 @@ use crate::accuracy::scaling_vector::ScalingVector;
 /// A query for the entry `x*_i` of the solution of `A x* = b`, with an accuracy target and a
 /// budget.
 #[derive(Debug, Clone, Copy)]
-pub struct EntryQuery<'a, S = CsrSource<'a>> {
+pub(crate) struct EntryQuery<'a, S = CsrSource<'a>> {
     pub source: S,
     /// Positive weights `v` under which the matrix of `source` is strictly diagonally dominant by
     /// rows. They bound the influence of the rows that the query does not visit.
@@ -56,7 +56,7 @@ pub struct EntryQuery<'a, S = CsrSource<'a>> {
 /// An estimate of one entry. `|x*_i − value| ≤ bound` holds with a probability of at least
 /// `1 − failure_probability`.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct EntryEstimate {
+pub(crate) struct EntryEstimate {
     pub value: f64,
     pub bound: f64,
     /// Upper bound on the probability that `bound` does not hold. 0 for a proven bound.
@@ -130,7 +130,7 @@ pub enum EntryQueryError {
 ///
 /// Source: Andersen, Borgs, Chayes, Hopcroft, Mirrokni and Teng, *Local computation of PageRank
 /// contributions*, WAW 2007, generalized to other matrices.
-pub fn push<S: EntrySource>(
+pub(crate) fn push<S: EntrySource>(
     query: &EntryQuery<S>,
     workspace: &mut PushWorkspace,
 ) -> Result<EntryEstimate, EntryQueryError> {
@@ -151,7 +151,7 @@ pub fn push<S: EntrySource>(
 ///
 /// Source: Lofgren, Banerjee and Goel, *Personalized PageRank estimation and search: a
 /// bidirectional approach*, WSDM 2016, generalized to other matrices.
-pub fn bidirectional<S: EntrySource>(
+pub(crate) fn bidirectional<S: EntrySource>(
     query: &EntryQuery<S>,
     failure_probability: f64,
     seed: u64,

@@ -97,7 +97,7 @@ pub(super) struct PushBounds {
 }
 
 impl<'a, S: EntrySource> BackwardPush<'a, S> {
-    pub fn start(query: &'a EntryQuery<'a, S>, workspace: &'a mut PushWorkspace) -> Self {
+    pub(crate) fn start(query: &'a EntryQuery<'a, S>, workspace: &'a mut PushWorkspace) -> Self {
         workspace.reset(query.source.order());
         workspace.nodes[query.entry] = Node { s: 1.0, is_touched: true, is_queued: false };
         workspace.touched.push(query.entry as u32);
@@ -117,7 +117,7 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
     /// Improves the estimate of a solution entry by pushing rows until `should_stop` returns true
     /// or a limit is reached. Each round covers the rows whose weighted residual `|s_k| v_k`
     /// exceeds half of the mean.
-    pub fn run(&mut self, should_stop: impl Fn(&Self) -> bool) -> PushStop {
+    pub(crate) fn run(&mut self, should_stop: impl Fn(&Self) -> bool) -> PushStop {
         loop {
             self.potential = self.weighted_residual();
             if should_stop(self) {
@@ -232,14 +232,14 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
 
     /// Returns the current estimate of the entry and the size of the remainder, without accounting
     /// for rounding errors.
-    pub fn current_estimate(&self) -> (f64, f64) {
+    pub(crate) fn current_estimate(&self) -> (f64, f64) {
         let base = self.query.source.base(self.query.entry);
         (base + self.estimate, self.potential * self.query.quotient)
     }
 
     /// Returns the backward push's current estimate of a solution entry, with rigorous bounds on
     /// the part not yet computed and on the rounding errors.
-    pub fn bounds(&self) -> PushBounds {
+    pub(crate) fn bounds(&self) -> PushBounds {
         let quotient = self.query.quotient;
         // Each write to `s` rounds a product and a sum. `2 ε` covers both, and the rounding of
         // `written_magnitude` itself.
@@ -258,7 +258,7 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
 
     /// Returns each row `k` that the backward push has reached, with its entry `s_k` of the
     /// residual `s = e_i − Aᵀ z`.
-    pub fn residuals(&self) -> impl Iterator<Item = (u32, f64)> + '_ {
+    pub(crate) fn residuals(&self) -> impl Iterator<Item = (u32, f64)> + '_ {
         self.workspace.touched.iter().map(|&row| (row, self.workspace.nodes[row as usize].s))
     }
 }

@@ -6,7 +6,7 @@ use crate::sparse::csr::Rows;
 
 /// Row-by-row read access to an n × n matrix `A` and its right-hand side (or the residual of a
 /// known `x`), for estimating single entries of the solution.
-pub trait EntrySource: Copy {
+pub(crate) trait EntrySource: Copy {
     /// Returns the number of unknowns, n.
     fn order(self) -> usize;
 
@@ -30,7 +30,7 @@ pub trait EntrySource: Copy {
 /// Supplies the rows of a CSR matrix and its right-hand side for estimating single entries of `x`;
 /// an [`EntrySource`].
 #[derive(Debug, Clone, Copy)]
-pub struct CsrSource<'a> {
+pub(crate) struct CsrSource<'a> {
     pub rows: Rows<'a>,
     pub b: &'a [f64],
 }

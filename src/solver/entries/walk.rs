@@ -90,7 +90,7 @@ pub(super) struct WalkStats {
 }
 
 impl WalkStats {
-    pub fn add(&mut self, sample: WalkSample) {
+    pub(crate) fn add(&mut self, sample: WalkSample) {
         self.walks += 1;
         let delta = sample.value - self.mean;
         self.mean += delta / self.walks as f64;
@@ -99,17 +99,17 @@ impl WalkStats {
         self.slack_squares += sample.slack * sample.slack;
     }
 
-    pub fn mean(&self) -> f64 {
+    pub(crate) fn mean(&self) -> f64 {
         self.mean
     }
 
     /// Returns a bound on the rounding error of the mean, for samples within `±range`.
-    pub fn slack(&self, range: f64) -> f64 {
+    pub(crate) fn slack(&self, range: f64) -> f64 {
         let walks = self.walks.max(1) as f64;
         2.0 * self.slack / walks + 4.0 * f64::EPSILON * range * (walks + 8.0)
     }
 
-    pub fn standard_error(&self) -> f64 {
+    pub(crate) fn standard_error(&self) -> f64 {
         let walks = self.walks as f64;
         if self.walks < 2 { 0.0 } else { (self.squares / (walks - 1.0) / walks).max(0.0).sqrt() }
     }
@@ -119,7 +119,7 @@ impl WalkStats {
     ///
     /// It is the smaller of Hoeffding's bound and the empirical Bernstein bound (Maurer and Pontil
     /// 2009, Theorem 4), each of which gets half of the failure probability.
-    pub fn half_width(&self, range: f64, failure_probability: f64) -> f64 {
+    pub(crate) fn half_width(&self, range: f64, failure_probability: f64) -> f64 {
         if self.walks < 2 {
             return 2.0 * range;
         }

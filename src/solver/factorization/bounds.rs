@@ -39,7 +39,7 @@ pub(super) struct Bounds {
 
 impl Bounds {
     /// Costs a pass over `A`, and two solves unless `factor` knows the condition number.
-    pub fn new(matrix: MatrixView, factor: &Factor, orientation: Orientation) -> Self {
+    pub(crate) fn new(matrix: MatrixView, factor: &Factor, orientation: Orientation) -> Self {
         let mut norms = vec![0.0; matrix.real_order()];
         matrix.row_norms(orientation, &mut norms);
         let is_normal = orientation == Orientation::Normal;
@@ -54,7 +54,7 @@ impl Bounds {
     }
 
     /// Returns the norm of each residual, and the estimated error bound of its solution.
-    pub fn measure<const K: usize>(&self, solved: &Solved<K>) -> [(f64, ErrorBound); K] {
+    pub(crate) fn measure<const K: usize>(&self, solved: &Solved<K>) -> [(f64, ErrorBound); K] {
         kernel::vectorized(
             #[inline(always)]
             || {
@@ -84,7 +84,7 @@ impl Bounds {
         )
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         size_of_val(&self.inverse_norms[..]) as u64
     }
 }

@@ -52,7 +52,7 @@ impl Check {
     /// Any finite error is an improvement on this one.
     const WORST: Self = Self { backward_error: f64::INFINITY, refinements: 0 };
 
-    pub fn has_passed(&self) -> bool {
+    pub(crate) fn has_passed(&self) -> bool {
         self.backward_error <= MAX_BACKWARD_ERROR
     }
 

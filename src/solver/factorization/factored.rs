@@ -58,12 +58,12 @@ pub(super) fn factor_options(max_memory_bytes: u64) -> FactorOptions {
 }
 
 impl Factored {
-    pub fn new(matrix: StoredMatrix, inverse: Inverse, max_memory_bytes: u64) -> Self {
+    pub(crate) fn new(matrix: StoredMatrix, inverse: Inverse, max_memory_bytes: u64) -> Self {
         Self { matrix, inverse, max_memory_bytes, bounds: Default::default() }
     }
 
     /// Factorizes `matrix`, with the analysis of `earlier` if its pattern allows.
-    pub fn factorize(
+    pub(crate) fn factorize(
         matrix: StoredMatrix,
         earlier: Option<Arc<Factor>>,
         max_memory_bytes: u64,
@@ -77,7 +77,7 @@ impl Factored {
     }
 
     /// Replaces the values and the factor in place. Invalid `values` change nothing.
-    pub fn refactorize(
+    pub(crate) fn refactorize(
         &mut self,
         values: &[f64],
         workspace: &mut FactorWorkspace,
@@ -100,12 +100,12 @@ impl Factored {
     }
 
     /// Returns a copy that shares the factor until one of the two is refactorized.
-    pub fn duplicate(&self) -> Self {
+    pub(crate) fn duplicate(&self) -> Self {
         self.duplicate_for(self.matrix.clone())
     }
 
     /// Works like [`duplicate`](Self::duplicate), for the same `matrix` in another layout.
-    pub fn duplicate_for(&self, matrix: StoredMatrix) -> Self {
+    pub(crate) fn duplicate_for(&self, matrix: StoredMatrix) -> Self {
         let inverse = match &self.inverse {
             Inverse::Direct(factors) => Inverse::Direct(Factors::new(Arc::clone(factors.last()))),
             Inverse::Iterative(analysis) => Inverse::Iterative(analysis.clone()),
@@ -114,20 +114,20 @@ impl Factored {
         Self::new(matrix, inverse, self.max_memory_bytes)
     }
 
-    pub fn matrix(&self) -> &StoredMatrix {
+    pub(crate) fn matrix(&self) -> &StoredMatrix {
         &self.matrix
     }
 
-    pub fn max_memory_bytes(&self) -> u64 {
+    pub(crate) fn max_memory_bytes(&self) -> u64 {
         self.max_memory_bytes
     }
 
-    pub fn view(&self) -> MatrixView<'_> {
+    pub(crate) fn view(&self) -> MatrixView<'_> {
         self.matrix.view()
     }
 
     /// Returns the factors, or `None` if solves iterate. Fails if the last factorization has failed.
-    pub fn factors(&self) -> Result<Option<&Factors>, Error> {
+    pub(crate) fn factors(&self) -> Result<Option<&Factors>, Error> {
         match &self.inverse {
             Inverse::Direct(factors) => Ok(Some(factors)),
             Inverse::Iterative(_) => Ok(None),
@@ -136,12 +136,12 @@ impl Factored {
     }
 
     /// Returns the factor with which every solve starts.
-    pub fn factor(&self) -> Option<&Arc<Factor>> {
+    pub(crate) fn factor(&self) -> Option<&Arc<Factor>> {
         self.factors().ok()?.map(Factors::first)
     }
 
     /// Returns the factor whose ordering and pivots new values should reuse.
-    pub fn analysis(&self) -> Option<&Arc<Factor>> {
+    pub(crate) fn analysis(&self) -> Option<&Arc<Factor>> {
         match &self.inverse {
             Inverse::Direct(factors) => Some(factors.last()),
             Inverse::Iterative(analysis) => analysis.as_ref(),
@@ -150,7 +150,7 @@ impl Factored {
     }
 
     /// Returns the factor, or fails again, in order to report how much memory it needs.
-    pub fn require_factor(&self, cancel: &CancelToken) -> Result<Arc<Factor>, Error> {
+    pub(crate) fn require_factor(&self, cancel: &CancelToken) -> Result<Arc<Factor>, Error> {
         if let Some(factors) = self.factors()? {
             return Ok(Arc::clone(factors.first()));
         }
@@ -159,11 +159,11 @@ impl Factored {
         Ok(Arc::new(factor))
     }
 
-    pub fn is_iterative(&self) -> bool {
+    pub(crate) fn is_iterative(&self) -> bool {
         matches!(self.inverse, Inverse::Iterative(_)) && self.view().order() > 0
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let inverse = match &self.inverse {
             Inverse::Direct(factors) => factors.memory_bytes(),
             Inverse::Iterative(analysis) => analysis.as_deref().map_or(0, Factor::memory_bytes),
@@ -173,18 +173,18 @@ impl Factored {
         self.matrix.memory_bytes() + inverse + bounds.sum::<u64>()
     }
 
-    pub fn is_nearly_singular(&self) -> bool {
+    pub(crate) fn is_nearly_singular(&self) -> bool {
         self.factor().is_some_and(|factor| factor.condition().is_nearly_singular())
     }
 
     /// Returns what the error bounds of solves with `factor` need.
-    pub fn bounds(&self, factor: &Factor, orientation: Orientation) -> &Bounds {
+    pub(crate) fn bounds(&self, factor: &Factor, orientation: Orientation) -> &Bounds {
         let estimate = || Bounds::new(self.view(), factor, orientation);
         get_or_compute(&self.bounds[orientation as usize], estimate)
     }
 
     /// Writes the solutions of `A x = b` or `Aᴴ x = b` to `x`.
-    pub fn solve(
+    pub(crate) fn solve(
         &self,
         b: &[f64],
         x: &mut [f64],
@@ -215,7 +215,7 @@ impl Factored {
     }
 
     /// Solves `A x = b` or `Aᴴ x = b`, and bounds the error of each solution.
-    pub fn solve_with_bounds(
+    pub(crate) fn solve_with_bounds(
         &self,
         start: Start,
         b: &[f64],
@@ -256,7 +256,7 @@ impl Factored {
 
 impl Inverse {
     /// Factorizes `matrix`. The result is a Cholesky factor if `earlier` is one.
-    pub fn new(
+    pub(crate) fn new(
         matrix: MatrixView,
         earlier: Option<Arc<Factor>>,
         max_memory_bytes: u64,

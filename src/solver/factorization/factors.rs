@@ -19,20 +19,20 @@ pub(super) struct Factors {
 }
 
 impl Factors {
-    pub fn new(first: Arc<Factor>) -> Self {
+    pub(crate) fn new(first: Arc<Factor>) -> Self {
         Self { first, next: OnceLock::new() }
     }
 
-    pub fn first(&self) -> &Arc<Factor> {
+    pub(crate) fn first(&self) -> &Arc<Factor> {
         &self.first
     }
 
     /// Returns the factor with the best pivots so far. New values start with that one.
-    pub fn last(&self) -> &Arc<Factor> {
+    pub(crate) fn last(&self) -> &Arc<Factor> {
         self.known_next().map_or(&self.first, Self::last)
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.first.memory_bytes() + self.known_next().map_or(0, Self::memory_bytes)
     }
 
@@ -65,7 +65,7 @@ impl Factors {
     ///
     /// # Errors
     /// Fails only if `cancel` is triggered.
-    pub fn solve<const K: usize>(
+    pub(crate) fn solve<const K: usize>(
         &self,
         block: Block<K>,
         refine: Refine,

@@ -222,14 +222,14 @@ impl Format {
 }
 
 impl Structure<'_> {
-    pub fn to_static(&self) -> Structure<'static> {
+    pub(crate) fn to_static(&self) -> Structure<'static> {
         let outer = self.outer.to_vec().into();
         let inner = self.inner.to_vec().into();
         Structure { shape: self.shape, format: self.format, outer, inner, triangle: self.triangle }
     }
 
     /// Copies the indices into arrays that can be assembled.
-    pub fn with_values(&self, values: Vec<f64>) -> MatrixArrays {
+    pub(crate) fn with_values(&self, values: Vec<f64>) -> MatrixArrays {
         let outer = self.outer.to_vec();
         let inner = self.inner.to_vec();
         match self.format {
@@ -247,7 +247,7 @@ impl Structure<'_> {
 
     /// Calls `visit` with the row and the column of each value of valid arrays, in their order.
     #[inline(always)]
-    pub fn for_each_position(&self, mut visit: impl FnMut(u32, u32)) {
+    pub(crate) fn for_each_position(&self, mut visit: impl FnMut(u32, u32)) {
         if self.format == Format::Coo {
             return self.outer.iter().zip(&*self.inner).for_each(|(&row, &col)| visit(row, col));
         }

@@ -54,7 +54,7 @@ pub(super) struct CsrArrays {
 
 impl StoredMatrix {
     /// Validates and copies the caller's arrays. The matrix may be 0 × 0.
-    pub fn new(input: &Input) -> Result<Self, Vec<SystemError>> {
+    pub(crate) fn new(input: &Input) -> Result<Self, Vec<SystemError>> {
         let Input { structure, field, .. } = input;
         let (rows, cols) = structure.shape;
         let count = input.values.len() / field.parts();
@@ -89,7 +89,7 @@ impl StoredMatrix {
     }
 
     /// Takes over a valid real matrix.
-    pub fn from_csr(matrix: CsrMatrix) -> Self {
+    pub(crate) fn from_csr(matrix: CsrMatrix) -> Self {
         let (pattern, values) = SparsityPattern::split(matrix);
         let pattern = Arc::new(pattern);
         let given_entries = values.len();
@@ -99,16 +99,16 @@ impl StoredMatrix {
         }
     }
 
-    pub fn layout(&self) -> &Layout {
+    pub(crate) fn layout(&self) -> &Layout {
         &self.layout
     }
 
-    pub fn view(&self) -> MatrixView<'_> {
+    pub(crate) fn view(&self) -> MatrixView<'_> {
         MatrixView::new(self.layout.pattern.view(), &self.values, self.layout.field)
     }
 
     /// Returns the errors in `values` as new values of this matrix, except for overflowing sums.
-    pub fn check(&self, values: &[f64]) -> Result<(), Vec<SystemError>> {
+    pub(crate) fn check(&self, values: &[f64]) -> Result<(), Vec<SystemError>> {
         self.layout.check(values)
     }
 
@@ -116,7 +116,7 @@ impl StoredMatrix {
     ///
     /// # Errors
     /// Fails, and leaves the values unusable, if a sum of duplicates overflows.
-    pub fn assign(&mut self, values: &[f64]) -> Result<(), Vec<SystemError>> {
+    pub(crate) fn assign(&mut self, values: &[f64]) -> Result<(), Vec<SystemError>> {
         self.values.clear();
         let Some(scatter) = &self.layout.scatter else {
             self.values.extend_from_slice(values);
@@ -137,7 +137,7 @@ impl StoredMatrix {
 
     /// Stores a zero wherever only `earlier` has an entry. Returns `false`, and changes nothing, if
     /// that would add more than a third, or `earlier` lacks more than `max_new` entries.
-    pub fn pad(&mut self, earlier: &Layout, max_new: usize) -> bool {
+    pub(crate) fn pad(&mut self, earlier: &Layout, max_new: usize) -> bool {
         if self.layout.has_pattern_of(earlier) {
             self.layout.pattern = Arc::clone(&earlier.pattern);
             return true;
@@ -153,7 +153,7 @@ impl StoredMatrix {
 
     /// Returns a copy with a zero wherever only the sorted lists `other` have an entry, or `None` if
     /// it would have too many entries.
-    pub fn padded_to(&self, other: Adjacency) -> Option<Self> {
+    pub(crate) fn padded_to(&self, other: Adjacency) -> Option<Self> {
         let own = self.layout.pattern.lists();
         let union = Union::new(own, other, own.indices.len() + other.indices.len())?;
         let known = Some(&self.layout.pattern).filter(|_| union.indices.len() == own.indices.len());
@@ -190,14 +190,14 @@ impl StoredMatrix {
     }
 
     /// Returns a matrix with the same layout and other `values`, which are in the stored order.
-    pub fn with_stored_values(self, values: Vec<f64>) -> Self {
+    pub(crate) fn with_stored_values(self, values: Vec<f64>) -> Self {
         assert!(values.len() == self.values.len());
         Self { values, ..self }
     }
 
     /// Returns the stored value at the position of each of the caller's values, or 0 if that is
     /// ignored.
-    pub fn gather(&self) -> Vec<f64> {
+    pub(crate) fn gather(&self) -> Vec<f64> {
         let Some(scatter) = &self.layout.scatter else { return self.values.clone() };
         let parts = self.layout.field.parts();
         let mut values = vec![0.0; parts * scatter.structure.inner.len()];
@@ -210,7 +210,7 @@ impl StoredMatrix {
     }
 
     /// Returns the matrix without its padding.
-    pub fn to_arrays(&self) -> CsrArrays {
+    pub(crate) fn to_arrays(&self) -> CsrArrays {
         let lists = self.layout.pattern.lists();
         let parts = self.layout.field.parts();
         let mut is_given = vec![self.layout.scatter.is_none(); lists.indices.len()];
@@ -230,7 +230,7 @@ impl StoredMatrix {
         CsrArrays { pointers, indices, values }
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let scatter = self.layout.scatter.as_ref();
         let indices =
             scatter.map_or(0, |scatter| scatter.structure.outer.len() + 2 * scatter.entries.len());
@@ -274,17 +274,17 @@ impl Layout {
     }
 
     /// Returns the number of stored entries.
-    pub fn nonzeros(&self) -> usize {
+    pub(crate) fn nonzeros(&self) -> usize {
         self.pattern.lists().indices.len()
     }
 
     /// Returns the fraction of the stored entries that are padding.
-    pub fn padded_fraction(&self) -> f64 {
+    pub(crate) fn padded_fraction(&self) -> f64 {
         (self.nonzeros() - self.given_entries) as f64 / self.nonzeros().max(1) as f64
     }
 
     /// Returns whether `input` differs only in its values from the arrays that gave this layout.
-    pub fn matches(&self, input: &Input) -> bool {
+    pub(crate) fn matches(&self, input: &Input) -> bool {
         input.field == self.field
             && match &self.scatter {
                 Some(scatter) => scatter.structure == input.structure,
@@ -294,16 +294,16 @@ impl Layout {
 
     /// Returns whether the caller's values have the same order in both layouts of one pattern. It may
     /// miss that.
-    pub fn shares_order_with(&self, other: &Self) -> bool {
+    pub(crate) fn shares_order_with(&self, other: &Self) -> bool {
         self.scatter.as_ref().map(Arc::as_ptr) == other.scatter.as_ref().map(Arc::as_ptr)
     }
 
-    pub fn has_pattern_of(&self, other: &Self) -> bool {
+    pub(crate) fn has_pattern_of(&self, other: &Self) -> bool {
         self.pattern.view().equals(&other.pattern)
     }
 
     /// Returns the matrix with `values`, which are in the caller's order.
-    pub fn with_values(&self, values: &[f64]) -> Result<StoredMatrix, Vec<SystemError>> {
+    pub(crate) fn with_values(&self, values: &[f64]) -> Result<StoredMatrix, Vec<SystemError>> {
         self.check(values)?;
         let mut matrix = StoredMatrix { layout: self.clone(), values: vec![] };
         matrix.assign(values).map(|()| matrix)

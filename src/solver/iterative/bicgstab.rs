@@ -51,7 +51,7 @@ struct Coefficients {
 }
 
 impl Bicgstab {
-    pub fn new(order: usize, preconditioner: &Preconditioner) -> Self {
+    pub(crate) fn new(order: usize, preconditioner: &Preconditioner) -> Self {
         let is_plain = matches!(preconditioner, Preconditioner::Identity);
         let preconditioned_len = if is_plain { 0 } else { order };
         Self {
@@ -67,7 +67,7 @@ impl Bicgstab {
         }
     }
 
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         preconditioner: &mut Preconditioner,
         problem: &Problem,
@@ -221,21 +221,21 @@ impl Bicgstab {
     }
 
     /// Returns the cost of one iteration.
-    pub fn work(preconditioner: &Preconditioner, problem: &Problem) -> Work {
+    pub(crate) fn work(preconditioner: &Preconditioner, problem: &Problem) -> Work {
         (problem.product_work() + preconditioner.apply_work()) * 2 + problem.vector_work(9)
     }
 
-    pub fn on_residual_replaced(&mut self) {
+    pub(crate) fn on_residual_replaced(&mut self) {
         if let Some(previous) = &mut self.previous {
             previous.rho_next = None;
         }
     }
 
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.previous = None;
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let vectors = [&self.shadow, &self.p, &self.v, &self.t, &self.p_hat, &self.s_hat];
         let entries: usize = vectors.iter().map(|vector| vector.capacity()).sum();
         8 * entries as u64

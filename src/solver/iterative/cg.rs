@@ -42,7 +42,7 @@ pub(crate) struct Cg {
 }
 
 impl Cg {
-    pub fn new(order: usize, preconditioner: &Preconditioner) -> Self {
+    pub(crate) fn new(order: usize, preconditioner: &Preconditioner) -> Self {
         let stores_z =
             matches!(preconditioner, Preconditioner::Incomplete(_) | Preconditioner::Multigrid(_));
         let p = huge_pages::zeros(order);
@@ -51,7 +51,7 @@ impl Cg {
         Self { p, q, z, rho: None, curvature: 0.0, rho_next: None }
     }
 
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         preconditioner: &mut Preconditioner,
         problem: &Problem,
@@ -128,20 +128,20 @@ impl Cg {
     }
 
     /// Returns the cost of one iteration.
-    pub fn work(preconditioner: &Preconditioner, problem: &Problem) -> Work {
+    pub(crate) fn work(preconditioner: &Preconditioner, problem: &Problem) -> Work {
         problem.product_work() + preconditioner.apply_work() + problem.vector_work(5)
     }
 
-    pub fn on_residual_replaced(&mut self) {
+    pub(crate) fn on_residual_replaced(&mut self) {
         self.rho_next = None;
     }
 
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.rho = None;
         self.rho_next = None;
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let vectors = self.p.capacity() + self.q.capacity() + self.z.capacity();
         8 * vectors as u64
     }

@@ -34,7 +34,7 @@ pub(crate) struct GaussSeidel {
 }
 
 impl GaussSeidel {
-    pub fn new(weight: f64, sweep: Sweep, rows: Rows) -> Self {
+    pub(crate) fn new(weight: f64, sweep: Sweep, rows: Rows) -> Self {
         let mut scaled_inverse_diagonal = huge_pages::zeros(rows.count());
         refresh_diagonal(&mut scaled_inverse_diagonal, weight, rows);
         let states = huge_pages::filled(Pair([0.0; 2]), rows.count());
@@ -42,7 +42,7 @@ impl GaussSeidel {
     }
 
     /// Advances `x` by one sweep.
-    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) {
+    pub(crate) fn step(&mut self, problem: &Problem, iterate: &mut Iterate) {
         if !self.is_ahead {
             self.states.iter_mut().zip(&iterate.x).for_each(|(state, x)| state.write([*x; 2]));
             self.sweep_ahead(problem, &mut iterate.r);
@@ -96,7 +96,7 @@ impl GaussSeidel {
     }
 
     /// Returns the cost of the next iteration.
-    pub fn work(&self, problem: &Problem) -> Work {
+    pub(crate) fn work(&self, problem: &Problem) -> Work {
         let one_sweep = problem.product_work() + problem.vector_work(2);
         let sweep = match self.sweep {
             Sweep::Forward => one_sweep,
@@ -107,16 +107,16 @@ impl GaussSeidel {
 
     /// Discards the Gauss-Seidel sweep that was computed in advance, so that the next step starts
     /// from the current `x`.
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.is_ahead = false;
     }
 
     /// Recomputes the stored `ω / aᵢᵢ` of every row, after the diagonal of `A` has changed.
-    pub fn refresh_diagonal(&mut self, rows: Rows) {
+    pub(crate) fn refresh_diagonal(&mut self, rows: Rows) {
         refresh_diagonal(&mut self.scaled_inverse_diagonal, self.weight, rows);
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         (8 * self.scaled_inverse_diagonal.capacity() + 16 * self.states.capacity()) as u64
     }
 }

@@ -62,7 +62,7 @@ impl Gmres {
     ///
     /// # Errors
     /// Returns [`StopReason::OutOfMemoryBudget`] if not even [`MIN_CYCLE_LEN`] steps fit.
-    pub fn new(
+    pub(crate) fn new(
         restart: usize,
         is_flexible: bool,
         used_bytes: u64,
@@ -86,7 +86,7 @@ impl Gmres {
     }
 
     /// Runs one iteration. `x` and `r` are updated only at the end of a restart cycle.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         preconditioner: &mut Preconditioner,
         problem: &Problem,
@@ -184,19 +184,19 @@ impl Gmres {
     }
 
     /// Returns m, the number of GMRES iterations between restarts.
-    pub fn restart_len(&self) -> u64 {
+    pub(crate) fn restart_len(&self) -> u64 {
         self.restart as u64
     }
 
     /// Returns whether GMRES is in the middle of a restart cycle, so that the stored `x` does not
     /// yet reflect its latest iterations.
-    pub fn has_deferred_solution(&self) -> bool {
+    pub(crate) fn has_deferred_solution(&self) -> bool {
         !self.triangle.is_empty()
     }
 
     /// Returns the iterate after the `j` steps of the current cycle: `x₀ + M⁻¹ V y`, for the basis
     /// `V` and the least-squares solution `y`. O(n j).
-    pub fn form_solution(
+    pub(crate) fn form_solution(
         &self,
         preconditioner: &mut Preconditioner,
         iterate: &Iterate,
@@ -221,7 +221,7 @@ impl Gmres {
 
     /// Returns the cost of computing the current `x` from the GMRES basis with
     /// [`form_solution`](Self::form_solution).
-    pub fn form_solution_work(&self, problem: &Problem) -> Work {
+    pub(crate) fn form_solution_work(&self, problem: &Problem) -> Work {
         problem.vector_work(self.triangle.len() as u64 + 2)
     }
 
@@ -241,7 +241,7 @@ impl Gmres {
     }
 
     /// Returns the cost of the next iteration, including the update of `x` if that ends a cycle.
-    pub fn work(&self, preconditioner: &Preconditioner, problem: &Problem) -> Work {
+    pub(crate) fn work(&self, preconditioner: &Preconditioner, problem: &Problem) -> Work {
         let vectors = problem.vector_work(2 * self.triangle.len() as u64 + 4);
         let step = problem.product_work() + preconditioner.apply_work() + vectors;
         if self.triangle.len() + 1 == self.restart {
@@ -250,13 +250,13 @@ impl Gmres {
         step
     }
 
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.triangle.clear();
         self.rotations.clear();
         self.rotated_b.clear();
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let entries = self.triangle.iter().map(Vec::capacity).sum::<usize>();
         let triangle_bytes = 8 * entries as u64;
         self.reserved_bytes + triangle_bytes

@@ -56,7 +56,7 @@ pub(crate) struct MethodSpec {
 
 impl MethodSpec {
     /// Returns the predicted work of the setup, and its peak memory if that must be reserved.
-    pub fn build_cost(self, problem: &Problem) -> (Work, u64) {
+    pub(crate) fn build_cost(self, problem: &Problem) -> (Work, u64) {
         match self.is_single {
             true => (problem.product_work() * SinglePrecision::SETUP_PRODUCTS, 0),
             false => {
@@ -88,7 +88,10 @@ impl Method {
     ///
     /// # Errors
     /// See [`Preconditioner::build`].
-    pub fn build(spec: MethodSpec, problem: &Problem) -> Result<(Self, Preparation), Option<Halt>> {
+    pub(crate) fn build(
+        spec: MethodSpec,
+        problem: &Problem,
+    ) -> Result<(Self, Preparation), Option<Halt>> {
         let MethodSpec { name, preconditioner: mut wanted, damping, sweep, restart, .. } = spec;
         if spec.is_single {
             let method = SinglePrecision::new(name, problem)
@@ -161,7 +164,7 @@ impl Method {
     }
 
     /// Returns the work of the next iteration.
-    pub fn next_work(&self, problem: &Problem) -> Work {
+    pub(crate) fn next_work(&self, problem: &Problem) -> Work {
         match &self.kind {
             Kind::Jacobi { .. } => problem.product_work() + problem.vector_work(2),
             Kind::GaussSeidel(method) => method.work(problem),
@@ -173,14 +176,14 @@ impl Method {
     }
 
     /// Recomputes the stored inverse diagonal, if the method has one. It must have no zeros.
-    pub fn refresh_diagonal(&mut self, rows: Rows) {
+    pub(crate) fn refresh_diagonal(&mut self, rows: Rows) {
         match &mut self.kind {
             Kind::GaussSeidel(method) => method.refresh_diagonal(rows),
             _ => self.preconditioner.refresh_diagonal(rows),
         }
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.preconditioner.memory_bytes()
             + match &self.kind {
                 Kind::Jacobi { .. } => 0,
@@ -193,7 +196,7 @@ impl Method {
     }
 
     /// Returns the method if it has its own copy of `A`, which must follow every change.
-    pub fn as_single(&mut self) -> Option<&mut SinglePrecision> {
+    pub(crate) fn as_single(&mut self) -> Option<&mut SinglePrecision> {
         if let Kind::Single(method) = &mut self.kind { Some(method) } else { None }
     }
 
@@ -230,7 +233,7 @@ impl Method {
     }
 
     /// Returns the work of forming that `x`, beyond a pass over the vectors.
-    pub fn form_solution_work(&self, problem: &Problem) -> Work {
+    pub(crate) fn form_solution_work(&self, problem: &Problem) -> Work {
         match &self.kind {
             Kind::Gmres(method) if self.is_deferred() => method.form_solution_work(problem),
             _ => Work::default(),

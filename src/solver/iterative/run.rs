@@ -66,7 +66,7 @@ pub(crate) struct Run {
 impl Run {
     /// Starts a run of `method` for the residual `r`, which is finite. `iteration` is the
     /// number of iterations so far.
-    pub fn new(
+    pub(crate) fn new(
         method: &mut Method,
         name: MethodName,
         r: &[f64],
@@ -109,12 +109,12 @@ impl Run {
     }
 
     /// Returns the norm of the residual as the method tracks it.
-    pub fn norm(&self) -> f64 {
+    pub(crate) fn norm(&self) -> f64 {
         self.scale * self.iterate.norm
     }
 
     /// Returns the fraction of the digits between its start and its target that the run has gained.
-    pub fn progress(&self) -> f64 {
+    pub(crate) fn progress(&self) -> f64 {
         let target = self.target.norm.min(self.target.max);
         let gained = (self.start_norm / self.norm()).ln();
         let needed = (self.start_norm / target).ln();
@@ -123,7 +123,7 @@ impl Run {
 
     /// Runs one iteration. `problem` has the matrix and the number of iterations so far.
     /// `wants_gain` asks for the checkpoint that improves [`finish`](Self::finish)'s estimate.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         method: &mut Method,
         problem: Problem,
@@ -192,7 +192,7 @@ impl Run {
     }
 
     /// Returns `x` with the correction so far, which may not be finite.
-    pub fn preview(&self, method: &mut Method, x: &[f64]) -> Vec<f64> {
+    pub(crate) fn preview(&self, method: &mut Method, x: &[f64]) -> Vec<f64> {
         let formed = method.form_solution(&self.iterate);
         x.iter()
             .zip(formed.as_ref().unwrap_or(&self.iterate.x))
@@ -203,7 +203,7 @@ impl Run {
     /// Adds the best correction to `x`, unless none has reduced the residual. Returns a lower bound
     /// on `‖A⁻¹‖`, as an operator from the 2-norm to the ∞-norm: how far `x` has moved, divided by
     /// the residual that it removed.
-    pub fn finish(self, method: &mut Method, x: &mut [f64]) -> f64 {
+    pub(crate) fn finish(self, method: &mut Method, x: &mut [f64]) -> f64 {
         let formed = method.form_solution(&self.iterate);
         let last = Correction { d: formed.unwrap_or(self.iterate.x), norm: self.iterate.norm };
         let is_useful = |Correction { d, norm }: &Correction| {
@@ -221,11 +221,11 @@ impl Run {
     }
 
     /// Corrupts one entry of the correction, for fault injection.
-    pub fn inject_fault(&mut self, row: usize, delta: f64) {
+    pub(crate) fn inject_fault(&mut self, row: usize, delta: f64) {
         self.iterate.x[row % self.b.len()] += delta / self.scale;
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let copies = u64::from(self.best.is_some()) + u64::from(self.checkpoint.is_some());
         (3 + copies) * 8 * self.b.len() as u64
     }

@@ -58,7 +58,7 @@ pub(crate) struct IterationContext {
 impl StallDetector {
     /// Creates a stagnation and divergence detector for a method that starts at `iteration` with
     /// residual norm `norm`. Progress is judged every `window_len` iterations.
-    pub fn new(method: MethodName, window_len: u64, iteration: u64, norm: f64) -> Self {
+    pub(crate) fn new(method: MethodName, window_len: u64, iteration: u64, norm: f64) -> Self {
         Self {
             method,
             window_len,
@@ -73,13 +73,13 @@ impl StallDetector {
 
     /// Returns whether the best residual norm has not improved for [`MAX_STALLED_WINDOWS`]
     /// consecutive windows.
-    pub fn is_stuck(&self) -> bool {
+    pub(crate) fn is_stuck(&self) -> bool {
         self.stalled_windows >= MAX_STALLED_WINDOWS
     }
 
     /// Records the residual norm after an iteration. Returns a stop reason if the method has
     /// stagnated or diverged.
-    pub fn observe(&mut self, norm: f64, context: IterationContext) -> Option<StopReason> {
+    pub(crate) fn observe(&mut self, norm: f64, context: IterationContext) -> Option<StopReason> {
         let diverged = |from| {
             let to = if norm.is_finite() { norm } else { f64::MAX };
             StopReason::Diverged { method: self.method, iteration: context.iteration, from, to }

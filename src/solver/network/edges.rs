@@ -29,18 +29,18 @@ pub(crate) struct EdgeValues {
 
 impl EdgeValues {
     #[inline(always)]
-    pub fn is_in_service(self) -> bool {
+    pub(crate) fn is_in_service(self) -> bool {
         self.weight != 0.0
     }
 
     #[inline(always)]
-    pub fn active_offset(self) -> f64 {
+    pub(crate) fn active_offset(self) -> f64 {
         if self.is_in_service() { self.offset - self.weight * self.shift } else { 0.0 }
     }
 
     /// Returns the magnitude of the terms of the offset, for bounds on rounding errors.
     #[inline(always)]
-    pub fn offset_scale(self) -> f64 {
+    pub(crate) fn offset_scale(self) -> f64 {
         self.active_offset().abs() + (self.weight * self.shift).abs()
     }
 
@@ -54,7 +54,7 @@ impl EdgeValues {
     }
 
     #[inline(always)]
-    pub fn flow(self, from: f64, to: f64) -> f64 {
+    pub(crate) fn flow(self, from: f64, to: f64) -> f64 {
         self.weight * (from - to) + self.active_offset()
     }
 }
@@ -102,7 +102,7 @@ impl PartialEq for Topology {
 
 impl Topology {
     /// Returns the value of `x` at a grounded node.
-    pub fn potential(&self, node: u32) -> Option<f64> {
+    pub(crate) fn potential(&self, node: u32) -> Option<f64> {
         self.potentials.get(&node).copied()
     }
 
@@ -164,7 +164,7 @@ impl Topology {
         self.ranges.iter().rev().skip(1).map(Range::len)
     }
 
-    pub fn adjacent(&self, node: u32) -> &[(u32, u32)] {
+    pub(crate) fn adjacent(&self, node: u32) -> &[(u32, u32)] {
         let range = &self.ranges[node as usize];
         &self.adjacent[range.start as usize..range.end as usize]
     }
@@ -258,26 +258,26 @@ pub(crate) struct Residual {
 }
 
 impl Edges {
-    pub fn ground(&self) -> u32 {
+    pub(crate) fn ground(&self) -> u32 {
         self.injection.len() as u32
     }
 
     /// Returns the values of `edge` after `changes`.
-    pub fn values_after(&self, changes: &Changes, edge: u32) -> EdgeValues {
+    pub(crate) fn values_after(&self, changes: &Changes, edge: u32) -> EdgeValues {
         lookup(&changes.edges, edge).unwrap_or(self.values[edge as usize])
     }
 
-    pub fn injection_after(&self, changes: &Changes, node: u32) -> f64 {
+    pub(crate) fn injection_after(&self, changes: &Changes, node: u32) -> f64 {
         lookup(&changes.b, node).unwrap_or(self.injection[node as usize])
     }
 
-    pub fn negative_count(&self) -> usize {
+    pub(crate) fn negative_count(&self) -> usize {
         self.values.iter().filter(|values| values.weight < 0.0).count()
     }
 
     /// Returns the resistance `Σ 1/|weight|` of the best path to ground from the most remote node.
     /// Without negative weights, no entry of `A⁻¹` is larger. Dijkstra's algorithm.
-    pub fn max_resistance(&self) -> f64 {
+    pub(crate) fn max_resistance(&self) -> f64 {
         let initial = |&is_fixed: &bool| if is_fixed { 0.0 } else { f64::INFINITY };
         let mut resistances = Vec::from_iter(self.topology.is_fixed.iter().map(initial));
         resistances[self.injection.len()] = 0.0;
@@ -304,7 +304,7 @@ impl Edges {
     /// Each value is summed from its edges in a fixed order. Subtracting the old weight instead
     /// would leave a remainder on the diagonal, which would hide islands. Each sum is rounded only once,
     /// however much its terms cancel, so error bounds can treat it like any other entry.
-    pub fn row(&self, changes: &Changes, node: u32, row: &mut Vec<(u32, f64)>) -> f64 {
+    pub(crate) fn row(&self, changes: &Changes, node: u32, row: &mut Vec<(u32, f64)>) -> f64 {
         row.clear();
         if self.topology.is_fixed[node as usize] {
             row.push((node, 1.0));
@@ -338,7 +338,7 @@ impl Edges {
 
     /// Returns whether these edges define the system `A x = b`, up to the rounding errors of plain sums. A
     /// backup may hold such sums.
-    pub fn define(&self, a: &CsrMatrix, b: &[f64]) -> bool {
+    pub(crate) fn define(&self, a: &CsrMatrix, b: &[f64]) -> bool {
         let (own_a, own_b) = self.system();
         let difference = &own_a - a;
         difference.outer_iterator().enumerate().all(|(node, differences)| {
@@ -353,7 +353,7 @@ impl Edges {
     }
 
     /// Returns `A` and `b`. The entries of edges that are out of service are explicit zeros.
-    pub fn system(&self) -> (CsrMatrix, Vec<f64>) {
+    pub(crate) fn system(&self) -> (CsrMatrix, Vec<f64>) {
         let n = self.injection.len();
         let unchanged = Changes::default();
         let row = &mut vec![];
@@ -374,7 +374,7 @@ impl Edges {
     /// in `A`. `x` and `r` have a last row for ground. The pin of an island absorbs its residual.
     ///
     /// `visit` receives the flows of each edge. Lanes do not influence each other.
-    pub fn measure<const K: usize>(
+    pub(crate) fn measure<const K: usize>(
         &self,
         cases: [(&Changes, &Islands); K],
         x: &[[f64; K]],
@@ -427,7 +427,7 @@ impl Edges {
         })
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.topology.names.memory_bytes()
             + (48 * self.values.len()
                 + 24 * self.topology.potentials.len()

@@ -37,7 +37,7 @@ pub(crate) struct Islands {
 
 impl Islands {
     /// Finds the islands after `changes`. O(n + edges).
-    pub fn find(edges: &Edges, changes: &Changes) -> Self {
+    pub(crate) fn find(edges: &Edges, changes: &Changes) -> Self {
         let ground = edges.ground();
         let mut islands = Self::default();
         let mut is_seen = edges.topology.is_fixed.clone();
@@ -77,7 +77,12 @@ impl Islands {
 
     /// Returns the islands after `changes`, given that `self` are those before. The usual cases,
     /// a bridge or edges with a detour, take time proportional to the island or the detour.
-    pub fn after(&self, edges: &Edges, changes: &Changes, search: &mut Search) -> Cow<'_, Self> {
+    pub(crate) fn after(
+        &self,
+        edges: &Edges,
+        changes: &Changes,
+        search: &mut Search,
+    ) -> Cow<'_, Self> {
         let ends = |edge: u32| edges.topology.ends[edge as usize];
         let switched = changes.edges.iter().filter(|(edge, values)| {
             ends(*edge)[0] != ends(*edge)[1]
@@ -105,28 +110,31 @@ impl Islands {
     }
 
     /// Returns the index into `groups` of the island that contains `node`.
-    pub fn of(&self, node: u32) -> Option<usize> {
+    pub(crate) fn of(&self, node: u32) -> Option<usize> {
         lookup(&self.members, node).map(|group| group as usize)
     }
 
     /// Returns the island that contains `node`.
-    pub fn containing(&self, node: u32) -> Option<&Island<u32>> {
+    pub(crate) fn containing(&self, node: u32) -> Option<&Island<u32>> {
         let (_, island) = &self.groups[self.of(node)?];
         Some(island)
     }
 
-    pub fn pins(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn pins(&self) -> impl Iterator<Item = u32> {
         self.groups.iter().map(|&(pin, _)| pin)
     }
 
     /// Iterates over the pins that `other` does not have, with their islands.
-    pub fn pins_missing_from(&self, other: &Self) -> impl Iterator<Item = &(u32, Island<u32>)> {
+    pub(crate) fn pins_missing_from(
+        &self,
+        other: &Self,
+    ) -> impl Iterator<Item = &(u32, Island<u32>)> {
         let is_shared = |pin| other.of(pin).is_some_and(|group| other.groups[group].0 == pin);
         self.groups.iter().filter(move |(pin, _)| !is_shared(*pin))
     }
 
     /// Iterates over the islands that `base` does not have with the same unknowns and imbalance.
-    pub fn new_since(&self, base: &Self) -> impl Iterator<Item = &Island<u32>> {
+    pub(crate) fn new_since(&self, base: &Self) -> impl Iterator<Item = &Island<u32>> {
         let islands = self.groups.iter().map(|(_, island)| island);
         islands.filter(|&island| base.containing(island.unknowns[0]) != Some(island))
     }

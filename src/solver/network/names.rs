@@ -35,13 +35,13 @@ impl PartialEq for Names {
 
 impl Names {
     /// Indexes `list`. An error has the index of an empty, oversized or repeated name.
-    pub fn new(list: Vec<String>) -> Result<Self, NetworkError> {
+    pub(crate) fn new(list: Vec<String>) -> Result<Self, NetworkError> {
         check_names(&list)?;
         Self::with_vacancies(list)
     }
 
     /// Works like [`new`](Self::new), but an empty name is a vacant position.
-    pub fn with_vacancies(list: Vec<String>) -> Result<Self, NetworkError> {
+    pub(crate) fn with_vacancies(list: Vec<String>) -> Result<Self, NetworkError> {
         let name = |position: u32| &list[position as usize];
         let mut sorted = Vec::from_iter(0..list.len() as u32);
         let vacant = sorted.extract_if(.., |position| name(*position).is_empty()).collect();
@@ -75,13 +75,13 @@ impl Names {
     }
 
     /// Checks that `name` is valid and not in use.
-    pub fn check_new(&self, name: &str) -> Result<(), NetworkError> {
+    pub(crate) fn check_new(&self, name: &str) -> Result<(), NetworkError> {
         check_names(&[name])?;
         self.find(name).map_or(Ok(()), |_| Err(repeated(name, 0)))
     }
 
     /// Gives `position` an unused or empty name, and returns its earlier one. O(log n).
-    pub fn replace(&mut self, position: u32, name: String) -> String {
+    pub(crate) fn replace(&mut self, position: u32, name: String) -> String {
         if let (block, Ok(place)) = self.search(&self.list[position as usize]) {
             let positions = &mut self.sorted[block];
             positions.remove(place);
@@ -108,14 +108,14 @@ impl Names {
     }
 
     /// Appends or drops vacant positions.
-    pub fn resize(&mut self, len: usize) {
+    pub(crate) fn resize(&mut self, len: usize) {
         self.vacant.extend(self.list.len() as u32..len as u32);
         self.vacant.split_off(&(len as u32));
         Arc::make_mut(&mut self.list).resize(len, String::new());
     }
 
     /// Returns the index of `name`. O(log n).
-    pub fn find(&self, name: &str) -> Option<usize> {
+    pub(crate) fn find(&self, name: &str) -> Option<usize> {
         let (block, place) = self.search(name);
         place.ok().map(|place| self.sorted[block][place] as usize)
     }
@@ -131,7 +131,7 @@ impl Names {
         pairs.flatten().map(|&position| &self.list[position as usize])
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         (44 * self.list.len() + self.text_bytes) as u64
     }
 }

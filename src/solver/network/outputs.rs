@@ -100,7 +100,7 @@ pub(crate) struct Estimate {
 }
 
 impl Estimate {
-    pub fn state(self, limits: Limits) -> LimitState {
+    pub(crate) fn state(self, limits: Limits) -> LimitState {
         let [min, max] = limits.range();
         let low = sub_down(self.value, self.bound);
         let high = add_up(self.value, self.bound);
@@ -139,7 +139,7 @@ pub(crate) struct Reading<'a> {
 
 impl Reading<'_> {
     /// Evaluates the output `index`, unless it is undetermined.
-    pub fn output(&self, index: usize) -> Option<Estimate> {
+    pub(crate) fn output(&self, index: usize) -> Option<Estimate> {
         let edges = self.network.edges.as_ref().filter(|edges| index < edges.values.len());
         let Some(edges) = edges else {
             let (terms, offset) = self.network.plain_output(index);
@@ -166,7 +166,7 @@ impl Reading<'_> {
 
     /// Evaluates `Σ coefficient · x[unknown] + offset`. In a balanced island only differences are
     /// determined, so its coefficients must sum to 0.
-    pub fn combination(&self, terms: &[(u32, f64)], offset: f64) -> Option<Estimate> {
+    pub(crate) fn combination(&self, terms: &[(u32, f64)], offset: f64) -> Option<Estimate> {
         let nonzero = terms.iter().filter(|&&(_, coefficient)| coefficient != 0.0);
         let in_island =
             |&(node, coefficient): &(u32, f64)| Some((self.islands.of(node)?, coefficient));
@@ -204,15 +204,15 @@ impl Reading<'_> {
         estimate(value, bound, self.errors.x_kind)
     }
 
-    pub fn limits(&self, index: usize) -> Limits {
+    pub(crate) fn limits(&self, index: usize) -> Limits {
         lookup(&self.changes.limits, index as u32).unwrap_or(self.network.limits[index])
     }
 
-    pub fn value(&self, index: usize) -> OutputValue {
+    pub(crate) fn value(&self, index: usize) -> OutputValue {
         describe(self.network.output_name(index).to_owned(), self.limits(index), self.output(index))
     }
 
-    pub fn entry(&self, unknown: usize) -> OutputValue {
+    pub(crate) fn entry(&self, unknown: usize) -> OutputValue {
         let estimate = self.combination(&[(unknown as u32, 1.0)], 0.0);
         describe(self.network.label(unknown).to_string(), Limits::default(), estimate)
     }

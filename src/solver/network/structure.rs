@@ -62,14 +62,14 @@ pub(super) struct Journal {
 
 impl Journal {
     /// Returns the positions that have gained or lost their node, in ascending order.
-    pub fn nodes(&self) -> Vec<u32> {
+    pub(crate) fn nodes(&self) -> Vec<u32> {
         let mut nodes = Vec::from_iter(self.nodes.iter().map(|record| record.node));
         nodes.sort_unstable();
         nodes
     }
 
     /// Returns the pairs of nodes whose entries of `A` may have changed.
-    pub fn pairs(&self, topology: &Topology) -> Vec<[u32; 2]> {
+    pub(crate) fn pairs(&self, topology: &Topology) -> Vec<[u32; 2]> {
         let ground = topology.end(u32::MAX);
         let old = self.edges.put.iter().map(|(_, record)| record.terminals.nodes);
         let old = old.map(|nodes| nodes.map(|node| node.min(ground)));

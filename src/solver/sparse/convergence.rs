@@ -64,7 +64,7 @@ pub(crate) fn x_scales(roots: &[u32], b: &[f64], x: &[f64]) -> Vec<f64> {
 /// Returns the largest residual at which a row counts as converged:
 /// `tolerance · (norm · x_max + |b|)`, where `norm` is the row's 1-norm and `b` is its right-hand
 /// side. Never less than the row's rounding error.
-pub fn row_limit(norm: f64, b: f64, x_max: f64, tolerance: f64) -> f64 {
+pub(crate) fn row_limit(norm: f64, b: f64, x_max: f64, tolerance: f64) -> f64 {
     let tolerance = tolerance.max(ROW_ROUNDING);
     tolerance * norm * x_max + tolerance * b.abs()
 }

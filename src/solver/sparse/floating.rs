@@ -183,7 +183,7 @@ impl ClosedClassSearch {
     ///
     /// Source: Tarjan 1972. The first strongly connected component that the search completes is
     /// closed.
-    pub fn row(&mut self, rows: Rows, start: u32) -> u32 {
+    pub(crate) fn row(&mut self, rows: Rows, start: u32) -> u32 {
         self.preorder.resize(rows.count(), 0);
         self.lowlink.resize(rows.count(), 0);
         let mut path = vec![(start, 0)];

@@ -45,7 +45,7 @@ impl EntryDifference {
 impl<'a> Problem<'a> {
     /// Wraps `A` and `b` as input for a solution method, with no corrections or memory
     /// limit, and a convergence threshold of 0.
-    pub fn new(rows: Rows<'a>, b: &'a [f64], cancel: &'a CancelToken) -> Self {
+    pub(crate) fn new(rows: Rows<'a>, b: &'a [f64], cancel: &'a CancelToken) -> Self {
         Self {
             rows,
             corrections: &[],
@@ -59,7 +59,7 @@ impl<'a> Problem<'a> {
     }
 
     /// Computes `y = A x`.
-    pub fn product(&self, x: &[f64], y: &mut [f64]) {
+    pub(crate) fn product(&self, x: &[f64], y: &mut [f64]) {
         self.rows.product(x, y);
         for (row, term) in self.corrections.iter().map(|correction| correction.product_term(x)) {
             y[row] += term;
@@ -67,7 +67,7 @@ impl<'a> Problem<'a> {
     }
 
     /// Computes `y = A x` and returns `w · y`. One pass over `A`.
-    pub fn product_dot(&self, x: &[f64], w: &[f64], y: &mut [f64]) -> f64 {
+    pub(crate) fn product_dot(&self, x: &[f64], w: &[f64], y: &mut [f64]) -> f64 {
         let mut dot = self.rows.product_dot(x, w, y);
         for (row, term) in self.corrections.iter().map(|correction| correction.product_term(x)) {
             y[row] += term;
@@ -77,7 +77,7 @@ impl<'a> Problem<'a> {
     }
 
     /// Computes `y = A x` and returns `w · y` and `y · y`. One pass over `A`.
-    pub fn product_two_dots(&self, x: &[f64], w: &[f64], y: &mut [f64]) -> [f64; 2] {
+    pub(crate) fn product_two_dots(&self, x: &[f64], w: &[f64], y: &mut [f64]) -> [f64; 2] {
         let [mut dot, mut square] = self.rows.product_two_dots(x, w, y);
         for (row, term) in self.corrections.iter().map(|correction| correction.product_term(x)) {
             let before = y[row];
@@ -89,7 +89,7 @@ impl<'a> Problem<'a> {
     }
 
     /// Computes `r = b − A x`, and returns `‖r‖₂`. One pass over `A`.
-    pub fn residual(&self, x: &[f64], r: &mut [f64]) -> f64 {
+    pub(crate) fn residual(&self, x: &[f64], r: &mut [f64]) -> f64 {
         let norm = self.rows.residual(x, self.b, r);
         if self.corrections.is_empty() {
             return norm;
@@ -101,25 +101,25 @@ impl<'a> Problem<'a> {
 
     /// Adjusts a residual computed from the stored matrix `rows` for the entries in which `A`
     /// differs from it: `r −= (A − rows) x`.
-    pub fn subtract_corrections(&self, x: &[f64], r: &mut [f64]) {
+    pub(crate) fn subtract_corrections(&self, x: &[f64], r: &mut [f64]) {
         for (row, term) in self.corrections.iter().map(|correction| correction.product_term(x)) {
             r[row] -= term;
         }
     }
 
     /// Returns the number of unknowns, n.
-    pub fn order(&self) -> usize {
+    pub(crate) fn order(&self) -> usize {
         self.b.len()
     }
 
     /// Returns the cost of one matrix-vector product with `A`, in entries read and flops.
-    pub fn product_work(&self) -> Work {
+    pub(crate) fn product_work(&self) -> Work {
         let nonzeros = self.rows.values().len() as u64;
         Work { nonzeros, flops: 2 * nonzeros }
     }
 
     /// Returns the cost of `count` passes over a vector of length n, in entries touched and flops.
-    pub fn vector_work(&self, count: u64) -> Work {
+    pub(crate) fn vector_work(&self, count: u64) -> Work {
         let entries = count * self.order() as u64;
         Work { nonzeros: entries, flops: 2 * entries }
     }
@@ -140,20 +140,20 @@ pub(crate) struct Iterate {
 impl Iterate {
     /// Recomputes `r = b − A x` with one product. The norm is set to infinity if any entry of `x`
     /// is not finite, even an entry that no row refers to.
-    pub fn measure(&mut self, problem: &Problem) {
+    pub(crate) fn measure(&mut self, problem: &Problem) {
         let norm = problem.residual(&self.x, &mut self.r);
         self.norm = if self.x.iter().all(|x| x.is_finite()) { norm } else { f64::INFINITY };
         self.is_true_residual = true;
     }
 
     /// Records a residual norm that the method obtained by a recurrence.
-    pub fn track(&mut self, norm: f64) {
+    pub(crate) fn track(&mut self, norm: f64) {
         self.norm = norm;
         self.is_true_residual = false;
     }
 
     /// Computes `x += a p` and `r −= a q`, and returns `r · r`.
-    pub fn advance(&mut self, a: f64, p: &[f64], q: &[f64]) -> f64 {
+    pub(crate) fn advance(&mut self, a: f64, p: &[f64], q: &[f64]) -> f64 {
         let entries = 2 * p.len();
         let [square] =
             kernel::fold_chunks_pair(&mut self.x, &mut self.r, entries, |start, x, r| {
@@ -170,7 +170,7 @@ impl Iterate {
     }
 
     /// Computes `x += a p` and `r −= a q`, and returns `r · r` and `Σ wᵢ rᵢ²`.
-    pub fn advance_weighted(&mut self, a: f64, p: &[f64], q: &[f64], w: &[f64]) -> [f64; 2] {
+    pub(crate) fn advance_weighted(&mut self, a: f64, p: &[f64], q: &[f64], w: &[f64]) -> [f64; 2] {
         let entries = 2 * p.len();
         kernel::fold_chunks_pair(&mut self.x, &mut self.r, entries, |start, x, r| {
             let range = start..start + x.len();
@@ -198,7 +198,7 @@ pub(crate) enum Halt {
 
 impl Halt {
     /// Returns the failure for a breakdown in which the divisor `quantity` became zero.
-    pub fn breakdown(method: MethodName, problem: &Problem, quantity: &'static str) -> Self {
+    pub(crate) fn breakdown(method: MethodName, problem: &Problem, quantity: &'static str) -> Self {
         Self::Failed(StopReason::Breakdown { method, iteration: problem.iteration, quantity })
     }
 }

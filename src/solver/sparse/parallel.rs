@@ -10,15 +10,15 @@ pub(crate) use threaded::{current_num_threads, join, map};
 
 #[cfg(not(feature = "rayon"))]
 mod sequential {
-    pub fn current_num_threads() -> usize {
+    pub(crate) fn current_num_threads() -> usize {
         1
     }
 
-    pub fn join<A, B>(first: impl FnOnce() -> A, second: impl FnOnce() -> B) -> (A, B) {
+    pub(crate) fn join<A, B>(first: impl FnOnce() -> A, second: impl FnOnce() -> B) -> (A, B) {
         (first(), second())
     }
 
-    pub fn map<I, T>(items: impl Iterator<Item = I>, function: impl Fn(I) -> T) -> Vec<T> {
+    pub(crate) fn map<I, T>(items: impl Iterator<Item = I>, function: impl Fn(I) -> T) -> Vec<T> {
         items.map(function).collect()
     }
 }
@@ -90,7 +90,7 @@ mod threaded {
         })
     }
 
-    pub fn current_num_threads() -> usize {
+    pub(crate) fn current_num_threads() -> usize {
         match threads() {
             Threads::Ambient => rayon::current_num_threads(),
             Threads::Pool(pool) => pool.current_num_threads(),
@@ -98,7 +98,7 @@ mod threaded {
         }
     }
 
-    pub fn join<A: Send, B: Send>(
+    pub(crate) fn join<A: Send, B: Send>(
         first: impl FnOnce() -> A + Send,
         second: impl FnOnce() -> B + Send,
     ) -> (A, B) {
@@ -110,7 +110,7 @@ mod threaded {
     }
 
     /// Applies `function` to all `items` in parallel, and returns the results in their order.
-    pub fn map<I: Send, T: Send>(
+    pub(crate) fn map<I: Send, T: Send>(
         items: impl Iterator<Item = I>,
         function: impl Fn(I) -> T + Sync,
     ) -> Vec<T> {

@@ -18,24 +18,24 @@ pub(crate) struct Adjacency<'a> {
 
 impl<'a> Adjacency<'a> {
     /// Returns the number of lists.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.pointers.len() - 1
     }
 
     /// Returns the positions of a list in `indices`.
     #[inline]
-    pub fn range(&self, row: usize) -> Range<usize> {
+    pub(crate) fn range(&self, row: usize) -> Range<usize> {
         self.pointers[row] as usize..self.pointers[row + 1] as usize
     }
 
     #[inline]
-    pub fn cols(&self, row: usize) -> &'a [u32] {
+    pub(crate) fn cols(&self, row: usize) -> &'a [u32] {
         &self.indices[self.range(row)]
     }
 
     /// Returns the list of each entry. A loop over them has no branch at the end of a short list, which
     /// the processor would mispredict.
-    pub fn entry_rows(&self) -> impl Iterator<Item = u32> + use<> {
+    pub(crate) fn entry_rows(&self) -> impl Iterator<Item = u32> + use<> {
         let mut starts = vec![0_u32; self.indices.len() + 1];
         self.pointers[1..].iter().for_each(|&start| starts[start as usize] += 1);
         starts.pop();
@@ -47,12 +47,12 @@ impl<'a> Adjacency<'a> {
     }
 
     /// Returns the list that contains `indices[entry]`. O(log n).
-    pub fn row_of(&self, entry: usize) -> usize {
+    pub(crate) fn row_of(&self, entry: usize) -> usize {
         self.pointers.partition_point(|&start| start as usize <= entry) - 1
     }
 
     /// Returns the position of `(row, col)` in `indices`, if the lists are sorted.
-    pub fn find(&self, row: usize, col: u32) -> Option<usize> {
+    pub(crate) fn find(&self, row: usize, col: u32) -> Option<usize> {
         let offset = self.cols(row).binary_search(&col).ok()?;
         Some(self.pointers[row] as usize + offset)
     }
@@ -76,7 +76,7 @@ impl<'a> SquarePattern<'a> {
     ///
     /// # Panics
     /// Panics unless it is square and in CSR form, and its first row pointer is 0.
-    pub fn of<T>(matrix: &'a CsMatI<T, u32>) -> Self {
+    pub(crate) fn of<T>(matrix: &'a CsMatI<T, u32>) -> Self {
         let pointers = matrix.indptr().into_raw_storage();
         assert!(matrix.is_csr(), "the matrix must be in CSR form");
         assert!(matrix.rows() == matrix.cols(), "the matrix must be square");
@@ -86,18 +86,18 @@ impl<'a> SquarePattern<'a> {
     }
 
     /// Makes [`for_each_row`](Self::for_each_row) visit the rows in `order`.
-    pub fn in_order(self, order: &'a RowOrder) -> Self {
+    pub(crate) fn in_order(self, order: &'a RowOrder) -> Self {
         assert!(order.offsets().len() == self.lists.count());
         Self { order: Some(order), ..self }
     }
 
     #[inline(always)]
-    pub fn lists(self) -> Adjacency<'a> {
+    pub(crate) fn lists(self) -> Adjacency<'a> {
         self.lists
     }
 
     /// Returns an owned pattern. It is a copy only if this one is not shared already.
-    pub fn to_shared(self) -> Arc<SparsityPattern> {
+    pub(crate) fn to_shared(self) -> Arc<SparsityPattern> {
         self.owner.cloned().unwrap_or_else(|| {
             let pointers = self.lists.pointers.to_vec();
             let indices = self.lists.indices.to_vec();
@@ -106,13 +106,13 @@ impl<'a> SquarePattern<'a> {
     }
 
     /// Compares the patterns. O(1) if this is a view of `other`.
-    pub fn equals(self, other: &Arc<SparsityPattern>) -> bool {
+    pub(crate) fn equals(self, other: &Arc<SparsityPattern>) -> bool {
         self.owner.is_some_and(|owner| Arc::ptr_eq(owner, other)) || self.lists == other.lists()
     }
 
     /// Calls `visit` once for each row of `range`, in any order, with its columns and `values`.
     #[inline(always)]
-    pub fn for_each_row<T>(
+    pub(crate) fn for_each_row<T>(
         self,
         range: Range<usize>,
         values: &[T],
@@ -160,21 +160,21 @@ pub(crate) struct SparsityPattern {
 
 impl SparsityPattern {
     /// Splits `matrix` into its pattern and its values. Panics like [`SquarePattern::of`].
-    pub fn split<T>(matrix: CsMatI<T, u32>) -> (Self, Vec<T>) {
+    pub(crate) fn split<T>(matrix: CsMatI<T, u32>) -> (Self, Vec<T>) {
         let order = RowOrder::by_length(SquarePattern::of(&matrix).lists.pointers);
         let (pointers, indices, values) = matrix.into_raw_storage();
         (Self { pointers, indices, order: Some(order) }, values)
     }
 
-    pub fn view(self: &Arc<Self>) -> SquarePattern<'_> {
+    pub(crate) fn view(self: &Arc<Self>) -> SquarePattern<'_> {
         SquarePattern { lists: self.lists(), order: self.order.as_ref(), owner: Some(self) }
     }
 
-    pub fn lists(&self) -> Adjacency<'_> {
+    pub(crate) fn lists(&self) -> Adjacency<'_> {
         Adjacency { pointers: &self.pointers, indices: &self.indices }
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         (5 * self.pointers.len() + 4 * self.indices.len()) as u64
     }
 }

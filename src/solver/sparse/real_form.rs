@@ -12,7 +12,7 @@ pub(crate) struct ComplexMatrix(CsMatI<[f64; 2], u32>);
 impl ComplexMatrix {
     /// Returns `None` at the first block of `rows` that is not a complex number with four stored
     /// entries.
-    pub fn from_real_form(rows: Rows) -> Option<Self> {
+    pub(crate) fn from_real_form(rows: Rows) -> Option<Self> {
         let mut pointers = vec![0];
         let mut indices = vec![];
         let mut values = vec![];
@@ -37,7 +37,7 @@ impl ComplexMatrix {
         rows.count().is_multiple_of(2).then(|| Self(CsMatI::new((n, n), pointers, indices, values)))
     }
 
-    pub fn view(&self) -> MatrixView<'_> {
+    pub(crate) fn view(&self) -> MatrixView<'_> {
         MatrixView::new(SquarePattern::of(&self.0), self.0.data().as_flattened(), Field::Complex)
     }
 }

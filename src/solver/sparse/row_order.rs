@@ -13,7 +13,7 @@ pub(crate) struct RowOrder(Vec<u8>);
 
 impl RowOrder {
     /// Sorts the rows of each batch by length. O(n).
-    pub fn by_length(pointers: &[u32]) -> Self {
+    pub(crate) fn by_length(pointers: &[u32]) -> Self {
         let mut order = vec![0; pointers.len() - 1];
         for (first, order) in (0..).step_by(BATCH_ROWS).zip(order.chunks_mut(BATCH_ROWS)) {
             let lengths = pointers[first..=first + order.len()]
@@ -30,12 +30,12 @@ impl RowOrder {
         Self(order)
     }
 
-    pub fn offsets(&self) -> &[u8] {
+    pub(crate) fn offsets(&self) -> &[u8] {
         &self.0
     }
 
     /// Returns the offsets of an unsorted batch of `len` rows.
-    pub fn natural(len: usize) -> &'static [u8] {
+    pub(crate) fn natural(len: usize) -> &'static [u8] {
         static NATURAL: [u8; BATCH_ROWS] = {
             let mut order = [0; BATCH_ROWS];
             let mut offset = 0;

@@ -11,7 +11,7 @@ pub(crate) struct MatrixSize {
 
 impl MatrixSize {
     /// Returns the work of one pass over the matrix and a vector.
-    pub fn pass(self) -> f64 {
+    pub(crate) fn pass(self) -> f64 {
         (self.nonzeros + self.order) as f64
     }
 }

@@ -26,7 +26,7 @@ type Offsets = Box<[isize]>;
 /// stencil), which let products skip the column indices. Takes 8 bytes per run, plus the distinct
 /// stencils.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stencils {
+pub(crate) struct Stencils {
     /// The first row and stencil ID of each range of consecutive rows that share a stencil, sorted
     /// by first row. The last is a sentinel that starts at n.
     runs: Vec<Run>,
@@ -43,7 +43,7 @@ impl Stencils {
     /// Finds the stencil runs of a CSR pattern, or returns `None` if they are too short to pay off.
     /// Takes one pass over the column indices, but gives up after a few thousand rows on a matrix
     /// without long runs.
-    pub fn detect(pointers: &[u32], indices: &[u32]) -> Option<Self> {
+    pub(crate) fn detect(pointers: &[u32], indices: &[u32]) -> Option<Self> {
         let n = pointers.len() - 1;
         let cols = |row: usize| &indices[pointers[row] as usize..pointers[row + 1] as usize];
         let mut table = StencilTable { ids: BTreeMap::new(), remaining: MAX_OFFSETS };
@@ -83,7 +83,7 @@ impl Stencils {
     }
 
     /// Returns the allocated size in bytes.
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let offsets: usize = self.stencils.iter().map(|stencil| size_of_val(&**stencil)).sum();
         let stencils = self.stencils.capacity() * size_of::<Offsets>();
         (self.runs.capacity() * size_of::<Run>() + stencils + offsets) as u64

@@ -24,7 +24,7 @@ pub(crate) enum Field {
 
 impl Field {
     /// Returns the number of `f64` values in one number.
-    pub fn parts(self) -> usize {
+    pub(crate) fn parts(self) -> usize {
         match self {
             Self::Real => 1,
             Self::Complex => 2,
@@ -59,49 +59,49 @@ impl<'a> From<Rows<'a>> for MatrixView<'a> {
 
 impl<'a> MatrixView<'a> {
     /// Panics unless `values` has the parts of one number per entry.
-    pub fn new(pattern: SquarePattern<'a>, values: &'a [f64], field: Field) -> Self {
+    pub(crate) fn new(pattern: SquarePattern<'a>, values: &'a [f64], field: Field) -> Self {
         assert!(values.len() == field.parts() * pattern.lists().indices.len());
         Self { pattern, values, field }
     }
 
-    pub fn pattern(self) -> SquarePattern<'a> {
+    pub(crate) fn pattern(self) -> SquarePattern<'a> {
         self.pattern
     }
 
-    pub fn lists(self) -> Adjacency<'a> {
+    pub(crate) fn lists(self) -> Adjacency<'a> {
         self.pattern.lists()
     }
 
-    pub fn values(self) -> &'a [f64] {
+    pub(crate) fn values(self) -> &'a [f64] {
         self.values
     }
 
-    pub fn field(self) -> Field {
+    pub(crate) fn field(self) -> Field {
         self.field
     }
 
     /// Returns n.
-    pub fn order(self) -> usize {
+    pub(crate) fn order(self) -> usize {
         self.lists().count()
     }
 
     /// Returns the order of the real form, which is the number of `f64` values in a vector.
-    pub fn real_order(self) -> usize {
+    pub(crate) fn real_order(self) -> usize {
         self.field.parts() * self.order()
     }
 
-    pub fn nonzeros(self) -> usize {
+    pub(crate) fn nonzeros(self) -> usize {
         self.lists().indices.len()
     }
 
     /// Returns the rows of a real matrix.
-    pub fn real_rows(self) -> Option<Rows<'a>> {
+    pub(crate) fn real_rows(self) -> Option<Rows<'a>> {
         (self.field == Field::Real).then(|| Rows::new(self.pattern, self.values))
     }
 
     /// Returns the [magnitude](lanes::magnitude) of an entry.
     #[inline]
-    pub fn magnitude(self, entry: usize) -> f64 {
+    pub(crate) fn magnitude(self, entry: usize) -> f64 {
         match self.field {
             Field::Real => self.values[entry].abs(),
             Field::Complex => lanes::magnitude(self.values.as_chunks::<2>().0[entry]),
@@ -111,7 +111,7 @@ impl<'a> MatrixView<'a> {
     /// Calls `visit` with the row, the column and the value of each entry of the real form or of
     /// its transpose. The columns of each row ascend.
     #[inline(always)]
-    pub fn for_each_entry(
+    pub(crate) fn for_each_entry(
         self,
         orientation: Orientation,
         mut visit: impl FnMut(usize, usize, f64),
@@ -139,7 +139,7 @@ impl<'a> MatrixView<'a> {
     }
 
     /// Returns a copy of the real form.
-    pub fn to_real_form(self) -> CsrMatrix {
+    pub(crate) fn to_real_form(self) -> CsrMatrix {
         let parts = self.field.parts();
         let mut pointers = vec![0];
         for row in 0..self.real_order() {
@@ -157,7 +157,7 @@ impl<'a> MatrixView<'a> {
     }
 
     /// Writes the 1-norm of each row of the real form, or of its transpose, to `norms`.
-    pub fn row_norms(self, orientation: Orientation, norms: &mut [f64]) {
+    pub(crate) fn row_norms(self, orientation: Orientation, norms: &mut [f64]) {
         let norm = |values: &[f64]| values.iter().map(|value| value.abs()).sum();
         let all = 0..self.order();
         match (orientation, self.field) {
@@ -179,7 +179,7 @@ impl<'a> MatrixView<'a> {
 
     /// Calls `visit` for each row of `b − A x` or `b − Aᴴ x`, in any order. One pass over `A`.
     #[inline(always)]
-    pub fn for_each_residual<const K: usize>(
+    pub(crate) fn for_each_residual<const K: usize>(
         self,
         orientation: Orientation,
         b: [&[f64]; K],
@@ -266,7 +266,7 @@ impl<'a> MatrixView<'a> {
     /// if an entry of `b` or `x` is not finite.
     ///
     /// Source: Oettli and Prager 1964.
-    pub fn backward_error(self, b: &[f64], x: &[f64]) -> f64 {
+    pub(crate) fn backward_error(self, b: &[f64], x: &[f64]) -> f64 {
         let mut error = 0.0_f64;
         self.for_each_residual(Orientation::Normal, [b], x.as_chunks().0, &mut vec![], |row| {
             let ratio = row.residual[0].abs() / (row.size[0] + UNDERFLOW);
@@ -276,7 +276,7 @@ impl<'a> MatrixView<'a> {
     }
 
     /// Writes `b − A x` or `b − Aᴴ x` to `residual`, computed in twice the working precision.
-    pub fn accurate_residual<const K: usize>(
+    pub(crate) fn accurate_residual<const K: usize>(
         self,
         orientation: Orientation,
         b: [&[f64]; K],

@@ -22,7 +22,7 @@ impl Edits {
     ///
     /// # Errors
     /// Returns the errors of the invalid edits.
-    pub fn plan(
+    pub(crate) fn plan(
         update: &Update,
         b: &[f64],
         entry: impl Fn(usize, usize) -> Option<f64>,
@@ -58,24 +58,24 @@ impl Edits {
     }
 
     /// Drops the edits that change no value.
-    pub fn retain_changes(&mut self) {
+    pub(crate) fn retain_changes(&mut self) {
         self.b.retain(|edit| edit.value != edit.current);
         self.entries.retain(|edit| edit.value != edit.current);
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.b.is_empty() && self.entries.is_empty()
     }
 
     /// Returns the edited rows. A row can occur more than once.
-    pub fn rows(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = usize> {
         let entries = self.entries.chunk_by(|a, b| a.position.row == b.position.row);
         let b_rows = self.b.iter().map(|edit| edit.position.row);
         b_rows.chain(entries.map(|group| group[0].position.row))
     }
 
     /// Turns these edits into those that undo them.
-    pub fn reverse(&mut self) {
+    pub(crate) fn reverse(&mut self) {
         self.b.iter_mut().for_each(|edit| std::mem::swap(&mut edit.current, &mut edit.value));
         self.entries.iter_mut().for_each(|edit| std::mem::swap(&mut edit.current, &mut edit.value));
     }

@@ -16,12 +16,12 @@ const PROBE_MARGIN: f64 = 4.0;
 
 impl System {
     /// Computes the checksums, which are maintained from now on. O(nnz).
-    pub fn enable_verification(&mut self) {
+    pub(crate) fn enable_verification(&mut self) {
         self.digests = (0..self.order()).map(|row| self.digest(row)).collect();
     }
 
     /// Builds the second copy of `A` if verification is enabled.
-    pub fn restore_redundancy(&mut self) {
+    pub(crate) fn restore_redundancy(&mut self) {
         if !self.digests.is_empty() {
             self.storage.build_columns();
         }
@@ -36,7 +36,7 @@ impl System {
     }
 
     /// Recomputes the residual of one row, which must agree with the measured one. O(its entries).
-    pub fn probe(&self, row: usize) -> RowProbe {
+    pub(crate) fn probe(&self, row: usize) -> RowProbe {
         let terms = self.storage.row(row).map(|(col, a)| (a, self.x[col as usize]));
         let probe = probe_row(row, self.storage.b()[row], terms);
         // Both values have rounding errors. The comparison is false if either is NaN.
@@ -46,7 +46,7 @@ impl System {
     }
 
     /// Returns [`StopReason::Corrupted`] if a row fails its checksum. O(nnz).
-    pub fn find_corruption(&self) -> Option<StopReason> {
+    pub(crate) fn find_corruption(&self) -> Option<StopReason> {
         let mut corrupted = (0..self.order()).filter(|&row| !self.is_intact(row));
         corrupted
             .next()
@@ -59,7 +59,7 @@ impl System {
     /// # Errors
     /// Returns [`StopReason::Corrupted`] if `b`, the overlay or both copies are corrupted, or there
     /// is no second copy.
-    pub fn repair(&mut self) -> Result<usize, StopReason> {
+    pub(crate) fn repair(&mut self) -> Result<usize, StopReason> {
         let corrupted = Vec::from_iter((0..self.order()).filter(|&row| !self.is_intact(row)));
         for &row in &corrupted {
             let Some(columns) = self.storage.columns() else { break };
@@ -75,7 +75,7 @@ impl System {
     }
 
     /// Corrupts a value in memory, for fault injection.
-    pub fn inject_fault(&mut self, MemoryFault { target, row, delta }: MemoryFault) {
+    pub(crate) fn inject_fault(&mut self, MemoryFault { target, row, delta }: MemoryFault) {
         let row = row % self.order();
         self.moved_rows = None;
         let values = match target {

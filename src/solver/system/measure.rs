@@ -51,7 +51,7 @@ pub(crate) struct ResidualChange {
 
 impl Measurement {
     /// Returns whether the componentwise backward error is near the unit roundoff.
-    pub fn is_backward_stable(&self) -> bool {
+    pub(crate) fn is_backward_stable(&self) -> bool {
         self.instability == 0.0 && self.norm.is_finite()
     }
 }
@@ -149,7 +149,7 @@ impl Inputs<'_> {
 
 impl Storage {
     /// Computes one row of `b − A x`, with a bound on its rounding error.
-    pub fn residual(&self, row: usize, x: &[f64]) -> Residual {
+    pub(crate) fn residual(&self, row: usize, x: &[f64]) -> Residual {
         Residual::from_terms(self.b()[row], self.row(row).map(|(col, a)| (a, x[col as usize])))
     }
 }
@@ -172,22 +172,22 @@ impl System {
     }
 
     /// Returns the last measurement, whether or not it is current.
-    pub fn last_measurement(&self) -> &Measurement {
+    pub(crate) fn last_measurement(&self) -> &Measurement {
         &self.measurement
     }
 
     /// Returns whether the measurement is current, and was computed from all rows at once.
-    pub fn is_measured_in_full(&self) -> bool {
+    pub(crate) fn is_measured_in_full(&self) -> bool {
         self.is_measured_in_full && self.stale == Stale::Leaves(vec![])
     }
 
     /// Returns whether `r` is valid in every row.
-    pub fn has_residual(&self) -> bool {
+    pub(crate) fn has_residual(&self) -> bool {
         self.stale != Stale::Residual
     }
 
     /// Returns the predicted number of entries that [`measure`](Self::measure) reads.
-    pub fn measure_cost(&self) -> u64 {
+    pub(crate) fn measure_cost(&self) -> u64 {
         let full = (self.nonzeros() + 2 * self.order()) as u64;
         match &self.stale {
             Stale::Leaves(leaves) if leaves.is_empty() || self.tree.is_some() => {
@@ -199,7 +199,7 @@ impl System {
 
     /// Brings the measurement up to date. After a local change that reads only the blocks of rows
     /// that it touched, except for the first time after a pass over `A`.
-    pub fn measure(&mut self) -> Measurement {
+    pub(crate) fn measure(&mut self) -> Measurement {
         let stale = std::mem::replace(&mut self.stale, Stale::Leaves(vec![]));
         match &stale {
             Stale::Leaves(leaves) if leaves.is_empty() => return self.measurement,
@@ -261,7 +261,7 @@ impl System {
 
     /// Returns at least [the norms](Measurement::of_vectors) of a measurement. It does not read `A`
     /// after edits and pushes, which maintain `r`.
-    pub fn norms(&mut self) -> Measurement {
+    pub(crate) fn norms(&mut self) -> Measurement {
         match self.has_residual() && self.stale != Stale::Leaves(vec![]) {
             true => Measurement::of_vectors(&self.r, self.storage.b(), &self.x),
             false => self.measure(),
@@ -292,7 +292,7 @@ impl System {
 
     /// Measures all rows again. Returns how much the norm differs from that of the residual that
     /// was maintained, beyond rounding. Only corrupted memory causes a difference.
-    pub fn remeasure(&mut self) -> f64 {
+    pub(crate) fn remeasure(&mut self) -> f64 {
         let leaves = match &self.stale {
             Stale::Leaves(leaves) if !self.is_measured_in_full() => leaves,
             Stale::Leaves(_) | Stale::Sums | Stale::Residual => return 0.0,
@@ -313,7 +313,7 @@ impl System {
 
     /// Measures the residual, and compares it with `goal`. If `b` is 0, sets `x` to 0 first: no
     /// iteration reaches that solution to a relative tolerance.
-    pub fn judge(&mut self, goal: &Goal, scope: Scope) -> Verdict {
+    pub(crate) fn judge(&mut self, goal: &Goal, scope: Scope) -> Verdict {
         let mut m = self.measure();
         if m.b_norm == 0.0 && (m.x_max > 0.0 || m.norm != 0.0) {
             self.x_mut().fill(0.0);
@@ -346,7 +346,7 @@ impl System {
     }
 
     /// Returns the largest `|rᵢ|` that passes the row test, for each row. O(n).
-    pub fn row_limits(&mut self, goal: &Goal) -> Vec<f64> {
+    pub(crate) fn row_limits(&mut self, goal: &Goal) -> Vec<f64> {
         let count = if self.is_connected() { 0 } else { self.order() };
         let roots = Vec::from_iter((0..count).map(|row| self.component(row)));
         let mut limits = convergence::x_scales(&roots, self.storage.b(), &self.x);
@@ -356,7 +356,7 @@ impl System {
     }
 
     /// Returns `b − A x`, computed in twice the working precision.
-    pub fn accurate_residual(&mut self) -> Vec<f64> {
+    pub(crate) fn accurate_residual(&mut self) -> Vec<f64> {
         let mut r = vec![0.0; self.order()];
         self.merged();
         let system = self.storage.compressed();
@@ -367,7 +367,7 @@ impl System {
 
     /// Returns how much new `values` of `A` and a new `b` would each change the residual of every
     /// row, as the sum of their absolute values.
-    pub fn residual_changes(&self, values: Option<&[f64]>, b: Option<&[f64]>) -> Vec<f64> {
+    pub(crate) fn residual_changes(&self, values: Option<&[f64]>, b: Option<&[f64]>) -> Vec<f64> {
         let rows = self.storage.compressed().rows();
         let old = self.storage.b();
         let x = &self.x[..];
@@ -387,7 +387,7 @@ impl System {
     }
 
     /// Adds up the absolute `changes` of all residuals.
-    pub fn total_change(&self, changes: &[f64]) -> ResidualChange {
+    pub(crate) fn total_change(&self, changes: &[f64]) -> ResidualChange {
         let add = |sum, term| sum + term;
         let inputs = [changes, &self.x, &self.inverse_norms, self.storage.b()];
         let masked = |change: f64, value| if change == 0.0 { 0.0 } else { value };
@@ -404,7 +404,7 @@ impl System {
     }
 
     /// Returns the rounding error that the terms of a row typically cause in its residual. O(1).
-    pub fn noise(&self, row: usize) -> f64 {
+    pub(crate) fn noise(&self, row: usize) -> f64 {
         noise(self.x[row], self.inverse_norms[row], self.storage.b()[row])
     }
 }

@@ -74,7 +74,7 @@ enum Stale {
 
 impl System {
     /// Takes over `system` with a finite `x`, and scans `A`. O(nnz).
-    pub fn new(system: LinearSystem, x: Vec<f64>) -> Self {
+    pub(crate) fn new(system: LinearSystem, x: Vec<f64>) -> Self {
         let profile::Scan { profile, inverse_norms, scaling, column_margins } =
             profile::scan(system.rows(), Columns::Scan);
         Self {
@@ -98,55 +98,55 @@ impl System {
         }
     }
 
-    pub fn storage(&self) -> &Storage {
+    pub(crate) fn storage(&self) -> &Storage {
         &self.storage
     }
 
-    pub fn into_system(self) -> LinearSystem {
+    pub(crate) fn into_system(self) -> LinearSystem {
         self.storage.into_system()
     }
 
-    pub fn order(&self) -> usize {
+    pub(crate) fn order(&self) -> usize {
         self.x.len()
     }
 
-    pub fn nonzeros(&self) -> usize {
+    pub(crate) fn nonzeros(&self) -> usize {
         self.storage.nonzeros()
     }
 
-    pub fn size(&self) -> MatrixSize {
+    pub(crate) fn size(&self) -> MatrixSize {
         MatrixSize { order: self.order(), nonzeros: self.nonzeros() }
     }
 
-    pub fn profile(&self) -> Profile {
+    pub(crate) fn profile(&self) -> Profile {
         self.profile
     }
 
-    pub fn x(&self) -> &[f64] {
+    pub(crate) fn x(&self) -> &[f64] {
         &self.x
     }
 
     /// Returns `x` for a change anywhere. It must be finite afterward.
-    pub fn x_mut(&mut self) -> &mut Vec<f64> {
+    pub(crate) fn x_mut(&mut self) -> &mut Vec<f64> {
         self.stale = Stale::Residual;
         self.moved_rows = None;
         &mut self.x
     }
 
     /// Returns `A`, `b` and `x` for a change of `x` anywhere.
-    pub fn split_mut(&mut self) -> (&LinearSystem, &mut Vec<f64>) {
+    pub(crate) fn split_mut(&mut self) -> (&LinearSystem, &mut Vec<f64>) {
         self.merged();
         self.x_mut();
         (self.storage.compressed(), &mut self.x)
     }
 
     /// Returns the residual. It is valid after a measurement, and in the rows of later edits.
-    pub fn r(&self) -> &[f64] {
+    pub(crate) fn r(&self) -> &[f64] {
         &self.r
     }
 
     /// Merges the overlay, and returns the whole system. O(1) if no entry was added.
-    pub fn merged(&mut self) -> &LinearSystem {
+    pub(crate) fn merged(&mut self) -> &LinearSystem {
         if !self.storage.overlay().is_empty() {
             self.storage.merge();
             self.components = None;
@@ -155,19 +155,19 @@ impl System {
         self.storage.compressed()
     }
 
-    pub fn rows(&mut self) -> Rows<'_> {
+    pub(crate) fn rows(&mut self) -> Rows<'_> {
         self.merged().rows()
     }
 
     /// Merges the overlay if it has grown enough to repay that.
-    pub fn compact(&mut self) {
+    pub(crate) fn compact(&mut self) {
         if self.storage.should_merge() {
             self.merged();
         }
     }
 
     /// Drops the explicit zeros, and pads the system with the identity to `order` unknowns. O(nnz + n).
-    pub fn rebuild(&mut self, order: usize) {
+    pub(crate) fn rebuild(&mut self, order: usize) {
         let mut x = std::mem::take(&mut self.x);
         let mut digests = std::mem::take(&mut self.digests);
         x.resize(order, 0.0);
@@ -182,24 +182,24 @@ impl System {
     }
 
     /// Moves `A`, which every iteration reads in full, to huge pages.
-    pub fn move_to_huge_pages(&self) {
+    pub(crate) fn move_to_huge_pages(&self) {
         let rows = self.storage.compressed().rows();
         huge_pages::collapse(rows.pointers());
         huge_pages::collapse(rows.indices());
         huge_pages::collapse(rows.values());
     }
 
-    pub fn build_slices(&mut self) {
+    pub(crate) fn build_slices(&mut self) {
         self.storage.build_slices();
     }
 
-    pub fn build_columns(&mut self) {
+    pub(crate) fn build_columns(&mut self) {
         self.storage.build_columns();
     }
 
     /// Applies `edits`, and recomputes what depends on the edited rows, at the cost of their
     /// length. Returns the result of [`Storage::set`] for each entry.
-    pub fn write(&mut self, edits: &Edits) -> Vec<usize> {
+    pub(crate) fn write(&mut self, edits: &Edits) -> Vec<usize> {
         if let Some(parents) = self.components.as_mut().filter(|parents| !parents.is_empty()) {
             let new_entries = edits.entries.iter().filter(|edit| edit.current == 0.0);
             for PlannedEdit { position, .. } in new_entries {
@@ -266,7 +266,7 @@ impl System {
 
     /// Replaces the values of `A` on its pattern, `b`, or both. The overlay must be merged if there
     /// are `values`. O(nnz + n), or O(n) for `b` alone.
-    pub fn overwrite(&mut self, values: Option<&[f64]>, b: Option<&[f64]>) {
+    pub(crate) fn overwrite(&mut self, values: Option<&[f64]>, b: Option<&[f64]>) {
         self.stale = Stale::Residual;
         if let Some(b) = b {
             let changes = self.digests.iter_mut().zip(self.storage.b()).zip(b);
@@ -286,7 +286,7 @@ impl System {
     }
 
     /// Scans `A` again, and retains a scaling vector that is still valid. O(nnz).
-    pub fn rescan(&mut self) {
+    pub(crate) fn rescan(&mut self) {
         self.components = None;
         self.scan(Columns::Scan);
     }
@@ -306,17 +306,17 @@ impl System {
     }
 
     /// Returns the scaling vector, whether or not it is valid for the current `A`.
-    pub fn last_scaling(&self) -> Option<&ScalingVector> {
+    pub(crate) fn last_scaling(&self) -> Option<&ScalingVector> {
         self.scaling.as_ref()
     }
 
     /// Returns the scaling vector that proves `A` an H-matrix, if there is one.
-    pub fn scaling(&self) -> Option<&ScalingVector> {
+    pub(crate) fn scaling(&self) -> Option<&ScalingVector> {
         self.scaling.as_ref().filter(|scaling| scaling.is_valid())
     }
 
     /// Installs `v` as the scaling vector if it is one for the current `A`. O(nnz).
-    pub fn set_scaling(&mut self, v: Vec<f64>) -> bool {
+    pub(crate) fn set_scaling(&mut self, v: Vec<f64>) -> bool {
         let Ok(scaling) = ScalingVector::verify(self.rows(), v) else { return false };
         self.scaling = Some(scaling);
         self.stale = Stale::Residual;
@@ -329,12 +329,12 @@ impl System {
 
     /// Returns whether `A` is proven to be an H-matrix. It is then nonsingular, and relaxation
     /// converges.
-    pub fn has_proof(&self) -> bool {
+    pub(crate) fn has_proof(&self) -> bool {
         self.scaling().is_some() || self.has_dominant_columns()
     }
 
     /// Returns `q` with `|x* − x|ᵢ ≤ q vᵢ` for the scaling vector `v` (Ostrowski 1937).
-    pub fn quotient(&mut self) -> Option<f64> {
+    pub(crate) fn quotient(&mut self) -> Option<f64> {
         self.scaling()?;
         let measurement = self.measure();
         Some(mul_up(measurement.quotient, 1.0 + 4.0 * f64::EPSILON))
@@ -344,7 +344,7 @@ impl System {
     /// Returns a proven bound on the error of `x[row]`, or of every entry.
     ///
     /// With dominant columns, `‖e‖∞ ≤ ‖e‖₁ ≤ ‖r‖₁ / min margin` (Varah 1975).
-    pub fn proven_bound(&mut self, row: Option<usize>) -> ErrorBound {
+    pub(crate) fn proven_bound(&mut self, row: Option<usize>) -> ErrorBound {
         if !self.has_proof() {
             return ErrorBound::NONE;
         }
@@ -369,7 +369,7 @@ impl System {
     }
 
     /// Returns whether `A` has only one connected component. O(nnz) the first time.
-    pub fn is_connected(&mut self) -> bool {
+    pub(crate) fn is_connected(&mut self) -> bool {
         if self.components.is_none() {
             let roots = floating::component_roots(self.rows());
             self.components =
@@ -379,7 +379,7 @@ impl System {
     }
 
     /// Returns the first row of the connected component of `row`.
-    pub fn component(&mut self, row: usize) -> u32 {
+    pub(crate) fn component(&mut self, row: usize) -> u32 {
         match (self.is_connected(), &mut self.components) {
             (false, Some(parents)) => floating::find_root(parents, row as u32),
             _ => 0,
@@ -388,11 +388,11 @@ impl System {
 
     /// Returns every row in which `x` may have changed since the last call, possibly with repeats,
     /// or `None` if that may be any.
-    pub fn take_moved_rows(&mut self) -> Option<Vec<u32>> {
+    pub(crate) fn take_moved_rows(&mut self) -> Option<Vec<u32>> {
         self.moved_rows.replace(vec![])
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let words = self.digests.len() + self.components.as_ref().map_or(0, Vec::len);
         self.storage.memory_bytes()
             + (8 * (3 * self.order() + self.column_margins.len()) + 4 * words) as u64

@@ -34,27 +34,27 @@ pub(crate) struct OverlayEntry {
 const ENTRY_BYTES: usize = 80;
 
 impl Overlay {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.rows.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
     /// Returns the entries added to `A` since its compressed arrays were built, in row-major order.
-    pub fn entries(&self) -> impl Iterator<Item = OverlayEntry> + '_ {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = OverlayEntry> + '_ {
         self.rows.iter().map(|(&(row, col), &value)| OverlayEntry { row, col, value })
     }
 
     /// Returns the value at `(row, col)` if it is in the overlay. O(log entries).
-    pub fn get(&self, row: u32, col: u32) -> Option<f64> {
+    pub(crate) fn get(&self, row: u32, col: u32) -> Option<f64> {
         self.rows.get(&(row, col)).copied()
     }
 
     /// Inserts or overwrites the value at `(row, col)` among the newly added entries of `A`. O(log
     /// entries).
-    pub fn set(&mut self, row: u32, col: u32, value: f64) {
+    pub(crate) fn set(&mut self, row: u32, col: u32, value: f64) {
         self.rows.insert((row, col), value);
         self.columns.insert((col, row), value);
         let words = row.max(col) as usize / 64 + 1;
@@ -64,32 +64,32 @@ impl Overlay {
     }
 
     /// Returns whether [`column`](Self::column) has entries, without its search.
-    pub fn has_column(&self, col: usize) -> bool {
+    pub(crate) fn has_column(&self, col: usize) -> bool {
         self.bits.get(col / 64).is_some_and(|bits| bits.columns >> (col % 64) & 1 == 1)
     }
 
     /// Returns the `(column, value)` pairs of a row.
     #[inline]
-    pub fn row(&self, row: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
+    pub(crate) fn row(&self, row: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
         let has_row = self.bits.get(row / 64).is_some_and(|bits| bits.rows >> (row % 64) & 1 == 1);
         let range = has_row.then(|| self.rows.range((row as u32, 0)..=(row as u32, u32::MAX)));
         range.unwrap_or_default().map(|(&(_, col), &value)| (col, value))
     }
 
     /// Returns the entries of some rows, in row-major order.
-    pub fn rows(&self, rows: Range<usize>) -> impl Iterator<Item = OverlayEntry> + '_ {
+    pub(crate) fn rows(&self, rows: Range<usize>) -> impl Iterator<Item = OverlayEntry> + '_ {
         let range = (rows.start as u32, 0)..(rows.end as u32, 0);
         self.rows.range(range).map(|(&(row, col), &value)| OverlayEntry { row, col, value })
     }
 
     /// Returns the entries added to a column of `A` since its compressed arrays were built, ordered
     /// by row.
-    pub fn column(&self, col: usize) -> impl Iterator<Item = OverlayEntry> + '_ {
+    pub(crate) fn column(&self, col: usize) -> impl Iterator<Item = OverlayEntry> + '_ {
         let range = (col as u32, 0)..=(col as u32, u32::MAX);
         self.columns.range(range).map(|(&(col, row), &value)| OverlayEntry { row, col, value })
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         ENTRY_BYTES * self.len() + 16 * self.bits.len()
     }
 }

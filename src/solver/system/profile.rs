@@ -31,7 +31,7 @@ pub(super) struct Scan {
 }
 
 impl Profile {
-    pub fn is_strongly_dominant(&self) -> bool {
+    pub(crate) fn is_strongly_dominant(&self) -> bool {
         self.dominance_gap >= STRONG_DOMINANCE_GAP
     }
 }

@@ -62,31 +62,37 @@ pub(crate) struct Push {
 
 impl Push {
     /// Queues an edited row of a system with `order` unknowns. It is relaxed whatever its residual.
-    pub fn enqueue(&mut self, row: usize, order: usize) {
+    pub(crate) fn enqueue(&mut self, row: usize, order: usize) {
         self.flags.resize(order, 0);
         if replace(&mut self.flags[row], QUEUED) == 0 {
             self.queue.push(row as u32);
         }
     }
 
-    pub fn waiting(&self) -> &[u32] {
+    pub(crate) fn waiting(&self) -> &[u32] {
         &self.queue
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.queue.drain(..).for_each(|row| self.flags[row as usize] = 0);
         self.reached.drain(..).for_each(|row| self.influence[row as usize] = 0.0);
     }
 
     /// Returns whether so many of `order` rows are waiting that a pass over all of them is cheaper.
-    pub fn is_dense(&self, order: usize) -> bool {
+    pub(crate) fn is_dense(&self, order: usize) -> bool {
         self.queue.len() > max_waiting(order)
     }
 
     /// Relaxes until no row is waiting, the push [is dense](Self::is_dense), or about `max_entries` entries
     /// were read. Returns their number. `A` must be an H-matrix, and `b_norm` is `‖b‖₂`.
     #[inline(never)]
-    pub fn run(&mut self, system: &mut System, goal: &Goal, b_norm: f64, max_entries: u64) -> u64 {
+    pub(crate) fn run(
+        &mut self,
+        system: &mut System,
+        goal: &Goal,
+        b_norm: f64,
+        max_entries: u64,
+    ) -> u64 {
         if !system.has_residual() {
             system.measure();
         }
@@ -166,7 +172,7 @@ impl Push {
         work
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let words = self.queue.capacity() + self.reached.capacity() + 2 * self.influence.len();
         (self.flags.len() + 4 * words) as u64
     }

@@ -23,7 +23,7 @@ pub(super) struct Slices {
 }
 
 impl Slices {
-    pub fn new(rows: Rows) -> Self {
+    pub(crate) fn new(rows: Rows) -> Self {
         let order =
             RowOrder::by_length(&rows.pointers()[..=rows.count() / BATCH_ROWS * BATCH_ROWS]);
         let mut starts = vec![0];
@@ -44,7 +44,7 @@ impl Slices {
     }
 
     /// Sets entry number `index` of `row`.
-    pub fn set(&mut self, row: usize, index: usize, value: f64) {
+    pub(crate) fn set(&mut self, row: usize, index: usize, value: f64) {
         let first = row / BATCH_ROWS * BATCH_ROWS;
         let offsets = &self.order.offsets()[first..];
         if let Some(at) = offsets.iter().position(|&offset| usize::from(offset) == row - first) {
@@ -57,7 +57,7 @@ impl Slices {
     ///
     /// # Safety
     /// `x` must have length n.
-    pub unsafe fn residuals(
+    pub(crate) unsafe fn residuals(
         &self,
         first: usize,
         b: &[f64],
@@ -96,7 +96,7 @@ impl Slices {
         );
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         (2 * self.order.offsets().len() + size_of_val(&self.entries[..])) as u64
     }
 }

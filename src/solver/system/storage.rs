@@ -41,44 +41,44 @@ pub(crate) struct Columns {
 }
 
 impl Columns {
-    pub fn entries(&self) -> Rows<'_> {
+    pub(crate) fn entries(&self) -> Rows<'_> {
         Rows::from_matrix(&self.transposed)
     }
 }
 
 impl Storage {
-    pub fn new(compressed: LinearSystem) -> Self {
+    pub(crate) fn new(compressed: LinearSystem) -> Self {
         Self { compressed, overlay: Overlay::default(), columns: None, slices: None }
     }
 
-    pub fn order(&self) -> usize {
+    pub(crate) fn order(&self) -> usize {
         self.compressed.order()
     }
 
     /// Returns the number of stored entries, including explicit zeros and the overlay.
-    pub fn nonzeros(&self) -> usize {
+    pub(crate) fn nonzeros(&self) -> usize {
         self.compressed.nonzeros() + self.overlay.len()
     }
 
-    pub fn b(&self) -> &[f64] {
+    pub(crate) fn b(&self) -> &[f64] {
         self.compressed.b()
     }
 
-    pub fn b_mut(&mut self) -> &mut [f64] {
+    pub(crate) fn b_mut(&mut self) -> &mut [f64] {
         self.compressed.values_mut().1
     }
 
     /// Returns the system without the overlay.
-    pub fn compressed(&self) -> &LinearSystem {
+    pub(crate) fn compressed(&self) -> &LinearSystem {
         &self.compressed
     }
 
-    pub fn overlay(&self) -> &Overlay {
+    pub(crate) fn overlay(&self) -> &Overlay {
         &self.overlay
     }
 
     /// Returns the overlay as corrections to the compressed rows.
-    pub fn corrections(&self) -> Vec<EntryDifference> {
+    pub(crate) fn corrections(&self) -> Vec<EntryDifference> {
         let entries = self.overlay.entries();
         entries
             .map(|entry| EntryDifference {
@@ -90,7 +90,7 @@ impl Storage {
     }
 
     /// Returns the value at `(row, col)` if it is stored. O(log(row length)).
-    pub fn get(&self, row: usize, col: usize) -> Option<f64> {
+    pub(crate) fn get(&self, row: usize, col: usize) -> Option<f64> {
         let rows = self.compressed.rows();
         // The edits of a large update ascend, with gaps that defeat the processor's prefetcher.
         let prefetch = |slot: &usize| {
@@ -101,19 +101,19 @@ impl Storage {
     }
 
     /// Returns the position of `(row, col)` among the compressed values.
-    pub fn slot(&self, row: usize, col: usize) -> Option<usize> {
+    pub(crate) fn slot(&self, row: usize, col: usize) -> Option<usize> {
         slot(self.compressed.rows(), row, col)
     }
 
     /// Prefetches the compressed entry at `slot`, which may be out of range.
     #[inline]
-    pub fn prefetch(&self, slot: usize) {
+    pub(crate) fn prefetch(&self, slot: usize) {
         kernel::prefetch(self.compressed.matrix().indices(), slot);
         kernel::prefetch(self.compressed.matrix().data(), slot);
     }
 
     /// Sets an entry, and returns its index in the compressed row, or where it would be inserted.
-    pub fn set(&mut self, row: usize, col: usize, value: f64) -> usize {
+    pub(crate) fn set(&mut self, row: usize, col: usize, value: f64) -> usize {
         let rows = self.compressed.rows();
         let first = rows.pointers()[row] as usize;
         let found = rows.cols(row).binary_search(&(col as u32));
@@ -137,7 +137,7 @@ impl Storage {
     }
 
     /// Returns the `(column, value)` pairs of a row, with those of the overlay last.
-    pub fn row(&self, row: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
+    pub(crate) fn row(&self, row: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
         self.compressed.rows().entries(row).chain(self.overlay.row(row))
     }
 
@@ -145,7 +145,7 @@ impl Storage {
     ///
     /// # Panics
     /// Panics unless the columns [were built](Self::build_columns).
-    pub fn column(&self, col: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
+    pub(crate) fn column(&self, col: usize) -> impl Iterator<Item = (u32, f64)> + '_ {
         let overlaid = self.overlay.column(col).map(|entry| (entry.row, entry.value));
         self.columns
             .as_ref()
@@ -156,18 +156,18 @@ impl Storage {
     }
 
     /// Iterates over the stored entries of row and column `index`. The columns must have been built.
-    pub fn row_and_column(&self, index: usize) -> impl Iterator<Item = EntryIndex> {
+    pub(crate) fn row_and_column(&self, index: usize) -> impl Iterator<Item = EntryIndex> {
         let in_row = move |(col, _)| EntryIndex { row: index, col: col as usize };
         let in_column = move |(row, _)| EntryIndex { row: row as usize, col: index };
         self.row(index).map(in_row).chain(self.column(index).map(in_column))
     }
 
-    pub fn columns(&self) -> Option<&Columns> {
+    pub(crate) fn columns(&self) -> Option<&Columns> {
         self.columns.as_ref()
     }
 
     /// Builds the copy by columns unless it exists. O(nnz).
-    pub fn build_columns(&mut self) {
+    pub(crate) fn build_columns(&mut self) {
         if self.columns.is_none() {
             let inverse = |row| 1.0 / self.get(row, row).unwrap_or(0.0);
             let inverse_diagonal = (0..self.order()).map(inverse).collect();
@@ -179,42 +179,42 @@ impl Storage {
     }
 
     /// Builds the copy in slices unless it exists. O(nnz).
-    pub fn build_slices(&mut self) {
+    pub(crate) fn build_slices(&mut self) {
         self.slices.get_or_insert_with(|| Slices::new(self.compressed.rows()));
     }
 
-    pub fn drop_columns(&mut self) {
+    pub(crate) fn drop_columns(&mut self) {
         self.columns = None;
     }
 
     /// Returns the values of some compressed rows, for changes that bypass the columns.
-    pub fn row_values_mut(&mut self, rows: Range<usize>) -> &mut [f64] {
+    pub(crate) fn row_values_mut(&mut self, rows: Range<usize>) -> &mut [f64] {
         self.slices = None;
         let pointers = self.compressed.rows().pointers();
         let range = pointers[rows.start] as usize..pointers[rows.end] as usize;
         &mut self.compressed.values_mut().0[range]
     }
 
-    pub fn should_merge(&self) -> bool {
+    pub(crate) fn should_merge(&self) -> bool {
         self.overlay.len() > self.compressed.nonzeros() / OVERLAY_DIVISOR + OVERLAY_ALLOWANCE
     }
 
     /// Merges the overlay into the compressed rows, and drops the columns if that changes anything.
     /// No value changes. O(nnz + n), or O(1) if the overlay is empty.
-    pub fn merge(&mut self) {
+    pub(crate) fn merge(&mut self) {
         if !self.overlay.is_empty() {
             self.columns = None;
             *self = Self::new(self.to_system());
         }
     }
 
-    pub fn into_system(mut self) -> LinearSystem {
+    pub(crate) fn into_system(mut self) -> LinearSystem {
         self.merge();
         self.compressed
     }
 
     /// Returns a copy of the system. Overlay entries that are 0 are omitted. O(nnz).
-    pub fn to_system(&self) -> LinearSystem {
+    pub(crate) fn to_system(&self) -> LinearSystem {
         if self.overlay.is_empty() {
             return self.compressed.clone();
         }
@@ -243,7 +243,7 @@ impl Storage {
 
     /// Returns the system without the zeros off its diagonal, and padded with the identity to `order`
     /// unknowns. O(nnz + n).
-    pub fn rebuilt(&mut self, order: usize) -> LinearSystem {
+    pub(crate) fn rebuilt(&mut self, order: usize) -> LinearSystem {
         self.merge();
         let mut pointers = vec![0];
         let mut entries = (vec![], vec![]);
@@ -264,7 +264,7 @@ impl Storage {
         LinearSystem::new_unchecked(matrix, b)
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let compressed = self.compressed.memory_bytes();
         compressed * (1 + u64::from(self.columns.is_some()))
             + self.overlay.memory_bytes() as u64

@@ -524,7 +524,7 @@ proptest! {
 
 impl Hierarchy {
     /// Builds the hierarchy without cancellation.
-    pub fn build(
+    pub(crate) fn build(
         rows: crate::sparse::csr::Rows,
         symmetry: Symmetry,
         max_memory_bytes: u64,

@@ -6,39 +6,39 @@ use rand_chacha::rand_core::SeedableRng;
 use weir_solver::advanced::{LinearSystem, MatrixArrays, random};
 
 /// A seeded random number generator for tests.
-pub struct TestRng(ChaCha8Rng);
+pub(crate) struct TestRng(ChaCha8Rng);
 
 impl TestRng {
-    pub fn seeded(seed: u64) -> Self {
+    pub(crate) fn seeded(seed: u64) -> Self {
         Self(ChaCha8Rng::seed_from_u64(seed))
     }
 
-    pub fn below(&mut self, count: usize) -> usize {
+    pub(crate) fn below(&mut self, count: usize) -> usize {
         random::uniform_index(&mut self.0, count)
     }
 
     /// Returns a uniform random number in [−1, 1).
-    pub fn number(&mut self) -> f64 {
+    pub(crate) fn number(&mut self) -> f64 {
         random::uniform_signed(&mut self.0)
     }
 
     /// Returns a random multiple of 1/8 from 1/8 to 8. Such values and their sums are exact in
     /// floating point.
-    pub fn eighths(&mut self) -> f64 {
+    pub(crate) fn eighths(&mut self) -> f64 {
         (1 + self.below(64)) as f64 / 8.0
     }
 
     /// Returns a random integer from `-max` to `max`, inclusive.
-    pub fn integer(&mut self, max: usize) -> f64 {
+    pub(crate) fn integer(&mut self, max: usize) -> f64 {
         self.below(2 * max + 1) as f64 - max as f64
     }
 }
 
 /// A dense matrix, stored as a vector of rows.
-pub type Dense = Vec<Vec<f64>>;
+pub(crate) type Dense = Vec<Vec<f64>>;
 
 /// Builds a sparse system from the nonzero entries of a dense matrix.
-pub fn system_from_dense(dense: &Dense, b: Vec<f64>) -> LinearSystem {
+pub(crate) fn system_from_dense(dense: &Dense, b: Vec<f64>) -> LinearSystem {
     let n = dense.len();
     let mut row_indices = vec![];
     let mut col_indices = vec![];
@@ -57,7 +57,7 @@ pub fn system_from_dense(dense: &Dense, b: Vec<f64>) -> LinearSystem {
 }
 
 /// Returns a dense copy of the matrix of `system`.
-pub fn to_dense(system: &LinearSystem) -> Dense {
+pub(crate) fn to_dense(system: &LinearSystem) -> Dense {
     let order = system.order();
     let mut dense = vec![vec![0.0; order]; order];
     for (row, entries) in dense.iter_mut().enumerate() {
@@ -69,7 +69,7 @@ pub fn to_dense(system: &LinearSystem) -> Dense {
 
 /// Solves `A x = b` by Gaussian elimination with partial pivoting, or returns `None` if a pivot is
 /// zero. Shares no code with the solver.
-pub fn dense_solution(dense: &Dense, b: &[f64]) -> Option<Vec<f64>> {
+pub(crate) fn dense_solution(dense: &Dense, b: &[f64]) -> Option<Vec<f64>> {
     let n = b.len();
     let mut rows: Vec<Vec<f64>> =
         dense.iter().zip(b).map(|(row, b)| row.iter().copied().chain([*b]).collect()).collect();
@@ -96,7 +96,7 @@ pub fn dense_solution(dense: &Dense, b: &[f64]) -> Option<Vec<f64>> {
 }
 
 /// Returns `‖b − A x‖₂`, computed without the solver's kernels.
-pub fn residual_norm(system: &LinearSystem, x: &[f64]) -> f64 {
+pub(crate) fn residual_norm(system: &LinearSystem, x: &[f64]) -> f64 {
     let squares = system.matrix().outer_iterator().zip(system.b()).map(|(row, b)| {
         let product: f64 = row.iter().map(|(col, value)| value * x[col]).sum();
         (b - product).powi(2)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub use super::oracle::*;
+pub(crate) use super::oracle::*;
 use crate::advanced::{
     Diagnosis, LinearSystem, MethodError, Mode, Outcome, SolverExt, StepReport, Timer, Work,
     WorkStats,
@@ -13,10 +13,10 @@ use crate::{Error, Matrix, MethodName, Options, Solver, Status};
 const MAX_WORK: u64 = 2_000_000_000;
 
 /// The number of steps after which a solve is considered livelocked.
-pub const MAX_STEPS: usize = 20_000;
+pub(crate) const MAX_STEPS: usize = 20_000;
 
 /// Reads a power grid from `scenarios/systems`.
-pub fn power_grid(name: &str) -> LinearSystem {
+pub(crate) fn power_grid(name: &str) -> LinearSystem {
     let path = format!("{}/../../scenarios/systems/{name}", env!("CARGO_MANIFEST_DIR"));
     let a = sprs::io::read_matrix_market::<f64, u32, _>(format!("{path}.mtx")).unwrap();
     let b = std::fs::read_to_string(format!("{path}_b.mtx")).unwrap();
@@ -24,21 +24,21 @@ pub fn power_grid(name: &str) -> LinearSystem {
     Matrix::from(a).into_system(b.map(|line| line.parse().unwrap()).collect()).unwrap()
 }
 
-pub fn options_for(method: MethodName) -> Options {
+pub(crate) fn options_for(method: MethodName) -> Options {
     Options { method, ..Options::default() }
 }
 
-pub fn max_abs(x: &[f64]) -> f64 {
+pub(crate) fn max_abs(x: &[f64]) -> f64 {
     x.iter().fold(0.0, |max, x| x.abs().max(max))
 }
 
 /// Returns `‖x − y‖∞`.
-pub fn max_difference(x: &[f64], y: &[f64]) -> f64 {
+pub(crate) fn max_difference(x: &[f64], y: &[f64]) -> f64 {
     x.iter().zip(y).map(|(x, y)| (x - y).abs()).fold(0.0, f64::max)
 }
 
 /// Returns `converged`, or the error code of a solve that stopped.
-pub fn outcome_code(outcome: &Outcome) -> &'static str {
+pub(crate) fn outcome_code(outcome: &Outcome) -> &'static str {
     match outcome {
         Outcome::Converged { .. } => "converged",
         Outcome::Stopped(reason) => Error::from(Diagnosis::Stopped(reason.clone())).kind().code(),
@@ -46,7 +46,7 @@ pub fn outcome_code(outcome: &Outcome) -> &'static str {
 }
 
 /// A timer that charges a fixed time for each matrix entry.
-pub struct ModeledTimer(pub Duration);
+pub(crate) struct ModeledTimer(pub Duration);
 
 impl Default for ModeledTimer {
     fn default() -> Self {
@@ -61,17 +61,17 @@ impl Timer for ModeledTimer {
 }
 
 /// Returns whether the solver has work to do.
-pub fn has_work(solver: &Solver) -> bool {
+pub(crate) fn has_work(solver: &Solver) -> bool {
     solver.next().is_some()
 }
 
 /// Performs one unit of work. A detached setup is run and installed at once.
-pub fn step(solver: &mut Solver) -> StepReport {
+pub(crate) fn step(solver: &mut Solver) -> StepReport {
     step_with(solver, &mut ModeledTimer::default())
 }
 
 /// Works like [`step`], with the given timer.
-pub fn step_with(solver: &mut Solver, timer: &mut dyn Timer) -> StepReport {
+pub(crate) fn step_with(solver: &mut Solver, timer: &mut dyn Timer) -> StepReport {
     match solver.advance(timer) {
         StepReport::Detached(job) => {
             let setup = job.run();
@@ -83,7 +83,7 @@ pub fn step_with(solver: &mut Solver, timer: &mut dyn Timer) -> StepReport {
 }
 
 /// Steps until `is_done` returns true or the solver is idle, and returns the reports.
-pub fn run_until(
+pub(crate) fn run_until(
     solver: &mut Solver,
     mut is_done: impl FnMut(&mut Solver) -> bool,
 ) -> Vec<StepReport> {
@@ -97,12 +97,12 @@ pub fn run_until(
 }
 
 /// Steps until the solver is idle, and returns the reports.
-pub fn run(solver: &mut Solver) -> Vec<StepReport> {
+pub(crate) fn run(solver: &mut Solver) -> Vec<StepReport> {
     run_until(solver, |_| false)
 }
 
 /// Returns the outcome of the first solve, if it ended in one of `reports`.
-pub fn find_outcome(reports: &[StepReport]) -> Option<Outcome> {
+pub(crate) fn find_outcome(reports: &[StepReport]) -> Option<Outcome> {
     reports.iter().find_map(|report| match report {
         StepReport::Finished { outcome, .. } => Some(outcome.clone()),
         _ => None,
@@ -110,12 +110,12 @@ pub fn find_outcome(reports: &[StepReport]) -> Option<Outcome> {
 }
 
 /// Runs the first solve to its end.
-pub fn finish(solver: &mut Solver) -> Outcome {
+pub(crate) fn finish(solver: &mut Solver) -> Outcome {
     find_outcome(&run(solver)).expect("the first solve reports its outcome")
 }
 
 /// Returns the descriptions of the setups in `reports`.
-pub fn setups(reports: &[StepReport]) -> impl Iterator<Item = &str> {
+pub(crate) fn setups(reports: &[StepReport]) -> impl Iterator<Item = &str> {
     reports.iter().filter_map(|report| match report {
         StepReport::Prepared { preparation, .. } => Some(preparation.description.as_str()),
         _ => None,
@@ -123,20 +123,20 @@ pub fn setups(reports: &[StepReport]) -> impl Iterator<Item = &str> {
 }
 
 /// Counts the numeric factorizations in `reports`.
-pub fn count_factorizations(reports: &[StepReport]) -> usize {
+pub(crate) fn count_factorizations(reports: &[StepReport]) -> usize {
     setups(reports)
         .filter(|setup| setup.contains("factorization") && !setup.starts_with("ordering"))
         .count()
 }
 
 /// Returns a solver for a single solve, before its first step.
-pub fn cold_solver(system: &LinearSystem, options: Options) -> Solver {
+pub(crate) fn cold_solver(system: &LinearSystem, options: Options) -> Solver {
     Solver::open(system.clone(), None, None, options, Mode::Once).expect("the method is suitable")
 }
 
 /// The result of a cold solve, with all of its steps.
 #[derive(Debug)]
-pub struct SolveResult {
+pub(crate) struct SolveResult {
     pub outcome: Outcome,
     pub x: Vec<f64>,
     pub iterations: u64,
@@ -144,13 +144,13 @@ pub struct SolveResult {
 }
 
 impl SolveResult {
-    pub fn has_switched(&self) -> bool {
+    pub(crate) fn has_switched(&self) -> bool {
         self.steps.iter().any(|step| matches!(step, StepReport::Switched { .. }))
     }
 }
 
 /// Runs a cold solve to completion.
-pub fn solve(
+pub(crate) fn solve(
     system: LinearSystem,
     guess: Option<Vec<f64>>,
     options: Options,
@@ -168,13 +168,13 @@ pub fn solve(
 }
 
 /// Returns a solver for a system that will be updated, before its first step.
-pub fn unsolved(system: &LinearSystem, options: Options) -> Solver {
+pub(crate) fn unsolved(system: &LinearSystem, options: Options) -> Solver {
     Solver::open(system.clone(), None, None, options, Mode::Live).expect("the method is suitable")
 }
 
 /// Returns a live solver whose first solve has ended, successfully or not. No setup for later
 /// updates has run yet.
-pub fn live_solver(system: &LinearSystem, options: Options) -> Solver {
+pub(crate) fn live_solver(system: &LinearSystem, options: Options) -> Solver {
     let mut solver = unsolved(system, options);
     run_until(&mut solver, |solver| solver.is_settled());
     solver.go_live().unwrap();
@@ -182,24 +182,24 @@ pub fn live_solver(system: &LinearSystem, options: Options) -> Solver {
 }
 
 /// Works like [`Solver::settle`], but panics on a livelock.
-pub fn settle(solver: &mut Solver) -> Result<(), Error> {
+pub(crate) fn settle(solver: &mut Solver) -> Result<(), Error> {
     let status = solver.step(MAX_WORK)?;
     assert_eq!(status, Status::Idle, "after touching {MAX_WORK} entries");
     Ok(())
 }
 
 /// Returns a copy of the solver's current system.
-pub fn current_system(solver: &Solver) -> LinearSystem {
+pub(crate) fn current_system(solver: &Solver) -> LinearSystem {
     LinearSystem::new(solver.matrix(), solver.b().to_vec()).unwrap()
 }
 
 /// Returns the work spent on updates since the last call.
-pub fn take_work(solver: &mut Solver) -> WorkStats {
+pub(crate) fn take_work(solver: &mut Solver) -> WorkStats {
     std::mem::take(&mut solver.activity().work)
 }
 
 /// Returns the update that `edit` builds from `items`.
-pub fn update_for<T>(
+pub(crate) fn update_for<T>(
     items: impl IntoIterator<Item = T>,
     mut edit: impl FnMut(&mut crate::Update, T),
 ) -> crate::Update {

@@ -5,7 +5,7 @@ use crate::types::options::{MethodName, PreconditionerName};
 
 /// Factor by which [`Correction::Damp`] multiplies the relaxation weight (the `damping` of Jacobi
 /// or Gauss-Seidel).
-pub const DAMPING_FACTOR: f64 = 0.8;
+pub(crate) const DAMPING_FACTOR: f64 = 0.8;
 
 /// A corrective action for a solve that drifts, stagnates or diverges, ordered from mildest to
 /// strongest.

@@ -1,16 +1,16 @@
 //! Options, updates and outcomes: the plain values that all other modules exchange.
 
-pub mod assignments;
-pub mod cancel;
-pub mod correction;
-pub mod decimal;
-pub mod error_bound;
-pub mod memory_fault;
-pub mod network;
-pub mod options;
-pub mod orientation;
-pub mod outcome;
-pub mod probe;
-pub mod timer;
-pub mod undetermined;
-pub mod update;
+pub(crate) mod assignments;
+pub(crate) mod cancel;
+pub(crate) mod correction;
+pub(crate) mod decimal;
+pub(crate) mod error_bound;
+pub(crate) mod memory_fault;
+pub(crate) mod network;
+pub(crate) mod options;
+pub(crate) mod orientation;
+pub(crate) mod outcome;
+pub(crate) mod probe;
+pub(crate) mod timer;
+pub(crate) mod undetermined;
+pub(crate) mod update;

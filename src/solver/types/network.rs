@@ -266,7 +266,7 @@ pub(crate) struct StructureEdits {
 
 impl StructureEdits {
     /// Returns the length of each list.
-    pub fn counts(&self) -> [(NetworkField, usize); 5] {
+    pub(crate) fn counts(&self) -> [(NetworkField, usize); 5] {
         [
             (NetworkField::RemoveEdges, self.remove_edges.len()),
             (NetworkField::RemoveNodes, self.remove_nodes.len()),
@@ -277,11 +277,11 @@ impl StructureEdits {
     }
 
     /// Returns the first list that is not empty.
-    pub fn first_field(&self) -> Option<NetworkField> {
+    pub(crate) fn first_field(&self) -> Option<NetworkField> {
         self.counts().into_iter().find(|&(_, count)| count > 0).map(|(field, _)| field)
     }
 
-    pub fn append(&mut self, later: Self) {
+    pub(crate) fn append(&mut self, later: Self) {
         self.remove_edges.extend(later.remove_edges);
         self.remove_nodes.extend(later.remove_nodes);
         self.add_nodes.extend(later.add_nodes);

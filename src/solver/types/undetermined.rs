@@ -9,7 +9,7 @@ const MAX_NAMED_UNKNOWNS: usize = 5;
 
 /// Maximum number of indices listed in [`Undetermined::unknowns`] for one group of unknowns that a
 /// singular matrix does not determine.
-pub const MAX_LISTED_UNKNOWNS: usize = 100;
+pub(crate) const MAX_LISTED_UNKNOWNS: usize = 100;
 
 /// A group of unknowns that a singular `A` does not determine: one direction of its null space.
 #[derive(Debug, Clone, PartialEq)]

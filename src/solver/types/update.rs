@@ -10,7 +10,7 @@ use crate::types::network::{
 };
 
 /// Maximum number of errors reported for one update. Further errors are omitted.
-pub const MAX_ERRORS: usize = 64;
+pub(crate) const MAX_ERRORS: usize = 64;
 
 /// Maximum magnitude of an entry of `A` or `b` in a system that accepts updates.
 pub const MAX_VALUE: f64 = 1e100;

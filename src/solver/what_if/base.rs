@@ -95,7 +95,7 @@ impl Inverse {
         self.factorization.factor().expect("compensation runs only with a factor")
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.factorization.memory_bytes() + size_of_val(&self.row_weights[..]) as u64
     }
 }
@@ -118,7 +118,7 @@ pub(super) struct Base {
 
 impl Base {
     /// Solves the system, which must be that of the edges if `network` has any.
-    pub fn new(
+    pub(crate) fn new(
         system: (CsrMatrix, Vec<f64>),
         network: Network,
         previous: Option<Arc<Inverse>>,
@@ -195,12 +195,12 @@ impl Base {
         result
     }
 
-    pub fn rows(&self) -> Rows<'_> {
+    pub(crate) fn rows(&self) -> Rows<'_> {
         self.inverse.factorization.rows()
     }
 
     /// Computes the residuals `r` of `K` cases. `visit` receives the flows of each edge.
-    pub fn measure<const K: usize>(
+    pub(crate) fn measure<const K: usize>(
         &self,
         cases: [(&Changes, &Islands); K],
         x: &[[f64; K]],
@@ -246,12 +246,16 @@ impl Base {
         })
     }
 
-    pub fn b_after(&self, changes: &Changes, row: usize) -> f64 {
+    pub(crate) fn b_after(&self, changes: &Changes, row: usize) -> f64 {
         crate::network::edges::lookup(&changes.b, row as u32).unwrap_or(self.b[row])
     }
 
     /// Iterates over a row of a system without edges after `changes`, in no particular order.
-    pub fn row_after(&self, changes: &Changes, row: usize) -> impl Iterator<Item = (usize, f64)> {
+    pub(crate) fn row_after(
+        &self,
+        changes: &Changes,
+        row: usize,
+    ) -> impl Iterator<Item = (usize, f64)> {
         let first = changes.entries.partition_point(|(position, _)| position.row < row);
         let edited = &changes.entries[first..];
         let edited = &edited[..edited.partition_point(|(position, _)| position.row == row)];
@@ -265,7 +269,7 @@ impl Base {
 
     /// Returns the error bounds of a solution after `changes`, given the gains from its residual to `x`
     /// and to the flows.
-    pub fn errors(&self, changes: &Changes, residual: Residual, gains: Gains) -> Errors {
+    pub(crate) fn errors(&self, changes: &Changes, residual: Residual, gains: Gains) -> Errors {
         let sets_negative = changes.edges.iter().any(|(_, values)| values.weight < 0.0);
         let flow = self.network.edges.as_ref().and_then(|edges| {
             let old = changes.edges.iter().map(|&(edge, _)| edges.values[edge as usize]);
@@ -280,7 +284,7 @@ impl Base {
     }
 
     /// Calls `read` with the solution of this system.
-    pub fn read<T>(&self, read: impl FnOnce(&Reading) -> T) -> T {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&Reading) -> T) -> T {
         let changes = &Changes::default();
         let x = &|node| self.x[node as usize];
         let gains = Gains { x: self.inverse.gain, flow: self.flow_gain.value };
@@ -289,7 +293,7 @@ impl Base {
     }
 
     /// Factorizes and solves the system after a `case` that adds or removes nodes or edges.
-    pub fn restructured(
+    pub(crate) fn restructured(
         &self,
         case: &Update,
         options: &Options,
@@ -307,7 +311,7 @@ impl Base {
     }
 
     /// Factorizes and solves the system after `changes`.
-    pub fn with_changes(
+    pub(crate) fn with_changes(
         &self,
         changes: &Changes,
         options: &Options,

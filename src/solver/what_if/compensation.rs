@@ -33,7 +33,7 @@ pub(super) struct Compensation {
 
 impl Compensation {
     /// Prepares a case that has the given `islands`. Returns `None` if it needs a factorization.
-    pub fn new(
+    pub(crate) fn new(
         base: &Base,
         changes: &Changes,
         islands: &Islands,
@@ -97,7 +97,7 @@ impl Compensation {
 
     /// Adds the solution of the changed system for the right-hand side `r` to `x`, and overwrites
     /// `r`. Both have length n. Costs two solves.
-    pub fn correct(&self, base: &Base, r: &mut [[f64; 1]], x: &mut [[f64; 1]]) {
+    pub(crate) fn correct(&self, base: &Base, r: &mut [[f64; 1]], x: &mut [[f64; 1]]) {
         let mut add_solution = |r: &mut [[f64; 1]]| {
             base.inverse.factor().solve(r, Orientation::Normal);
             x.iter_mut().zip(&*r).for_each(|([x], [step])| *x += step);

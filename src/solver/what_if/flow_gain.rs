@@ -25,7 +25,7 @@ pub(super) struct FlowGain {
 }
 
 impl FlowGain {
-    pub fn new(
+    pub(crate) fn new(
         edges: &Edges,
         inverse: &Factorization,
         cancel: &CancelToken,
@@ -51,7 +51,7 @@ impl FlowGain {
 
     /// Returns the estimate after a change of `A` on `unknowns`, given its `(I + Δ Z)⁻¹` by rows. The
     /// responses change most at those unknowns.
-    pub fn after(&self, unknowns: &[u32], inverse: &[f64]) -> f64 {
+    pub(crate) fn after(&self, unknowns: &[u32], inverse: &[f64]) -> f64 {
         let change = |response: &[f64], col: usize| {
             let rows = unknowns.iter().zip(inverse.chunks(unknowns.len()));
             let new: f64 = rows.map(|(&node, row)| response[node as usize] * row[col]).sum();
@@ -61,7 +61,7 @@ impl FlowGain {
         self.value + (0..unknowns.len()).map(total).fold(0.0, f64::max)
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.responses.iter().map(|response| size_of_val(&response[..]) as u64).sum()
     }
 }

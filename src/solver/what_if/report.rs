@@ -106,7 +106,7 @@ pub(super) enum Selected {
 }
 
 impl Selected {
-    pub fn new(report: &Report, network: &Network) -> Result<Self, NetworkError> {
+    pub(crate) fn new(report: &Report, network: &Network) -> Result<Self, NetworkError> {
         Ok(match report {
             Report::Limits => Self::Limits,
             Report::Outputs(selection) => {
@@ -118,7 +118,11 @@ impl Selected {
     }
 
     /// Returns the same selection in a `changed` network, whose indices differ from those of `base`.
-    pub fn reindexed(&self, base: &Network, changed: &Network) -> Result<Self, NetworkError> {
+    pub(crate) fn reindexed(
+        &self,
+        base: &Network,
+        changed: &Network,
+    ) -> Result<Self, NetworkError> {
         let report = match self {
             Self::Limits => Report::Limits,
             Self::Outputs(indices, OutputSelection::Listed(_)) => {
@@ -136,7 +140,7 @@ impl Selected {
     }
 
     /// Returns the largest number of values per case.
-    pub fn len(&self, network: &Network) -> usize {
+    pub(crate) fn len(&self, network: &Network) -> usize {
         match self {
             Self::Limits => MAX_LISTED.min(network.output_count()),
             Self::Outputs(indices, _) | Self::Entries(indices) => indices.len(),
@@ -161,7 +165,7 @@ pub(super) struct Screen {
 }
 
 impl Screen {
-    pub fn new(base: &Base) -> Self {
+    pub(crate) fn new(base: &Base) -> Self {
         let network = &base.network;
         let outputs = 0..network.output_count();
         let before = base.read(|reading| outputs.map(|index| reading.output(index)).collect());
@@ -195,7 +199,7 @@ impl Screen {
     }
 
     /// Returns the screen for the outputs of `changed`, which are matched by name with those of `base`.
-    pub fn reindexed(&self, base: &Network, changed: &Network) -> Self {
+    pub(crate) fn reindexed(&self, base: &Network, changed: &Network) -> Self {
         let old_output = |index| {
             let old = base.find_output(changed.output_name(index));
             old.map(|old| (self.before[old], self.limits[old])).unwrap_or_default()
@@ -293,7 +297,7 @@ impl Screen {
     }
 
     /// Builds the result of a case.
-    pub fn report(&self, base: &Base, solved: &Solved, selected: &Selected) -> CaseResult {
+    pub(crate) fn report(&self, base: &Base, solved: &Solved, selected: &Selected) -> CaseResult {
         let Solved { reading: case, suspects, method, is_restructured } = *solved;
         let output = |&index: &usize| OutputValue {
             base: self.before[index].map(|before| before.value),

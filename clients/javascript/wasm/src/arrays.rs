@@ -4,14 +4,14 @@ use std::collections::VecDeque;
 
 /// Arrays by type, each type in its order.
 #[derive(Default)]
-pub struct Arrays {
+pub(crate) struct Arrays {
     pub text: Vec<u8>,
     pub indices: VecDeque<Vec<u32>>,
     pub floats: VecDeque<Vec<f64>>,
 }
 
 impl Arrays {
-    pub fn allocate(&mut self, width: usize, len: usize) -> *mut u8 {
+    pub(crate) fn allocate(&mut self, width: usize, len: usize) -> *mut u8 {
         match width {
             4 => self.indices.push_back_mut(vec![0; len]).as_mut_ptr().cast(),
             8 => self.floats.push_back_mut(vec![0.0; len]).as_mut_ptr().cast(),
@@ -22,16 +22,16 @@ impl Arrays {
         }
     }
 
-    pub fn take_indices(&mut self) -> Vec<u32> {
+    pub(crate) fn take_indices(&mut self) -> Vec<u32> {
         self.indices.pop_front().expect("the request has its index arrays")
     }
 
-    pub fn take_floats(&mut self) -> Vec<f64> {
+    pub(crate) fn take_floats(&mut self) -> Vec<f64> {
         self.floats.pop_front().expect("the request has its value arrays")
     }
 
     /// Returns the element size, address and length of each array, with the indices first.
-    pub fn describe(&self) -> Vec<[usize; 3]> {
+    pub(crate) fn describe(&self) -> Vec<[usize; 3]> {
         let indices = self.indices.iter().map(|it| [4, it.as_ptr() as usize, it.len()]);
         indices.chain(self.floats.iter().map(|it| [8, it.as_ptr() as usize, it.len()])).collect()
     }

@@ -7,7 +7,7 @@ use crate::request::ChangeKind;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Edit {
+pub(crate) enum Edit {
     Entries { change: ChangeKind, rows: Vec<Id>, cols: Option<Vec<Id>>, values: Vec<f64> },
     EdgeUpdates(Vec<EdgeUpdate>),
     RemoveEdges(Vec<Id>),
@@ -17,14 +17,14 @@ pub enum Edit {
 }
 
 #[derive(Deserialize)]
-pub struct EdgeUpdate {
+pub(crate) struct EdgeUpdate {
     edge: Id,
     weight: Option<f64>,
     shift: Option<f64>,
     offset: Option<f64>,
 }
 
-pub fn into_update(edits: Vec<Edit>) -> Update {
+pub(crate) fn into_update(edits: Vec<Edit>) -> Update {
     let mut update = Update::new();
     edits.into_iter().fold(&mut update, append);
     update

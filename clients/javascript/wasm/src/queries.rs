@@ -14,13 +14,13 @@ const BATCH_CASES: usize = 64;
 const BATCH_VALUES: usize = 4096;
 
 #[derive(Deserialize)]
-pub struct Case {
+pub(crate) struct Case {
     name: Option<String>,
     edits: Vec<Edit>,
 }
 
 /// A what-if query in progress.
-pub struct Screening {
+pub(crate) struct Screening {
     pub snapshot: WhatIf,
     report: Report,
     batch_size: usize,
@@ -29,7 +29,7 @@ pub struct Screening {
 
 impl Screening {
     /// Without `cases`, screens the outage of each edge.
-    pub fn new(
+    pub(crate) fn new(
         snapshot: WhatIf,
         cases: Option<Vec<Case>>,
         report: Report,
@@ -49,7 +49,7 @@ impl Screening {
     }
 
     /// Evaluates the next cases. The result is empty after the last one.
-    pub fn next_batch(&mut self) -> Result<Vec<Value>, Error> {
+    pub(crate) fn next_batch(&mut self) -> Result<Vec<Value>, Error> {
         let count = self.batch_size.min(self.remaining.len());
         let (names, cases): (Vec<_>, Vec<_>) = self.remaining.drain(..count).unzip();
         let results = self.snapshot.evaluate(&cases, &self.report, &CancelToken::new())?;

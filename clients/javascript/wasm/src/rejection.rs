@@ -5,7 +5,7 @@ use weir_solver::advanced::Diagnosis;
 use weir_solver::{Error, ErrorKind, Undetermined};
 
 #[derive(Serialize)]
-pub struct Rejection {
+pub(crate) struct Rejection {
     code: String,
     message: String,
     hint: Option<String>,
@@ -13,7 +13,7 @@ pub struct Rejection {
 }
 
 impl Rejection {
-    pub fn invalid_option(message: String) -> Self {
+    pub(crate) fn invalid_option(message: String) -> Self {
         Self { code: "invalid-request".to_owned(), message, hint: None, undetermined: vec![] }
     }
 }

@@ -16,7 +16,7 @@ use crate::rejection::Rejection;
 
 #[derive(Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
-pub enum Request {
+pub(crate) enum Request {
     /// Returns the memory that all systems use.
     Usage,
     /// Takes a matrix unless the network has edges, then `b`, and optionally an initial guess.
@@ -98,7 +98,7 @@ pub enum Request {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Layout {
+pub(crate) enum Layout {
     Coo,
     Csr,
     Csc,
@@ -106,20 +106,20 @@ pub enum Layout {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ChangeKind {
+pub(crate) enum ChangeKind {
     Add,
     Set,
 }
 
 #[derive(Deserialize, PartialEq)]
 #[serde(rename_all = "snake_case")]
-pub enum Goal {
+pub(crate) enum Goal {
     Settled,
     Idle,
 }
 
 impl Layout {
-    pub fn take_matrix(self, size: usize, input: &mut Arrays) -> Matrix {
+    pub(crate) fn take_matrix(self, size: usize, input: &mut Arrays) -> Matrix {
         let (first, second, values) =
             (input.take_indices(), input.take_indices(), input.take_floats());
         match self {
@@ -131,14 +131,14 @@ impl Layout {
 }
 
 impl ChangeKind {
-    pub fn of(&self, value: f64) -> Change {
+    pub(crate) fn of(&self, value: f64) -> Change {
         match self {
             Self::Add => Change::Add(value),
             Self::Set => Change::Set(value),
         }
     }
 
-    pub fn take_update(self, input: &mut Arrays) -> Update {
+    pub(crate) fn take_update(self, input: &mut Arrays) -> Update {
         let (values, rows, cols) =
             (input.take_floats(), input.take_indices(), input.indices.pop_front());
         let mut update = Update::new();
@@ -154,7 +154,7 @@ impl ChangeKind {
 }
 
 /// Reads options by their names in the HTTP API. The solver checks their ranges.
-pub fn parse_options(given: &Value) -> Result<Options, Rejection> {
+pub(crate) fn parse_options(given: &Value) -> Result<Options, Rejection> {
     fn read<T: DeserializeOwned>(given: &Value, name: &str, slot: &mut T) -> Result<(), Rejection> {
         if let Some(value) = given.get(name) {
             let parsed = serde_json::from_value(value.clone());

@@ -17,7 +17,7 @@ use crate::rejection::Rejection;
 use crate::request::{Goal, Request, parse_options};
 
 #[derive(Default)]
-pub struct Systems {
+pub(crate) struct Systems {
     open: BTreeMap<u64, System>,
     last_id: u64,
 }
@@ -30,7 +30,7 @@ struct System {
 }
 
 impl Systems {
-    pub fn execute(
+    pub(crate) fn execute(
         &mut self,
         request: Request,
         mut input: Arrays,

@@ -21,8 +21,8 @@ use weir_solver::{
 use crate::memory::{Reserve, Size};
 use crate::{arrays, call, memory, options};
 
-pub use batch::Batch;
-pub use cholesky::Cholesky;
+pub(crate) use batch::Batch;
+pub(crate) use cholesky::Cholesky;
 
 /// A result, the name of how it was obtained, and whether the matrix is nearly singular.
 type Described<T> = (T, &'static str, bool);
@@ -198,14 +198,14 @@ fn describe<T>(
 
 /// Returns an optimistic prediction of the cost of a factor.
 #[pyfunction]
-pub fn least_factor_cost(order: usize, nonzeros: usize) -> Cost {
+pub(crate) fn least_factor_cost(order: usize, nonzeros: usize) -> Cost {
     let FactorCost { setup, solve } = FactorCost::least_for(order, nonzeros);
     (setup, solve)
 }
 
 /// Solves with a triangular `a` for the columns that `b` holds one after another.
 #[pyfunction]
-pub fn solve_triangular<'py>(
+pub(crate) fn solve_triangular<'py>(
     a: &Bound<'py, PyAny>,
     b: &Bound<'py, PyAny>,
     lower: bool,
@@ -369,7 +369,10 @@ fn compressed_arrays<'py, T: Element, P: SpIndex + Element>(
 
 /// Returns both parts of the sign of the determinant of `a`, and the logarithm of its modulus.
 #[pyfunction]
-pub fn slogdet(a: &Bound<'_, PyAny>, options: &Bound<'_, PyDict>) -> PyResult<(f64, f64, f64)> {
+pub(crate) fn slogdet(
+    a: &Bound<'_, PyAny>,
+    options: &Bound<'_, PyDict>,
+) -> PyResult<(f64, f64, f64)> {
     match is_complex(a)? {
         true => slogdet_as::<Complex64>(a, options),
         false => slogdet_as::<f64>(a, options),
@@ -448,7 +451,7 @@ fn method_name(reuse: Reuse, is_iterative: bool) -> &'static str {
 }
 
 /// Returns the largest relative error bound of the columns that are not exact.
-pub fn largest_relative_error<T>(solution: &BlockSolution<T>) -> f64 {
+pub(crate) fn largest_relative_error<T>(solution: &BlockSolution<T>) -> f64 {
     let inexact = solution.error_bounds.iter().filter(|bound| bound.absolute > 0.0);
     inexact.map(|bound| bound.relative.unwrap_or(f64::INFINITY)).fold(0.0, f64::max)
 }

@@ -22,7 +22,7 @@ use crate::tool::{Call, invalid_arguments, request_object};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     #[schemars(with = "Option<Matrix>")]
     matrix: Option<Value>,
     /// The right-hand side `b`.
@@ -65,7 +65,7 @@ pub struct Arguments {
 
 #[derive(Clone, Copy, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct StreamOptions {
+pub(crate) struct StreamOptions {
     /// Keep the session live, so that it accepts updates.
     #[schemars(extend("default" = true))]
     real_time: bool,
@@ -83,7 +83,7 @@ impl Default for StreamOptions {
     }
 }
 
-pub enum Target {
+pub(crate) enum Target {
     New(Box<PreparedSession>),
     Existing(String),
 }
@@ -93,7 +93,7 @@ type ReadSystem =
 
 impl Arguments {
     /// Reads and analyzes the system on the blocking pool, if there is one.
-    pub async fn target(
+    pub(crate) async fn target(
         mut self,
         call: &Call,
         selection: &Selection,

@@ -20,7 +20,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What a session's frames say about its solve.
 #[derive(Default)]
-pub struct History {
+pub(crate) struct History {
     /// Why the current method was chosen.
     pub reason: String,
     pub warnings: Vec<Warning>,
@@ -35,7 +35,7 @@ impl History {
     ///
     /// # Errors
     /// Gives the diagnosis if the solve has ended without converging.
-    pub async fn follow(
+    pub(crate) async fn follow(
         &mut self,
         call: &Call,
         mut frames: FrameReceiver,

@@ -48,7 +48,7 @@ impl TrustedProxy {
 
 /// Returns the client's address: the peer address or, if the peer is a trusted proxy, the last
 /// untrusted address in `X-Forwarded-For`. Earlier entries may be forged.
-pub fn client_address(request: &HttpRequest, proxies: &[TrustedProxy]) -> Option<IpAddr> {
+pub(crate) fn client_address(request: &HttpRequest, proxies: &[TrustedProxy]) -> Option<IpAddr> {
     let is_trusted = |address: IpAddr| proxies.iter().any(|proxy| proxy.contains(address));
     let mut client = request.peer_addr()?.ip();
     let headers = request.headers().get_all("x-forwarded-for");

@@ -16,7 +16,7 @@ use ring::signature::{
 };
 
 /// Installs `ring` as the crypto provider of `jsonwebtoken`. Idempotent.
-pub fn install_crypto_provider() {
+pub(crate) fn install_crypto_provider() {
     static PROVIDER: CryptoProvider = CryptoProvider {
         signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
         verifier_factory: |algorithm, key| Ok(Box::new(RingVerifier::new(*algorithm, key)?)),

@@ -10,14 +10,14 @@ use weir_protocol::access_file::KeyHash;
 
 /// The key that signs links. Nodes that share a store use the same key, so they accept each other's
 /// links.
-pub type LinkSecret = [u8; 32];
+pub(crate) type LinkSecret = [u8; 32];
 
 const MAC_BYTES: usize = 32;
 
 /// The contents of a signed, expiring URL token that lets its holder read one session without an
 /// API key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SignedLink {
+pub(crate) struct SignedLink {
     pub session: SessionId,
     /// Time at which the signed link stops granting access, in Unix seconds.
     pub expires_s: u64,
@@ -31,14 +31,14 @@ pub struct SignedLink {
 
 impl SignedLink {
     /// Returns the link with its MAC, encoded as URL-safe Base64.
-    pub fn sign(&self, secret: &LinkSecret) -> String {
+    pub(crate) fn sign(&self, secret: &LinkSecret) -> String {
         let mut text = postcard::to_stdvec(self).expect("serializing to a Vec cannot fail");
         text.extend_from_slice(blake3::keyed_hash(secret, &text).as_bytes());
         BASE64_URL_SAFE_NO_PAD.encode(text)
     }
 
     /// Decodes a link. Returns `None` unless it was signed with `secret`.
-    pub fn verify(text: &str, secret: &LinkSecret) -> Option<Self> {
+    pub(crate) fn verify(text: &str, secret: &LinkSecret) -> Option<Self> {
         let signed = BASE64_URL_SAFE_NO_PAD.decode(text).ok()?;
         let (link, mac) = signed.split_at_checked(signed.len().checked_sub(MAC_BYTES)?)?;
         let mac: [u8; MAC_BYTES] = mac.try_into().ok()?;

@@ -44,7 +44,7 @@ const MAX_CLOCK_SKEW_S: u64 = 10;
 
 /// The caller that a token identifies, and the token's expiry in Unix seconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VerifiedToken {
+pub(crate) struct VerifiedToken {
     pub caller: Caller,
     pub expires_s: Option<u64>,
 }
@@ -52,7 +52,7 @@ pub struct VerifiedToken {
 /// Why an API key, token or signed link was not accepted: it is invalid, or the token's issuer
 /// could not be reached to verify it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum AuthError {
+pub(crate) enum AuthError {
     #[error("{0}")]
     Invalid(String),
     /// The issuer is unavailable, so the token may still be valid.
@@ -95,7 +95,7 @@ impl AuthError {
 
 /// Validates the JWTs of one issuer and caches its signing keys (JWKS).
 #[derive(Debug)]
-pub struct JwtValidator {
+pub(crate) struct JwtValidator {
     url: String,
     /// The entries of the access file for this issuer, each with another audience.
     entries: Vec<Issuer>,
@@ -113,14 +113,14 @@ struct DiscoveryDocument {
 }
 
 /// Returns the `iss` claim of a JWT without verifying the signature.
-pub fn unverified_issuer(token: &str) -> Option<String> {
+pub(crate) fn unverified_issuer(token: &str) -> Option<String> {
     let claims: Value = dangerous::insecure_decode_claims(token).ok()?;
     Some(claims.get("iss")?.as_str()?.to_owned())
 }
 
 impl JwtValidator {
     /// Returns one validator for each distinct issuer in `entries`.
-    pub fn for_entries(entries: &[Issuer]) -> Vec<Arc<Self>> {
+    pub(crate) fn for_entries(entries: &[Issuer]) -> Vec<Arc<Self>> {
         let mut validators: Vec<Arc<Self>> = vec![];
         for Issuer { url, .. } in entries {
             if validators.iter().all(|validator| validator.url != *url) {
@@ -132,7 +132,7 @@ impl JwtValidator {
         validators
     }
 
-    pub fn url(&self) -> &str {
+    pub(crate) fn url(&self) -> &str {
         &self.url
     }
 
@@ -140,7 +140,7 @@ impl JwtValidator {
     ///
     /// # Errors
     /// Fails if the token is invalid or the issuer's keys cannot be fetched.
-    pub async fn validate(
+    pub(crate) async fn validate(
         self: &Arc<Self>,
         token: &str,
         clock: &Clock,
@@ -306,7 +306,7 @@ struct IntrospectionResponse {
 ///
 /// # Errors
 /// Fails if the token is inactive or invalid, or if the endpoint is unavailable.
-pub async fn introspect(
+pub(crate) async fn introspect(
     config: &Introspection,
     token: &str,
     clock: &Clock,

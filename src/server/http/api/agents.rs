@@ -19,7 +19,7 @@ use crate::openapi::Tag;
 use crate::request::body::{BodyKind, content_format};
 use crate::request::negotiation::negotiate;
 
-pub const JOIN_SWARM: Endpoint = Endpoint {
+pub(crate) const JOIN_SWARM: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/swarm/join",
     access: AccessRule::requires(Permission::Change),
@@ -61,7 +61,7 @@ async fn join(
     Ok(HttpResponse::Ok().json(agent.to_response(access.node.has_static_roster())))
 }
 
-pub const LIST_AGENTS: Endpoint = Endpoint {
+pub(crate) const LIST_AGENTS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/swarm/agents",
     access: AccessRule::requires(Permission::Change),
@@ -86,7 +86,7 @@ async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, Http
     Ok(reserved_json(&access, &agents)?)
 }
 
-pub const REMOVE_AGENT: Endpoint = Endpoint {
+pub(crate) const REMOVE_AGENT: Endpoint = Endpoint {
     method: Method::DELETE,
     path: "/api/v1/swarm/agents/{node_id}",
     access: AccessRule::requires(Permission::Change),

@@ -21,7 +21,7 @@ use crate::request::negotiation::negotiate;
 use crate::request::params::VersionParams;
 use crate::request::params::{TenantParams, at_least_param, params, parse_session_name};
 
-pub const EXPORT_SESSION: Endpoint = Endpoint {
+pub(crate) const EXPORT_SESSION: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/export",
     // An export names the senders of updates, which a reader or a signed link does not see.
@@ -60,7 +60,7 @@ async fn export(
     Ok(reserved_response(&access, head, export, memory, slot))
 }
 
-pub const IMPORT_SESSION: Endpoint = Endpoint {
+pub(crate) const IMPORT_SESSION: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/import",
     access: AccessRule::requires(Permission::Solve),
@@ -119,7 +119,7 @@ fn explain_import_error(problem: Problem) -> Problem {
     }
 }
 
-pub const GET_MANIFEST: Endpoint = Endpoint {
+pub(crate) const GET_MANIFEST: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/backup-manifest",
     access: AccessRule::requires(Permission::Admin),

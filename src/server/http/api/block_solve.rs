@@ -45,7 +45,7 @@ struct BlockParams {
     version: VersionParams,
 }
 
-pub const SOLVE_BLOCK: Endpoint = Endpoint {
+pub(crate) const SOLVE_BLOCK: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/sessions/{id}/solve",
     access: AccessRule::requires(Permission::Read),

@@ -4,10 +4,10 @@ use weir_solver::CancelToken;
 
 /// A guard that cancels its token when the handler's future is dropped.
 #[derive(Debug, Default)]
-pub struct CancelOnDrop(CancelToken);
+pub(crate) struct CancelOnDrop(CancelToken);
 
 impl CancelOnDrop {
-    pub fn token(&self) -> CancelToken {
+    pub(crate) fn token(&self) -> CancelToken {
         self.0.clone()
     }
 }

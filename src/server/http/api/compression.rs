@@ -13,14 +13,14 @@ use crate::request::negotiation::{header_list, preferred};
 const INFALLIBLE: &str = "writing to a Vec cannot fail";
 
 /// A streaming gzip encoder. Uses less than 1 MB of memory.
-pub struct GzipEncoder(GzEncoder<Vec<u8>>);
+pub(crate) struct GzipEncoder(GzEncoder<Vec<u8>>);
 
 impl GzipEncoder {
     /// The value of `Content-Encoding`.
-    pub const CONTENT_CODING: &str = "gzip";
+    pub(crate) const CONTENT_CODING: &str = "gzip";
 
     /// Returns an encoder if the client asks for gzip and does not prefer an uncompressed stream.
-    pub fn negotiate(request: &HttpRequest) -> Option<Self> {
+    pub(crate) fn negotiate(request: &HttpRequest) -> Option<Self> {
         let accepted = header_list(request.headers(), ACCEPT_ENCODING)
             .filter(|accepted| !accepted.trim().is_empty())?;
         let coding = preferred(Some(&accepted), &[Self::CONTENT_CODING, "identity"])?;
@@ -33,13 +33,13 @@ impl GzipEncoder {
     }
 
     /// Compresses and flushes `chunk`. The output can be decoded without the bytes that follow it.
-    pub fn encode(&mut self, chunk: &[u8]) -> Vec<u8> {
+    pub(crate) fn encode(&mut self, chunk: &[u8]) -> Vec<u8> {
         self.0.write_all(chunk).and_then(|()| self.0.flush()).expect(INFALLIBLE);
         std::mem::take(self.0.get_mut())
     }
 
     /// Returns the gzip trailer.
-    pub fn finish(self) -> Vec<u8> {
+    pub(crate) fn finish(self) -> Vec<u8> {
         self.0.finish().expect(INFALLIBLE)
     }
 }

@@ -17,18 +17,18 @@ use weir_runtime::clock::Clock;
 use crate::access::Access;
 
 /// The media type of a NumPy archive.
-pub const NPZ: &str = "application/x-npz";
+pub(crate) const NPZ: &str = "application/x-npz";
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// Starts a JSON response that must not be cached.
-pub fn json_head() -> HttpResponseBuilder {
+pub(crate) fn json_head() -> HttpResponseBuilder {
     let mut head = HttpResponse::Ok();
     head.content_type("application/json").insert_header(("cache-control", "no-store"));
     head
 }
 
 /// Responds with `document`, unless its text does not fit into the caller's budget.
-pub fn reserved_json(
+pub(crate) fn reserved_json(
     access: &Access,
     document: &impl Serialize,
 ) -> Result<HttpResponse, MemoryError> {
@@ -38,7 +38,7 @@ pub fn reserved_json(
 }
 
 /// Responds with `body`. Its part of `memory`, and `slot`, are held until it is sent.
-pub fn reserved_response(
+pub(crate) fn reserved_response(
     access: &Access,
     mut head: HttpResponseBuilder,
     body: Vec<u8>,
@@ -57,7 +57,7 @@ pub fn reserved_response(
 }
 
 /// Returns a body that renders `chunks` on demand, and holds `guards` meanwhile.
-pub fn reserved_stream<C: Iterator<Item = Vec<u8>> + 'static, G: Any>(
+pub(crate) fn reserved_stream<C: Iterator<Item = Vec<u8>> + 'static, G: Any>(
     access: &Access,
     chunks: C,
     guards: G,
@@ -69,7 +69,7 @@ pub fn reserved_stream<C: Iterator<Item = Vec<u8>> + 'static, G: Any>(
 
 /// The writing end of a response body. It runs in its own task, because actix does not poll the
 /// body of a stalled client, which could then hold its slot and its memory forever.
-pub struct Download {
+pub(crate) struct Download {
     /// Carries the chunks of the body, and then `None`.
     chunks: mpsc::Sender<Option<Bytes>>,
     clock: Clock,
@@ -79,7 +79,7 @@ pub struct Download {
 
 impl Download {
     /// Returns the writer, which holds `guards`, and its body. The body fails if the writer gives up.
-    pub fn new<G: Any>(
+    pub(crate) fn new<G: Any>(
         access: &Access,
         guards: G,
     ) -> (Self, impl Stream<Item = io::Result<Bytes>> + use<G>) {
@@ -94,7 +94,7 @@ impl Download {
         (Self { chunks, clock, idle_timeout, _guards: Box::new(guards) }, body)
     }
 
-    pub async fn send(self, chunks: impl Iterator<Item = Vec<u8>>) {
+    pub(crate) async fn send(self, chunks: impl Iterator<Item = Vec<u8>>) {
         for chunk in chunks {
             if self.send_chunk(chunk).await.is_none() {
                 return;
@@ -104,7 +104,7 @@ impl Download {
     }
 
     /// Sends one chunk. Returns `None` if the client has disconnected or stalled.
-    pub async fn send_chunk(&self, chunk: Vec<u8>) -> Option<()> {
+    pub(crate) async fn send_chunk(&self, chunk: Vec<u8>) -> Option<()> {
         // actix buffers all that it is given, beyond the lifetime of the reservation.
         for part in chunk.chunks(CHUNK_BYTES) {
             self.write(Some(Bytes::copy_from_slice(part))).await?;
@@ -113,12 +113,12 @@ impl Download {
     }
 
     /// Ends the body. Returns `None` if the client has disconnected or stalled.
-    pub async fn finish(&self) -> Option<()> {
+    pub(crate) async fn finish(&self) -> Option<()> {
         self.write(None).await
     }
 
     /// Resolves when the body has been dropped, as after a disconnection.
-    pub async fn closed(&self) {
+    pub(crate) async fn closed(&self) {
         self.chunks.closed().await;
     }
 

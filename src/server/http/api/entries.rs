@@ -30,7 +30,7 @@ use crate::request::decoder::EntriesJob;
 use crate::request::negotiation::negotiate;
 use crate::request::params::{VersionParams, at_least_param};
 
-pub const GET_ENTRIES: Endpoint = Endpoint {
+pub(crate) const GET_ENTRIES: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/entries",
     access: AccessRule::requires(Permission::Read),

@@ -17,7 +17,7 @@ const FILES: [(&str, &str); 2] = [
     ("case9241pegase.json", include_str!("../../../../scenarios/systems/case9241pegase.json")),
 ];
 
-pub const GET_EXAMPLE: Endpoint = Endpoint {
+pub(crate) const GET_EXAMPLE: Endpoint = Endpoint {
     method: Method::GET,
     path: "/examples/{file}",
     access: AccessRule::PUBLIC,

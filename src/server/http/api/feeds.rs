@@ -17,7 +17,7 @@ use crate::openapi::Tag;
 use crate::request::negotiation::negotiate;
 use crate::request::params::{TenantParams, params};
 
-pub const LIST_FEEDS: Endpoint = Endpoint {
+pub(crate) const LIST_FEEDS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/feeds",
     access: AccessRule::requires(Permission::Read),
@@ -42,7 +42,7 @@ async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, Http
     Ok(reserved_json(&access, &FeedList { feeds })?)
 }
 
-pub const DELETE_FEED: Endpoint = Endpoint {
+pub(crate) const DELETE_FEED: Endpoint = Endpoint {
     method: Method::DELETE,
     path: "/api/v1/feeds/{name}",
     access: AccessRule::requires(Permission::Solve),
@@ -81,7 +81,10 @@ async fn delete(
 }
 
 /// Authorizes the request, and returns the node for the tenant that it names, or else the caller's.
-pub fn authorize_tenant(request: &HttpRequest, access: &Access) -> Result<Node, HttpProblem> {
+pub(crate) fn authorize_tenant(
+    request: &HttpRequest,
+    access: &Access,
+) -> Result<Node, HttpProblem> {
     let TenantParams { tenant } = params(request)?;
     access.authorize()?;
     Ok(tenant.map_or(Ok(access.node.clone()), |name| access.node.for_tenant(Tenant::new(&name)))?)

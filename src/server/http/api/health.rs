@@ -11,7 +11,7 @@ use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
 use crate::openapi::{Operation, Tag};
 
-pub const GET_LIVENESS: Endpoint = Endpoint {
+pub(crate) const GET_LIVENESS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/livez",
     access: AccessRule::PUBLIC,
@@ -35,7 +35,7 @@ const READY: &str = "The server accepts sessions";
 const NOT_READY: &str =
     "The server is restoring its sessions or shutting down, or its lease has expired";
 
-pub const GET_HEALTH: Endpoint = Endpoint {
+pub(crate) const GET_HEALTH: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/health",
     access: AccessRule::requires(Permission::Metrics).or_anonymous(),
@@ -49,17 +49,17 @@ pub const GET_HEALTH: Endpoint = Endpoint {
     },
 };
 
-pub const HEAD_HEALTH: Endpoint = Endpoint {
+pub(crate) const HEAD_HEALTH: Endpoint = Endpoint {
     method: Method::HEAD,
     operation: |operation| operation.response(200, READY).response(503, NOT_READY),
     ..GET_HEALTH
 };
 
 /// The path at which load balancers conventionally look for a health check.
-pub const GET_ROOT_HEALTH: Endpoint =
+pub(crate) const GET_ROOT_HEALTH: Endpoint =
     Endpoint { path: "/health", operation: describe_get, ..GET_HEALTH };
 
-pub const HEAD_ROOT_HEALTH: Endpoint = Endpoint { path: "/health", ..HEAD_HEALTH };
+pub(crate) const HEAD_ROOT_HEALTH: Endpoint = Endpoint { path: "/health", ..HEAD_HEALTH };
 
 fn describe_get(operation: Operation<'_>) -> Operation<'_> {
     operation.json::<Health>(200, READY).json::<Health>(503, NOT_READY)

@@ -15,7 +15,7 @@ use crate::request::negotiation::negotiate;
 
 const MONITORING: AccessRule = AccessRule::requires(Permission::Metrics).without_rate_limit();
 
-pub const GET_METRICS: Endpoint = Endpoint {
+pub(crate) const GET_METRICS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/metrics",
     access: MONITORING,
@@ -36,7 +36,7 @@ async fn metrics(access: Access) -> Result<HttpResponse, HttpProblem> {
         .body(access.node.metrics().await?))
 }
 
-pub const GET_CLUSTER: Endpoint = Endpoint {
+pub(crate) const GET_CLUSTER: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/cluster",
     access: MONITORING,

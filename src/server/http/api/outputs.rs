@@ -59,7 +59,7 @@ impl OutputParams {
     }
 }
 
-pub const GET_OUTPUTS: Endpoint = Endpoint {
+pub(crate) const GET_OUTPUTS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/outputs",
     access: AccessRule::requires(Permission::Read),
@@ -80,7 +80,7 @@ pub const GET_OUTPUTS: Endpoint = Endpoint {
     },
 };
 
-pub const REPLACE_OUTPUTS: Endpoint = Endpoint {
+pub(crate) const REPLACE_OUTPUTS: Endpoint = Endpoint {
     method: Method::PUT,
     path: "/api/v1/sessions/{id}/outputs",
     access: AccessRule::requires(Permission::Change),

@@ -100,7 +100,7 @@ const SAME_ORIGIN_CSP: &str = "default-src 'none'; script-src 'self' 'unsafe-inl
      'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; \
      frame-ancestors 'none'";
 
-pub const GET_START_PAGE: Endpoint = Endpoint {
+pub(crate) const GET_START_PAGE: Endpoint = Endpoint {
     method: Method::GET,
     path: "/",
     access: AccessRule::PUBLIC,
@@ -108,7 +108,7 @@ pub const GET_START_PAGE: Endpoint = Endpoint {
     operation: |operation| operation.text(200, "text/html", "The start page"),
 };
 
-pub const HEAD_START_PAGE: Endpoint = Endpoint {
+pub(crate) const HEAD_START_PAGE: Endpoint = Endpoint {
     method: Method::HEAD,
     path: "/",
     access: AccessRule::PUBLIC,
@@ -120,7 +120,7 @@ async fn start_page() -> HttpResponse {
     html_response(&START_PAGE)
 }
 
-pub const GET_STATUS_PAGE: Endpoint = Endpoint {
+pub(crate) const GET_STATUS_PAGE: Endpoint = Endpoint {
     method: Method::GET,
     path: "/status",
     access: AccessRule::PUBLIC,
@@ -132,7 +132,7 @@ async fn status_page() -> HttpResponse {
     html_response(&STATUS_PAGE)
 }
 
-pub const GET_DOCS: Endpoint = Endpoint {
+pub(crate) const GET_DOCS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/docs",
     access: AccessRule::PUBLIC,
@@ -144,7 +144,7 @@ async fn docs() -> HttpResponse {
     html_response(DOCS_PAGE)
 }
 
-pub const GET_DOCS_SCRIPT: Endpoint = Endpoint {
+pub(crate) const GET_DOCS_SCRIPT: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/docs/scalar.js",
     access: AccessRule::PUBLIC,
@@ -163,7 +163,7 @@ async fn docs_script() -> HttpResponse {
         .body(static_text_body(&SCRIPT))
 }
 
-pub const GET_CLIENT_MODULE: Endpoint = Endpoint {
+pub(crate) const GET_CLIENT_MODULE: Endpoint = Endpoint {
     method: Method::GET,
     path: "/client/{path}",
     access: AccessRule::PUBLIC,
@@ -192,7 +192,7 @@ fn html_response(text: &'static str) -> HttpResponse {
         .body(static_text_body(text))
 }
 
-pub const GET_PROBLEM: Endpoint = Endpoint {
+pub(crate) const GET_PROBLEM: Endpoint = Endpoint {
     method: Method::GET,
     path: "/problems/{code}",
     access: AccessRule::PUBLIC,

@@ -17,7 +17,7 @@ use crate::request::negotiation::negotiate;
 use crate::request::params::VersionParams;
 use crate::request::params::{at_least_param, parse_session_name};
 
-pub const GET_PICTURE: Endpoint = Endpoint {
+pub(crate) const GET_PICTURE: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/picture",
     access: AccessRule::requires(Permission::Read),

@@ -31,7 +31,7 @@ struct SolveSummary {
 
 /// Turns off the options that keep a session live, with a warning, because the response describes a
 /// single solve.
-pub fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
+pub(crate) fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
     // The document has all of `x` or none of it.
     if prepared.stream.follow.take().is_some_and(|it| {
         matches!(it, Follow::Entries(_) | Follow::Labeled { .. } | Follow::Progress)
@@ -66,7 +66,7 @@ pub fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
 /// # Errors
 /// 503 if the solve runs out of memory, unless the request `has_own_limit`. 500 if the stream
 /// closes without an `end` frame.
-pub async fn respond(
+pub(crate) async fn respond(
     access: &Access,
     session: SessionName,
     mut frames: FrameReceiver,

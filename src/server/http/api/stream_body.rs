@@ -62,7 +62,7 @@ struct FrameChunks {
 }
 
 /// A subscription to a session's frames, with its output settings.
-pub struct FrameSubscription {
+pub(crate) struct FrameSubscription {
     pub session: SessionId,
     /// The name by which the client addressed the session.
     pub name: SessionName,
@@ -73,7 +73,7 @@ pub struct FrameSubscription {
 }
 
 /// Returns a response that streams a session's frames, gzip-compressed if the client accepts that.
-pub fn stream_response(
+pub(crate) fn stream_response(
     request: &HttpRequest,
     subscription: FrameSubscription,
     access: &Access,

@@ -57,7 +57,7 @@ struct SubscribeParams {
     dead_band: Option<DeadBand>,
 }
 
-pub const SUBSCRIBE: Endpoint = Endpoint {
+pub(crate) const SUBSCRIBE: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/stream",
     access: AccessRule::requires(Permission::Read),
@@ -78,7 +78,7 @@ pub const SUBSCRIBE: Endpoint = Endpoint {
     },
 };
 
-pub const SUBSCRIBE_TO_ENTRIES: Endpoint = Endpoint {
+pub(crate) const SUBSCRIBE_TO_ENTRIES: Endpoint = Endpoint {
     method: Method::POST,
     handler: |route| route.to(subscribe_to_entries),
     operation: |operation| {
@@ -106,7 +106,7 @@ fn describe_subscription(operation: Operation<'_>) -> Operation<'_> {
 
 /// Documents an OpenAPI operation's 200 response as a stream of session frames, in NDJSON or
 /// server-sent events.
-pub fn describe_frames(operation: Operation<'_>) -> Operation<'_> {
+pub(crate) fn describe_frames(operation: Operation<'_>) -> Operation<'_> {
     operation
         .response(200, "A stream of frames, each sent as soon as it is available")
         .typed_content::<Frame>(200, "application/x-ndjson")

@@ -15,7 +15,7 @@ use crate::error::HttpProblem;
 use crate::openapi::Tag;
 use crate::request::negotiation::negotiate;
 
-pub const GET_SWARM: Endpoint = Endpoint {
+pub(crate) const GET_SWARM: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/swarm",
     access: AccessRule::AUTHENTICATED,

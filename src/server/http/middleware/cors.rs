@@ -21,7 +21,7 @@ use crate::error::HttpProblem;
 
 /// The origins that may use this server, in addition to its own origin and loopback origins.
 #[derive(Debug, Clone, Default)]
-pub struct AllowedOrigins {
+pub(crate) struct AllowedOrigins {
     /// Origins as browsers send them, such as `https://example.org`. `*` allows all.
     pub allowlist: Vec<String>,
 }
@@ -66,7 +66,7 @@ fn is_loopback(origin: &str) -> bool {
 }
 
 /// Returns the middleware that handles preflight requests and adds the CORS headers.
-pub fn cors(origins: &AllowedOrigins) -> Cors {
+pub(crate) fn cors(origins: &AllowedOrigins) -> Cors {
     let origins = origins.clone();
     Cors::default()
         .allowed_origin_fn(move |origin, head| origins.allows(origin, request_authority(head)))
@@ -80,7 +80,7 @@ pub fn cors(origins: &AllowedOrigins) -> Cors {
 /// Middleware that rejects writes and WebSocket upgrades from disallowed origins. Browsers submit
 /// forms and open WebSockets without a preflight request, so the headers of [`cors`] alone do not
 /// stop them.
-pub async fn reject_cross_origin_writes<B: MessageBody + 'static>(
+pub(crate) async fn reject_cross_origin_writes<B: MessageBody + 'static>(
     request: ServiceRequest,
     next: Next<B>,
 ) -> Result<ServiceResponse<EitherBody<B>>, Error> {

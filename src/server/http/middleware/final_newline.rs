@@ -14,7 +14,7 @@ use actix_web::web::Bytes;
 
 /// Middleware that appends a newline to `application/json` and `application/problem+json`
 /// responses.
-pub async fn append_newline_to_json<B: MessageBody + 'static>(
+pub(crate) async fn append_newline_to_json<B: MessageBody + 'static>(
     request: ServiceRequest,
     next: Next<B>,
 ) -> Result<ServiceResponse<EitherBody<B>>, Error> {

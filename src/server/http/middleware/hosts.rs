@@ -19,7 +19,7 @@ use crate::error::HttpProblem;
 
 /// The host names that the server accepts, on any port.
 #[derive(Debug, Clone)]
-pub struct AllowedHosts {
+pub(crate) struct AllowedHosts {
     allowlist: Vec<String>,
     allow_all: bool,
 }
@@ -27,7 +27,7 @@ pub struct AllowedHosts {
 impl AllowedHosts {
     /// Allows loopback names and those in `allowlist`, where `*` allows all. A server that is not
     /// bound to loopback cannot know its own names, so it allows all if `allowlist` is empty.
-    pub fn new(bind_address: IpAddr, allowlist: &[String]) -> Self {
+    pub(crate) fn new(bind_address: IpAddr, allowlist: &[String]) -> Self {
         let is_unrestricted = allowlist.is_empty() && !bind_address.is_loopback();
         Self {
             allowlist: allowlist.to_vec(),
@@ -61,7 +61,7 @@ fn is_loopback_host(host: &str) -> bool {
 
 /// Middleware that rejects requests for a host name that is not allowed. Requests without a host
 /// name pass, because browsers always send one.
-pub async fn reject_unknown_hosts<B: MessageBody + 'static>(
+pub(crate) async fn reject_unknown_hosts<B: MessageBody + 'static>(
     request: ServiceRequest,
     next: Next<B>,
 ) -> Result<ServiceResponse<EitherBody<B>>, Error> {

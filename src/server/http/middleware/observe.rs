@@ -20,7 +20,7 @@ use crate::state::AppState;
 /// The status that nginx introduced for a request whose client disconnects before the response.
 const CLIENT_CLOSED_REQUEST: u16 = 499;
 
-pub async fn observe_request<B: MessageBody>(
+pub(crate) async fn observe_request<B: MessageBody>(
     (state, control): (Data<AppState>, Data<AccessControl>),
     request: ServiceRequest,
     next: Next<B>,

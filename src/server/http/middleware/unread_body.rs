@@ -19,12 +19,12 @@ use futures_util::{Stream, StreamExt};
 use weir_runtime::clock::Clock;
 
 /// How long an abandoned request body is still accepted, so that the client can read the response.
-pub const LINGER: Duration = Duration::from_secs(1);
+pub(crate) const LINGER: Duration = Duration::from_secs(1);
 
 /// A shared handle to a request body that tracks whether it was read to the end, and keeps it alive
 /// until the response is ready.
 #[derive(Clone)]
-pub struct TrackedBody(Rc<TrackedBodyInner>);
+pub(crate) struct TrackedBody(Rc<TrackedBodyInner>);
 
 struct TrackedBodyInner {
     body: RefCell<Payload>,
@@ -33,7 +33,7 @@ struct TrackedBodyInner {
 
 impl TrackedBody {
     /// Replaces the body of `request` with a tracked one, and returns a handle to it.
-    pub fn wrap(request: &mut ServiceRequest) -> Self {
+    pub(crate) fn wrap(request: &mut ServiceRequest) -> Self {
         let headers = request.headers();
         let has_length = headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0");
         // An HTTP/2 request can have a body without announcing it in a header.
@@ -51,7 +51,7 @@ impl TrackedBody {
         tracked
     }
 
-    pub fn is_unread(&self) -> bool {
+    pub(crate) fn is_unread(&self) -> bool {
         self.0.is_unread.get()
     }
 }
@@ -67,7 +67,7 @@ impl Stream for TrackedBody {
 }
 
 /// Spawns a task that reads and discards the rest of `body` for at most [`LINGER`].
-pub fn discard_body(
+pub(crate) fn discard_body(
     mut body: impl Stream<Item = Result<Bytes, PayloadError>> + Unpin + 'static,
     clock: &Clock,
 ) {

@@ -6,13 +6,13 @@
 
 mod operation;
 
-pub use operation::{Operation, Tag};
+pub(crate) use operation::{Operation, Tag};
 use serde_json::{Map, Value, json};
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::schema::Components;
 
 /// Builds the OpenAPI document from its `paths` and the schemas that they refer to.
-pub fn document(paths: Value, components: Components) -> Value {
+pub(crate) fn document(paths: Value, components: Components) -> Value {
     let tag = |tag: Tag| json!({ "name": tag.name(), "description": tag.description() });
     json!({
         "openapi": "3.1.0",
@@ -39,7 +39,7 @@ pub fn document(paths: Value, components: Components) -> Value {
 
 /// Removes `security` from every operation of the OpenAPI document, for a server without
 /// authentication.
-pub fn without_security(mut document: Value) -> Value {
+pub(crate) fn without_security(mut document: Value) -> Value {
     let paths = document["paths"].as_object_mut().into_iter().flat_map(Map::values_mut);
     let operations = paths.filter_map(Value::as_object_mut).flat_map(Map::values_mut);
     for operation in operations.filter_map(Value::as_object_mut) {

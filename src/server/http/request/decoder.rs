@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use actix_web::HttpRequest;
 use actix_web::web::{self, Payload};
-pub use block::BlockJob;
-pub use entries::EntriesJob;
+pub(crate) use block::BlockJob;
+pub(crate) use entries::EntriesJob;
 use weir_node::Node;
 use weir_policy::access::Permission;
 use weir_policy::request_memory::{Purpose, Reservation};
@@ -30,7 +30,7 @@ use crate::request::raw::RawRequest;
 
 /// Maximum size of an uncompressed body or message that may be decoded on the HTTP thread. Up to
 /// this size, that is faster than a round trip to the blocking pool.
-pub const MAX_INLINE_DECODE_BYTES: usize = 64 << 10;
+pub(crate) const MAX_INLINE_DECODE_BYTES: usize = 64 << 10;
 
 /// Maximum number of queries in progress: requests for entries, block solves, what-if queries and
 /// sensitivities. Most are queued, and each holds its input in memory.

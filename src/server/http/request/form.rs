@@ -21,7 +21,7 @@ const MAX_PARTS: usize = 256;
 
 /// The raw bytes of the parts of a multipart upload, possibly still gzip-compressed.
 #[derive(Debug, Default)]
-pub struct Form {
+pub(crate) struct Form {
     matrix: Option<Vec<u8>>,
     vector: Option<Vec<u8>>,
     initial_guess: Option<Vec<u8>>,
@@ -34,7 +34,7 @@ pub struct Form {
 /// The `matrix`, `vector` and `options` parts of a multipart upload, after any gzip files have been
 /// decompressed.
 #[derive(Debug)]
-pub struct InflatedForm {
+pub(crate) struct InflatedForm {
     pub matrix: Vec<u8>,
     pub vector: Option<Vec<u8>>,
     pub options: Option<Vec<u8>>,
@@ -45,7 +45,7 @@ impl Form {
     ///
     /// # Errors
     /// Those of [`BodyMeter::next_chunk`], and 422 for an unknown or duplicate part.
-    pub async fn read(
+    pub(crate) async fn read(
         request: &HttpRequest,
         payload: Payload,
         meter: &mut BodyMeter,
@@ -104,7 +104,7 @@ impl Form {
     ///
     /// # Errors
     /// Fails if parts are missing or conflict, a file cannot be decompressed, or `options` is invalid.
-    pub fn into_raw_request(
+    pub(crate) fn into_raw_request(
         mut self,
         query_options: RequestOptions,
         max_bytes: usize,
@@ -138,7 +138,7 @@ impl Form {
     ///
     /// # Errors
     /// Fails if `matrix` is missing, another part is present, or a file is invalid gzip or too large.
-    pub fn inflate(
+    pub(crate) fn inflate(
         self,
         max_bytes: usize,
         memory: &mut Reservation,
@@ -177,7 +177,7 @@ fn inflate_part(
 ///
 /// # Errors
 /// See [`body::inflate`].
-pub fn inflate_if_gzip(
+pub(crate) fn inflate_if_gzip(
     part: Vec<u8>,
     max_bytes: usize,
     memory: &mut Reservation,
@@ -194,7 +194,7 @@ pub fn inflate_if_gzip(
 ///
 /// # Errors
 /// 413 if the size exceeds `max_bytes`.
-pub fn check_inflated_size(file: &[u8], max_bytes: usize) -> Result<(), Problem> {
+pub(crate) fn check_inflated_size(file: &[u8], max_bytes: usize) -> Result<(), Problem> {
     match inflated_bytes(file).is_some_and(|bytes| bytes > max_bytes as u64) {
         true => Err(body::too_large(max_bytes)),
         false => Ok(()),

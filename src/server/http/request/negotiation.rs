@@ -12,7 +12,7 @@ use crate::error::HttpProblem;
 ///
 /// # Errors
 /// 406 if the client accepts none of the offers.
-pub fn negotiate(
+pub(crate) fn negotiate(
     request: &HttpRequest,
     offers: &[&'static str],
 ) -> Result<&'static str, HttpProblem> {
@@ -27,7 +27,7 @@ pub fn negotiate(
 }
 
 /// Negotiates the stream format, which is `default` unless the client prefers the other.
-pub fn stream_format(
+pub(crate) fn stream_format(
     request: &HttpRequest,
     default: StreamFormat,
 ) -> Result<StreamFormat, HttpProblem> {
@@ -38,7 +38,7 @@ pub fn stream_format(
 }
 
 /// Returns the media types of streams, with that of `default` first.
-pub fn stream_types(default: StreamFormat) -> [&'static str; 2] {
+pub(crate) fn stream_types(default: StreamFormat) -> [&'static str; 2] {
     match default {
         StreamFormat::Sse => ["text/event-stream", "application/x-ndjson"],
         StreamFormat::Ndjson | StreamFormat::Messages => {
@@ -48,14 +48,14 @@ pub fn stream_types(default: StreamFormat) -> [&'static str; 2] {
 }
 
 /// Joins all values of a list-valued header with commas.
-pub fn header_list(headers: &HeaderMap, name: HeaderName) -> Option<String> {
+pub(crate) fn header_list(headers: &HeaderMap, name: HeaderName) -> Option<String> {
     let lines: Vec<&str> = headers.get_all(name).filter_map(|line| line.to_str().ok()).collect();
     (!lines.is_empty()).then(|| lines.join(","))
 }
 
 /// Returns the offer with the highest quality value in `accept`, or the first offer if `accept` is
 /// missing or empty.
-pub fn preferred(accept: Option<&str>, offers: &[&'static str]) -> Option<&'static str> {
+pub(crate) fn preferred(accept: Option<&str>, offers: &[&'static str]) -> Option<&'static str> {
     let Some(accept) = accept.filter(|accept| !accept.trim().is_empty()) else {
         return offers.first().copied();
     };

@@ -30,10 +30,10 @@ use crate::transport::socket_writer::{Framing, SocketWriter};
 /// A shared handle to the [`ChunkSource`] of a streamed response, through which a watchdog task can
 /// drop the source and free its memory when a stalled client is disconnected.
 #[derive(Debug)]
-pub struct Abortable<P>(Rc<RefCell<Option<P>>>);
+pub(crate) struct Abortable<P>(Rc<RefCell<Option<P>>>);
 
 /// A response body that frees its resources when its client stalls.
-pub struct AbortableBody<P> {
+pub(crate) struct AbortableBody<P> {
     source: Abortable<P>,
     mode: WriteMode,
     _watchdog: Option<AbortOnDrop<()>>,
@@ -56,7 +56,7 @@ enum WriteMode {
 }
 
 /// A task handle that aborts the task when dropped.
-pub struct AbortOnDrop<T>(pub JoinHandle<T>);
+pub(crate) struct AbortOnDrop<T>(pub JoinHandle<T>);
 
 impl<T> Drop for AbortOnDrop<T> {
     fn drop(&mut self) {
@@ -70,7 +70,7 @@ impl<T> Drop for AbortOnDrop<T> {
     "the client stopped reading for too long; make it read continuously, or increase \
      `--stall-timeout`"
 )]
-pub struct ClientStalled;
+pub(crate) struct ClientStalled;
 
 // actix logs body errors in their `Debug` form.
 impl std::fmt::Debug for ClientStalled {
@@ -84,7 +84,12 @@ impl<P: ChunkSource + 'static> AbortableBody<P> {
     /// `socket`, the source is dropped and the connection is shut down. If other HTTP/2 streams
     /// share the connection, they continue, and this stream is reset once the client resumes
     /// reading.
-    pub fn new(source: P, socket: ClientSocket, request: &HttpRequest, framing: Framing) -> Self {
+    pub(crate) fn new(
+        source: P,
+        socket: ClientSocket,
+        request: &HttpRequest,
+        framing: Framing,
+    ) -> Self {
         let source = Abortable(Rc::new(RefCell::new(Some(source))));
         let connection = request.conn_data::<Connection>();
         let watchdog = connection.map(|connection| {

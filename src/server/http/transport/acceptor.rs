@@ -30,7 +30,7 @@ const MAX_UNSENT_BYTES: u32 = 128 << 10;
 const TCP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Admits incoming connections, detects their protocol and performs TLS handshakes.
-pub struct PortAcceptor {
+pub(crate) struct PortAcceptor {
     pub tls: Option<Arc<TlsAcceptor>>,
     pub links: Option<Arc<TlsLinks>>,
     pub node: Node,
@@ -46,7 +46,7 @@ impl PortAcceptor {
     /// # Errors
     /// Fails if the connection is not to be served as HTTP: it is broken, exceeds a limit, times
     /// out, uses the wrong protocol, or is a link from another node.
-    pub async fn accept(
+    pub(crate) async fn accept(
         &self,
         socket: TcpStream,
     ) -> io::Result<(Transport, Protocol, Option<SocketAddr>)> {

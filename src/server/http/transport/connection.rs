@@ -189,7 +189,7 @@ impl StreamGuard {
 }
 
 /// A response body that counts its request as open until the body is dropped.
-pub struct CountedBody {
+pub(crate) struct CountedBody {
     pub body: BoxBody,
     pub _request: Option<RequestGuard>,
 }

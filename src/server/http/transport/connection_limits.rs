@@ -21,7 +21,7 @@ use weir_runtime::moment::Moment;
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Admits the connections of all HTTP threads.
-pub struct ConnectionLimits {
+pub(crate) struct ConnectionLimits {
     /// Number of connections at which the server stops accepting.
     capacity: usize,
     max_per_address: usize,
@@ -60,7 +60,7 @@ pub struct ConnectionSlot {
 
 impl ConnectionLimits {
     /// Creates the limits. `max_per_address` does not apply to addresses that satisfy `is_exempt`.
-    pub fn new(
+    pub(crate) fn new(
         capacity: usize,
         max_per_address: usize,
         is_exempt: impl Fn(IpAddr) -> bool + Send + Sync + 'static,
@@ -71,7 +71,7 @@ impl ConnectionLimits {
 
     /// Admits a connection from `peer`, evicting others if necessary. Returns `None` if the address
     /// is at its limit and all its connections are authenticated and busy.
-    pub fn admit(self: &Arc<Self>, peer: IpAddr) -> Option<ConnectionSlot> {
+    pub(crate) fn admit(self: &Arc<Self>, peer: IpAddr) -> Option<ConnectionSlot> {
         let address = (!(self.is_exempt)(peer)).then(|| Subject::from_address(peer));
         let mut table = self.table();
         if let Some(ids) = address.as_ref().and_then(|address| table.by_address.get(address))

@@ -22,7 +22,7 @@ type Accepted = (std::net::TcpStream, OwnedSemaphorePermit);
 
 /// Serves up to `capacity` concurrent connections until `shutdown` resolves. Each event loop calls
 /// `service` once. The receiver gets the result when the connections are closed.
-pub fn spawn<S: ServiceFactory<TcpStream, Config = ()> + 'static>(
+pub(crate) fn spawn<S: ServiceFactory<TcpStream, Config = ()> + 'static>(
     listener: std::net::TcpListener,
     event_loops: &[Spawner],
     capacity: u32,

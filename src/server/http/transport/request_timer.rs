@@ -18,7 +18,7 @@ pub struct Timeouts {
 }
 
 /// Counts the open requests of a connection, and tracks its deadline while there are none.
-pub struct RequestTimer {
+pub(crate) struct RequestTimer {
     clock: Clock,
     timeouts: Timeouts,
     phase: Phase,
@@ -34,15 +34,15 @@ enum Phase {
 }
 
 impl RequestTimer {
-    pub fn new(clock: Clock, timeouts: Timeouts) -> Self {
+    pub(crate) fn new(clock: Clock, timeouts: Timeouts) -> Self {
         Self { phase: Phase::Idle { since: clock.now() }, clock, timeouts, is_multiplexed: false }
     }
 
-    pub fn mark_multiplexed(&mut self) {
+    pub(crate) fn mark_multiplexed(&mut self) {
         self.is_multiplexed = true;
     }
 
-    pub fn record_read(&mut self) {
+    pub(crate) fn record_read(&mut self) {
         if matches!(self.phase, Phase::Idle { .. }) && !self.is_multiplexed {
             self.phase = Phase::ReadingHeaders { since: self.clock.now() };
         }
@@ -50,25 +50,25 @@ impl RequestTimer {
 
     /// Restarts the idle timeout, because an HTTP/1 request ends when its response is buffered, and
     /// a slow client may take long to read that.
-    pub fn record_write(&mut self) {
+    pub(crate) fn record_write(&mut self) {
         if matches!(self.phase, Phase::Idle { .. }) && !self.is_multiplexed {
             self.phase = Phase::Idle { since: self.clock.now() };
         }
     }
 
     /// Counts a request whose headers are complete.
-    pub fn begin_request(&mut self) {
+    pub(crate) fn begin_request(&mut self) {
         self.phase = Phase::Serving { requests: self.open_requests() + 1 };
     }
 
-    pub fn open_requests(&self) -> usize {
+    pub(crate) fn open_requests(&self) -> usize {
         match self.phase {
             Phase::Serving { requests } => requests,
             Phase::Idle { .. } | Phase::ReadingHeaders { .. } => 0,
         }
     }
 
-    pub fn end_request(&mut self) {
+    pub(crate) fn end_request(&mut self) {
         self.phase = match self.phase {
             Phase::Serving { requests } if requests > 1 => {
                 Phase::Serving { requests: requests - 1 }
@@ -81,7 +81,7 @@ impl RequestTimer {
 
     /// Returns a time within which the connection cannot time out, whatever happens to it, or
     /// `None` if it has timed out. This spares requests from resetting a timer.
-    pub fn next_check(&self) -> Option<Duration> {
+    pub(crate) fn next_check(&self) -> Option<Duration> {
         let Timeouts { idle, header } = self.timeouts;
         let remaining = match self.phase {
             Phase::Idle { since } => idle.saturating_sub(self.clock.now().since(since)),

@@ -28,7 +28,7 @@ thread_local! {
 
 /// How a response body is framed on the connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Framing {
+pub(crate) enum Framing {
     /// Chunked transfer coding (RFC 9112 §7.1). The dispatcher writes the terminating chunk.
     Chunked,
     /// No framing, as after a WebSocket upgrade.
@@ -40,7 +40,7 @@ pub enum Framing {
 ///
 /// # Errors
 /// Fails if the source fails.
-pub struct SocketWriter<P> {
+pub(crate) struct SocketWriter<P> {
     source: P,
     connection: Connection,
     /// Records write progress, so that a slow client is not mistaken for a stalled one.
@@ -54,7 +54,12 @@ pub struct SocketWriter<P> {
 impl<P: ChunkSource> SocketWriter<P> {
     /// Creates a future that writes a response body from `source` directly to the connection's
     /// socket. Actix's dispatcher must have flushed all earlier output.
-    pub fn new(source: P, connection: Connection, client: ClientSocket, framing: Framing) -> Self {
+    pub(crate) fn new(
+        source: P,
+        connection: Connection,
+        client: ClientSocket,
+        framing: Framing,
+    ) -> Self {
         Self { source, connection, client, framing, unsent: VecDeque::new(), has_ended: false }
     }
 

@@ -10,7 +10,7 @@ const CHUNK_BYTES: usize = 16 << 10;
 
 /// Returns a body that streams `text` in small chunks, so that only what the client reads is
 /// copied. Thousands of stalled clients then use little memory.
-pub fn static_text_body(
+pub(crate) fn static_text_body(
     text: &'static str,
 ) -> SizedStream<impl Stream<Item = Result<Bytes, Infallible>>> {
     let chunks = text.as_bytes().chunks(CHUNK_BYTES).map(|chunk| Ok(Bytes::from_static(chunk)));

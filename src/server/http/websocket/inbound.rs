@@ -17,7 +17,7 @@ const MAX_CONTROL_FRAME_BYTES: u64 = 125;
 
 /// A complete text message or control frame from the client.
 #[derive(Debug)]
-pub enum Incoming {
+pub(crate) enum Incoming {
     Text(TextMessage),
     Ping(Bytes),
     Pong,
@@ -26,14 +26,14 @@ pub enum Incoming {
 
 /// A text message, with its reservation in the memory budget for request bodies.
 #[derive(Debug)]
-pub struct TextMessage {
+pub(crate) struct TextMessage {
     pub text: String,
     pub memory_permit: Option<BodyPermit>,
 }
 
 /// An incremental decoder that buffers incomplete frames and reassembles fragmented messages.
 #[derive(Debug)]
-pub struct MessageDecoder {
+pub(crate) struct MessageDecoder {
     decoder: Rc<RequestDecoder>,
     codec: Codec,
     bytes: BytesMut,
@@ -49,7 +49,7 @@ pub struct MessageDecoder {
 }
 
 impl MessageDecoder {
-    pub fn new(decoder: Rc<RequestDecoder>) -> Self {
+    pub(crate) fn new(decoder: Rc<RequestDecoder>) -> Self {
         let codec = Codec::new().max_size(decoder.max_bytes());
         Self {
             decoder,
@@ -62,13 +62,13 @@ impl MessageDecoder {
         }
     }
 
-    pub fn feed(&mut self, chunk: &[u8]) {
+    pub(crate) fn feed(&mut self, chunk: &[u8]) {
         self.bytes.extend_from_slice(chunk);
         self.bytes_received += chunk.len();
     }
 
     /// Records time spent waiting for input, for the minimum data rate check.
-    pub fn record_wait(&mut self, waited: Duration) {
+    pub(crate) fn record_wait(&mut self, waited: Duration) {
         self.waited += waited;
     }
 
@@ -77,7 +77,7 @@ impl MessageDecoder {
     /// # Errors
     /// Returns the close reason if the client violates the protocol, or if a message is too large,
     /// too slow or not text.
-    pub fn next_message(&mut self) -> Result<Option<Incoming>, CloseReason> {
+    pub(crate) fn next_message(&mut self) -> Result<Option<Incoming>, CloseReason> {
         let (waited, bytes_received) =
             (std::mem::take(&mut self.waited), std::mem::take(&mut self.bytes_received));
         if let Some(meter) = &mut self.meter {

@@ -2,7 +2,7 @@
 //! sessions and requests. This module performs the handshake; `reader` handles input and `outbound`
 //! handles output.
 
-pub mod in_memory;
+pub(crate) mod in_memory;
 mod inbound;
 mod outbound;
 mod reader;
@@ -47,7 +47,7 @@ struct SocketParams {
     flush_interval_ms: Option<FlushInterval>,
 }
 
-pub const OPEN_SOCKET: Endpoint = Endpoint {
+pub(crate) const OPEN_SOCKET: Endpoint = Endpoint {
     method: Method::GET,
     path: "/ws/solver",
     access: AccessRule::AUTHENTICATED,
@@ -61,7 +61,7 @@ pub const OPEN_SOCKET: Endpoint = Endpoint {
     },
 };
 
-pub const UPGRADE_TO_SOCKET: Endpoint =
+pub(crate) const UPGRADE_TO_SOCKET: Endpoint =
     Endpoint { path: "/api/v1/solve-stream", operation: describe, ..OPEN_SOCKET };
 
 fn describe(operation: Operation<'_>) -> Operation<'_> {

@@ -41,7 +41,7 @@ const MAX_CLOSE_REASON_BYTES: usize = 123;
 /// An item in a WebSocket's output queue: a reply to send, a new subscription whose frames to
 /// forward, or an instruction to close.
 #[derive(Debug)]
-pub enum Outgoing {
+pub(crate) enum Outgoing {
     Message(Vec<u8>),
     /// A reply that may contain `x`. It is fragmented, so that it does not outlive its reservation.
     LargeMessage(Bytes, Reservation),
@@ -53,7 +53,7 @@ pub enum Outgoing {
 /// Pending ping and pong frames. They bypass the output queue and can be sent between the fragments
 /// of a large message.
 #[derive(Debug, Default)]
-pub struct ControlFrames {
+pub(crate) struct ControlFrames {
     pong: RefCell<Option<Bytes>>,
     ping: Cell<bool>,
     waker: AtomicWaker,
@@ -61,20 +61,20 @@ pub struct ControlFrames {
 
 impl ControlFrames {
     /// Schedules a pong. Only the most recent ping is answered (RFC 6455 §5.5.3).
-    pub fn pong(&self, payload: Bytes) {
+    pub(crate) fn pong(&self, payload: Bytes) {
         *self.pong.borrow_mut() = Some(payload);
         self.waker.wake();
     }
 
     /// Schedules a keepalive ping.
-    pub fn ping(&self) {
+    pub(crate) fn ping(&self) {
         self.ping.set(true);
         self.waker.wake();
     }
 }
 
 /// A [`ChunkSource`] that encodes replies and session frames as WebSocket messages.
-pub struct MessageEncoder {
+pub(crate) struct MessageEncoder {
     control_frames: Rc<ControlFrames>,
     flush: Option<FlushTimer>,
     stream_guard: Option<StreamGuard>,
@@ -110,7 +110,7 @@ enum CloseState {
 }
 
 impl MessageEncoder {
-    pub fn new(
+    pub(crate) fn new(
         outgoing: mpsc::Receiver<Outgoing>,
         reader: JoinHandle<()>,
         control_frames: Rc<ControlFrames>,
@@ -393,7 +393,7 @@ mod tests {
         static BROKEN: Cell<Option<SessionId>> = const { Cell::new(None) };
     }
 
-    pub fn panic_if_broken(session: SessionId) {
+    pub(crate) fn panic_if_broken(session: SessionId) {
         assert!(BROKEN.get() != Some(session), "injected encoding panic");
     }
 

@@ -76,7 +76,7 @@ const UNAUTHORIZED: u16 = 3000;
 
 /// What all requests on one WebSocket share: the caller's access, the active subscriptions and the
 /// queue of outgoing messages.
-pub struct SocketContext {
+pub(crate) struct SocketContext {
     pub state: Data<AppState>,
     /// The caller's permissions and node handle under the credential most recently presented on
     /// this WebSocket. An `authorize` message replaces them.
@@ -123,7 +123,7 @@ enum Event {
 }
 
 /// Reads and dispatches the requests of one socket, in order.
-pub struct SocketReader {
+pub(crate) struct SocketReader {
     ctx: Rc<SocketContext>,
     payload: Payload,
     inbound: MessageDecoder,
@@ -146,7 +146,11 @@ pub struct SocketReader {
 }
 
 impl SocketReader {
-    pub fn new(ctx: Rc<SocketContext>, payload: Payload, permit: Option<StreamPermit>) -> Self {
+    pub(crate) fn new(
+        ctx: Rc<SocketContext>,
+        payload: Payload,
+        permit: Option<StreamPermit>,
+    ) -> Self {
         let AppState { clock, draining, ping_interval, .. } = &**ctx.state;
         Self {
             inbound: MessageDecoder::new(ctx.access().decoder),
@@ -168,7 +172,7 @@ impl SocketReader {
 
     /// Handles messages until either side closes. The socket closes when the last sender of its
     /// output queue is dropped.
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         match self.read_loop().await {
             Exit::Disconnected => {}
             Exit::ClientClosed(reason) => {
@@ -509,7 +513,7 @@ impl SocketReader {
 type ParsedEnvelope = Result<(MessageKind, RequestEnvelope), (RequestEnvelope, Box<Problem>)>;
 
 impl SocketContext {
-    pub fn access(&self) -> Access {
+    pub(crate) fn access(&self) -> Access {
         self.access.borrow().clone()
     }
 

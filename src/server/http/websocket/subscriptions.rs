@@ -19,7 +19,7 @@ use crate::access::StreamPermit;
 
 /// The active subscriptions of one socket, by session.
 #[derive(Debug, Clone, Default)]
-pub struct Subscriptions(Rc<RefCell<BTreeMap<SessionId, SubscriptionHandle>>>);
+pub(crate) struct Subscriptions(Rc<RefCell<BTreeMap<SessionId, SubscriptionHandle>>>);
 
 #[derive(Debug)]
 struct SubscriptionHandle {
@@ -28,17 +28,17 @@ struct SubscriptionHandle {
 }
 
 impl Subscriptions {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.borrow().len()
     }
 
-    pub fn contains(&self, session: SessionId) -> bool {
+    pub(crate) fn contains(&self, session: SessionId) -> bool {
         self.0.borrow().contains_key(&session)
     }
 
     /// Registers a subscription and returns its frame stream. `first` holds any frames that were
     /// already received. The subscription is removed when the stream is dropped.
-    pub fn add(
+    pub(crate) fn add(
         &self,
         session: SessionId,
         frames: FrameReceiver,
@@ -57,7 +57,7 @@ impl Subscriptions {
     }
 
     /// Ends the subscription to `session`. Returns `false` if there was none.
-    pub fn remove(&self, session: SessionId) -> bool {
+    pub(crate) fn remove(&self, session: SessionId) -> bool {
         let Some(SubscriptionHandle { frames, abort }) = self.0.borrow_mut().remove(&session)
         else {
             return false;
@@ -89,11 +89,11 @@ impl Drop for SubscriptionGuard {
 }
 
 /// The frame stream of one subscription, which ends when the client unsubscribes.
-pub type SubscriptionStream = Abortable<BatchStream>;
+pub(crate) type SubscriptionStream = Abortable<BatchStream>;
 
 /// A stream of frame batches from one session.
 #[derive(Debug)]
-pub struct BatchStream {
+pub(crate) struct BatchStream {
     /// The receiver of the subscribed session's frames. Set to `None` when the client unsubscribes.
     frames: Rc<RefCell<Option<FrameReceiver>>>,
     first: Option<FrameBatch>,
@@ -102,7 +102,7 @@ pub struct BatchStream {
 
 /// Frames that one session has delivered together to a WebSocket subscription, and that wait to be
 /// encoded as messages.
-pub struct Batch {
+pub(crate) struct Batch {
     pub session: SessionId,
     pub published: VecDeque<Arc<PublishedFrames>>,
     /// Frames that are too large to be encoded once for all subscribers, and are encoded
@@ -132,7 +132,7 @@ impl Stream for BatchStream {
 /// Merges the frames of all sessions to which one WebSocket is subscribed into a single stream of
 /// batches.
 #[derive(Debug, Default)]
-pub struct SubscriptionStreams {
+pub(crate) struct SubscriptionStreams {
     /// Fast path for the common case of one subscription: `SelectAll` accounts for a tenth of the
     /// CPU time of a small frame.
     single: Option<SubscriptionStream>,
@@ -140,7 +140,7 @@ pub struct SubscriptionStreams {
 }
 
 impl SubscriptionStreams {
-    pub fn push(&mut self, stream: SubscriptionStream) {
+    pub(crate) fn push(&mut self, stream: SubscriptionStream) {
         if self.len() == 0 {
             self.single = Some(stream);
             return;
@@ -149,17 +149,17 @@ impl SubscriptionStreams {
         self.multiple.push(stream);
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.multiple.len() + usize::from(self.single.is_some())
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }
 
     /// Polls for the next batch from any subscription. Returns `None` if there are no
     /// subscriptions.
-    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Batch>> {
+    pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Batch>> {
         let Some(stream) = &mut self.single else { return self.multiple.poll_next_unpin(context) };
         let polled = stream.poll_next_unpin(context);
         if let Poll::Ready(None) = polled {

@@ -20,7 +20,7 @@ impl CoarseGraph {
     /// highest ratio of edge weight to size, which keeps groups compact. A node that remains
     /// unmatched joins the smallest adjacent group, so every connected graph, even a star, shrinks
     /// by at least half.
-    pub fn new(graph: &Graph, sizes: &[u32]) -> Self {
+    pub(crate) fn new(graph: &Graph, sizes: &[u32]) -> Self {
         let nodes = graph.node_count();
         let mut fine_to_coarse = vec![UNMATCHED; nodes];
         let mut coarse_sizes: Vec<u32> = Vec::with_capacity(nodes / 2 + 1);
@@ -63,7 +63,7 @@ impl CoarseGraph {
     }
 
     /// Returns the lowest-numbered fine node in each coarse node.
-    pub fn representatives(&self) -> Vec<usize> {
+    pub(crate) fn representatives(&self) -> Vec<usize> {
         let mut first = vec![usize::MAX; self.graph.node_count()];
         for (node, &coarse) in self.fine_to_coarse.iter().enumerate().rev() {
             first[coarse as usize] = node;

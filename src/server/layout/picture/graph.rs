@@ -17,7 +17,7 @@ pub(super) struct Graph {
 
 impl Graph {
     /// Builds the graph of `A + Aᵀ`. O(nnz log d) for maximum degree d.
-    pub fn from_matrix(rows: Rows<'_>) -> Self {
+    pub(crate) fn from_matrix(rows: Rows<'_>) -> Self {
         let off_diagonal = |row: usize| {
             let cols = rows.cols(row).iter().map(|&col| col as usize);
             cols.filter(move |&col| col != row)
@@ -27,7 +27,10 @@ impl Graph {
     }
 
     /// Builds a graph from node pairs, which may be repeated and in either direction.
-    pub fn from_edges(nodes: usize, pairs: impl Iterator<Item = (usize, usize)> + Clone) -> Self {
+    pub(crate) fn from_edges(
+        nodes: usize,
+        pairs: impl Iterator<Item = (usize, usize)> + Clone,
+    ) -> Self {
         let mut ends = vec![0u32; nodes + 1];
         for (one, other) in pairs.clone() {
             ends[one] += 1;
@@ -65,15 +68,15 @@ impl Graph {
 
     /// Builds a graph from CSR arrays. `starts` has length n + 1, and the adjacency lists need not
     /// be sorted.
-    pub fn from_parts(starts: Vec<u32>, neighbors: Vec<u32>, weights: Vec<u32>) -> Self {
+    pub(crate) fn from_parts(starts: Vec<u32>, neighbors: Vec<u32>, weights: Vec<u32>) -> Self {
         Self { starts, neighbors, weights }
     }
 
-    pub fn node_count(&self) -> usize {
+    pub(crate) fn node_count(&self) -> usize {
         self.starts.len() - 1
     }
 
-    pub fn edge_count(&self) -> usize {
+    pub(crate) fn edge_count(&self) -> usize {
         self.neighbors.len() / 2
     }
 
@@ -81,19 +84,19 @@ impl Graph {
         self.starts[node] as usize..self.starts[node + 1] as usize
     }
 
-    pub fn neighbors(&self, node: usize) -> &[u32] {
+    pub(crate) fn neighbors(&self, node: usize) -> &[u32] {
         &self.neighbors[self.range(node)]
     }
 
     /// Iterates over the neighbors of `node` with their edge weights.
-    pub fn weighted_neighbors(&self, node: usize) -> impl Iterator<Item = (usize, u32)> {
+    pub(crate) fn weighted_neighbors(&self, node: usize) -> impl Iterator<Item = (usize, u32)> {
         let range = self.range(node);
         let neighbors = self.neighbors[range.clone()].iter().map(|&other| other as usize);
         neighbors.zip(self.weights[range].iter().copied())
     }
 
     /// Iterates over each edge once, with the lower-numbered node first.
-    pub fn edges(&self) -> impl Iterator<Item = (usize, usize)> + Clone {
+    pub(crate) fn edges(&self) -> impl Iterator<Item = (usize, usize)> + Clone {
         (0..self.node_count()).flat_map(|node| {
             let later = self.neighbors(node).iter().map(|&other| other as usize);
             later.filter(move |&other| other > node).map(move |other| (node, other))
@@ -102,7 +105,7 @@ impl Graph {
 
     /// Returns the nodes reachable from `node` in breadth-first order, and the distance to the last
     /// of them.
-    pub fn bfs(&self, node: usize) -> (Vec<u32>, usize) {
+    pub(crate) fn bfs(&self, node: usize) -> (Vec<u32>, usize) {
         let mut distance = vec![u32::MAX; self.node_count()];
         distance[node] = 0;
         let mut visited = vec![node as u32];
@@ -121,7 +124,7 @@ impl Graph {
     }
 
     /// Estimates the diameter of a connected graph with two breadth-first searches.
-    pub fn diameter(&self) -> usize {
+    pub(crate) fn diameter(&self) -> usize {
         let (visited, _) = self.bfs(0);
         self.bfs(visited[visited.len() - 1] as usize).1
     }

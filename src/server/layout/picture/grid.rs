@@ -14,7 +14,7 @@ pub(super) struct Grid {
 impl Grid {
     /// Returns the grid, if any, in which every matrix entry connects neighboring points, including
     /// diagonal neighbors. O(nnz), and usually much less if there is no grid.
-    pub fn detect(rows: Rows<'_>) -> Option<Self> {
+    pub(crate) fn detect(rows: Rows<'_>) -> Option<Self> {
         let points = rows.count();
         let is_connected = |one: usize, other: usize| {
             let has_entry =
@@ -40,7 +40,7 @@ impl Grid {
         (is_grid && (0..points).all(is_local)).then_some(grid)
     }
 
-    pub fn is_line(&self) -> bool {
+    pub(crate) fn is_line(&self) -> bool {
         self.shape[1] == 1
     }
 
@@ -51,7 +51,7 @@ impl Grid {
 
     /// Draws the middle layer, sampled evenly down to at most `max_nodes` points, with horizontal
     /// and vertical edges.
-    pub fn to_picture(&self, rows: Rows<'_>, max_nodes: usize) -> Picture {
+    pub(crate) fn to_picture(&self, rows: Rows<'_>, max_nodes: usize) -> Picture {
         let [width, height, depth] = self.shape;
         let sampled_shape = |step: usize| (width.div_ceil(step), height.div_ceil(step));
         let fits = |step: &usize| sampled_shape(*step).0 * sampled_shape(*step).1 <= max_nodes;

@@ -34,7 +34,7 @@ pub(super) struct Layout {
 impl Layout {
     /// Lays out each connected component and packs them side by side, largest first. Takes about a
     /// second for 10,000 nodes.
-    pub fn new(graph: &Graph) -> Self {
+    pub(crate) fn new(graph: &Graph) -> Self {
         let mut positions = vec![[0.0; 2]; graph.node_count()];
         let mut components = connected_components(graph);
         components.sort_by_key(|nodes| std::cmp::Reverse(nodes.len()));

@@ -17,7 +17,7 @@ use crate::messages::GetMemoryAllowance;
 
 /// The task that reads new updates from the feeds (shared logs of updates) that one session
 /// follows, and delivers them to that session in order.
-pub struct Follower {
+pub(crate) struct Follower {
     session: SessionId,
     hub: Arc<FeedHub>,
     directory: Recipient<GetMemoryAllowance>,
@@ -27,7 +27,7 @@ pub struct Follower {
 impl Follower {
     /// Creates the task that delivers feed updates to a session, and a receiver for its position in
     /// each feed. Returns `None` if the session follows no feed.
-    pub fn new(
+    pub(crate) fn new(
         seed: &SessionSeed,
         hub: &Arc<FeedHub>,
         directory: Recipient<GetMemoryAllowance>,
@@ -45,7 +45,7 @@ impl Follower {
 
     /// Delivers new updates from a session's feeds to the session, until it stops accepting updates
     /// or all progress receivers are dropped.
-    pub async fn run(self, session: Recipient<ApplyFeed>) {
+    pub(crate) async fn run(self, session: Recipient<ApplyFeed>) {
         let following = async {
             let stopped = self.follow(&session).await;
             self.progress.send_modify(|progress| progress.stopped = Some(stopped));

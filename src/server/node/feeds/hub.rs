@@ -31,7 +31,7 @@ use weir_session::solve::SourcedUpdate;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Polling interval when only this node can append to feeds, and the delay before retrying a failed
 /// read or delivery.
-pub const SLOW_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const SLOW_INTERVAL: Duration = Duration::from_millis(500);
 /// Time by which an unused feed outlives the maximum session duration.
 const TTL_GRACE_PERIOD: Duration = Duration::from_secs(600);
 /// Interval at which the time to live of a followed feed is extended, because a persistent session
@@ -43,7 +43,7 @@ const MAX_TAIL_WEIGHT: usize = 1 << 16;
 
 /// A node's access point for appending to and reading feeds (shared logs of updates). It polls each
 /// followed feed once for all sessions and caches its latest updates.
-pub struct FeedHub {
+pub(crate) struct FeedHub {
     pub environment: Environment,
     log: Arc<tokio::sync::Mutex<Log>>,
     persistence: Option<Persistence>,
@@ -71,7 +71,7 @@ struct FollowedFeed {
 }
 
 /// A follower's access to the cache of a feed.
-pub struct TailReader {
+pub(crate) struct TailReader {
     pub tail: watch::Receiver<Tail>,
     grown: Arc<Notify>,
 }
@@ -79,7 +79,7 @@ pub struct TailReader {
 impl TailReader {
     /// Waits for entries that the reader has not seen. Unlike the channel's own `changed`, this
     /// wakes several followers in a deterministic order.
-    pub async fn changed(&self) {
+    pub(crate) async fn changed(&self) {
         let grown = self.grown.notified();
         if !self.tail.borrow().has_changed() {
             grown.await;
@@ -90,7 +90,7 @@ impl TailReader {
 /// An in-memory cache of a feed's most recent updates: all those after position `start` that have
 /// been read from the store so far.
 #[derive(Default)]
-pub struct Tail {
+pub(crate) struct Tail {
     start: FeedPosition,
     steps: VecDeque<FeedStep>,
     weight: usize,
@@ -99,7 +99,7 @@ pub struct Tail {
 impl FeedHub {
     /// Creates a hub that persists feeds in `storage` if it supports them, and otherwise holds them
     /// in memory.
-    pub fn new(
+    pub(crate) fn new(
         environment: Environment,
         storage: Option<&dyn Storage>,
         max_session_duration: Duration,
@@ -124,12 +124,12 @@ impl FeedHub {
 
     /// Returns whether updates appended to feeds survive a restart, or `None` if the server has no
     /// store.
-    pub fn persistence(&self) -> Option<Persistence> {
+    pub(crate) fn persistence(&self) -> Option<Persistence> {
         self.persistence
     }
 
     /// Appends updates to a feed and wakes its followers. See [`FeedLog::append`].
-    pub async fn append(
+    pub(crate) async fn append(
         &self,
         feed: &FeedId,
         updates: Vec<SourcedUpdate>,
@@ -142,18 +142,18 @@ impl FeedHub {
     }
 
     /// See [`FeedLog::list`].
-    pub async fn list(&self, tenant: Tenant) -> Result<Vec<FeedSummary>, FeedError> {
+    pub(crate) async fn list(&self, tenant: Tenant) -> Result<Vec<FeedSummary>, FeedError> {
         self.with_log(move |log| log.entries.list(&tenant)).await
     }
 
     /// See [`FeedLog::delete`].
-    pub async fn delete(&self, feed: FeedId) -> Result<(), FeedError> {
+    pub(crate) async fn delete(&self, feed: FeedId) -> Result<(), FeedError> {
         self.with_log(move |log| log.entries.delete(&feed)).await
     }
 
     /// Returns the latest position in a feed's log of updates, and wakes the feed's reader if it is
     /// past `known`, any position that the feed has already reached.
-    pub async fn head(
+    pub(crate) async fn head(
         &self,
         feed: &FeedId,
         known: FeedPosition,
@@ -168,7 +168,7 @@ impl FeedHub {
 
     /// Reads up to one page of a feed's updates after position `after` from storage, bypassing the
     /// cache. The result is empty if there are no newer updates.
-    pub async fn read(
+    pub(crate) async fn read(
         &self,
         feed: &FeedId,
         after: FeedPosition,
@@ -179,7 +179,7 @@ impl FeedHub {
 
     /// Returns a receiver for the cache of a feed's most recent updates. The feed is polled for new
     /// updates for as long as a receiver exists.
-    pub fn follow(self: &Arc<Self>, feed: &FeedId, start: FeedPosition) -> TailReader {
+    pub(crate) fn follow(self: &Arc<Self>, feed: &FeedId, start: FeedPosition) -> TailReader {
         let mut state = self.followed();
         if !std::mem::replace(&mut state.is_polling, true) {
             actix_rt::spawn(Arc::clone(self).poll_heads());
@@ -341,7 +341,7 @@ impl Log {
 impl Tail {
     /// Returns copies of the cached feed updates after `position`, or `None` if the cache does not
     /// reach back that far.
-    pub fn after(&self, position: FeedPosition) -> Option<Vec<FeedStep>> {
+    pub(crate) fn after(&self, position: FeedPosition) -> Option<Vec<FeedStep>> {
         let first = self.steps.partition_point(|step| step.position <= position);
         (self.start <= position).then(|| self.steps.range(first..).cloned().collect())
     }

@@ -97,7 +97,7 @@ impl Relay {
 }
 
 impl<'a> OwnerLookup<'a> {
-    pub fn new(node: &'a Node, relay: &'a Relay, session: SessionId) -> Self {
+    pub(crate) fn new(node: &'a Node, relay: &'a Relay, session: SessionId) -> Self {
         let (failing_since, reached, backoff, retried_unknown_session, has_lost_response) =
             Default::default();
         Self {
@@ -114,13 +114,13 @@ impl<'a> OwnerLookup<'a> {
 
     /// Returns whether an earlier attempt to forward the request to the session's owner got no
     /// response, and may therefore have been carried out.
-    pub fn has_lost_response(&self) -> bool {
+    pub(crate) fn has_lost_response(&self) -> bool {
         self.has_lost_response
     }
 
     /// Returns the node to send the request to. If the session's owner has failed, this node takes
     /// the session over.
-    pub async fn owner(&self) -> Result<Owner, RelayError> {
+    pub(crate) async fn owner(&self) -> Result<Owner, RelayError> {
         let Self { node, relay, session, .. } = *self;
         // A draining node's session state is stale, because its sessions move to other nodes.
         if relay.is_draining() {
@@ -218,7 +218,7 @@ impl<'a> OwnerLookup<'a> {
     ///
     /// # Errors
     /// Returns the error to report to the client if the request should not be retried.
-    pub async fn retry_after(&mut self, failure: RelayError) -> Result<(), NodeError> {
+    pub(crate) async fn retry_after(&mut self, failure: RelayError) -> Result<(), NodeError> {
         let Self { relay, session, .. } = *self;
         self.has_lost_response |= matches!(failure, RelayError::NoResponse(_));
         if let RelayError::Remote(peer, _) | RelayError::NoResponse(peer) = failure

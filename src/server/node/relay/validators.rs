@@ -50,7 +50,7 @@ pub(super) struct ValidatorRegistry {
 impl ValidatorRegistry {
     /// Creates the registry and starts the local validator, if any. Returns `None` if the node has
     /// no validator list.
-    pub fn start(
+    pub(crate) fn start(
         config: &NodeConfig,
         environment: &Environment,
         placement: Placement,
@@ -87,7 +87,7 @@ impl ValidatorRegistry {
 impl Relay {
     /// Returns the keys, evidence record and callback that sessions need to collect validators'
     /// signatures on their solutions, or `None` if this node has no validator list.
-    pub fn coordinator_context(self: &Arc<Self>) -> Option<CoordinatorContext> {
+    pub(crate) fn coordinator_context(self: &Arc<Self>) -> Option<CoordinatorContext> {
         let (ValidatorRegistry { keys, evidence, .. }, relay) =
             (self.validator_registry.as_ref()?, Arc::clone(self));
         let call_validator: CallValidator = Arc::new(move |validator, session, request| {

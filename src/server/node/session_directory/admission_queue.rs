@@ -33,7 +33,7 @@ type OpenResult = Result<SessionId, OpenFailure>;
 
 /// A FIFO queue of sessions waiting for capacity.
 #[derive(Default)]
-pub struct AdmissionQueue {
+pub(crate) struct AdmissionQueue {
     waiting: VecDeque<QueuedOpen>,
     last_ticket: u64,
 }

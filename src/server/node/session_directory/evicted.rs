@@ -28,7 +28,7 @@ use crate::session_directory::{Entry, Pool, SessionDirectory};
 
 /// What a node remembers about a session that exists only in the store: its last status, its expiry
 /// time and the requests waiting for it to be restored.
-pub struct EvictedEntry {
+pub(crate) struct EvictedEntry {
     /// The session's status when it was evicted to the store; `None` if it has not been in memory
     /// since the node started.
     status: Option<Box<SessionStatus>>,
@@ -55,12 +55,12 @@ impl EvictedEntry {
 
 /// The requests waiting for a session's eviction or restore to finish.
 #[derive(Default)]
-pub struct Waiters(Vec<oneshot::Sender<Result<(), RestoreError>>>);
+pub(crate) struct Waiters(Vec<oneshot::Sender<Result<(), RestoreError>>>);
 
 impl Waiters {
     /// Returns a new receiver that resolves when the session's eviction to the store, or restore
     /// from it, has finished.
-    pub fn add(&mut self) -> TransitReceiver {
+    pub(crate) fn add(&mut self) -> TransitReceiver {
         // Drop cancelled waiters to keep the list bounded.
         self.0.retain(|waiter| !waiter.is_closed());
         let (waiter, done) = oneshot::channel();

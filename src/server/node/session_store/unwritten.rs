@@ -14,7 +14,7 @@ const MAX_BYTES: usize = 256 << 20;
 /// Each session's last checkpoint until it is written or outdated, and the close marker that
 /// follows it.
 #[derive(Default)]
-pub struct UnwrittenCheckpoints {
+pub(crate) struct UnwrittenCheckpoints {
     latest: BTreeMap<SessionId, Entry>,
 }
 
@@ -27,21 +27,21 @@ struct Entry {
 
 impl UnwrittenCheckpoints {
     /// Starts to track a checkpoint that is about to be committed.
-    pub fn expect(&mut self, session: SessionId) {
+    pub(crate) fn expect(&mut self, session: SessionId) {
         self.latest.insert(session, Entry::default());
     }
 
-    pub fn forget(&mut self, session: SessionId) {
+    pub(crate) fn forget(&mut self, session: SessionId) {
         self.latest.remove(&session);
     }
 
-    pub fn close(&mut self, marker: &StorageWrite) {
+    pub(crate) fn close(&mut self, marker: &StorageWrite) {
         if let Some(entry) = self.latest.get_mut(&marker.session()) {
             entry.close_marker = Some(marker.clone());
         }
     }
 
-    pub fn retain(&mut self, checkpoint: StorageWrite) {
+    pub(crate) fn retain(&mut self, checkpoint: StorageWrite) {
         let retained = self.latest.values().filter_map(|it| it.checkpoint.as_ref());
         if retained.map(|it| it.record().len()).sum::<usize>() >= MAX_BYTES {
             self.forget(checkpoint.session());
@@ -51,12 +51,12 @@ impl UnwrittenCheckpoints {
     }
 
     /// Returns whether the session has left memory with a checkpoint that is not stored yet.
-    pub fn is_waiting(&self, session: SessionId) -> bool {
+    pub(crate) fn is_waiting(&self, session: SessionId) -> bool {
         self.latest.get(&session).is_some_and(|it| it.close_marker.is_some())
     }
 
     /// Takes the writes of all such sessions, for another attempt.
-    pub fn take_retries(&mut self) -> Vec<StorageWrite> {
+    pub(crate) fn take_retries(&mut self) -> Vec<StorageWrite> {
         let writes = |entry: &mut Entry| {
             let marker = entry.close_marker.clone()?;
             Some([entry.checkpoint.take()?, marker])

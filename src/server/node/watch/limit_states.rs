@@ -13,13 +13,13 @@ use crate::watch::shared_reader::SharedOutputs;
 
 /// Whether the session will still improve the values of a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Finality {
+pub(crate) enum Finality {
     Final,
     /// `x` is still catching up with an update, so the error bounds are wide.
     Provisional,
 }
 
-pub struct LimitStates {
+pub(crate) struct LimitStates {
     reports_only_changes: bool,
     dead_band: f64,
     /// The outputs that were last reported as anything but `Within`, by name.
@@ -29,7 +29,7 @@ pub struct LimitStates {
 }
 
 impl LimitStates {
-    pub fn new(watch: &Watch, alerts_memory: Reservation) -> Self {
+    pub(crate) fn new(watch: &Watch, alerts_memory: Reservation) -> Self {
         let reports_only_changes = watch.outputs == OutputSelection::Limited;
         let dead_band = watch.dead_band;
         Self {
@@ -45,7 +45,7 @@ impl LimitStates {
     ///
     /// # Errors
     /// Fails, and changes nothing, if the frame or the alerts may not fit into the caller's budget.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         node: &Node,
         shared: &SharedOutputs,

@@ -20,15 +20,15 @@ use crate::Node;
 const MIN_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The values of one read, with their reservation.
-pub type SharedOutputs = Arc<(OutputsResult, Reservation)>;
+pub(crate) type SharedOutputs = Arc<(OutputsResult, Reservation)>;
 
 /// The readers of a node's watches. There is at most one per open stream.
 #[derive(Debug, Default)]
-pub struct SharedReaders(Mutex<Vec<Weak<SharedReader>>>);
+pub(crate) struct SharedReaders(Mutex<Vec<Weak<SharedReader>>>);
 
 /// Reads one selection of a session's outputs for all watches of that selection.
 #[derive(Debug)]
-pub struct SharedReader {
+pub(crate) struct SharedReader {
     session: SessionId,
     outputs: OutputSelection,
     /// Covers `outputs`.
@@ -55,7 +55,7 @@ impl SharedReaders {
     ///
     /// # Errors
     /// Fails if a new reader's list does not fit into the budget of the caller of `node`.
-    pub fn get(
+    pub(crate) fn get(
         &self,
         node: &Node,
         session: SessionId,
@@ -100,7 +100,7 @@ fn selection_bytes(selection: &OutputSelection) -> u64 {
 impl SharedReader {
     /// Returns the result of a query that began after this call. The caller of `node` must already
     /// be authorized to read the session, because the query may be that of another caller.
-    pub async fn read(&self, node: &Node) -> Result<SharedOutputs, NodeError> {
+    pub(crate) async fn read(&self, node: &Node) -> Result<SharedOutputs, NodeError> {
         let (begun, clock) = (self.queries.load(Ordering::SeqCst), &node.inner.environment.clock);
         let mut latest = self.latest.lock().await;
         if let Some(reading) = &*latest {

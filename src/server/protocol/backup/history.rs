@@ -15,7 +15,7 @@ use crate::keys::Hex;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct BackupKeys {
+pub(crate) struct BackupKeys {
     /// Oldest first.
     sequences: Vec<BackupSequence>,
     newer_ids: BackupIds,
@@ -53,7 +53,7 @@ struct BackupWatermark {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct BackupReports {
+pub(crate) struct BackupReports {
     agents: Vec<BackupAgent>,
     /// Those of one row are in arrival order.
     values: Vec<BackupValue>,
@@ -86,7 +86,7 @@ struct BackupLatestReport {
 }
 
 impl BackupKeys {
-    pub fn new(table: &IdempotencyTable) -> Self {
+    pub(crate) fn new(table: &IdempotencyTable) -> Self {
         let sequences = table.sequences().map(|(sender, sequence, applied)| BackupSequence {
             sender: sender.to_owned(),
             sequence,
@@ -103,7 +103,7 @@ impl BackupKeys {
         }
     }
 
-    pub fn decode(self) -> IdempotencyTable {
+    pub(crate) fn decode(self) -> IdempotencyTable {
         let sequences = self.sequences.iter();
         let sequences = sequences.map(|key| (&*key.sender, key.sequence, to_applied(key.digest)));
         let watermarks = self.watermarks.iter().map(|mark| {
@@ -140,7 +140,7 @@ fn to_applied(Hex(digest): Hex<8>) -> AppliedUpdate {
 }
 
 impl BackupReports {
-    pub fn new(Reports { rows, slots, latest }: &Reports) -> Self {
+    pub(crate) fn new(Reports { rows, slots, latest }: &Reports) -> Self {
         let places: BTreeMap<u8, u8> = slots.values().map(|slot| slot.index).zip(0..).collect();
         let mut values = vec![];
         for (&row, stored) in rows {
@@ -164,7 +164,7 @@ impl BackupReports {
     }
 
     /// Returns reports that have yet to pass [`Reports::is_valid`].
-    pub fn decode(self) -> Result<Reports, BackupError> {
+    pub(crate) fn decode(self) -> Result<Reports, BackupError> {
         if self.agents.len() > MAX_AGENTS {
             return Err(BackupError::invalid(format!("more than {MAX_AGENTS} agents")));
         }

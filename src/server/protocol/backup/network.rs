@@ -7,7 +7,7 @@ use super::error::BackupError;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct BackupNetwork {
+pub(crate) struct BackupNetwork {
     labels: Option<Vec<String>>,
     edges: Option<Vec<BackupEdge>>,
     injections: Vec<f64>,
@@ -56,7 +56,7 @@ struct BackupOutput {
 }
 
 impl BackupNetwork {
-    pub fn new(network: &Network) -> Self {
+    pub(crate) fn new(network: &Network) -> Self {
         let NetworkDefinition { order: _, labels, edges, b, ground, outputs } =
             network.definition();
         let encode = |Ground { node, potential }| BackupGround { node: to_index(node), potential };
@@ -69,7 +69,7 @@ impl BackupNetwork {
         }
     }
 
-    pub fn decode(self, order: usize) -> Result<Network, BackupError> {
+    pub(crate) fn decode(self, order: usize) -> Result<Network, BackupError> {
         let decode = |BackupGround { node, potential }| Ground { node: to_id(node), potential };
         let definition = NetworkDefinition {
             order,

@@ -15,7 +15,7 @@ use crate::stream_options::StreamOptions;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct BackupOptions {
+pub(crate) struct BackupOptions {
     method: String,
     preconditioner: Option<String>,
     tolerance: f64,
@@ -40,7 +40,7 @@ pub struct BackupOptions {
 }
 
 impl BackupOptions {
-    pub fn new(solver: &Options, stream: &StreamOptions) -> Self {
+    pub(crate) fn new(solver: &Options, stream: &StreamOptions) -> Self {
         Self {
             method: solver.method.as_str().to_owned(),
             preconditioner: solver.preconditioner.map(|name| name.as_str().to_owned()),
@@ -70,7 +70,7 @@ impl BackupOptions {
         }
     }
 
-    pub fn solver_options(&self) -> Result<Options, BackupError> {
+    pub(crate) fn solver_options(&self) -> Result<Options, BackupError> {
         Ok(Options {
             method: parse_name(&self.method)?,
             preconditioner: self.preconditioner.as_deref().map(parse_name).transpose()?,
@@ -86,7 +86,7 @@ impl BackupOptions {
     }
 
     /// Returns the options of a live session without a name or feeds.
-    pub fn stream_options(&self) -> Result<StreamOptions, BackupError> {
+    pub(crate) fn stream_options(&self) -> Result<StreamOptions, BackupError> {
         Ok(StreamOptions {
             name: None,
             persistent: false,

@@ -119,7 +119,7 @@ pub struct EditCounts {
 }
 
 /// Makes the schema of [`Edits`] require a field other than those of its header.
-pub fn require_an_edit(schema: &mut Schema) {
+pub(crate) fn require_an_edit(schema: &mut Schema) {
     let edits = Edits::<()>::json_schema(&mut SchemaGenerator::default());
     let fields = edits.as_value()["properties"].as_object().into_iter().flatten();
     let choices = fields.map(|(name, _)| json!({ "required": [name] }));

@@ -25,7 +25,7 @@ use crate::problem::{Problem, ProblemKind};
 /// Latest accepted timestamp (the year 2255), up to which an `f64` represents every microsecond.
 /// The limit rejects timestamps in smaller units, which would make all later reports of the agent
 /// look outdated.
-pub const MAX_TIMESTAMP_MS: f64 = 9e12;
+pub(crate) const MAX_TIMESTAMP_MS: f64 = 9e12;
 const TIME_EXPECTED: &str =
     "milliseconds since the Unix epoch, or a timestamp such as 2026-01-31T12:00:00Z";
 

@@ -20,7 +20,7 @@ use crate::parse::{Findings, describe_string};
 pub struct UpdateBody(Edits<UpdateHeader>);
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub struct UpdateHeader {
+pub(crate) struct UpdateHeader {
     #[schemars(extend("enum" = ["cost_update", null]))]
     #[expect(dead_code, reason = "the parser checks the value")]
     pub r#type: Option<String>,

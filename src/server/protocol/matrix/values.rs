@@ -14,7 +14,7 @@ use crate::json::MAX_ERRORS;
 
 #[derive(Debug, JsonSchema)]
 #[schemars(untagged, inline)]
-pub enum ArrayOr<Array, Object> {
+pub(crate) enum ArrayOr<Array, Object> {
     Object(Object),
     Array(Array),
 }
@@ -45,7 +45,7 @@ impl<'de, A: Deserialize<'de>, O: Deserialize<'de>> Visitor<'de> for ArrayOrVisi
 
 /// The values of a matrix as the client sent them.
 #[derive(Debug)]
-pub enum Values {
+pub(crate) enum Values {
     Flat(Vec<f64>),
     Rows(DenseRows),
 }
@@ -70,7 +70,7 @@ impl JsonSchema for Values {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(from = "Values")]
 #[schemars(!from, with = "Vec<Vec<f64>>", extend("minItems" = 1))]
-pub struct DenseRows {
+pub(crate) struct DenseRows {
     /// The length of the first row.
     pub cols: usize,
     /// The first rows of another length, with that length.

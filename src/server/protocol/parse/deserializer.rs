@@ -19,7 +19,7 @@ use crate::problem::Problem;
 const MAX_EXACT_INTEGER: f64 = (1_u64 << 53) as f64;
 
 /// The state of the parsing of one text.
-pub struct Reader<'de> {
+pub(crate) struct Reader<'de> {
     json: Json<'de>,
     tokens: Jiter<'de>,
     pub findings: Findings,
@@ -28,7 +28,7 @@ pub struct Reader<'de> {
 /// Why parsing stops. The innermost value turns the first two into `Invalid`.
 #[derive(Debug, thiserror::Error)]
 #[error("invalid JSON request")]
-pub enum Stop {
+pub(crate) enum Stop {
     WrongType,
     /// A type has rejected the value, and describes what it expected.
     Expected(Box<str>),
@@ -73,13 +73,13 @@ impl fmt::Display for Path<'_> {
 }
 
 impl<'de> Reader<'de> {
-    pub fn new(json: Json<'de>) -> Self {
+    pub(crate) fn new(json: Json<'de>) -> Self {
         let findings = Findings { prefix: json.pointer.to_owned(), ..Findings::default() };
         Self { json, tokens: Jiter::new(json.text), findings }
     }
 
     /// Parses the whole text. Returns `None` if an error among the findings has stopped it.
-    pub fn read_document<T: DeserializeOwned>(
+    pub(crate) fn read_document<T: DeserializeOwned>(
         &mut self,
         rules: &'static Rules,
     ) -> Result<Option<T>, Problem> {

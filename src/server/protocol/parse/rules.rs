@@ -16,7 +16,7 @@ const MAX_LISTED_NAMES: usize = 14;
 
 /// The rules for each type of JSON value that a schema accepts.
 #[derive(Debug, Default)]
-pub struct Rules {
+pub(crate) struct Rules {
     pub accepts_boolean: bool,
     pub accepts_null: bool,
     pub number: Option<NumberRules>,
@@ -26,27 +26,27 @@ pub struct Rules {
 }
 
 #[derive(Debug)]
-pub struct NumberRules {
+pub(crate) struct NumberRules {
     pub is_integer: bool,
     range: (Bound<f64>, Bound<f64>),
 }
 
 #[derive(Debug)]
-pub struct StringRules {
+pub(crate) struct StringRules {
     pub bytes: RangeInclusive<usize>,
     /// The only valid strings, unless it is empty.
     pub names: Vec<String>,
 }
 
 #[derive(Debug)]
-pub struct ArrayRules {
+pub(crate) struct ArrayRules {
     pub length: RangeInclusive<usize>,
     pub items: Box<Rules>,
 }
 
 /// The rules for an object. A set of its fields is a bit mask of their positions in `fields`.
 #[derive(Debug)]
-pub struct ObjectRules {
+pub(crate) struct ObjectRules {
     pub fields: Vec<(String, Rules)>,
     pub required: u64,
     /// The fields of which at least one must not be `null`, unless there are none.
@@ -55,7 +55,7 @@ pub struct ObjectRules {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum UnknownFields {
+pub(crate) enum UnknownFields {
     Ignore,
     Warn,
     Reject,
@@ -63,7 +63,7 @@ pub enum UnknownFields {
 
 impl Rules {
     /// Returns the rules of `T`, which are derived on the first call.
-    pub fn of<T: JsonSchema + 'static>() -> &'static Self {
+    pub(crate) fn of<T: JsonSchema + 'static>() -> &'static Self {
         static DERIVED: RwLock<BTreeMap<TypeId, &Rules>> = RwLock::new(BTreeMap::new());
         let key = TypeId::of::<T>();
         let known = DERIVED.read().unwrap_or_else(PoisonError::into_inner).get(&key).copied();
@@ -114,7 +114,7 @@ impl Rules {
     }
 
     /// Describes the valid values other than `null`, as in "expected …".
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let choices = [
             self.accepts_boolean.then(|| "true or false".to_owned()),
             self.number.as_ref().map(NumberRules::describe),
@@ -126,7 +126,7 @@ impl Rules {
     }
 
     /// Describes the valid values, with a suggestion if one is close to the string `found`.
-    pub fn suggest(&self, found: &str) -> String {
+    pub(crate) fn suggest(&self, found: &str) -> String {
         let names = self.string.iter().flat_map(|string| &string.names);
         match closest(found, &Vec::from_iter(names.map(String::as_str))) {
             Some(name) => format!("{} (did you mean \"{name}\"?)", self.describe()),
@@ -148,16 +148,16 @@ impl NumberRules {
     }
 
     #[inline]
-    pub fn accepts(&self, value: f64) -> bool {
+    pub(crate) fn accepts(&self, value: f64) -> bool {
         value.is_finite() && self.range.contains(&value)
     }
 
     /// Returns a valid integer.
-    pub fn least_integer(&self) -> u64 {
+    pub(crate) fn least_integer(&self) -> u64 {
         if let (Bound::Included(least), _) = self.range { least as u64 } else { 0 }
     }
 
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         use Bound::{Excluded, Included, Unbounded};
         let noun = if self.is_integer { "an integer" } else { "a number" };
         match self.range {
@@ -178,7 +178,7 @@ impl NumberRules {
 }
 
 impl StringRules {
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match &self.names[..] {
             [] => format!("a string{}", describe_length(&self.bytes, "bytes")),
             [name] => format!("\"{name}\""),
@@ -188,7 +188,7 @@ impl StringRules {
 }
 
 impl ArrayRules {
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         format!("an array{}", describe_length(&self.length, "items"))
     }
 }
@@ -217,18 +217,18 @@ impl ObjectRules {
     }
 
     #[inline]
-    pub fn position(&self, name: &str) -> Option<usize> {
+    pub(crate) fn position(&self, name: &str) -> Option<usize> {
         self.fields.iter().position(|(known, _)| known == name)
     }
 
     /// Iterates over the fields in `set`.
-    pub fn select(&self, set: u64) -> impl Iterator<Item = &(String, Rules)> {
+    pub(crate) fn select(&self, set: u64) -> impl Iterator<Item = &(String, Rules)> {
         let is_selected = move |(position, _): &(usize, _)| set & 1 << position != 0;
         self.fields.iter().enumerate().filter(is_selected).map(|(_, field)| field)
     }
 
     /// Quotes the names of the fields in `set`.
-    pub fn list(&self, set: u64, conjunction: &str) -> String {
+    pub(crate) fn list(&self, set: u64, conjunction: &str) -> String {
         let names = Vec::from_iter(self.select(set).map(|(name, _)| format!("`{name}`")));
         match names.split_last() {
             Some((last, others @ [_, ..])) => format!("{} {conjunction} {last}", others.join(", ")),
@@ -237,12 +237,12 @@ impl ObjectRules {
     }
 
     /// Returns the field whose name is close to the unknown `name`.
-    pub fn closest(&self, name: &str) -> Option<&str> {
+    pub(crate) fn closest(&self, name: &str) -> Option<&str> {
         closest(name, &Vec::from_iter(self.fields.iter().map(|(known, _)| known.as_str())))
     }
 
     /// Describes what was expected in place of the unknown `name`. `noun` is "field" or "parameter".
-    pub fn suggest(&self, name: &str, noun: &str) -> String {
+    pub(crate) fn suggest(&self, name: &str, noun: &str) -> String {
         match self.closest(name) {
             Some(suggestion) => format!("a known {noun} (did you mean `{suggestion}`?)"),
             None if self.fields.len() > MAX_LISTED_NAMES => {

@@ -9,7 +9,7 @@ use crate::problem::{Problem, ProblemEntry, ProblemKind};
 const MAX_DEPTH: usize = 6;
 
 /// Returns the problem for a syntax error in `json`.
-pub fn syntax_problem(json: Json<'_>, error: &JiterError) -> Problem {
+pub(crate) fn syntax_problem(json: Json<'_>, error: &JiterError) -> Problem {
     let detail = describe(json.text, error);
     let position = LinePosition::find(json.text, error.index);
     let located = format!("{detail} at line {}, column {}", position.line, position.column.max(1));

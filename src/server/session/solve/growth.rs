@@ -21,7 +21,7 @@ pub(super) struct InitialSize {
 }
 
 impl InitialSize {
-    pub fn of(solver: &Solver) -> Self {
+    pub(crate) fn of(solver: &Solver) -> Self {
         let vector_bytes = SESSION_VECTORS * 8 * solver.order() as u64;
         Self {
             stored_bytes: system_bytes(solver),

@@ -44,7 +44,7 @@ pub(super) struct QueryBatch {
 }
 
 impl QueryBatch {
-    pub fn new(queries: Vec<Query>, lanes: (Lane, Lane), report: QuantumReport) -> Self {
+    pub(crate) fn new(queries: Vec<Query>, lanes: (Lane, Lane), report: QuantumReport) -> Self {
         Self { remaining: queries.into(), entries: None, lanes, report }
     }
 }

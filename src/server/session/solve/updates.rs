@@ -38,7 +38,7 @@ pub(super) struct UpdateBatch {
 }
 
 impl UpdateBatch {
-    pub fn new(mut input: QuantumInput, lanes: (Lane, Lane)) -> Self {
+    pub(crate) fn new(mut input: QuantumInput, lanes: (Lane, Lane)) -> Self {
         let remaining = std::mem::take(&mut input.updates).into_iter();
         let (reports, verdicts, records, accepted, is_replaced, has_suggested) = Default::default();
         Self {

@@ -23,7 +23,7 @@ use crate::messages::{ClosedVote, FromCoordinator, RequestCertificate, ToCoordin
 /// A session's progress in getting its solution signed by validators: what its coordinator is
 /// waiting for, the latest voting result, and the waiting clients.
 #[derive(Debug, Default)]
-pub struct CertificationState {
+pub(crate) struct CertificationState {
     /// The names of the validators, in the order of their list.
     validators: Vec<String>,
     /// Fraction of validators that must confirm a solution for it to be signaled as converged.
@@ -48,16 +48,16 @@ pub struct CertificationState {
 impl CertificationState {
     /// Creates the state of a session that requires `agreement` among its `validators`, or else a
     /// quorum.
-    pub fn new(validators: Vec<String>, agreement: Option<f64>) -> Self {
+    pub(crate) fn new(validators: Vec<String>, agreement: Option<f64>) -> Self {
         let quorum = quorum_size(validators.len()) as f64 / validators.len() as f64;
         Self { validators, required_agreement: agreement.unwrap_or(quorum), ..Self::default() }
     }
 
-    pub fn required_agreement(&self) -> f64 {
+    pub(crate) fn required_agreement(&self) -> f64 {
         self.required_agreement
     }
 
-    pub fn certified_version(&self) -> Option<SystemVersion> {
+    pub(crate) fn certified_version(&self) -> Option<SystemVersion> {
         self.certified_version
     }
 
@@ -88,7 +88,7 @@ impl CertificationState {
 
     /// Adds the agreement on `version` to `signal`, which is no longer converged if that agreement
     /// is unknown or insufficient.
-    pub fn add_agreement(&self, signal: &mut ConvergenceSignal, version: SystemVersion) {
+    pub(crate) fn add_agreement(&self, signal: &mut ConvergenceSignal, version: SystemVersion) {
         let agreement = self.consensus(version).agreement_level;
         signal.current_state.swarm_consensus = agreement;
         signal.converged &= agreement.is_some_and(|it| it >= self.required_agreement);
@@ -108,13 +108,13 @@ impl CertificationState {
     }
 
     /// Returns whether any client is waiting for a certificate.
-    pub fn has_waiters(&self) -> bool {
+    pub(crate) fn has_waiters(&self) -> bool {
         Arc::strong_count(&self.waiters) > 1
     }
 
     /// Returns the voting result for an `iteration_update` frame of `version`, and marks it as
     /// published.
-    pub fn publish(&mut self, version: SystemVersion) -> SwarmConsensus {
+    pub(crate) fn publish(&mut self, version: SystemVersion) -> SwarmConsensus {
         self.published = self.consensus(version);
         self.published
     }

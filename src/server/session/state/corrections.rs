@@ -17,7 +17,7 @@ use crate::state::State;
 /// Tracks the drift (a rising or wrong residual, or corrupted rows) detected in one session until a
 /// correction has been chosen and applied.
 #[derive(Default)]
-pub struct Corrections {
+pub(crate) struct Corrections {
     corrector: Corrector,
     /// A detected residual drift or row corruption for which no correction has been chosen yet.
     pending: Option<Drift>,
@@ -30,12 +30,12 @@ pub struct Corrections {
 }
 
 impl Corrections {
-    pub fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         self.pending.is_some()
     }
 
     /// Resets the escalation of corrections once the state meets its tolerance.
-    pub fn on_settled(&mut self) {
+    pub(crate) fn on_settled(&mut self) {
         self.corrector.reset_escalation();
     }
 
@@ -49,7 +49,7 @@ impl Corrections {
     /// Takes the detected drift and returns the correction, such as a restart, to apply in the
     /// solver's next time slice. `None` if there is no drift, or corrections are disabled or
     /// rate-limited.
-    pub fn take(&mut self, solve: &Solve, now: Duration) -> Option<Correction> {
+    pub(crate) fn take(&mut self, solve: &Solve, now: Duration) -> Option<Correction> {
         let drift = self.pending.take()?;
         let is_allowed = solve.solver().options().auto_correction && !solve.is_retired();
         let correction = match is_allowed {

@@ -18,7 +18,7 @@ use crate::messages::EvictedSession;
 use crate::state::State;
 
 /// A session's idle tracking and eviction progress.
-pub struct EvictionState {
+pub(crate) struct EvictionState {
     evictable_after: Duration,
     max_idle: Duration,
     last_activity: Moment,
@@ -38,7 +38,7 @@ enum EvictionStage {
 }
 
 impl EvictionState {
-    pub fn new(now: Moment, config: &NodeConfig) -> Self {
+    pub(crate) fn new(now: Moment, config: &NodeConfig) -> Self {
         Self {
             evictable_after: config.evictable_after,
             max_idle: config.session_idle_timeout,
@@ -47,13 +47,13 @@ impl EvictionState {
         }
     }
 
-    pub fn is_in_progress(&self) -> bool {
+    pub(crate) fn is_in_progress(&self) -> bool {
         matches!(self.stage, EvictionStage::Checkpointing | EvictionStage::Closing)
     }
 
     /// Returns whether the close marker, which records the sequence number of the last frame, has
     /// been sent to the store. The session must then publish nothing but its `end` frame.
-    pub fn is_closing(&self) -> bool {
+    pub(crate) fn is_closing(&self) -> bool {
         self.stage == EvictionStage::Closing
     }
 }

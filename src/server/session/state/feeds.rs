@@ -18,7 +18,7 @@ use crate::state::State;
 /// The batch of updates from a feed (a shared update log) that a session is applying, and the error
 /// frames about it that are not yet published.
 #[derive(Default)]
-pub struct PendingFeed {
+pub(crate) struct PendingFeed {
     batch: Option<Batch>,
     /// Error frames about missing or rejected feed updates, to publish with the other frames of the
     /// current time slice.

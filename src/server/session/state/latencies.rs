@@ -20,7 +20,7 @@ const MAX_GROUPS: usize = 256;
 const MAX_TRACED_BATCHES: usize = 16;
 
 #[derive(Debug, Default)]
-pub struct Latencies {
+pub(crate) struct Latencies {
     has_reported_solve: bool,
     /// The times of the current method and system, by the strategy of a live solve.
     iteration_times: BTreeMap<Option<&'static str>, IterationTimes>,

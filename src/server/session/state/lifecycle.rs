@@ -8,7 +8,7 @@ use crate::state::State;
 
 /// Whether a session is running, ending or ended, and whether its solver is with the session or out
 /// on a worker.
-pub enum Lifecycle {
+pub(crate) enum Lifecycle {
     /// The session holds the solve, and is either idle or about to request a quantum.
     Local(Box<Solve>),
     /// The session is running, and its solver is out on a worker for a time slice.
@@ -28,7 +28,7 @@ pub enum Lifecycle {
 /// Whether a worker is running a session's iterations, which return soon, or a long setup, which
 /// reads and shutdown do not wait for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WorkerTask {
+pub(crate) enum WorkerTask {
     /// The worker is running solver iterations, so it overruns its time slice by at most one
     /// iteration.
     Iterations,
@@ -39,7 +39,7 @@ pub enum WorkerTask {
 
 /// What has become of an ended session's solver: retained for verification, still on a worker, or
 /// dropped.
-pub enum EndedSolve {
+pub(crate) enum EndedSolve {
     /// The solve is retained so that the solution can be verified against its system.
     Retired(Box<Solve>),
     /// A worker holds the solve, either for its last quantum or for a query.
@@ -50,7 +50,7 @@ pub enum EndedSolve {
 impl Lifecycle {
     /// Returns the session's solver, or `None` if it is out on a worker or has been lost or
     /// dropped.
-    pub fn solve(&self) -> Option<&Solve> {
+    pub(crate) fn solve(&self) -> Option<&Solve> {
         match self {
             Self::Local(solve) | Self::Ended { solve: EndedSolve::Retired(solve), .. } => {
                 Some(solve)
@@ -59,7 +59,7 @@ impl Lifecycle {
         }
     }
 
-    pub fn solve_mut(&mut self) -> Option<&mut Solve> {
+    pub(crate) fn solve_mut(&mut self) -> Option<&mut Solve> {
         match self {
             Self::Local(solve) | Self::Ended { solve: EndedSolve::Retired(solve), .. } => {
                 Some(solve)
@@ -70,7 +70,7 @@ impl Lifecycle {
 
     /// Takes the solve if the session holds it. To dispatch it, call
     /// [`mark_on_worker`](Self::mark_on_worker) next.
-    pub fn take_solve(&mut self) -> Option<Box<Solve>> {
+    pub(crate) fn take_solve(&mut self) -> Option<Box<Solve>> {
         match self {
             Self::Local(_) => match std::mem::replace(self, Self::Lost) {
                 Self::Local(solve) => Some(solve),
@@ -89,7 +89,7 @@ impl Lifecycle {
     }
 
     /// Records that the session's solver has been handed to a worker for `task`.
-    pub fn mark_on_worker(&mut self, task: WorkerTask) {
+    pub(crate) fn mark_on_worker(&mut self, task: WorkerTask) {
         match self {
             Self::Ended { solve: ended, .. } => *ended = EndedSolve::OnWorker,
             Self::Local(_) | Self::OnWorker(_) | Self::Ending(_) | Self::Lost => {
@@ -99,7 +99,7 @@ impl Lifecycle {
     }
 
     /// Returns whether the session's solver is currently out on a worker for a time slice.
-    pub fn is_on_worker(&self) -> bool {
+    pub(crate) fn is_on_worker(&self) -> bool {
         matches!(
             self,
             Self::OnWorker(_) | Self::Ending(_) | Self::Ended { solve: EndedSolve::OnWorker, .. }

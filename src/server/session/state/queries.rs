@@ -19,7 +19,7 @@ pub const MAX_PENDING_QUERIES: usize = 64;
 /// One session's requests for entries of `x`, row checks or the system that are waiting for a
 /// worker or running on one.
 #[derive(Default)]
-pub struct PendingQueries {
+pub(crate) struct PendingQueries {
     waiting: VecDeque<PendingQuery>,
     /// Reply channels of the queries that a worker is running now, in the order of their results.
     in_flight: Vec<oneshot::Sender<QueryReply>>,
@@ -34,19 +34,24 @@ struct PendingQuery {
 }
 
 impl PendingQueries {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
     /// Returns whether a query can run, given the total number of update `batches` dispatched so
     /// far.
-    pub fn has_ready(&self, batches: u64) -> bool {
+    pub(crate) fn has_ready(&self, batches: u64) -> bool {
         self.waiting.front().is_some_and(|waiting| waiting.after_batch <= batches)
     }
 
     /// Takes the queries that can run in the next quantum. Those with an index that is out of range
     /// are rejected only now, because an earlier replacement may have changed `unknowns`.
-    pub fn take(&mut self, batches: u64, unknowns: usize, effects: &mut Vec<Effect>) -> Vec<Query> {
+    pub(crate) fn take(
+        &mut self,
+        batches: u64,
+        unknowns: usize,
+        effects: &mut Vec<Effect>,
+    ) -> Vec<Query> {
         let mut taken = Vec::new();
         while self.has_ready(batches) {
             let Some(PendingQuery { query, reply_to, .. }) = self.waiting.pop_front() else {
@@ -67,7 +72,7 @@ impl PendingQueries {
     }
 
     /// Fails all pending and in-flight queries with `error`.
-    pub fn reject_all(&mut self, error: &NodeError, effects: &mut Vec<Effect>) {
+    pub(crate) fn reject_all(&mut self, error: &NodeError, effects: &mut Vec<Effect>) {
         let waiting = self.waiting.drain(..).map(|waiting| waiting.reply_to);
         let senders = self.in_flight.drain(..).chain(waiting);
         effects.extend(senders.map(|reply_to| Effect::ReplyToQuery(reply_to, Err(error.clone()))));

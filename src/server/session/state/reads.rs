@@ -25,7 +25,7 @@ pub const MAX_WAITING_READERS: usize = 256;
 
 /// A client's request for `x` that is waiting until the solver returns from a worker or a given
 /// system version is solved.
-pub struct PendingRead {
+pub(crate) struct PendingRead {
     request: ReadSolution,
     reply_to: oneshot::Sender<QueryReply>,
 }
@@ -33,12 +33,12 @@ pub struct PendingRead {
 /// A weak reference to the last copy of `x`, so that concurrent readers and subscribers share one
 /// copy. It is valid until the next quantum.
 #[derive(Debug, Default)]
-pub struct XCache(Weak<Vec<f64>>);
+pub(crate) struct XCache(Weak<Vec<f64>>);
 
 impl XCache {
     /// Forgets the shared copy of `x`. Call this whenever the solver goes to a worker, which may
     /// change `x`.
-    pub fn invalidate(&mut self) {
+    pub(crate) fn invalidate(&mut self) {
         self.0 = Weak::new();
     }
 

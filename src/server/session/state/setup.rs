@@ -9,7 +9,7 @@ use crate::state::State;
 
 /// Whether a session's background setup, such as a factorization, is absent, running or finished,
 /// with the bytes charged for it until it is installed.
-pub enum PendingSetup {
+pub(crate) enum PendingSetup {
     None,
     Running {
         bytes: u64,
@@ -29,7 +29,7 @@ pub enum PendingSetup {
 }
 
 impl PendingSetup {
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         match self {
             Self::None => 0,
             Self::Running { bytes }
@@ -38,16 +38,16 @@ impl PendingSetup {
         }
     }
 
-    pub fn is_finished(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         matches!(self, Self::Finished { .. })
     }
 
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         matches!(self, Self::Running { .. } | Self::Abandoned { .. })
     }
 
     /// Discards the setup, because the system has been replaced.
-    pub fn abandon(&mut self) {
+    pub(crate) fn abandon(&mut self) {
         *self = match self.is_running() {
             true => Self::Abandoned { bytes: self.bytes(), next: None },
             false => Self::None,
@@ -55,7 +55,7 @@ impl PendingSetup {
     }
 
     /// Takes a finished setup for installation. From then on its memory is charged to the solve.
-    pub fn take_finished(&mut self) -> Option<FinishedSetup> {
+    pub(crate) fn take_finished(&mut self) -> Option<FinishedSetup> {
         match std::mem::replace(self, Self::None) {
             Self::Finished { finished, .. } => Some(*finished),
             other @ (Self::None | Self::Running { .. } | Self::Abandoned { .. }) => {

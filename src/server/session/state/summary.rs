@@ -19,7 +19,7 @@ use crate::query::SolutionState;
 use crate::solve::{LiveReport, Solve, StateReport};
 
 /// Properties of a session's system and method, cached for use while a worker holds the solve.
-pub struct Summary {
+pub(crate) struct Summary {
     pub analysis: Arc<Analysis>,
     pub unknowns: usize,
     pub nonzeros: usize,
@@ -36,7 +36,7 @@ pub struct Summary {
 }
 
 impl Summary {
-    pub fn new(solver: &Solver) -> Self {
+    pub(crate) fn new(solver: &Solver) -> Self {
         Self {
             analysis: Arc::new(solver.analysis().clone()),
             unknowns: solver.order(),
@@ -56,7 +56,7 @@ impl Summary {
 
     /// Copies from the solver those cached properties of the system and method that an update, a
     /// replacement or a method switch can change.
-    pub fn refresh(&mut self, solve: &Solve) {
+    pub(crate) fn refresh(&mut self, solve: &Solve) {
         self.method = solve.solver().selection().method;
         self.preconditioner = solve.solver().selection().preconditioner;
         self.b_norm = solve.solver().state().b_norm;
@@ -67,14 +67,14 @@ impl Summary {
     }
 
     /// Returns `residual_norm / ‖b‖₂`, or `residual_norm` itself if `b = 0`.
-    pub fn relative(&self, residual_norm: f64) -> f64 {
+    pub(crate) fn relative(&self, residual_norm: f64) -> f64 {
         let scale = if self.b_norm > 0.0 { self.b_norm } else { 1.0 };
         // The quotient can overflow for a huge initial guess and a tiny `b`.
         (residual_norm / scale).min(f64::MAX)
     }
 
     /// Builds the body of the `session_opened` frame.
-    pub fn session_opened(
+    pub(crate) fn session_opened(
         &self,
         internal_id: SessionId,
         time_budget: Option<Duration>,
@@ -99,7 +99,7 @@ impl Summary {
     }
 
     /// Builds the iteration update for a state, without its verification and consensus fields.
-    pub fn iteration_update(
+    pub(crate) fn iteration_update(
         &self,
         state: StateReport,
         convergence_rate: Option<f64>,
@@ -147,7 +147,11 @@ fn live_status(live: LiveReport, residual_is_bound: bool, stream: &StreamOptions
 }
 
 /// Converts a state to a frame body without copying `x`.
-pub fn to_solution(state: &SolutionState, labels: &Labels, stream: &StreamOptions) -> Solution {
+pub(crate) fn to_solution(
+    state: &SolutionState,
+    labels: &Labels,
+    stream: &StreamOptions,
+) -> Solution {
     Solution {
         iteration: state.iteration,
         residual_norm: state.residual_norm,
@@ -164,6 +168,6 @@ pub fn to_solution(state: &SolutionState, labels: &Labels, stream: &StreamOption
 }
 
 /// Converts a duration to fractional milliseconds, the unit used on the wire.
-pub fn milliseconds(duration: Duration) -> f64 {
+pub(crate) fn milliseconds(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e3
 }

@@ -25,7 +25,7 @@ use crate::state::certification::CertificationState;
 
 /// Decides when a session next checks its solution against sampled rows, and holds the time budget
 /// for such checks and the last result.
-pub struct VerificationState {
+pub(crate) struct VerificationState {
     /// After how many iterations the solution is next verified automatically; `None` if
     /// verification is disabled.
     schedule: Option<Schedule>,
@@ -44,7 +44,7 @@ pub struct VerificationState {
 }
 
 impl VerificationState {
-    pub fn new(stream: &StreamOptions, mut rng: impl Rng) -> Self {
+    pub(crate) fn new(stream: &StreamOptions, mut rng: impl Rng) -> Self {
         let interval = stream.verification_interval;
         let jitter = rng.random_range(JITTER_RANGE);
         Self {
@@ -63,28 +63,28 @@ impl VerificationState {
 
     /// Returns the last verification result, with `verified` cleared unless the current state meets
     /// its tolerance (`is_settled`).
-    pub fn last(&self, is_settled: bool) -> LastVerification {
+    pub(crate) fn last(&self, is_settled: bool) -> LastVerification {
         LastVerification { verified: self.last.verified.map(|it| it && is_settled), ..self.last }
     }
 
     /// Counts an iterate that a live session published as one iteration toward its next automatic
     /// verification.
-    pub fn count_state(&mut self) {
+    pub(crate) fn count_state(&mut self) {
         self.states += 1;
     }
 
-    pub fn count_drift(&mut self) {
+    pub(crate) fn count_drift(&mut self) {
         self.status.drift_detections += 1;
     }
 
     /// Counts the corrections among the frames `bodies`.
-    pub fn count_corrections(&mut self, bodies: &[FrameBody]) {
+    pub(crate) fn count_corrections(&mut self, bodies: &[FrameBody]) {
         let corrections = bodies.iter().filter(|body| matches!(body, FrameBody::Correction(_)));
         self.status.corrections += corrections.count() as u64;
     }
 
     /// Returns whether a periodic verification is in flight.
-    pub fn is_in_flight(&self) -> bool {
+    pub(crate) fn is_in_flight(&self) -> bool {
         self.is_in_flight
     }
 

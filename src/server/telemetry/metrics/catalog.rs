@@ -13,7 +13,7 @@ use weir_solver::advanced::Correction;
 
 use crate::metrics::registrar::Registrar;
 
-pub const AUTHENTICATION_FAILURES: [ProblemKind; 3] = [
+pub(crate) const AUTHENTICATION_FAILURES: [ProblemKind; 3] = [
     ProblemKind::AuthenticationRequired,
     ProblemKind::InvalidCredentials,
     ProblemKind::InsufficientPermissions,
@@ -42,19 +42,19 @@ const USUAL_REJECTIONS: [ProblemKind; 7] = [
 ];
 
 /// Returns the methods that a solve can run, which excludes the automatic choice.
-pub fn methods() -> impl Iterator<Item = &'static str> {
+pub(crate) fn methods() -> impl Iterator<Item = &'static str> {
     MethodName::ALL.into_iter().filter(|it| *it != MethodName::Hybrid).map(MethodName::as_str)
 }
 
 /// Defines [`Catalog`], with a field for each call to a [`Registrar`].
 macro_rules! catalog {
     ($($field:ident: $kind:ty = $create:ident $arguments:tt;)*) => {
-        pub struct Catalog {
+        pub(crate) struct Catalog {
             $(pub $field: $kind,)*
         }
 
         impl Catalog {
-            pub fn new(registrar: &mut Registrar) -> Self {
+            pub(crate) fn new(registrar: &mut Registrar) -> Self {
                 Self { $($field: registrar.$create $arguments,)* }
             }
         }

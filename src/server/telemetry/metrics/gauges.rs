@@ -38,13 +38,13 @@ const GAUGES: [(&str, Read, &str); 11] = [
         "Validators that hold a lease and have proved their identity to this node."),
 ];
 
-pub struct GaugeMetrics {
+pub(crate) struct GaugeMetrics {
     sessions: GaugeVec,
     others: [(Gauge, Read); GAUGES.len()],
 }
 
 impl GaugeMetrics {
-    pub fn new(registrar: &mut Registrar) -> Self {
+    pub(crate) fn new(registrar: &mut Registrar) -> Self {
         let help = "Sessions on this node: active, idle (can be evicted), evicted or ended.";
         Self {
             sessions: registrar.gauges("weir_sessions", &["state"], help),
@@ -52,7 +52,7 @@ impl GaugeMetrics {
         }
     }
 
-    pub fn set(&self, gauges: &Gauges) {
+    pub(crate) fn set(&self, gauges: &Gauges) {
         let SessionCounts { active, idle, evicted, ended } = gauges.report.sessions;
         let states = [("active", active), ("idle", idle), ("evicted", evicted), ("ended", ended)];
         for (state, count) in states {

@@ -9,7 +9,7 @@ use prometheus::{Counter, Gauge};
 use sysinfo::{Process, ProcessRefreshKind, ProcessesToUpdate, System, get_current_pid};
 
 /// Reads the metrics from the operating system at each scrape, and omits those that it lacks.
-pub struct ProcessCollector;
+pub(crate) struct ProcessCollector;
 
 /// A gauge's name, its help text, and the function that reads its value.
 type ProcessGauge = (&'static str, &'static str, fn(&Process) -> Option<u64>);

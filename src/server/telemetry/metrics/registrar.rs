@@ -20,23 +20,23 @@ pub struct MetricInfo {
 }
 
 #[derive(Default)]
-pub struct Registrar {
+pub(crate) struct Registrar {
     pub registry: Registry,
     pub reference: Vec<MetricInfo>,
 }
 
 impl Registrar {
-    pub fn counter(&mut self, name: &str, help: &str) -> IntCounter {
+    pub(crate) fn counter(&mut self, name: &str, help: &str) -> IntCounter {
         self.add("counter", IntCounter::new(name, help))
     }
 
-    pub fn seconds_counter(&mut self, name: &str, help: &str) -> Counter {
+    pub(crate) fn seconds_counter(&mut self, name: &str, help: &str) -> Counter {
         self.add("counter", Counter::new(name, help))
     }
 
     /// Creates a counter with one label. The series for `values` exist from the start, because
     /// `rate` and `increase` miss the first increment of a series that appears later.
-    pub fn counter_by<'v>(
+    pub(crate) fn counter_by<'v>(
         &mut self,
         (name, label): (&str, &str),
         values: impl IntoIterator<Item = &'v str>,
@@ -47,28 +47,28 @@ impl Registrar {
         counters
     }
 
-    pub fn counters(&mut self, name: &str, labels: &[&str], help: &str) -> IntCounterVec {
+    pub(crate) fn counters(&mut self, name: &str, labels: &[&str], help: &str) -> IntCounterVec {
         self.add("counter", IntCounterVec::new(Opts::new(name, help), labels))
     }
 
-    pub fn gauge(&mut self, name: &str, help: &str) -> Gauge {
+    pub(crate) fn gauge(&mut self, name: &str, help: &str) -> Gauge {
         self.add("gauge", Gauge::new(name, help))
     }
 
-    pub fn gauges(&mut self, name: &str, labels: &[&str], help: &str) -> GaugeVec {
+    pub(crate) fn gauges(&mut self, name: &str, labels: &[&str], help: &str) -> GaugeVec {
         self.add("gauge", GaugeVec::new(Opts::new(name, help), labels))
     }
 
-    pub fn histogram(&mut self, name: &str, help: &str) -> Histogram {
+    pub(crate) fn histogram(&mut self, name: &str, help: &str) -> Histogram {
         self.add("histogram", Histogram::with_opts(histogram_options(name, help)))
     }
 
-    pub fn histogram_by(&mut self, (name, label): (&str, &str), help: &str) -> HistogramVec {
+    pub(crate) fn histogram_by(&mut self, (name, label): (&str, &str), help: &str) -> HistogramVec {
         self.add("histogram", HistogramVec::new(histogram_options(name, help), &[label]))
     }
 
     /// Adds the `weir_process_*` metrics.
-    pub fn add_process_metrics(&mut self) {
+    pub(crate) fn add_process_metrics(&mut self) {
         self.registry.register(Box::new(ProcessCollector)).expect("metric names are unique");
     }
 

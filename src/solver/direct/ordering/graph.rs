@@ -14,7 +14,7 @@ pub(crate) struct Graph {
 
 impl Graph {
     /// Builds the lists of `count` nodes in order. `append` adds the neighbors of one node.
-    pub fn from_lists(count: usize, mut append: impl FnMut(usize, &mut Vec<u32>)) -> Self {
+    pub(crate) fn from_lists(count: usize, mut append: impl FnMut(usize, &mut Vec<u32>)) -> Self {
         let mut pointers = vec![0; count + 1];
         let mut neighbors = vec![];
         for node in 0..count {
@@ -25,7 +25,11 @@ impl Graph {
     }
 
     /// Builds the graph with the edges from `sources` to `targets`, by a stable counting sort.
-    pub fn from_edges(count: usize, sources: &[u32], targets: impl Iterator<Item = u32>) -> Self {
+    pub(crate) fn from_edges(
+        count: usize,
+        sources: &[u32],
+        targets: impl Iterator<Item = u32>,
+    ) -> Self {
         let mut pointers = vec![0; count + 2];
         let mut neighbors = vec![0; sources.len()];
         sources.iter().for_each(|&source| pointers[source as usize + 2] += 1);
@@ -40,25 +44,25 @@ impl Graph {
     }
 
     /// Returns `count` lists, each of which holds its own number.
-    pub fn singletons(count: usize) -> Self {
+    pub(crate) fn singletons(count: usize) -> Self {
         Self { pointers: (0..=count as u32).collect(), neighbors: (0..count as u32).collect() }
     }
 
-    pub fn from_pattern(rows: Adjacency) -> Self {
+    pub(crate) fn from_pattern(rows: Adjacency) -> Self {
         Self { pointers: rows.pointers.to_vec(), neighbors: rows.indices.to_vec() }
     }
 
-    pub fn is_pattern_of(&self, rows: Adjacency) -> bool {
+    pub(crate) fn is_pattern_of(&self, rows: Adjacency) -> bool {
         self.pointers == rows.pointers && self.neighbors == rows.indices
     }
 
     /// Returns the pattern of the transpose of `rows`, with sorted lists.
-    pub fn transposed(rows: Adjacency) -> Self {
+    pub(crate) fn transposed(rows: Adjacency) -> Self {
         Self::from_edges(rows.count(), rows.indices, rows.entry_rows())
     }
 
     /// Merges the sorted lists of two patterns, without the edges between different `stages`.
-    pub fn union(first: Adjacency, second: Adjacency, stages: &[u32]) -> Self {
+    pub(crate) fn union(first: Adjacency, second: Adjacency, stages: &[u32]) -> Self {
         let mut pointers = vec![0; first.count() + 1];
         let mut neighbors = vec![0; first.indices.len() + second.indices.len()];
         let mut count = 0;
@@ -85,12 +89,12 @@ impl Graph {
     }
 
     /// Borrows the adjacency lists.
-    pub fn lists(&self) -> Adjacency<'_> {
+    pub(crate) fn lists(&self) -> Adjacency<'_> {
         Adjacency { pointers: &self.pointers, indices: &self.neighbors }
     }
 
     /// Returns a view with node `order[k]` renumbered to `k`.
-    pub fn permuted<'a>(&'a self, order: &'a [u32]) -> Permuted<'a> {
+    pub(crate) fn permuted<'a>(&'a self, order: &'a [u32]) -> Permuted<'a> {
         Permuted { graph: self.lists(), order, position: inverse(order) }
     }
 }
@@ -103,12 +107,12 @@ pub(crate) struct Permuted<'a> {
 }
 
 impl Permuted<'_> {
-    pub fn neighbors(&self, node: u32) -> impl Iterator<Item = u32> {
+    pub(crate) fn neighbors(&self, node: u32) -> impl Iterator<Item = u32> {
         let adjacent = self.graph.cols(self.order[node as usize] as usize);
         adjacent.iter().map(|&other| self.position[other as usize])
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.order.len()
     }
 }

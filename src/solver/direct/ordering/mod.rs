@@ -88,7 +88,7 @@ impl Ordering {
     ///
     /// # Errors
     /// Returns the error of `check_size`, which gets the graph before minimum degree starts.
-    pub fn new(
+    pub(crate) fn new(
         rows: Adjacency,
         pairing: Pairing,
         options: FactorOptions,
@@ -136,7 +136,7 @@ impl Ordering {
     }
 
     /// Follows the permutation `order`, up to a rearrangement that changes no entry of the factor.
-    pub fn following(rows: Adjacency, order: &[u32]) -> Self {
+    pub(crate) fn following(rows: Adjacency, order: &[u32]) -> Self {
         let (graph, stages) = symmetrize(rows, Some(rows));
         let (order, parents) = postorder(&graph, &sort_by_keys(order, &stages));
         let this = Self {
@@ -171,11 +171,11 @@ impl Ordering {
         self
     }
 
-    pub fn layout(&self) -> Layout {
+    pub(crate) fn layout(&self) -> Layout {
         self.layout
     }
 
-    pub fn supernodes(&self) -> &[Supernode] {
+    pub(crate) fn supernodes(&self) -> &[Supernode] {
         &self.supernodes
     }
 

@@ -16,19 +16,19 @@ pub(crate) struct Supernode {
 
 impl Supernode {
     /// Returns the number of entries, including the diagonal.
-    pub fn entries(self) -> f64 {
+    pub(crate) fn entries(self) -> f64 {
         f64::from(self.width) * ((f64::from(self.width) + 1.0) / 2.0 + f64::from(self.below))
     }
 
     /// Returns the operations of a symmetric factorization: the sum of the squared column lengths.
-    pub fn flops(self) -> f64 {
+    pub(crate) fn flops(self) -> f64 {
         let width = f64::from(self.width);
         let below = f64::from(self.below);
         width * (below * (below + width + 1.0) + (width + 1.0) * (2.0 * width + 1.0) / 6.0)
     }
 
     /// Returns the sums of [`entries`](Self::entries) and of [`flops`](Self::flops).
-    pub fn totals(all: impl Iterator<Item = Self>) -> (f64, f64) {
+    pub(crate) fn totals(all: impl Iterator<Item = Self>) -> (f64, f64) {
         all.fold((0.0, 0.0), |(entries, flops), shape| {
             (entries + shape.entries(), flops + shape.flops())
         })
@@ -58,7 +58,7 @@ pub(crate) struct Pattern {
 impl Ordering {
     /// Returns the index `2 · node + lane` of each unknown with [`Layout::Pairs`], and the nodes that
     /// have only one.
-    pub fn pair_places(&self) -> (Vec<u32>, Vec<u32>) {
+    pub(crate) fn pair_places(&self) -> (Vec<u32>, Vec<u32>) {
         let mut places = vec![0; self.members.neighbors.len()];
         let mut padded = vec![];
         let mut next = 0;
@@ -73,7 +73,7 @@ impl Ordering {
     }
 
     /// Computes the pattern of the factor, in time proportional to its size.
-    pub fn to_pattern(&self) -> Pattern {
+    pub(crate) fn to_pattern(&self) -> Pattern {
         let widths = self.widths();
         let members = self.members.lists();
         let order: Vec<u32> = match self.layout {
@@ -151,70 +151,70 @@ impl Pattern {
 
     /// Returns where the list of each supernode starts in [`nodes`](Self::nodes).
     #[inline(always)]
-    pub fn starts(&self) -> &[u32] {
+    pub(crate) fn starts(&self) -> &[u32] {
         &self.starts
     }
 
     /// Returns the lists of all supernodes, one after another.
     #[inline(always)]
-    pub fn nodes(&self) -> &[u32] {
+    pub(crate) fn nodes(&self) -> &[u32] {
         &self.nodes
     }
 
     /// Returns the parent of each supernode in the elimination tree, or [`NONE`].
     #[inline(always)]
-    pub fn parents(&self) -> &[u32] {
+    pub(crate) fn parents(&self) -> &[u32] {
         &self.parents
     }
 
     /// Returns the position of each node in the order of elimination.
     #[inline(always)]
-    pub fn positions(&self) -> &[u32] {
+    pub(crate) fn positions(&self) -> &[u32] {
         &self.positions
     }
 
     /// Returns the supernode that eliminates each node.
     #[inline(always)]
-    pub fn owners(&self) -> &[u32] {
+    pub(crate) fn owners(&self) -> &[u32] {
         &self.owners
     }
 
     /// Returns the supernode before which each stage of the block triangular form ends.
     #[inline(always)]
-    pub fn stage_ends(&self) -> &[u32] {
+    pub(crate) fn stage_ends(&self) -> &[u32] {
         &self.stage_ends
     }
 
     /// Returns the number of supernodes.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.parents.len()
     }
 
     #[inline(always)]
-    pub fn range(&self, supernode: usize) -> Range<usize> {
+    pub(crate) fn range(&self, supernode: usize) -> Range<usize> {
         self.starts[supernode] as usize..self.starts[supernode + 1] as usize
     }
 
     #[inline(always)]
-    pub fn list(&self, supernode: usize) -> &[u32] {
+    pub(crate) fn list(&self, supernode: usize) -> &[u32] {
         &self.nodes[self.range(supernode)]
     }
 
     #[inline(always)]
-    pub fn width(&self, supernode: usize) -> usize {
+    pub(crate) fn width(&self, supernode: usize) -> usize {
         (self.firsts[supernode + 1] - self.firsts[supernode]) as usize
     }
 
     /// Returns the shape of a supernode, including its padding.
     #[inline(always)]
-    pub fn shape(&self, supernode: usize) -> Supernode {
+    pub(crate) fn shape(&self, supernode: usize) -> Supernode {
         let width = self.width(supernode) as u32;
         Supernode { width, below: self.range(supernode).len() as u32 - width }
     }
 
     /// Returns the index of `node` in the list of `supernode`.
     #[inline(always)]
-    pub fn find(&self, supernode: usize, node: u32) -> Option<usize> {
+    pub(crate) fn find(&self, supernode: usize, node: u32) -> Option<usize> {
         let range = self.range(supernode);
         // Most lists are short. Comparing a fixed number of nodes avoids a mispredicted branch.
         let head = self.nodes[range.start..]
@@ -230,7 +230,7 @@ impl Pattern {
 
     /// Returns the supernodes on the paths from `nodes` to the roots of the elimination tree, in
     /// ascending order.
-    pub fn paths(&self, nodes: impl Iterator<Item = u32>) -> Vec<Range<usize>> {
+    pub(crate) fn paths(&self, nodes: impl Iterator<Item = u32>) -> Vec<Range<usize>> {
         let mut marks = vec![0_u64; self.count().div_ceil(64)];
         let mut paths = vec![];
         for mut at in nodes.map(|node| self.owners[node as usize] as usize) {
@@ -250,7 +250,7 @@ impl Pattern {
     }
 
     /// Returns the mean number of entries on the path from a node to its root.
-    pub fn mean_path_entries(&self) -> f64 {
+    pub(crate) fn mean_path_entries(&self) -> f64 {
         let mut entries = vec![0.0; self.count()];
         let mut sum = 0.0;
         for at in (0..self.count()).rev() {
@@ -261,7 +261,7 @@ impl Pattern {
         sum / self.owners.len() as f64
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         4 * (3 * self.count() + self.nodes.len() + 2 * self.owners.len() + self.stage_ends.len())
             as u64
     }

@@ -32,7 +32,7 @@ pub(super) struct Columns {
 impl Columns {
     /// Stretches dense rows, orders the columns by COLAMD, and prefers the diagonal. The prediction is an
     /// upper bound.
-    pub fn order(lists: Adjacency) -> Result<(Self, Prediction), FactorError> {
+    pub(crate) fn order(lists: Adjacency) -> Result<(Self, Prediction), FactorError> {
         let dense = stretching::dense_rows(lists);
         let sparse = Graph::from_lists(lists.count(), |row, list| {
             if dense.binary_search(&row).is_err() {
@@ -51,7 +51,7 @@ impl Columns {
 
     /// Takes the `positions` of the entries of `lists`, and the column and the preferred pivot row of
     /// each step.
-    pub fn new(
+    pub(crate) fn new(
         lists: Adjacency,
         positions: Positions,
         order: Vec<u32>,
@@ -70,27 +70,27 @@ impl Columns {
     }
 
     /// Returns the order of the stretched matrix.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.order.len()
     }
 
     /// Returns the row of `A` of which each further row is a piece.
-    pub fn origins(&self) -> &[u32] {
+    pub(crate) fn origins(&self) -> &[u32] {
         &self.origins
     }
 
     /// Returns the column that is eliminated at each step.
-    pub fn cols(&self) -> &[u32] {
+    pub(crate) fn cols(&self) -> &[u32] {
         &self.order
     }
 
-    pub fn preferred_row(&self, step: usize) -> u32 {
+    pub(crate) fn preferred_row(&self, step: usize) -> u32 {
         self.preferred_rows[step]
     }
 
     /// Iterates over the rows of the column of `step`, each with its entry of `values`.
     #[inline(always)]
-    pub fn entries<const P: usize>(
+    pub(crate) fn entries<const P: usize>(
         &self,
         step: usize,
         values: &[[f64; P]],
@@ -100,11 +100,11 @@ impl Columns {
         pairs.map(|(&row, &entry)| (row as usize, stretching::value(values, entry as usize)))
     }
 
-    pub fn is_pattern_of(&self, lists: Adjacency) -> bool {
+    pub(crate) fn is_pattern_of(&self, lists: Adjacency) -> bool {
         self.pattern.is_pattern_of(lists)
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         (16 * self.count() + 12 * self.entries.len() + 4 * self.origins.len()) as u64
     }
 }

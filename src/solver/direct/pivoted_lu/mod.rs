@@ -136,14 +136,14 @@ impl PivotedLu {
     ///
     /// # Errors
     /// Fails if the ordering cannot be allocated.
-    pub fn analyze(matrix: MatrixView) -> Result<(Self, FillEstimate), FactorError> {
+    pub(crate) fn analyze(matrix: MatrixView) -> Result<(Self, FillEstimate), FactorError> {
         let (columns, prediction) = Columns::order(matrix.lists())?;
         Ok(Self::new(columns, matrix.field(), prediction, usize::MAX))
     }
 
     /// Follows a static factor, which costs `fill`, except where its pivots are too small. That saves
     /// an ordering, and usually has less fill.
-    pub fn following(
+    pub(crate) fn following(
         matrix: MatrixView,
         PivotOrder { cols, rows }: PivotOrder,
         fill: FillEstimate,
@@ -200,24 +200,24 @@ impl PivotedLu {
     }
 
     /// Returns the cost of the factor that was computed last.
-    pub fn actual_cost(&self) -> FillEstimate {
+    pub(crate) fn actual_cost(&self) -> FillEstimate {
         self.cost(self.factors.entries() as f64, 2.0 * self.factors.multiplications)
     }
 
-    pub fn field(&self) -> Field {
+    pub(crate) fn field(&self) -> Field {
         self.field
     }
 
-    pub fn has_values(&self) -> bool {
+    pub(crate) fn has_values(&self) -> bool {
         !self.factors.pivot_rows.is_empty()
     }
 
-    pub fn is_replayed(&self) -> bool {
+    pub(crate) fn is_replayed(&self) -> bool {
         self.is_replayed
     }
 
     /// Returns whether every pivot is in its preferred row, where a static one would have been.
-    pub fn has_preferred_pivots(&self) -> bool {
+    pub(crate) fn has_preferred_pivots(&self) -> bool {
         let mut pivots = self.factors.pivot_rows.iter().enumerate();
         pivots.all(|(step, &row)| row == self.columns.preferred_row(step))
     }
@@ -229,25 +229,25 @@ impl PivotedLu {
     }
 
     /// Returns a copy of the analysis.
-    pub fn without_values(&self) -> Self {
+    pub(crate) fn without_values(&self) -> Self {
         let columns = Arc::clone(&self.columns);
         Self { columns, factors: Factors::default(), is_replayed: false, ..*self }
     }
 
     /// Returns the analysis with a better scaling for an inaccurate factor, unless it has that already.
     /// Equilibration is cheaper than a matching, but may not converge if the units differ widely.
-    pub fn with_better_scaling(&self) -> Option<Self> {
+    pub(crate) fn with_better_scaling(&self) -> Option<Self> {
         (self.has_values() && !self.scales_by_matching)
             .then(|| Self { scales_by_matching: true, ..self.without_values() })
     }
 
     /// Frees the factor, so that the next one gets new pivots.
-    pub fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         *self = self.without_values();
     }
 
     /// Computes the factor, which may use at most `max_bytes`. Frees it on failure.
-    pub fn factorize(
+    pub(crate) fn factorize(
         &mut self,
         matrix: MatrixView,
         max_bytes: u64,
@@ -299,7 +299,7 @@ impl PivotedLu {
     }
 
     /// Calls `visit` with the inverse of each pivot.
-    pub fn for_each_inverse_pivot(&self, visit: impl FnMut(Complex64)) {
+    pub(crate) fn for_each_inverse_pivot(&self, visit: impl FnMut(Complex64)) {
         let parts = &self.factors.inverse_pivots;
         match self.field {
             Field::Real => parts.iter().map(Complex64::from).for_each(visit),
@@ -310,7 +310,7 @@ impl PivotedLu {
     }
 
     /// Returns the row of the pivot of each column.
-    pub fn matching(&self) -> Vec<u32> {
+    pub(crate) fn matching(&self) -> Vec<u32> {
         let mut matching = vec![0; self.columns.count()];
         for (&col, &row) in self.columns.cols().iter().zip(&self.factors.pivot_rows) {
             matching[col as usize] = row;

@@ -8,7 +8,7 @@ use crate::types::orientation::Orientation;
 
 impl PivotedLu {
     /// Overwrites `block` with `A⁻¹ block` or `A⁻ᴴ block`.
-    pub fn solve<const K: usize>(
+    pub(crate) fn solve<const K: usize>(
         &self,
         block: &mut [[f64; K]],
         orientation: Orientation,

@@ -39,7 +39,7 @@ pub(super) struct Positions {
 }
 
 impl Positions {
-    pub fn new(lists: Adjacency) -> Self {
+    pub(crate) fn new(lists: Adjacency) -> Self {
         Self {
             order: lists.count(),
             rows: lists.entry_rows().collect(),
@@ -50,7 +50,7 @@ impl Positions {
 
     /// Splits the `dense` rows of `lists`. `steps` has the place of each column in a postorder of the
     /// elimination tree of the other rows, so that the pieces pass through each subtree once.
-    pub fn stretch(&mut self, lists: Adjacency, dense: &[usize], steps: &[u32]) {
+    pub(crate) fn stretch(&mut self, lists: Adjacency, dense: &[usize], steps: &[u32]) {
         for &row in dense {
             let mut entries = Vec::from_iter(lists.range(row));
             entries.sort_unstable_by_key(|&entry| steps[lists.indices[entry] as usize]);
@@ -69,7 +69,7 @@ impl Positions {
     }
 
     /// Returns the columns of each row, in any order.
-    pub fn to_graph(&self) -> Graph {
+    pub(crate) fn to_graph(&self) -> Graph {
         Graph::from_edges(self.order, &self.rows, self.cols.iter().copied())
     }
 }

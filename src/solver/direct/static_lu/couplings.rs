@@ -26,7 +26,7 @@ struct Coupling {
 impl Couplings {
     /// Lists the `entries` whose column belongs to an earlier stage than their row. `stages` has one
     /// of `count` stages for each place.
-    pub fn find(entries: Entries, stages: &[u32], count: usize) -> Self {
+    pub(crate) fn find(entries: Entries, stages: &[u32], count: usize) -> Self {
         if count == 1 {
             return Self::default();
         }
@@ -51,14 +51,14 @@ impl Couplings {
     }
 
     /// Copies the values from those of `A`.
-    pub fn assign(&mut self, values: &[f64]) {
+    pub(crate) fn assign(&mut self, values: &[f64]) {
         for coupling in &mut self.list {
             coupling.value = f64::from(coupling.sign) * values[coupling.source as usize];
         }
     }
 
     /// Subtracts from `x` the product of the rows of `stage`, or of their transpose, with `x`.
-    pub fn apply<const K: usize>(&self, stage: usize, side: Side, x: &mut [[f64; K]]) {
+    pub(crate) fn apply<const K: usize>(&self, stage: usize, side: Side, x: &mut [[f64; K]]) {
         let Some(&[start, end]) = self.starts.get(stage..stage + 2) else { return };
         for Coupling { places, value, .. } in &self.list[start as usize..end as usize] {
             let known = x[places[side.other() as usize] as usize];

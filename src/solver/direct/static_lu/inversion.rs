@@ -17,7 +17,7 @@ const BYTES_PER_VALUE: u64 = 40;
 
 impl StaticLu {
     /// Returns the memory that [`transposed_inverse`](Self::transposed_inverse) needs.
-    pub fn inversion_bytes(&self, matrix: MatrixView) -> u64 {
+    pub(crate) fn inversion_bytes(&self, matrix: MatrixView) -> u64 {
         with_kernel!(&self.kernel, kernel => kernel.inversion_bytes())
             + BYTES_PER_VALUE * matrix.values().len() as u64
     }
@@ -27,7 +27,7 @@ impl StaticLu {
     ///
     /// # Errors
     /// Returns [`KernelError::Mismatch`] if the pattern of the factor lacks an entry.
-    pub fn transposed_inverse(
+    pub(crate) fn transposed_inverse(
         &self,
         matrix: MatrixView,
         scale: f64,

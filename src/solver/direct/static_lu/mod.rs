@@ -193,40 +193,40 @@ fn reciprocal(pivot: f64) -> Result<f64, KernelError> {
 }
 
 impl StaticLu {
-    pub fn is_symmetric(&self) -> bool {
+    pub(crate) fn is_symmetric(&self) -> bool {
         with_kernel!(&self.kernel, kernel => kernel.is_symmetric)
     }
 
-    pub fn has_values(&self) -> bool {
+    pub(crate) fn has_values(&self) -> bool {
         self.placement.is_some()
     }
 
-    pub fn is_multifrontal(&self) -> bool {
+    pub(crate) fn is_multifrontal(&self) -> bool {
         matches!(self.kernel, Kernel::Real(_) | Kernel::Complex(_))
     }
 
     /// Returns whether `M` has no storage.
-    pub fn has_one_side(&self) -> bool {
+    pub(crate) fn has_one_side(&self) -> bool {
         self.is_multifrontal() && self.is_symmetric()
     }
 
     /// Returns the number of places per node.
-    pub fn node_size(&self) -> usize {
+    pub(crate) fn node_size(&self) -> usize {
         1 + usize::from(matches!(self.kernel, Kernel::Pairs(_) | Kernel::Complex(_)))
     }
 
-    pub fn field(&self) -> Field {
+    pub(crate) fn field(&self) -> Field {
         self.field
     }
 
     /// Returns the row that is matched to each column. Empty if the pivots are the diagonal.
-    pub fn matching(&self) -> &[u32] {
+    pub(crate) fn matching(&self) -> &[u32] {
         &self.matching
     }
 
     /// Returns the column and the matched row of each pivot, if the factor is very sparse. The stages
     /// are reversed, so that a column has no entries in the rows of later stages.
-    pub fn pivot_order(&self) -> Option<PivotOrder> {
+    pub(crate) fn pivot_order(&self) -> Option<PivotOrder> {
         if self.matching.is_empty() || self.is_multifrontal() {
             return None;
         }
@@ -241,7 +241,7 @@ impl StaticLu {
 
     /// Computes the values in place. Frees them on failure. A kernel that
     /// [has one side](Self::has_one_side) reads only one triangle.
-    pub fn factorize(
+    pub(crate) fn factorize(
         &mut self,
         matrix: MatrixView,
         workspace: &mut FrontWorkspace,
@@ -332,7 +332,7 @@ impl StaticLu {
     /// Calls `visit` with the inverse of each pivot, or with the determinant of the inverse of a real
     /// 2 × 2 pivot.
     #[inline(always)]
-    pub fn for_each_inverse_pivot(&self, mut visit: impl FnMut(Complex64)) {
+    pub(crate) fn for_each_inverse_pivot(&self, mut visit: impl FnMut(Complex64)) {
         match (&self.kernel, self.field) {
             (Kernel::Scalars(kernel), _) => {
                 kernel.inverse_pivots().for_each(|[[a]]| visit(a.into()))
@@ -351,13 +351,13 @@ impl StaticLu {
     }
 
     /// Returns the nodes in the order of elimination.
-    pub fn elimination_order(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn elimination_order(&self) -> impl Iterator<Item = usize> {
         self.nodes(0..self.pattern.count())
     }
 
     /// Calls `visit` with the row, the column and the value of each entry below the diagonal of `L`,
     /// including explicit zeros. The rows and the columns are nodes, which must be real scalars.
-    pub fn for_each_lower_entry(&self, visit: impl FnMut(u32, u32, f64)) {
+    pub(crate) fn for_each_lower_entry(&self, visit: impl FnMut(u32, u32, f64)) {
         match &self.kernel {
             Kernel::Scalars(kernel) => kernel.for_each_lower_entry(visit),
             Kernel::Real(kernel) => kernel.for_each_lower_entry(visit),
@@ -366,7 +366,7 @@ impl StaticLu {
     }
 
     /// Counts the negative pivots, if `A` is real and symmetric (Sylvester's law of inertia).
-    pub fn negative_eigenvalues(&self) -> Option<usize> {
+    pub(crate) fn negative_eigenvalues(&self) -> Option<usize> {
         (self.is_symmetric() && self.is_plain()).then(|| {
             let mut count = 0;
             self.for_each_inverse_pivot(|inverse| count += usize::from(inverse.re < 0.0));
@@ -375,7 +375,7 @@ impl StaticLu {
     }
 
     /// Returns whether the kernel has all of `A`, and its nodes are the unknowns.
-    pub fn is_plain(&self) -> bool {
+    pub(crate) fn is_plain(&self) -> bool {
         self.places.is_none() && self.node_size() == 1 && self.pattern.stage_ends().len() == 1
     }
 }

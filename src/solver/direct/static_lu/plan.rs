@@ -37,7 +37,7 @@ impl Plan {
     ///
     /// # Errors
     /// Fails if the graph shows that a factor would exceed the limits of `options`.
-    pub fn new(
+    pub(crate) fn new(
         matrix: MatrixView,
         level: Level,
         options: FactorOptions,
@@ -86,7 +86,7 @@ impl Plan {
     ///
     /// # Errors
     /// Fails like [`new`](Self::new).
-    pub fn definite(
+    pub(crate) fn definite(
         matrix: MatrixView,
         order: &EliminationOrder,
         options: FactorOptions,
@@ -115,16 +115,16 @@ impl Plan {
         }
     }
 
-    pub fn level(&self) -> Level {
+    pub(crate) fn level(&self) -> Level {
         if self.matching.is_some() { Level::Matched } else { Level::Diagonal }
     }
 
-    pub fn has_nearly_symmetric_pattern(&self) -> bool {
+    pub(crate) fn has_nearly_symmetric_pattern(&self) -> bool {
         self.ordering.is_nearly_symmetric
     }
 
     /// Returns the cost of the factorization. Its bytes are only those of the values.
-    pub fn fill(&self) -> FillEstimate {
+    pub(crate) fn fill(&self) -> FillEstimate {
         let Self { entries, flops, .. } = *self;
         let (entries, flops) = match (self.ordering.layout(), self.field == Field::Complex) {
             (Layout::Pairs, _) | (Layout::Simplicial, true) => (4.0 * entries, 8.0 * flops),
@@ -152,7 +152,7 @@ impl Plan {
     ///
     /// # Errors
     /// Fails if the pattern is too large for 32-bit indices.
-    pub fn build(self) -> Result<(StaticLu, FillEstimate), FactorError> {
+    pub(crate) fn build(self) -> Result<(StaticLu, FillEstimate), FactorError> {
         let is_complex = self.field == Field::Complex;
         let is_symmetric = self.is_symmetric;
         let fill = self.fill();

@@ -9,7 +9,7 @@ use crate::types::orientation::Orientation;
 
 impl StaticLu {
     /// Overwrites `block` with `A⁻¹ block` or `A⁻ᴴ block`.
-    pub fn solve<const K: usize>(
+    pub(crate) fn solve<const K: usize>(
         &self,
         block: &mut [[f64; K]],
         orientation: Orientation,
@@ -36,7 +36,7 @@ impl StaticLu {
 
     /// Overwrites `block` with `L⁻¹ block`, or with `L⁻ᵀ D⁻¹ block` if it is transposed. The nodes
     /// must be the unknowns.
-    pub fn solve_lower<const K: usize>(
+    pub(crate) fn solve_lower<const K: usize>(
         &self,
         block: &mut [[f64; K]],
         orientation: Orientation,
@@ -109,7 +109,7 @@ impl StaticLu {
     }
 
     /// Returns the nodes that the supernodes `range` eliminate.
-    pub fn nodes(&self, range: Range<usize>) -> impl Iterator<Item = usize> {
+    pub(crate) fn nodes(&self, range: Range<usize>) -> impl Iterator<Item = usize> {
         range
             .flat_map(|at| &self.pattern.list(at)[..self.pattern.width(at)])
             .map(|&node| node as usize)
@@ -117,19 +117,27 @@ impl StaticLu {
 
     /// Returns the supernodes on the paths from `unknowns` to the roots of the elimination tree, if
     /// the kernel has all of `A` in the same numbering.
-    pub fn paths(&self, unknowns: impl Iterator<Item = u32>) -> Option<Vec<Range<usize>>> {
+    pub(crate) fn paths(&self, unknowns: impl Iterator<Item = u32>) -> Option<Vec<Range<usize>>> {
         self.is_plain().then(|| self.pattern.paths(unknowns))
     }
 
     /// Overwrites `block`, which is 0 outside `paths`, with `A⁻¹ block`.
-    pub fn solve_from<const K: usize>(&self, paths: &[Range<usize>], block: &mut [[f64; K]]) {
+    pub(crate) fn solve_from<const K: usize>(
+        &self,
+        paths: &[Range<usize>],
+        block: &mut [[f64; K]],
+    ) {
         let all = 0..self.pattern.count();
         let mut gathered = vec![[0.0; K]; self.gathered_rows()];
         self.substitute(paths, slice::from_ref(&all), Side::L, block, &mut gathered);
     }
 
     /// Computes the rows of `A⁻¹ block` that lie on `paths`, for a `block` that is 0 elsewhere.
-    pub fn solve_along<const K: usize>(&self, paths: &[Range<usize>], block: &mut [[f64; K]]) {
+    pub(crate) fn solve_along<const K: usize>(
+        &self,
+        paths: &[Range<usize>],
+        block: &mut [[f64; K]],
+    ) {
         self.substitute(paths, paths, Side::L, block, &mut vec![[0.0; K]; self.gathered_rows()]);
     }
 }

@@ -52,12 +52,16 @@ impl RankOne {
         Self { alpha, places, vectors, growth: 1.0 }
     }
 
-    pub fn is_symmetric(&self) -> bool {
+    pub(crate) fn is_symmetric(&self) -> bool {
         self.places[0] == self.places[1] || self.vectors[0] == self.vectors[1]
     }
 
     /// Returns the first supernode of the path, and the indices of both places in its list.
-    pub fn locate(&self, pattern: &Pattern, node_size: usize) -> Option<(usize, [usize; 2])> {
+    pub(crate) fn locate(
+        &self,
+        pattern: &Pattern,
+        node_size: usize,
+    ) -> Option<(usize, [usize; 2])> {
         let a = self.places[0] / node_size as u32;
         let b = self.places[1] / node_size as u32;
         let first = pattern.owners()[a as usize].min(pattern.owners()[b as usize]) as usize;
@@ -66,7 +70,7 @@ impl RankOne {
 
     /// Passes a column for which `p q / d` is `quotient`, and returns `d / d'`.
     #[inline(always)]
-    pub fn advance(&mut self, quotient: f64) -> f64 {
+    pub(crate) fn advance(&mut self, quotient: f64) -> f64 {
         let factor = 1.0 + self.alpha * quotient;
         let ratio = 1.0 / factor;
         self.growth = larger(self.growth, larger(factor.abs(), ratio.abs()));
@@ -93,11 +97,11 @@ impl NetChanges {
     /// The most pairs of places that are tracked. With more, the drift is infinite.
     const MAX_LEN: usize = 1_024;
 
-    pub fn new(negative_eigenvalues: Option<usize>) -> Self {
+    pub(crate) fn new(negative_eigenvalues: Option<usize>) -> Self {
         Self { is_definite: negative_eigenvalues == Some(0), ..Self::default() }
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = Self { is_definite: self.is_definite, ..Self::default() };
     }
 
@@ -126,7 +130,7 @@ impl NetChanges {
 
 impl StaticLu {
     /// Returns the mean work of changing one entry, or `None` if the factor cannot be updated.
-    pub fn update_work(&self) -> Option<Work> {
+    pub(crate) fn update_work(&self) -> Option<Work> {
         let per_entry = match self.kernel {
             _ if self.field == Field::Complex || self.is_perturbed => return None,
             Kernel::Scalars(_) => SCALAR_UPDATE_WORK,
@@ -140,7 +144,7 @@ impl StaticLu {
     /// Applies `changes`, which lead to the matrix `rows`, adds them to `net`, and returns its
     /// drift. Returns `None`, and leaves the values unusable, if an entry is
     /// outside the pattern or a pivot loses too many digits.
-    pub fn update(
+    pub(crate) fn update(
         &mut self,
         changes: &[EntryChange],
         rows: Rows,

@@ -64,50 +64,50 @@ struct LastSolve {
 
 impl DirectEngine {
     /// Returns the factor if it is ready, whether or not `A` has changed since.
-    pub fn ready_factor(&self) -> Option<&Arc<Factor>> {
+    pub(crate) fn ready_factor(&self) -> Option<&Arc<Factor>> {
         self.factor.as_ref().filter(|factor| factor.is_ready())
     }
 
     /// Returns the factor if it belongs to the matrix of the version that is being solved.
-    pub fn current_factor(&self) -> Option<&Arc<Factor>> {
+    pub(crate) fn current_factor(&self) -> Option<&Arc<Factor>> {
         self.ready_factor().filter(|_| !self.has_missed_changes())
     }
 
     /// Returns whether `A` has changed since the factor last saw it.
-    pub fn has_missed_changes(&self) -> bool {
+    pub(crate) fn has_missed_changes(&self) -> bool {
         self.log.as_ref().is_none_or(|log| !log.is_empty())
     }
 
     /// Returns whether the cost of the factor is known from its ordering.
-    pub fn is_ordered(&self) -> bool {
+    pub(crate) fn is_ordered(&self) -> bool {
         self.factor.as_ref().is_some_and(|factor| factor.solve_work().is_some())
     }
 
-    pub fn is_updated(&self) -> bool {
+    pub(crate) fn is_updated(&self) -> bool {
         self.factor.as_ref().is_some_and(|factor| factor.is_updated())
     }
 
-    pub fn has_best_pivots(&self) -> bool {
+    pub(crate) fn has_best_pivots(&self) -> bool {
         self.factor.as_ref().is_some_and(|factor| factor.has_best_pivots())
     }
 
     /// Returns the refinement of the solve on the current rung, if there was one.
-    pub fn refinement(&self) -> Option<Refinement> {
+    pub(crate) fn refinement(&self) -> Option<Refinement> {
         self.last_solve.refinement
     }
 
     /// Returns whether the solve on the current rung has started from `x = 0`.
-    pub fn is_from_zero(&self) -> bool {
+    pub(crate) fn is_from_zero(&self) -> bool {
         self.last_solve.is_from_zero
     }
 
     /// Forgets the last solve, because another rung or version begins.
-    pub fn begin_rung(&mut self) {
+    pub(crate) fn begin_rung(&mut self) {
         self.last_solve = LastSolve::default();
     }
 
     /// Returns the costs of the factor beside that of an `iteration`, for a matrix of this `size`.
-    pub fn costs(&self, size: MatrixSize, iteration: f64) -> Costs {
+    pub(crate) fn costs(&self, size: MatrixSize, iteration: f64) -> Costs {
         let update = match (self.ready_factor(), &self.log) {
             (Some(_), Some(log)) => self.update_cost(size, log.len()),
             _ => f64::INFINITY,
@@ -115,7 +115,7 @@ impl DirectEngine {
         Costs { iteration, credit: 0.0, update, factor: self.factor_cost(size) }
     }
 
-    pub fn factor_cost(&self, size: MatrixSize) -> FactorCost {
+    pub(crate) fn factor_cost(&self, size: MatrixSize) -> FactorCost {
         let known = self.factor.as_ref().and_then(|factor| factor.cost(size));
         known.or(self.prediction).unwrap_or_else(|| FactorCost::least(size))
     }
@@ -133,17 +133,17 @@ impl DirectEngine {
     }
 
     /// Returns whether a solve needs a setup step first, because an update is impossible or more expensive.
-    pub fn needs_setup(&self, size: MatrixSize) -> bool {
+    pub(crate) fn needs_setup(&self, size: MatrixSize) -> bool {
         self.costs(size, f64::INFINITY).plan() != Plan::Update
     }
 
-    pub fn credit(&self) -> f64 {
+    pub(crate) fn credit(&self) -> f64 {
         self.credit
     }
 
     /// Adds what a factor saves on a version with so many `edited_entries`, which costs an `iteration`
     /// without one. The credit never exceeds what the next factorization needs.
-    pub fn earn_credit(&mut self, size: MatrixSize, iteration: f64, edited_entries: usize) {
+    pub(crate) fn earn_credit(&mut self, size: MatrixSize, iteration: f64, edited_entries: usize) {
         let cost = self.factor_cost(size);
         let upkeep = self.update_cost(size, edited_entries).min(cost.setup);
         let saving = (iteration - cost.solve - upkeep).max(0.0);
@@ -151,19 +151,19 @@ impl DirectEngine {
         self.credit = (self.credit + saving).min(limit);
     }
 
-    pub fn spend_credit(&mut self, work: f64) {
+    pub(crate) fn spend_credit(&mut self, work: f64) {
         self.credit = (self.credit - work).max(0.0);
     }
 
     /// Replaces the prediction of the cost of a factor, unless a more pessimistic one is known.
-    pub fn raise_prediction(&mut self, cost: FactorCost) {
+    pub(crate) fn raise_prediction(&mut self, cost: FactorCost) {
         if self.prediction.is_none_or(|known| known.setup < cost.setup) {
             self.prediction = Some(cost);
         }
     }
 
     /// Returns the work of the next setup step.
-    pub fn setup_work(&self, size: MatrixSize) -> Work {
+    pub(crate) fn setup_work(&self, size: MatrixSize) -> Work {
         match &self.factor {
             Some(factor) => factor.next_work(size),
             None => Factor::default().next_work(size),
@@ -171,26 +171,26 @@ impl DirectEngine {
     }
 
     /// Returns the memory that the next setup step needs in addition to the factor.
-    pub fn setup_bytes(&self, order: usize) -> u64 {
+    pub(crate) fn setup_bytes(&self, order: usize) -> u64 {
         self.factor.as_ref().map_or(0, |factor| factor.next_step_bytes(order))
     }
 
-    pub fn factor_bytes(&self) -> u64 {
+    pub(crate) fn factor_bytes(&self) -> u64 {
         self.factor.as_ref().map_or(0, |factor| factor.memory_bytes())
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.factor_bytes() + 32 * self.log.as_ref().map_or(0, BTreeMap::len) as u64
     }
 
     /// Returns the work of a refactorization relative to that at the first call, if there is a factor.
-    pub fn growth(&mut self, size: MatrixSize) -> Option<f64> {
+    pub(crate) fn growth(&mut self, size: MatrixSize) -> Option<f64> {
         let work = self.ready_factor()?.cost(size)?.setup;
         Some(work / *self.first_factorization.get_or_insert(work))
     }
 
     /// Logs the edits of entries, which are written already, of a matrix with `nonzeros` entries.
-    pub fn record_edits(&mut self, edits: &Edits, nonzeros: usize) {
+    pub(crate) fn record_edits(&mut self, edits: &Edits, nonzeros: usize) {
         if let Some(log) = &mut self.log {
             for edit in &edits.entries {
                 let position = (edit.position.row as u32, edit.position.col as u32);
@@ -201,24 +201,24 @@ impl DirectEngine {
     }
 
     /// Requires a refactorization before the next solve. The ordering is reused.
-    pub fn invalidate(&mut self) {
+    pub(crate) fn invalidate(&mut self) {
         self.log = None;
     }
 
-    pub fn require_pivoting(&mut self) {
+    pub(crate) fn require_pivoting(&mut self) {
         if let Some(factor) = &mut self.factor {
             Arc::make_mut(factor).require_pivoting();
         }
     }
 
-    pub fn discard_factor(&mut self) {
+    pub(crate) fn discard_factor(&mut self) {
         self.factor = None;
         self.log = None;
         self.credit = 0.0;
     }
 
     /// Takes the factor, or a new one, for its next setup step. Changes of `A` are logged from now on.
-    pub fn take_factor(&mut self, options: FactorOptions, size: MatrixSize) -> Arc<Factor> {
+    pub(crate) fn take_factor(&mut self, options: FactorOptions, size: MatrixSize) -> Arc<Factor> {
         self.prediction = Some(self.factor_cost(size));
         let mut factor = self.factor.take().unwrap_or_default();
         let own = Arc::make_mut(&mut factor);
@@ -232,7 +232,7 @@ impl DirectEngine {
 
     /// Takes the factor back after a setup step. If that has failed with `error`, only what it has shown
     /// about the cost is kept.
-    pub fn return_factor(&mut self, factor: Arc<Factor>, error: Option<&FactorError>) {
+    pub(crate) fn return_factor(&mut self, factor: Arc<Factor>, error: Option<&FactorError>) {
         match error {
             None | Some(FactorError::Cancelled) => return self.factor = Some(factor),
             Some(FactorError::TooExpensive(cost)) => self.prediction = Some(*cost),
@@ -246,7 +246,7 @@ impl DirectEngine {
 
     /// Applies the logged changes of `A` to the factor, unless it [needs a setup](Self::needs_setup).
     /// Returns the factor if it now belongs to `A`.
-    pub fn update(&mut self, system: &mut System) -> Option<Arc<Factor>> {
+    pub(crate) fn update(&mut self, system: &mut System) -> Option<Arc<Factor>> {
         if self.needs_setup(system.size()) {
             return None;
         }
@@ -266,7 +266,7 @@ impl DirectEngine {
     /// Solves with the current `factor`, and refines unless the result is accurate already. If `x` was
     /// backward stable before some rows were `edited`, only their effect is solved for. Returns the
     /// number of substitutions.
-    pub fn solve(
+    pub(crate) fn solve(
         &mut self,
         factor: &Factor,
         system: &mut System,
@@ -320,7 +320,7 @@ impl DirectEngine {
 
     /// Returns an estimate of Skeel's condition number of `A`. If the factor belongs to `A − E`, then
     /// `‖A⁻¹‖ ≤ ‖(A − E)⁻¹‖ / (1 − ‖(A − E)⁻¹ E‖)`.
-    pub fn condition(&self, system: &System) -> Option<f64> {
+    pub(crate) fn condition(&self, system: &System) -> Option<f64> {
         let skeel = self.ready_factor()?.condition().skeel?;
         let storage = system.storage();
         let mut row_changes = BTreeMap::<u32, f64>::new();

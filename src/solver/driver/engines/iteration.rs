@@ -91,38 +91,38 @@ struct Rounds {
 }
 
 impl IterativeEngine {
-    pub fn cost(&self) -> Option<u64> {
+    pub(crate) fn cost(&self) -> Option<u64> {
         self.cost
     }
 
-    pub fn record_cost(&mut self, work: u64) {
+    pub(crate) fn record_cost(&mut self, work: u64) {
         self.cost = Some(smoothed(self.cost, work));
     }
 
-    pub fn gain(&self) -> f64 {
+    pub(crate) fn gain(&self) -> f64 {
         self.gain
     }
 
     /// Lowers the gain, so that the value for a nearly singular matrix does not outlive it.
-    pub fn limit_gain(&mut self, max_gain: f64) {
+    pub(crate) fn limit_gain(&mut self, max_gain: f64) {
         self.gain = self.gain.min(max_gain);
     }
 
-    pub fn has_method(&self) -> bool {
+    pub(crate) fn has_method(&self) -> bool {
         self.method.is_some()
     }
 
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.run.is_some()
     }
 
     /// Returns the residual norm as the running method tracks it.
-    pub fn tracked_norm(&self) -> Option<f64> {
+    pub(crate) fn tracked_norm(&self) -> Option<f64> {
         self.run.as_ref().map(Run::norm)
     }
 
     /// Returns the work that the current run still needs at its rate so far.
-    pub fn remaining_work(&self) -> f64 {
+    pub(crate) fn remaining_work(&self) -> f64 {
         match &self.run {
             Some(run) if self.rounds.work > 0 => {
                 self.rounds.work as f64 * (run.progress().recip() - 1.0)
@@ -132,7 +132,7 @@ impl IterativeEngine {
     }
 
     /// Returns whether `candidate` must be set up before the next step.
-    pub fn needs_setup(&self, candidate: &Candidate) -> bool {
+    pub(crate) fn needs_setup(&self, candidate: &Candidate) -> bool {
         let is_stale = match self.staleness {
             Staleness::Current => false,
             Staleness::Changed(work) => work / STALENESS_FACTOR > self.setup_work,
@@ -142,24 +142,24 @@ impl IterativeEngine {
     }
 
     /// Discards the setup, and tracks the changes of `A` for the next one from now on.
-    pub fn discard_setup(&mut self) {
+    pub(crate) fn discard_setup(&mut self) {
         self.method = None;
         self.staleness = Staleness::Current;
     }
 
     /// Discards the setup and the measured cost, because another method takes over.
-    pub fn discard_method(&mut self) {
+    pub(crate) fn discard_method(&mut self) {
         self.discard_setup();
         self.cost = None;
     }
 
-    pub fn install(&mut self, method: Box<Method>, work: Work) {
+    pub(crate) fn install(&mut self, method: Box<Method>, work: Work) {
         self.method = Some(method);
         self.setup_work = work.nonzeros;
     }
 
     /// Takes over the idle method of `owner`, which belongs to the same matrix.
-    pub fn take_method_of(&mut self, owner: &mut Self) {
+    pub(crate) fn take_method_of(&mut self, owner: &mut Self) {
         self.method = owner.method.take();
         self.setup_work = owner.setup_work;
         self.staleness = owner.staleness;
@@ -167,19 +167,19 @@ impl IterativeEngine {
     }
 
     /// Takes back the setup that `borrower` has taken.
-    pub fn take_back_method(&mut self, borrower: &mut Self) {
+    pub(crate) fn take_back_method(&mut self, borrower: &mut Self) {
         self.method = borrower.method.take();
     }
 
     /// Requires a new preconditioner, and a new copy of `A` if the method has one.
-    pub fn expire_setup(&mut self) {
+    pub(crate) fn expire_setup(&mut self) {
         self.staleness = Staleness::Expired;
         self.method.take_if(|method| method.as_single().is_some());
     }
 
     /// Records the edits of entries of a matrix with `nonzeros` entries. `indices` has the position of
     /// each within its row.
-    pub fn record_edits(&mut self, edits: &Edits, indices: &[usize], nonzeros: usize) {
+    pub(crate) fn record_edits(&mut self, edits: &Edits, indices: &[usize], nonzeros: usize) {
         let is_bulk = edits.entries.len() > nonzeros / BULK_DIVISOR;
         let staleness = if is_bulk { Staleness::Expired } else { Staleness::Changed(0) };
         self.staleness = self.staleness.max(staleness);
@@ -195,29 +195,29 @@ impl IterativeEngine {
     }
 
     /// Forgets the rounds, because another rung or version begins.
-    pub fn begin_rung(&mut self) {
+    pub(crate) fn begin_rung(&mut self) {
         self.rounds = Rounds::default();
     }
 
     /// Returns whether the last round has started from `x = 0`, perhaps by discarding another `x`.
-    pub fn is_from_zero(&self) -> bool {
+    pub(crate) fn is_from_zero(&self) -> bool {
         self.rounds.is_from_zero
     }
 
     /// Returns the work of one iteration.
-    pub fn iteration_work(&self, problem: &Problem) -> Work {
+    pub(crate) fn iteration_work(&self, problem: &Problem) -> Work {
         self.method.as_ref().map_or(Work::default(), |method| method.next_work(problem))
     }
 
     /// Returns the predicted work of [`improve`](Self::improve).
-    pub fn step_work(&self, problem: &Problem, settings: &Settings) -> Work {
+    pub(crate) fn step_work(&self, problem: &Problem, settings: &Settings) -> Work {
         let work = self.iteration_work(problem);
         let slice = if settings.is_live { self.cost.unwrap_or(0).min(SLICE_ENTRIES) } else { 0 };
         Work { nonzeros: work.nonzeros.max(slice), ..work }
     }
 
     /// Runs the method for one iteration or, in a live solve, for one slice. It must be set up.
-    pub fn improve(
+    pub(crate) fn improve(
         &mut self,
         system: &mut System,
         attempt: &mut Attempt,
@@ -357,41 +357,41 @@ impl IterativeEngine {
     }
 
     /// Returns the largest unexplained gap between the tracked and the true residual since the last call.
-    pub fn take_residual_gap(&mut self) -> f64 {
+    pub(crate) fn take_residual_gap(&mut self) -> f64 {
         self.run.as_mut().map_or(0.0, |run| std::mem::take(&mut run.gap))
     }
 
     /// Ends the run and adds its result to `x`. Returns whether there was one.
-    pub fn finish_run(&mut self, system: &mut System) -> bool {
+    pub(crate) fn finish_run(&mut self, system: &mut System) -> bool {
         let (Some(run), Some(method)) = (self.run.take(), &mut self.method) else { return false };
         self.gain = self.gain.max(run.finish(method, system.x_mut()));
         true
     }
 
-    pub fn finish_round(&mut self, verdict: Verdict) {
+    pub(crate) fn finish_round(&mut self, verdict: Verdict) {
         self.rounds.finished += 1;
         self.rounds.verdict = verdict;
     }
 
     /// Returns `x` with the correction of the current run, which may not be finite.
-    pub fn preview(&mut self, x: &[f64]) -> Option<Vec<f64>> {
+    pub(crate) fn preview(&mut self, x: &[f64]) -> Option<Vec<f64>> {
         Some(self.run.as_ref()?.preview(self.method.as_mut()?, x))
     }
 
     /// Returns the work of [`preview`](Self::preview), beyond a pass over the vectors.
-    pub fn preview_work(&self, problem: &Problem) -> Work {
+    pub(crate) fn preview_work(&self, problem: &Problem) -> Work {
         let method = self.method.as_ref().filter(|_| self.is_running());
         method.map_or(Work::default(), |method| method.form_solution_work(problem))
     }
 
     /// Corrupts the correction of the current run, for fault injection.
-    pub fn inject_fault(&mut self, fault: MemoryFault) {
+    pub(crate) fn inject_fault(&mut self, fault: MemoryFault) {
         if let Some(run) = &mut self.run {
             run.inject_fault(fault.row, fault.delta);
         }
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.method.as_ref().map_or(0, |method| method.memory_bytes())
             + self.run.as_ref().map_or(0, Run::memory_bytes)
     }

@@ -30,31 +30,31 @@ pub(in crate::driver) struct PushEngine {
 }
 
 impl PushEngine {
-    pub fn enqueue(&mut self, rows: impl Iterator<Item = usize>, order: usize) {
+    pub(crate) fn enqueue(&mut self, rows: impl Iterator<Item = usize>, order: usize) {
         rows.for_each(|row| self.queue.enqueue(row, order));
     }
 
     /// Returns the edited rows, if no push has run since.
-    pub fn waiting(&self) -> &[u32] {
+    pub(crate) fn waiting(&self) -> &[u32] {
         self.queue.waiting()
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.queue.clear();
     }
 
-    pub fn cost(&self) -> u64 {
+    pub(crate) fn cost(&self) -> u64 {
         self.cost.unwrap_or(0)
     }
 
     /// Returns whether a push is worth trying for this `version` of a system with `order` unknowns.
-    pub fn is_promising(&self, version: u64, order: usize) -> bool {
+    pub(crate) fn is_promising(&self, version: u64, order: usize) -> bool {
         let is_due = self.failures < MAX_FAILURES || version.is_multiple_of(RETRY_INTERVAL);
         is_due && !self.queue.is_dense(order)
     }
 
     /// Returns the predicted work of [`improve`](Self::improve).
-    pub fn step_work(&self, system: &System) -> Work {
+    pub(crate) fn step_work(&self, system: &System) -> Work {
         Work::from_entries(match system.storage().columns() {
             None => TRANSPOSE_PASSES * system.size().pass() as u64,
             Some(_) => self.cost().min(SLICE_ENTRIES) / PUSH_WEIGHT,
@@ -63,7 +63,7 @@ impl PushEngine {
 
     /// Relaxes rows for one slice. The push gives up when it has cost as much as the `alternative`, and
     /// earlier after failures.
-    pub fn improve(
+    pub(crate) fn improve(
         &mut self,
         system: &mut System,
         attempt: &mut Attempt,
@@ -87,16 +87,16 @@ impl PushEngine {
         Work::from_entries(entries)
     }
 
-    pub fn record_success(&mut self, work: u64) {
+    pub(crate) fn record_success(&mut self, work: u64) {
         self.cost = Some(smoothed(self.cost, work));
         self.failures = 0;
     }
 
-    pub fn record_failure(&mut self) {
+    pub(crate) fn record_failure(&mut self) {
         self.failures = self.failures.saturating_add(1);
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.queue.memory_bytes()
     }
 }

@@ -27,57 +27,57 @@ pub(in crate::driver) struct Knowledge {
 }
 
 impl Knowledge {
-    pub fn settlement(&self) -> Option<Settlement> {
+    pub(crate) fn settlement(&self) -> Option<Settlement> {
         self.settlement
     }
 
-    pub fn origin(&self) -> Origin {
+    pub(crate) fn origin(&self) -> Origin {
         self.origin
     }
 
-    pub fn singularity(&self) -> &Singularity {
+    pub(crate) fn singularity(&self) -> &Singularity {
         &self.singularity
     }
 
-    pub fn settle(&mut self, settlement: Settlement, origin: Origin) {
+    pub(crate) fn settle(&mut self, settlement: Settlement, origin: Origin) {
         self.settlement = Some(settlement);
         self.origin = origin;
     }
 
     /// Extends the settlement to `version`, which has the same system.
-    pub fn carry_settlement(&mut self, version: u64) {
+    pub(crate) fn carry_settlement(&mut self, version: u64) {
         if let Some(settlement) = &mut self.settlement {
             settlement.version = version;
         }
     }
 
     /// Records that `x` changes, so that it solves no version.
-    pub fn x_moves(&mut self) {
+    pub(crate) fn x_moves(&mut self) {
         self.settlement = None;
         self.origin = Origin::Unsolved;
     }
 
     /// Records that the residual has changed in all rows, and not only in those queued for a push.
-    pub fn residual_moves(&mut self) {
+    pub(crate) fn residual_moves(&mut self) {
         self.origin = Origin::Unsolved;
     }
 
     /// Forgets what only held for the last version.
-    pub fn begin_version(&mut self) {
+    pub(crate) fn begin_version(&mut self) {
         self.accuracy = None;
         self.singularity = Singularity::default();
     }
 
-    pub fn forget_accuracy(&mut self) {
+    pub(crate) fn forget_accuracy(&mut self) {
         self.accuracy = None;
     }
 
-    pub fn set_singularity(&mut self, singularity: Singularity) {
+    pub(crate) fn set_singularity(&mut self, singularity: Singularity) {
         self.singularity = singularity;
     }
 
     /// Takes over the result of the probe of `owner`, which has the same matrix.
-    pub fn share_probe(&mut self, owner: &Self) {
+    pub(crate) fn share_probe(&mut self, owner: &Self) {
         self.is_probed = owner.is_probed;
     }
 }

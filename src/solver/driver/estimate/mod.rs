@@ -31,11 +31,11 @@ struct FinalBound {
 }
 
 impl Driver {
-    pub fn settlement(&self) -> Option<Settlement> {
+    pub(crate) fn settlement(&self) -> Option<Settlement> {
         self.knowledge.settlement()
     }
 
-    pub fn singularity(&self) -> &Singularity {
+    pub(crate) fn singularity(&self) -> &Singularity {
         self.knowledge.singularity()
     }
 
@@ -59,7 +59,7 @@ impl Driver {
 
     /// Returns `‖b − A x‖₂`, computed from all rows. If local changes were measured since the last
     /// such pass, it also verifies them, and solves again if memory was corrupted.
-    pub fn residual_norm(&mut self) -> f64 {
+    pub(crate) fn residual_norm(&mut self) -> f64 {
         let gap = self.current().remeasure();
         if gap > 0.0 {
             let relative = gap / self.residual_threshold().max(f64::MIN_POSITIVE);
@@ -75,14 +75,14 @@ impl Driver {
     }
 
     /// Returns the largest residual norm at which the current version counts as solved.
-    pub fn residual_threshold(&self) -> f64 {
+    pub(crate) fn residual_threshold(&self) -> f64 {
         let settlement = self.settlement().filter(|_| self.is_settled());
         let attained = settlement.map_or(0.0, |settlement| settlement.residual_threshold);
         attained.max(self.options().tolerance * self.b_norm())
     }
 
     /// Returns the predicted work of [`residual_norm`](Self::residual_norm) and of a bound.
-    pub fn publish_work(&self) -> Work {
+    pub(crate) fn publish_work(&self) -> Work {
         if self.has_hidden_progress() {
             self.iterative.preview_work(&self.problem()) + self.passes(1)
         } else if self.system.is_measured_in_full() && self.backlog.is_empty() {
@@ -94,7 +94,7 @@ impl Driver {
 
     /// Returns the bounds of a settled `x` if they are proven and tight, and only local changes
     /// were measured since the last pass over all rows.
-    pub fn tracked_bounds(&mut self) -> Option<TrackedBounds> {
+    pub(crate) fn tracked_bounds(&mut self) -> Option<TrackedBounds> {
         let settlement = self.settlement().filter(|_| self.is_live() && self.is_settled())?;
         let error_bound = self.system.proven_bound(None);
         let measured = self.system.measure();
@@ -105,7 +105,7 @@ impl Driver {
     }
 
     /// Returns `x[row]` and a bound on its error.
-    pub fn read(&mut self, row: usize) -> (f64, ErrorBound) {
+    pub(crate) fn read(&mut self, row: usize) -> (f64, ErrorBound) {
         let whole = self.error_bound();
         let value = self.x()[row];
         let own = match whole.kind {
@@ -115,7 +115,7 @@ impl Driver {
         (value, ErrorBound::new(whole.kind, own.absolute.min(whole.absolute), value))
     }
 
-    pub fn error_bound(&mut self) -> ErrorBound {
+    pub(crate) fn error_bound(&mut self) -> ErrorBound {
         match &self.knowledge.accuracy {
             Some(accuracy) => accuracy.error_bound,
             None => self.accuracy().error_bound,
@@ -123,7 +123,7 @@ impl Driver {
     }
 
     /// Returns the accuracy of `x` for the current version. It is cached once that has ended.
-    pub fn accuracy(&mut self) -> Accuracy {
+    pub(crate) fn accuracy(&mut self) -> Accuracy {
         if let Some(accuracy) = &self.knowledge.accuracy {
             return accuracy.clone();
         }
@@ -162,7 +162,7 @@ impl Driver {
 
     /// Declares whether the entries of `A` and `b` are rounded sums, as those of a network are. Estimated
     /// bounds then refer to the solution for the exact sums.
-    pub fn set_assembled(&mut self, is_assembled: bool) {
+    pub(crate) fn set_assembled(&mut self, is_assembled: bool) {
         self.settings.is_assembled = is_assembled;
         self.knowledge.forget_accuracy();
         if let Some(surrogate) = &mut self.surrogate {

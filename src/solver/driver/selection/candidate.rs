@@ -16,7 +16,7 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
-    pub fn new(
+    pub(crate) fn new(
         method: MethodName,
         preconditioner: PreconditionerName,
         reason: &str,
@@ -27,30 +27,34 @@ impl Candidate {
     }
 
     /// Returns `gauss_seidel`, or `cg` with `ssor`, in single precision.
-    pub fn single(method: MethodName, reason: &str, work: f64) -> Self {
+    pub(crate) fn single(method: MethodName, reason: &str, work: f64) -> Self {
         let is_cg = method == MethodName::Cg;
         let name = if is_cg { PreconditionerName::Ssor } else { PreconditionerName::None };
         Self { is_single: true, ..Self::new(method, name, reason, work) }
     }
 
     /// Returns the same method with another `preconditioner`.
-    pub fn with_preconditioner(&self, preconditioner: PreconditionerName, reason: &str) -> Self {
+    pub(crate) fn with_preconditioner(
+        &self,
+        preconditioner: PreconditionerName,
+        reason: &str,
+    ) -> Self {
         Self::new(self.method, preconditioner, reason, self.work)
     }
 
-    pub fn is_like(&self, other: &Self) -> bool {
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
         self.method == other.method
             && self.preconditioner == other.preconditioner
             && self.is_single == other.is_single
     }
 
     /// Returns whether the method is a plain stationary iteration.
-    pub fn is_relaxation(&self) -> bool {
+    pub(crate) fn is_relaxation(&self) -> bool {
         !self.is_single && matches!(self.method, MethodName::Jacobi | MethodName::GaussSeidel)
     }
 
     /// Returns whether the setup builds an incomplete factorization or a multigrid hierarchy.
-    pub fn has_long_setup(&self) -> bool {
+    pub(crate) fn has_long_setup(&self) -> bool {
         !self.is_single
             && !matches!(self.preconditioner, PreconditionerName::None | PreconditionerName::Jacobi)
     }

@@ -25,7 +25,7 @@ pub(crate) struct MatrixClass {
 }
 
 impl MatrixClass {
-    pub fn new(analysis: &Analysis) -> Self {
+    pub(crate) fn new(analysis: &Analysis) -> Self {
         let symmetry = match &analysis.definiteness {
             Definiteness::NotSymmetric => SymmetryClass::General,
             Definiteness::Positive => SymmetryClass::SymmetricPositiveDiagonal,
@@ -47,7 +47,7 @@ impl MatrixClass {
         }
     }
 
-    pub fn strictly_dominant(symmetry: SymmetryClass) -> Self {
+    pub(crate) fn strictly_dominant(symmetry: SymmetryClass) -> Self {
         Self {
             symmetry,
             is_definite: symmetry == SymmetryClass::SymmetricPositiveDiagonal,
@@ -58,11 +58,11 @@ impl MatrixClass {
         }
     }
 
-    pub fn is_symmetric(&self) -> bool {
+    pub(crate) fn is_symmetric(&self) -> bool {
         self.symmetry != SymmetryClass::General
     }
 
-    pub fn may_be_definite(&self) -> bool {
+    pub(crate) fn may_be_definite(&self) -> bool {
         self.symmetry == SymmetryClass::SymmetricPositiveDiagonal
     }
 }

@@ -75,7 +75,7 @@ pub(super) struct Selector {
 
 impl Portfolio {
     /// Selects the first method for a strongly dominant matrix, without an analysis.
-    pub fn for_dominant(profile: Profile, rows: Rows, options: &Options) -> Option<Self> {
+    pub(crate) fn for_dominant(profile: Profile, rows: Rows, options: &Options) -> Option<Self> {
         hybrid::for_dominant(profile, rows, options)
     }
 
@@ -83,7 +83,11 @@ impl Portfolio {
     ///
     /// # Errors
     /// Fails if the requested method cannot work on this matrix.
-    pub fn new(analysis: &Analysis, rows: Rows, options: &Options) -> Result<Self, MethodError> {
+    pub(crate) fn new(
+        analysis: &Analysis,
+        rows: Rows,
+        options: &Options,
+    ) -> Result<Self, MethodError> {
         if options.method == MethodName::Hybrid {
             return Ok(hybrid::portfolio(analysis, rows, options));
         }
@@ -97,7 +101,7 @@ impl Portfolio {
 }
 
 impl Selector {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let preconditioner = PreconditionerName::None;
         Self {
             portfolio: Portfolio::default(),
@@ -108,50 +112,50 @@ impl Selector {
     }
 
     /// Returns the iterative method that is in use, or next in line. `None` if none is left.
-    pub fn iterative(&self) -> Option<&Candidate> {
+    pub(crate) fn iterative(&self) -> Option<&Candidate> {
         self.portfolio.candidates.front()
     }
 
     /// Returns the method that takes over from that one, as far as it is known.
-    pub fn successor(&self) -> Option<&Candidate> {
+    pub(crate) fn successor(&self) -> Option<&Candidate> {
         self.portfolio.candidates.get(1)
     }
 
-    pub fn class(&self) -> &MatrixClass {
+    pub(crate) fn class(&self) -> &MatrixClass {
         &self.portfolio.class
     }
 
-    pub fn is_partial(&self) -> bool {
+    pub(crate) fn is_partial(&self) -> bool {
         self.portfolio.is_partial
     }
 
-    pub fn deviation(&self) -> Deviation {
+    pub(crate) fn deviation(&self) -> Deviation {
         self.deviation
     }
 
-    pub fn changed_entries(&self) -> u64 {
+    pub(crate) fn changed_entries(&self) -> u64 {
         self.changed_entries
     }
 
     /// Records a change of `count` entries of `A`, which causes at least this `deviation`.
-    pub fn matrix_changed(&mut self, count: usize, deviation: Deviation) {
+    pub(crate) fn matrix_changed(&mut self, count: usize, deviation: Deviation) {
         self.changed_entries += count as u64;
         self.degrade(deviation);
     }
 
-    pub fn degrade(&mut self, deviation: Deviation) {
+    pub(crate) fn degrade(&mut self, deviation: Deviation) {
         self.deviation = self.deviation.max(deviation);
     }
 
     /// Records that `A` has changed, but not in a way that calls for another selection.
-    pub fn confirm(&mut self) {
+    pub(crate) fn confirm(&mut self) {
         self.deviation = Deviation::Changed;
     }
 
     /// Installs a new `portfolio`. It skips to the method in use if that is still among its candidates,
     /// because those before it have failed on a similar matrix. Returns whether the setup of that method
     /// still applies.
-    pub fn adopt(&mut self, mut portfolio: Portfolio) -> bool {
+    pub(crate) fn adopt(&mut self, mut portfolio: Portfolio) -> bool {
         let earlier = self.iterative().filter(|_| self.deviation != Deviation::Exhausted);
         let is_resumed = earlier.is_some_and(|earlier| resume(&mut portfolio.candidates, earlier));
         let keeps_setup = is_resumed && portfolio.class.symmetry == self.class().symmetry;
@@ -165,7 +169,7 @@ impl Selector {
     }
 
     /// Skips to the method of `owner`, which has the same matrix. Returns whether its setup applies.
-    pub fn follow(&mut self, owner: &Self) -> bool {
+    pub(crate) fn follow(&mut self, owner: &Self) -> bool {
         self.class().symmetry == owner.class().symmetry
             && owner
                 .iterative()
@@ -173,7 +177,7 @@ impl Selector {
     }
 
     /// Queues the candidates of `portfolio` behind the method in use.
-    pub fn extend(&mut self, mut portfolio: Portfolio) {
+    pub(crate) fn extend(&mut self, mut portfolio: Portfolio) {
         if let Some(current) = self.portfolio.candidates.pop_front() {
             portfolio.candidates.retain(|candidate| !candidate.is_like(&current));
             portfolio.candidates.push_front(current);
@@ -186,7 +190,7 @@ impl Selector {
     /// If ILU(0) or IC(0) has failed and was not requested, the same method is tried again. It and all
     /// other candidates with that factorization then use the Jacobi preconditioner. Candidates with any
     /// other preconditioner that has failed are dropped.
-    pub fn advance(&mut self, reason: Option<&StopReason>, options: &Options) {
+    pub(crate) fn advance(&mut self, reason: Option<&StopReason>, options: &Options) {
         let candidates = &mut self.portfolio.candidates;
         let Some(failed) = candidates.front().cloned() else { return };
         let ilu = PreconditionerName::Ilu;
@@ -216,7 +220,7 @@ impl Selector {
 
     /// Replaces the method in use by one with ILU preconditioning. Jacobi and Gauss-Seidel take no
     /// preconditioner, so the Krylov method that suits the matrix replaces them.
-    pub fn switch_to_ilu(&mut self) {
+    pub(crate) fn switch_to_ilu(&mut self) {
         let krylov =
             if self.class().may_be_definite() { MethodName::Cg } else { MethodName::Bicgstab };
         if let Some(current) = self.portfolio.candidates.front_mut() {
@@ -228,14 +232,14 @@ impl Selector {
     }
 
     /// Makes the planner prefer the iterative method to any factor, until its cost is measured.
-    pub fn prefer_iteration(&mut self) {
+    pub(crate) fn prefer_iteration(&mut self) {
         if let Some(current) = self.portfolio.candidates.front_mut() {
             current.work = 0.0;
         }
     }
 
     /// Makes the planner prefer any factor to the iterative method, for this `reason`.
-    pub fn prefer_factor(&mut self, reason: &str) {
+    pub(crate) fn prefer_factor(&mut self, reason: &str) {
         if let Some(current) = self.portfolio.candidates.front_mut() {
             current.work = f64::INFINITY;
         }
@@ -243,7 +247,7 @@ impl Selector {
     }
 
     /// Describes the iterative method, which must exist.
-    pub fn method_spec(&self, options: &Options) -> MethodSpec {
+    pub(crate) fn method_spec(&self, options: &Options) -> MethodSpec {
         let candidate = self.iterative().expect("the rung has a method");
         let symmetry =
             if self.class().is_symmetric() { Symmetry::Symmetric } else { Symmetry::General };
@@ -259,7 +263,7 @@ impl Selector {
     }
 
     /// Returns whether the iterative method is guaranteed to converge on this matrix, however slowly.
-    pub fn is_guaranteed(&self, options: &Options) -> bool {
+    pub(crate) fn is_guaranteed(&self, options: &Options) -> bool {
         let Some(candidate) = self.iterative().filter(|candidate| !candidate.is_single) else {
             return false;
         };
@@ -276,17 +280,17 @@ impl Selector {
         }
     }
 
-    pub fn reported(&self) -> &Selection {
+    pub(crate) fn reported(&self) -> &Selection {
         &self.reported
     }
 
     /// Returns whether callers see `direct` as the method.
-    pub fn is_direct(&self) -> bool {
+    pub(crate) fn is_direct(&self) -> bool {
         self.reported.method == MethodName::Direct
     }
 
     /// Reports `direct` from now on. Returns whether that is news.
-    pub fn report_direct(&mut self) -> bool {
+    pub(crate) fn report_direct(&mut self) -> bool {
         let is_news = !self.is_direct() || self.reported.reasons.is_empty();
         if is_news {
             let reason = format!("direct: {}", self.portfolio.direct_reason);
@@ -296,7 +300,7 @@ impl Selector {
     }
 
     /// Reports the iterative method from now on. Returns whether that is news.
-    pub fn report_iterative(&mut self) -> bool {
+    pub(crate) fn report_iterative(&mut self) -> bool {
         let Some(Candidate { method, preconditioner, reason, .. }) =
             self.portfolio.candidates.front()
         else {
@@ -310,13 +314,13 @@ impl Selector {
     }
 
     /// Reports the selection of a surrogate, which stands in for one of this matrix.
-    pub fn report_surrogate(&mut self, selection: &Selection) {
+    pub(crate) fn report_surrogate(&mut self, selection: &Selection) {
         self.reported.clone_from(selection);
         self.portfolio = Portfolio::default();
         self.deviation = Deviation::None;
     }
 
-    pub fn add_remark(&mut self, remark: String) {
+    pub(crate) fn add_remark(&mut self, remark: String) {
         self.reported.reasons.push(remark);
     }
 }

@@ -67,7 +67,7 @@ pub(super) struct Shape {
 
 impl Shape {
     /// Takes at most about four passes. The sample is left out if no result could make a factor cheapest.
-    pub fn new(rows: Rows) -> Self {
+    pub(crate) fn new(rows: Rows) -> Self {
         let size = MatrixSize::from(rows);
         let unsampled = Self { size, depth: depth(rows), sample_flops: None };
         let may_matter = MAX_SLOWDOWN * unsampled.ssor() >= FactorCost::least(size).setup;
@@ -77,15 +77,15 @@ impl Shape {
         }
     }
 
-    pub fn ssor(self) -> f64 {
+    pub(crate) fn ssor(self) -> f64 {
         self.iteration(KRYLOV_SETUP_PASSES + SSOR_PASSES_PER_LEVEL * self.depth as f64)
     }
 
-    pub fn incomplete_factor(self) -> f64 {
+    pub(crate) fn incomplete_factor(self) -> f64 {
         self.iteration(KRYLOV_SETUP_PASSES + ILU_PASSES_PER_LEVEL * self.depth as f64)
     }
 
-    pub fn multigrid(self) -> f64 {
+    pub(crate) fn multigrid(self) -> f64 {
         self.iteration(MULTIGRID_PASSES)
     }
 
@@ -96,7 +96,7 @@ impl Shape {
         sparsity.powi(2).clamp(1.0, MAX_SLOWDOWN) * passes * self.size.pass()
     }
 
-    pub fn factor_cost(self) -> Option<FactorCost> {
+    pub(crate) fn factor_cost(self) -> Option<FactorCost> {
         let least = FactorCost::least(self.size);
         let order = self.size.order as f64;
         let growth = (order / SAMPLE_SIZE as f64).sqrt();

@@ -95,7 +95,7 @@ impl SetupResult {
 }
 
 impl Setup {
-    pub fn run(self, problem: &Problem) -> SetupResult {
+    pub(crate) fn run(self, problem: &Problem) -> SetupResult {
         let rows = problem.rows;
         let mut work = problem.product_work();
         let mut describe = |preparation: Preparation| {

@@ -213,7 +213,7 @@ impl Driver {
     }
 
     /// Installs the result of the detached job, or records why it was lost.
-    pub fn complete(&mut self, result: Result<SetupResult, &str>) -> Step {
+    pub(crate) fn complete(&mut self, result: Result<SetupResult, &str>) -> Step {
         self.hide_current();
         if !self.background.finish() {
             return Step::Idle;

@@ -28,43 +28,43 @@ impl Clone for Background {
 }
 
 impl Background {
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.job.is_none()
     }
 
-    pub fn is_running(&self, kind: SetupKind) -> bool {
+    pub(crate) fn is_running(&self, kind: SetupKind) -> bool {
         self.job == Some(kind) && !self.is_obsolete
     }
 
-    pub fn start(&mut self, kind: SetupKind) {
+    pub(crate) fn start(&mut self, kind: SetupKind) {
         self.job = Some(kind);
         self.is_obsolete = false;
     }
 
     /// Ends the job, and returns whether its result is still wanted.
-    pub fn finish(&mut self) -> bool {
+    pub(crate) fn finish(&mut self) -> bool {
         self.job.take().is_some() && !self.is_obsolete
     }
 
     /// Discards the result of any job.
-    pub fn cancel(&mut self) {
+    pub(crate) fn cancel(&mut self) {
         self.is_obsolete = true;
     }
 
     /// Discards the result of a job that sets up an iterative method.
-    pub fn cancel_method(&mut self) {
+    pub(crate) fn cancel_method(&mut self) {
         self.is_obsolete |= self.job == Some(SetupKind::Method);
     }
 
-    pub fn is_trusted(&self) -> bool {
+    pub(crate) fn is_trusted(&self) -> bool {
         !self.has_lost_job
     }
 
-    pub fn distrust(&mut self) {
+    pub(crate) fn distrust(&mut self) {
         self.has_lost_job = true;
     }
 
-    pub fn trust(&mut self) {
+    pub(crate) fn trust(&mut self) {
         self.has_lost_job = false;
     }
 }
@@ -78,27 +78,27 @@ pub(in crate::driver) struct ProofSchedule {
 }
 
 impl ProofSchedule {
-    pub fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         self.changed_entries >= self.wait
     }
 
-    pub fn matrix_changed(&mut self, count: usize) {
+    pub(crate) fn matrix_changed(&mut self, count: usize) {
         self.changed_entries += count as u64;
     }
 
-    pub fn start_search(&mut self) {
+    pub(crate) fn start_search(&mut self) {
         self.changed_entries = 0;
     }
 
-    pub fn record_success(&mut self) {
+    pub(crate) fn record_success(&mut self) {
         self.wait = 0;
     }
 
-    pub fn record_failure(&mut self) {
+    pub(crate) fn record_failure(&mut self) {
         self.wait = self.wait.saturating_mul(2).max(MIN_PROOF_WAIT);
     }
 
-    pub fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         self.wait = u64::MAX;
     }
 }

@@ -233,7 +233,7 @@ impl IncompleteFactor {
     }
 
     /// Computes `z = M⁻¹ r` in one pass over the factors.
-    pub fn solve(&self, r: &[f64], z: &mut [f64]) {
+    pub(crate) fn solve(&self, r: &[f64], z: &mut [f64]) {
         let n = self.inverse_pivots.len();
         assert!(r.len() == n && z.len() == n);
         // SAFETY: rows and columns of both triangles are below n, the length of all vectors.
@@ -282,19 +282,19 @@ impl IncompleteFactor {
     }
 
     /// Returns the number of entries in the incomplete factors `L`, `D` and `U`, excluding padding.
-    pub fn entries(&self) -> usize {
+    pub(crate) fn entries(&self) -> usize {
         let stored = |triangle: &Triangle| triangle.pointers.last().map_or(0, |&end| end as usize);
         stored(&self.lower) + stored(&self.upper) + self.inverse_pivots.len()
     }
 
     /// Returns the cost, in entries accessed and flops, of applying the incomplete factorization
     /// once with [`solve`](Self::solve).
-    pub fn solve_work(&self) -> Work {
+    pub(crate) fn solve_work(&self) -> Work {
         let entries = self.entries() as u64;
         Work { nonzeros: entries, flops: 2 * entries }
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         let triangle = |Triangle { pointers, cols, values }: &Triangle| {
             4 * pointers.capacity() + 4 * cols.capacity() + 8 * values.capacity()
         };

@@ -1,7 +1,7 @@
 //! Preconditioners: approximations `M` of `A` whose inverse is cheap to apply. This module builds
 //! and applies them; `driver::selection` chooses one for a system.
 
-pub mod amg;
+pub(crate) mod amg;
 mod ic;
 mod ilu;
 mod jacobi;
@@ -49,7 +49,7 @@ impl Preconditioner {
     /// Fails with [`StopReason::OutOfMemoryBudget`], before allocating, if `M` and the method's
     /// work vectors do not fit; with another reason if a pivot is unacceptable or multigrid does
     /// not suit `A`; and without a reason on cancellation.
-    pub fn build(
+    pub(crate) fn build(
         spec: PreconditionerSpec,
         method: MethodName,
         problem: &Problem,
@@ -92,12 +92,12 @@ impl Preconditioner {
 
     /// Returns whether `M⁻¹` varies slightly between applications, which requires a flexible Krylov
     /// method.
-    pub fn is_variable(&self) -> bool {
+    pub(crate) fn is_variable(&self) -> bool {
         matches!(self, Self::Multigrid(_))
     }
 
     /// Applies the preconditioner to the residual `r`: `z = M⁻¹ r`.
-    pub fn apply(&mut self, r: &[f64], z: &mut [f64]) {
+    pub(crate) fn apply(&mut self, r: &[f64], z: &mut [f64]) {
         match self {
             Self::Identity => z.copy_from_slice(r),
             Self::Jacobi(inverse) => jacobi::apply(inverse, r, z),
@@ -108,7 +108,7 @@ impl Preconditioner {
 
     /// Updates a Jacobi preconditioner after changes to the diagonal of `A`. Does nothing for other
     /// preconditioners.
-    pub fn refresh_diagonal(&mut self, rows: Rows) {
+    pub(crate) fn refresh_diagonal(&mut self, rows: Rows) {
         match self {
             Self::Jacobi(inverse) => jacobi::refresh_diagonal(inverse, 1.0, rows),
             Self::Identity | Self::Incomplete(_) | Self::Multigrid(_) => {}
@@ -117,7 +117,7 @@ impl Preconditioner {
 
     /// Returns the cost, in entries accessed and flops, of applying the preconditioner once with
     /// [`apply`](Self::apply).
-    pub fn apply_work(&self) -> Work {
+    pub(crate) fn apply_work(&self) -> Work {
         match self {
             Self::Identity => Work::default(),
             Self::Jacobi(inverse) => {
@@ -128,7 +128,7 @@ impl Preconditioner {
         }
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         match self {
             Self::Identity => 0,
             Self::Jacobi(inverse) => 8 * inverse.len() as u64,
@@ -141,7 +141,7 @@ impl Preconditioner {
 impl PreconditionerSpec {
     /// Predicts [`memory_bytes`](Preconditioner::memory_bytes) after the setup; approximate for
     /// multigrid. O(1), or O(nnz) for ILU.
-    pub fn predicted_bytes(self, problem: &Problem) -> u64 {
+    pub(crate) fn predicted_bytes(self, problem: &Problem) -> u64 {
         match self.name {
             PreconditionerName::None => 0,
             PreconditionerName::Jacobi => 8 * problem.order() as u64,
@@ -165,7 +165,7 @@ impl PreconditionerSpec {
 
     /// Returns the predicted peak memory of the setup, or 0 if it needs no more than the finished
     /// preconditioner.
-    pub fn peak_bytes(self, problem: &Problem) -> u64 {
+    pub(crate) fn peak_bytes(self, problem: &Problem) -> u64 {
         match self.name {
             PreconditionerName::None
             | PreconditionerName::Jacobi
@@ -180,7 +180,7 @@ impl PreconditionerSpec {
 
     /// Returns the predicted cost, in entries accessed and flops, of constructing the
     /// preconditioner with [`build`](Preconditioner::build).
-    pub fn build_work(self, problem: &Problem) -> Work {
+    pub(crate) fn build_work(self, problem: &Problem) -> Work {
         match self.name {
             PreconditionerName::None => Work::default(),
             PreconditionerName::Jacobi => problem.vector_work(1),

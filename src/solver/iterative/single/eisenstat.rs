@@ -82,7 +82,7 @@ struct Component {
 }
 
 impl Eisenstat {
-    pub fn new(problem: &Problem) -> Result<Self, SetupError> {
+    pub(crate) fn new(problem: &Problem) -> Result<Self, SetupError> {
         let rows = problem.rows;
         let n = problem.order();
         let colors = greedy_colors(rows);
@@ -130,7 +130,7 @@ impl Eisenstat {
     }
 
     /// Sets an entry, unless it joins two components or two rows of one block.
-    pub fn set(&mut self, edit: EntryEdit) -> bool {
+    pub(crate) fn set(&mut self, edit: EntryEdit) -> bool {
         let EntryEdit { row, col, old, value, .. } = edit;
         self.components[self.labels[row] as usize].energy += value - old;
         self.is_edited = true;
@@ -161,7 +161,7 @@ impl Eisenstat {
 
     /// Starts a cycle. The search direction of the last one, which began with `last_norm`, is
     /// retained unless its recurrence has drifted from this residual.
-    pub fn load(&mut self, residual: &[f64], norm: f64, last_norm: Option<f64>) {
+    pub(crate) fn load(&mut self, residual: &[f64], norm: f64, last_norm: Option<f64>) {
         if std::mem::take(&mut self.is_edited) {
             self.transform_constants();
         }
@@ -197,11 +197,11 @@ impl Eisenstat {
         self.rho = growth.map_or(f64::INFINITY, |growth| growth * self.rho);
     }
 
-    pub fn unload(&self, norm: f64, x: &mut [f64]) {
+    pub(crate) fn unload(&self, norm: f64, x: &mut [f64]) {
         self.matrix.layout.unload(&self.vectors.d, norm, x);
     }
 
-    pub fn step(&mut self) -> Estimate {
+    pub(crate) fn step(&mut self) -> Estimate {
         Simd::run(
             #[inline(always)]
             |simd| {
@@ -279,7 +279,7 @@ impl Eisenstat {
         Estimate::from_squares(squares)
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         let coarse: usize =
             self.components.iter().map(|component| 40 + 36 * component.vector.capacity()).sum();
         self.matrix.memory_bytes() + 6 * 32 * self.matrix.diagonal.len() + coarse

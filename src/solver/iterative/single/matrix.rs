@@ -75,7 +75,7 @@ pub(super) struct Layout {
 
 impl Layout {
     /// Sorts the rows by their `keys`. `arrange` may permute the rows of each key. O(n).
-    pub fn new(mut keys: Vec<u32>, mut arrange: impl FnMut(&mut [u32])) -> Self {
+    pub(crate) fn new(mut keys: Vec<u32>, mut arrange: impl FnMut(&mut [u32])) -> Self {
         let mut next = vec![0; keys.iter().fold(0, |max, key| max.max(*key)) as usize + 1];
         keys.iter().for_each(|&key| next[key as usize] += 1);
         let mut len = LANES;
@@ -101,23 +101,23 @@ impl Layout {
         Self { positions: keys, rows, scale: 1.0 }
     }
 
-    pub fn block(&self, row: usize) -> usize {
+    pub(crate) fn block(&self, row: usize) -> usize {
         self.positions[row] as usize / LANES
     }
 
-    pub fn zeros(&self) -> Vec<Lanes> {
+    pub(crate) fn zeros(&self) -> Vec<Lanes> {
         huge_pages::filled([0.0; LANES], self.rows.len() / LANES)
     }
 
     /// Sets `target` to `r / norm`.
-    pub fn load(&self, r: &[f64], norm: f64, target: &mut [Lanes]) {
+    pub(crate) fn load(&self, r: &[f64], norm: f64, target: &mut [Lanes]) {
         let target = target.as_flattened_mut();
         let factor = norm.recip();
         self.positions.iter().zip(r).for_each(|(&at, r)| target[at as usize] = (r * factor) as f32);
     }
 
     /// Adds the solution `d` for a loaded residual of this `norm` to `x`.
-    pub fn unload(&self, d: &[Lanes], norm: f64, x: &mut [f64]) {
+    pub(crate) fn unload(&self, d: &[Lanes], norm: f64, x: &mut [f64]) {
         let d = d.as_flattened();
         let factor = norm / self.scale;
         let pairs = self.positions.iter().zip(x);
@@ -128,7 +128,7 @@ impl Layout {
 impl<const PARTS: usize> SlicedMatrix<PARTS> {
     /// Copies `A`. `lengths` returns the number of off-diagonal entries of a row in each part, and
     /// the method will allocate `vectors`. O(nnz).
-    pub fn new(
+    pub(crate) fn new(
         problem: &Problem,
         mut layout: Layout,
         lengths: impl Fn(usize) -> [u32; PARTS],
@@ -188,13 +188,13 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
     }
 
     /// Prefetches the two places at which the entry of `edit` most likely is.
-    pub fn prefetch(&self, edit: EntryEdit) {
+    pub(crate) fn prefetch(&self, edit: EntryEdit) {
         let at = self.ranges[self.layout.block(edit.row)][0].start as usize + edit.index;
         (at - 1..=at).for_each(|at| kernel::prefetch(&self.slices, at));
     }
 
     /// Sets or inserts an entry. Returns `false` if the copy must be rebuilt instead.
-    pub fn set(&mut self, EntryEdit { row, col, index, value, .. }: EntryEdit) -> bool {
+    pub(crate) fn set(&mut self, EntryEdit { row, col, index, value, .. }: EntryEdit) -> bool {
         let Layout { positions, rows, scale } = &self.layout;
         let own = positions[row];
         let position = positions[col];
@@ -243,7 +243,7 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
 
     /// Returns `from` less the product of one part of the rows of `block` with `x`.
     #[inline(always)]
-    pub fn subtract_product(
+    pub(crate) fn subtract_product(
         &self,
         simd: Simd,
         mut from: Lanes,
@@ -267,7 +267,7 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
         from
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         64 * self.slices.capacity() + (3 * 32 + 8 * PARTS) * self.ranges.len()
     }
 }

@@ -103,10 +103,10 @@ struct Estimate {
 
 impl SinglePrecision {
     /// The cost of the setup, in products with `A`.
-    pub const SETUP_PRODUCTS: u64 = 6;
+    pub(crate) const SETUP_PRODUCTS: u64 = 6;
 
     /// Sets up `cg` or `gauss_seidel`. Every diagonal entry of `A` must be stored.
-    pub fn new(name: MethodName, problem: &Problem) -> Result<Self, SetupError> {
+    pub(crate) fn new(name: MethodName, problem: &Problem) -> Result<Self, SetupError> {
         let kernel = match name == MethodName::Cg {
             true => Kernel::Eisenstat(Eisenstat::new(problem)?),
             false => Kernel::Sweeps(Sweeps::new(problem)?),
@@ -116,7 +116,7 @@ impl SinglePrecision {
 
     /// Changes entries of `A` between runs. Returns `false` if the method must be set up again.
     /// Each costs O(log(row length)), or O(row length) if it is new.
-    pub fn apply(&mut self, mut edits: impl Iterator<Item = EntryEdit> + Clone) -> bool {
+    pub(crate) fn apply(&mut self, mut edits: impl Iterator<Item = EntryEdit> + Clone) -> bool {
         let mut later = edits.clone().skip(PREFETCH_EDITS);
         match &mut self.kernel {
             Kernel::Sweeps(kernel) => edits.all(|edit| {
@@ -129,13 +129,13 @@ impl SinglePrecision {
         }
     }
 
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.cycle = None;
         self.iterations = 0;
     }
 
     /// Runs one iteration. `iterate.x` lags behind; see [`add_correction`](Self::add_correction).
-    pub fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Result<(), Halt> {
+    pub(crate) fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Result<(), Halt> {
         let mut cycle = match self.cycle {
             Some(cycle) if !cycle.is_finished => cycle,
             Some(_) | None => self.next_cycle(problem, iterate)?,
@@ -199,7 +199,7 @@ impl SinglePrecision {
     }
 
     /// Adds the result of the current cycle so far to `x`.
-    pub fn add_correction(&mut self, x: &mut [f64]) {
+    pub(crate) fn add_correction(&mut self, x: &mut [f64]) {
         match (&mut self.kernel, self.cycle) {
             (Kernel::Sweeps(kernel), Some(cycle)) => kernel.unload(cycle.norm, x),
             (Kernel::Eisenstat(kernel), Some(cycle)) => kernel.unload(cycle.norm, x),
@@ -208,17 +208,17 @@ impl SinglePrecision {
     }
 
     /// Returns an estimate of `‖r‖∞ / ‖r‖₂`.
-    pub fn peak_ratio(&self) -> f64 {
+    pub(crate) fn peak_ratio(&self) -> f64 {
         self.cycle.map_or(1.0, |cycle| cycle.estimate.peak_ratio)
     }
 
     /// Returns the cost of one iteration, in entries of a product in double precision.
-    pub fn work(problem: &Problem) -> Work {
+    pub(crate) fn work(problem: &Problem) -> Work {
         let work = problem.product_work() + problem.vector_work(3);
         Work { nonzeros: work.nonzeros / 2, ..work }
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         match &self.kernel {
             Kernel::Sweeps(kernel) => kernel.memory_bytes() as u64,
             Kernel::Eisenstat(kernel) => kernel.memory_bytes() as u64,

@@ -62,7 +62,7 @@ struct Sweep {
 impl Sweeps {
     const VECTORS: usize = 2 + 2 * HISTORY;
 
-    pub fn new(problem: &Problem) -> Result<Self, SetupError> {
+    pub(crate) fn new(problem: &Problem) -> Result<Self, SetupError> {
         let rows = problem.rows;
         let n = problem.order();
         let mut readers = vec![0_u8; n];
@@ -94,7 +94,7 @@ impl Sweeps {
     }
 
     /// Sets an entry. One that was 0 may couple its row and its column to the others.
-    pub fn set(&mut self, edit: EntryEdit) -> bool {
+    pub(crate) fn set(&mut self, edit: EntryEdit) -> bool {
         let EntryEdit { row, col, old, .. } = edit;
         if old == 0.0 {
             for block in [row, col].map(|unknown| self.matrix.layout.block(unknown) as u32) {
@@ -107,7 +107,7 @@ impl Sweeps {
     }
 
     /// Starts a cycle with one Jacobi step, which solves the rows that read no other unknown.
-    pub fn load(&mut self, r: &[f64], norm: f64) {
+    pub(crate) fn load(&mut self, r: &[f64], norm: f64) {
         self.matrix.layout.load(r, norm, &mut self.b);
         let quotients = self.b.as_flattened().iter().zip(self.matrix.diagonal.as_flattened());
         self.d
@@ -120,14 +120,14 @@ impl Sweeps {
         self.last_norm = 0.0;
     }
 
-    pub fn unload(&mut self, norm: f64, x: &mut [f64]) {
+    pub(crate) fn unload(&mut self, norm: f64, x: &mut [f64]) {
         let unread = self.unread.iter().filter(|block| self.coupled.binary_search(block).is_err());
         let blocks = Vec::from_iter(unread.copied());
         relax(&self.matrix, &blocks, &self.b, &mut self.d, &mut Sweep::default());
         self.matrix.layout.unload(&self.d, norm, x);
     }
 
-    pub fn step(&mut self) -> Estimate {
+    pub(crate) fn step(&mut self) -> Estimate {
         self.history.rotate_left(1);
         let sweep = self.history.last_mut().expect("there is room for one sweep");
         let seen = relax(&self.matrix, &self.coupled, &self.b, &mut self.d, sweep);
@@ -181,7 +181,7 @@ impl Sweeps {
         );
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.matrix.memory_bytes()
             + 68 * self.d.len()
             + 64 * self.history.len() * self.coupled.len()

@@ -5,7 +5,7 @@ use crate::sparse::kernel;
 
 /// Maximum amount by which the row count of COO input may exceed its entry count. Without this
 /// limit, a tiny input could claim a huge size and cause a huge allocation.
-pub const MAX_EMPTY_ROWS: usize = 1_000_000;
+pub(crate) const MAX_EMPTY_ROWS: usize = 1_000_000;
 
 /// Validates the arrays of a square matrix and returns the first error of each kind for each field.
 /// If there are none, conversion can fail only because a sum of duplicates overflows.

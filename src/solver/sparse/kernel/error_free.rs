@@ -38,17 +38,17 @@ pub(crate) struct AccurateSum {
 }
 
 impl AccurateSum {
-    pub fn add(&mut self, term: f64) {
+    pub(crate) fn add(&mut self, term: f64) {
         let (sum, error) = two_sum(self.sum, term);
         self.sum = sum;
         self.error += error;
     }
 
-    pub fn add_product(&mut self, a: f64, b: f64) {
+    pub(crate) fn add_product(&mut self, a: f64, b: f64) {
         subtract_product(&mut self.sum, &mut self.error, -a, b);
     }
 
-    pub fn value(self) -> f64 {
+    pub(crate) fn value(self) -> f64 {
         self.sum + self.error
     }
 }

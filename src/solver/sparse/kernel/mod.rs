@@ -109,7 +109,7 @@ impl Pair {
     /// Writes both values with one store. Two half-width stores cannot be forwarded to a load of
     /// the pair, which would stall until they reach the cache.
     #[inline(always)]
-    pub fn write(&mut self, [first, second]: [f64; 2]) {
+    pub(crate) fn write(&mut self, [first, second]: [f64; 2]) {
         #[cfg(target_arch = "x86_64")]
         {
             use std::arch::x86_64::{_mm_set_pd, _mm_store_pd};
@@ -152,9 +152,9 @@ pub(crate) enum AccessPattern {
 impl AccessPattern {
     /// The variants of [`AccessPattern`] as `u8`, so that a const generic argument can select how a
     /// matrix-vector product prefetches.
-    pub const CACHED: u8 = Self::Cached as u8;
-    pub const STREAMED: u8 = Self::Streamed as u8;
-    pub const SCATTERED: u8 = Self::Scattered as u8;
+    pub(crate) const CACHED: u8 = Self::Cached as u8;
+    pub(crate) const STREAMED: u8 = Self::Streamed as u8;
+    pub(crate) const SCATTERED: u8 = Self::Scattered as u8;
 }
 
 /// Returns whether a matrix with `entries` entries is too large for the L2 cache.

@@ -15,7 +15,7 @@ pub(crate) enum Simd {
 macro_rules! operation {
     ($name:ident, $type:ty, $avx2:ident, $scalar:expr) => {
         #[inline(always)]
-        pub fn $name(self, a: $type, b: $type) -> $type {
+        pub(crate) fn $name(self, a: $type, b: $type) -> $type {
             match self {
                 Self::Portable => std::array::from_fn(|i| $scalar(a[i], b[i])),
                 #[cfg(target_arch = "x86_64")]
@@ -27,7 +27,7 @@ macro_rules! operation {
 
 impl Simd {
     /// Runs `kernel` with the best instruction set. The closure needs `#[inline(always)]`.
-    pub fn run<R>(kernel: impl FnOnce(Self) -> R) -> R {
+    pub(crate) fn run<R>(kernel: impl FnOnce(Self) -> R) -> R {
         #[cfg(target_arch = "x86_64")]
         if let Some(avx2) = pulp::x86::V3::try_new() {
             #[target_feature(enable = "avx2,bmi1,bmi2")]
@@ -51,12 +51,12 @@ impl Simd {
 
     /// Returns `sum + a b`.
     #[inline(always)]
-    pub fn add_product8(self, sum: Lanes, a: Lanes, b: Lanes) -> Lanes {
+    pub(crate) fn add_product8(self, sum: Lanes, a: Lanes, b: Lanes) -> Lanes {
         self.add8(sum, self.mul8(a, b))
     }
 
     #[inline(always)]
-    pub fn abs(self, a: Quad) -> Quad {
+    pub(crate) fn abs(self, a: Quad) -> Quad {
         match self {
             Self::Portable => a.map(f64::abs),
             #[cfg(target_arch = "x86_64")]
@@ -66,13 +66,13 @@ impl Simd {
 
     /// Returns `sum − a b`.
     #[inline(always)]
-    pub fn sub_product(self, sum: Quad, a: Quad, b: Quad) -> Quad {
+    pub(crate) fn sub_product(self, sum: Quad, a: Quad, b: Quad) -> Quad {
         self.sub(sum, self.mul(a, b))
     }
 
     /// Multiplies real numbers (`P = 1`), or complex numbers given by their two parts.
     #[inline(always)]
-    pub fn product<const P: usize>(self, a: [Quad; P], b: [Quad; P]) -> [Quad; P] {
+    pub(crate) fn product<const P: usize>(self, a: [Quad; P], b: [Quad; P]) -> [Quad; P] {
         let mut product = [self.mul(a[0], b[0]); P];
         if P == 2 {
             product[0] = self.sub_product(product[0], a[1], b[1]);

@@ -8,14 +8,14 @@ use crate::sparse::csr::Rows;
 /// The error bound `|x* − x|_i ≤ v_i q`, where `q = max_k |r_k| / w_k` (Ostrowski 1937). `x*` is
 /// the exact solution, `r = b − A x`, and `v` and `w` are those of a [`ScalingVector`].
 #[derive(Debug, Clone, Copy)]
-pub struct ComponentwiseBound<'a> {
+pub(crate) struct ComponentwiseBound<'a> {
     scaling: &'a ScalingVector,
     quotient_max: f64,
 }
 
 /// A proven bound on `‖x* − x‖∞`.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct ProvenBound {
+pub(crate) struct ProvenBound {
     pub absolute: f64,
     /// The bound relative to `‖x*‖∞`, using `‖x*‖∞ ≥ ‖x‖∞ − absolute`. `None` if that lower bound
     /// is not positive.
@@ -25,7 +25,7 @@ pub struct ProvenBound {
 impl<'a> ComponentwiseBound<'a> {
     /// Computes the bound from the residual of every row, including rounding errors. One pass over
     /// `A`. `b` and `x` must have length n.
-    pub fn new(scaling: &'a ScalingVector, rows: Rows, b: &[f64], x: &[f64]) -> Self {
+    pub(crate) fn new(scaling: &'a ScalingVector, rows: Rows, b: &[f64], x: &[f64]) -> Self {
         let n = scaling.order();
         assert!(
             [rows.count(), b.len(), x.len()] == [n; 3],
@@ -40,20 +40,20 @@ impl<'a> ComponentwiseBound<'a> {
 
     /// Returns `max_k |r_k| / w_k`: the largest residual entry relative to [`ScalingVector::w`],
     /// rounded up. It is infinite if any `w_k` is not positive.
-    pub fn quotient_max(&self) -> f64 {
+    pub(crate) fn quotient_max(&self) -> f64 {
         self.quotient_max
     }
 
     /// Returns a bound on `|x* − x|_i`, or `None` if the scaling vector is invalid or the bound
     /// overflows.
-    pub fn entry_bound(&self, index: usize) -> Option<f64> {
+    pub(crate) fn entry_bound(&self, index: usize) -> Option<f64> {
         let bound = mul_up(self.scaling.v()[index], self.quotient_max);
         (self.scaling.is_valid() && bound.is_finite()).then_some(bound)
     }
 
     /// Returns a bound on `‖x* − x‖∞`, given `x_norm = ‖x‖∞`, or `None` if the scaling vector is
     /// invalid or the bound overflows.
-    pub fn norm_bound(&self, x_norm: f64) -> Option<ProvenBound> {
+    pub(crate) fn norm_bound(&self, x_norm: f64) -> Option<ProvenBound> {
         let absolute = mul_up(self.scaling.v_max(), self.quotient_max);
         if !self.scaling.is_valid() || !absolute.is_finite() {
             return None;

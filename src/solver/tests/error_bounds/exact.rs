@@ -51,20 +51,20 @@ fn common_exponent(values: impl Iterator<Item = f64>) -> i64 {
 
 /// The exact rational number `numerator / denominator · 2^exponent`. The denominator is positive.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Exact {
+pub(crate) struct Exact {
     numerator: BigInt,
     denominator: BigInt,
     exponent: i64,
 }
 
 impl Exact {
-    pub fn from_f64(value: f64) -> Self {
+    pub(crate) fn from_f64(value: f64) -> Self {
         let Dyadic { mantissa, exponent } = Dyadic::from_f64(value);
         Self { numerator: mantissa, denominator: BigInt::from(1), exponent }
     }
 
     /// Returns `self − other`.
-    pub fn minus(&self, other: &Self) -> Self {
+    pub(crate) fn minus(&self, other: &Self) -> Self {
         let exponent = self.exponent.min(other.exponent);
         let cross = |a: &Self, b: &Self| -> BigInt {
             (&a.numerator * &b.denominator) << (a.exponent - exponent) as u64
@@ -76,7 +76,7 @@ impl Exact {
         }
     }
 
-    pub fn times(&self, other: &Self) -> Self {
+    pub(crate) fn times(&self, other: &Self) -> Self {
         Self {
             numerator: &self.numerator * &other.numerator,
             denominator: &self.denominator * &other.denominator,
@@ -84,22 +84,22 @@ impl Exact {
         }
     }
 
-    pub fn abs(self) -> Self {
+    pub(crate) fn abs(self) -> Self {
         let (sign, digits) = self.numerator.into_parts();
         let sign = if sign == Sign::Minus { Sign::Plus } else { sign };
         Self { numerator: BigInt::from_biguint(sign, digits), ..self }
     }
 
-    pub fn exceeds(&self, other: &Self) -> bool {
+    pub(crate) fn exceeds(&self, other: &Self) -> bool {
         self.minus(other).numerator.sign() == Sign::Plus
     }
 
-    pub fn max(self, other: Self) -> Self {
+    pub(crate) fn max(self, other: Self) -> Self {
         if other.exceeds(&self) { other } else { self }
     }
 
     /// Converts to f64, accurate to about 15 digits. Overflows to infinity and underflows to 0.
-    pub fn to_f64(&self) -> f64 {
+    pub(crate) fn to_f64(&self) -> f64 {
         let excess = self.numerator.bits() as i64 - self.denominator.bits() as i64;
         // Scale so that the integer quotient has 62 or 63 bits.
         let shift = 62 - excess;
@@ -128,7 +128,7 @@ impl Exact {
 ///
 /// Source: Bareiss, *Sylvester's identity and multistep integer-preserving Gaussian elimination*,
 /// Mathematics of Computation 22 (1968).
-pub fn solution(matrix: &[f64], b: &[f64]) -> Option<Vec<Exact>> {
+pub(crate) fn solution(matrix: &[f64], b: &[f64]) -> Option<Vec<Exact>> {
     let n = b.len();
     let exponents: Vec<i64> =
         matrix.chunks(n).map(|row| common_exponent(row.iter().copied())).collect();
@@ -188,13 +188,13 @@ fn substitute(rows: &[Vec<BigInt>], determinant: &BigInt) -> Vec<BigInt> {
 }
 
 /// Returns the absolute error `|exact − x|`.
-pub fn error(exact: &Exact, x: f64) -> Exact {
+pub(crate) fn error(exact: &Exact, x: f64) -> Exact {
     exact.minus(&Exact::from_f64(x)).abs()
 }
 
 /// Asserts `error ≤ bound`, without rounding.
 #[track_caller]
-pub fn assert_within(error: &Exact, bound: f64, context: impl std::fmt::Debug) {
+pub(crate) fn assert_within(error: &Exact, bound: f64, context: impl std::fmt::Debug) {
     let is_within = bound == f64::INFINITY || !error.exceeds(&Exact::from_f64(bound));
     assert!(is_within, "error {:e} exceeds bound {bound:e}: {context:?}", error.to_f64());
 }

@@ -5,7 +5,7 @@ mod backward_push;
 mod componentwise;
 mod entry_solver;
 mod estimated;
-pub mod exact;
+pub(crate) mod exact;
 mod live_entries;
 mod random_updates;
 mod replica;

@@ -33,7 +33,7 @@ pub(super) struct Problem<T> {
 
 impl<T: Number> Problem<T> {
     /// Returns random values at `positions`. Those on the diagonal are multiplied by `diagonal`.
-    pub fn random(
+    pub(crate) fn random(
         rng: &mut TestRng,
         n: usize,
         positions: impl Iterator<Item = (usize, usize)>,
@@ -50,7 +50,7 @@ impl<T: Number> Problem<T> {
     }
 
     /// Returns a grid of `side` unknowns in each of its `dimensions`, with a nonsymmetric stencil.
-    pub fn grid(rng: &mut TestRng, side: usize, dimensions: u32, diagonal: f64) -> Self {
+    pub(crate) fn grid(rng: &mut TestRng, side: usize, dimensions: u32, diagonal: f64) -> Self {
         let n = side.pow(dimensions);
         let links = (0..n).flat_map(|node| {
             let strides = (0..dimensions).map(move |axis| side.pow(axis));
@@ -61,7 +61,7 @@ impl<T: Number> Problem<T> {
     }
 
     /// Returns the sum of this matrix and its transpose, whose entries have duplicates.
-    pub fn symmetrized(&self) -> Self {
+    pub(crate) fn symmetrized(&self) -> Self {
         Self {
             n: self.n,
             rows: [&self.rows[..], &self.cols].concat(),
@@ -70,11 +70,11 @@ impl<T: Number> Problem<T> {
         }
     }
 
-    pub fn matrix(&self) -> MatrixRef<'_, T> {
+    pub(crate) fn matrix(&self) -> MatrixRef<'_, T> {
         MatrixRef::from_coo(self.n, &self.rows, &self.cols, &self.values)
     }
 
-    pub fn to_dense(&self) -> Vec<Vec<Complex64>> {
+    pub(crate) fn to_dense(&self) -> Vec<Vec<Complex64>> {
         let mut dense = vec![vec![Complex64::ZERO; self.n]; self.n];
         for ((&row, &col), &value) in self.rows.iter().zip(&self.cols).zip(&self.values) {
             dense[row][col] += value.into();
@@ -83,19 +83,19 @@ impl<T: Number> Problem<T> {
     }
 
     /// Multiplies each row and its column by a random factor between `1 / spread` and `spread`.
-    pub fn rescale(&mut self, rng: &mut TestRng, spread: f64) {
+    pub(crate) fn rescale(&mut self, rng: &mut TestRng, spread: f64) {
         let scales = Vec::from_iter((0..self.n).map(|_| spread.powf(rng.number())));
         for (index, value) in self.values.iter_mut().enumerate() {
             *value = *value * (scales[self.rows[index]] * scales[self.cols[index]]);
         }
     }
 
-    pub fn right_hand_sides(&self, rng: &mut TestRng, count: usize) -> Vec<T> {
+    pub(crate) fn right_hand_sides(&self, rng: &mut TestRng, count: usize) -> Vec<T> {
         (0..count * self.n).map(|_| T::random(rng)).collect()
     }
 
     /// Returns the largest componentwise backward error of the columns of `x`.
-    pub fn backward_error(&self, orientation: Orientation, b: &[T], x: &[T]) -> f64 {
+    pub(crate) fn backward_error(&self, orientation: Orientation, b: &[T], x: &[T]) -> f64 {
         let mut by_rows = vec![vec![]; self.n];
         for ((&row, &col), &value) in self.rows.iter().zip(&self.cols).zip(&self.values) {
             let (row, col) =

@@ -99,7 +99,7 @@ struct Coverage {
     badly_scaled: usize,
 }
 
-pub fn live_solve(a: &Dense, b: &[f64], options: Options) -> Solver {
+pub(crate) fn live_solve(a: &Dense, b: &[f64], options: Options) -> Solver {
     let mut live = live_solver(&system_from_dense(a, b.to_vec()), options);
     drop(settle(&mut live));
     live

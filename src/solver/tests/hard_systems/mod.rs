@@ -16,14 +16,14 @@ use crate::{Freedom, MethodName, Options, PreconditionerName, Solver, Undetermin
 const FULL_PRECISION: f64 = 4.0 * f64::EPSILON;
 
 /// The final result of a cold solve.
-pub struct SolveResult {
+pub(crate) struct SolveResult {
     pub outcome: Outcome,
     pub x: Vec<f64>,
     pub error_bound: f64,
     pub undetermined: Vec<Undetermined>,
 }
 
-pub fn solve(system: LinearSystem, options: Options) -> SolveResult {
+pub(crate) fn solve(system: LinearSystem, options: Options) -> SolveResult {
     let mut solver = cold_solver(&system, options);
     let outcome = finish(&mut solver);
     let error_bound = solver.error_bound().absolute;
@@ -41,7 +41,7 @@ fn undetermined(solver: &mut Solver) -> Vec<Undetermined> {
 
 /// Adds a line of conductance `value` between nodes `i` and `j` of a network Laplacian. Row sums
 /// are unchanged.
-pub fn connect(a: &mut Dense, (i, j): (usize, usize), value: f64) {
+pub(crate) fn connect(a: &mut Dense, (i, j): (usize, usize), value: f64) {
     a[i][i] += value;
     a[j][j] += value;
     a[i][j] -= value;

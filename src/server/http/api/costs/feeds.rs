@@ -8,7 +8,7 @@ use weir_session::error::NodeError;
 
 /// Returns the outcome to report to the client for the update at `index` in a batch that was
 /// published to a feed (a named stream of updates that sessions follow).
-pub fn feed_outcome(
+pub(crate) fn feed_outcome(
     receipt: &Receipt,
     index: usize,
     result: &Result<FeedReceipt, NodeError>,

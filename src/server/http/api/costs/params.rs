@@ -11,7 +11,7 @@ use crate::request::params::{WriteOptions, WriteParams, query};
 
 /// The parameters of updates to the session in the path.
 #[derive(Debug, Deserialize, JsonSchema)]
-pub struct SessionParams {
+pub(crate) struct SessionParams {
     #[serde(flatten)]
     write: WriteParams,
     /// Which lines of an NDJSON stream to acknowledge.
@@ -21,7 +21,7 @@ pub struct SessionParams {
 
 /// The parameters of updates to any sessions.
 #[derive(Debug, Deserialize, JsonSchema)]
-pub struct SwarmParams {
+pub(crate) struct SwarmParams {
     /// The target session of all updates. If omitted, each update specifies its own session or feed.
     session_id: Option<SessionName>,
     #[serde(flatten)]
@@ -33,7 +33,7 @@ pub struct SwarmParams {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(inline)]
-pub enum AckMode {
+pub(crate) enum AckMode {
     #[default]
     Each,
     /// Only rejected updates; the final line counts the others. For clients that do not read while
@@ -43,7 +43,7 @@ pub enum AckMode {
 
 /// The validated URL of a request with updates.
 #[derive(Debug, Clone, Default)]
-pub struct CostParams {
+pub(crate) struct CostParams {
     /// The target session of all updates. If `None`, each update specifies its own target.
     pub session: Option<SessionName>,
     pub acknowledge: AckMode,
@@ -52,7 +52,10 @@ pub struct CostParams {
 
 impl CostParams {
     /// Parses the query parameters. `session` is the session in the path, if any.
-    pub fn parse(request: &HttpRequest, session: Option<SessionName>) -> Result<Self, Problem> {
+    pub(crate) fn parse(
+        request: &HttpRequest,
+        session: Option<SessionName>,
+    ) -> Result<Self, Problem> {
         let validate =
             |params: SessionParams, session: Option<SessionName>, findings: &mut Findings| {
                 let write = params.write.validate(request, findings);

@@ -100,7 +100,7 @@ struct TargetQueue {
 }
 
 /// The line number (in an NDJSON stream), receipt and outcome of an update.
-pub type CompletedUpdate = (Option<u64>, Receipt, CostOutcome);
+pub(crate) type CompletedUpdate = (Option<u64>, Receipt, CostOutcome);
 
 impl PendingUpdates {
     pub fn is_empty(&self) -> bool {
@@ -278,7 +278,7 @@ pub fn count_outcomes<'o>(access: &Access, outcomes: impl IntoIterator<Item = &'
 
 /// Sends a batch of updates to its session or feed. While a session's queue is full, the batch is
 /// retried until `timeout`.
-pub fn deliver(
+pub(crate) fn deliver(
     access: Access,
     target: Target,
     updates: Vec<SourcedUpdate>,

@@ -48,7 +48,7 @@ const MAX_WARNINGS: usize = 64;
 
 /// Spawns a task that applies the request's lines, and returns the response that streams their
 /// acknowledgements.
-pub fn handle_ndjson(
+pub(crate) fn handle_ndjson(
     request: &HttpRequest,
     payload: Payload,
     access: Access,

@@ -23,20 +23,20 @@ use crate::tasks::race;
 
 /// Timeout for a small request. It leaves time for a second attempt within the 10 s for which an
 /// update may wait.
-pub const REPLY_TIMEOUT: Duration = Duration::from_secs(4);
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(4);
 /// Most bytes in one round trip, unless a single command is larger. Each multiple of it that a
 /// request has adds a [`REPLY_TIMEOUT`].
-pub const ROUND_TRIP_BYTES: usize = 512 << 10;
+pub(crate) const ROUND_TRIP_BYTES: usize = 512 << 10;
 /// Time after a timeout during which queries fail immediately, so that callers do not each wait for
 /// their own timeout.
 const TIMEOUT_COOLDOWN: Duration = Duration::from_secs(1);
 /// Time for which a write waits for the replicas.
 const WAIT_TIMEOUT_MS: u64 = 2_000;
 
-pub type Reply = Result<Value, StorageError>;
+pub(crate) type Reply = Result<Value, StorageError>;
 
 /// A Redis connection that connects on demand, and again after a failure or a failover.
-pub struct RedisConnection {
+pub(crate) struct RedisConnection {
     endpoint: Arc<Endpoint>,
     link: Option<Link>,
 
@@ -52,7 +52,7 @@ impl RedisConnection {
     ///
     /// # Errors
     /// Fails if Redis is unreachable or unsupported.
-    pub fn open(url: RedisUrl) -> Result<(Self, Vec<String>), StorageError> {
+    pub(crate) fn open(url: RedisUrl) -> Result<(Self, Vec<String>), StorageError> {
         // This fails harmlessly if a crypto provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let (endpoint, info) = block_on(Endpoint::discover(url)).map_err(to_storage_error)?;
@@ -72,7 +72,7 @@ impl RedisConnection {
     }
 
     /// Returns a separate connection to the same Redis. It connects on first use.
-    pub fn duplicate(&self) -> Self {
+    pub(crate) fn duplicate(&self) -> Self {
         Self::to(Arc::clone(&self.endpoint))
     }
 
@@ -82,12 +82,12 @@ impl RedisConnection {
     ///
     /// # Errors
     /// Fails on a connection error or timeout. Any of the commands may have been executed.
-    pub fn query_all(&mut self, commands: &[Cmd]) -> Result<Vec<Reply>, StorageError> {
+    pub(crate) fn query_all(&mut self, commands: &[Cmd]) -> Result<Vec<Reply>, StorageError> {
         self.run(commands, 0)
     }
 
     /// Like [`query_all`](Self::query_all), but also waits for the configured number of replicas.
-    pub fn write_all(&mut self, commands: &[Cmd]) -> Result<Vec<Reply>, StorageError> {
+    pub(crate) fn write_all(&mut self, commands: &[Cmd]) -> Result<Vec<Reply>, StorageError> {
         self.run(commands, self.endpoint.url.replicas)
     }
 
@@ -95,17 +95,17 @@ impl RedisConnection {
     ///
     /// # Errors
     /// Fails if Redis rejects the command or its outcome is unknown.
-    pub fn query(&mut self, command: &Cmd) -> Reply {
+    pub(crate) fn query(&mut self, command: &Cmd) -> Reply {
         self.query_all(std::slice::from_ref(command))?.swap_remove(0)
     }
 
     /// Like [`query`](Self::query), but also waits for the configured number of replicas.
-    pub fn write(&mut self, command: &Cmd) -> Reply {
+    pub(crate) fn write(&mut self, command: &Cmd) -> Reply {
         self.write_all(std::slice::from_ref(command))?.swap_remove(0)
     }
 
     /// Returns the `INFO` of every primary, or `None` unless all respond within `timeout`.
-    pub fn primaries(&mut self, timeout: Duration) -> Option<Vec<ServerInfo>> {
+    pub(crate) fn primaries(&mut self, timeout: Duration) -> Option<Vec<ServerInfo>> {
         let link = self.link.clone()?;
         let infos = block_on(within(timeout, async move {
             match link.transport {
@@ -129,7 +129,7 @@ impl RedisConnection {
     ///
     /// # Errors
     /// Fails if there is no connection, and none can be opened.
-    pub fn single_run_id(&mut self) -> Result<Option<String>, StorageError> {
+    pub(crate) fn single_run_id(&mut self) -> Result<Option<String>, StorageError> {
         Ok(match self.link().map_err(to_storage_error)?.transport {
             Transport::Primary { run_id, .. } => Some(run_id),
             Transport::Cluster(_) => None,
@@ -140,7 +140,7 @@ impl RedisConnection {
     ///
     /// # Errors
     /// Fails unless all commands succeed within `timeout`.
-    pub fn query_within(
+    pub(crate) fn query_within(
         &mut self,
         timeout: Duration,
         commands: Vec<Cmd>,
@@ -154,7 +154,7 @@ impl RedisConnection {
 
     /// Aborts the requests of all connections to a Redis Cluster, one of whose primaries has changed.
     /// Without a cluster, the first connection that reaches the new primary has done that.
-    pub fn report_new_primaries(&self) {
+    pub(crate) fn report_new_primaries(&self) {
         if self.is_cluster() {
             self.endpoint.abandon_links();
         }
@@ -323,7 +323,7 @@ fn block_on<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static)
 }
 
 #[expect(clippy::disallowed_methods, reason = "Redis is never used under virtual time")]
-pub async fn within<T>(
+pub(crate) async fn within<T>(
     timeout: Duration,
     future: impl Future<Output = RedisResult<T>>,
 ) -> RedisResult<T> {
@@ -332,7 +332,7 @@ pub async fn within<T>(
 }
 
 /// Returns an `EVAL` command to which the caller adds the script's arguments.
-pub fn script(source: &str, keys: &[String]) -> Cmd {
+pub(crate) fn script(source: &str, keys: &[String]) -> Cmd {
     let mut command = cmd("EVAL");
     command.arg(source).arg(keys.len()).arg(keys);
     command
@@ -342,7 +342,7 @@ pub fn script(source: &str, keys: &[String]) -> Cmd {
 ///
 /// # Errors
 /// Fails if the reply has an unexpected type.
-pub fn parse_reply<T: FromRedisValue>(reply: Value) -> Result<T, StorageError> {
+pub(crate) fn parse_reply<T: FromRedisValue>(reply: Value) -> Result<T, StorageError> {
     ::redis::from_redis_value(reply).map_err(StorageError::new)
 }
 

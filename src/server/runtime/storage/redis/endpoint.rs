@@ -30,7 +30,7 @@ const SENTINEL_PERIOD: Duration = Duration::from_secs(1);
 const CLUSTER_RETRIES: u32 = 3;
 
 /// A Redis deployment, shared by all connections of a node.
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     pub url: RedisUrl,
     is_cluster: bool,
     /// The servers that the latest connection learned of: the nodes of a cluster, or the primary
@@ -46,21 +46,21 @@ pub struct Endpoint {
 
 /// An open connection. Clones share its socket.
 #[derive(Clone)]
-pub struct Link {
+pub(crate) struct Link {
     pub transport: Transport,
     /// The endpoint's generation when the connection was opened.
     generation: u64,
 }
 
 #[derive(Clone)]
-pub enum Transport {
+pub(crate) enum Transport {
     Primary { connection: MultiplexedConnection, run_id: String },
     Cluster(ClusterConnection),
 }
 
 impl Endpoint {
     /// Reaches any of the hosts to find out what kind of deployment it belongs to.
-    pub async fn discover(url: RedisUrl) -> RedisResult<(Arc<Self>, ServerInfo)> {
+    pub(crate) async fn discover(url: RedisUrl) -> RedisResult<(Arc<Self>, ServerInfo)> {
         let (_, _, info) = find_primary(&url.hosts, url.sentinel.as_ref()).await?;
         let (learned, primary, generation) = Default::default();
         let endpoint =
@@ -71,7 +71,7 @@ impl Endpoint {
         Ok((endpoint, info))
     }
 
-    pub async fn connect(&self) -> RedisResult<Link> {
+    pub(crate) async fn connect(&self) -> RedisResult<Link> {
         let hosts = [self.url.hosts.clone(), self.learned().clone()].concat();
         if self.is_cluster {
             let generation = *self.generation.borrow();
@@ -94,19 +94,19 @@ impl Endpoint {
     }
 
     /// Returns whether `link` leads to the primary, as far as this node knows.
-    pub fn is_current(&self, link: &Link) -> bool {
+    pub(crate) fn is_current(&self, link: &Link) -> bool {
         link.generation == *self.generation.borrow()
     }
 
     /// Returns a future that resolves once `link` is no longer current.
-    pub fn abandoned(&self, link: &Link) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) fn abandoned(&self, link: &Link) -> impl Future<Output = ()> + Send + use<> {
         let mut current = self.generation.subscribe();
         let opened_in = link.generation;
         async move { drop(current.wait_for(|generation| *generation != opened_in).await) }
     }
 
     /// Makes all connections open a new link, and abort the requests on their old one.
-    pub fn abandon_links(&self) {
+    pub(crate) fn abandon_links(&self) {
         self.generation.send_modify(|generation| *generation += 1);
     }
 

@@ -159,7 +159,7 @@ return found
 
 /// Stores feeds (logs of updates that sessions follow) in Redis, so that every node of a cluster
 /// can append to and read them.
-pub struct RedisFeeds {
+pub(crate) struct RedisFeeds {
     pub connection: RedisConnection,
     /// Time without a write after which a feed expires.
     pub time_to_live: Duration,

@@ -61,14 +61,14 @@ return {created, secret}
 
 /// What a node's lease connection publishes on behalf of its data connection.
 #[derive(Default)]
-pub struct Published {
+pub(crate) struct Published {
     pub sessions: AtomicUsize,
     /// The secret for signed links and the time of its creation, if the node uses one.
     pub secret: OnceLock<(SharedSecret, u64)>,
 }
 
 /// The leases of all nodes at one moment.
-pub struct Nodes {
+pub(crate) struct Nodes {
     /// That moment, on the clock of Redis.
     pub now_ms: u64,
     /// Each node's lease and the time until it expires, which is zero if it has.
@@ -79,18 +79,18 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    pub fn read_command() -> Cmd {
+    pub(crate) fn read_command() -> Cmd {
         let mut command = script(NODES, &[NODES_KEY.to_owned()]);
         command.arg("read");
         command
     }
 
     /// Returns the command that removes the lease of `address` if it has expired.
-    pub fn forget_command(address: SocketAddr) -> Cmd {
+    pub(crate) fn forget_command(address: SocketAddr) -> Cmd {
         action("forget", address)
     }
 
-    pub fn parse(reply: Reply) -> Result<Self, StorageError> {
+    pub(crate) fn parse(reply: Reply) -> Result<Self, StorageError> {
         let (now, previous, mut fields): (u64, String, BTreeMap<String, String>) =
             parse_reply(reply?)?;
         let lease = |text: &str| {
@@ -105,13 +105,13 @@ impl Nodes {
     }
 
     /// Returns the lease of `address` and its remaining time, unless it has expired.
-    pub fn valid(&self, address: SocketAddr) -> Option<&(Lease, Duration)> {
+    pub(crate) fn valid(&self, address: SocketAddr) -> Option<&(Lease, Duration)> {
         self.leases.get(&address).filter(|(_, remaining)| !remaining.is_zero())
     }
 }
 
 /// One node's access to the leases.
-pub struct RedisLeases {
+pub(crate) struct RedisLeases {
     connection: RedisConnection,
     identity: NodeIdentity,
     published: Arc<Published>,
@@ -126,7 +126,7 @@ pub struct RedisLeases {
 }
 
 impl RedisLeases {
-    pub fn new(
+    pub(crate) fn new(
         connection: RedisConnection,
         identity: NodeIdentity,
         published: Arc<Published>,
@@ -229,14 +229,14 @@ fn key_text(key: PublicKey) -> String {
 }
 
 /// Returns the command that offers `secret`. `created` is 0 for a new one.
-pub fn secret_command(secret: [u8; 32], created: u64) -> Cmd {
+pub(crate) fn secret_command(secret: [u8; 32], created: u64) -> Cmd {
     let mut command = script(SECRET, &[format!("{NODES_KEY}:secret")]);
     command.arg(created).arg(&secret[..]);
     command
 }
 
 /// Returns the secret in force and the time of its creation.
-pub fn parse_secret(reply: Reply) -> Result<([u8; 32], u64), StorageError> {
+pub(crate) fn parse_secret(reply: Reply) -> Result<([u8; 32], u64), StorageError> {
     let (created, secret): (u64, Vec<u8>) = parse_reply(reply?)?;
     let invalid =
         |_| StorageError::new(format!("invalid Redis key `{NODES_KEY}:secret`; delete it"));

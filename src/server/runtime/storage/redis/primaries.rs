@@ -25,7 +25,7 @@ return {redis.call('INFO', 'server'):match('run_id:(%x+)'), redis.call('GET', KE
 
 /// What changes when a primary loses data.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PrimaryId {
+pub(crate) struct PrimaryId {
     /// Changes in a restart or a failover.
     pub run_id: String,
     /// Changes in an erasure. It is empty outside a cluster, where the leases reveal that.
@@ -33,18 +33,18 @@ pub struct PrimaryId {
 }
 
 /// The primaries of a deployment, by their marker keys.
-pub type PrimaryIds = BTreeMap<String, PrimaryId>;
+pub(crate) type PrimaryIds = BTreeMap<String, PrimaryId>;
 
 /// A cache of the marker key of each slot that has been a primary's first.
 #[derive(Default)]
-pub struct MarkerKeys(BTreeMap<u16, String>);
+pub(crate) struct MarkerKeys(BTreeMap<u16, String>);
 
 impl MarkerKeys {
     /// Returns one key on each primary.
     ///
     /// # Errors
     /// Fails unless Redis responds within `timeout`.
-    pub fn list(
+    pub(crate) fn list(
         &mut self,
         connection: &mut RedisConnection,
         timeout: Duration,
@@ -73,7 +73,7 @@ impl MarkerKeys {
     ///
     /// # Errors
     /// Fails unless each of two round trips completes within `timeout`.
-    pub fn identify(
+    pub(crate) fn identify(
         &mut self,
         connection: &mut RedisConnection,
         timeout: Duration,

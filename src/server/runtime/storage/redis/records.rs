@@ -109,7 +109,7 @@ return 'ok'
 
 /// What Redis has of a session.
 #[derive(Debug, Clone, Copy)]
-pub struct StoredState {
+pub(crate) struct StoredState {
     pub epoch: u64,
     /// `None` if the session was released or has ended.
     pub owner: Option<Owner>,
@@ -121,11 +121,11 @@ pub struct StoredState {
 }
 
 impl StoredState {
-    pub fn command(session: SessionId) -> Cmd {
+    pub(crate) fn command(session: SessionId) -> Cmd {
         session_script(STATE, session, None, (0, String::new(), 0))
     }
 
-    pub fn parse(reply: Reply) -> Result<Option<Self>, StorageError> {
+    pub(crate) fn parse(reply: Reply) -> Result<Option<Self>, StorageError> {
         let found: Option<(u64, String, u64, bool)> = parse_reply(reply?)?;
         Ok(found.map(|(epoch, owner, token, is_complete)| Self {
             epoch,
@@ -139,7 +139,7 @@ impl StoredState {
 
 /// A session as one process holds it, or intends to.
 #[derive(Debug, Clone, Copy)]
-pub struct Claim {
+pub(crate) struct Claim {
     pub session: SessionId,
     pub epoch: u64,
     pub owner: Owner,
@@ -148,7 +148,7 @@ pub struct Claim {
 
 /// How a write relates to the stored log.
 #[derive(Debug, Clone, Copy)]
-pub enum WriteKind {
+pub(crate) enum WriteKind {
     /// Replaces the log, which expires after this time unless it is `None`.
     Replace(Option<Duration>),
     /// Follows the write with this sequence number.
@@ -156,7 +156,7 @@ pub enum WriteKind {
 }
 
 /// The records that one commit writes for a session.
-pub struct Write<'a> {
+pub(crate) struct Write<'a> {
     pub claim: Claim,
     pub sequence: u64,
     pub kind: WriteKind,
@@ -166,7 +166,7 @@ pub struct Write<'a> {
 impl Write<'_> {
     /// Sends all parts but the last through `send`, one at a time, and returns the command that
     /// completes the write.
-    pub fn stage(&self, mut send: impl FnMut(&Cmd) -> Reply) -> Result<Cmd, StorageError> {
+    pub(crate) fn stage(&self, mut send: impl FnMut(&Cmd) -> Reply) -> Result<Cmd, StorageError> {
         let (mut part, mut count) = (vec![], 0);
         let lengths: Vec<[u8; 8]> =
             self.records.iter().map(|it| (it.len() as u64).to_le_bytes()).collect();
@@ -195,7 +195,7 @@ impl Write<'_> {
     }
 
     /// Returns the command that frees the staged parts after a failure.
-    pub fn discard_command(&self) -> Cmd {
+    pub(crate) fn discard_command(&self) -> Cmd {
         let mut command = cmd("UNLINK");
         command.arg(self.staging_key());
         command
@@ -208,7 +208,7 @@ impl Write<'_> {
 
 impl Claim {
     /// Returns the command that acquires the session if `from` is 0, and reads parts from there on.
-    pub fn acquire_command(&self, from: usize) -> Cmd {
+    pub(crate) fn acquire_command(&self, from: usize) -> Cmd {
         let mut command = self.script(ACQUIRE, None);
         command.arg(from).arg(PART_BYTES);
         command
@@ -216,13 +216,18 @@ impl Claim {
 
     /// Returns the command that verifies the last write, and continues the claim with `new_token`.
     /// If Redis has lost the session, the claim expires after `time_to_live`.
-    pub fn verify_command(&self, sequence: u64, new_token: u64, time_to_live: Duration) -> Cmd {
+    pub(crate) fn verify_command(
+        &self,
+        sequence: u64,
+        new_token: u64,
+        time_to_live: Duration,
+    ) -> Cmd {
         let mut command = self.script(VERIFY, None);
         command.arg(sequence).arg(new_token).arg(time_to_live.as_millis() as u64);
         command
     }
 
-    pub fn release_command(&self) -> Cmd {
+    pub(crate) fn release_command(&self) -> Cmd {
         self.script(RELEASE, None)
     }
 
@@ -237,7 +242,7 @@ impl Claim {
 }
 
 /// Returns the command that deletes a session, which `owner` holds with `token` if that is known.
-pub fn delete_command(
+pub(crate) fn delete_command(
     session: SessionId,
     token: Option<u64>,
     owner: Owner,
@@ -250,7 +255,7 @@ pub fn delete_command(
 }
 
 /// Converts the reply to a write or a deletion.
-pub fn parse_outcome(reply: Reply) -> Result<(), StorageError> {
+pub(crate) fn parse_outcome(reply: Reply) -> Result<(), StorageError> {
     match parse_reply::<String>(reply?)?.as_str() {
         "ok" => Ok(()),
         "fenced" => Err(StorageError::Fenced),
@@ -260,7 +265,7 @@ pub fn parse_outcome(reply: Reply) -> Result<(), StorageError> {
 
 /// Splits the concatenated parts of a log into its checkpoint and its updates. A damaged length
 /// gives a damaged record, which its checksum reveals.
-pub fn split_log(mut log: &[u8]) -> (Vec<u8>, Vec<Vec<u8>>) {
+pub(crate) fn split_log(mut log: &[u8]) -> (Vec<u8>, Vec<Vec<u8>>) {
     let mut records = std::iter::from_fn(|| {
         let (length, rest) = log.split_first_chunk()?;
         let record;
@@ -284,6 +289,6 @@ fn session_script(
 }
 
 /// The braces make Redis Cluster place a session's keys on one node.
-pub fn state_key(session: SessionId) -> String {
+pub(crate) fn state_key(session: SessionId) -> String {
     format!("weir:session:{{{session}}}")
 }

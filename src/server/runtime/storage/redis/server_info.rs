@@ -6,7 +6,7 @@ use crate::storage::StorageError;
 const MIN_VERSION: (u32, u32) = (6, 2);
 
 /// The output of `INFO`.
-pub struct ServerInfo(pub String);
+pub(crate) struct ServerInfo(pub String);
 
 impl ServerInfo {
     fn field(&self, name: &str) -> Option<&str> {
@@ -18,21 +18,21 @@ impl ServerInfo {
     }
 
     /// Returns the ID of the server process, which changes when it restarts.
-    pub fn run_id(&self) -> &str {
+    pub(crate) fn run_id(&self) -> &str {
         self.field("run_id").unwrap_or_default()
     }
 
-    pub fn is_cluster(&self) -> bool {
+    pub(crate) fn is_cluster(&self) -> bool {
         self.number("cluster_enabled") == 1
     }
 
     /// Returns the host and port of the server's primary, if it is a replica.
-    pub fn primary(&self) -> Option<(String, u16)> {
+    pub(crate) fn primary(&self) -> Option<(String, u16)> {
         Some((self.field("master_host")?.to_owned(), self.field("master_port")?.parse().ok()?))
     }
 
     /// Returns whether the server rejects commands that allocate memory.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         let used =
             self.number("used_memory").saturating_sub(self.number("mem_not_counted_for_evict"));
         self.eviction_policy().is_none() && (1..used).contains(&self.number("maxmemory"))
@@ -45,7 +45,7 @@ impl ServerInfo {
 
     /// Returns a warning if a restart or a failover can lose acknowledged writes. `is_synced` is false
     /// unless `appendfsync` may be `always`, and writes wait for so many `replicas`.
-    pub fn durability_warning(&self, is_synced: bool, replicas: u32) -> Option<String> {
+    pub(crate) fn durability_warning(&self, is_synced: bool, replicas: u32) -> Option<String> {
         let (event, hint) = match () {
             // Replicas do not help: they follow a primary that restarts without its latest writes.
             () if self.number("aof_enabled") == 0 || !is_synced => {
@@ -60,7 +60,7 @@ impl ServerInfo {
     }
 
     /// Checks that the server is supported, and returns warnings about its configuration.
-    pub fn check(&self) -> Result<Vec<String>, StorageError> {
+    pub(crate) fn check(&self) -> Result<Vec<String>, StorageError> {
         let version = self.field("redis_version").unwrap_or("(unknown version)");
         let mut parts = version.split('.').map(|part| part.parse::<u32>().unwrap_or(0));
         if (parts.next().unwrap_or(0), parts.next().unwrap_or(0)) < MIN_VERSION {

@@ -36,7 +36,7 @@ pub(super) struct Shape {
 
 impl Shape {
     #[inline(always)]
-    pub fn new(Supernode { width, below }: Supernode) -> Self {
+    pub(crate) fn new(Supernode { width, below }: Supernode) -> Self {
         let is_large = width >= MIN_LARGE_PIVOTS && width + below >= MIN_LARGE_ROWS;
         let pivots = (width as usize).next_multiple_of(4);
         let strip = if is_large { WIDE_STRIP } else { 4 };
@@ -48,13 +48,13 @@ impl Shape {
 
     /// Returns the shape of the Schur complement on the stack.
     #[inline(always)]
-    pub fn complement(self) -> Self {
+    pub(crate) fn complement(self) -> Self {
         Self::new(Supernode { width: 0, below: (self.size - self.pivots) as u32 })
     }
 
     /// Returns the index that row 0 of `col` would have. It is a multiple of 4.
     #[inline(always)]
-    pub fn column(self, plane: usize, col: usize) -> usize {
+    pub(crate) fn column(self, plane: usize, col: usize) -> usize {
         let first = col & !(self.strip - 1);
         let start = first * (2 * self.size + self.strip - first) / 2;
         plane * self.len + start + (col - first) * (self.size - first) - first
@@ -83,7 +83,7 @@ pub(super) struct Front<'a, const P: usize> {
 
 impl<'a, const P: usize> Front<'a, P> {
     #[inline(always)]
-    pub fn zeroed(
+    pub(crate) fn zeroed(
         buffer: &'a mut [f64],
         shape: Shape,
         sides: usize,
@@ -96,7 +96,7 @@ impl<'a, const P: usize> Front<'a, P> {
     }
 
     #[inline(always)]
-    pub fn set(&mut self, slot: usize, value: f64) {
+    pub(crate) fn set(&mut self, slot: usize, value: f64) {
         self.values[slot] = value;
     }
 
@@ -106,7 +106,7 @@ impl<'a, const P: usize> Front<'a, P> {
     /// # Safety
     /// The indices must be less than the number of nodes of this front.
     #[inline(always)]
-    pub unsafe fn pop_complement(&mut self, stack: &mut Vec<f64>, indices: &[u32]) {
+    pub(crate) unsafe fn pop_complement(&mut self, stack: &mut Vec<f64>, indices: &[u32]) {
         let shape = self.shape;
         let tiles = indices.as_chunks::<4>().0;
         let start = stack.len() - self.sides * P * 8 * tiles.len() * (tiles.len() + 1);
@@ -140,7 +140,7 @@ impl<'a, const P: usize> Front<'a, P> {
     }
 
     #[inline(always)]
-    pub fn push_complement(&self, stack: &mut Vec<f64>) {
+    pub(crate) fn push_complement(&self, stack: &mut Vec<f64>) {
         let shape @ Shape { pivots, size, len, .. } = self.shape;
         for plane in 0..self.sides * P {
             match shape.strip {
@@ -155,7 +155,7 @@ impl<'a, const P: usize> Front<'a, P> {
     /// Eliminates the first of the `nodes`, appends their panels to `streams`, and leaves the Schur
     /// complement.
     #[inline(always)]
-    pub fn eliminate(
+    pub(crate) fn eliminate(
         &mut self,
         simd: Simd,
         nodes: &[u32],

@@ -32,7 +32,7 @@ impl<T: ComplexField + Pod + From<f64> + Neg<Output = Self> + AddAssign + MulAss
 
 impl<const P: usize> Multifrontal<P> {
     /// Returns the size of the workspace of [`transposed_inverse`](Self::transposed_inverse).
-    pub fn inversion_bytes(&self) -> u64 {
+    pub(crate) fn inversion_bytes(&self) -> u64 {
         let front = self.longest_list * (self.longest_list + 2 * BLOCK_WIDTH);
         (size_of::<[f64; P]>() * (front + self.inversion_stack_len(&self.first_children()))) as u64
     }
@@ -65,7 +65,7 @@ impl<const P: usize> Multifrontal<P> {
     }
 
     /// Returns the value of the transposed inverse at each of the `entries`, times `scale`.
-    pub fn transposed_inverse<T: Number>(
+    pub(crate) fn transposed_inverse<T: Number>(
         &self,
         entries: Entries,
         scale: f64,

@@ -76,7 +76,7 @@ fn number_nodes(list: &[u32], indices: &mut [u32]) {
 }
 
 impl<const P: usize> Multifrontal<P> {
-    pub fn new(pattern: Arc<Pattern>, is_symmetric: bool) -> Self {
+    pub(crate) fn new(pattern: Arc<Pattern>, is_symmetric: bool) -> Self {
         let mut offsets = vec![0; pattern.count() + 1];
         let mut relative = vec![0; pattern.nodes().len()];
         for at in 0..pattern.count() {
@@ -111,7 +111,7 @@ impl<const P: usize> Multifrontal<P> {
     }
 
     /// Returns the bytes of the factor of a matrix with `nonzeros` values, and of the workspace.
-    pub fn predict_bytes(&self, nonzeros: u64) -> (u64, u64) {
+    pub(crate) fn predict_bytes(&self, nonzeros: u64) -> (u64, u64) {
         let count = self.pattern.count();
         let sides = self.sides() as u64;
         let indices = 12 * count as u64 + 4 * self.relative.len() as u64;
@@ -120,7 +120,7 @@ impl<const P: usize> Multifrontal<P> {
         (8 * sides * self.offsets[count] as u64 + indices + entries, workspace.max(2 * entries))
     }
 
-    pub fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         self.entries = Graph::default();
         self.slots = vec![];
         self.streams = Default::default();
@@ -154,7 +154,7 @@ impl<const P: usize> Multifrontal<P> {
     }
 
     /// Finds the slots of the `entries`. Returns `None` if one is outside the pattern.
-    pub fn place(&mut self, entries: Entries) -> Option<()> {
+    pub(crate) fn place(&mut self, entries: Entries) -> Option<()> {
         let pattern = &*self.pattern;
         let (found, by_supernode) = self.locate(entries, self.sides());
         self.entries = by_supernode;
@@ -179,7 +179,7 @@ impl<const P: usize> Multifrontal<P> {
     }
 
     /// Factorizes the matrix whose entries were [placed](Self::place) and have these `values`.
-    pub fn factorize(
+    pub(crate) fn factorize(
         &mut self,
         values: &[f64],
         pivoting: &Pivoting,
@@ -201,7 +201,7 @@ impl<const P: usize> Multifrontal<P> {
     }
 
     /// Returns the number of rows of `f64` values that a substitution gathers at most.
-    pub fn gathered_rows(&self) -> usize {
+    pub(crate) fn gathered_rows(&self) -> usize {
         P * self.longest_list
     }
 
@@ -233,7 +233,7 @@ impl<const P: usize> Multifrontal<P> {
 
     /// Calls `visit` with the two nodes and the first part of each entry below the diagonal of `L`.
     /// Padding repeats the last node with the value 0.
-    pub fn for_each_lower_entry(&self, mut visit: impl FnMut(u32, u32, f64)) {
+    pub(crate) fn for_each_lower_entry(&self, mut visit: impl FnMut(u32, u32, f64)) {
         for at in 0..self.pattern.count() {
             let list = self.pattern.list(at);
             for cols in panels(self.pattern.width(at)) {
@@ -248,7 +248,7 @@ impl<const P: usize> Multifrontal<P> {
 
     /// Calls `visit` with each entry of `D⁻¹`.
     #[inline(always)]
-    pub fn for_each_inverse_pivot(&self, mut visit: impl FnMut([f64; P])) {
+    pub(crate) fn for_each_inverse_pivot(&self, mut visit: impl FnMut([f64; P])) {
         let mut stream = self.streams[0].as_chunks::<P>().0;
         for at in 0..self.pattern.count() {
             for cols in panels(self.pattern.width(at)) {

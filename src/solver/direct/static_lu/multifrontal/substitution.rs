@@ -32,7 +32,7 @@ macro_rules! by_width {
 impl<const P: usize> Multifrontal<P> {
     /// Substitutes forward with `side` in the supernodes `down`, and backward with the other side in
     /// the supernodes `up`. `gathered` is scratch space for [`gathered_rows`](Self::gathered_rows) rows.
-    pub fn substitute<const K: usize>(
+    pub(crate) fn substitute<const K: usize>(
         &self,
         down: &[Range<usize>],
         up: &[Range<usize>],

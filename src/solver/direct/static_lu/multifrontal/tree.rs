@@ -32,7 +32,7 @@ pub(super) enum Task {
 
 impl Task {
     /// Divides the tree into tasks, independently of the thread count.
-    pub fn plan(pattern: &Pattern) -> Vec<Self> {
+    pub(crate) fn plan(pattern: &Pattern) -> Vec<Self> {
         let mut work = vec![0.0];
         let mut leaves = Vec::from_iter(0..pattern.count());
         for (at, &parent) in pattern.parents().iter().enumerate() {
@@ -77,7 +77,7 @@ pub(super) struct Demand {
 }
 
 impl Demand {
-    pub fn of(tasks: &[Task], pattern: &Pattern) -> Self {
+    pub(crate) fn of(tasks: &[Task], pattern: &Pattern) -> Self {
         let mut demand = Self::default();
         demand.add(tasks, pattern);
         demand

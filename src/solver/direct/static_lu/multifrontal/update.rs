@@ -13,7 +13,7 @@ const MAX_RANK: usize = 32;
 
 impl Multifrontal<1> {
     /// Adds the `terms`, in their order. Returns `None` if one is outside the pattern.
-    pub fn update(&mut self, terms: &mut [RankOne]) -> Option<()> {
+    pub(crate) fn update(&mut self, terms: &mut [RankOne]) -> Option<()> {
         if !terms.iter().all(RankOne::is_symmetric) && self.is_symmetric {
             self.is_symmetric = false;
             self.streams[1] = self.streams[0].clone();

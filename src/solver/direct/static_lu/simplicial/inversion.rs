@@ -9,12 +9,12 @@ use crate::types::cancel::CancelToken;
 
 impl<const B: usize> Simplicial<B> {
     /// Returns the size of the workspace of [`transposed_inverse`](Self::transposed_inverse).
-    pub fn inversion_bytes(&self) -> u64 {
+    pub(crate) fn inversion_bytes(&self) -> u64 {
         size_of_val(&self.values[..]) as u64
     }
 
     /// Returns the value of the transposed inverse at each of the `entries`, times `scale`.
-    pub fn transposed_inverse(
+    pub(crate) fn transposed_inverse(
         &self,
         entries: Entries,
         scale: f64,

@@ -39,7 +39,7 @@ pub(super) struct Simplicial<const B: usize> {
 }
 
 impl<const B: usize> Simplicial<B> {
-    pub fn new(pattern: Arc<Pattern>, padded: Vec<u32>, is_symmetric: bool) -> Self {
+    pub(crate) fn new(pattern: Arc<Pattern>, padded: Vec<u32>, is_symmetric: bool) -> Self {
         Self {
             pattern,
             targets: Arc::default(),
@@ -56,19 +56,19 @@ impl<const B: usize> Simplicial<B> {
     }
 
     /// Returns the bytes of the factor of a matrix with `nonzeros` entries, and of the workspace.
-    pub fn predict_bytes(&self, nonzeros: u64) -> (u64, u64) {
+    pub(crate) fn predict_bytes(&self, nonzeros: u64) -> (u64, u64) {
         let values = 2 * size_of::<Block<B>>() as u64 * self.pattern.nodes().len() as u64;
         (values + 4 * (self.target_count() + nonzeros), 0)
     }
 
-    pub fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         self.targets = Arc::default();
         self.slots = Arc::default();
         self.values = vec![];
     }
 
     /// Finds the slots of the `entries`. Returns `None` if one is outside the pattern.
-    pub fn place(&mut self, entries: Entries) -> Option<()> {
+    pub(crate) fn place(&mut self, entries: Entries) -> Option<()> {
         self.slots = Arc::new(self.find_slots(entries)?);
         Some(())
     }
@@ -132,7 +132,7 @@ impl<const B: usize> Simplicial<B> {
     }
 
     /// Factorizes `matrix`, whose pattern was [placed](Self::place).
-    pub fn factorize(
+    pub(crate) fn factorize(
         &mut self,
         matrix: MatrixView,
         pivoting: &Pivoting,
@@ -235,14 +235,14 @@ impl<const B: usize> Simplicial<B> {
     }
 
     /// Returns the blocks of `D⁻¹`.
-    pub fn inverse_pivots(&self) -> impl Iterator<Item = Block<B>> {
+    pub(crate) fn inverse_pivots(&self) -> impl Iterator<Item = Block<B>> {
         self.pattern.starts()[..self.pattern.count()]
             .iter()
             .map(|&start| self.values[start as usize])
     }
 
     /// Calls `visit` with the two nodes and the first value of each block below the diagonal of `L`.
-    pub fn for_each_lower_entry(&self, mut visit: impl FnMut(u32, u32, f64)) {
+    pub(crate) fn for_each_lower_entry(&self, mut visit: impl FnMut(u32, u32, f64)) {
         let nodes = self.pattern.nodes();
         for range in (0..self.pattern.count()).map(|column| self.pattern.range(column)) {
             for entry in range.start + 1..range.end {
@@ -258,7 +258,7 @@ impl<const B: usize> Simplicial<B> {
 
     /// Substitutes forward with `side` in the columns `down`, and backward with the other side in the
     /// columns `up`.
-    pub fn substitute<const K: usize>(
+    pub(crate) fn substitute<const K: usize>(
         &self,
         down: &[Range<usize>],
         up: &[Range<usize>],
@@ -301,7 +301,7 @@ impl<const B: usize> Simplicial<B> {
     }
 
     /// Adds the `terms`. Returns `None` if one is outside the pattern.
-    pub fn update(&mut self, terms: &mut [RankOne]) -> Option<()> {
+    pub(crate) fn update(&mut self, terms: &mut [RankOne]) -> Option<()> {
         let pattern = &*self.pattern;
         let len = self.pattern.nodes().len();
         if !terms.iter().all(RankOne::is_symmetric) && self.is_symmetric {

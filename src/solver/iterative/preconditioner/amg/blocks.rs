@@ -63,7 +63,7 @@ impl<T: Copy + std::ops::AddAssign> RowAccumulator<'_, T> {
     /// Adds `value` to column `col` of the sparse row being accumulated, creating the entry if it
     /// is new.
     #[inline(always)]
-    pub fn add(&mut self, col: u32, value: T) {
+    pub(crate) fn add(&mut self, col: u32, value: T) {
         let marker = &mut self.markers[col as usize];
         if marker.row == self.row {
             self.values[marker.index as usize] += value;
@@ -76,7 +76,7 @@ impl<T: Copy + std::ops::AddAssign> RowAccumulator<'_, T> {
     }
 
     /// Returns the columns and values accumulated so far in the current row.
-    pub fn current_row(&mut self) -> (&mut [u32], &mut [T]) {
+    pub(crate) fn current_row(&mut self) -> (&mut [u32], &mut [T]) {
         let range = self.start..self.end;
         (&mut self.cols[range.clone()], &mut self.values[range])
     }
@@ -90,7 +90,7 @@ impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
     /// # Errors
     /// Returns [`AmgError::OutOfMemoryBudget`] if the next batch does not fit, or any error from
     /// `check_entries`.
-    pub fn compute(
+    pub(crate) fn compute(
         rows: usize,
         cols: usize,
         budget: &mut MemoryBudget,
@@ -149,7 +149,7 @@ impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
 impl<T: Copy> BlockedRows<T> {
     /// Returns the columns and values of one row.
     #[inline(always)]
-    pub fn row(&self, row: usize) -> (&[u32], &[T]) {
+    pub(crate) fn row(&self, row: usize) -> (&[u32], &[T]) {
         let block = &self.blocks[row / BLOCK_ROWS];
         let local_row = row % BLOCK_ROWS;
         let range = block.pointers[local_row] as usize..block.pointers[local_row + 1] as usize;
@@ -157,15 +157,15 @@ impl<T: Copy> BlockedRows<T> {
     }
 
     /// Returns the number of stored entries.
-    pub fn entries(&self) -> usize {
+    pub(crate) fn entries(&self) -> usize {
         self.blocks.iter().map(|block| block.cols.len()).sum()
     }
 
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.blocks.iter().map(Block::bytes).sum()
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Block<T>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Block<T>> {
         self.blocks.iter()
     }
 }

@@ -14,7 +14,7 @@ pub(super) struct MemoryBudget {
 }
 
 impl MemoryBudget {
-    pub fn new(limit_bytes: u64, cancel: CancelToken) -> Self {
+    pub(crate) fn new(limit_bytes: u64, cancel: CancelToken) -> Self {
         Self { used_bytes: 0, limit_bytes, cancel }
     }
 
@@ -23,7 +23,7 @@ impl MemoryBudget {
     /// # Errors
     /// Returns [`AmgError::OutOfMemoryBudget`] if the limit would be exceeded, or
     /// [`AmgError::Cancelled`] if the setup was cancelled. Nothing is reserved in either case.
-    pub fn reserve(&mut self, bytes: u64) -> Result<(), AmgError> {
+    pub(crate) fn reserve(&mut self, bytes: u64) -> Result<(), AmgError> {
         if self.cancel.is_cancelled() {
             return Err(AmgError::Cancelled);
         }
@@ -37,12 +37,12 @@ impl MemoryBudget {
     }
 
     /// Releases reserved `bytes` that were freed or never allocated.
-    pub fn release(&mut self, bytes: u64) {
+    pub(crate) fn release(&mut self, bytes: u64) {
         assert!(bytes <= self.used_bytes, "released more bytes than were reserved");
         self.used_bytes -= bytes;
     }
 
-    pub fn used_bytes(&self) -> u64 {
+    pub(crate) fn used_bytes(&self) -> u64 {
         self.used_bytes
     }
 }

@@ -24,7 +24,7 @@ impl DenseFactor {
     /// # Errors
     /// Returns [`AmgError::Indefinite`] (symmetric) or [`AmgError::Singular`] (general) if a pivot
     /// is too small.
-    pub fn compute(
+    pub(crate) fn compute(
         matrix: &LevelMatrix,
         symmetry: Symmetry,
         level: usize,
@@ -91,7 +91,7 @@ impl DenseFactor {
     }
 
     /// Computes `x = A⁻¹ b` in O(n²).
-    pub fn solve(&mut self, b: &[f32], x: &mut [f32]) {
+    pub(crate) fn solve(&mut self, b: &[f32], x: &mut [f32]) {
         let Self { n, factors, permutation, y } = self;
         for (row, factor) in factors.chunks_exact(*n).enumerate() {
             y[row] = f64::from(b[permutation[row] as usize]) - dot(&factor[..row], &y[..row]);
@@ -102,12 +102,12 @@ impl DenseFactor {
         }
     }
 
-    pub fn rows(&self) -> usize {
+    pub(crate) fn rows(&self) -> usize {
         self.n
     }
 
     /// Returns the size in bytes of a factorization with `n` rows.
-    pub fn predicted_bytes(n: usize) -> u64 {
+    pub(crate) fn predicted_bytes(n: usize) -> u64 {
         (8 * n * n + 12 * n) as u64
     }
 }

@@ -4,7 +4,7 @@ use crate::types::decimal::{ByteSize, Decimal};
 
 /// The reason why a multigrid hierarchy could not be built. The partial hierarchy is discarded.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub enum AmgError {
+pub(crate) enum AmgError {
     /// A diagonal entry is not positive. A missing entry is reported as 0.
     #[error("amg requires a positive diagonal, but diagonal entry {row} is {}", Decimal(*value))]
     NonPositiveDiagonal { row: usize, value: f64 },

@@ -60,7 +60,7 @@ const FIXED_BYTES: u64 = 1 << 20;
 
 /// The numbers of rows and stored entries of the matrix on one multigrid level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LevelSize {
+pub(crate) struct LevelSize {
     pub rows: usize,
     /// Number of entries in the matrix of one multigrid level, including the diagonal.
     pub entries: usize,
@@ -71,7 +71,7 @@ pub struct LevelSize {
 /// Pre-smoothing is a forward Gauss-Seidel sweep and post-smoothing a backward one, so the cycle is
 /// symmetric if `A` is. The same `A` and `r` always give a bit-identical result.
 #[derive(Debug, Clone)]
-pub struct Hierarchy {
+pub(crate) struct Hierarchy {
     /// The factors `1 / √aᵢᵢ`, one per row, that scale `A` symmetrically to a unit diagonal.
     scale: Vec<f64>,
     levels: Vec<Level>,
@@ -121,7 +121,7 @@ impl Hierarchy {
     /// # Errors
     /// See [`AmgError`]. Not every unsuitable matrix is rejected here; the outer method then
     /// reports stagnation.
-    pub fn build_cancellable(
+    pub(crate) fn build_cancellable(
         rows: Rows<'_>,
         symmetry: Symmetry,
         max_memory_bytes: u64,
@@ -232,13 +232,13 @@ impl Hierarchy {
 
     /// Returns the predicted size in bytes of a finished hierarchy for a grid-like matrix with
     /// `nonzeros` entries. Other graphs may need more.
-    pub fn predicted_bytes(nonzeros: u64) -> u64 {
+    pub(crate) fn predicted_bytes(nonzeros: u64) -> u64 {
         nonzeros.saturating_mul(BYTES_PER_ENTRY).saturating_add(FIXED_BYTES)
     }
 
     /// Returns the predicted cost of building a multigrid hierarchy for a matrix with `nonzeros`
     /// entries.
-    pub fn build_work(nonzeros: u64) -> Work {
+    pub(crate) fn build_work(nonzeros: u64) -> Work {
         let nonzeros = nonzeros.saturating_mul(SETUP_PASSES);
         Work { nonzeros, flops: 2 * nonzeros }
     }
@@ -246,13 +246,13 @@ impl Hierarchy {
     /// Returns the predicted peak memory of the setup for a grid-like matrix with `nonzeros`
     /// entries. Other graphs may need more, up to the limit passed to
     /// [`build_cancellable`](Self::build_cancellable), or be rejected.
-    pub fn predicted_peak_bytes(nonzeros: u64) -> u64 {
+    pub(crate) fn predicted_peak_bytes(nonzeros: u64) -> u64 {
         nonzeros.saturating_mul(PEAK_BYTES_PER_ENTRY).saturating_add(FIXED_BYTES)
     }
 
     /// Computes `z = M⁻¹ r` for vectors of length n. The result is linear in `r` up to f32
     /// rounding, at any magnitude of `r`. Fills `z` with NaN if `r` is not finite.
-    pub fn apply(&mut self, r: &[f64], z: &mut [f64]) {
+    pub(crate) fn apply(&mut self, r: &[f64], z: &mut [f64]) {
         let n = self.scale.len();
         assert!(r.len() == n && z.len() == n, "`r` and `z` must have length n");
         let largest = max_abs_product(r, &self.scale);
@@ -315,19 +315,19 @@ impl Hierarchy {
     }
 
     /// Returns the numbers of rows and entries of each multigrid level, from `A` to the coarsest.
-    pub fn level_sizes(&self) -> &[LevelSize] {
+    pub(crate) fn level_sizes(&self) -> &[LevelSize] {
         &self.level_sizes
     }
 
     /// Returns the total entries of all levels divided by the entries of `A`.
-    pub fn operator_complexity(&self) -> f64 {
+    pub(crate) fn operator_complexity(&self) -> f64 {
         let entries: usize = self.level_sizes.iter().map(|size| size.entries).sum();
         entries as f64 / self.level_sizes[0].entries as f64
     }
 
     /// Returns the cost, in entries accessed and flops, of one multigrid V-cycle, as run by
     /// [`apply`](Self::apply).
-    pub fn apply_work(&self) -> Work {
+    pub(crate) fn apply_work(&self) -> Work {
         let level = |level: &Level| {
             let transfers = level.transfers.as_ref();
             2 * level.matrix.entries() + transfers.map_or(0, Transfers::entries)
@@ -337,7 +337,7 @@ impl Hierarchy {
         Work { nonzeros: entries, flops: 2 * entries }
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.memory_bytes
     }
 }

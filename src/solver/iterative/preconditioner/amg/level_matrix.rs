@@ -9,7 +9,7 @@ use crate::sparse::huge_pages;
 
 /// Whether `A` is known to be symmetric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Symmetry {
+pub(crate) enum Symmetry {
     /// Symmetric in pattern and values. Definiteness is checked during the setup.
     Symmetric,
     General,
@@ -84,7 +84,7 @@ impl SparseRows {
     }
 
     /// Returns the transpose, with sorted columns. `col_count` is the number of columns of `self`.
-    pub fn transposed(&self, col_count: usize) -> Self {
+    pub(crate) fn transposed(&self, col_count: usize) -> Self {
         let mut pointers = vec![0_u32; col_count + 1];
         for &col in &self.cols {
             pointers[col as usize + 1] += 1;
@@ -108,7 +108,7 @@ impl SparseRows {
         Self { pointers, cols, values }
     }
 
-    pub fn row_count(&self) -> usize {
+    pub(crate) fn row_count(&self) -> usize {
         self.pointers.len() - 1
     }
 
@@ -124,13 +124,13 @@ impl SparseRows {
 
     /// Returns the columns and values of one row.
     #[inline(always)]
-    pub fn row(&self, row: usize) -> (&[u32], &[f32]) {
+    pub(crate) fn row(&self, row: usize) -> (&[u32], &[f32]) {
         let range = self.pointers[row] as usize..self.pointers[row + 1] as usize;
         (&self.cols[range.clone()], &self.values[range])
     }
 
     /// Returns the size in bytes of a matrix with `rows` rows and `entries` entries.
-    pub fn bytes(rows: usize, entries: usize) -> u64 {
+    pub(crate) fn bytes(rows: usize, entries: usize) -> u64 {
         8 * entries as u64 + 4 * (rows as u64 + 1)
     }
 }
@@ -142,7 +142,7 @@ impl LevelMatrix {
     /// # Errors
     /// Fails if a diagonal entry is not positive, an entry is too large relative to its diagonal
     /// entries, too much of the off-diagonal weight is positive, or the memory budget is exceeded.
-    pub fn scaled(
+    pub(crate) fn scaled(
         rows: Rows<'_>,
         symmetry: Symmetry,
         budget: &mut MemoryBudget,
@@ -208,7 +208,7 @@ impl LevelMatrix {
     /// # Errors
     /// Fails if a diagonal entry is not positive (the matrix is then neither an M-matrix nor
     /// positive definite), a scaled entry is out of range, or the memory budget is exceeded.
-    pub fn from_product(
+    pub(crate) fn from_product(
         product: &BlockedRows<f64>,
         n: usize,
         level: usize,
@@ -276,32 +276,32 @@ impl LevelMatrix {
     ///
     /// # Errors
     /// Returns [`AmgError::OutOfMemoryBudget`] if the copy does not fit.
-    pub fn transposed(&self, budget: &mut MemoryBudget) -> Result<Self, AmgError> {
+    pub(crate) fn transposed(&self, budget: &mut MemoryBudget) -> Result<Self, AmgError> {
         budget.reserve(self.bytes())?;
         let n = self.rows();
         Ok(Self { lower: self.upper.transposed(n), upper: self.lower.transposed(n) })
     }
 
-    pub fn rows(&self) -> usize {
+    pub(crate) fn rows(&self) -> usize {
         self.lower.pointers.len() - 1
     }
 
     /// Returns the number of entries in this multigrid level's matrix, including the implicit unit
     /// diagonal.
-    pub fn entries(&self) -> usize {
+    pub(crate) fn entries(&self) -> usize {
         self.rows() + self.lower.cols.len() + self.upper.cols.len()
     }
 
     /// Returns the number of entries in one row, including the diagonal.
     #[inline(always)]
-    pub fn row_entries(&self, row: usize) -> usize {
+    pub(crate) fn row_entries(&self, row: usize) -> usize {
         let count = |triangle: &SparseRows| triangle.pointers[row + 1] - triangle.pointers[row];
         1 + (count(&self.lower) + count(&self.upper)) as usize
     }
 
     /// Iterates over the off-diagonal entries of one row in column order.
     #[inline(always)]
-    pub fn off_diagonal(&self, row: usize) -> impl Iterator<Item = (u32, f32)> {
+    pub(crate) fn off_diagonal(&self, row: usize) -> impl Iterator<Item = (u32, f32)> {
         let pairs =
             |(cols, values)| std::iter::zip(cols, values).map(|(&col, &value)| (col, value));
         pairs(self.lower.row(row)).chain(pairs(self.upper.row(row)))
@@ -309,7 +309,7 @@ impl LevelMatrix {
 
     /// Returns the bytes that [`scaled`](Self::scaled) or [`from_product`](Self::from_product)
     /// reserved for this matrix, excluding the scale factors.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         let triangle =
             |triangle: &SparseRows| SparseRows::bytes(self.rows(), triangle.cols.capacity());
         triangle(&self.lower) + triangle(&self.upper)

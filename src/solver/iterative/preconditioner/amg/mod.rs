@@ -19,7 +19,7 @@ mod hierarchy;
 mod level_matrix;
 mod prolongation;
 
-pub use error::AmgError;
-pub use hierarchy::Hierarchy;
-pub use level_matrix::Symmetry;
+pub(crate) use error::AmgError;
+pub(crate) use hierarchy::Hierarchy;
+pub(crate) use level_matrix::Symmetry;
 pub(crate) use level_matrix::is_applicable;

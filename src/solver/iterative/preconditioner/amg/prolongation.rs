@@ -40,13 +40,13 @@ struct TentativeProlongator {
 
 impl Transfer {
     /// Converts the multigrid transfer matrix `P` from storage by rows to storage by columns.
-    pub fn from_rows(by_rows: &SparseRows, coarse_rows: usize) -> Self {
+    pub(crate) fn from_rows(by_rows: &SparseRows, coarse_rows: usize) -> Self {
         Self { rows: by_rows.transposed(coarse_rows), fine_rows: by_rows.row_count() }
     }
 
     /// Multiplies column `j` of the multigrid transfer matrix `P` by `scale[j]`, to match the
     /// scaling of the coarse level.
-    pub fn scale_columns(&mut self, scale: &[f64]) {
+    pub(crate) fn scale_columns(&mut self, scale: &[f64]) {
         for (j, scale) in scale.iter().enumerate() {
             let range = self.rows.pointers[j] as usize..self.rows.pointers[j + 1] as usize;
             for value in &mut self.rows.values[range] {
@@ -68,7 +68,7 @@ impl SparseRows {
     ///
     /// # Errors
     /// Returns [`AmgError::OutOfMemoryBudget`] if the prolongator does not fit.
-    pub fn smoothed_prolongator(
+    pub(crate) fn smoothed_prolongator(
         matrix: &LevelMatrix,
         aggregates: &Aggregates,
         v: &[f64],
