@@ -200,9 +200,10 @@ impl Cluster {
             let (node_index, node) = self.node(k % 10 + k / 10 + k / 100);
             async move {
                 let session = open_session(&node, &body).await?;
-                let stream = match k % 10 < 6 {
-                    true => Some(subscribe(&node, session.target("GET", STREAM)).await?),
-                    false => None,
+                let stream = if k % 10 < 6 {
+                    Some(subscribe(&node, session.target("GET", STREAM)).await?)
+                } else {
+                    None
                 };
                 Ok((User { node_index, node, session, order }, stream))
             }

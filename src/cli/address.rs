@@ -18,11 +18,12 @@ pub(crate) fn parse_address(text: &str) -> Result<SocketAddr, String> {
 /// 0.
 pub(crate) fn parse_reachable(text: &str) -> Result<SocketAddr, String> {
     let address = parse_address(text)?;
-    match address.ip().is_unspecified() || address.ip().is_multicast() || address.port() == 0 {
-        true => Err("expected an address that other nodes can connect to, such as 10.0.0.7:3000 \
+    if address.ip().is_unspecified() || address.ip().is_multicast() || address.port() == 0 {
+        Err("expected an address that other nodes can connect to, such as 10.0.0.7:3000 \
                      (not 0.0.0.0, a multicast address or port 0)"
-            .to_owned()),
-        false => Ok(address),
+            .to_owned())
+    } else {
+        Ok(address)
     }
 }
 
@@ -32,13 +33,12 @@ pub(crate) fn parse_host(text: &str) -> Result<String, String> {
     let name = text.trim().strip_suffix('.').unwrap_or(text.trim());
     let is_address = name.starts_with('[') && name.ends_with(']');
     let is_name = !name.is_empty() && !name.contains([':', '/', '@', ' ']);
-    match is_address || is_name {
-        true => Ok(name.to_owned()),
-        false => {
-            Err("expected a host name without scheme, port or path, such as weir.example, or \
+    if is_address || is_name {
+        Ok(name.to_owned())
+    } else {
+        Err("expected a host name without scheme, port or path, such as weir.example, or \
                       an IPv6 address in brackets"
-                .to_owned())
-        }
+            .to_owned())
     }
 }
 

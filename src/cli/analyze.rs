@@ -79,10 +79,11 @@ fn analyze(arguments: &AnalyzeArguments) -> Result<(), InputError> {
     let system = read_matrix_file(&arguments.matrix)?;
     let analysis = Analysis::new(&system);
     let matrix = arguments.matrix.display().to_string();
-    let text = match arguments.json {
-        true => serde_json::to_string_pretty(&JsonReport { matrix, analysis: &analysis })
-            .expect("an analysis serializes to JSON"),
-        false => report::render(&matrix, &analysis),
+    let text = if arguments.json {
+        serde_json::to_string_pretty(&JsonReport { matrix, analysis: &analysis })
+            .expect("an analysis serializes to JSON")
+    } else {
+        report::render(&matrix, &analysis)
     };
     outln!("{text}");
     if let Some((path, format)) = picture {

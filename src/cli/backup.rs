@@ -86,9 +86,10 @@ impl From<io::Error> for Error {
 
 pub(crate) fn run_backup(BackupArguments { file, url }: &BackupArguments) -> ExitCode {
     let result = actix::System::new().block_on(async {
-        match is_standard_stream(file) {
-            true => create::to_stdout(&Server::new(url)).await,
-            false => create::to_file(&Server::new(url), file).await,
+        if is_standard_stream(file) {
+            create::to_stdout(&Server::new(url)).await
+        } else {
+            create::to_file(&Server::new(url), file).await
         }
     });
     exit_code(result, file, "standard output")
@@ -97,10 +98,10 @@ pub(crate) fn run_backup(BackupArguments { file, url }: &BackupArguments) -> Exi
 pub(crate) fn run_restore(
     RestoreArguments { file, url, only, list }: &RestoreArguments,
 ) -> ExitCode {
-    let result = match list {
-        true => list::run(file),
-        false => actix::System::new()
-            .block_on(async { restore::run(&Server::new(url), file, only).await }),
+    let result = if *list {
+        list::run(file)
+    } else {
+        actix::System::new().block_on(async { restore::run(&Server::new(url), file, only).await })
     };
     exit_code(result, file, "standard input")
 }

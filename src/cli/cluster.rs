@@ -162,13 +162,12 @@ fn start_redis() -> Result<(ChildProcess, String), String> {
     let lines = output.as_mut().map(|output| output.lines()).into_iter().flatten();
     let is_ready = lines.map_while(Result::ok).any(|line| line.contains("Ready to accept"));
     let redis = ChildProcess { name: "Redis".to_owned(), child, _output: output };
-    match is_ready {
-        true => Ok((redis, format!("redis://127.0.0.1:{port}"))),
-        false => Err(
-            "cannot start redis-server\nhint: install it (apt-get install redis-server), or pass \
+    if is_ready {
+        Ok((redis, format!("redis://127.0.0.1:{port}")))
+    } else {
+        Err("cannot start redis-server\nhint: install it (apt-get install redis-server), or pass \
              a running Redis server with --store redis://HOST"
-                .to_owned(),
-        ),
+            .to_owned())
     }
 }
 

@@ -26,19 +26,19 @@ pub(crate) fn parse_interval(text: &str) -> Result<Duration, String> {
 /// Returns a message if [`parse_duration`] fails or the value is out of range.
 pub(crate) fn parse_lease(text: &str) -> Result<Duration, String> {
     let lease = parse_interval(text)?;
-    match lease <= Duration::from_secs(10) {
-        true => Ok(lease),
-        false => {
-            Err("expected at most 10s, which is the longest that an update waits for the store"
-                .to_owned())
-        }
+    if lease <= Duration::from_secs(10) {
+        Ok(lease)
+    } else {
+        Err("expected at most 10s, which is the longest that an update waits for the store"
+            .to_owned())
     }
 }
 
 fn parse_at_least(min: Duration, text: &str) -> Result<Duration, String> {
     let duration = parse_duration(text)?;
-    match duration >= min {
-        true => Ok(duration),
-        false => Err(format!("expected at least {}ms", min.as_millis())),
+    if duration >= min {
+        Ok(duration)
+    } else {
+        Err(format!("expected at least {}ms", min.as_millis()))
     }
 }

@@ -218,12 +218,11 @@ fn generate(arguments: &GenerateArguments) -> Result<(), InputError> {
         let _ = write_matrix(&mut output, system.matrix(), &comments).and_then(|()| output.flush());
         return Ok(());
     }
-    let (system, solution) = match arguments.known_solution {
-        true => {
-            let (system, solution) = gallery::with_known_solution(system, arguments.seed);
-            (system, Some(solution))
-        }
-        false => (system, None),
+    let (system, solution) = if arguments.known_solution {
+        let (system, solution) = gallery::with_known_solution(system, arguments.seed);
+        (system, Some(solution))
+    } else {
+        (system, None)
     };
     let b_path = sibling_path(path, "b")?;
     save(path, |output| write_matrix(output, system.matrix(), &comments))?;

@@ -76,11 +76,10 @@ fn parse_limit<T>(
 /// Parses a user or tenant name, allowing only characters that need no escaping in YAML.
 fn parse_name(name: &str) -> Result<String, String> {
     let is_plain = |c: char| c.is_alphanumeric() || "-_.@".contains(c);
-    match name.starts_with(char::is_alphabetic) && name.chars().all(is_plain) {
-        true => Ok(name.to_owned()),
-        false => {
-            Err("expected a letter followed by letters, digits, `-`, `_`, `.` or `@`".to_owned())
-        }
+    if name.starts_with(char::is_alphabetic) && name.chars().all(is_plain) {
+        Ok(name.to_owned())
+    } else {
+        Err("expected a letter followed by letters, digits, `-`, `_`, `.` or `@`".to_owned())
     }
 }
 

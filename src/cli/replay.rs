@@ -90,9 +90,10 @@ pub(crate) fn run(arguments: &ReplayArguments) -> ExitCode {
 fn replay(arguments: &ReplayArguments) -> Result<bool, String> {
     let loaded = LoadedScenario::read(&arguments.scenario, arguments.bug)?;
     let (outcome, defaults) = (loaded.run(arguments.seed, Detail::Full)?, loaded.scenario.replay);
-    let granularity = match arguments.show.map_or(defaults.actors, |it| it == Parties::Actors) {
-        true => Granularity::Actors,
-        false => Granularity::Nodes,
+    let granularity = if arguments.show.map_or(defaults.actors, |it| it == Parties::Actors) {
+        Granularity::Actors
+    } else {
+        Granularity::Nodes
     };
     let to = arguments.to.or(defaults.to).map_or(Duration::MAX, |to| to.0);
     let range = arguments.from.unwrap_or(defaults.from).0..=to;

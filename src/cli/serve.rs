@@ -218,9 +218,10 @@ impl ServeArguments {
             0 => memory.systems(),
             _ => memory.systems() / 3,
         };
-        let session_bytes = match self.validator.is_validator() && limits.max_sessions > 0 {
-            true => memory.systems() - replica_bytes,
-            false => memory.systems(),
+        let session_bytes = if self.validator.is_validator() && limits.max_sessions > 0 {
+            memory.systems() - replica_bytes
+        } else {
+            memory.systems()
         };
         let defaults = NodeConfig::for_cores(cores);
         let node = NodeConfig {

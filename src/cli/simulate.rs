@@ -131,11 +131,10 @@ impl SimulateArguments {
 /// Summarizes a simulation run in one line: how many clients finished, the simulated time, the
 /// number of invariant violations, and a hash of the trace.
 fn summary(name: &str, seed: u64, outcome: &RunOutcome) -> String {
-    let clients = match outcome.clients_done == outcome.clients {
-        true => format!("all {} clients finished", outcome.clients),
-        false => {
-            format!("{} of {} clients finished", outcome.clients_done, outcome.clients)
-        }
+    let clients = if outcome.clients_done == outcome.clients {
+        format!("all {} clients finished", outcome.clients)
+    } else {
+        format!("{} of {} clients finished", outcome.clients_done, outcome.clients)
     };
     let verdict = match outcome.findings.violations.len() {
         0 => "all invariants held".to_owned(),

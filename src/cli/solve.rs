@@ -309,10 +309,7 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
 /// output.
 fn print_report(report: &Report, json: bool, solution_on_stdout: bool) {
     let text = if json { report.to_json() } else { report.to_text() };
-    match solution_on_stdout {
-        true => errln!("{text}"),
-        false => outln!("{text}"),
-    }
+    if solution_on_stdout { errln!("{text}") } else { outln!("{text}") }
 }
 
 /// Returns a flag that the first Ctrl-C sets. A second Ctrl-C exits with the conventional code 130.

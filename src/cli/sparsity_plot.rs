@@ -32,10 +32,7 @@ const DARK: Color = [0x0b, 0x1f, 0x4b];
 /// Returns the maximum number of cells per side for a matrix with `entries` nonzeros. With few
 /// nonzeros, a cell is at least 2 × 2 pixels, because isolated pixels are hard to see.
 pub(crate) fn max_cells(entries: usize) -> usize {
-    match entries < MAX_PIXELS * MAX_PIXELS / 8 {
-        true => MAX_PIXELS / 2,
-        false => MAX_PIXELS,
-    }
+    if entries < MAX_PIXELS * MAX_PIXELS / 8 { MAX_PIXELS / 2 } else { MAX_PIXELS }
 }
 
 /// A sparsity pattern with its title, axes and legend.

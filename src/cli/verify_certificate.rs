@@ -214,9 +214,10 @@ impl Inputs {
             ("matrix", self.matrix.is_some()),
             ("vector", self.vector.is_some()),
         ] {
-            match is_given {
-                true => outln!("{label:<12}matches"),
-                false => outln!("{label:<12}not checked; pass it with --{label}"),
+            if is_given {
+                outln!("{label:<12}matches");
+            } else {
+                outln!("{label:<12}not checked; pass it with --{label}");
             }
         }
     }

@@ -282,9 +282,10 @@ impl Columns {
 
     fn conductance(&self, record: &StringRecord, line: u64) -> Result<f64, EdgeTableError> {
         let text = record.get(self.value).unwrap_or_default();
-        let expected = match self.is_resistance {
-            true => "a resistance above 0 (for a short circuit, give both nodes the same name)",
-            false => "a conductance of 0 or more",
+        let expected = if self.is_resistance {
+            "a resistance above 0 (for a short circuit, give both nodes the same name)"
+        } else {
+            "a conductance of 0 or more"
         };
         let invalid = || EdgeTableError::InvalidValue { line, expected, found: text.to_owned() };
         let value: f64 = text.replace(',', ".").parse().map_err(|_| invalid())?;

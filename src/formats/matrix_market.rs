@@ -375,12 +375,15 @@ fn read_coordinate_lines<R: BufRead>(
             Field::Integer => line.integer(),
             Field::Pattern => Ok(1.0),
         };
-        let value = value.map_err(|error| match line.is_token_missing() {
-            true => line.header_mismatch(
-                "a value after the indices",
-                "change the header to `pattern` if all values are 1",
-            ),
-            false => error,
+        let value = value.map_err(|error| {
+            if line.is_token_missing() {
+                line.header_mismatch(
+                    "a value after the indices",
+                    "change the header to `pattern` if all values are 1",
+                )
+            } else {
+                error
+            }
         })?;
         entries.add_entry(header.symmetry, (row, col, value), line)?;
         line.expect_end().map_err(|error| match header.field {

@@ -230,9 +230,10 @@ fn describe_warning(Warning { pointer, detail }: &Warning) -> String {
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { session_id, system_version: SystemVersion(version), unknowns, .. } = self;
-        let outcome = match self.settled {
-            true => "solved",
-            false => "NOT solved yet; call `read_entries` to wait longer",
+        let outcome = if self.settled {
+            "solved"
+        } else {
+            "NOT solved yet; call `read_entries` to wait longer"
         };
         writeln!(f, "Session `{session_id}`, version {version}, {unknowns} unknowns: {outcome}.")?;
         let residual = Decimal(self.residual.relative_residual);

@@ -36,9 +36,10 @@ impl Acknowledgement {
     /// Returns whether a state of `epoch` must include the update. After a rollback, an epoch no
     /// longer identifies the process that has the pending updates.
     pub(crate) fn must_survive(&self, epoch: u64, rollbacks: &[Rollback]) -> bool {
-        match self.is_durable {
-            true => self.excuse(rollbacks).is_none(),
-            false => epoch_of(self.version.0) == epoch && rollbacks.is_empty(),
+        if self.is_durable {
+            self.excuse(rollbacks).is_none()
+        } else {
+            epoch_of(self.version.0) == epoch && rollbacks.is_empty()
         }
     }
 }

@@ -150,9 +150,10 @@ impl ReferenceModel {
             );
             return Some((Invariant::AcknowledgedUpdatesSurvive, detail));
         }
-        let is_false = match state.residual_is_bound {
-            true => found > state.residual_norm + rounding,
-            false => (found - state.residual_norm).abs() > slack + RELATIVE_SLACK * found,
+        let is_false = if state.residual_is_bound {
+            found > state.residual_norm + rounding
+        } else {
+            (found - state.residual_norm).abs() > slack + RELATIVE_SLACK * found
         };
         if is_false {
             let detail = format!(

@@ -398,9 +398,10 @@ impl Client {
     /// Handles a draining node: switches to the next node in a cluster, or waits for a single node
     /// to exit.
     async fn await_failover(&self, process: &Process) {
-        match self.machines.is_cluster() {
-            true => self.machines.rotate(),
-            false => self.machines.machine(process).wait_for_exit(process).await,
+        if self.machines.is_cluster() {
+            self.machines.rotate();
+        } else {
+            self.machines.machine(process).wait_for_exit(process).await;
         }
     }
 

@@ -70,10 +70,7 @@ impl ClientLink {
     /// Returns the extra latency of a message between a simulated node and a client: 20 ms during a
     /// slow-link fault, and zero otherwise.
     pub(crate) fn delay(&self) -> Duration {
-        match self.0.clock.now() < self.0.slow_until.get() {
-            true => SLOW_LINK_DELAY,
-            false => Duration::ZERO,
-        }
+        if self.0.clock.now() < self.0.slow_until.get() { SLOW_LINK_DELAY } else { Duration::ZERO }
     }
 
     /// Awaits the response to a simulated client's request, subject to the network faults between

@@ -451,10 +451,11 @@ impl CostSender {
 
     fn random_row(&mut self, plan: CostsPlan) -> usize {
         let is_hot = plan.hot_rows > 0 && self.rng.random_bool(0.9);
-        match is_hot {
+        if is_hot {
             // The hot rows are the first rows, which are neighbors in most systems.
-            true => self.rng.random_range(0..self.model.order().min(plan.hot_rows as usize)),
-            false => self.rng.random_range(0..self.model.order()),
+            self.rng.random_range(0..self.model.order().min(plan.hot_rows as usize))
+        } else {
+            self.rng.random_range(0..self.model.order())
         }
     }
 }

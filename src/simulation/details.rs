@@ -51,9 +51,10 @@ pub enum Activity {
 
 impl Details {
     pub(crate) fn push_step(&mut self, at: Moment, step: Step) {
-        match self.steps.len() < MAX_STEPS {
-            true => self.steps.push((at, step)),
-            false => self.omitted_steps += 1,
+        if self.steps.len() < MAX_STEPS {
+            self.steps.push((at, step));
+        } else {
+            self.omitted_steps += 1;
         }
     }
 }

@@ -172,9 +172,12 @@ impl FaultKind {
 
     /// Returns the non-Byzantine kinds that apply to `nodes` nodes with or without a store.
     pub fn applicable(nodes: u16, has_store: bool) -> impl Iterator<Item = Self> {
-        let is_applicable = move |kind: &Self| match kind.needs_cluster() {
-            true => has_store && nodes > 1,
-            false => has_store || !kind.needs_store(),
+        let is_applicable = move |kind: &Self| {
+            if kind.needs_cluster() {
+                has_store && nodes > 1
+            } else {
+                has_store || !kind.needs_store()
+            }
         };
         Self::NON_BYZANTINE.into_iter().filter(is_applicable)
     }

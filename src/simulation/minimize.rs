@@ -70,9 +70,10 @@ fn describe_fault(fault: &NodeFault) -> String {
     let kind = kind.as_str().replace('_', " ");
     let kind = if *node == 0 { kind } else { format!("{kind} on node-{node}") };
     let kind = kind + &peer.map_or(String::new(), |peer| format!(" toward node-{peer}"));
-    match duration.is_zero() {
-        true => format!("{kind} at {at}"),
-        false => format!("{kind} at {at} for {duration}"),
+    if duration.is_zero() {
+        format!("{kind} at {at}")
+    } else {
+        format!("{kind} at {at} for {duration}")
     }
 }
 

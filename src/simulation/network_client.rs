@@ -276,10 +276,11 @@ impl NetworkSession<'_> {
         let updates = durable.partition_point(|(_, it)| it.version <= *version);
         let named = durable[..updates].last().map_or(SystemVersion(0), |(_, it)| it.version);
         let in_flight = tables.get(updates + 1).filter(|_| named != *version);
-        let comparison = match updates < *min_updates {
-            true => Err(format!("it lacks update {min_updates}, which was acknowledged before")),
-            false => compare(&tables[updates])
-                .or_else(|detail| in_flight.and_then(|table| compare(table).ok()).ok_or(detail)),
+        let comparison = if updates < *min_updates {
+            Err(format!("it lacks update {min_updates}, which was acknowledged before"))
+        } else {
+            compare(&tables[updates])
+                .or_else(|detail| in_flight.and_then(|table| compare(table).ok()).ok_or(detail))
         };
         self.record(*invariant, comparison.map_err(|it| format!("at version {}: {it}", version.0)));
     }

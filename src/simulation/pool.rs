@@ -151,12 +151,11 @@ impl MachinePool {
             Some(response) => self.trace_received(process, session, || {
                 let request = label();
                 let reply = response.as_ref().map_or_else(Label::error, T::label);
-                match request.kind == "Update" {
-                    true => {
-                        let detail = format!("{}, {}", request.detail, reply.detail);
-                        reply.detail(detail)
-                    }
-                    false => reply,
+                if request.kind == "Update" {
+                    let detail = format!("{}, {}", request.detail, reply.detail);
+                    reply.detail(detail)
+                } else {
+                    reply
                 }
             }),
             None => self.trace_note(|| Label::new("no response").detail(label().kind)),

@@ -178,9 +178,12 @@ pub fn to_mermaid(lines: &[Line]) -> String {
 
 /// Replaces the characters that have a meaning in Mermaid with its entity codes.
 fn escape(text: &str) -> String {
-    let escape = |letter: char| match "#;<>%&\n\r".contains(letter) {
-        true => format!("#{};", letter as u32),
-        false => letter.to_string(),
+    let escape = |letter: char| {
+        if "#;<>%&\n\r".contains(letter) {
+            format!("#{};", letter as u32)
+        } else {
+            letter.to_string()
+        }
     };
     text.chars().map(escape).collect()
 }

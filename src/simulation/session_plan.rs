@@ -289,9 +289,10 @@ impl SessionPlan {
         let changes_node = load_balanced || subscriber_node.or(sender_node).is_some();
         let needs_final_check =
             self.costs.is_some_and(|costs| costs.unkeyed_every > 0 || costs.overwrites());
-        match (changes_node || needs_final_check) && reconnects_after.is_none() {
-            true => Err(ScenarioError::NeedsReconnect { session: self.name.clone() }),
-            false => Ok(()),
+        if (changes_node || needs_final_check) && reconnects_after.is_none() {
+            Err(ScenarioError::NeedsReconnect { session: self.name.clone() })
+        } else {
+            Ok(())
         }
     }
 

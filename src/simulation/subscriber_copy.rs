@@ -96,9 +96,10 @@ impl SubscriberCopy {
             FrameBody::ConvergenceSignal(signal) => signal.settled_version,
             _ => None,
         }?;
-        Some(match has_published(self.selection.digest(&self.x), earliest..=frame.system_version) {
-            true => Ok(()),
-            false => failure("the subscriber's x differs from the solver's"),
+        Some(if has_published(self.selection.digest(&self.x), earliest..=frame.system_version) {
+            Ok(())
+        } else {
+            failure("the subscriber's x differs from the solver's")
         })
     }
 }

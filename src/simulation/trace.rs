@@ -124,9 +124,10 @@ impl Trace {
     /// Appends a frame that a client received to the simulation's log, without its entries of `x`
     /// if there are many.
     pub fn log_frame(&self, at: Moment, source: &str, frame: &Arc<Frame>) {
-        let frame = match entry_count(frame) > MAX_TRACED_ENTRIES {
-            true => Arc::new(without_entries(frame)),
-            false => Arc::clone(frame),
+        let frame = if entry_count(frame) > MAX_TRACED_ENTRIES {
+            Arc::new(without_entries(frame))
+        } else {
+            Arc::clone(frame)
         };
         let entry = TraceEntry::Frame { at, source: source.to_owned(), frame };
         self.with(|log| log.entries.push(entry));

@@ -93,9 +93,10 @@ impl UnkeyedUpdates {
             let max = sent.filter(|outcome| **outcome != Outcome::Rejected).count() as i64;
             let count = -value.round() as i64;
             if !(min..=max).contains(&count) {
-                let invariant = match count > max {
-                    true => Invariant::UpdatesApplyOnce,
-                    false => Invariant::AcknowledgedUpdatesSurvive,
+                let invariant = if count > max {
+                    Invariant::UpdatesApplyOnce
+                } else {
+                    Invariant::AcknowledgedUpdatesSurvive
                 };
                 let detail = format!(
                     "{count} unkeyed updates were applied in row {row}, expected {min} to {max}"

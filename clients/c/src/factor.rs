@@ -121,9 +121,10 @@ pub unsafe extern "C" fn weir_factorize(
             let matrix = reference("matrix", matrix)?;
             let pattern = Pattern::new(matrix)?;
             let options = read_options(options)?;
-            let kind = match pattern.has(WEIR_COMPLEX) {
-                true => Kind::Complex(factorize(&pattern, matrix.values, &options)?),
-                false => Kind::Real(factorize(&pattern, matrix.values, &options)?),
+            let kind = if pattern.has(WEIR_COMPLEX) {
+                Kind::Complex(factorize(&pattern, matrix.values, &options)?)
+            } else {
+                Kind::Real(factorize(&pattern, matrix.values, &options)?)
             };
             Factor::new(kind, &pattern)
         })

@@ -106,12 +106,11 @@ impl Pattern {
         let shift = |index: i64| index.saturating_sub(self.base());
         // SAFETY: see above.
         Ok(unsafe {
-            match self.has(WEIR_INT64) {
-                true => slice(name, array.cast::<i64>(), len)?.iter().copied().map(shift).collect(),
-                false => {
-                    let narrow = slice(name, array.cast::<i32>(), len)?;
-                    narrow.iter().map(|&index| shift(index.into())).collect()
-                }
+            if self.has(WEIR_INT64) {
+                slice(name, array.cast::<i64>(), len)?.iter().copied().map(shift).collect()
+            } else {
+                let narrow = slice(name, array.cast::<i32>(), len)?;
+                narrow.iter().map(|&index| shift(index.into())).collect()
             }
         })
     }
@@ -127,9 +126,10 @@ impl Pattern {
     }
 
     pub(crate) fn with_values<'a, T: Scalar>(&'a self, values: &'a [T]) -> MatrixRef<'a, T> {
-        let matrix = match self.has(WEIR_CSR) {
-            true => MatrixRef::from_csr(self.n, &self.pointers, &self.indices, values),
-            false => MatrixRef::from_csc(self.n, &self.pointers, &self.indices, values),
+        let matrix = if self.has(WEIR_CSR) {
+            MatrixRef::from_csr(self.n, &self.pointers, &self.indices, values)
+        } else {
+            MatrixRef::from_csc(self.n, &self.pointers, &self.indices, values)
         };
         match (self.has(WEIR_LOWER), self.has(WEIR_UPPER)) {
             (true, _) => matrix.symmetric_from(Triangle::Lower),

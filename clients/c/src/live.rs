@@ -36,9 +36,10 @@ impl Live {
     /// As for [`slice`].
     unsafe fn indices(&self, name: &str, indices: *const i64, count: usize) -> Result<Vec<usize>> {
         let valid = self.pattern.base()..self.pattern.base() + self.pattern.n as i64;
-        let convert = |(position, index): (usize, &i64)| match valid.contains(index) {
-            true => Ok((index - valid.start) as usize),
-            false => {
+        let convert = |(position, index): (usize, &i64)| {
+            if valid.contains(index) {
+                Ok((index - valid.start) as usize)
+            } else {
                 let expected = format!("an index from {} to {}", valid.start, valid.end - 1);
                 Err(invalid(&format!("{name}[{position}]"), &expected, index))
             }
@@ -63,9 +64,10 @@ unsafe fn to_matrix(pattern: &Pattern, values: *const f64) -> Result<weir_solver
     let values = unsafe { slice("values", values, pattern.indices.len())? };
     let pointers = pattern.pointers.iter().copied();
     let indices = pattern.indices.iter().copied();
-    Ok(match pattern.has(WEIR_CSR) {
-        true => weir_solver::Matrix::from_csr(pattern.n, pointers, indices, values),
-        false => weir_solver::Matrix::from_csc(pattern.n, pointers, indices, values),
+    Ok(if pattern.has(WEIR_CSR) {
+        weir_solver::Matrix::from_csr(pattern.n, pointers, indices, values)
+    } else {
+        weir_solver::Matrix::from_csc(pattern.n, pointers, indices, values)
     })
 }
 

@@ -189,15 +189,17 @@ fn signs(analysis: &Analysis) -> String {
 
 fn class(analysis: &Analysis) -> String {
     let Some(proof) = analysis.h_matrix else {
-        return match analysis.is_nonsingular() {
-            true => "nonsingular: the symmetric part is positive definite".to_owned(),
-            false => "not proven to be nonsingular or an H-matrix".to_owned(),
+        return if analysis.is_nonsingular() {
+            "nonsingular: the symmetric part is positive definite".to_owned()
+        } else {
+            "not proven to be nonsingular or an H-matrix".to_owned()
         };
     };
     let reason = proof_text(proof);
-    match analysis.m_matrix {
-        true => format!("nonsingular M-matrix ({reason}), so the inverse is nonnegative"),
-        false => format!("nonsingular H-matrix ({reason})"),
+    if analysis.m_matrix {
+        format!("nonsingular M-matrix ({reason}), so the inverse is nonnegative")
+    } else {
+        format!("nonsingular H-matrix ({reason})")
     }
 }
 

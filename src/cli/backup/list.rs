@@ -53,9 +53,10 @@ pub(crate) fn run(path: &Path) -> Result<ExitCode, Error> {
 
 /// Opens a file, or standard input.
 pub(crate) fn open(path: &Path) -> io::Result<Box<dyn BufRead>> {
-    Ok(match is_standard_stream(path) {
-        true => Box::new(io::stdin().lock()),
-        false => Box::new(BufReader::new(File::open(path)?)),
+    Ok(if is_standard_stream(path) {
+        Box::new(io::stdin().lock())
+    } else {
+        Box::new(BufReader::new(File::open(path)?))
     })
 }
 

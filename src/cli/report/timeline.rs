@@ -205,11 +205,10 @@ impl Timeline {
     fn release(&mut self, lane: usize, session: SessionId, at: Duration, reason: Option<&str>) {
         let Lane { owned, spans, .. } = &mut self.lanes[lane];
         let Some(span) = owned.remove(&session).filter(|_| at >= self.start) else { return };
-        match spans.len() < MAX_ITEMS {
-            true => {
-                spans.push(Span { to: microseconds(at), end: reason.map(str::to_owned), ..span })
-            }
-            false => self.omitted_spans += 1,
+        if spans.len() < MAX_ITEMS {
+            spans.push(Span { to: microseconds(at), end: reason.map(str::to_owned), ..span });
+        } else {
+            self.omitted_spans += 1;
         }
     }
 

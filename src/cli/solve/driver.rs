@@ -103,8 +103,9 @@ pub(crate) fn drive(
 /// Returns [`EndReason::Converged`] if the residual norm already meets the solver's threshold, and
 /// `end_reason` otherwise.
 fn resolve_early_stop(solver: &mut Solver, end_reason: EndReason) -> EndReason {
-    match solver.residual_norm() <= solver.state().residual_threshold {
-        true => EndReason::Converged,
-        false => end_reason,
+    if solver.residual_norm() <= solver.state().residual_threshold {
+        EndReason::Converged
+    } else {
+        end_reason
     }
 }

@@ -49,9 +49,10 @@ fn parse_number(text: &str, expected: &str, is_valid: impl Fn(f64) -> bool) -> R
 pub(crate) fn run(arguments: &SolveArguments) -> ExitCode {
     match query_entries(arguments) {
         Ok(response) => {
-            let text = match arguments.json {
-                true => String::from_utf8(to_json(&response)).expect("JSON is UTF-8"),
-                false => to_text(&response),
+            let text = if arguments.json {
+                String::from_utf8(to_json(&response)).expect("JSON is UTF-8")
+            } else {
+                to_text(&response)
             };
             outln!("{text}");
             ExitCode::from(u8::from(!response.is_accuracy_reached()))

@@ -22,9 +22,10 @@ pub(crate) fn check_writable(path: &Path) -> Result<(), InputError> {
         return Err(output_error(io::ErrorKind::IsADirectory.into()));
     }
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    match parent.unwrap_or(Path::new(".")).metadata().map_err(output_error)?.is_dir() {
-        true => Ok(()),
-        false => Err(output_error(io::ErrorKind::NotADirectory.into())),
+    if parent.unwrap_or(Path::new(".")).metadata().map_err(output_error)?.is_dir() {
+        Ok(())
+    } else {
+        Err(output_error(io::ErrorKind::NotADirectory.into()))
     }
 }
 
@@ -43,9 +44,10 @@ pub(crate) fn write_solution(path: &Path, report: &Report, x: &[f64]) -> Result<
         }
         buffered.flush()
     };
-    let written = match path == Path::new("-") {
-        true => write(&mut Stdout),
-        false => std::fs::File::create(path).and_then(|mut file| write(&mut file)),
+    let written = if path == Path::new("-") {
+        write(&mut Stdout)
+    } else {
+        std::fs::File::create(path).and_then(|mut file| write(&mut file))
     };
     written.map_err(|source| InputError::Output { path: path.to_owned(), source })
 }

@@ -57,9 +57,10 @@ impl ProgressDisplay {
         let threshold = solver.state().residual_threshold;
         let mut convergence = ConvergenceTracker::new(threshold);
         convergence.observe(Measurement::new(0, residual_norm));
-        let bar = match std::io::stderr().is_terminal() {
-            true => ProgressBar::with_draw_target(Some(TICKS), ProgressDrawTarget::stderr()),
-            false => ProgressBar::hidden(),
+        let bar = if std::io::stderr().is_terminal() {
+            ProgressBar::with_draw_target(Some(TICKS), ProgressDrawTarget::stderr())
+        } else {
+            ProgressBar::hidden()
         };
         bar.set_style(style());
         bar.set_message(format!("setting up {}", solver.selection().method));

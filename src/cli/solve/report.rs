@@ -382,9 +382,10 @@ impl Report {
     /// Returns a green `converged` or a red `NOT CONVERGED` label. It is padded first, because
     /// color codes would count toward the width.
     fn verdict(&self) -> String {
-        let (verdict, color) = match self.converged {
-            true => ("converged", AnsiColors::Green),
-            false => ("NOT CONVERGED", AnsiColors::Red),
+        let (verdict, color) = if self.converged {
+            ("converged", AnsiColors::Green)
+        } else {
+            ("NOT CONVERGED", AnsiColors::Red)
         };
         let padded = format!("{verdict:<17}");
         padded.if_supports_color(Stream::Stdout, |text| text.color(color)).to_string()
@@ -407,9 +408,10 @@ impl Report {
             None | Some("none") => String::new(),
             Some(name) => format!(" with preconditioner {name}"),
         };
-        let chosen = match self.method == self.method_requested {
-            true => String::new(),
-            false => format!(" (chosen by {})", self.method_requested),
+        let chosen = if self.method == self.method_requested {
+            String::new()
+        } else {
+            format!(" (chosen by {})", self.method_requested)
         };
         format!("{}{preconditioner}{chosen}", self.method)
     }
@@ -454,9 +456,10 @@ impl Seconds {
 
 fn describe_switch(switch: &MethodSwitch) -> String {
     let MethodSwitch { from, to, reason, .. } = switch;
-    match from == to {
-        true => format!("{from} continues with another preconditioner: {reason}"),
-        false => format!("from {from} to {to}: {reason}"),
+    if from == to {
+        format!("{from} continues with another preconditioner: {reason}")
+    } else {
+        format!("from {from} to {to}: {reason}")
     }
 }
 

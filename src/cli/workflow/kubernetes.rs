@@ -94,19 +94,17 @@ fn workload(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
     let template = json!({"metadata": metadata, "spec": merge(restricted_pod(USER), pod)});
     // A new node takes over no session during its first lease, so a rollout waits for that.
     let spec = json!({"replicas": agent.replicas, "minReadySeconds": 10, "selector": {"matchLabels": own}, "template": template});
-    let (kind, more) = match workflow.is_byzantine {
-        true => (
+    let (kind, more) = if workflow.is_byzantine {
+        (
             "StatefulSet",
             json!({
                 "serviceName": format!("{name}-nodes"),
                 "podManagementPolicy": "Parallel",
                 "volumeClaimTemplates": [volume_claim("ledger", "1Gi")],
             }),
-        ),
-        false => (
-            "Deployment",
-            json!({"strategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}}),
-        ),
+        )
+    } else {
+        ("Deployment", json!({"strategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}}))
     };
     object(workflow, kind, &format!("-{}", agent.name), json!({"spec": merge(spec, more)}))
 }

@@ -111,10 +111,11 @@ fn read_or_generate(path: &Path) -> Result<String, String> {
     let line = fs::read_to_string(path).map_err(io_error_at(path))?.trim().to_owned();
     // The password becomes part of a URL.
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_-".contains(c);
-    match !line.is_empty() && line.chars().all(is_allowed) {
-        true => Ok(line),
-        false => Err(with_path(path)(
+    if !line.is_empty() && line.chars().all(is_allowed) {
+        Ok(line)
+    } else {
+        Err(with_path(path)(
             "expected letters, digits, `_` and `-`; delete the file to generate a new one",
-        )),
+        ))
     }
 }

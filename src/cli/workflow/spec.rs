@@ -276,9 +276,12 @@ impl Reader {
             self.workflow.flags.extend(value.map(|value| (flag, value)));
         }
         for (path, only, reason) in FIXED_FIELDS {
-            self.read(&format!("spec.{path}"), |text| match text == only {
-                true => Ok(((), format!("always so: {reason}"))),
-                false => Err(format!("only `{only}` can be honored, because {reason}")),
+            self.read(&format!("spec.{path}"), |text| {
+                if text == only {
+                    Ok(((), format!("always so: {reason}")))
+                } else {
+                    Err(format!("only `{only}` can be honored, because {reason}"))
+                }
             });
         }
         if self.workflow.flag("tracing") == Some("true") {

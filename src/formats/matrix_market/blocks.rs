@@ -79,10 +79,7 @@ pub(super) fn read_records<R: BufRead, G: Records>(
             break;
         }
     }
-    match found == expected {
-        true => Ok(records),
-        false => Err(lines.truncated(quantity, expected, found)),
-    }
+    if found == expected { Ok(records) } else { Err(lines.truncated(quantity, expected, found)) }
 }
 
 /// A run of whole lines of a Matrix Market file that one parallel task parses.

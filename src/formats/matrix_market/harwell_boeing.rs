@@ -164,10 +164,8 @@ fn read_pointers<R: BufRead>(
 ) -> Result<Vec<usize>, MatrixMarketError> {
     let mut pointers: Vec<usize> = vec![];
     read_numbers(lines, format, "column pointers", cols + 1, |line| {
-        let min = match pointers.len() == cols {
-            true => entries,
-            false => pointers.last().copied().unwrap_or(0),
-        };
+        let min =
+            if pointers.len() == cols { entries } else { pointers.last().copied().unwrap_or(0) };
         let max = if pointers.is_empty() { 0 } else { entries };
         match parse_unsigned(line.next_token()) {
             Some(pointer) if (min + 1..=max + 1).contains(&(pointer as usize)) => {
@@ -216,9 +214,10 @@ fn read_numbers<R: BufRead>(
         let expected = per_line.min(count - read);
         let is_delimited = line.tokens().count() == expected;
         for index in 0..expected {
-            match is_delimited {
-                true => consume(&mut line)?,
-                false => consume(&mut line.columns(index.saturating_mul(width), width))?,
+            if is_delimited {
+                consume(&mut line)?;
+            } else {
+                consume(&mut line.columns(index.saturating_mul(width), width))?;
             }
         }
         read += expected;

@@ -132,9 +132,10 @@ impl<'f> Array<'f> {
         macro_rules! all {
             ($type:ty, $into:expr) => {{
                 let chunks = self.data.as_chunks::<{ size_of::<$type>() }>().0.iter();
-                match self.header.dtype.is_big_endian {
-                    false => chunks.map(|&chunk| $into(<$type>::from_le_bytes(chunk))).collect(),
-                    true => chunks.map(|&chunk| $into(<$type>::from_be_bytes(chunk))).collect(),
+                if self.header.dtype.is_big_endian {
+                    chunks.map(|&chunk| $into(<$type>::from_be_bytes(chunk))).collect()
+                } else {
+                    chunks.map(|&chunk| $into(<$type>::from_le_bytes(chunk))).collect()
                 }
             }};
         }

@@ -110,9 +110,10 @@ async fn run(mut call: Call) -> Outcome {
         .unwrap_or(access.defaults.options.stream.verification_enabled)
         .then(|| verify(access, session));
     let verification = futures_util::future::OptionFuture::from(verification).await.transpose()?;
-    let certificate = match options.swarm_coordination {
-        true => Some(certificate(access, session, &summary).await?),
-        false => None,
+    let certificate = if options.swarm_coordination {
+        Some(certificate(access, session, &summary).await?)
+    } else {
+        None
     };
     unfinished.keep();
     let solved = Solved { summary, reason: shorten(&history.reason), verification, certificate };

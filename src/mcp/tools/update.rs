@@ -103,9 +103,10 @@ async fn run(mut call: Call) -> Outcome {
         check_selection(&call, name, &selection).await?;
     }
     let (system_version, duplicate, warnings) = apply(&call, name, arguments).await?;
-    let applied = match duplicate {
-        true => format!("The update had already been applied, as version {}.", system_version.0),
-        false => format!("The update was applied as version {}.", system_version.0),
+    let applied = if duplicate {
+        format!("The update had already been applied, as version {}.", system_version.0)
+    } else {
+        format!("The update was applied as version {}.", system_version.0)
     };
     if call.access.node.require(Permission::Read).is_err() {
         return Ok(Output::new(

@@ -108,9 +108,10 @@ impl PathAlias {
         }
         let root = |path: &str| path.split('/').nth(1).unwrap_or_default().to_owned();
         let mut taken = all_endpoints().map(|endpoint| endpoint.path).chain(["/mcp"]);
-        match alias != path && taken.any(|it| it != path && root(it) == root(alias)) {
-            true => Err(format!("expected a path outside /{}, which weir uses", root(alias))),
-            false => Ok(Self { alias: alias.to_owned(), path }),
+        if alias != path && taken.any(|it| it != path && root(it) == root(alias)) {
+            Err(format!("expected a path outside /{}, which weir uses", root(alias)))
+        } else {
+            Ok(Self { alias: alias.to_owned(), path })
         }
     }
 }

@@ -67,19 +67,18 @@ impl Node {
             |socket| self.subscriber_channel(&socket, self.reserve_for_follow(&stream.follow())?);
         let (subscriber, frames) = subscriber.map(connect).transpose()?.unzip();
         self.init_cursors(&mut stream.feeds).await?;
-        let (solver, imported, checkpoint) = match self.inner.store.is_some() && stream.live {
-            true => {
-                // The checkpoint copies the whole system, so build it on the blocking pool.
-                let mut solver = solver;
-                let copied = self.inner.environment.spawn_blocking(move || {
-                    let ImportedState { accepted, reports } = *imported.clone().unwrap_or_default();
-                    let checkpoint =
-                        Checkpoint { accepted, reports, ..Checkpoint::from_solver(&mut solver) };
-                    (solver, imported, Some(Box::new(checkpoint)))
-                });
-                copied.await.map_err(|_| NodeError::Stopped)?
-            }
-            false => (solver, imported, None),
+        let (solver, imported, checkpoint) = if self.inner.store.is_some() && stream.live {
+            // The checkpoint copies the whole system, so build it on the blocking pool.
+            let mut solver = solver;
+            let copied = self.inner.environment.spawn_blocking(move || {
+                let ImportedState { accepted, reports } = *imported.clone().unwrap_or_default();
+                let checkpoint =
+                    Checkpoint { accepted, reports, ..Checkpoint::from_solver(&mut solver) };
+                (solver, imported, Some(Box::new(checkpoint)))
+            });
+            copied.await.map_err(|_| NodeError::Stopped)?
+        } else {
+            (solver, imported, None)
         };
         let is_import = imported.is_some();
         let restored = None;

@@ -132,9 +132,10 @@ impl Node {
         let tenant = self.find(Permission::Change, session).await?.tenant.clone();
         let signature_required = self.has_static_roster();
         let has_signatures = reports(&updates).any(|report| report.signature.is_some());
-        let (roster, unknown_author) = match signature_required || has_signatures {
-            true => self.roster_for(&tenant, &updates).await,
-            false => Default::default(),
+        let (roster, unknown_author) = if signature_required || has_signatures {
+            self.roster_for(&tenant, &updates).await
+        } else {
+            Default::default()
         };
         let now = self.inner.environment.clock.wall();
         let identify = move || {
@@ -152,14 +153,10 @@ impl Node {
             }
             updates
         };
-        match has_signatures {
-            true => self
-                .inner
-                .environment
-                .spawn_blocking(identify)
-                .await
-                .map_err(|_| NodeError::Stopped),
-            false => Ok(identify()),
+        if has_signatures {
+            self.inner.environment.spawn_blocking(identify).await.map_err(|_| NodeError::Stopped)
+        } else {
+            Ok(identify())
         }
     }
 
@@ -187,9 +184,10 @@ impl Node {
     }
 
     async fn change_roster(&self, change: RosterChange) -> Result<Arc<Roster>, AgentError> {
-        match self.has_static_roster() {
-            true => Err(RosterError::ReadOnly.into()),
-            false => Ok(self.sync_roster(&self.caller.tenant, Some(change)).await?),
+        if self.has_static_roster() {
+            Err(RosterError::ReadOnly.into())
+        } else {
+            Ok(self.sync_roster(&self.caller.tenant, Some(change)).await?)
         }
     }
 

@@ -64,10 +64,7 @@ impl Node {
         let (environment, store) = (&self.inner.environment, &self.inner.store);
         let is_ignored = environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
             || store.as_ref().is_some_and(|store| store.health.continues_alone(environment));
-        match is_outdated && !is_ignored {
-            true => Err(NodeError::LeaseExpired),
-            false => Ok(()),
-        }
+        if is_outdated && !is_ignored { Err(NodeError::LeaseExpired) } else { Ok(()) }
     }
 
     /// Fails if the store cannot accept a new session, or an update of `session`.
@@ -76,9 +73,10 @@ impl Node {
         if store.health.is_full(session) {
             return Err(NodeError::StoreFull);
         }
-        match session.is_none() && self.outdated_ms().is_some() {
-            true => Err(NodeError::LeaseExpired),
-            false => Ok(()),
+        if session.is_none() && self.outdated_ms().is_some() {
+            Err(NodeError::LeaseExpired)
+        } else {
+            Ok(())
         }
     }
 

@@ -142,9 +142,10 @@ impl Node {
     ) -> Result<SessionId, NodeError> {
         loop {
             // A query would fail if this node has begun to drain, and leave the session unbound.
-            let bound = match self.inner.names.is_owned(session) {
-                true => self.bind_local(session).await?,
-                false => Box::pin(self.query_binding(session, SessionRequest::BindName)).await?,
+            let bound = if self.inner.names.is_owned(session) {
+                self.bind_local(session).await?
+            } else {
+                Box::pin(self.query_binding(session, SessionRequest::BindName)).await?
             };
             let Some(bound) = bound else {
                 if self.release_stale_names().await? {

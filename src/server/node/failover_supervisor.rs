@@ -60,9 +60,10 @@ impl FailoverSupervisor {
                 let before = supervisor.resolved.len();
                 let owned = orphans.into_iter().zip(owned).filter(|(_, is_owned)| *is_owned);
                 supervisor.resolved.extend(owned.map(|(session, _)| session));
-                match supervisor.resolved.len() > before {
-                    true => supervisor.scan(ctx),
-                    false => supervisor.schedule_scan(ctx),
+                if supervisor.resolved.len() > before {
+                    supervisor.scan(ctx);
+                } else {
+                    supervisor.schedule_scan(ctx);
                 }
             })
         }));
@@ -86,8 +87,9 @@ impl Actor for FailoverSupervisor {
 /// and memory limits is reserved for client requests.
 fn free_slots(status: &NodeStatus) -> usize {
     let limit = status.max_running_sessions * 3 / 4;
-    match status.memory_usage_mb < 0.75 * status.memory_limit_mb {
-        true => limit.saturating_sub(status.running_sessions).min(MAX_CONCURRENT_TAKEOVERS),
-        false => 0,
+    if status.memory_usage_mb < 0.75 * status.memory_limit_mb {
+        limit.saturating_sub(status.running_sessions).min(MAX_CONCURRENT_TAKEOVERS)
+    } else {
+        0
     }
 }

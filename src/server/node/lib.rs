@@ -177,9 +177,10 @@ impl Node {
     /// # Errors
     /// [`NodeError::Forbidden`].
     pub fn require(&self, permission: Permission) -> Result<(), NodeError> {
-        match self.caller.has_permission(permission) {
-            true => Ok(()),
-            false => Err(NodeError::Forbidden(permission)),
+        if self.caller.has_permission(permission) {
+            Ok(())
+        } else {
+            Err(NodeError::Forbidden(permission))
         }
     }
 }

@@ -19,9 +19,10 @@ impl Node {
         session: SessionId,
         tenant: &Tenant,
     ) -> Result<(), NodeError> {
-        match self.caller.can_access(session, tenant) {
-            true => Ok(()),
-            false => Err(NodeError::UnknownSession(session)),
+        if self.caller.can_access(session, tenant) {
+            Ok(())
+        } else {
+            Err(NodeError::UnknownSession(session))
         }
     }
 

@@ -88,9 +88,10 @@ impl Node {
                 ) => {
                     // An upper bound. The session's actual age is checked when it is restored.
                     let is_unread = matches!(error, RestoreError::Store(_));
-                    let expires_after = match is_unread || self.inner.names.is_persistent(session) {
-                        true => Duration::MAX,
-                        false => self.inner.max_session_duration,
+                    let expires_after = if is_unread || self.inner.names.is_persistent(session) {
+                        Duration::MAX
+                    } else {
+                        self.inner.max_session_duration
                     };
                     let stored = match error {
                         RestoreError::NoCapacity(it) => Some((it.tenant, it.stored_bytes)),

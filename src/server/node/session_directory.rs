@@ -225,9 +225,10 @@ impl SessionDirectory {
         let capacity = self.capacity_of(pool);
         let limit_bytes = capacity.max_memory_bytes;
         let free_bytes = limit_bytes.saturating_sub(self.load(pool).memory_bytes);
-        pool.error(match needed_bytes <= free_bytes {
-            true => Overload::Sessions { limit: capacity.max_running_sessions },
-            false => Overload::Memory { needed_bytes, free_bytes, limit_bytes },
+        pool.error(if needed_bytes <= free_bytes {
+            Overload::Sessions { limit: capacity.max_running_sessions }
+        } else {
+            Overload::Memory { needed_bytes, free_bytes, limit_bytes }
         })
     }
 

@@ -181,9 +181,10 @@ impl SessionStore {
         self.collect_writes();
         self.is_commit_due = false;
         self.check_verification_due();
-        let was_in_doubt = match self.is_quarantined() {
-            true => BTreeSet::new(),
-            false => std::mem::take(&mut self.in_doubt),
+        let was_in_doubt = if self.is_quarantined() {
+            BTreeSet::new()
+        } else {
+            std::mem::take(&mut self.in_doubt)
         };
         // The quarantine is over, so any takeover of these sessions is now visible in the storage.
         self.is_verify_due |= !was_in_doubt.is_empty();
@@ -310,9 +311,10 @@ impl SessionStore {
             writes.into_iter().partition(StorageWrite::is_deletion);
         for write in records.into_iter().filter(|it| matches!(it, StorageWrite::Checkpoint { .. }))
         {
-            match self.lease.is_some() && errors.contains_key(&write.session()) {
-                true => self.unwritten.retain(write),
-                false => self.unwritten.forget(write.session()),
+            if self.lease.is_some() && errors.contains_key(&write.session()) {
+                self.unwritten.retain(write);
+            } else {
+                self.unwritten.forget(write.session());
             }
         }
         // Retry failed deletions, so that a storage outage cannot bring back an ended session.
@@ -622,9 +624,10 @@ impl Handler<AcquireSession> for SessionStore {
         }
         self.end_epoch(message.0, ctx)?;
         let before = self.complete_period();
-        let permission = match self.offered.contains(&message.0) {
-            true => LeaseState::can_accept_offer,
-            false => LeaseState::is_store_complete,
+        let permission = if self.offered.contains(&message.0) {
+            LeaseState::can_accept_offer
+        } else {
+            LeaseState::is_store_complete
         };
         // After an expired lease, an evicted session may be running elsewhere.
         let is_in_doubt = self.health.outdated_for(self.now()).is_some()

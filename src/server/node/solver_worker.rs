@@ -137,10 +137,8 @@ impl Handler<RunSetup> for SolverWorker {
         self.environment.recorder.record(started);
 
         let mut stopwatch = self.environment.stopwatch();
-        let result = match cancel.is_cancelled() {
-            true => None,
-            false => Some(panics::catch(|| Box::new(job.run()))),
-        };
+        let result =
+            if cancel.is_cancelled() { None } else { Some(panics::catch(|| Box::new(job.run()))) };
         let finished = result.map(|result| match result {
             Ok(result) => {
                 let elapsed = stopwatch.lap(result.work());

@@ -173,9 +173,10 @@ impl Watcher {
     async fn read(&self, states: &mut LimitStates) -> Result<Report, NodeError> {
         let result = self.reader.read(&self.node).await?;
         let (version, converged) = (result.0.system_version, result.0.converged);
-        let finality = match converged || self.is_unsolvable.get() {
-            true => Finality::Final,
-            false => Finality::Provisional,
+        let finality = if converged || self.is_unsolvable.get() {
+            Finality::Final
+        } else {
+            Finality::Provisional
         };
         let outputs = states.advance(&self.node, &result, finality)?;
         self.settled.set(converged.then_some(version));

@@ -151,9 +151,10 @@ impl MemoryAllowance {
         let Self { free_bytes, limit_bytes, is_quota } = self;
         let quota =
             QuotaError { kind: QuotaKind::Memory, limit: limit_bytes, needed: needed_bytes };
-        free_bytes.checked_sub(needed_bytes).ok_or(match is_quota {
-            true => Overload::Quota(quota),
-            false => Overload::Memory { needed_bytes, free_bytes, limit_bytes },
+        free_bytes.checked_sub(needed_bytes).ok_or(if is_quota {
+            Overload::Quota(quota)
+        } else {
+            Overload::Memory { needed_bytes, free_bytes, limit_bytes }
         })
     }
 }

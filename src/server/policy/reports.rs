@@ -264,11 +264,10 @@ impl Reports {
         {
             return Err(ReportError::KeyInUse { other: other.clone() });
         }
-        match self.slots.len() < MAX_AGENTS || self.slots.contains_key(agent) {
-            true => Ok(()),
-            false => {
-                Err(ReportError::TooManyAgents { agents: self.slots.keys().cloned().collect() })
-            }
+        if self.slots.len() < MAX_AGENTS || self.slots.contains_key(agent) {
+            Ok(())
+        } else {
+            Err(ReportError::TooManyAgents { agents: self.slots.keys().cloned().collect() })
         }
     }
 

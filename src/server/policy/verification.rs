@@ -200,9 +200,10 @@ impl Coverage {
         let (mut low, mut high) = (0, self.order);
         while high - low > 1 {
             let middle = low + (high - low) / 2;
-            match self.detection_probability(middle) >= CONFIDENCE {
-                true => high = middle,
-                false => low = middle,
+            if self.detection_probability(middle) >= CONFIDENCE {
+                high = middle;
+            } else {
+                low = middle;
             }
         }
         Some(high)

@@ -464,16 +464,18 @@ fn parse_permissions(path: &str, names: &[String]) -> Result<Permissions, Access
             .ok_or_else(|| invalid_value(&format!("{path}.permissions"), EXPECTED, name))
     };
     let parsed: Permissions = names.iter().map(parse_one).collect::<Result<_, _>>()?;
-    match parsed.is_empty() {
-        true => Err(invalid_value(&format!("{path}.permissions"), EXPECTED, "none")),
-        false => Ok(parsed),
+    if parsed.is_empty() {
+        Err(invalid_value(&format!("{path}.permissions"), EXPECTED, "none"))
+    } else {
+        Ok(parsed)
     }
 }
 
 fn check_url(path: &str, url: &str) -> Result<(), AccessFileError> {
-    match url.starts_with("https://") || url.starts_with("http://") {
-        true => Ok(()),
-        false => Err(invalid_value(path, "a URL that starts with https://", url)),
+    if url.starts_with("https://") || url.starts_with("http://") {
+        Ok(())
+    } else {
+        Err(invalid_value(path, "a URL that starts with https://", url))
     }
 }
 
@@ -550,12 +552,13 @@ fn split_scopes(scope: Option<&serde_json::Value>) -> Vec<&str> {
 /// Connect Core 1.0 §2).
 fn check_length(name: &str) -> Result<(), String> {
     const MAX_BYTES: usize = 255;
-    match name.len() <= MAX_BYTES {
-        true => Ok(()),
-        false => Err(format!(
+    if name.len() <= MAX_BYTES {
+        Ok(())
+    } else {
+        Err(format!(
             "the token's subject or tenant exceeds {MAX_BYTES} bytes; configure the issuer to use \
              a shorter one"
-        )),
+        ))
     }
 }
 

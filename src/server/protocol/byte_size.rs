@@ -25,9 +25,10 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
         .parse()
         .map_err(|_| format!("expected a number before the unit, found `{number}`"))?;
     let bytes = number * factor;
-    match (1.0..9e15).contains(&bytes) {
-        true => Ok(bytes as u64),
-        false => Err("expected a size of at least 1 byte and less than 9 petabytes".to_owned()),
+    if (1.0..9e15).contains(&bytes) {
+        Ok(bytes as u64)
+    } else {
+        Err("expected a size of at least 1 byte and less than 9 petabytes".to_owned())
     }
 }
 

@@ -176,9 +176,12 @@ pub fn read_message(message: &[u8]) -> ParsedUpdate {
 fn read_update(json: Json<'_>, url_session: Option<SessionName>) -> ParsedUpdate {
     // `type` may come last. Parsing reports twice spares ordinary updates a lookahead.
     let update = json.read(|body: UpdateBody, findings| body.validate(url_session, findings));
-    let update = update.or_else(|problem| match is_report(json) {
-        true => json.read(|body: ReportBody, findings| body.validate(url_session, findings)),
-        false => Err(problem),
+    let update = update.or_else(|problem| {
+        if is_report(json) {
+            json.read(|body: ReportBody, findings| body.validate(url_session, findings))
+        } else {
+            Err(problem)
+        }
     });
     update.map_err(|problem| InvalidUpdate::boxed(salvage_receipt(json, url_session), problem))
 }

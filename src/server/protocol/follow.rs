@@ -93,9 +93,10 @@ impl Follow {
             };
         }
         let indices = indices.into_iter().collect();
-        match labels.is_empty() {
-            true => Self::Entries(indices),
-            false => Self::Labeled { indices, labels: labels.into_iter().collect() },
+        if labels.is_empty() {
+            Self::Entries(indices)
+        } else {
+            Self::Labeled { indices, labels: labels.into_iter().collect() }
         }
     }
 

@@ -127,9 +127,10 @@ impl Visitor<'_> for NextId<'_> {
 
     #[inline]
     fn visit_u64<E>(self, index: u64) -> Result<(), E> {
-        match self.0.rest.is_empty() {
-            true => self.0.indices.push(index as u32),
-            false => self.0.rest.push((index as usize).into()),
+        if self.0.rest.is_empty() {
+            self.0.indices.push(index as u32);
+        } else {
+            self.0.rest.push((index as usize).into());
         }
         Ok(())
     }
@@ -147,8 +148,9 @@ pub fn name_bytes(name: &str) -> u64 {
 
 /// Parses an item of a comma-separated list. What looks like a number must be an index.
 pub fn parse_id(item: &str) -> Option<weir_solver::Id> {
-    match item.trim().chars().all(|symbol| symbol.is_ascii_digit() || "+-.".contains(symbol)) {
-        true => item.trim().parse().ok().map(|index: u32| (index as usize).into()),
-        false => (item.len() <= Network::MAX_NAME_BYTES).then(|| item.into()),
+    if item.trim().chars().all(|symbol| symbol.is_ascii_digit() || "+-.".contains(symbol)) {
+        item.trim().parse().ok().map(|index: u32| (index as usize).into())
+    } else {
+        (item.len() <= Network::MAX_NAME_BYTES).then(|| item.into())
     }
 }

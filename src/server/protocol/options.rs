@@ -262,9 +262,10 @@ impl RequestOptions {
     pub fn with_query(self, query: &Query) -> Result<Self, Problem> {
         query.read(|options, findings| self.with(options, findings)).map_err(|problem| {
             // An invalid name has the same status wherever it is given.
-            match problem.errors.iter().all(|error| error.pointer == "?session_id") {
-                true => Problem { kind: ProblemKind::InvalidRequest, ..problem },
-                false => problem,
+            if problem.errors.iter().all(|error| error.pointer == "?session_id") {
+                Problem { kind: ProblemKind::InvalidRequest, ..problem }
+            } else {
+                problem
             }
         })
     }

@@ -246,14 +246,15 @@ impl From<QuotaError> for Problem {
 impl From<MemoryError> for Problem {
     fn from(error: MemoryError) -> Self {
         let problem = Self::new(ProblemKind::InsufficientMemory, error.to_string());
-        match error.is_permanent() {
-            true => problem.with_hint(
+        if error.is_permanent() {
+            problem.with_hint(
                 "send or request less at a time, or ask the operator to raise \
                  `--max-request-memory` or the tenant's `memory` quota",
-            ),
-            false => problem
+            )
+        } else {
+            problem
                 .with_hint("retry when other responses have been read, or close unused watches")
-                .with_retry_after(Duration::from_secs(1)),
+                .with_retry_after(Duration::from_secs(1))
         }
     }
 }

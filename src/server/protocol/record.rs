@@ -367,9 +367,10 @@ pub fn close_marker_from_bytes(
     bytes: &[u8],
 ) -> Result<FrameSequence, RecordError> {
     let (bits, last): (u128, u64) = decode_record(KIND_CLOSE, bytes)?;
-    match bits == session.bits() {
-        true => Ok(FrameSequence(last)),
-        false => Err(RecordError::WrongKindOrSession),
+    if bits == session.bits() {
+        Ok(FrameSequence(last))
+    } else {
+        Err(RecordError::WrongKindOrSession)
     }
 }
 

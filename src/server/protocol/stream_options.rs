@@ -125,9 +125,10 @@ impl StreamOptions {
             let expected = format!("indices below {unknowns}, the number of unknowns");
             push("follow", expected, index.to_string());
         }
-        match errors.is_empty() {
-            true => Ok(()),
-            false => Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &errors)),
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &errors))
         }
     }
 }

@@ -56,9 +56,10 @@ impl<'de> Deserialize<'de> for Timestamp {
             Microseconds(i64),
             Text(String),
         }
-        let encoded = match deserializer.is_human_readable() {
-            true => Encoded::deserialize(deserializer)?,
-            false => Encoded::Microseconds(i64::deserialize(deserializer)?),
+        let encoded = if deserializer.is_human_readable() {
+            Encoded::deserialize(deserializer)?
+        } else {
+            Encoded::Microseconds(i64::deserialize(deserializer)?)
         };
         let unix_microseconds = match encoded {
             Encoded::Microseconds(microseconds) => microseconds,

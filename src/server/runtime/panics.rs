@@ -22,9 +22,10 @@ pub fn install_hook(report: impl Fn(Panic) + Send + Sync + 'static) {
     panic::set_hook(Box::new(move |info| {
         let location = info.location().map_or_else(String::new, ToString::to_string);
         let backtrace = format!("panicked at {location}\n{}", Backtrace::force_capture());
-        match IS_CATCHING.get() {
-            true => CAUGHT_BACKTRACE.set(backtrace),
-            false => report(Panic { message: message(info.payload()), backtrace }),
+        if IS_CATCHING.get() {
+            CAUGHT_BACKTRACE.set(backtrace);
+        } else {
+            report(Panic { message: message(info.payload()), backtrace });
         }
     }));
 }

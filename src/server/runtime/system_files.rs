@@ -106,24 +106,24 @@ pub fn read_vector(path: &Path, order: usize) -> Result<Vec<f64>, FileError> {
 /// Returns a [`FileError`] if the file is unreadable.
 pub fn open(path: &Path) -> Result<Box<dyn BufRead>, FileError> {
     let unreadable = |source| FileError::Unreadable { path: path.to_owned(), source };
-    let input: Box<dyn Read> = match path == Path::new("-") {
-        true => Box::new(std::io::stdin()),
-        false => {
-            let file = File::open(path).map_err(unreadable)?;
-            if file.metadata().map_err(unreadable)?.is_dir() {
-                return Err(unreadable(std::io::ErrorKind::IsADirectory.into()));
-            }
-            Box::new(file)
+    let input: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(std::io::stdin())
+    } else {
+        let file = File::open(path).map_err(unreadable)?;
+        if file.metadata().map_err(unreadable)?.is_dir() {
+            return Err(unreadable(std::io::ErrorKind::IsADirectory.into()));
         }
+        Box::new(file)
     };
     let mut input = BufReader::with_capacity(1 << 16, input);
     let mut start = vec![];
     input.by_ref().take(GZIP_MAGIC.len() as u64).read_to_end(&mut start).map_err(unreadable)?;
     let is_gzip = start == GZIP_MAGIC;
     let stream = Cursor::new(start).chain(input);
-    Ok(match is_gzip {
-        true => Box::new(BufReader::with_capacity(1 << 16, MultiGzDecoder::new(stream))),
-        false => Box::new(stream),
+    Ok(if is_gzip {
+        Box::new(BufReader::with_capacity(1 << 16, MultiGzDecoder::new(stream)))
+    } else {
+        Box::new(stream)
     })
 }
 

@@ -57,9 +57,10 @@ impl SeededBugs {
             return vec![input];
         }
         self.delayed.push(input);
-        match self.is_on_worker && bug == SeededBug::LosesWakeup {
-            true => vec![],
-            false => mem::take(&mut self.delayed),
+        if self.is_on_worker && bug == SeededBug::LosesWakeup {
+            vec![]
+        } else {
+            mem::take(&mut self.delayed)
         }
     }
 

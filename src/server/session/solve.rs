@@ -198,11 +198,10 @@ impl Solve {
 
     /// Returns the latest version of the system that `x` is known to solve.
     pub fn settled_version(&self) -> Option<SystemVersion> {
-        match self.solver.is_settled() {
-            true => Some(self.system_version()),
-            false => {
-                self.solver.state().settlement.map(|settlement| SystemVersion(settlement.version))
-            }
+        if self.solver.is_settled() {
+            Some(self.system_version())
+        } else {
+            self.solver.state().settlement.map(|settlement| SystemVersion(settlement.version))
         }
     }
 
@@ -230,9 +229,10 @@ impl Solve {
 
     /// Returns whether the next step is a setup or an iteration.
     pub fn stage(&self) -> Stage {
-        match self.solver.next().is_some_and(|next| next.is_setup) {
-            true => Stage::Setup,
-            false => Stage::Iterating,
+        if self.solver.next().is_some_and(|next| next.is_setup) {
+            Stage::Setup
+        } else {
+            Stage::Iterating
         }
     }
 

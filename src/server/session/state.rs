@@ -521,22 +521,24 @@ impl State {
         }
         // The indices of later queries can be checked only once the new n is known.
         let may_resize = growth.is_some() || updates.iter().any(SourcedUpdate::is_replacement);
-        let queries = match may_resize {
-            true => vec![],
-            false => self.queries.take(
+        let queries = if may_resize {
+            vec![]
+        } else {
+            self.queries.take(
                 self.log.batches_dispatched(),
                 self.summary.unknowns,
                 &mut self.effects,
-            ),
+            )
         };
         let correction = self.corrections.take(&solve, self.uptime());
         let lane = lane.max(scheduling::lane_for_step(solve.query_work(&queries)));
         let (setup, mut recording) = (self.setup.take_finished(), self.log.recording());
         recording.updates |= self.certification.is_some();
         let has_other_work = setup.is_some() || correction.is_some() || recording.checkpoint;
-        let workload = match self.stream.live && !has_other_work && !may_resize {
-            true => request_workload(&solve, &updates, &queries),
-            false => Workload::Other,
+        let workload = if self.stream.live && !has_other_work && !may_resize {
+            request_workload(&solve, &updates, &queries)
+        } else {
+            Workload::Other
         };
         let (lane, task) = match (self.run_costs.lane(lane, workload), solve.stage()) {
             (Lane::Heavy, Stage::Setup) if solve.lane() == Lane::Heavy => {

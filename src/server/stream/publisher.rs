@@ -316,9 +316,10 @@ fn select(batch: &[Arc<PublishedFrames>], follow: &Follow) -> Vec<Arc<PublishedF
     let select_group = |published: &Arc<PublishedFrames>| {
         let frames: Vec<_> =
             published.frames().iter().filter_map(|it| select_frame(it, follow)).collect();
-        match frames.iter().map(Arc::as_ptr).eq(published.frames().iter().map(Arc::as_ptr)) {
-            true => vec![Arc::clone(published)],
-            false => PublishedFrames::batches(&frames).collect(),
+        if frames.iter().map(Arc::as_ptr).eq(published.frames().iter().map(Arc::as_ptr)) {
+            vec![Arc::clone(published)]
+        } else {
+            PublishedFrames::batches(&frames).collect()
         }
     };
     batch.iter().flat_map(select_group).collect()

@@ -98,9 +98,10 @@ impl Ballot {
                 ValidatorOutcome::Invalid
             }
         };
-        match report.outcome == ValidatorOutcome::Confirmed {
-            true => self.confirmations.push(vote.clone()),
-            false => self.objections.push(vote.clone()),
+        if report.outcome == ValidatorOutcome::Confirmed {
+            self.confirmations.push(vote.clone());
+        } else {
+            self.objections.push(vote.clone());
         }
         Some(vote)
     }

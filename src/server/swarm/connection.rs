@@ -296,11 +296,10 @@ async fn read_loop(
         while let Some(bytes) = chunks.next_message(&mut buffer)? {
             let is_short = bytes.len() <= MAX_CHUNK_BYTES;
             let decode = move || Message::from_bytes(&bytes);
-            on_message(match is_short {
-                true => decode()?,
-                false => {
-                    environment.spawn_blocking(decode).await.map_err(|_| LinkError::Closed)??
-                }
+            on_message(if is_short {
+                decode()?
+            } else {
+                environment.spawn_blocking(decode).await.map_err(|_| LinkError::Closed)??
             })?;
         }
     }

@@ -150,9 +150,10 @@ impl Validator {
         let mut entry = cached
             .take_if(|cached| cached.version == *base_version)
             .ok_or(DeclineReason::NoReplica)?;
-        let applied = match self.environment.has_seeded_bug(SeededBug::MergesAdditions) {
-            true => entry.replica.apply(&Update::merged(updates.clone())),
-            false => updates.iter().try_for_each(|update| entry.replica.apply(update)),
+        let applied = if self.environment.has_seeded_bug(SeededBug::MergesAdditions) {
+            entry.replica.apply(&Update::merged(updates.clone()))
+        } else {
+            updates.iter().try_for_each(|update| entry.replica.apply(update))
         };
         applied.map_err(|_| self.report_mismatch(session, *base_version))?;
         entry.version.0 = base_version.0.saturating_add(updates.len() as u64);

@@ -123,9 +123,10 @@ impl Alerts {
                 self.count_repeat(STORE_FAILING);
             }
             Event::TlsCertificateChecked { expires_at } => {
-                match expires_at.duration_since(self.clock.wall()) < CERTIFICATE_NOTICE {
-                    true => raise(CERTIFICATE_EXPIRING),
-                    false => resolve(CERTIFICATE_EXPIRING),
+                if expires_at.duration_since(self.clock.wall()) < CERTIFICATE_NOTICE {
+                    raise(CERTIFICATE_EXPIRING);
+                } else {
+                    resolve(CERTIFICATE_EXPIRING);
                 }
             }
             Event::QuorumMissed { session, .. } => {

@@ -77,9 +77,10 @@ impl CostSender {
                 }
                 Ok(state) if state.converged => {
                     self.record_check(&[Invariant::StatesAreNotStale], None);
-                    let failure = match has_replacements {
-                        true => self.check_replaced_system(process, &state).await?,
-                        false => self.check_final_state(&state, epoch),
+                    let failure = if has_replacements {
+                        self.check_replaced_system(process, &state).await?
+                    } else {
+                        self.check_final_state(&state, epoch)
                     };
                     self.record_check(ReferenceModel::checked_invariants(&state), failure);
                     return Some(Ok(()));

@@ -38,9 +38,10 @@ impl Machine {
         let (clock, duration) = (self.clock().clone(), planned.0);
         let node_suffix =
             if self.0.is_single_node { String::new() } else { format!(" on {}", self.name()) };
-        let duration_suffix = match duration.is_zero() {
-            true => String::new(),
-            false => format!(" for {}", ScenarioDuration(duration)),
+        let duration_suffix = if duration.is_zero() {
+            String::new()
+        } else {
+            format!(" for {}", ScenarioDuration(duration))
         };
         let peer_suffix = peer.map_or(String::new(), |peer| format!(" toward {peer}"));
         let message = format!("{}{node_suffix}{peer_suffix}{duration_suffix}", kind.as_str());

@@ -88,9 +88,10 @@ impl Connection {
     }
 
     fn check_open(&self, now: Moment) -> io::Result<()> {
-        match self.reset_at.is_some_and(|at| at <= now) {
-            true => Err(ErrorKind::ConnectionReset.into()),
-            false => Ok(()),
+        if self.reset_at.is_some_and(|at| at <= now) {
+            Err(ErrorKind::ConnectionReset.into())
+        } else {
+            Ok(())
         }
     }
 }

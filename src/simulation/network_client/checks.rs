@@ -102,9 +102,10 @@ pub(crate) fn check_case(table: &EdgeTable, outages: &[usize], case: &CaseResult
     let found = (case.values.len(), case.island_count);
     let (before, after) = (table.solve().islands, changed.solve().islands);
     let expected = (table.limits.len(), after.iter().filter(|it| !before.contains(it)).count());
-    let comparison = match found == expected {
-        true => check_outputs(&changed, &case.values, SOLVED),
-        false => Err(format!("expected (outputs, new islands) = {expected:?}, found {found:?}")),
+    let comparison = if found == expected {
+        check_outputs(&changed, &case.values, SOLVED)
+    } else {
+        Err(format!("expected (outputs, new islands) = {expected:?}, found {found:?}"))
     };
     comparison.map_err(|detail| format!("without the edges {outages:?}: {detail}"))
 }

@@ -245,10 +245,12 @@ mod tests {
             let mut copy = vec![f64::NAN; ORDER];
             for (state, is_complete) in states {
                 let x: Vec<f64> = state.into_iter().map(f64::from).collect();
-                let ChangedEntries { indices, values, is_truncated, largest, .. } = match is_complete {
-                    true => tracker.take_all(x.iter().copied()),
-                    false => tracker.take_largest(x.iter().copied()),
+                let changed = if is_complete {
+                    tracker.take_all(x.iter().copied())
+                } else {
+                    tracker.take_largest(x.iter().copied())
                 };
+                let ChangedEntries { indices, values, is_truncated, largest, .. } = changed;
                 prop_assert_eq!(is_truncated, !is_complete);
                 for (&index, &value) in indices.iter().zip(&values) {
                     prop_assert_eq!(value, x[index as usize]);

@@ -39,9 +39,10 @@ impl ColumnSum {
 /// a 16-byte random access per entry; allocates 16 n bytes.
 pub(crate) fn sums(rows: Rows<'_>) -> Vec<ColumnSum> {
     let mut sums = vec![ColumnSum::default(); rows.count()];
-    match rows.count() >= MIN_PREFETCHED_COLUMNS {
-        true => accumulate::<true>(rows, &mut sums),
-        false => accumulate::<false>(rows, &mut sums),
+    if rows.count() >= MIN_PREFETCHED_COLUMNS {
+        accumulate::<true>(rows, &mut sums);
+    } else {
+        accumulate::<false>(rows, &mut sums);
     }
     sums
 }

@@ -234,17 +234,20 @@ impl Analysis {
         let is_strongly_connected = symmetry.values && components.count == 1;
         // Explicit zeros are not edges, so symmetric values imply a symmetric graph.
         let forward = Digraph::Rows(rows);
-        let reverse = || match symmetry.values {
-            true => forward,
-            false => columns.graph(rows),
-        };
-        let row_dominance = stats.row_counts.finish(|| match is_strongly_connected {
-            true => Connectivity::StronglyConnected,
-            false => graph::connectivity(forward, reverse(), &stats.row_dominances),
+        let reverse = || if symmetry.values { forward } else { columns.graph(rows) };
+        let row_dominance = stats.row_counts.finish(|| {
+            if is_strongly_connected {
+                Connectivity::StronglyConnected
+            } else {
+                graph::connectivity(forward, reverse(), &stats.row_dominances)
+            }
         });
-        let column_dominance = stats.column_counts.finish(|| match is_strongly_connected {
-            true => Connectivity::StronglyConnected,
-            false => graph::connectivity(reverse(), forward, &stats.column_dominances),
+        let column_dominance = stats.column_counts.finish(|| {
+            if is_strongly_connected {
+                Connectivity::StronglyConnected
+            } else {
+                graph::connectivity(reverse(), forward, &stats.column_dominances)
+            }
         });
         let h_matrix = h_matrix_proof(&stats, row_dominance.kind, column_dominance.kind);
         let rank = matching::structural_rank(rows, &stats.diagonals);
@@ -313,15 +316,14 @@ struct MatrixScan<'a> {
 fn scan_matrix(rows: Rows<'_>) -> MatrixScan<'_> {
     let likely_symmetric = symmetry::looks_symmetric(rows);
     let symmetric_columns = Columns::Symmetric;
-    let ((symmetry, components), speculation) = match likely_symmetric {
-        true => join_if_large(
+    let ((symmetry, components), speculation) = if likely_symmetric {
+        join_if_large(
             rows,
             || symmetry::scan(rows),
             || Speculation::Stats(Box::new(stats::compute(rows, &symmetric_columns))),
-        ),
-        false => {
-            join_if_large(rows, || symmetry::scan(rows), || Speculation::Sums(columns::sums(rows)))
-        }
+        )
+    } else {
+        join_if_large(rows, || symmetry::scan(rows), || Speculation::Sums(columns::sums(rows)))
     };
     let symmetric = symmetry.pattern && symmetry.values;
     let column_sums = match speculation {
@@ -350,9 +352,10 @@ fn join_if_large<A: Send, B: Send>(
     first: impl FnOnce() -> A + Send,
     second: impl FnOnce() -> B + Send,
 ) -> (A, B) {
-    match rows.values().len() >= stats::MIN_PARALLEL_ENTRIES {
-        true => parallel::join(first, second),
-        false => (first(), second()),
+    if rows.values().len() >= stats::MIN_PARALLEL_ENTRIES {
+        parallel::join(first, second)
+    } else {
+        (first(), second())
     }
 }
 

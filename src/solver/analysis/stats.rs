@@ -131,9 +131,10 @@ pub(crate) fn compute(rows: Rows<'_>, columns: &Columns<'_>) -> MatrixStats {
         .enumerate();
     let scan =
         |(block, ((by_row, by_column), diagonals))| scan_block(block, by_row, by_column, diagonals);
-    let blocks: Vec<MatrixStats> = match rows.values().len() >= MIN_PARALLEL_ENTRIES {
-        true => parallel::map(parts, scan),
-        false => parts.map(scan).collect(),
+    let blocks: Vec<MatrixStats> = if rows.values().len() >= MIN_PARALLEL_ENTRIES {
+        parallel::map(parts, scan)
+    } else {
+        parts.map(scan).collect()
     };
     let mut stats = blocks.into_iter().fold(MatrixStats::new(), MatrixStats::merged);
     stats.row_dominances = row_dominances;

@@ -164,9 +164,10 @@ fn cg(analysis: &Analysis) -> Assessment {
 }
 
 fn bicgstab(analysis: &Analysis) -> Assessment {
-    let reason = match analysis.is_nonsingular() {
-        true => "the matrix is nonsingular, but a breakdown cannot be ruled out",
-        false => "convergence is not guaranteed",
+    let reason = if analysis.is_nonsingular() {
+        "the matrix is nonsingular, but a breakdown cannot be ruled out"
+    } else {
+        "convergence is not guaranteed"
     };
     (Verdict::Possible, reason.to_owned())
 }
@@ -190,12 +191,11 @@ fn gmres(analysis: &Analysis) -> Assessment {
                 .to_owned(),
         );
     }
-    let reason = match analysis.is_nonsingular() {
-        true => {
-            "the matrix is nonsingular, so a restart length of n converges in exact arithmetic; \
+    let reason = if analysis.is_nonsingular() {
+        "the matrix is nonsingular, so a restart length of n converges in exact arithmetic; \
              shorter lengths may stagnate"
-        }
-        false => "convergence with restarts is not guaranteed",
+    } else {
+        "convergence with restarts is not guaranteed"
     };
     (Verdict::Possible, reason.to_owned())
 }

@@ -52,9 +52,10 @@ pub(crate) fn scan(rows: Rows<'_>) -> (Symmetry, Components) {
             first_asymmetry: None,
         },
     };
-    match rows.count() >= MIN_PREFETCHED_ROWS {
-        true => (0..rows.count()).for_each(|row| scan.scan_row::<true>(row)),
-        false => (0..rows.count()).for_each(|row| scan.scan_row::<false>(row)),
+    if rows.count() >= MIN_PREFETCHED_ROWS {
+        (0..rows.count()).for_each(|row| scan.scan_row::<true>(row));
+    } else {
+        (0..rows.count()).for_each(|row| scan.scan_row::<false>(row));
     }
     let components = scan.components();
     (scan.symmetry, components)

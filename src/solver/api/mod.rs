@@ -417,9 +417,10 @@ impl Solver {
 
     /// Returns the error for `failure`, with its hint.
     pub(crate) fn error_for(&self, failure: &Failure) -> Error {
-        let error = match self.driver.is_live() {
-            true => Error::from_live_failure(failure, self.options().method),
-            false => Error::from_failure(failure, self.driver.find_alternative_method()),
+        let error = if self.driver.is_live() {
+            Error::from_live_failure(failure, self.options().method)
+        } else {
+            Error::from_failure(failure, self.driver.find_alternative_method())
         };
         error.with_labels(self.network())
     }

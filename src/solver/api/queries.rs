@@ -118,15 +118,12 @@ impl Solver {
             let residual = edges.measure([(changes, islands)], x, r, |_, _| {})[0].bound;
             // The solver's bound refers to `A`, whose sums of weights are rounded.
             let x_error = || mul_up(edges.max_resistance(), residual);
-            errors = match is_provable {
-                true => {
-                    let needs_x = indices.iter().any(|&index| index >= edges.values.len());
-                    let x = if needs_x { x_error() } else { f64::INFINITY };
-                    Errors { flow: Some(residual), x, x_kind: BoundKind::Proven, ..errors }
-                }
-                false => {
-                    Errors { x: absolute.max(x_error()), x_kind: BoundKind::Estimated, ..errors }
-                }
+            errors = if is_provable {
+                let needs_x = indices.iter().any(|&index| index >= edges.values.len());
+                let x = if needs_x { x_error() } else { f64::INFINITY };
+                Errors { flow: Some(residual), x, x_kind: BoundKind::Proven, ..errors }
+            } else {
+                Errors { x: absolute.max(x_error()), x_kind: BoundKind::Estimated, ..errors }
             };
         }
         let reading = Reading { network, changes, islands, x: &|node| x[node as usize], errors };

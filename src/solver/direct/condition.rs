@@ -78,11 +78,10 @@ impl InverseNorm {
     ) -> Self {
         let mut best = Self { value: 0.0, row: vec![] };
         for _ in 0..steps {
-            let mut x: Vec<f64> = match best.row.is_empty() {
-                true => random_probe(weights),
-                false => {
-                    weights.iter().zip(&best.row).map(|(w, entry)| w.copysign(*entry)).collect()
-                }
+            let mut x: Vec<f64> = if best.row.is_empty() {
+                random_probe(weights)
+            } else {
+                weights.iter().zip(&best.row).map(|(w, entry)| w.copysign(*entry)).collect()
             };
             solve(&mut x, Orientation::Normal);
             let largest = kernel::max_abs(&x);
@@ -213,12 +212,11 @@ impl Factor {
         probe.copy_from_slice(norms);
         randomize(probe);
         z.as_flattened_mut().copy_from_slice(probe);
-        let peak = match self.options.defers_condition {
-            true => {
-                self.solve_with(z, Orientation::Normal, scratch);
-                None
-            }
-            false => Some(self.solve_with_norms(z, norms, spare.as_flattened_mut(), scratch)),
+        let peak = if self.options.defers_condition {
+            self.solve_with(z, Orientation::Normal, scratch);
+            None
+        } else {
+            Some(self.solve_with_norms(z, norms, spare.as_flattened_mut(), scratch))
         };
         let (work, sizes) = spare.split_at_mut(n);
         let sizes = sizes.as_flattened_mut();
@@ -269,9 +267,10 @@ impl Factor {
             row[peak.index] = [peak.size];
         }
         let index = replace_by_unit_vector(row.as_flattened_mut());
-        match self.is_symmetric() && !self.options.defers_condition {
-            true => self.solve_sparse([index as u32].into_iter(), row),
-            false => self.solve_with(row, Orientation::Transposed, scratch),
+        if self.is_symmetric() && !self.options.defers_condition {
+            self.solve_sparse([index as u32].into_iter(), row);
+        } else {
+            self.solve_with(row, Orientation::Transposed, scratch);
         }
         let weighted_sum = |weights: &[f64]| {
             let vectors = [row.as_flattened(), weights];

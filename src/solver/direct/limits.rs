@@ -68,9 +68,10 @@ impl FactorOptions {
         let by_ordering = ((self.max_work / CHEAP_ORDERINGS - base_work).max(0.0)
             / ORDERING_WORK_PER_FRONT_ENTRY)
             .sqrt();
-        let by_memory = match is_large {
-            true => (self.max_memory_bytes as f64 / entry_bytes).sqrt(),
-            false => f64::INFINITY,
+        let by_memory = if is_large {
+            (self.max_memory_bytes as f64 / entry_bytes).sqrt()
+        } else {
+            f64::INFINITY
         };
         let by_work = match by_factorization.max(by_ordering) {
             width if width >= MAX_FRONT_FRACTION * graph.count() as f64 => f64::INFINITY,
@@ -92,9 +93,10 @@ impl FactorOptions {
             let solve = FactorCost::least(size).solve + (group_size * front).powi(2).min(setup);
             return Err(FactorError::TooExpensive(FactorCost { setup, solve }));
         }
-        match front > by_memory && may_eliminate {
-            true => Err(self.out_of_memory((front.powi(2) * entry_bytes) as u64)),
-            false => Ok(()),
+        if front > by_memory && may_eliminate {
+            Err(self.out_of_memory((front.powi(2) * entry_bytes) as u64))
+        } else {
+            Ok(())
         }
     }
 
@@ -136,9 +138,10 @@ impl FactorOptions {
     }
 
     pub(super) fn check_memory(&self, needed_bytes: u64) -> Result<(), FactorError> {
-        match needed_bytes <= self.max_memory_bytes {
-            true => Ok(()),
-            false => Err(self.out_of_memory(needed_bytes)),
+        if needed_bytes <= self.max_memory_bytes {
+            Ok(())
+        } else {
+            Err(self.out_of_memory(needed_bytes))
         }
     }
 

@@ -464,9 +464,10 @@ impl FactorError {
                 Some(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes })
             }
             Self::Singular(ref pins) => {
-                let evidence = match pins.is_empty() {
-                    true => "and LU found a zero pivot",
-                    false => "and its rows are linearly dependent",
+                let evidence = if pins.is_empty() {
+                    "and LU found a zero pivot"
+                } else {
+                    "and its rows are linearly dependent"
                 };
                 Some(StopReason::Singular { evidence: evidence.to_owned() })
             }

@@ -133,9 +133,10 @@ fn widest_slice<I: Iterator<Item = u32>>(
             Some(_) | None => (first, &seen),
         };
         let widest_level = levels.widest_level();
-        widest = widest.max(match widest_level < cutoff {
-            true => widest_level,
-            false => levels.widest_slice(node_levels, &mut sets, &neighbors),
+        widest = widest.max(if widest_level < cutoff {
+            widest_level
+        } else {
+            levels.widest_slice(node_levels, &mut sets, &neighbors)
         });
     }
     widest

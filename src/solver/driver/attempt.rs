@@ -114,9 +114,10 @@ impl Setbacks {
 impl Setback {
     /// Explains why the planner has abandoned `method`.
     pub(crate) fn of_cost(method: MethodName) -> Self {
-        let text = match method == MethodName::Direct {
-            true => "a factorization would cost more than iterating",
-            false => "convergence is too slow: another method is predicted to cost less",
+        let text = if method == MethodName::Direct {
+            "a factorization would cost more than iterating"
+        } else {
+            "convergence is too slow: another method is predicted to cost less"
         };
         Self { text: text.to_owned(), cause: None }
     }

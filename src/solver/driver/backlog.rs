@@ -206,9 +206,10 @@ impl Driver {
     }
 
     fn preview(&mut self) -> Option<Vec<f64>> {
-        match self.is_surrogate_running() {
-            true => Some(self.surrogate_mut().x()),
-            false => self.iterative.preview(self.system.x()),
+        if self.is_surrogate_running() {
+            Some(self.surrogate_mut().x())
+        } else {
+            self.iterative.preview(self.system.x())
         }
     }
 
@@ -301,9 +302,10 @@ impl Driver {
     /// Returns the analysis of the current `A`. O(nnz) after `A` has changed.
     pub(crate) fn analysis(&self) -> &Analysis {
         self.analysis.get_or_init(|| {
-            match self.backlog.has_entries() || !self.system.storage().overlay().is_empty() {
-                true => Analysis::new(&self.to_system()),
-                false => Analysis::new(self.system.storage().compressed()),
+            if self.backlog.has_entries() || !self.system.storage().overlay().is_empty() {
+                Analysis::new(&self.to_system())
+            } else {
+                Analysis::new(self.system.storage().compressed())
             }
         })
     }

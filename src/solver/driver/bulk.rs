@@ -77,10 +77,10 @@ impl Driver {
     pub(super) fn write_bulk(&mut self, values: Option<&[f64]>, b: Option<&[f64]>) {
         let mut demand = self.begin_version();
         let changes = self.system.residual_changes(values, b);
-        match self.system.is_connected() {
-            true => self.limit_part(&mut demand.goal, self.system.total_change(&changes)),
-            false => self
-                .limit_residual(&mut demand.goal, &Vec::from_iter(changes.into_iter().enumerate())),
+        if self.system.is_connected() {
+            self.limit_part(&mut demand.goal, self.system.total_change(&changes));
+        } else {
+            self.limit_residual(&mut demand.goal, &Vec::from_iter(changes.into_iter().enumerate()));
         }
         self.system.overwrite(values, b);
         self.ledger.set_b_norm(kernel::norm2(self.system.storage().b()));

@@ -145,9 +145,10 @@ impl Driver {
             }
             Correction::SwitchMethod if available.can_switch_method => {
                 self.enable_hybrid();
-                match self.selector.is_direct() {
-                    true => self.selector.prefer_iteration(),
-                    false => self.next_method(None),
+                if self.selector.is_direct() {
+                    self.selector.prefer_iteration();
+                } else {
+                    self.next_method(None);
                 }
             }
             Correction::Restart | Correction::SwitchMethod => self.direct.invalidate(),

@@ -51,9 +51,10 @@ impl Driver {
 
     fn iterate(&mut self) -> Step {
         let method = self.selector.iterative().map(|candidate| candidate.method);
-        let strategy = match method == Some(MethodName::GaussSeidel) {
-            true => Strategy::Relaxation,
-            false => Strategy::Iteration,
+        let strategy = if method == Some(MethodName::GaussSeidel) {
+            Strategy::Relaxation
+        } else {
+            Strategy::Iteration
         };
         self.report_strategy(strategy, self.iterative.cost().unwrap_or(0));
         let step = self.iterative.improve(

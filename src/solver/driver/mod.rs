@@ -191,11 +191,13 @@ impl Driver {
             }
             (Task::Setup(kind), _) => self.predict_setup(kind, may_detach),
             (Task::Improve | Task::Judge, Engine::Surrogate) => {
-                let next =
-                    self.surrogate.as_ref().and_then(|surrogate| match task == Task::Judge {
-                        true => Some(surrogate.predict_release()),
-                        false => surrogate.driver.next(false),
-                    });
+                let next = self.surrogate.as_ref().and_then(|surrogate| {
+                    if task == Task::Judge {
+                        Some(surrogate.predict_release())
+                    } else {
+                        surrogate.driver.next(false)
+                    }
+                });
                 next.unwrap_or(short(self.passes(1)))
             }
             (Task::Improve, Engine::Push) => short(self.push.step_work(&self.system)),

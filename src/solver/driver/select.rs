@@ -132,9 +132,10 @@ impl Driver {
     /// Calls `inspect` with the analysis of the version that is being solved, whose overlay is merged.
     fn with_analysis<T>(&mut self, inspect: impl FnOnce(&Analysis, &Self) -> T) -> T {
         self.system.merged();
-        match self.backlog.has_entries() {
-            true => inspect(&Analysis::new(self.system.storage().compressed()), self),
-            false => inspect(self.analysis(), self),
+        if self.backlog.has_entries() {
+            inspect(&Analysis::new(self.system.storage().compressed()), self)
+        } else {
+            inspect(self.analysis(), self)
         }
     }
 }

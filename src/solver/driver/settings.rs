@@ -77,9 +77,10 @@ impl Settings {
             return self.goal();
         }
         // The residual of a stationary method has one sign, so it does not cancel in a conserved sum.
-        match matches!(method, MethodName::Jacobi | MethodName::GaussSeidel) {
-            true => Goal::new(tolerance, update_tolerance / (order as f64).sqrt()),
-            false => Goal::new(tolerance, update_tolerance),
+        if matches!(method, MethodName::Jacobi | MethodName::GaussSeidel) {
+            Goal::new(tolerance, update_tolerance / (order as f64).sqrt())
+        } else {
+            Goal::new(tolerance, update_tolerance)
         }
     }
 

@@ -179,9 +179,12 @@ impl Driver {
         }
         let mut b = self.b().to_vec();
         b.resize(order, 0.0);
-        let entry = |row: usize, col| match row.max(col) < old_order {
-            true => self.entry(row, col),
-            false => (row == col).then_some(1.0),
+        let entry = |row: usize, col| {
+            if row.max(col) < old_order {
+                self.entry(row, col)
+            } else {
+                (row == col).then_some(1.0)
+            }
         };
         Edits::plan(update, &b, entry, nonzeros, max_entries)?;
         self.catch_up();

@@ -180,9 +180,10 @@ impl LiveEntrySolver<'_> {
         let workspace = self.workspace.get_or_insert_default();
         let EntryOptions { failure_probability, seed, .. } = self.options;
         let seed = seed ^ (entry as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        let found = match failure_probability > 0.0 {
-            true => bidirectional(&query, failure_probability, seed, workspace),
-            false => push(&query, workspace),
+        let found = if failure_probability > 0.0 {
+            bidirectional(&query, failure_probability, seed, workspace)
+        } else {
+            push(&query, workspace)
         };
         let found = found.ok()?;
         self.push_budget = self.push_budget.saturating_sub(found.touched_entries);

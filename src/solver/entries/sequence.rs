@@ -301,10 +301,11 @@ impl<'a> EntrySolver<'a> {
         };
         let EntryOptions { failure_probability, seed, .. } = self.options;
         let seed = seed ^ (entry as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        let estimate = match failure_probability > 0.0 {
-            true => bidirectional(&query, failure_probability, seed, &mut push_context.workspace),
-            false => push(&query, &mut push_context.workspace),
-        }?;
+        let estimate = if failure_probability > 0.0 {
+            bidirectional(&query, failure_probability, seed, &mut push_context.workspace)?
+        } else {
+            push(&query, &mut push_context.workspace)?
+        };
         push_context.push_budget -= estimate.touched_entries;
         Ok(Some(estimate))
     }

@@ -70,14 +70,16 @@ impl Bounds {
                 std::array::from_fn(|lane| {
                     // `norm2` rescales to avoid overflow and underflow.
                     let column = || Vec::from_iter(solved.residual.iter().map(|row| row[lane]));
-                    let norm = match squares[lane].is_normal() {
-                        true => squares[lane].sqrt(),
-                        false => kernel::norm2(&column()),
+                    let norm = if squares[lane].is_normal() {
+                        squares[lane].sqrt()
+                    } else {
+                        kernel::norm2(&column())
                     };
                     let error = estimated_error(self.skeel, scaled[lane], x_max[lane]);
-                    match error.is_finite() {
-                        true => (norm, ErrorBound::new(BoundKind::Estimated, error, x_max[lane])),
-                        false => (norm, ErrorBound::NONE),
+                    if error.is_finite() {
+                        (norm, ErrorBound::new(BoundKind::Estimated, error, x_max[lane]))
+                    } else {
+                        (norm, ErrorBound::NONE)
                     }
                 })
             },

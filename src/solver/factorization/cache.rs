@@ -565,9 +565,10 @@ impl<'a> Demand<'a> {
     /// Returns the demand of a solve whose right-hand sides have `len` entries in all.
     fn of_solve(matrix: MatrixView, len: usize, refine: Refine) -> Self {
         // Only a factor gives the accuracy of extended precision.
-        Self::Solves(match matrix.field() == Field::Real && refine != Refine::Extra {
-            true => len.checked_div(matrix.order()).unwrap_or(0).max(1) as f64,
-            false => f64::INFINITY,
+        Self::Solves(if matrix.field() == Field::Real && refine != Refine::Extra {
+            len.checked_div(matrix.order()).unwrap_or(0).max(1) as f64
+        } else {
+            f64::INFINITY
         })
     }
 }
@@ -737,11 +738,10 @@ impl Entry {
 
     /// Returns this entry for an equal `matrix`, whose caller may have its values in another order.
     fn in_layout_of(&self, matrix: StoredMatrix) -> Self {
-        match matrix.layout().shares_order_with(self.factored.matrix().layout()) {
-            true => self.clone(),
-            false => {
-                Self { factored: Arc::new(self.factored.duplicate_for(matrix)), ..self.clone() }
-            }
+        if matrix.layout().shares_order_with(self.factored.matrix().layout()) {
+            self.clone()
+        } else {
+            Self { factored: Arc::new(self.factored.duplicate_for(matrix)), ..self.clone() }
         }
     }
 

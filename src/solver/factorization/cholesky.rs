@@ -225,9 +225,10 @@ impl Cholesky {
             if cancel.is_cancelled() {
                 return Err(Diagnosis::Cancelled.into());
             }
-            match b.len() == self.order() {
-                true => self.substitute_block::<1>(factor, substitution, b, x, buffer),
-                false => self.substitute_block::<BLOCK_WIDTH>(factor, substitution, b, x, buffer),
+            if b.len() == self.order() {
+                self.substitute_block::<1>(factor, substitution, b, x, buffer);
+            } else {
+                self.substitute_block::<BLOCK_WIDTH>(factor, substitution, b, x, buffer);
             }
         }
         if x.iter().all(|entry| entry.is_finite()) { Ok(()) } else { Err(overflow_error()) }

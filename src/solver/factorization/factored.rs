@@ -271,12 +271,13 @@ impl Inverse {
         let factor = Arc::make_mut(&mut shared);
         factor.options = factor_options(max_memory_bytes);
         factor.invalidate();
-        let completed = match factor.is_cholesky() {
-            true => factor.complete_cholesky(matrix, workspace, cancel),
-            false => match factor.complete(matrix, workspace, cancel) {
+        let completed = if factor.is_cholesky() {
+            factor.complete_cholesky(matrix, workspace, cancel)
+        } else {
+            match factor.complete(matrix, workspace, cancel) {
                 Err(FactorError::OutOfMemory { .. }) => return Self::Iterative(None),
                 completed => completed.map(drop).map_err(CholeskyError::Factor),
-            },
+            }
         };
         match completed {
             Ok(()) => Self::Direct(Factors::new(shared)),

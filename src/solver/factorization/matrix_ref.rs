@@ -203,9 +203,10 @@ impl<'a, T: Scalar> MatrixRef<'a, T> {
         let is_contiguous =
             lengths.is_none() && pointers[0].zx() == 0 && pointers[cols].zx() == indices.len();
         let ranges = (0..cols).map(|col| pattern.col_range(col));
-        match is_contiguous {
-            true => Self::new(shape, format, pointers, indices, values),
-            false => Self::from_ranges(shape, format, ranges, indices, values),
+        if is_contiguous {
+            Self::new(shape, format, pointers, indices, values)
+        } else {
+            Self::from_ranges(shape, format, ranges, indices, values)
         }
     }
 }
@@ -319,21 +320,16 @@ where
         let format = if matrix.is_csr() { Format::Csr } else { Format::Csc };
         let shape = matrix.shape();
         let pointers = matrix.indptr();
-        match pointers.is_proper() {
-            true => Self::new(
-                shape,
-                format,
-                pointers.into_raw_storage(),
-                matrix.indices(),
-                matrix.data(),
-            ),
-            false => Self::from_ranges(
+        if pointers.is_proper() {
+            Self::new(shape, format, pointers.into_raw_storage(), matrix.indices(), matrix.data())
+        } else {
+            Self::from_ranges(
                 shape,
                 format,
                 pointers.iter_outer_sz(),
                 matrix.indices(),
                 matrix.data(),
-            ),
+            )
         }
     }
 }

@@ -114,9 +114,10 @@ impl Bicgstab {
         if omega == 0.0 || !omega.is_finite() {
             kernel::add_scaled(&mut iterate.x, alpha, p_hat);
             iterate.track(half_norm);
-            return match half_norm <= problem.threshold {
-                true => Ok(()),
-                false => self.restart_after_breakdown(problem, "s · A M⁻¹ s"),
+            return if half_norm <= problem.threshold {
+                Ok(())
+            } else {
+                self.restart_after_breakdown(problem, "s · A M⁻¹ s")
             };
         }
         let [square, rho_next] = self.finish_step(preconditioner, alpha, omega, iterate);

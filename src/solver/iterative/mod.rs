@@ -57,11 +57,10 @@ pub(crate) struct MethodSpec {
 impl MethodSpec {
     /// Returns the predicted work of the setup, and its peak memory if that must be reserved.
     pub(crate) fn build_cost(self, problem: &Problem) -> (Work, u64) {
-        match self.is_single {
-            true => (problem.product_work() * SinglePrecision::SETUP_PRODUCTS, 0),
-            false => {
-                (self.preconditioner.build_work(problem), self.preconditioner.peak_bytes(problem))
-            }
+        if self.is_single {
+            (problem.product_work() * SinglePrecision::SETUP_PRODUCTS, 0)
+        } else {
+            (self.preconditioner.build_work(problem), self.preconditioner.peak_bytes(problem))
         }
     }
 }

@@ -445,9 +445,10 @@ impl Error {
         const ISLAND_HINT: &str = "reconnect the island, or change its entries of `b` so that they \
                                    sum to 0; the outputs of the grounded part can still be read";
         let Some(network) = network else { return self };
-        let hint = match network.has_edges() && !self.undetermined().is_empty() {
-            true => Some(ISLAND_HINT.to_owned()),
-            false => self.hint().map(|hint| network.relabel(hint)),
+        let hint = if network.has_edges() && !self.undetermined().is_empty() {
+            Some(ISLAND_HINT.to_owned())
+        } else {
+            self.hint().map(|hint| network.relabel(hint))
         };
         let message = network.relabel(&self.diagnosis().to_string());
         self.reworded(message, hint)
@@ -482,19 +483,21 @@ pub(crate) fn check_length(
 }
 
 fn check_value(value: f64) -> Result<f64, NetworkError> {
-    match value.abs() <= MAX_VALUE {
-        true => Ok(value),
-        false => Err(NetworkError::new(
+    if value.abs() <= MAX_VALUE {
+        Ok(value)
+    } else {
+        Err(NetworkError::new(
             format!("a finite value with a magnitude of at most {MAX_VALUE:e}"),
             format!("{value:e}"),
-        )),
+        ))
     }
 }
 
 fn check_limits(limits: Limits) -> Result<(), NetworkError> {
     let [min, max] = limits.range();
-    match limits.min.into_iter().chain(limits.max).all(f64::is_finite) && min <= max {
-        true => Ok(()),
-        false => Err(NetworkError::new("finite limits with min ≤ max", format!("{min} and {max}"))),
+    if limits.min.into_iter().chain(limits.max).all(f64::is_finite) && min <= max {
+        Ok(())
+    } else {
+        Err(NetworkError::new("finite limits with min ≤ max", format!("{min} and {max}")))
     }
 }

@@ -84,9 +84,10 @@ impl OutputValue {
     pub fn state_after(&self, previous: LimitState, dead_band: f64) -> LimitState {
         let [min, max] = Limits { min: self.min, max: self.max }.range();
         let is_near = |value: f64| value > max - dead_band || value < min + dead_band;
-        match previous == LimitState::Violated && self.value.is_some_and(is_near) {
-            true => LimitState::Violated,
-            false => self.state,
+        if previous == LimitState::Violated && self.value.is_some_and(is_near) {
+            LimitState::Violated
+        } else {
+            self.state
         }
     }
 }
@@ -219,9 +220,10 @@ impl Reading<'_> {
 }
 
 fn estimate(value: f64, bound: f64, kind: BoundKind) -> Estimate {
-    match bound.is_finite() {
-        true => Estimate { value, bound, kind },
-        false => Estimate { value, bound: f64::INFINITY, kind: BoundKind::None },
+    if bound.is_finite() {
+        Estimate { value, bound, kind }
+    } else {
+        Estimate { value, bound: f64::INFINITY, kind: BoundKind::None }
     }
 }
 

@@ -93,9 +93,8 @@ impl Network {
         target: &mut dyn Target,
     ) -> Result<Update, Error> {
         let is_new = |node: usize| nodes.binary_search(&(node as u32)).is_ok();
-        let entry = |EntryIndex { row, col }| match is_new(row) || is_new(col) {
-            true => 0.0,
-            false => target.entry(row, col).unwrap_or(0.0),
+        let entry = |EntryIndex { row, col }| {
+            if is_new(row) || is_new(col) { 0.0 } else { target.entry(row, col).unwrap_or(0.0) }
         };
         let b = |row| if is_new(row) { 0.0 } else { target.b()[row] };
         let changes = self.changes(update, b, entry)?;

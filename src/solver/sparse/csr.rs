@@ -138,10 +138,7 @@ impl LinearSystem {
         }
         let matrix = if matrix.is_csr() { matrix } else { matrix.to_csr() };
         // `sprs` lets the row pointers start at any offset.
-        let matrix = match matrix.indptr().is_proper() {
-            true => matrix,
-            false => matrix.to_csc().to_csr(),
-        };
+        let matrix = if matrix.indptr().is_proper() { matrix } else { matrix.to_csc().to_csr() };
         Ok(Self::new_unchecked(matrix, b))
     }
 
@@ -311,10 +308,11 @@ impl<'a> Rows<'a> {
     pub fn diagonal(&self, row: usize) -> Option<f64> {
         const MAX_LINEAR_SCAN: usize = 32;
         let (cols, values) = self.row(row);
-        let position = match cols.len() <= MAX_LINEAR_SCAN {
+        let position = if cols.len() <= MAX_LINEAR_SCAN {
             // Branch-free, because the position of the diagonal is unpredictable.
-            true => cols.iter().map(|&col| usize::from((col as usize) < row)).sum(),
-            false => cols.partition_point(|&col| (col as usize) < row),
+            cols.iter().map(|&col| usize::from((col as usize) < row)).sum()
+        } else {
+            cols.partition_point(|&col| (col as usize) < row)
         };
         (cols.get(position) == Some(&(row as u32))).then(|| values[position])
     }

@@ -142,9 +142,10 @@ impl<I: SpIndex, P: SpIndex> From<CsMatI<f64, I, P>> for Matrix {
         let pointers = matrix.proper_indptr().into_owned().into_iter().map(P::index);
         let (_, indices, values) = matrix.into_raw_storage();
         let indices = indices.into_iter().map(I::index);
-        let square = match is_csr {
-            true => Self::from_csr(rows, pointers, indices, values),
-            false => Self::from_csc(rows, pointers, indices, values),
+        let square = if is_csr {
+            Self::from_csr(rows, pointers, indices, values)
+        } else {
+            Self::from_csc(rows, pointers, indices, values)
         };
         Self { shape, ..square }
     }

@@ -31,10 +31,8 @@ impl Edits {
     ) -> Result<Self, Vec<UpdateError>> {
         let order = b.len();
         let mut errors = vec![];
-        let check_row = |row| match row < order {
-            true => Ok(()),
-            false => Err(EditError::RowOutOfRange { row, order }),
-        };
+        let check_row =
+            |row| if row < order { Ok(()) } else { Err(EditError::RowOutOfRange { row, order }) };
         let check = |BIndex { row }| check_row(row);
         let find = |BIndex { row }| ((), b[row]);
         let b = plan_edits(UpdateField::B, &update.b(), check, find, &mut errors);

@@ -247,9 +247,10 @@ impl System {
                     inputs.measure::<BATCH_ROWS, BATCH_ROWS>(index * CHUNK, r, add);
                     sums
                 };
-                let parts: Vec<Sums> = match kernel::is_parallel(self.storage.nonzeros()) {
-                    true => parallel::map(r.chunks_mut(CHUNK).enumerate(), chunk),
-                    false => r.chunks_mut(CHUNK).enumerate().map(chunk).collect(),
+                let parts: Vec<Sums> = if kernel::is_parallel(self.storage.nonzeros()) {
+                    parallel::map(r.chunks_mut(CHUNK).enumerate(), chunk)
+                } else {
+                    r.chunks_mut(CHUNK).enumerate().map(chunk).collect()
                 };
                 MeasurementTree::total(&parts)
             }
@@ -262,9 +263,10 @@ impl System {
     /// Returns at least [the norms](Measurement::of_vectors) of a measurement. It does not read `A`
     /// after edits and pushes, which maintain `r`.
     pub(crate) fn norms(&mut self) -> Measurement {
-        match self.has_residual() && self.stale != Stale::Leaves(vec![]) {
-            true => Measurement::of_vectors(&self.r, self.storage.b(), &self.x),
-            false => self.measure(),
+        if self.has_residual() && self.stale != Stale::Leaves(vec![]) {
+            Measurement::of_vectors(&self.r, self.storage.b(), &self.x)
+        } else {
+            self.measure()
         }
     }
 

@@ -362,9 +362,10 @@ impl System {
             error = 0.0;
         }
         let magnitude = row.map_or(measurement.x_max, |row| self.x[row]);
-        match error.is_finite() {
-            true => ErrorBound::new(BoundKind::Proven, error, magnitude),
-            false => ErrorBound::NONE,
+        if error.is_finite() {
+            ErrorBound::new(BoundKind::Proven, error, magnitude)
+        } else {
+            ErrorBound::NONE
         }
     }
 

@@ -63,9 +63,10 @@ impl Entries {
     fn to_coo(&self, seed: usize, halved: usize) -> MatrixArrays {
         let mut triplets: Vec<(u32, u32, f64)> = vec![];
         for (index, &(row, col, value)) in self.entries.iter().enumerate() {
-            match (index + halved).is_multiple_of(3) {
-                true => triplets.extend([(row, col, value / 2.0), (row, col, value / 2.0)]),
-                false => triplets.push((row, col, value)),
+            if (index + halved).is_multiple_of(3) {
+                triplets.extend([(row, col, value / 2.0), (row, col, value / 2.0)]);
+            } else {
+                triplets.push((row, col, value));
             }
         }
         let count = triplets.len();
@@ -86,9 +87,10 @@ impl Entries {
             for pair in pointers.windows(2) {
                 let mut line = vec![];
                 for index in pair[0] as usize..pair[1] as usize {
-                    match (index + halved).is_multiple_of(3) {
-                        true => line.extend([(indices[index], values[index] / 2.0); 2]),
-                        false => line.push((indices[index], values[index])),
+                    if (index + halved).is_multiple_of(3) {
+                        line.extend([(indices[index], values[index] / 2.0); 2]);
+                    } else {
+                        line.push((indices[index], values[index]));
                     }
                 }
                 let count = line.len();

@@ -147,9 +147,10 @@ fn newton_step_refactorizes_once_with_the_same_symbolic_analysis() {
             for (value, (row, col)) in system.matrix() {
                 update.set_entry(row as usize, col as usize, *value);
             }
-            match as_edits {
-                true => solver.apply(&update).unwrap(),
-                false => solver.replace(Some(system.matrix().into()), Some(system.b())).unwrap(),
+            if as_edits {
+                solver.apply(&update).unwrap()
+            } else {
+                solver.replace(Some(system.matrix().into()), Some(system.b())).unwrap()
             };
             let Settled { reports, strategy, .. } = settle(&mut solver);
             assert_eq!(strategy, Some(Strategy::FactorUpdate), "step {step}");

@@ -72,9 +72,10 @@ const _: () = {
 
     impl<'de> Deserialize<'de> for Id {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            match deserializer.is_human_readable() {
-                true => deserializer.deserialize_any(Untagged),
-                false => Tagged::deserialize(deserializer),
+            if deserializer.is_human_readable() {
+                deserializer.deserialize_any(Untagged)
+            } else {
+                Tagged::deserialize(deserializer)
             }
         }
     }

@@ -65,18 +65,17 @@ impl Undetermined {
     /// the system solvable.
     pub fn hint(&self) -> String {
         let Self { row, col, excess, .. } = self;
-        match self.is_balanced() {
-            true => format!(
+        if self.is_balanced() {
+            format!(
                 "ground x[{col}] by adding a value of typical magnitude to matrix entry ({row}, \
                  {col})"
-            ),
-            false => {
-                let change = Decimal(-excess);
-                format!(
-                    "change b[{row}] by {change:.12} to balance the system, or ground x[{col}] by \
+            )
+        } else {
+            let change = Decimal(-excess);
+            format!(
+                "change b[{row}] by {change:.12} to balance the system, or ground x[{col}] by \
                      adding a value of typical magnitude to matrix entry ({row}, {col})"
-                )
-            }
+            )
         }
     }
 }

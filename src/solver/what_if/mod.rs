@@ -239,16 +239,17 @@ impl WhatIf {
     ) -> Result<Vec<Result<CaseResult, Error>>, Error> {
         let selected = Selected::new(report, self.network())?;
         let mut results = vec![Ok(CaseResult::default()); cases.len()];
-        let describe = |case: Solved| match case.is_restructured {
-            true => {
+        let describe = |case: Solved| {
+            if case.is_restructured {
                 let screen = self.screen.reindexed(self.network(), case.reading.network);
                 Ok(screen.report(
                     &self.base,
                     &case,
                     &selected.reindexed(self.network(), case.reading.network)?,
                 ))
+            } else {
+                Ok(self.screen.report(&self.base, &case, &selected))
             }
-            false => Ok(self.screen.report(&self.base, &case, &selected)),
         };
         let visit: &mut Visitor = &mut |index, case| results[index] = case.and_then(describe);
         self.solve_cases(cases, &self.screen.quiet_ranges, cancel, visit)?;
@@ -272,9 +273,10 @@ impl WhatIf {
         let mut results = vec![Ok(CaseFlows::default()); cases.len()];
         let select = |Solved { reading, suspects, is_restructured, .. }: Solved| {
             let flow = |index: usize| {
-                let edge = match is_restructured {
-                    true => self.network().find_output(reading.network.output_name(index))?,
-                    false => index,
+                let edge = if is_restructured {
+                    self.network().find_output(reading.network.output_name(index))?
+                } else {
+                    index
                 };
                 let [low, high] = *ranges.get(edge)?;
                 let value = reading.output(index)?.value;

@@ -226,9 +226,10 @@ impl Screen {
             let scaled = if old * new > 0.0 { value * (new / old) } else { value + (new - old) };
             scaled + (WORSENING * new.abs()).max(bound)
         };
-        match value > old_max {
-            true => [min, widen(value, old_max, max)],
-            false => [-widen(-value, -old_min, -min), max],
+        if value > old_max {
+            [min, widen(value, old_max, max)]
+        } else {
+            [-widen(-value, -old_min, -min), max]
         }
     }
 

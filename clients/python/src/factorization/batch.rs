@@ -61,17 +61,19 @@ impl Batch {
         transposed: bool,
         options: &Bound<'py, PyDict>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        match is_complex(self.first.bind(b.py()))? {
-            true => self.solve_as::<Complex64>(b, orientation(transposed), options),
-            false => self.solve_as::<f64>(b, orientation(transposed), options),
+        if is_complex(self.first.bind(b.py()))? {
+            self.solve_as::<Complex64>(b, orientation(transposed), options)
+        } else {
+            self.solve_as::<f64>(b, orientation(transposed), options)
         }
     }
 
     /// Returns the logarithm of the modulus of each determinant.
     fn logdet<'py>(&mut self, options: &Bound<'py, PyDict>) -> PyResult<Bound<'py, PyAny>> {
-        match is_complex(self.first.bind(options.py()))? {
-            true => self.map(1, options, logdet::<Complex64>),
-            false => self.map(1, options, logdet::<f64>),
+        if is_complex(self.first.bind(options.py()))? {
+            self.map(1, options, logdet::<Complex64>)
+        } else {
+            self.map(1, options, logdet::<f64>)
         }
     }
 
@@ -84,9 +86,10 @@ impl Batch {
     ) -> PyResult<Bound<'py, PyAny>> {
         let py = options.py();
         let len = self.data.bind(py).len()? / self.count;
-        match is_complex(self.first.bind(py))? {
-            true => self.map(len, options, gradient::<Complex64>(allows_slow)),
-            false => self.map(len, options, gradient::<f64>(allows_slow)),
+        if is_complex(self.first.bind(py))? {
+            self.map(len, options, gradient::<Complex64>(allows_slow))
+        } else {
+            self.map(len, options, gradient::<f64>(allows_slow))
         }
     }
 }

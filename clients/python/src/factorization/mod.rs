@@ -66,9 +66,10 @@ impl Cache {
         a: &Bound<'_, PyAny>,
         options: &Bound<'_, PyDict>,
     ) -> PyResult<Described<Factorization>> {
-        match is_complex(a)? {
-            true => self.factorize_as(a, options, Typed::Complex),
-            false => self.factorize_as(a, options, Typed::Real),
+        if is_complex(a)? {
+            self.factorize_as(a, options, Typed::Complex)
+        } else {
+            self.factorize_as(a, options, Typed::Real)
         }
     }
 
@@ -99,9 +100,10 @@ impl Cache {
         max_work: f64,
         options: &Bound<'_, PyDict>,
     ) -> PyResult<(Option<Described<Factorization>>, Cost)> {
-        match is_complex(a)? {
-            true => self.factorize_within_as(a, max_work, options, Typed::Complex),
-            false => self.factorize_within_as(a, max_work, options, Typed::Real),
+        if is_complex(a)? {
+            self.factorize_within_as(a, max_work, options, Typed::Complex)
+        } else {
+            self.factorize_within_as(a, max_work, options, Typed::Real)
         }
     }
 
@@ -116,9 +118,10 @@ impl Cache {
         needs_room: bool,
     ) -> PyResult<Option<Described<Bound<'py, PyAny>>>> {
         let shortage = if needs_room { Shortage::Decline } else { Shortage::Iterate };
-        match is_complex(a)? {
-            true => self.solve_as::<Complex64>(a, b, parse_refine(refine)?, shortage, options),
-            false => self.solve_as::<f64>(a, b, parse_refine(refine)?, shortage, options),
+        if is_complex(a)? {
+            self.solve_as::<Complex64>(a, b, parse_refine(refine)?, shortage, options)
+        } else {
+            self.solve_as::<f64>(a, b, parse_refine(refine)?, shortage, options)
         }
     }
 }
@@ -213,9 +216,10 @@ pub(crate) fn solve_triangular<'py>(
 ) -> PyResult<Bound<'py, PyAny>> {
     let triangle = triangle(lower);
     let diagonal = if unit_diagonal { DiagonalKind::Unit } else { DiagonalKind::Stored };
-    match is_complex(a)? {
-        true => solve_triangular_as::<Complex64>(a, b, triangle, diagonal),
-        false => solve_triangular_as::<f64>(a, b, triangle, diagonal),
+    if is_complex(a)? {
+        solve_triangular_as::<Complex64>(a, b, triangle, diagonal)
+    } else {
+        solve_triangular_as::<f64>(a, b, triangle, diagonal)
     }
 }
 
@@ -373,10 +377,7 @@ pub(crate) fn slogdet(
     a: &Bound<'_, PyAny>,
     options: &Bound<'_, PyDict>,
 ) -> PyResult<(f64, f64, f64)> {
-    match is_complex(a)? {
-        true => slogdet_as::<Complex64>(a, options),
-        false => slogdet_as::<f64>(a, options),
-    }
+    if is_complex(a)? { slogdet_as::<Complex64>(a, options) } else { slogdet_as::<f64>(a, options) }
 }
 
 fn slogdet_as<T: Scalar + Element + Into<Complex64>>(

@@ -125,10 +125,11 @@ impl KeySource {
             return Err(std::io::Error::other("not a regular file"));
         }
         let text = std::fs::read_to_string(file)?;
-        match text.trim().is_empty() {
+        if text.trim().is_empty() {
             // The file is briefly empty while another one is copied over it.
-            true => Err(std::io::Error::other("the file is empty")),
-            false => Ok(text),
+            Err(std::io::Error::other("the file is empty"))
+        } else {
+            Ok(text)
         }
     }
 }
@@ -327,11 +328,10 @@ impl Authenticator {
         // Cache lifetimes are whole seconds, so an entry can outlive its token by up to one second.
         let is_expired =
             |identity: &Identity| identity.expires_s.is_some_and(|at| at <= self.unix_seconds());
-        match found.as_ref().is_ok_and(is_expired) {
-            true => {
-                Some(Err(AuthError::Invalid("the token has expired; get a new one".to_owned())))
-            }
-            false => Some(found),
+        if found.as_ref().is_ok_and(is_expired) {
+            Some(Err(AuthError::Invalid("the token has expired; get a new one".to_owned())))
+        } else {
+            Some(found)
         }
     }
 
@@ -457,9 +457,10 @@ impl Authenticator {
                 }
             }
         };
-        let charged = match is_rate_limited {
-            true => self.charge_caller(config.settings.limits, &identity),
-            false => Ok(vec![]),
+        let charged = if is_rate_limited {
+            self.charge_caller(config.settings.limits, &identity)
+        } else {
+            Ok(vec![])
         };
         match charged {
             Ok(quota_states) => (Ok(identity), quota_states),

@@ -387,10 +387,7 @@ impl Access {
             return Ok(());
         }
         let found = auth.authenticator.identify(&auth.credential).await?;
-        match found.caller == auth.identity.caller {
-            true => Ok(()),
-            false => Err(permissions_changed()),
-        }
+        if found.caller == auth.identity.caller { Ok(()) } else { Err(permissions_changed()) }
     }
 
     /// Charges one request to the caller's quotas. Used for messages on an open WebSocket.

@@ -51,9 +51,10 @@ impl RingVerifier {
             Algorithm::EdDSA => Scheme::Curve(&ED25519),
             _ => return Err(ErrorKind::UnsupportedAlgorithm.into()),
         };
-        match key.family() == algorithm.family() {
-            true => Ok(Self { algorithm, scheme, key: key.kind().clone() }),
-            false => Err(ErrorKind::InvalidAlgorithm.into()),
+        if key.family() == algorithm.family() {
+            Ok(Self { algorithm, scheme, key: key.kind().clone() })
+        } else {
+            Err(ErrorKind::InvalidAlgorithm.into())
         }
     }
 }

@@ -370,9 +370,10 @@ fn check_purpose(claims: &Value) -> Result<(), AuthError> {
     if claims["events"].is_object() {
         return Err(AuthError::not_an_access_token("it has an `events` claim"));
     }
-    match claims["token_use"] == "refresh_token" {
-        true => Err(AuthError::not_an_access_token("its `token_use` is `refresh_token`")),
-        false => Ok(()),
+    if claims["token_use"] == "refresh_token" {
+        Err(AuthError::not_an_access_token("its `token_use` is `refresh_token`"))
+    } else {
+        Ok(())
     }
 }
 

@@ -22,12 +22,11 @@ static STATUS_PAGE: LazyLock<String> =
 
 /// Replaces the links to scripts and style sheets in `page` with their contents.
 fn inline_assets(page: &str) -> String {
-    ASSETS.iter().fold(page.to_owned(), |page, (file, text)| match file.ends_with(".css") {
-        true => {
+    ASSETS.iter().fold(page.to_owned(), |page, (file, text)| {
+        if file.ends_with(".css") {
             let link = format!(r#"<link rel="stylesheet" href="{file}">"#);
             page.replace(&link, &format!("<style>\n{text}</style>"))
-        }
-        false => {
+        } else {
             let link = format!(r#"<script src="{file}"></script>"#);
             page.replace(&link, &format!("<script>\n{text}</script>"))
         }

@@ -148,9 +148,10 @@ impl ChunkSource for FrameChunks {
                 continue;
             }
             if self.ended {
-                return match self.buffer.is_empty() {
-                    true => Poll::Ready(self.gzip.take().map(|gzip| Ok(gzip.finish().into()))),
-                    false => self.take_chunk(),
+                return if self.buffer.is_empty() {
+                    Poll::Ready(self.gzip.take().map(|gzip| Ok(gzip.finish().into())))
+                } else {
+                    self.take_chunk()
                 };
             }
             match self.frames.poll_next(context) {
@@ -160,10 +161,10 @@ impl ChunkSource for FrameChunks {
                     self.bytes_since_yield = 0;
                     let flush = self.flush.as_mut().filter(|_| !self.buffer.is_empty());
                     let must_wait = flush.is_some_and(|flush| flush.is_pending(context));
-                    match self.buffer.is_empty() || must_wait {
-                        true => return Poll::Pending,
-                        false => return self.take_chunk(),
+                    if self.buffer.is_empty() || must_wait {
+                        return Poll::Pending;
                     }
+                    return self.take_chunk();
                 }
             }
         }

@@ -182,10 +182,8 @@ pub(crate) fn inflate_if_gzip(
     max_bytes: usize,
     memory: &mut Reservation,
 ) -> Result<Vec<u8>, Problem> {
-    let file = match part.starts_with(&GZIP_MAGIC) {
-        true => body::inflate(&part, max_bytes, memory)?,
-        false => part,
-    };
+    let file =
+        if part.starts_with(&GZIP_MAGIC) { body::inflate(&part, max_bytes, memory)? } else { part };
     check_inflated_size(&file, max_bytes)?;
     Ok(file)
 }
@@ -195,16 +193,18 @@ pub(crate) fn inflate_if_gzip(
 /// # Errors
 /// 413 if the size exceeds `max_bytes`.
 pub(crate) fn check_inflated_size(file: &[u8], max_bytes: usize) -> Result<(), Problem> {
-    match inflated_bytes(file).is_some_and(|bytes| bytes > max_bytes as u64) {
-        true => Err(body::too_large(max_bytes)),
-        false => Ok(()),
+    if inflated_bytes(file).is_some_and(|bytes| bytes > max_bytes as u64) {
+        Err(body::too_large(max_bytes))
+    } else {
+        Ok(())
     }
 }
 
 fn unique_part<'f>(slot: &'f mut Option<Vec<u8>>, name: &str) -> Result<&'f mut Vec<u8>, Problem> {
-    match slot.is_some() {
-        true => Err(invalid_part(name, "this part at most once", "a duplicate")),
-        false => Ok(slot.insert(vec![])),
+    if slot.is_some() {
+        Err(invalid_part(name, "this part at most once", "a duplicate"))
+    } else {
+        Ok(slot.insert(vec![]))
     }
 }
 

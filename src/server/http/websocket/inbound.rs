@@ -124,13 +124,14 @@ impl MessageDecoder {
     /// arrived.
     fn check_frame_size(&mut self, header: FrameHeader) -> Result<(), CloseReason> {
         if header.is_control {
-            return match header.payload_bytes > MAX_CONTROL_FRAME_BYTES {
-                true => Err((
+            return if header.payload_bytes > MAX_CONTROL_FRAME_BYTES {
+                Err((
                     CloseCode::Protocol,
                     "control frame too long; expected a payload of at most 125 bytes",
                 )
-                    .into()),
-                false => Ok(()),
+                    .into())
+            } else {
+                Ok(())
             };
         }
         let max_bytes = self.decoder.max_bytes();

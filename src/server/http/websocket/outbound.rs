@@ -257,12 +257,13 @@ impl MessageEncoder {
                     return false;
                 };
                 if let Some(messages) = next.text(StreamFormat::Messages, encode_messages) {
-                    match self.flush.is_none()
+                    if self.flush.is_none()
                         && self.buffer.is_empty()
                         && messages.len() >= MIN_SHARED_CHUNK_BYTES
                     {
-                        true => self.shared_chunk = Some(messages.clone()),
-                        false => self.buffer.extend_from_slice(messages),
+                        self.shared_chunk = Some(messages.clone());
+                    } else {
+                        self.buffer.extend_from_slice(messages);
                     }
                     return true;
                 }
@@ -365,9 +366,10 @@ impl ChunkSource for MessageEncoder {
             return filled.map(|()| None);
         }
         let is_open = matches!(self.close_state, CloseState::Open);
-        match self.flush.as_mut().is_some_and(|flush| is_open && flush.is_pending(context)) {
-            true => Poll::Pending,
-            false => self.take_chunk(),
+        if self.flush.as_mut().is_some_and(|flush| is_open && flush.is_pending(context)) {
+            Poll::Pending
+        } else {
+            self.take_chunk()
         }
     }
 }

@@ -459,19 +459,17 @@ impl SocketReader {
         text: String,
         memory_permit: Option<BodyPermit>,
     ) -> Result<(), Disconnected> {
-        let parsed = match text.len() <= MAX_INLINE_DECODE_BYTES {
-            true => read_message(text.as_bytes()),
-            false => {
-                let decode = move |text: &[u8]| {
-                    let _permit = memory_permit;
-                    read_message(text)
-                };
-                let decoder = self.ctx.access().decoder;
-                match decoder.decode_message(text.into_bytes(), estimate_update_bytes, decode).await
-                {
-                    Ok(parsed) => parsed,
-                    Err(problem) => return self.ctx.reject(&envelope, problem).await,
-                }
+        let parsed = if text.len() <= MAX_INLINE_DECODE_BYTES {
+            read_message(text.as_bytes())
+        } else {
+            let decode = move |text: &[u8]| {
+                let _permit = memory_permit;
+                read_message(text)
+            };
+            let decoder = self.ctx.access().decoder;
+            match decoder.decode_message(text.into_bytes(), estimate_update_bytes, decode).await {
+                Ok(parsed) => parsed,
+                Err(problem) => return self.ctx.reject(&envelope, problem).await,
             }
         };
         // All updates in a batch share one `at_least` precondition.
@@ -480,10 +478,7 @@ impl SocketReader {
         }
         self.costs.push(None, parsed);
         self.cost_envelopes.push(envelope);
-        match self.costs.reserve(&mut self.cost_memory) {
-            true => Ok(()),
-            false => self.apply_costs().await,
-        }
+        if self.costs.reserve(&mut self.cost_memory) { Ok(()) } else { self.apply_costs().await }
     }
 
     /// Sends the updates to `A` or `b` that are queued on this WebSocket to their sessions or
@@ -574,9 +569,10 @@ impl SocketContext {
         let decode = move || VerifyRequest::from_json(text.as_bytes());
         let result = async {
             self.access().check_rate_limit()?;
-            let mut request = match is_small {
-                true => decode()?,
-                false => self.access().decoder.decode_in_background(decode).await??,
+            let mut request = if is_small {
+                decode()?
+            } else {
+                self.access().decoder.decode_in_background(decode).await??
             };
             request.warnings = drop_envelope_warnings(request.warnings);
             let access = self.access().at_least(envelope.at_least);
@@ -674,15 +670,12 @@ impl SocketContext {
         let access = self.access();
         let resolve = async { Ok(access.node.resolve(Permission::Read, session).await?) };
         let internal_id = access.charge_if_unknown(session, resolve).await;
-        match internal_id.is_ok_and(|internal_id| self.subscriptions.remove(internal_id)) {
-            true => {
-                self.reply(&envelope, &Reply::Unsubscribed { session_id: session }, &warnings).await
-            }
-            false => {
-                let problem =
-                    subscription_problem("a session that this socket is subscribed to", session);
-                self.reject(&envelope, problem).await
-            }
+        if internal_id.is_ok_and(|internal_id| self.subscriptions.remove(internal_id)) {
+            self.reply(&envelope, &Reply::Unsubscribed { session_id: session }, &warnings).await
+        } else {
+            let problem =
+                subscription_problem("a session that this socket is subscribed to", session);
+            self.reject(&envelope, problem).await
         }
     }
 

@@ -297,9 +297,12 @@ impl Node {
         // knows a session that is still being created.
         let is_persisted = self.inner.index.get(session).is_none_or(|handle| handle.is_persisted);
         let needs_lease = is_persisted && !self.inner.names.is_new(session);
-        let check_lease = || match needs_lease && self.outdated_ms().is_some() {
-            true => Err(NodeError::LeaseExpired),
-            false => Ok(()),
+        let check_lease = || {
+            if needs_lease && self.outdated_ms().is_some() {
+                Err(NodeError::LeaseExpired)
+            } else {
+                Ok(())
+            }
         };
         check_lease()?;
         // A restart must not revive a session that has a name or is persistent.

@@ -233,9 +233,10 @@ impl Node {
     /// Returns the address of the member of the cluster that has proved to be the validator `name`.
     pub(crate) fn validator_address(&self, name: &str) -> Option<String> {
         let (relay, registry) = self.validator_registry()?;
-        let address = match registry.is_local(name) {
-            true => relay.store.health.own_address(),
-            false => relay.validator_contact(name).map(|peer| peer.address),
+        let address = if registry.is_local(name) {
+            relay.store.health.own_address()
+        } else {
+            relay.validator_contact(name).map(|peer| peer.address)
         };
         address.map(|address| address.to_string())
     }

@@ -80,9 +80,10 @@ impl Handler<CheckCapacity> for SessionDirectory {
     fn handle(&mut self, message: CheckCapacity, _: &mut Self::Context) -> Self::Result {
         let CheckCapacity { tenant, needed_bytes } = message;
         let checked = self.check_quotas(&tenant, needed_bytes).and_then(|()| {
-            match self.free_capacity().fits(needed_bytes) {
-                true => Ok(()),
-                false => Err(self.overload(&Pool::Node, needed_bytes)),
+            if self.free_capacity().fits(needed_bytes) {
+                Ok(())
+            } else {
+                Err(self.overload(&Pool::Node, needed_bytes))
             }
         });
         MessageResult(checked.inspect_err(|overload| self.count_exceeded_quota(*overload)))

@@ -40,9 +40,10 @@ impl Handler<ConfirmStored> for SessionStore {
         if let Some(error) = self.failed.get(&session) {
             return Err(error.clone());
         }
-        match self.owned.contains_key(&session) && !self.pending_acks.contains_key(&session) {
-            true => Ok(self.storage.commit_latency()),
-            false => Err(StorageError::new("the session has ended, or this node lost its lease")),
+        if self.owned.contains_key(&session) && !self.pending_acks.contains_key(&session) {
+            Ok(self.storage.commit_latency())
+        } else {
+            Err(StorageError::new("the session has ended, or this node lost its lease"))
         }
     }
 }

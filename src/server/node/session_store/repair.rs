@@ -26,9 +26,10 @@ impl SessionStore {
     pub(super) fn repair(&mut self) -> Result<(), StorageError> {
         let run = self.health.with_lease(|state| state.run());
         let has_lease = self.health.with_lease(|state| state.has_expired(self.now())) != Some(true);
-        let ownership = match has_lease && !self.is_quarantined() {
-            true => Ownership::Confirmed,
-            false => Ownership::InDoubt,
+        let ownership = if has_lease && !self.is_quarantined() {
+            Ownership::Confirmed
+        } else {
+            Ownership::InDoubt
         };
         let changed = self.storage.verify_owned(ownership);
         let changed = changed.map_err(|error| self.classify_error(error))?;

@@ -90,9 +90,10 @@ impl Schedule {
     /// grows if it passed (`verified`), and shrinks otherwise.
     pub fn record_check(&mut self, iteration: u64, verified: bool) {
         self.last_checked = iteration;
-        self.multiplier = match verified {
-            true => (VERIFIED_FACTOR * self.multiplier).min(MAX_MULTIPLIER),
-            false => (UNVERIFIED_FACTOR * self.multiplier).max(MIN_MULTIPLIER),
+        self.multiplier = if verified {
+            (VERIFIED_FACTOR * self.multiplier).min(MAX_MULTIPLIER)
+        } else {
+            (UNVERIFIED_FACTOR * self.multiplier).max(MIN_MULTIPLIER)
         };
     }
 }

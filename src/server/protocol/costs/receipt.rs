@@ -45,9 +45,10 @@ impl Receipt {
     /// `old_value`s, otherwise 422.
     pub fn edit_problem(&self, errors: &[UpdateError], values: CurrentValues) -> Problem {
         let is_stale = |error: &UpdateError| matches!(error.error, EditError::Stale { .. });
-        let kind = match errors.iter().all(is_stale) {
-            true => ProblemKind::StaleCosts,
-            false => ProblemKind::InvalidCosts,
+        let kind = if errors.iter().all(is_stale) {
+            ProblemKind::StaleCosts
+        } else {
+            ProblemKind::InvalidCosts
         };
         let mut field_errors = FieldErrors::default();
         errors.iter().for_each(|error| field_errors.push(self.locate(error, values)));

@@ -287,9 +287,10 @@ impl EntrySelection {
                 found: entry.to_string(),
             });
         }
-        match errors.is_empty() {
-            true => Ok(indices),
-            false => Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &errors)),
+        if errors.is_empty() {
+            Ok(indices)
+        } else {
+            Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &errors))
         }
     }
 }

@@ -11,9 +11,10 @@ pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 /// For `serialize_with` on a float that can overflow, such as a norm. In JSON, a non-finite value
 /// is clamped instead of written as `null`. Binary formats get the value unchanged.
 pub fn finite<S: Serializer>(value: &impl Floats, serializer: S) -> Result<S::Ok, S::Error> {
-    match serializer.is_human_readable() {
-        true => value.clamped().serialize(serializer),
-        false => value.serialize(serializer),
+    if serializer.is_human_readable() {
+        value.clamped().serialize(serializer)
+    } else {
+        value.serialize(serializer)
     }
 }
 

@@ -207,9 +207,10 @@ fn case_bytes(what_if: &WhatIf, values: usize, name_bytes: fn(&String) -> u64) -
 }
 
 fn chunk_cases(what_if: &WhatIf, by_memory: u64) -> usize {
-    let by_time = match what_if.is_iterative() {
-        true => 1,
-        false => (CHUNK_UNKNOWNS / what_if.network().order().max(1)).max(LANES),
+    let by_time = if what_if.is_iterative() {
+        1
+    } else {
+        (CHUNK_UNKNOWNS / what_if.network().order().max(1)).max(LANES)
     };
     let cases = by_time.min(by_memory as usize).clamp(1, MAX_CHUNK_CASES);
     if cases < LANES { cases } else { cases - cases % LANES }

@@ -118,12 +118,13 @@ impl Links for TlsLinks {
             let socket = TcpStream::connect(address).await?;
             socket.set_nodelay(true)?;
             let stream = connector.connect(address.ip().into(), socket).await?;
-            match peer_key(stream.get_ref().1)? == key {
-                true => Ok(Box::new(stream) as _),
-                false => Err(io::Error::other(
+            if peer_key(stream.get_ref().1)? == key {
+                Ok(Box::new(stream) as _)
+            } else {
+                Err(io::Error::other(
                     "the node at this address presented an unexpected key; it may have restarted, \
                      or its `--advertise` address may be wrong",
-                )),
+                ))
             }
         })
     }

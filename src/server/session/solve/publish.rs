@@ -163,9 +163,10 @@ fn x_partial(changes: ChangedEntries, network: Option<&Network>) -> XPartial {
     let ChangedEntries { indices, values, is_truncated, largest, is_whole, relabeled, .. } =
         changes;
     let all = network.and_then(Network::labels).unwrap_or_default();
-    let labels: Vec<_> = match is_whole {
-        true => (0..).zip(all.iter().cloned()).collect(),
-        false => relabeled.into_iter().map(|it| (it, all[it as usize].clone())).collect(),
+    let labels: Vec<_> = if is_whole {
+        (0..).zip(all.iter().cloned()).collect()
+    } else {
+        relabeled.into_iter().map(|it| (it, all[it as usize].clone())).collect()
     };
     let unknowns = (!labels.is_empty()).then_some(all.len() as u32);
     XPartial { indices, values, unknowns, labels, truncated: is_truncated, largest }

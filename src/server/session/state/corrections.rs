@@ -52,9 +52,10 @@ impl Corrections {
     pub(crate) fn take(&mut self, solve: &Solve, now: Duration) -> Option<Correction> {
         let drift = self.pending.take()?;
         let is_allowed = solve.solver().options().auto_correction && !solve.is_retired();
-        let correction = match is_allowed {
-            true => self.corrector.decide(drift, solve.solver().state().corrections, now),
-            false => None,
+        let correction = if is_allowed {
+            self.corrector.decide(drift, solve.solver().state().corrections, now)
+        } else {
+            None
         };
         self.in_flight = correction.and(Some(drift));
         correction

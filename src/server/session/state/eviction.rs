@@ -164,12 +164,11 @@ impl State {
     /// Returns the metadata that the directory holds after eviction. Its sequence number includes
     /// the `end` frame, which is not published yet.
     pub(super) fn evicted_session(&self) -> EvictedSession {
-        let expires_after = match self.eviction.is_closing() || self.stream.persistent {
-            true => self.expires_after(),
+        let expires_after = if self.eviction.is_closing() || self.stream.persistent {
+            self.expires_after()
+        } else {
             // After a forced eviction, a session may have to wait for longer than its idle timeout.
-            false => self
-                .remaining_lifetime()
-                .or(Some(self.duration_limit().0.max(self.eviction.max_idle))),
+            self.remaining_lifetime().or(Some(self.duration_limit().0.max(self.eviction.max_idle)))
         };
         let (sequence, expires_at) =
             (self.published.sequence.next(), self.wall_time_after(expires_after));

@@ -197,13 +197,14 @@ impl State {
     /// Replies to all waiting readers with the final state of an ended session.
     pub(super) fn serve_remaining_readers(&mut self, state: Option<SolutionState>) {
         for PendingRead { request, reply_to } in std::mem::take(&mut self.readers) {
-            let result = match self.is_evicted() {
-                true => Err(NodeError::Evicted),
-                false => self.locate(&request.unknowns).map(|result| {
+            let result = if self.is_evicted() {
+                Err(NodeError::Evicted)
+            } else {
+                self.locate(&request.unknowns).map(|result| {
                     let state =
                         state.as_ref().map(|state| select(state, result.indices.as_deref()));
                     ReadResult { state, ..result }
-                }),
+                })
             };
             self.reply_to_read(reply_to, result);
         }

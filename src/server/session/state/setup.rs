@@ -48,9 +48,10 @@ impl PendingSetup {
 
     /// Discards the setup, because the system has been replaced.
     pub(crate) fn abandon(&mut self) {
-        *self = match self.is_running() {
-            true => Self::Abandoned { bytes: self.bytes(), next: None },
-            false => Self::None,
+        *self = if self.is_running() {
+            Self::Abandoned { bytes: self.bytes(), next: None }
+        } else {
+            Self::None
         };
     }
 

@@ -41,11 +41,10 @@ impl State {
     pub(super) fn end_with_outcome(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Converged { residual_norm } => {
-                let detail = match self.summary.relative(residual_norm) > self.summary.tolerance {
-                    true => {
-                        "the residual is at the rounding floor: x has the best attainable accuracy"
-                    }
-                    false => "the residual meets the tolerance",
+                let detail = if self.summary.relative(residual_norm) > self.summary.tolerance {
+                    "the residual is at the rounding floor: x has the best attainable accuracy"
+                } else {
+                    "the residual meets the tolerance"
                 };
                 self.end_with_detail(EndReason::Converged, detail.to_owned());
             }
@@ -85,9 +84,10 @@ impl State {
     ) {
         let may_resume = self.has_solved || self.stream.persistent;
         let will_resume = pending_reason.is_none() && may_resume && self.log.is_stored();
-        let hint = match will_resume {
-            true => "reconnect to restore the session from the store, and report this as a bug",
-            false => "try another method, and report this as a bug",
+        let hint = if will_resume {
+            "reconnect to restore the session from the store, and report this as a bug"
+        } else {
+            "try another method, and report this as a bug"
         };
         self.publish(vec![FrameBody::Error {
             problem: StreamError {
@@ -96,9 +96,10 @@ impl State {
                 hint: Some(hint.to_owned()),
             },
         }]);
-        match will_resume {
-            true => self.evict_now(),
-            false => self.end(pending_reason.unwrap_or(EndReason::InternalError)),
+        if will_resume {
+            self.evict_now();
+        } else {
+            self.end(pending_reason.unwrap_or(EndReason::InternalError));
         }
     }
 

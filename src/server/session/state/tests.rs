@@ -181,9 +181,10 @@ impl TestSession {
     /// Runs the pending setup, or simulates a worker panic if `is_lost` is set.
     fn finish_setup(&mut self, is_lost: bool) {
         let job = self.setups.pop_front().expect("a setup is pending");
-        let result = match is_lost {
-            true => Err(WorkerFailure { message: "lost".to_owned(), backtrace: String::new() }),
-            false => Ok(Box::new(job.run())),
+        let result = if is_lost {
+            Err(WorkerFailure { message: "lost".to_owned(), backtrace: String::new() })
+        } else {
+            Ok(Box::new(job.run()))
         };
         let elapsed = Duration::from_millis(3);
         self.dispatch([Input::SetupDone(Some(FinishedSetup { result, elapsed }))]);

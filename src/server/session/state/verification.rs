@@ -146,13 +146,12 @@ impl State {
     pub(super) fn verify_while_idle(&mut self) {
         let is_enabled = self.verification.schedule.is_some() && !self.verification.is_in_flight;
         if is_enabled && self.is_quiescent() {
-            let challenge = match can_afford_full_check(
-                self.summary.nonzeros,
-                self.limits.heartbeat_interval,
-            ) {
-                true => Challenge::Exhaustive,
-                false => Challenge::Random { probes: DEFAULT_PROBES },
-            };
+            let challenge =
+                if can_afford_full_check(self.summary.nonzeros, self.limits.heartbeat_interval) {
+                    Challenge::Exhaustive
+                } else {
+                    Challenge::Random { probes: DEFAULT_PROBES }
+                };
             self.verify(challenge);
         }
     }

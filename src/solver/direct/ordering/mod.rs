@@ -100,12 +100,11 @@ impl Ordering {
         let directed = quotient.as_ref().map_or(rows, Graph::lists);
         let (graph, stages) = symmetrize(directed, quotient.is_none().then_some(rows));
         let is_nearly_symmetric = graph.neighbors.len() <= directed.indices.len() + stages.len();
-        let (order, flops) = match fill::has_no_fill(graph.lists()) {
-            true => ((0..stages.len() as u32).collect(), 0.0),
-            false => {
-                check_size(graph.lists())?;
-                leaves_first(graph.lists())?
-            }
+        let (order, flops) = if fill::has_no_fill(graph.lists()) {
+            ((0..stages.len() as u32).collect(), 0.0)
+        } else {
+            check_size(graph.lists())?;
+            leaves_first(graph.lists())?
         };
         let arrange = |order: Vec<u32>| postorder(&graph, &sort_by_keys(&order, &stages));
         let is_better = |(order, parents): &(Vec<u32>, Vec<u32>)| {
@@ -161,12 +160,11 @@ impl Ordering {
             has_pairs.then(|| self.columns(parents)).filter(|columns| is_very_sparse(columns));
         self.layout = if pairs.is_some() { Layout::Pairs } else { Layout::Simplicial };
         let columns = pairs.unwrap_or_else(|| self.columns(parents));
-        match is_very_sparse(&columns) {
-            true => self.sort_by_height(&columns, parents),
-            false => {
-                self.layout = Layout::Multifrontal;
-                self.supernodes = amalgamate(&columns, parents);
-            }
+        if is_very_sparse(&columns) {
+            self.sort_by_height(&columns, parents);
+        } else {
+            self.layout = Layout::Multifrontal;
+            self.supernodes = amalgamate(&columns, parents);
         }
         self
     }

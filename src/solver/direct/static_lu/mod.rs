@@ -170,9 +170,10 @@ impl Pivoting<'_> {
 
     #[inline(always)]
     fn check_sign(&self, node: u32, pivot: f64) -> Result<(), KernelError> {
-        match !self.is_definite || pivot >= f64::MIN_POSITIVE {
-            true => Ok(()),
-            false => Err(KernelError::NotPositive { node }),
+        if !self.is_definite || pivot >= f64::MIN_POSITIVE {
+            Ok(())
+        } else {
+            Err(KernelError::NotPositive { node })
         }
     }
 

@@ -210,9 +210,10 @@ impl Plan {
 }
 
 fn check_entry_count(matrix: MatrixView) -> Result<(), FactorError> {
-    match matrix.values().len() <= (u32::MAX / 2) as usize {
-        true => Ok(()),
-        false => Err(FactorError::TOO_LARGE),
+    if matrix.values().len() <= (u32::MAX / 2) as usize {
+        Ok(())
+    } else {
+        Err(FactorError::TOO_LARGE)
     }
 }
 

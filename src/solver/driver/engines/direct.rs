@@ -285,10 +285,8 @@ impl DirectEngine {
             .filter(|rows| may_reuse_x && rows.len() <= MIN_SPARSE_ROWS + order / SPARSE_DIVISOR);
         let keeps_guess =
             needs_full_precision && may_reuse_x && has_good_guess(system, demand.goal.tolerance);
-        let mut refinement = match keeps_guess {
-            true => Refinement::INITIAL,
-            false => substitute(factor, system, edited),
-        };
+        let mut refinement =
+            if keeps_guess { Refinement::INITIAL } else { substitute(factor, system, edited) };
         self.last_solve =
             LastSolve { is_from_zero: !keeps_guess && edited.is_none(), refinement: None };
 

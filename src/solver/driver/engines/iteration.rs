@@ -424,10 +424,8 @@ fn masked_residual(
         let limit = limit.max(goal.row_limit(storage.b()[row].abs())).min(goal.update_limit);
         let r = system.r()[row];
         // At the floor, the noise is all that is left to work on.
-        let floor = match verdict == Verdict::AtFloor {
-            true => 0.0,
-            false => storage.residual(row, system.x()).slack,
-        };
+        let floor =
+            if verdict == Verdict::AtFloor { 0.0 } else { storage.residual(row, system.x()).slack };
         if r.abs() <= floor.max(MASK_FRACTION * limit.min(share)) {
             return 0.0;
         }

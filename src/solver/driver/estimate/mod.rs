@@ -133,14 +133,13 @@ impl Driver {
         let FinalBound { bound, sensitivity } = self.final_bound();
         let singularity = self.singularity();
         let is_balanced = singularity.undetermined.iter().all(|part| part.is_balanced());
-        let warning = match singularity.may_be_regular {
-            true => Some(
+        let warning = if singularity.may_be_regular {
+            Some(
                 "the matrix is singular to working precision: x solves the system, but may have no \
                  correct digits if the matrix is regular",
-            ),
-            false => {
-                Accuracy::accuracy_warning(bound.relative.unwrap_or(f64::INFINITY), sensitivity)
-            }
+            )
+        } else {
+            Accuracy::accuracy_warning(bound.relative.unwrap_or(f64::INFINITY), sensitivity)
         };
         let threshold = self.options().tolerance * self.b_norm();
         let accuracy = Accuracy {

@@ -32,9 +32,10 @@ pub(super) fn portfolio(analysis: &Analysis, rows: Rows, options: &Options) -> P
     let size = MatrixSize::from(rows);
     let is_weakly_dominant = class.is_dominant && dominance_gap(analysis) < STRONG_DOMINANCE_GAP;
     let shape = is_weakly_dominant.then(|| Shape::new(rows));
-    let mut candidates = match size.order > MAX_ALWAYS_DIRECT_ORDER {
-        true => specialized_methods(analysis, rows, class, shape),
-        false => vec![],
+    let mut candidates = if size.order > MAX_ALWAYS_DIRECT_ORDER {
+        specialized_methods(analysis, rows, class, shape)
+    } else {
+        vec![]
     };
     candidates.retain(|candidate| !candidate.is_single || allows_single(rows, options));
     // The sort is stable, so it keeps the order of preference among equal costs.

@@ -71,9 +71,10 @@ impl Shape {
         let size = MatrixSize::from(rows);
         let unsampled = Self { size, depth: depth(rows), sample_flops: None };
         let may_matter = MAX_SLOWDOWN * unsampled.ssor() >= FactorCost::least(size).setup;
-        match may_matter && size.order >= MIN_SAMPLED_ORDER {
-            true => Self { sample_flops: sample_flops(rows), ..unsampled },
-            false => unsampled,
+        if may_matter && size.order >= MIN_SAMPLED_ORDER {
+            Self { sample_flops: sample_flops(rows), ..unsampled }
+        } else {
+            unsampled
         }
     }
 

@@ -265,9 +265,12 @@ impl Driver {
     }
 
     fn install_proof(&mut self, result: Result<Vec<f64>, String>) -> String {
-        let install = |scaling| match self.system.set_scaling(scaling) {
-            true => Ok(()),
-            false => Err("the scaling vector does not hold for the current matrix".to_owned()),
+        let install = |scaling| {
+            if self.system.set_scaling(scaling) {
+                Ok(())
+            } else {
+                Err("the scaling vector does not hold for the current matrix".to_owned())
+            }
         };
         match result.and_then(install) {
             Ok(()) => {

@@ -238,9 +238,10 @@ impl IncompleteFactor {
         assert!(r.len() == n && z.len() == n);
         // SAFETY: rows and columns of both triangles are below n, the length of all vectors.
         unsafe {
-            match kernel::is_streamed(self.entries()) {
-                true => self.substitute::<true>(r, z),
-                false => self.substitute::<false>(r, z),
+            if kernel::is_streamed(self.entries()) {
+                self.substitute::<true>(r, z);
+            } else {
+                self.substitute::<false>(r, z);
             }
         }
     }

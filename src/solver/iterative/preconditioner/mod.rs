@@ -157,9 +157,10 @@ impl PreconditionerSpec {
     fn check_memory(self, vectors_bytes: u64, problem: &Problem) -> Result<(), StopReason> {
         let needed_bytes = self.predicted_bytes(problem).saturating_add(vectors_bytes);
         let limit_bytes = problem.max_memory_bytes;
-        match needed_bytes > limit_bytes {
-            true => Err(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes }),
-            false => Ok(()),
+        if needed_bytes > limit_bytes {
+            Err(StopReason::OutOfMemoryBudget { needed_bytes, limit_bytes })
+        } else {
+            Ok(())
         }
     }
 

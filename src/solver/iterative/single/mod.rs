@@ -107,9 +107,10 @@ impl SinglePrecision {
 
     /// Sets up `cg` or `gauss_seidel`. Every diagonal entry of `A` must be stored.
     pub(crate) fn new(name: MethodName, problem: &Problem) -> Result<Self, SetupError> {
-        let kernel = match name == MethodName::Cg {
-            true => Kernel::Eisenstat(Eisenstat::new(problem)?),
-            false => Kernel::Sweeps(Sweeps::new(problem)?),
+        let kernel = if name == MethodName::Cg {
+            Kernel::Eisenstat(Eisenstat::new(problem)?)
+        } else {
+            Kernel::Sweeps(Sweeps::new(problem)?)
         };
         Ok(Self { kernel, cycle: None, iterations: 0, start_norm: 0.0 })
     }
@@ -156,12 +157,13 @@ impl SinglePrecision {
         // The estimate does not see the rounding errors of the copy.
         iterate.track(cycle.norm * (estimate.norm + f64::from(f32::EPSILON)));
         let digits = (self.start_norm / iterate.norm).log10().max(0.0);
-        match self.iterations as f64 <= MAX_ITERATIONS_PER_DIGIT * (STARTUP_DIGITS + digits) {
-            true => Ok(()),
-            false => Err(Halt::TooExpensive(format!(
+        if self.iterations as f64 <= MAX_ITERATIONS_PER_DIGIT * (STARTUP_DIGITS + digits) {
+            Ok(())
+        } else {
+            Err(Halt::TooExpensive(format!(
                 "convergence is too slow: {digits:.1} digits in {} iterations",
                 self.iterations
-            ))),
+            )))
         }
     }
 

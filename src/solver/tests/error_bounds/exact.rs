@@ -103,9 +103,10 @@ impl Exact {
         let excess = self.numerator.bits() as i64 - self.denominator.bits() as i64;
         // Scale so that the integer quotient has 62 or 63 bits.
         let shift = 62 - excess;
-        let quotient = match shift >= 0 {
-            true => (&self.numerator << shift as u64) / &self.denominator,
-            false => &self.numerator / (&self.denominator << shift.unsigned_abs()),
+        let quotient = if shift >= 0 {
+            (&self.numerator << shift as u64) / &self.denominator
+        } else {
+            &self.numerator / (&self.denominator << shift.unsigned_abs())
         };
         let quotient = i64::try_from(quotient).expect("the quotient has at most 63 bits") as f64;
         let mut exponent = self.exponent - shift;

@@ -264,11 +264,10 @@ fn inertia_counts_the_eigenvalues_of_a_grid_below_a_shift() {
         problem.values = problem.rows.iter().zip(&problem.cols).map(value).collect();
         let negative = eigenvalues.iter().filter(|value| **value < shift).count();
         let inertia = Factorization::new(problem.matrix()).and_then(|lu| lu.inertia());
-        match eigenvalues.iter().any(|value| (value - shift).abs() < 1e-9) {
-            true => assert!(inertia.is_err(), "{shift}"),
-            false => {
-                assert_eq!(inertia, Ok(Inertia { positive: side * side - negative, negative }))
-            }
+        if eigenvalues.iter().any(|value| (value - shift).abs() < 1e-9) {
+            assert!(inertia.is_err(), "{shift}");
+        } else {
+            assert_eq!(inertia, Ok(Inertia { positive: side * side - negative, negative }));
         }
     }
 }

@@ -528,9 +528,10 @@ fn markov_chain_is_solvable_iff_recurrent_class_balances() {
         let n = transient + recurrent;
         let mut a = vec![vec![0.0; n]; n];
         for (state, row) in a.iter_mut().enumerate() {
-            let next = match state < transient {
-                true => state + 1,
-                false => transient + (state + 1 - transient) % recurrent,
+            let next = if state < transient {
+                state + 1
+            } else {
+                transient + (state + 1 - transient) % recurrent
             };
             // Multiples of 1/16 add exactly.
             let reachable = if state < transient { 0 } else { transient };

@@ -34,9 +34,10 @@ fn random_edits(
         let is_first = touched.insert((row, col));
         let old = old.filter(|_| is_first);
         let mut edit = Update::new();
-        match col == n {
-            true => edit.edit_b(row, change, old),
-            false => edit.edit_entry(row, col, change, old),
+        if col == n {
+            edit.edit_b(row, change, old)
+        } else {
+            edit.edit_entry(row, col, change, old)
         };
         model.apply(&edit);
         update.append(edit);

@@ -55,20 +55,22 @@ impl Graph {
         let node = format!("n{}", random.below(2 * size));
         if !self.injections.contains_key(&node) {
             self.injections.insert(node.clone(), 0.0);
-            match self.has_edges {
-                true => update.add_edge(Edge::to_ground(&node, &*node, 1.0)),
-                false => update.add_entry(&*node, &*node, 1.0),
+            if self.has_edges {
+                update.add_edge(Edge::to_ground(&node, &*node, 1.0));
+            } else {
+                update.add_entry(&*node, &*node, 1.0);
             }
-            .add_node(node);
+            update.add_node(node);
         }
         for name in (0..random.below(4)).map(|index| format!("{step}.{index}")) {
             let u = self.node(random);
             let v = self.node(random);
             let weight = 1.0 + random.below(4) as f64;
-            match self.has_edges {
-                true => update.add_edge(Edge::new(&name, &*u, &*v, weight)),
-                false => couple(&mut update, &u, &v, weight),
-            };
+            if self.has_edges {
+                update.add_edge(Edge::new(&name, &*u, &*v, weight));
+            } else {
+                couple(&mut update, &u, &v, weight);
+            }
             self.edges.insert(name, (u, v, weight));
         }
         let node = self.node(random);
@@ -306,11 +308,14 @@ fn structural_case_matches_the_applied_update() {
                 &CancelToken::new(),
             );
             let values = results.unwrap().remove(0).unwrap().values;
-            let read = |solver: &mut Solver, name: &str| match has_edges {
-                true => solver.outputs(&OutputSelection::Listed(vec![name.into()])).unwrap()[0]
-                    .value
-                    .unwrap(),
-                false => solver.entry(name).map_or(0.0, |(value, _)| value),
+            let read = |solver: &mut Solver, name: &str| {
+                if has_edges {
+                    solver.outputs(&OutputSelection::Listed(vec![name.into()])).unwrap()[0]
+                        .value
+                        .unwrap()
+                } else {
+                    solver.entry(name).map_or(0.0, |(value, _)| value)
+                }
             };
             solver.settle().unwrap();
             assert!(values.iter().all(|output| {

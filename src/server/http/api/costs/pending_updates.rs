@@ -188,9 +188,10 @@ impl PendingUpdates {
     fn complete_batch(&mut self, target: Target, numbers: &[u64], result: BatchResult) {
         if let Some(queue) = self.queues.get_mut(&target) {
             queue.is_in_flight = false;
-            match queue.updates.is_empty() {
-                true => drop(self.queues.remove(&target)),
-                false => self.ready.push_back(target),
+            if queue.updates.is_empty() {
+                drop(self.queues.remove(&target));
+            } else {
+                self.ready.push_back(target);
             }
         }
         match result {

@@ -39,9 +39,8 @@ impl RequestDecoder {
         let bytes = body::read_to_end(request, payload, &mut meter).await?;
         let queue_permit = self.query_queue_permit()?;
         let max_bytes = self.pools.limits.max_bytes;
-        let count_values = move |body: &[u8]| match is_archive {
-            true => RightHandSides::declared_values(body),
-            false => max_json_items(body),
+        let count_values = move |body: &[u8]| {
+            if is_archive { RightHandSides::declared_values(body) } else { max_json_items(body) }
         };
         let unpack = move |memory: &mut Reservation| {
             let body = decompress(bytes, encoding, max_bytes, memory)?;

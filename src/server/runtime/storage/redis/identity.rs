@@ -68,9 +68,10 @@ impl NodeIdentity {
             socket.connect(target).ok()?;
             Some(socket.local_addr().ok()?.ip().to_canonical())
         };
-        match bound.ip().is_unspecified() {
-            true => SocketAddr::new(local_ip().unwrap_or(bound.ip()), bound.port()),
-            false => bound,
+        if bound.ip().is_unspecified() {
+            SocketAddr::new(local_ip().unwrap_or(bound.ip()), bound.port())
+        } else {
+            bound
         }
     }
 

@@ -66,9 +66,10 @@ impl RedisStorage {
             changes.iter().map(|(key, change)| self.name_command(key, *change)).collect();
         // The other changes are repeated if Redis loses them, and a repair must not depend on replicas.
         let is_new = |change| matches!(change, Some(NameChange::Bind { .. }));
-        let replies = match changes.iter().any(|(_, change)| is_new(*change)) {
-            true => self.connection.write_all(&commands)?,
-            false => self.connection.query_all(&commands)?,
+        let replies = if changes.iter().any(|(_, change)| is_new(*change)) {
+            self.connection.write_all(&commands)?
+        } else {
+            self.connection.query_all(&commands)?
         };
         let bindings = replies.into_iter().zip(changes).map(|(reply, (key, _))| {
             let parse = |(value, is_persistent): (String, bool)| {

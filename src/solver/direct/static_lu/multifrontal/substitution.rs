@@ -145,9 +145,10 @@ impl<const P: usize, const FORWARD: bool> Panel<P, FORWARD> {
                         self.subtract(&mut sum, &*columns.add(j), &known[j]);
                     }
                     let rows = to_rows(sum);
-                    match self.is_gathered {
-                        true => *targets[0].cast() = rows,
-                        false => (0..4).rev().for_each(|i| *targets[i] = rows[i]),
+                    if self.is_gathered {
+                        *targets[0].cast() = rows;
+                    } else {
+                        (0..4).rev().for_each(|i| *targets[i] = rows[i]);
                     }
                 }
             } else {

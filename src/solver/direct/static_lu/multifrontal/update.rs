@@ -21,9 +21,12 @@ impl Multifrontal<1> {
         terms.chunks_mut(MAX_RANK).try_for_each(|terms| {
             Simd::run(
                 #[inline(always)]
-                |simd| match self.is_symmetric {
-                    true => self.climb::<1>(simd, terms),
-                    false => self.climb::<2>(simd, terms),
+                |simd| {
+                    if self.is_symmetric {
+                        self.climb::<1>(simd, terms)
+                    } else {
+                        self.climb::<2>(simd, terms)
+                    }
                 },
             )
         })

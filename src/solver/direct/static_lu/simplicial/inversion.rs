@@ -25,9 +25,12 @@ impl<const B: usize> Simplicial<B> {
         let mut inverse = huge_pages::filled([[0.0; B]; B], self.values.len());
         Simd::run(
             #[inline(always)]
-            |simd| match B == 1 && self.is_symmetric {
-                true => self.invert::<1>(simd, scale, &mut inverse, cancel),
-                false => self.invert::<2>(simd, scale, &mut inverse, cancel),
+            |simd| {
+                if B == 1 && self.is_symmetric {
+                    self.invert::<1>(simd, scale, &mut inverse, cancel)
+                } else {
+                    self.invert::<2>(simd, scale, &mut inverse, cancel)
+                }
             },
         )?;
         if self.is_symmetric {

@@ -158,9 +158,10 @@ impl<const B: usize> Simplicial<B> {
             #[inline(always)]
             |simd| {
                 self.is_symmetric = B == 1 && self.has_equal_sides();
-                match B == 1 && self.is_symmetric {
-                    true => self.eliminate::<1>(simd, pivoting),
-                    false => self.eliminate::<2>(simd, pivoting),
+                if B == 1 && self.is_symmetric {
+                    self.eliminate::<1>(simd, pivoting)
+                } else {
+                    self.eliminate::<2>(simd, pivoting)
                 }
             },
         )

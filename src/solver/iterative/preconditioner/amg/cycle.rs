@@ -26,9 +26,10 @@ pub(super) fn sweep_forward(matrix: &LevelMatrix, mut b: impl FnMut(usize) -> f3
             let (start, end) = lower.range::<1>(i);
             // The previous unknown is passed in a register, which is faster than reloading it from
             // memory.
-            let (end, adjacent) = match end > start && lower.col(end - 1) + 1 == i {
-                true => (end - 1, lower.value(end - 1)),
-                false => (end, 0.0),
+            let (end, adjacent) = if end > start && lower.col(end - 1) + 1 == i {
+                (end - 1, lower.value(end - 1))
+            } else {
+                (end, 0.0)
             };
             let value = b(i) - lower.dot(start, end, x) - adjacent * last;
             last = flush_to_zero(value);
@@ -100,9 +101,10 @@ pub(super) fn sweep_backward(
             let (start, end) = lower.range::<-1>(i);
             let partial = *b.get_unchecked(i) - lower.dot(start, end, x);
             let (start, end) = upper.range::<-1>(i);
-            let (start, adjacent) = match end > start && upper.col(start) == i + 1 {
-                true => (start + 1, upper.value(start)),
-                false => (start, 0.0),
+            let (start, adjacent) = if end > start && upper.col(start) == i + 1 {
+                (start + 1, upper.value(start))
+            } else {
+                (start, 0.0)
             };
             let value = partial - upper.dot(start, end, x) - adjacent * last;
             last = flush_to_zero(value);

@@ -179,13 +179,14 @@ impl Hierarchy {
                 }
             };
             let finer_entries: u64 = level_sizes.iter().map(|size| size.entries as u64).sum();
-            let check = |entries: u64| match finer_entries + entries > max_entries {
-                true => {
+            let check = |entries: u64| {
+                if finer_entries + entries > max_entries {
                     let level = depth + 1;
                     let limit = MAX_OPERATOR_COMPLEXITY;
                     Err(AmgError::ExcessiveFill { level, entries: finer_entries + entries, limit })
+                } else {
+                    Ok(())
                 }
-                false => Ok(()),
             };
             let product = triple_product(
                 &matrix,

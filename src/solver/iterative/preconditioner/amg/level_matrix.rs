@@ -260,10 +260,7 @@ impl LevelMatrix {
     #[inline(always)]
     fn push(&mut self, row: usize, col: u32, scaled: f64) {
         let value = (scaled * SHRINK_FACTOR) as f32;
-        match (col as usize) < row {
-            true => self.lower.push(col, value),
-            false => self.upper.push(col, value),
-        }
+        if (col as usize) < row { self.lower.push(col, value) } else { self.upper.push(col, value) }
     }
 
     fn end_row(&mut self) {
@@ -319,8 +316,9 @@ impl LevelMatrix {
 /// Returns how many of the sorted `cols` lie left of the diagonal.
 fn lower_count(cols: &[u32], row: usize) -> usize {
     const MAX_LINEAR_SCAN_LEN: usize = 32;
-    match cols.len() <= MAX_LINEAR_SCAN_LEN {
-        true => cols.iter().map(|&col| usize::from((col as usize) < row)).sum(),
-        false => cols.partition_point(|&col| (col as usize) < row),
+    if cols.len() <= MAX_LINEAR_SCAN_LEN {
+        cols.iter().map(|&col| usize::from((col as usize) < row)).sum()
+    } else {
+        cols.partition_point(|&col| (col as usize) < row)
     }
 }

@@ -172,9 +172,10 @@ impl RowSmoothing {
         let mut strong_weight = 0.0;
         matrix.off_diagonal(row).for_each(|(col, value)| {
             let weighted = f64::from(value) * v[col as usize];
-            match is_strong(value, v[row], v[col as usize], threshold) {
-                true => strong_weight += weighted.abs(),
-                false => weak_sum += weighted,
+            if is_strong(value, v[row], v[col as usize], threshold) {
+                strong_weight += weighted.abs();
+            } else {
+                weak_sum += weighted;
             }
         });
         let inverse = v[row].recip();
