@@ -134,7 +134,9 @@ fn run_local(arguments: &Arguments) {
     let nodes = Vec::from_iter(cluster.processes.drain(..count as usize));
     nodes.iter().for_each(Process::terminate);
     let deadline = Instant::now() + 3 * TIMEOUT;
-    nodes.into_iter().for_each(|node| node.wait_until(deadline));
+    for node in nodes {
+        node.wait_until(deadline);
+    }
     let [from, to] = [start, end].map(|time| (time - origin).as_millis());
     let recordings = String::from_iter((1..=count).map(|node| format!("node-{node}.ndjson ")));
     println!("\nLatencies measured by the servers");

@@ -103,13 +103,17 @@ fn main() {
         Benchmark::FirstFrame => streams::first_frame(),
         Benchmark::Frames { streams, iterations } => streams::throughput(streams, iterations),
         Benchmark::Storm { systems, rate, seconds, follow } => {
-            systems.into_iter().for_each(|system| storm::run(system, rate, seconds, follow));
+            for system in systems {
+                storm::run(system, rate, seconds, follow);
+            }
         }
         Benchmark::Overhead { rate } => load::overhead(rate),
         Benchmark::Fanout(arguments) => fanout::run(&arguments),
         Benchmark::Load(arguments) => load::run(&arguments),
         Benchmark::Verification { systems, seconds } => {
-            systems.into_iter().for_each(|system| verification::run(system, seconds));
+            for system in systems {
+                verification::run(system, seconds);
+            }
         }
         Benchmark::Authentication { requests } => requests::authentication(requests),
         Benchmark::Monitoring { requests } => requests::monitoring(requests),

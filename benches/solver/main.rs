@@ -53,7 +53,9 @@ fn main() {
         Benchmark::Choice { files } => single_threaded(|| methods::choice(&files)),
         Benchmark::Costs { systems } => {
             single_threaded(|| {
-                systems.iter().for_each(|name| costs::run(&name.to_string(), &name.build()))
+                for name in &systems {
+                    costs::run(&name.to_string(), &name.build());
+                }
             });
         }
         Benchmark::Kernels { systems } => {

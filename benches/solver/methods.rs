@@ -28,7 +28,9 @@ pub(crate) fn choice(files: &[PathBuf]) {
     if files.is_empty() {
         return for_each_kind(print_choice);
     }
-    files.iter().for_each(|file| print_choice(&file.display().to_string(), &systems::read(file)));
+    for file in files {
+        print_choice(&file.display().to_string(), &systems::read(file));
+    }
 }
 
 fn for_each_kind(visit: fn(&str, &LinearSystem)) {

@@ -112,7 +112,9 @@ fn replay(arguments: &ReplayArguments) -> Result<bool, String> {
         errln!("warning: no message matches; check --source, --kind, --show, --from and --to");
     }
     let violations = &outcome.findings.violations;
-    violations.iter().for_each(|violation| errln!("{}", describe_violation(violation)));
+    for violation in violations {
+        errln!("{}", describe_violation(violation));
+    }
     Ok(violations.is_empty())
 }
 

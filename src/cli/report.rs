@@ -71,7 +71,9 @@ fn write_report(arguments: &ReportArguments) -> Result<(), String> {
     if let Some(path) = histograms {
         write_file(path, latencies.to_log(end - *range.start()))?;
     }
-    warnings.iter().for_each(|warning| errln!("warning: {warning}"));
+    for warning in &warnings {
+        errln!("warning: {warning}");
+    }
     let names = Vec::from_iter(files.iter().map(|path| file_name(path)));
     let page = Page {
         title: names.join(", "),

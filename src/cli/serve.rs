@@ -435,7 +435,9 @@ pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
                 !arguments.monitoring.wants_traces() || telemetry.traces.is_some()
             }
         };
-        assignment.iter().for_each(|assignment| assignment.warn_of_unmet(is_met));
+        if let Some(assignment) = &assignment {
+            assignment.warn_of_unmet(is_met);
+        }
         tracing::info!(
             event = "limits",
             "workers: {}, memory: {}, of which for sessions: {}, largest request body: {}",

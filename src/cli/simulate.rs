@@ -114,7 +114,9 @@ fn simulate(arguments: &SimulateArguments, path: &PathBuf) -> Result<bool, Strin
     }
     write_output(&outcome.trace, arguments.trace.as_deref())?;
     let violations = &outcome.findings.violations;
-    violations.iter().for_each(|violation| errln!("{}", describe_violation(violation)));
+    for violation in violations {
+        errln!("{}", describe_violation(violation));
+    }
     for cause in &outcome.findings.losses {
         errln!("A client missed durable data: {}.", cause.description());
     }

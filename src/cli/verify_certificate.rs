@@ -94,7 +94,9 @@ pub(crate) fn run(arguments: &VerifyArguments) -> ExitCode {
         inputs.print_summary();
         return ExitCode::SUCCESS;
     }
-    mismatches.iter().for_each(|mismatch| outln!("not certified: {mismatch}"));
+    for mismatch in &mismatches {
+        outln!("not certified: {mismatch}");
+    }
     ExitCode::FAILURE
 }
 

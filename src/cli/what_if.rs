@@ -118,7 +118,9 @@ fn screen(arguments: &WhatIfArguments, format: OutputFormat) -> Result<ExitCode,
         let elapsed = format_duration(clock.now().since(start));
         Summary { screening: &screening, cases: &worst, is_counted }.print(&elapsed);
     }
-    warnings.iter().for_each(|warning| errln!("warning: {warning}"));
+    for warning in &warnings {
+        errln!("warning: {warning}");
+    }
     Ok(ExitCode::from(u8::from(screening.counts().failed > 0)))
 }
 

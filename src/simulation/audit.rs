@@ -105,7 +105,9 @@ impl Auditor {
         &self,
         Certificate { statement, signatures, x }: &Certificate,
     ) -> Option<CheckFailure> {
-        x.iter().for_each(|x| self.observe_solution(x));
+        if let Some(x) = x {
+            self.observe_solution(x);
+        }
         let mut state = self.state();
         let valid = signatures.iter().filter(|signed| state.record_confirmation(statement, signed));
         let signers = valid.map(|signed| &signed.validator).collect::<BTreeSet<_>>().len();

@@ -501,7 +501,9 @@ impl Client {
         let received = match select(Box::pin(leaving), Box::pin(next_batch)).await {
             // Abandoning the read would skip frames on a connection that stays open.
             Either::Left((ReadEvent::Finish, next_batch)) if is_in_transit.get() => {
-                finished.iter().for_each(|finished| finished.notify_one());
+                if let Some(finished) = finished {
+                    finished.notify_one();
+                }
                 next_batch.await
             }
             Either::Left((next_event, _)) => return next_event,

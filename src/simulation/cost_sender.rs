@@ -364,7 +364,9 @@ impl CostSender {
             let failure = (is_lost && !self.is_loss_excused(&durable))
                 .then(|| (Invariant::AcknowledgedUpdatesSurvive, self.describe_loss(index)));
             self.record_check(&[Invariant::AcknowledgedUpdatesSurvive], failure);
-            acknowledgement.iter_mut().for_each(|it| it.is_durable |= !is_lost);
+            if let Some(it) = &mut acknowledgement {
+                it.is_durable |= !is_lost;
+            }
         }
         let sent = &mut self.sent[index];
         (sent.sent_at, sent.acknowledgement) = (sent_at, acknowledgement);

@@ -111,7 +111,9 @@ impl Network {
     pub fn cut(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
         self.cut_one_way(node, peer, duration);
         let peers = self.state().peers(node, peer);
-        peers.into_iter().for_each(|peer| self.cut_one_way(peer, Some(node), duration));
+        for peer in peers {
+            self.cut_one_way(peer, Some(node), duration);
+        }
     }
 
     /// Drops everything that `node` sends on its current connections to `peer` (or to all nodes if

@@ -708,7 +708,9 @@ impl Storage for MountedStore {
             contents.name_history.push((now, names));
         }
         let lost = Vec::from_iter(contents.losses.iter().map(|loss| loss.session));
-        lost.into_iter().for_each(|session| contents.record_miss(session));
+        for session in lost {
+            contents.record_miss(session);
+        }
         let token = contents.clock.now().since(Moment::default()).as_micros() as u64;
         let apply = |(key, change): &(NameKey, Option<NameChange>)| {
             let bound = contents.names.apply(key, *change, token);

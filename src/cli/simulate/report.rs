@@ -77,7 +77,9 @@ fn timeline(scenario: &Scenario, outcome: &RunOutcome, end: Duration) -> Timelin
     for (at, node, activity) in &outcome.trace.details().activity {
         timeline.add(node.0.into(), at.since(Moment::default()), activity);
     }
-    lanes.into_iter().for_each(|lane| timeline.end_lane(lane, end, None));
+    for lane in lanes {
+        timeline.end_lane(lane, end, None);
+    }
     timeline
 }
 

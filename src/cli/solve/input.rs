@@ -112,7 +112,9 @@ impl Network {
             let [from, to] = ends.map(|end| end.map_or(0.0, |unknown| x[unknown]));
             let current = weight * (from - to);
             for (end, outflow) in ends.into_iter().zip([current, -current]) {
-                end.into_iter().for_each(|unknown| residual[unknown] -= outflow);
+                if let Some(unknown) = end {
+                    residual[unknown] -= outflow;
+                }
             }
         }
         residual

@@ -218,7 +218,9 @@ impl Reader {
     /// Returns `None` if the agent has no valid type.
     fn read_agent(&mut self, item: &str) -> Option<Agent> {
         let path = |field: &str| format!("{item}.{field}");
-        ["name", "type"].iter().for_each(|field| self.document.require(&path(field)));
+        for field in ["name", "type"] {
+            self.document.require(&path(field));
+        }
         let (prefix, mut agent) = (self.workflow.name.clone(), Agent::default());
         let taken = Vec::from_iter(self.workflow.agents.iter().map(|it| it.name.clone()));
         let name = self.read(&path("name"), |text| {

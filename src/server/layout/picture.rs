@@ -132,7 +132,9 @@ mod tests {
         entries.extend(edges.into_iter().flat_map(|(one, other)| [(one, other), (other, one)]));
         entries.sort_unstable();
         let mut pointers = vec![0; nodes + 1];
-        entries.iter().for_each(|(row, _)| pointers[row + 1] += 1);
+        for (row, _) in &entries {
+            pointers[row + 1] += 1;
+        }
         (0..nodes).for_each(|row| pointers[row + 1] += pointers[row]);
         let indices: Vec<u32> = entries.iter().map(|(_, col)| *col as u32).collect();
         let values = vec![1.0; indices.len()];

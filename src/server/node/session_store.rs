@@ -400,7 +400,9 @@ impl SessionStore {
         self.collect_writes();
         let writes = self.unwritten.take_retries();
         if !writes.is_empty() {
-            writes.iter().for_each(|write| _ = self.failed.remove(&write.session()));
+            for write in &writes {
+                _ = self.failed.remove(&write.session());
+            }
             self.pending.extend(writes);
             self.commit(ctx);
         }

@@ -85,7 +85,9 @@ mod tests {
     /// Returns a queue of `jobs`, each of which belongs to the tenant named by its first letter.
     fn queue(jobs: &[&'static str]) -> FairQueue<&'static str> {
         let mut queue = FairQueue::default();
-        jobs.iter().for_each(|job| queue.push(Tenant::new(&job[..1]), *job));
+        for job in jobs {
+            queue.push(Tenant::new(&job[..1]), *job);
+        }
         queue
     }
 

@@ -195,7 +195,9 @@ impl EditHasher {
         let buffer = &mut self.buffer;
         buffer.reserve(64);
         buffer.push(target);
-        position.iter().for_each(|&index| buffer.extend((index as u64).to_le_bytes()));
+        for &index in position {
+            buffer.extend((index as u64).to_le_bytes());
+        }
         let (operator, operand) = match change {
             Change::Set(value) => (b'=', value),
             Change::Add(value) => (b'+', value),

@@ -51,7 +51,9 @@ mod tests {
     fn urgent_jobs_alternate_with_the_others_and_are_never_delayed() {
         let mut queue = TurnQueue::default();
         (0..8).for_each(|job| queue.push(job));
-        [7, 5, 6, 1, 9].into_iter().for_each(|urgent| queue.expedite(|job| *job == urgent));
+        for urgent in [7, 5, 6, 1, 9] {
+            queue.expedite(|job| *job == urgent);
+        }
         assert_eq!(Vec::from_iter(std::iter::from_fn(|| queue.pop())), [7, 0, 5, 1, 6, 2, 3, 4]);
     }
 }

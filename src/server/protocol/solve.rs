@@ -141,6 +141,8 @@ impl SolveRequest {
 /// Returns the problem for arrays that do not form a valid linear system.
 pub fn invalid_system(pointers: &MatrixPointers, errors: Vec<SystemError>) -> Problem {
     let mut field_errors = crate::json::FieldErrors::default();
-    errors.into_iter().for_each(|error| field_errors.push(pointers.locate(error)));
+    for error in errors {
+        field_errors.push(pointers.locate(error));
+    }
     Problem::from_field_errors(ProblemKind::InvalidSystem, &field_errors)
 }

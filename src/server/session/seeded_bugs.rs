@@ -43,7 +43,9 @@ impl SeededBugs {
                 results.flatten().for_each(|result| corrupt_query_result(result, bug));
             }
             (Input::Updates { updates, .. }, SeededBug::SkipsDeduplication) => {
-                updates.iter_mut().for_each(|update| update.source = None);
+                for update in updates.iter_mut() {
+                    update.source = None;
+                }
             }
             (Input::Updates { reply_to, .. }, SeededBug::DropsReply) if self.is_on_worker => {
                 let (dummy, result) = oneshot::channel();
@@ -87,7 +89,9 @@ impl SeededBugs {
                     self.premature.push(Input::PersistDone { ticket: *ticket, result: Ok(()) });
                 }
                 (Effect::Publish { bodies, .. }, _) => {
-                    bodies.iter_mut().for_each(|body| corrupt_frame(body, bug));
+                    for body in bodies.iter_mut() {
+                        corrupt_frame(body, bug);
+                    }
                 }
                 (Effect::ReplyToQuery(_, Ok(QueryResult::Solution(read))), _) => {
                     read.state.iter_mut().for_each(|state| corrupt_solution(state, bug));
@@ -108,7 +112,9 @@ fn corrupt_query_result(result: &mut QueryResult, bug: SeededBug) {
         (QueryResult::System(it), SeededBug::MislabelsSystem) => Some(&mut it.system_version),
         _ => None,
     };
-    mislabeled.into_iter().for_each(|version| version.0 = version.0.saturating_sub(1));
+    if let Some(version) = mislabeled {
+        version.0 = version.0.saturating_sub(1);
+    }
     let QueryResult::Probes(probe) = result else { return };
     let ProbeResult { verdict, system_version, .. } = &mut **probe;
     match bug {

@@ -367,7 +367,9 @@ impl FrameReceiver {
                 batch.drop_end(EndReason::Moved) || batch.drop_end(EndReason::Evicted)
             };
             let resumes = can_resume && batch.as_mut().is_none_or(strip_handover_end);
-            batch.iter().for_each(|batch| resumption.position.advance(batch));
+            if let Some(batch) = &batch {
+                resumption.position.advance(batch);
+            }
             if resumes {
                 let (sender, mut previous) = frame_channel(&self.socket);
                 sender.channel.state().memory = self.channel.state().memory.take();

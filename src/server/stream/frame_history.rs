@@ -115,7 +115,9 @@ mod tests {
         let groups = frames.chunks(group_size).map(|group| PublishedFrames::new(group.to_vec()));
         let groups: Vec<_> = groups.map(Arc::new).collect();
         let mut history = FrameHistory::new(capacity / group_size * groups[0].memory_bytes());
-        groups.into_iter().for_each(|published| history.push(published));
+        for published in groups {
+            history.push(published);
+        }
         history
     }
 

@@ -245,7 +245,9 @@ impl Publisher {
             frames.push(frame);
         }
         let full: Vec<_> = PublishedFrames::batches(&frames).collect();
-        full.iter().for_each(|published| self.history.push(Arc::clone(published)));
+        for published in &full {
+            self.history.push(Arc::clone(published));
+        }
         // Subscribers that follow the same entries share their frames, which are rendered only once.
         let mut selections = BTreeMap::new();
         let estimates = estimates.map(|body| Arc::new(self.frame(body, timestamp)));

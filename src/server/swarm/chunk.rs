@@ -113,7 +113,9 @@ mod tests {
     /// decoded messages.
     fn read(chunks: &[(ChunkKind, &str)], read_size: usize) -> Result<Vec<BytesMut>, MessageError> {
         let mut bytes = vec![];
-        chunks.iter().for_each(|(kind, text)| write_chunk(&mut bytes, *kind, text.as_bytes()));
+        for (kind, text) in chunks {
+            write_chunk(&mut bytes, *kind, text.as_bytes());
+        }
         let (mut reader, mut buffer, mut read) = (ChunkReader::new(6), BytesMut::new(), vec![]);
         for input in bytes.chunks(read_size) {
             buffer.extend_from_slice(input);

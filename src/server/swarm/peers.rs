@@ -203,7 +203,9 @@ impl Link {
     ) -> Result<(), MessageError> {
         match message {
             Message::Reply(id, mut reply) => {
-                reply.iter_mut().for_each(|response| solutions.deduplicate(response));
+                if let Ok(response) = &mut reply {
+                    solutions.deduplicate(response);
+                }
                 match lock(&self.calls).open.get(&id) {
                     Some(call) => call.try_send(reply).map_err(|_| MessageError::Unexpected)?,
                     // Cancel again: the first `Cancel` may have overtaken a long request.

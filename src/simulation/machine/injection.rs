@@ -98,7 +98,9 @@ impl Machine {
         let mut stats = self.0.fault_stats.borrow_mut();
         let FaultStats { count, phases } = stats.entry(kind).or_default();
         *count += 1;
-        current_phases.into_iter().for_each(|phase| *phases.entry(phase).or_default() += 1);
+        for phase in current_phases {
+            *phases.entry(phase).or_default() += 1;
+        }
     }
 
     /// Exempts the simulated machine from latency checks for a fault's `duration` plus a recovery

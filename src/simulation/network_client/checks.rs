@@ -98,7 +98,9 @@ pub(crate) fn check_states(
 /// Checks a case that takes the edges `outages` out of service and reports all outputs.
 pub(crate) fn check_case(table: &EdgeTable, outages: &[usize], case: &CaseResult) -> Comparison {
     let mut changed = table.clone();
-    outages.iter().for_each(|edge| changed.weights[*edge] = 0.0);
+    for edge in outages {
+        changed.weights[*edge] = 0.0;
+    }
     let found = (case.values.len(), case.island_count);
     let (before, after) = (table.solve().islands, changed.solve().islands);
     let expected = (table.limits.len(), after.iter().filter(|it| !before.contains(it)).count());

@@ -175,9 +175,13 @@ impl MeasurementTree {
 
     /// Recomputes the leaves at the ascending `indices` with `leaf`, and their ancestors.
     pub(crate) fn update(&mut self, mut indices: Vec<u32>, mut leaf: impl FnMut(usize) -> Sums) {
-        indices.iter().for_each(|&index| self.levels[0][index as usize] = leaf(index as usize));
+        for &index in &indices {
+            self.levels[0][index as usize] = leaf(index as usize);
+        }
         for level in 1..self.levels.len() {
-            indices.iter_mut().for_each(|index| *index /= Self::FANOUT as u32);
+            for index in &mut indices {
+                *index /= Self::FANOUT as u32;
+            }
             indices.dedup();
             for &index in &indices {
                 let children = self.levels[level - 1].chunks(Self::FANOUT).nth(index as usize);

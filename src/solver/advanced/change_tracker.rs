@@ -144,7 +144,9 @@ impl ChangeTracker {
         self.previous.resize(self.order, 0.0);
         let mut relabeled = std::mem::take(&mut self.relabeled);
         relabeled.split_off(&(self.order as u32));
-        relabeled.iter().for_each(|&position| self.previous[position as usize] = f64::NAN);
+        for &position in &relabeled {
+            self.previous[position as usize] = f64::NAN;
+        }
         for (index, current) in entries {
             let previous = &mut self.previous[index];
             examined += 1;

@@ -182,7 +182,9 @@ impl<'a> PinnedSystem<'a> {
         let null_vector = |pin: &Pin| {
             let mut z = self.solve(Orientation::Normal, [(pin.row, 1.0)])?;
             let at_pin = z[pin.col];
-            z.iter_mut().for_each(|z| *z /= at_pin);
+            for z in &mut z {
+                *z /= at_pin;
+            }
             kernel::max_abs(&z).is_finite().then_some((pin.col, z))
         };
         let few = guessed.iter().filter(|_| guessed.len() <= MAX_NULL_VECTORS);
@@ -301,7 +303,9 @@ fn remove_null_space(pins: &Pins, null_vectors: &BTreeMap<usize, Vec<f64>>, x: &
         match kind {
             PinKind::Floating(part) => {
                 let mean = part.iter().map(|&row| x[row as usize]).sum::<f64>() / part.len() as f64;
-                part.iter().for_each(|&row| x[row as usize] -= mean);
+                for &row in part {
+                    x[row as usize] -= mean;
+                }
             }
             PinKind::Isolated => x[pin.col] = 0.0,
             PinKind::Structural | PinKind::Numerical => {}
@@ -362,7 +366,9 @@ fn orthonormalize<'a>(null_vectors: impl Iterator<Item = &'a Vec<f64>>) -> Vec<V
         }
         let norm = kernel::norm2(&z);
         if norm > SUPPORT_THRESHOLD * kernel::norm2(vector) {
-            z.iter_mut().for_each(|z| *z /= norm);
+            for z in &mut z {
+                *z /= norm;
+            }
             basis.push(z);
         }
     }

@@ -29,8 +29,12 @@ impl Scaling {
     pub(crate) fn apply(self, system: &LinearSystem) -> LinearSystem {
         let mut scaled = system.clone();
         let (values, b) = scaled.values_mut();
-        values.iter_mut().for_each(|value| *value = ldexp(*value, -self.matrix_exponent));
-        b.iter_mut().for_each(|value| *value = ldexp(*value, -self.b_exponent));
+        for value in values.iter_mut() {
+            *value = ldexp(*value, -self.matrix_exponent);
+        }
+        for value in b.iter_mut() {
+            *value = ldexp(*value, -self.b_exponent);
+        }
         scaled
     }
 

@@ -341,7 +341,9 @@ impl Factor {
             z.iter_mut().zip(&norms).for_each(|(entry, norm)| *entry *= norm);
             self.solve(z.as_chunks_mut::<1>().0, Orientation::Normal);
             let largest = Some(kernel::max_abs(&z)).filter(|largest| largest.is_normal())?;
-            z.iter_mut().for_each(|entry| *entry /= largest);
+            for entry in &mut z {
+                *entry /= largest;
+            }
         }
         z.iter_mut().filter(|entry| entry.abs() < f64::EPSILON).for_each(|entry| *entry = 0.0);
         Some(z)

@@ -170,7 +170,9 @@ impl Scaling {
         let positions = matrix.lists().entry_rows().zip(matrix.lists().indices);
         for (parts, (row, &col)) in values.chunks_mut(matrix.field().parts()).zip(positions) {
             let exponent = self.rows[row as usize] + self.cols[col as usize];
-            parts.iter_mut().for_each(|part| *part = times_power_of_two(*part, exponent));
+            for part in parts.iter_mut() {
+                *part = times_power_of_two(*part, exponent);
+            }
         }
         values
     }

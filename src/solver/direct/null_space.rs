@@ -168,7 +168,9 @@ fn null_space_basis(
     let basis_for = |block_size: usize| {
         let random = (0..block_size as u64).map(|seed| uniform_vector(n, seed));
         let mut random: Vec<Vec<f64>> = random.collect();
-        random.iter_mut().for_each(|v| inverse(v));
+        for v in &mut random {
+            inverse(v);
+        }
         let mut basis = orthonormalize(random, 0.0);
         for _ in 0..PROJECTION_ROUNDS {
             for v in &mut basis {
@@ -219,7 +221,9 @@ fn orthonormalize(mut vectors: Vec<Vec<f64>>, min_norm: f64) -> Vec<Vec<f64>> {
             break;
         }
         let mut unit = vectors.swap_remove(index);
-        unit.iter_mut().for_each(|v| *v /= norm);
+        for v in &mut unit {
+            *v /= norm;
+        }
         for other in &mut vectors {
             for _ in 0..2 {
                 let coefficient = kernel::dot(other, &unit);
@@ -280,7 +284,9 @@ fn pair_null_vectors(
         let w = w[best].clone();
         z.iter_mut().zip(col_scales).for_each(|(z, scale)| *z *= scale);
         let pivot = z[col];
-        z.iter_mut().for_each(|z| *z /= pivot);
+        for z in &mut z {
+            *z /= pivot;
+        }
         NullVectorPair { row, col, z, w }
     });
     let mut found: Vec<NullVectorPair> = pairs.collect();

@@ -269,7 +269,9 @@ impl Graph {
         let others = |row: u32| directed(row).filter(move |&col| col != row);
         let mut neighbors =
             Vec::from_iter((0..count as u32).map(|row| Vec::from_iter(others(row))));
-        neighbors.iter_mut().for_each(|list| list.sort_unstable());
+        for list in &mut neighbors {
+            list.sort_unstable();
+        }
         let mut graph = Self { neighbors };
         for row in 0..count as u32 {
             others(row).for_each(|col| graph.link(col, row));

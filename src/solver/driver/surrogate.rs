@@ -58,7 +58,9 @@ impl Surrogate {
     /// Returns the inner `x` in the caller's scale, clamped to the range of f64.
     pub(crate) fn x(&mut self) -> Vec<f64> {
         let mut x = self.driver.x().to_vec();
-        x.iter_mut().for_each(|x| *x = self.unscale_x(*x).clamp(f64::MIN, f64::MAX));
+        for x in &mut x {
+            *x = self.unscale_x(*x).clamp(f64::MIN, f64::MAX);
+        }
         x
     }
 
@@ -104,7 +106,9 @@ impl Surrogate {
             }
             _ => vec![],
         };
-        norms.into_iter().for_each(|norm| *norm = self.unscale_norm(*norm));
+        for norm in norms {
+            *norm = self.unscale_norm(*norm);
+        }
         reason
     }
 }

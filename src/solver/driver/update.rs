@@ -334,7 +334,9 @@ impl Driver {
                 part.count += 1.0;
             }
         }
-        parts.into_values().for_each(|part| self.limit_part(goal, part));
+        for part in parts.into_values() {
+            self.limit_part(goal, part);
+        }
     }
 
     /// Lowers the limit of `goal` for the `change` in one component.

@@ -49,7 +49,9 @@ impl Bounds {
         let known = factor.condition().skeel.filter(|_| is_normal);
         let skeel =
             known.unwrap_or_else(|| InverseNorm::estimate(&norms, ESTIMATE_STEPS, solve).value);
-        norms.iter_mut().for_each(|norm| *norm = norm.recip().min(f64::MAX));
+        for norm in &mut norms {
+            *norm = norm.recip().min(f64::MAX);
+        }
         Self { inverse_norms: norms, skeel }
     }
 

@@ -120,7 +120,9 @@ impl<const K: usize> Block<'_, K> {
             allowances.resize(self.matrix.real_order(), 0.0);
             let per_entry = f64::EPSILON / MAX_BACKWARD_ERROR;
             self.matrix.for_each_entry(self.orientation, |row, _, _| allowances[row] += per_entry);
-            allowances.iter_mut().for_each(|allowance| *allowance = larger(1.0, *allowance));
+            for allowance in allowances.iter_mut() {
+                *allowance = larger(1.0, *allowance);
+            }
         }
     }
 

@@ -283,9 +283,13 @@ fn orthogonalize(basis: &[Vec<f64>], w: &mut [f64], projections: &mut [f64]) -> 
 fn normalize(v: &mut [f64], length: f64) {
     let inverse = 1.0 / length;
     if inverse.is_normal() {
-        v.iter_mut().for_each(|value| *value *= inverse);
+        for value in v.iter_mut() {
+            *value *= inverse;
+        }
     } else {
-        v.iter_mut().for_each(|value| *value /= length);
+        for value in v.iter_mut() {
+            *value /= length;
+        }
     }
 }
 

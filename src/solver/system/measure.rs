@@ -204,7 +204,9 @@ impl System {
         match &stale {
             Stale::Leaves(leaves) if leaves.is_empty() => return self.measurement,
             Stale::Leaves(leaves) => {
-                leaves.iter().for_each(|&leaf| self.is_stale_leaf[leaf as usize] = false)
+                for &leaf in leaves {
+                    self.is_stale_leaf[leaf as usize] = false;
+                }
             }
             Stale::Sums | Stale::Residual => self.is_stale_leaf.fill(false),
         }

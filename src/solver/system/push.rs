@@ -110,7 +110,9 @@ impl Push {
         if is_strict && reached.is_empty() {
             influence.resize(n, 0.0);
             reached.extend(&*queue);
-            queue.iter().for_each(|&row| influence[row as usize] = r[row as usize].abs());
+            for &row in queue.iter() {
+                influence[row as usize] = r[row as usize].abs();
+            }
         }
 
         let columns = storage.columns().expect("the columns were just built");
@@ -167,7 +169,9 @@ impl Push {
             work += entries.cols(i).len() as u64 + 1;
         }
         queue.drain(..head);
-        moved.iter().for_each(|&row| flags[row as usize] &= QUEUED);
+        for &row in &moved {
+            flags[row as usize] &= QUEUED;
+        }
         system.record_moves(moved);
         work
     }

@@ -41,7 +41,9 @@ fn all_matrix_formats_give_same_solution() {
     // Unsorted, with a duplicate at (0, 0).
     let entries = [(2, 0, 1.0), (0, 0, 3.0), (0, 1, 2.0), (1, 1, 5.0), (2, 2, 4.0), (0, 0, 1.0)];
     let mut coo = sprs::TriMat::new((3, 3));
-    entries.iter().for_each(|&(row, col, value)| coo.add_triplet(row, col, value));
+    for &(row, col, value) in &entries {
+        coo.add_triplet(row, col, value);
+    }
     let forms = [
         Matrix::from_triplets(3, entries),
         Matrix::from_csr(3, [0_i32, 2, 3, 5], [1_i64, 0, 1, 0, 2], [2.0, 4.0, 5.0, 1.0, 4.0]),
@@ -384,7 +386,9 @@ fn small_update_next_to_a_large_row_is_resolved_without_a_correction_solve() {
         assert!(take_work(&mut solver).strategy.is_some(), "row {row}");
         let x = solver.iterate();
         let mut residual = b.clone();
-        entries.iter().for_each(|&(row, col, a)| residual[row] -= a * x[col]);
+        for &(row, col, a) in &entries {
+            residual[row] -= a * x[col];
+        }
         assert!(residual.iter().all(|r| r.abs() <= 1e-11), "row {row}");
     }
 }

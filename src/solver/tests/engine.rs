@@ -223,7 +223,9 @@ fn block_solve_iterates_where_the_factor_would_be_large() {
     let expected = Vec::from_iter((0..5 * n).map(|_| rng.number()));
     let mut b = vec![0.0; 5 * n];
     for (b, x) in b.chunks_mut(n).zip(expected.chunks(n)) {
-        entries.iter().for_each(|&(row, col, a)| b[row] += a * x[col]);
+        for &(row, col, a) in &entries {
+            b[row] += a * x[col];
+        }
     }
     let a = Matrix::from_triplets(n, entries);
     let mut solver = Solver::new(a, vec![0.15 / n as f64; n], Options::default()).unwrap();

@@ -148,9 +148,9 @@ impl Case {
             changes.insert((i, j), amount);
             changes.extend((kind == Kind::Symmetric).then_some(((j, i), amount)));
         }
-        changes
-            .iter()
-            .for_each(|(position, amount)| *self.entries.get_mut(position).unwrap() += amount);
+        for (position, amount) in &changes {
+            *self.entries.get_mut(position).unwrap() += amount;
+        }
         changes
             .into_iter()
             .map(|((i, j), difference)| EntryChange { row: i as u32, col: j as u32, difference })

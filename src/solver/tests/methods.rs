@@ -1040,7 +1040,9 @@ fn overflow_in_empty_column_is_not_exposed() {
         (8, 8, -0.2971885949484118),
     ];
     let mut dense = vec![vec![0.0; 9]; 9];
-    entries.iter().for_each(|&(row, col, value)| dense[row][col] = value * 1e-160);
+    for &(row, col, value) in &entries {
+        dense[row][col] = value * 1e-160;
+    }
     let b = vec![2.0, 0.0, 0.0, 0.0, 0.0, -0.8303576827800806, 0.0, 0.0, 0.49354570772107853];
     let guess = b.iter().map(|b| b * 1e150).collect();
     let options = Options {

@@ -16,7 +16,9 @@ fn change_matrix(a: &mut Dense, rng: &mut TestRng, is_symmetric: bool) {
     if kind == 0 {
         let n = a.len() + 1;
         a.resize(n, vec![]);
-        a.iter_mut().for_each(|row| row.resize(n, 0.0));
+        for row in a.iter_mut() {
+            row.resize(n, 0.0);
+        }
     }
     let n = a.len();
     for _ in 0..[3, 1, n, 0, 0, 0][kind] {

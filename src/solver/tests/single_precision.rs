@@ -20,7 +20,9 @@ struct Case {
 impl Case {
     fn new(rng: &mut TestRng, n: usize, terms: Vec<(usize, usize, f64)>) -> Self {
         let mut entries = BTreeMap::new();
-        terms.into_iter().for_each(|(i, j, a)| *entries.entry((i, j)).or_default() += a);
+        for (i, j, a) in terms {
+            *entries.entry((i, j)).or_default() += a;
+        }
         Self { entries, x: Vec::from_iter((0..n).map(|_| 1.0 + rng.below(64) as f64)) }
     }
 

@@ -259,7 +259,9 @@ async fn link(
     let link = link.map(|(link, _)| link);
     // Browsers do not send the URL fragment, so the link appears in no server log.
     let mut url = format!("{}/#session={session}", base_url(&request));
-    link.iter().for_each(|link| url = format!("{url}&link={link}"));
+    if let Some(link) = &link {
+        url = format!("{url}&link={link}");
+    }
     let created = SessionLink { url, link, expires_at };
     Ok(HttpResponse::Created().insert_header(("cache-control", "no-store")).json(created))
 }

@@ -221,7 +221,9 @@ mod tests {
         let mut slots = peers.map(|peer| admit(&limits, peer).unwrap());
         assert_eq!(slots.each_ref().map(is_evicted), [false, true, false, false]);
         slots.iter_mut().for_each(ConnectionSlot::mark_authenticated);
-        slots.iter().for_each(|slot| slot.set_open_requests(1));
+        for slot in &slots {
+            slot.set_open_requests(1);
+        }
         assert!(admit(&limits, "2001:db8::4").is_none());
         drop(slots);
         let table = limits.table();

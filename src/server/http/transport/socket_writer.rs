@@ -103,7 +103,9 @@ impl<P: ChunkSource> SocketWriter<P> {
             self.unsent.push_back(Bytes::from_static(end));
             return Ok(());
         }
-        chunks.iter().for_each(|chunk| buffer.extend_from_slice(chunk));
+        for chunk in &chunks {
+            buffer.extend_from_slice(chunk);
+        }
         buffer.extend_from_slice(end);
         let written = match self.connection.socket().try_write(buffer) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,

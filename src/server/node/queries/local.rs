@@ -66,7 +66,9 @@ impl Node {
                 }
                 if updates.iter().any(SourcedUpdate::needs_allowance) {
                     let allowance = self.inner.directory.send(GetMemoryAllowance(session)).await?;
-                    updates.iter_mut().for_each(|update| update.allowance = allowance);
+                    for update in &mut updates {
+                        update.allowance = allowance;
+                    }
                 }
                 let span =
                     self.origin.as_ref().and_then(|it| it.span).filter(|_| !updates.is_empty());

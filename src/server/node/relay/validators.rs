@@ -247,7 +247,9 @@ impl Node {
         let mut cases =
             self.validator_registry().map_or_else(Vec::new, |(_, it)| it.evidence.contradictions());
         if !(self.caller.can_access_all() && self.caller.has_permission(Permission::Read)) {
-            cases.iter_mut().for_each(|case| case.votes.clear());
+            for case in &mut cases {
+                case.votes.clear();
+            }
         }
         cases
     }

@@ -101,10 +101,10 @@ mod tests {
             let text = line.text.map(|text| String::from_utf8_lossy(text).into_owned());
             found.push((line.number, text));
         };
-        chunks.iter().for_each(|chunk| {
+        for chunk in chunks {
             buffer.feed(chunk, &mut collect);
             assert!(buffer.buffered_bytes() <= max_bytes + 1);
-        });
+        }
         buffer.finish(&mut collect);
         found
     }

@@ -51,7 +51,9 @@ impl Receipt {
             ProblemKind::InvalidCosts
         };
         let mut field_errors = FieldErrors::default();
-        errors.iter().for_each(|error| field_errors.push(self.locate(error, values)));
+        for error in errors {
+            field_errors.push(self.locate(error, values));
+        }
         let mut problem = Problem::from_field_errors(kind, &field_errors);
         for (entry, error) in problem.errors.iter_mut().zip(errors) {
             entry.current = current_value(&error.error).filter(|_| values == CurrentValues::Shown);

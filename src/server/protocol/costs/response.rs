@@ -234,7 +234,9 @@ pub fn write_acknowledgement(
 /// outcome, then each update's acknowledgement.
 pub fn write_acknowledgements(out: &mut Vec<u8>, outcomes: &[(Receipt, CostOutcome)]) {
     let mut counts = OutcomeCounts::default();
-    outcomes.iter().for_each(|(_, outcome)| counts.record(outcome));
+    for (_, outcome) in outcomes {
+        counts.record(outcome);
+    }
     let mut object = JsonObject::open(out);
     object.plain_text("type", b"cost_acknowledgements").fields(&counts);
     object.array("results", outcomes, |out, (receipt, outcome)| {

@@ -232,7 +232,9 @@ impl RedisStorage {
             let page = parse_reply(replies.pop().expect("each command has a reply"))?;
             let Some((total, parts)): Option<(usize, Vec<Vec<u8>>)> = page else { return Ok(None) };
             count += parts.len();
-            parts.iter().for_each(|part| log.extend_from_slice(part));
+            for part in &parts {
+                log.extend_from_slice(part);
+            }
             if count >= total {
                 return Ok(Some(log));
             }
@@ -301,7 +303,9 @@ impl Storage for RedisStorage {
 
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
         let mut by_session: BTreeMap<SessionId, Vec<&StorageWrite>> = BTreeMap::new();
-        writes.iter().for_each(|write| by_session.entry(write.session()).or_default().push(write));
+        for write in writes {
+            by_session.entry(write.session()).or_default().push(write);
+        }
         let (mut failures, mut commands, mut counts) = (WriteFailures::new(), vec![], vec![]);
         let (mut replies, fail) = (vec![], |error| fail_all(writes, &error));
         // A repair must not depend on replicas. It is repeated if Redis loses it.

@@ -271,7 +271,9 @@ mod tests {
         for probe in sample_probes(2_000, 1_000, 3) {
             assert_eq!(probe.len(), PROBE_ROWS);
             assert!(probe.is_sorted_by(|a, b| a < b), "rows must be distinct and sorted");
-            probe.iter().for_each(|row| counts[*row as usize] += 1);
+            for row in &probe {
+                counts[*row as usize] += 1;
+            }
         }
         // Each count is binomial with mean 200 and standard deviation 13.4. Allow five standard
         // deviations.

@@ -32,7 +32,9 @@ impl State {
         }
         if self.log.enqueue(updates, reply_to, self.now, &mut self.effects) {
             self.record_activity();
-            span.into_iter().for_each(|span| self.trace_batch(span));
+            if let Some(span) = span {
+                self.trace_batch(span);
+            }
             // If the solve is on a worker, the updates go with the next quantum.
             self.request_quantum();
         }

@@ -32,7 +32,9 @@ impl Graph {
     ) -> Self {
         let mut pointers = vec![0; count + 2];
         let mut neighbors = vec![0; sources.len()];
-        sources.iter().for_each(|&source| pointers[source as usize + 2] += 1);
+        for &source in sources {
+            pointers[source as usize + 2] += 1;
+        }
         (2..count + 2).for_each(|node| pointers[node] += pointers[node - 1]);
         targets.enumerate().for_each(|(edge, target)| {
             let next = &mut pointers[sources[edge] as usize + 1];

@@ -59,7 +59,9 @@ impl Positions {
             while let Some(piece) = pieces.next() {
                 let appended = self.order as u32;
                 let next_row = if pieces.len() == 0 { row as u32 } else { appended + 1 };
-                piece.iter().for_each(|&entry| self.rows[entry] = appended);
+                for &entry in piece {
+                    self.rows[entry] = appended;
+                }
                 self.rows.extend([appended, next_row]);
                 self.cols.extend([appended; 2]);
                 self.origins.push(row as u32);

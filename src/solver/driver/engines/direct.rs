@@ -347,7 +347,9 @@ fn substitute(factor: &Factor, system: &mut System, edited: Option<&[u32]>) -> R
     match edited {
         Some(rows) => {
             step.resize(system.order(), 0.0);
-            rows.iter().for_each(|&row| step[row as usize] = system.r()[row as usize]);
+            for &row in rows {
+                step[row as usize] = system.r()[row as usize];
+            }
             factor.solve_sparse(rows.iter().copied(), step.as_chunks_mut::<1>().0);
         }
         None => {

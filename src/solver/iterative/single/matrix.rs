@@ -77,7 +77,9 @@ impl Layout {
     /// Sorts the rows by their `keys`. `arrange` may permute the rows of each key. O(n).
     pub(crate) fn new(mut keys: Vec<u32>, mut arrange: impl FnMut(&mut [u32])) -> Self {
         let mut next = vec![0; keys.iter().fold(0, |max, key| max.max(*key)) as usize + 1];
-        keys.iter().for_each(|&key| next[key as usize] += 1);
+        for &key in &keys {
+            next[key as usize] += 1;
+        }
         let mut len = LANES;
         let mut ranges = vec![];
         for group in next.chunks_mut(GROUP_KEYS as usize) {

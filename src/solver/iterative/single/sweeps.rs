@@ -151,7 +151,9 @@ impl Sweeps {
         let Self { history, gram, coupled, d, .. } = self;
         let first = HISTORY - self.used;
         gram.rotate_left(1);
-        gram.iter_mut().for_each(|row| row.rotate_left(1));
+        for row in gram.iter_mut() {
+            row.rotate_left(1);
+        }
         for k in first..HISTORY {
             let product = dot(&history[k].residuals, &history[LAST].residuals);
             gram[k][LAST] = product;

@@ -293,7 +293,9 @@ fn islands_are_reported_and_rest_is_solved() {
         for _ in 0..1 + rng.below(4) {
             let first = b.len();
             let size = 2 + rng.below(6);
-            a.iter_mut().for_each(|row| row.resize(first + size, 0.0));
+            for row in &mut a {
+                row.resize(first + size, 0.0);
+            }
             a.resize(first + size, vec![0.0; first + size]);
             for bus in 1..size {
                 let other = rng.below(bus);

@@ -73,7 +73,9 @@ fn random_block_diagonal(rng: &mut TestRng, min_size: usize) -> (Dense, usize) {
         total_nullity += nullity(block.clone());
         let first = a.len();
         let n = a.len() + block.len();
-        a.iter_mut().for_each(|row| row.resize(n, 0.0));
+        for row in &mut a {
+            row.resize(n, 0.0);
+        }
         a.extend(block.into_iter().map(|row| [vec![0.0; first], row].concat()));
     }
     (a, total_nullity)
@@ -92,7 +94,9 @@ fn couple_blocks(rng: &mut TestRng, a: &mut Dense) {
         let from = rng.below(a.len());
         let to = rng.below(a.len());
         if from != to {
-            a.iter_mut().for_each(|row| row[to] += row[from]);
+            for row in a.iter_mut() {
+                row[to] += row[from];
+            }
         }
     }
 }

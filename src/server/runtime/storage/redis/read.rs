@@ -52,7 +52,9 @@ impl RedisStorage {
                 return Ok(None);
             }
             count += parts.len();
-            parts.iter().for_each(|part| log.extend_from_slice(part));
+            for part in &parts {
+                log.extend_from_slice(part);
+            }
             if count >= total {
                 return Ok(Some(log));
             }
