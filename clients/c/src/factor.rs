@@ -115,7 +115,8 @@ pub unsafe extern "C" fn weir_factorize(
     options: *const Options,
     factor: *mut *mut Factor,
 ) -> Status {
-    // SAFETY: the header states what the pointers must point to. The same holds for the functions below.
+    // SAFETY: the header requires a `matrix` whose arrays have the lengths that it states,
+    // `options` of their stated size, and a writable `factor`. The helpers check for null.
     unsafe {
         call::create("factor", factor, || {
             let matrix = reference("matrix", matrix)?;
@@ -151,6 +152,8 @@ pub unsafe extern "C" fn weir_cholesky(
     options: *const Options,
     factor: *mut *mut Factor,
 ) -> Status {
+    // SAFETY: the header requires a `matrix` whose arrays have the lengths that it states,
+    // `options` of their stated size, and a writable `factor`. The helpers check for null.
     unsafe {
         call::create("factor", factor, || {
             let matrix = reference("matrix", matrix)?;
@@ -172,6 +175,8 @@ pub unsafe extern "C" fn weir_cholesky(
 /// changes nothing. After any other error there is no factor, and solves fail until a refactorization succeeds.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn weir_refactorize(factor: *mut Factor, values: *const f64) -> Status {
+    // SAFETY: the header requires exclusive access to a valid handle, and as many `values` as the
+    // first matrix had, which is `nonzeros` numbers of `parts` doubles each.
     call::run(|| unsafe {
         let factor = reference_mut("factor", factor)?;
         let values = slice("values", values, factor.parts() * factor.nonzeros)?;
@@ -195,6 +200,9 @@ pub unsafe extern "C" fn weir_solve(
     columns: i64,
     stride: i64,
 ) -> Status {
+    // SAFETY: the header requires a valid handle, which concurrent calls only read, and a writable
+    // `b` with `columns` columns that start `stride` numbers apart. The slice ends with the last
+    // column, and the caller must not use the gaps between columns during the call.
     call::run(|| unsafe {
         let factor = reference("factor", factor)?;
         let count = length("columns", columns)?;
@@ -224,6 +232,8 @@ pub unsafe extern "C" fn weir_solve(
 /// `A`. They start at 0 or 1, like those of the matrix.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn weir_permutation(factor: *const Factor, permutation: *mut i64) -> Status {
+    // SAFETY: the header requires a valid handle, which concurrent calls only read, and room for n
+    // indices in `permutation`.
     call::run(|| unsafe {
         let factor = reference("factor", factor)?;
         let targets = slice_mut("permutation", permutation, factor.order())?;
@@ -241,6 +251,8 @@ pub unsafe extern "C" fn weir_determinant(
     sign: *mut f64,
     log_abs: *mut f64,
 ) -> Status {
+    // SAFETY: the header requires a valid handle, which concurrent calls only read, and room for
+    // one real or complex number in `sign` and for a separate double in `log_abs`.
     call::run(|| unsafe {
         let factor = reference("factor", factor)?;
         let (found, logarithm) = match &factor.kind {
@@ -259,6 +271,8 @@ pub unsafe extern "C" fn weir_determinant(
 /// The count is verified, or else the call fails.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn weir_inertia(factor: *const Factor, negative: *mut i64) -> Status {
+    // SAFETY: the header requires a valid handle, which concurrent calls only read, and a writable
+    // `negative`.
     call::run(|| unsafe {
         let factor = reference("factor", factor)?;
         let negative = reference_mut("negative", negative)?;
@@ -274,6 +288,8 @@ pub unsafe extern "C" fn weir_inverse_diagonal(
     factor: *const Factor,
     diagonal: *mut f64,
 ) -> Status {
+    // SAFETY: the header requires a valid handle, which concurrent calls only read, and room for n
+    // numbers of `parts` doubles each in `diagonal`.
     call::run(|| unsafe {
         let factor = reference("factor", factor)?;
         let diagonal = slice_mut("diagonal", diagonal, factor.parts() * factor.order())?;
@@ -288,5 +304,7 @@ pub unsafe extern "C" fn weir_inverse_diagonal(
 /// Frees a factorization. NULL is ignored.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn weir_factor_free(factor: *mut Factor) {
+    // SAFETY: a handle that is not null comes from `call::create`, and the caller gives up its
+    // ownership with this call.
     unsafe { call::free(factor) }
 }

@@ -81,7 +81,8 @@ pub unsafe extern "C" fn weir_live_create(
     options: *const Options,
     live: *mut *mut Live,
 ) -> Status {
-    // SAFETY: the header states what the pointers must point to. The same holds for the functions below.
+    // SAFETY: the header requires a `matrix` whose arrays have the lengths that it states, n values
+    // in `b`, `options` of their stated size, and a writable `live`. The helpers check for null.
     unsafe {
         call::create("live", live, || {
             let matrix = reference("matrix", matrix)?;
@@ -109,6 +110,8 @@ pub unsafe extern "C" fn weir_live_change_matrix(
     columns: *const i64,
     values: *const f64,
 ) -> Status {
+    // SAFETY: the header requires exclusive access to a valid handle, and `count` elements in each
+    // of `rows`, `columns` and `values`.
     call::run(|| unsafe {
         let live = reference_mut("live", live)?;
         let change = change(operation)?;
@@ -132,6 +135,8 @@ pub unsafe extern "C" fn weir_live_change_b(
     rows: *const i64,
     values: *const f64,
 ) -> Status {
+    // SAFETY: the header requires exclusive access to a valid handle, and `count` elements in each
+    // of `rows` and `values`.
     call::run(|| unsafe {
         let live = reference_mut("live", live)?;
         let change = change(operation)?;
@@ -153,6 +158,8 @@ pub unsafe extern "C" fn weir_live_replace(
     values: *const f64,
     b: *const f64,
 ) -> Status {
+    // SAFETY: the header requires exclusive access to a valid handle, and arrays that are null or
+    // as long as the first ones, whose lengths `pattern` records.
     call::run(|| unsafe {
         let Live { solver, pattern } = reference_mut("live", live)?;
         if values.is_null() && b.is_null() {
@@ -169,6 +176,8 @@ pub unsafe extern "C" fn weir_live_replace(
 /// many, `x` is one of them, and the bound refers to that one.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn weir_live_read(live: *mut Live, x: *mut f64, bound: *mut Bound) -> Status {
+    // SAFETY: the header requires exclusive access to a valid handle, and room for n doubles in
+    // `x`. `bound` is null, or a separate writable struct.
     call::run(|| unsafe {
         let Live { solver, pattern } = reference_mut("live", live)?;
         let x = slice_mut("x", x, pattern.n)?;
@@ -188,5 +197,7 @@ pub unsafe extern "C" fn weir_live_read(live: *mut Live, x: *mut f64, bound: *mu
 /// Frees a live system. NULL is ignored.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn weir_live_free(live: *mut Live) {
+    // SAFETY: a handle that is not null comes from `call::create`, and the caller gives up its
+    // ownership with this call.
     unsafe { call::free(live) }
 }

@@ -79,9 +79,10 @@ impl Slices {
                     let mut magnitude = simd.abs(sum);
                     for (cols, values) in &entries[ends[0] as usize..ends[1] as usize] {
                         prefetch_address(values.as_ptr().wrapping_add(PREFETCH_DISTANCE));
-                        // SAFETY: every column is less than n.
                         let term = simd.mul(
                             *values,
+                            // SAFETY: every column, including the 0 that pads a short row, is less
+                            // than n, and the caller guarantees that `x` has length n.
                             array!(i < 4 => unsafe { *x.get_unchecked(cols[i] as usize) }),
                         );
                         sum = simd.sub(sum, term);

@@ -228,6 +228,7 @@ impl Rows<'_> {
     unsafe fn row_range<const ACCESS: u8, T>(&self, i: usize, x: &[T]) -> (usize, usize) {
         // SAFETY: there are n + 1 row pointers.
         let start = unsafe { *self.pointers().get_unchecked(i) } as usize;
+        // SAFETY: the caller guarantees `i < n`, so `i + 1` is one of the n + 1 row pointers.
         let end = unsafe { *self.pointers().get_unchecked(i + 1) } as usize;
         if ACCESS != AccessPattern::CACHED {
             prefetch_entries::<1>(self.indices(), self.values(), start);

@@ -139,6 +139,7 @@ impl SparseRows {
         // SAFETY: the caller guarantees that row `i` exists, and `pointers` has one more element
         // than there are rows.
         let start = unsafe { *self.pointers.get_unchecked(i) } as usize;
+        // SAFETY: row `i` exists, so `i + 1` is at most the last index of `pointers`.
         let end = unsafe { *self.pointers.get_unchecked(i + 1) } as usize;
         let ahead = start.wrapping_add_signed(DIRECTION * PREFETCH_DISTANCE as isize);
         prefetch(&self.cols, ahead);
