@@ -23,28 +23,50 @@ const NUMBER_COLUMNS: [&str; 4] = ["offset", "min", "max", "limit"];
 /// An error from reading an edge table or building its system. Line numbers are 1-based.
 #[derive(Debug, thiserror::Error)]
 pub enum EdgeTableError {
+    /// The input cannot be read, or is not valid CSV.
     #[error("{}", describe_csv_error(.0))]
     Csv(#[from] csv::Error),
+    /// The header does not name the columns for the two ends and the weight of an edge.
     #[error(
         "line 1: expected a header with the columns `from`, `to` and one of `weight`, `siemens`, \
          `ohm`, `x` or `reactance`, and optionally `name`, `offset`, `limit`, `min` and `max`; \
          name the columns in the first line, separated by commas or semicolons"
     )]
     MissingColumns,
+    /// A cell is missing, cannot be parsed or is out of range.
     #[error("line {line}: expected {expected}, found `{found}`")]
-    InvalidValue { line: u64, expected: &'static str, found: String },
+    InvalidValue {
+        /// The line of the table that contains the cell.
+        line: u64,
+        /// A description of the valid values.
+        expected: &'static str,
+        /// The text that was found instead.
+        found: String,
+    },
+    /// A node to ground or to inject current into is not in the table.
     #[error("cannot ground or inject into the unknown node `{name}`: expected a name from the `from` or `to` column{}", format_suggestion(.suggestion.as_deref()))]
-    UnknownNode { name: String, suggestion: Option<String> },
+    UnknownNode {
+        /// The name as the caller gave it.
+        name: String,
+        /// The most similar node name in the table, if one is close.
+        suggestion: Option<String>,
+    },
+    /// Current is injected into a grounded node, which has no entry in `b`.
     #[error(
         "cannot inject current into node `{name}` because it is grounded; ground another node, or \
          inject into another node"
     )]
-    InjectionAtGround { name: String },
+    InjectionAtGround {
+        /// The name of the grounded node.
+        name: String,
+    },
+    /// The system would have no unknowns, because the table is empty or every node is grounded.
     #[error(
         "every node is grounded or the table is empty, so there are no unknowns; list at least one \
          edge and leave at least one node ungrounded"
     )]
     AllGrounded,
+    /// The table was read, but the solver rejects the network that it defines.
     #[error(transparent)]
     InvalidNetwork(#[from] weir_solver::Error),
 }
@@ -72,6 +94,7 @@ fn format_suggestion(suggestion: Option<&str>) -> String {
 /// A resistor network. `nodes` lists the node names in order of first appearance in the table.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct EdgeTable {
+    /// The distinct names in the `from` and `to` columns.
     pub nodes: Vec<String>,
     /// The names of the first 16 columns that are not read.
     pub ignored_columns: Vec<String>,

@@ -9,8 +9,10 @@ use crate::numpy::{self, NumpyError};
 /// An error from reading a matrix or vector in any supported format.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum MatrixFileError {
+    /// The file was read as Matrix Market or Harwell-Boeing text, and that failed.
     #[error(transparent)]
     Text(#[from] MatrixMarketError),
+    /// The file was read as a NumPy `.npy` array or `.npz` archive, and that failed.
     #[error(transparent)]
     Numpy(#[from] Box<NumpyError>),
 }

@@ -30,23 +30,62 @@ pub const ARCHIVE_MAGIC: &[u8] = b"PK\x03\x04";
 /// `.npy` file.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum NumpyError {
+    /// The zip container of an `.npz` file is invalid, unsupported or has too many members.
     #[error(
         "cannot read the `.npz` archive: {message}; save it again with `scipy.sparse.save_npz` \
          for a matrix, or `numpy.savez` for an update"
     )]
-    Archive { message: String },
+    Archive {
+        /// Why the archive cannot be read.
+        message: String,
+    },
+    /// The header or the data of an array is invalid.
     #[error("{}: {message}; save the file again with NumPy or SciPy", describe_array(array))]
-    Malformed { array: String, message: String },
+    Malformed {
+        /// The name of the archive member, or empty for an `.npy` file.
+        array: String,
+        /// What is wrong with the array.
+        message: String,
+    },
     /// The NumPy file is valid but uses a feature that the reader does not support, such as complex
     /// values.
     #[error("{}: {found} is not supported; {hint}", describe_array(array))]
-    Unsupported { array: String, found: String, hint: &'static str },
+    Unsupported {
+        /// The name of the archive member, or empty for an `.npy` file.
+        array: String,
+        /// The unsupported feature, as a noun phrase.
+        found: String,
+        /// Advice on how to save a file that can be read.
+        hint: &'static str,
+    },
+    /// An array has the wrong shape or element type for its purpose.
     #[error("{}: expected {expected}, found {found}", describe_array(array))]
-    Shape { array: String, expected: String, found: String },
+    Shape {
+        /// The name of the archive member, or empty for an `.npy` file.
+        array: String,
+        /// A description of the arrays that are valid here.
+        expected: String,
+        /// A description of the array in the file.
+        found: String,
+    },
+    /// The archive lacks a required array.
     #[error("the archive has no array `{array}`; {hint}")]
-    Missing { array: &'static str, hint: String },
+    Missing {
+        /// The name of the required array, without the extension `.npy`.
+        array: &'static str,
+        /// Advice on how to save an archive that contains it.
+        hint: String,
+    },
+    /// A size or count exceeds what the reader supports.
     #[error("found {found} {quantity}, expected at most {limit}; use a smaller matrix")]
-    TooLarge { quantity: &'static str, found: u64, limit: u64 },
+    TooLarge {
+        /// What is counted, as a plural noun such as "rows or columns".
+        quantity: &'static str,
+        /// The size or count that exceeds `limit`.
+        found: u64,
+        /// The largest supported value.
+        limit: u64,
+    },
 }
 
 fn describe_array(array: &str) -> String {

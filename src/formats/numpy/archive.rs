@@ -62,6 +62,7 @@ impl<'f> Archive<'f> {
         Ok(Self { zip, members })
     }
 
+    /// Iterates over the names of the arrays, in sorted order and without the extension `.npy`.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.members.keys().map(String::as_str)
     }

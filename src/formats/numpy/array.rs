@@ -49,6 +49,7 @@ impl<'f> Array<'f> {
         }
     }
 
+    /// Returns the length of each dimension. It is empty for a scalar.
     pub fn shape(&self) -> &[usize] {
         &self.header.shape
     }
@@ -71,10 +72,12 @@ impl<'f> Array<'f> {
         (self.shape().len() <= 1).then(|| self.data.chunks(bytes).map(string).collect())?
     }
 
+    /// Returns whether the array has no elements. A scalar has one.
     pub fn is_empty(&self) -> bool {
         self.length == 0
     }
 
+    /// Builds a [`NumpyError::Shape`] that contrasts this array with the description `expected`.
     pub fn shape_error(&self, expected: &str) -> NumpyError {
         let kind = match self.header.dtype.kind {
             DtypeKind::Text => "a byte string",

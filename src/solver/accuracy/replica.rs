@@ -49,6 +49,7 @@ impl Replica {
         (order.saturating_add(entries) as u64).saturating_mul(12)
     }
 
+    /// Estimates the heap memory of the replica, including entries that updates have added.
     pub fn memory_bytes(&self) -> u64 {
         Self::estimate_bytes(self.b.len(), self.matrix.nnz())
             + BYTES_PER_ADDED_ENTRY * self.added.len() as u64

@@ -18,7 +18,9 @@ pub enum PartialXLimit {
 /// The indices and new values of entries of `x`, in ascending order of index.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ChangedEntries {
+    /// Zero-based positions in `x`, in ascending order.
     pub indices: Vec<u32>,
+    /// The new value for each of `indices`.
     pub values: Vec<f64>,
     /// Whether these are only the largest changes.
     pub is_truncated: bool,
@@ -74,6 +76,7 @@ impl ChangeTracker {
         }
     }
 
+    /// Returns the size of the tracker's copy of `x`, which is 8 bytes per unknown.
     pub fn memory_bytes(&self) -> u64 {
         8 * self.previous.len() as u64
     }

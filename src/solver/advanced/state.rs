@@ -11,6 +11,7 @@ use crate::types::outcome::{MethodSwitch, Outcome, Preparation, Progress, Work};
 /// The properties of a solver that a caller needs to schedule and report its work.
 #[derive(Debug, Clone, Copy)]
 pub struct SolverState {
+    /// Whether the solver was created for a single solve or for updates.
     pub mode: Mode,
     /// Whether the solver has left its cold solve and keeps `x` solved as updates arrive.
     pub is_live: bool,
@@ -36,21 +37,48 @@ pub struct SolverState {
 #[derive(Debug)]
 pub enum StepReport {
     /// A preconditioner, factorization or proof was set up.
-    Prepared { preparation: Preparation, elapsed: Duration },
+    Prepared {
+        /// What was built, and the work that it took.
+        preparation: Preparation,
+        /// The time that the step took.
+        elapsed: Duration,
+    },
     /// A long setup was detached. Run the job on any thread, and pass its result to
     /// [`install_setup`](crate::advanced::SolverExt::install_setup).
     Detached(Box<SetupJob>),
     /// There is nothing to do until the next update arrives or a detached setup completes.
     Idle,
     /// A solve from scratch did one iteration. Holds its progress and the time taken.
-    Iterated { progress: Progress, elapsed: Duration },
+    Iterated {
+        /// The iteration count and residual norm after the iteration.
+        progress: Progress,
+        /// The time that the step took.
+        elapsed: Duration,
+    },
     /// A solve from scratch gave up on its current method and continues with another.
-    Switched { switch: MethodSwitch, elapsed: Duration },
+    Switched {
+        /// The two methods, and the reason for the switch.
+        switch: MethodSwitch,
+        /// The time that the step took.
+        elapsed: Duration,
+    },
     /// A solve from scratch has ended, by converging or by stopping for the reason in `outcome`.
-    Finished { outcome: Outcome, elapsed: Duration },
+    Finished {
+        /// Whether the solve converged, or else why it stopped.
+        outcome: Outcome,
+        /// The time that the step took.
+        elapsed: Duration,
+    },
     /// The solver did work without settling the system. `has_moved` is whether `x` may have
     /// changed: an iterative method changes it only at the end of its run.
-    Advanced { work: Work, has_moved: bool, elapsed: Duration },
+    Advanced {
+        /// The work done in this step.
+        work: Work,
+        /// Whether `x` may have changed in this step.
+        has_moved: bool,
+        /// The time that the step took.
+        elapsed: Duration,
+    },
     /// A live solve has settled the current version or an earlier one.
     Settled(Work),
     /// No strategy settles the current version, or an earlier one that was still being solved.

@@ -22,15 +22,21 @@ pub enum Definiteness {
     Negative,
     /// `A` is not definite, because some `a_ii ≤ 0` but the diagonal is not entirely negative.
     RefutedByDiagonal {
+        /// Zero-based index of the first row whose diagonal entry is zero or negative.
         row: usize,
+        /// The diagonal entry of that row, or 0 if it is not stored.
         value: f64,
     },
     /// `A` is indefinite, because `a_ij² > a_ii a_jj` makes a 2 × 2 principal minor negative.
     RefutedByMinor {
+        /// The off-diagonal entry `a_ij`.
         entry: Entry,
+        /// The diagonal entry `a_ii` in the row of `entry`.
         row_diagonal: f64,
+        /// The diagonal entry `a_jj` in the column of `entry`.
         column_diagonal: f64,
     },
+    /// `A` is symmetric up to rounding, but definiteness was neither proven nor refuted.
     Unknown,
 }
 

@@ -19,10 +19,18 @@
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum DominanceKind {
+    /// Every row (or column) is strictly dominant: `|a_ii| > Σ_{j≠i} |a_ij|`.
     Strict,
+    /// Every row (or column) is at least weakly dominant, at least one is strictly dominant, and
+    /// the graph of `A` is strongly connected.
     Irreducible,
+    /// Every row (or column) is at least weakly dominant, and has a path of nonzeros to a strictly
+    /// dominant one.
     WeaklyChained,
+    /// Every row (or column) is at least weakly dominant, `|a_ii| ≥ Σ_{j≠i} |a_ij|`, but no
+    /// stronger kind was established. `A` may be singular.
     Weak,
+    /// At least one row (or column) is not dominant.
     None,
 }
 
@@ -32,6 +40,8 @@ pub enum DominanceKind {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Dominance {
+    /// The strongest kind of dominance that was established. `strict`, `irreducible` and
+    /// `weakly_chained` each prove that `A` is nonsingular.
     pub kind: DominanceKind,
     /// Smallest gap `g_i = |a_ii| − Σ_{j≠i} |a_ij|`. If it is positive for rows, every `x`
     /// satisfies `‖x* − x‖∞ ≤ max |r_i| / g_i ≤ ‖r‖∞ / min_gap` up to rounding (Ahlberg and Nilson;
@@ -52,6 +62,7 @@ pub struct Dominance {
     /// Number of rows or columns whose gap `|a_ii| − Σ_{j≠i} |a_ij|` is nonzero but within rounding
     /// error, and is therefore treated as 0.
     pub rounding_lines: usize,
+    /// The first row or column that is not dominant, if there is one.
     pub first_violation: Option<Violation>,
 }
 
@@ -60,8 +71,11 @@ pub struct Dominance {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Violation {
+    /// Zero-based index of the row or column.
     pub line: usize,
+    /// Its diagonal entry `a_ii`, or 0 if that is not stored.
     pub diagonal: f64,
+    /// Sum of the absolute values of its other entries, `Σ_{j≠i} |a_ij|`.
     pub off_diagonal_sum: f64,
 }
 

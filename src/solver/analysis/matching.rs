@@ -18,16 +18,21 @@ const NONE: u32 = u32::MAX;
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case", tag = "kind"))]
 pub enum StructuralRank {
+    /// Every row can be matched to its own column. `A` may still be numerically singular.
     Full,
     /// `A` is structurally singular: a set of `rows` rows, including `row`, has nonzeros in only
     /// `rows − 1` columns (Hall's theorem).
     Deficient {
+        /// Size of a maximum matching, which is less than n and an upper bound on the rank of `A`.
         rank: usize,
+        /// Zero-based index of a row that the matching leaves without a column.
         row: usize,
+        /// Number of rows in the set that has too few columns.
         rows: usize,
     },
     /// The search reached its work limit. The structural rank is at least `rank`.
     AtLeast {
+        /// Number of rows that were matched when the search stopped.
         rank: usize,
     },
 }

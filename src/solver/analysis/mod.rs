@@ -38,29 +38,41 @@ pub(crate) const SYMMETRY_ROUNDING: f64 = 1e-12;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Analysis {
+    /// Number of rows and columns, n.
     pub order: usize,
     /// Number of stored entries, including explicit zeros.
     pub nonzeros: usize,
     /// Stored entries as a fraction of n².
     pub density: f64,
+    /// Largest number of stored entries in a row.
     pub max_row_entries: usize,
+    /// Largest number of stored entries in a column.
     pub max_column_entries: usize,
     /// Largest sum of absolute values in a row.
     pub norm_infinity: f64,
     /// Largest sum of absolute values in a column.
     pub norm_one: f64,
+    /// Whether `A` equals its transpose, in its pattern and in its values.
     pub symmetry: Symmetry,
+    /// Diagonal dominance by rows.
     pub row_dominance: Dominance,
+    /// Diagonal dominance by columns.
     pub column_dominance: Dominance,
     /// Gershgorin lower bound on the smallest eigenvalue of `(A + Aᵀ)/2`: the minimum over `i` of
     /// `a_ii` minus the mean of the absolute off-diagonal sums of row `i` and column `i`, minus an
     /// allowance for rounding.
     pub symmetric_part_gap: f64,
+    /// The range of the diagonal entries, and how many are zero or negative.
     pub diagonal: Diagonal,
+    /// The signs of the off-diagonal entries.
     pub signs: Signs,
+    /// How far the stored entries extend below and above the diagonal.
     pub bandwidth: Bandwidth,
+    /// The independent subsystems into which `A` splits.
     pub components: Components,
+    /// Empty rows and columns, and the structural rank.
     pub structure: Structure,
+    /// Whether `A` is proven to be definite, proven not to be, or neither.
     pub definiteness: Definiteness,
     /// The condition that proves `A` to be an H-matrix, if one was found. An H-matrix is
     /// nonsingular, and Jacobi and Gauss-Seidel converge on it.
@@ -103,9 +115,13 @@ impl Symmetry {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Asymmetry {
+    /// Zero-based row of the entry.
     pub row: usize,
+    /// Zero-based column of the entry.
     pub col: usize,
+    /// The entry at `(row, col)`.
     pub value: f64,
+    /// The entry at `(col, row)`.
     pub mirrored: f64,
 }
 
@@ -114,11 +130,17 @@ pub struct Asymmetry {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Diagonal {
+    /// Number of diagonal entries that are zero or not stored.
     pub zeros: usize,
+    /// Zero-based index of the first row whose diagonal entry is zero, if there is one.
     pub first_zero: Option<usize>,
+    /// Number of diagonal entries that are less than zero.
     pub negatives: usize,
+    /// Zero-based index of the first row whose diagonal entry is negative, if there is one.
     pub first_negative: Option<usize>,
+    /// Minimum of the diagonal entries, by signed value rather than by magnitude.
     pub smallest: f64,
+    /// Maximum of the diagonal entries, by signed value rather than by magnitude.
     pub largest: f64,
 }
 
@@ -130,7 +152,9 @@ pub struct Diagonal {
 pub struct Signs {
     /// Whether no off-diagonal entry is positive.
     pub z_matrix: bool,
+    /// Number of off-diagonal entries that are greater than zero.
     pub positive_off_diagonals: usize,
+    /// The first positive off-diagonal entry in row-major order, if there is one.
     pub first_positive: Option<Entry>,
 }
 
@@ -139,8 +163,11 @@ pub struct Signs {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Entry {
+    /// Zero-based row index `i`.
     pub row: usize,
+    /// Zero-based column index `j`.
     pub col: usize,
+    /// The coefficient `a_ij`.
     pub value: f64,
 }
 
@@ -149,7 +176,9 @@ pub struct Entry {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Bandwidth {
+    /// Largest distance of a stored entry below the diagonal, or 0 if there is none.
     pub lower: usize,
+    /// Largest distance of a stored entry above the diagonal, or 0 if there is none.
     pub upper: usize,
 }
 
@@ -159,6 +188,7 @@ pub struct Bandwidth {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Components {
+    /// Number of components. It is 1 if all unknowns are connected.
     pub count: usize,
     /// Number of unknowns in the largest component.
     pub largest: usize,
@@ -170,10 +200,15 @@ pub struct Components {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Structure {
+    /// Number of rows without a nonzero entry. Any such row makes `A` singular.
     pub empty_rows: usize,
+    /// Zero-based index of the first row without a nonzero entry, if there is one.
     pub first_empty_row: Option<usize>,
+    /// Number of columns without a nonzero entry. Any such column makes `A` singular.
     pub empty_columns: usize,
+    /// Zero-based index of the first column without a nonzero entry, if there is one.
     pub first_empty_column: Option<usize>,
+    /// The largest rank that a matrix with the same positions of nonzeros can have.
     pub rank: StructuralRank,
 }
 
@@ -184,11 +219,17 @@ pub struct Structure {
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum HMatrixProof {
+    /// Every row is strictly diagonally dominant.
     StrictRows,
+    /// Every column is strictly diagonally dominant.
     StrictColumns,
+    /// `A` is irreducible, and its rows are weakly dominant, at least one of them strictly.
     IrreducibleRows,
+    /// `A` is irreducible, and its columns are weakly dominant, at least one of them strictly.
     IrreducibleColumns,
+    /// Every row is weakly dominant, and has a path of nonzeros to a strictly dominant row.
     WeaklyChainedRows,
+    /// Every column is weakly dominant, and has a path of nonzeros to a strictly dominant column.
     WeaklyChainedColumns,
     /// Triangular with a nonzero diagonal, but not diagonally dominant. Rounding errors may grow
     /// like `(|a_ij| / |a_ii|)ⁿ`.

@@ -28,7 +28,9 @@ pub enum Verdict {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Suitability {
+    /// The method that was assessed.
     pub method: MethodName,
+    /// Whether the method is certain to work on this matrix, may work or cannot work.
     pub verdict: Verdict,
     /// Human-readable evidence for why the method will, may or cannot work on this matrix.
     pub reason: String,

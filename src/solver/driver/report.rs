@@ -38,6 +38,7 @@ pub enum Strategy {
 }
 
 impl Strategy {
+    /// Every strategy, in order of declaration.
     pub const ALL: [Self; 3] = [Self::Relaxation, Self::FactorUpdate, Self::Iteration];
 
     /// Returns the strategy's name as used in JSON: `relaxation`, `factor_update` or `iteration`.
@@ -87,6 +88,7 @@ pub struct WorkStats {
 /// and `b` they edited.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct UpdateStats {
+    /// Applied updates, each of which may edit many entries.
     pub updates: u64,
     /// Edited entries of `b`.
     pub costs: u64,
@@ -100,6 +102,7 @@ pub struct UpdateStats {
 /// a factorization.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NextStep {
+    /// The predicted work of the step.
     pub work: Work,
     /// Whether the step is a setup, whose duration is bounded only by the size of the system.
     pub is_setup: bool,
@@ -110,7 +113,9 @@ pub struct NextStep {
 /// What a solver has done. Each field accumulates until the caller resets it.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Activity {
+    /// The number and size of the updates that were applied.
     pub updates: UpdateStats,
+    /// The time and work spent on settling updates.
     pub work: WorkStats,
     /// Whether a live solver has finished running an iterative method and replaced `x` with the
     /// result.

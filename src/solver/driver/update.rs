@@ -36,6 +36,7 @@ pub enum LiveStartError {
     /// The values are so large or so small that their squares could overflow or underflow.
     #[error("a live system requires magnitudes between 1e-100 and 1e100; rescale `A` and `b`")]
     Magnitude,
+    /// `A` has more stored entries than a system that accepts updates can hold.
     #[error(transparent)]
     TooManyEntries(#[from] EditError),
 }

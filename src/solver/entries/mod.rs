@@ -107,15 +107,34 @@ impl EntryOutcome {
 /// the wrong length, or the scaling vector is no longer valid.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum EntryQueryError {
+    /// The requested entry is not an index of `x`.
     #[error("`entry`: expected an index of `x` less than {order}, found {entry}")]
-    OutOfRange { entry: usize, order: usize },
+    OutOfRange {
+        /// The requested zero-based index.
+        entry: usize,
+        /// The number of unknowns.
+        order: usize,
+    },
+    /// The scaling vector, on which the error bounds rely, does not prove diagonal dominance for
+    /// the current `A`.
     #[error(
         "the scaling vector is no longer valid (violated rows: {rows}); repair it or search for a \
          new one"
     )]
-    InvalidScaling { rows: usize },
+    InvalidScaling {
+        /// The number of rows that are not dominant under the scaling.
+        rows: usize,
+    },
+    /// An option of the query is out of range.
     #[error("`{field}` must be {expected}, found {found}")]
-    Option { field: &'static str, expected: &'static str, found: f64 },
+    Option {
+        /// The name of the option.
+        field: &'static str,
+        /// A description of the valid values.
+        expected: &'static str,
+        /// The value that was given.
+        found: f64,
+    },
 }
 
 /// Estimates one entry by backward push, with a proven bound.

@@ -33,10 +33,12 @@ struct Node {
 }
 
 impl PushWorkspace {
+    /// Allocates a workspace for queries on a system with `order` unknowns.
     pub fn new(order: usize) -> Self {
         Self { nodes: vec![Node::default(); order], touched: vec![], queue: vec![] }
     }
 
+    /// Returns the heap memory of the workspace, which grows as queries touch more unknowns.
     pub fn memory_bytes(&self) -> u64 {
         (size_of_val(&*self.nodes) + 4 * (self.touched.capacity() + self.queue.capacity())) as u64
     }

@@ -19,6 +19,7 @@ use crate::types::outcome::{MethodError, StopReason};
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryOptions {
+    /// The error bound at which the computation of an entry stops.
     pub accuracy: AccuracyTarget,
     /// Allowed probability that a bound does not hold. 0 disables probabilistic bounds.
     pub failure_probability: f64,
@@ -44,6 +45,7 @@ pub enum BoundKind {
     Probabilistic,
     /// An estimate from first-order error analysis, without a guarantee.
     Estimated,
+    /// No bound is known, so the reported bound is infinite.
     None,
 }
 
@@ -79,6 +81,8 @@ impl BoundKind {
 pub enum EntryMethod {
     /// The entry was already known accurately enough, so nothing was computed.
     Read,
+    /// A local estimate that pushes residual outward from the entry, and reads only the rows of `A`
+    /// that it reaches.
     BackwardPush,
     /// Backward push, followed by random walks that estimate the remainder.
     Bidirectional,
@@ -106,23 +110,29 @@ impl EntryMethod {
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryResult {
+    /// The zero-based index of the entry in `x`.
     pub entry: usize,
     /// The computed value of the requested entry of `x`. `None` if the query ended before there was
     /// a usable estimate.
     pub value: Option<f64>,
+    /// How reliable `bound` is.
     pub kind: BoundKind,
     /// Bound on `|x*_i − value|`, with the reliability given by `kind`. Infinite if `kind` is
     /// [`BoundKind::None`].
     pub bound: f64,
     /// Upper bound on the probability that a probabilistic bound does not hold. 0 for other kinds.
     pub failure_probability: f64,
+    /// How `value` was obtained.
     pub method: EntryMethod,
     /// Human-readable notes on how this entry of `x` was computed, most important first.
     pub reasons: Vec<String>,
     /// Number of matrix and factor entries read or written for this entry.
     pub touched_entries: u64,
+    /// Number of backward push operations, each of which reads one row of `A`.
     pub pushes: u64,
+    /// Number of random walks. 0 unless the method is bidirectional.
     pub walks: u64,
+    /// Whether the requested accuracy was reached, or else what prevented it.
     pub outcome: EntryOutcome,
 }
 
@@ -133,6 +143,7 @@ pub struct EntrySetup {
     /// Human-readable statement of whether the rows are diagonally dominant enough to estimate
     /// entries of `x` locally.
     pub description: String,
+    /// The work charged for the check, which is two reads of each stored entry of `A`.
     pub touched_entries: u64,
 }
 
@@ -140,6 +151,7 @@ pub struct EntrySetup {
 /// failed or could not start.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum EntrySolveError {
+    /// The index or an option of the query is invalid.
     #[error(transparent)]
     Entry(#[from] EntryQueryError),
     /// The entry requires a full solve, which could not start.
@@ -148,6 +160,7 @@ pub enum EntrySolveError {
          system to change solver options or get a diagnosis"
     )]
     Rejected(#[from] MethodError),
+    /// The entry requires a full solve, which ended without converging.
     #[error(
         "this entry requires a full solve, which failed: {0}; solve the whole \
          system to change solver options or get a diagnosis"
@@ -236,6 +249,7 @@ impl<'a> EntrySolver<'a> {
         Ok(Self { options, deadline, order, setup, unsolved, solved: None, touched_entries })
     }
 
+    /// Returns the result and cost of the check for diagonal dominance, which all queries share.
     pub fn setup(&self) -> &EntrySetup {
         &self.setup
     }

@@ -44,8 +44,10 @@ impl AccuracyTarget {
 pub struct Deadline<'a>(pub &'a dyn Fn() -> bool);
 
 impl Deadline<'_> {
+    /// A deadline that never expires.
     pub const NEVER: Self = Self(&|| true);
 
+    /// Polls the callback, and returns whether the query may continue.
     pub fn has_time_left(self) -> bool {
         (self.0)()
     }

@@ -138,18 +138,29 @@ pub enum Diagnosis {
     Stopped(StopReason),
     /// A Cholesky factorization, or the inertia, needs a symmetric matrix.
     #[error("the matrix is not symmetric: entry ({row}, {col}) differs from entry ({col}, {row})")]
-    NotSymmetric { row: usize, col: usize },
+    NotSymmetric {
+        /// The zero-based row of an entry that differs from its mirror image.
+        row: usize,
+        /// The zero-based column of that entry.
+        col: usize,
+    },
     /// A Cholesky factorization has failed at this row of `A`.
     #[error(
         "the matrix is not positive definite: the pivot of row {row} is negative, or zero to \
          working precision"
     )]
-    NotPositiveDefinite { row: usize },
+    NotPositiveDefinite {
+        /// The zero-based row whose pivot is not positive, in the caller's numbering.
+        row: usize,
+    },
     /// A result that cannot be refined has failed its check with every factor.
     #[error(
         "{result} could not be verified, because the matrix needs partial pivoting or is nearly singular"
     )]
-    Unverified { result: &'static str },
+    Unverified {
+        /// What was to be computed, such as "the inertia".
+        result: &'static str,
+    },
     /// The caller interrupted the solve through its cancel token. It can be resumed after the token
     /// is reset.
     #[error(

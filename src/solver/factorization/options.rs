@@ -26,6 +26,7 @@ pub enum Refine {
 pub struct SolveOptions {
     /// Whether to solve with `A` or with `Aᵀ`. For the conjugate transpose, conjugate `b` and `x`.
     pub orientation: Orientation,
+    /// How the solution is checked, and improved by iterative refinement.
     pub refine: Refine,
 }
 

@@ -6,9 +6,13 @@ use super::MAX_ENTRIES;
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("{kind}: `{parameter}` must be {expected}, found {found}")]
 pub struct GalleryError {
+    /// The kind of system that was to be generated.
     pub kind: &'static str,
+    /// The name of the invalid parameter, such as `side`.
     pub parameter: &'static str,
+    /// A description of the valid values.
     pub expected: String,
+    /// The value that was given, as text.
     pub found: String,
 }
 

@@ -52,6 +52,7 @@ impl LimitState {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct OutputValue {
+    /// The name of the edge or output.
     pub name: String,
     /// Null if the output depends on an unbalanced island, or on the level of `x` in any island.
     pub value: Option<f64>,
@@ -59,10 +60,14 @@ pub struct OutputValue {
     /// For a flow it is proven if no weight is negative.
     #[cfg_attr(feature = "schemars", schemars(with = "Option<f64>"))]
     pub error_bound: f64,
+    /// Whether `error_bound` is proven, estimated or missing.
     pub error_bound_kind: BoundKind,
+    /// Where `value` lies relative to `min` and `max`, given its error bound.
     pub state: LimitState,
+    /// The lower limit, in the units of `value`, if there is one.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub min: Option<f64>,
+    /// The upper limit, in the units of `value`, if there is one.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub max: Option<f64>,
     /// `value` divided by the limit on its side of 0.

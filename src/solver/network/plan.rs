@@ -352,8 +352,14 @@ fn translate(
 /// Why a sequence of updates cannot be replayed on a system.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum ReplayError {
+    /// An update is invalid for the system that the earlier updates produced.
     #[error("logged update {index} (counting from 0) cannot be replayed: {error}")]
-    Rejected { index: usize, error: Error },
+    Rejected {
+        /// The zero-based position of the update in the sequence.
+        index: usize,
+        /// Why the update cannot be applied.
+        error: Error,
+    },
 }
 
 /// Returns the system after `updates`, applied in order, and applies them to `network` too. O(nnz),

@@ -18,13 +18,37 @@ pub type CsrMatrix = sprs::CsMatI<f64, u32>;
 #[derive(Debug, Clone, PartialEq)]
 pub enum MatrixArrays {
     /// CSR: row `i` has the values `values[row_pointers[i]..row_pointers[i + 1]]`.
-    CompressedRows { row_pointers: Vec<u32>, col_indices: Vec<u32>, values: Vec<f64> },
+    CompressedRows {
+        /// The offset in `values` at which each row starts, followed by the number of entries.
+        row_pointers: Vec<u32>,
+        /// The column of each of `values`.
+        col_indices: Vec<u32>,
+        /// The stored entries, row by row.
+        values: Vec<f64>,
+    },
     /// CSC: column `j` has the values `values[col_pointers[j]..col_pointers[j + 1]]`.
-    CompressedColumns { col_pointers: Vec<u32>, row_indices: Vec<u32>, values: Vec<f64> },
+    CompressedColumns {
+        /// The offset in `values` at which each column starts, followed by the number of entries.
+        col_pointers: Vec<u32>,
+        /// The row of each of `values`.
+        row_indices: Vec<u32>,
+        /// The stored entries, column by column.
+        values: Vec<f64>,
+    },
     /// COO: entry `k` is `values[k]` at `(row_indices[k], col_indices[k])`.
-    Coordinates { row_indices: Vec<u32>, col_indices: Vec<u32>, values: Vec<f64> },
+    Coordinates {
+        /// The row of each of `values`.
+        row_indices: Vec<u32>,
+        /// The column of each of `values`.
+        col_indices: Vec<u32>,
+        /// The stored entries, in any order.
+        values: Vec<f64>,
+    },
     /// All `rows · cols` values in row-major order.
-    Dense { values: Vec<f64> },
+    Dense {
+        /// Entry `(i, j)` is `values[i · cols + j]`.
+        values: Vec<f64>,
+    },
 }
 
 /// The part of the input for `A` or `b`, such as an index or value array, that a [`SystemError`]
@@ -33,13 +57,21 @@ pub enum MatrixArrays {
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum SystemField {
+    /// The number of rows of `A`.
     Rows,
+    /// The number of columns of `A`.
     Cols,
+    /// The values of the entries of `A`, in any format.
     Values,
+    /// The row indices of the CSC or COO format.
     RowIndices,
+    /// The column indices of the CSR or COO format.
     ColIndices,
+    /// The row pointers of the CSR format.
     RowPointers,
+    /// The column pointers of the CSC format.
     ColPointers,
+    /// The right-hand side `b`.
     B,
 }
 
@@ -47,10 +79,13 @@ pub enum SystemField {
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("{}: expected {expected}, found {found}", self.location())]
 pub struct SystemError {
+    /// The part of the input that is invalid.
     pub field: SystemField,
     /// The index of the invalid element, or `None` if the error concerns the whole field.
     pub index: Option<usize>,
+    /// A description of the valid input.
     pub expected: String,
+    /// The invalid value or length, as text.
     pub found: String,
 }
 

@@ -33,6 +33,7 @@ pub enum Correction {
 }
 
 impl Correction {
+    /// Every corrective action, in order of declaration.
     pub const ALL: [Self; 6] = [
         Self::Measure,
         Self::Damp,
@@ -59,8 +60,13 @@ impl Correction {
 /// preconditioning or switching the method.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AvailableCorrections {
+    /// Whether a solve from scratch runs a relaxation method that the caller chose, whose weight
+    /// can be reduced.
     pub can_damp: bool,
+    /// Whether the iterative method can switch to ILU(0) in a solve from scratch, or have its
+    /// preconditioner rebuilt in a live solve.
     pub can_precondition: bool,
+    /// Whether a solve from scratch has another method left to try.
     pub can_switch_method: bool,
 }
 
@@ -68,13 +74,16 @@ pub struct AvailableCorrections {
 /// as a restart, was applied to a failing solve.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CorrectionReport {
+    /// The method with which the solve continues.
     pub method: MethodName,
+    /// The preconditioner with which the solve continues.
     pub preconditioner: PreconditionerName,
     /// The relaxation weight, if the current method is a relaxation method.
     pub damping: Option<f64>,
     /// `‖b − A x‖₂` as the method tracked it before the correction. `residual_norm` is the value
     /// recomputed after the correction.
     pub tracked_norm: f64,
+    /// `‖b − A x‖₂`, recomputed after the correction.
     pub residual_norm: f64,
     /// Number of corrupted rows of `A` that were restored from the second copy of the matrix.
     pub repaired_rows: usize,

@@ -5,6 +5,7 @@
 /// A simulated memory error that silently adds an amount to one stored value of `x`, `A` or `b`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct MemoryFault {
+    /// Whether the corrupted value belongs to `x`, `A` or `b`.
     pub target: FaultTarget,
     /// The row of the system in which a value is corrupted, taken modulo the number of unknowns.
     pub row: usize,

@@ -15,7 +15,9 @@ const BYTES_PER_TERM: usize = 16;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(untagged, inline))]
 pub enum Id {
+    /// A zero-based index.
     Index(usize),
+    /// The label of an unknown, or the name of an edge or output.
     Name(String),
     /// The only edge from the first of these labels to the second. Where the direction does not
     /// matter, as for a weight or a removal, it may also be the only one in the other direction.
@@ -119,7 +121,9 @@ impl fmt::Display for Id {
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Limits {
+    /// The smallest permitted value, or `None` for no lower limit.
     pub min: Option<f64>,
+    /// The largest permitted value, or `None` for no upper limit.
     pub max: Option<f64>,
 }
 
@@ -146,13 +150,19 @@ impl Limits {
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Edge {
+    /// The name by which updates and queries refer to the edge and its flow.
     pub name: String,
+    /// The node that a positive flow leaves, or `None` for ground.
     pub from: Option<Id>,
+    /// The node that a positive flow enters, or `None` for ground.
     pub to: Option<Id>,
+    /// The flow per unit of difference in `x`, such as a conductance.
     pub weight: f64,
     /// In the units of `x`, such as the voltage of a source in series.
     pub shift: f64,
+    /// A constant flow, such as the current of a source in parallel.
     pub offset: f64,
+    /// The permitted range of the flow. It is monitored, and does not constrain the solution.
     pub limits: Limits,
 }
 
@@ -182,7 +192,9 @@ impl Edge {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Ground {
+    /// The node to fix, by its label or zero-based index.
     pub node: Id,
+    /// The value of `x` at the node.
     pub potential: f64,
 }
 
@@ -196,10 +208,13 @@ impl<T: Into<Id>> From<T> for Ground {
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Output {
+    /// The name by which updates and queries refer to the output.
     pub name: String,
     /// The unknowns with their coefficients.
     pub terms: Vec<(Id, f64)>,
+    /// The constant term, in the units of the output.
     pub offset: f64,
+    /// The permitted range of the value. It is monitored, and does not constrain the solution.
     pub limits: Limits,
 }
 
@@ -224,8 +239,11 @@ pub struct NetworkDefinition {
 /// New parameters of an [`Edge`]. Those that are `None` do not change.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct EdgeChange {
+    /// Replaces [`Edge::weight`]. 0 takes the edge out of service.
     pub weight: Option<f64>,
+    /// Replaces [`Edge::shift`], in the units of `x`.
     pub shift: Option<f64>,
+    /// Replaces [`Edge::offset`], in the units of the flow.
     pub offset: Option<f64>,
 }
 
@@ -297,6 +315,7 @@ impl NetworkEdits {
         &self.structure.add_nodes
     }
 
+    /// Returns the nodes that are removed, each by its index or label.
     pub fn removed_nodes(&self) -> &[Id] {
         &self.structure.remove_nodes
     }
@@ -340,10 +359,13 @@ pub(crate) enum OutputEdit {
     .closest.as_ref().map(|name| format!("; did you mean `{name}`?")).unwrap_or_default()
 )]
 pub struct NetworkError {
+    /// The list of the definition, update or query that contains the invalid element.
     pub field: NetworkField,
     /// The position of the element in the list that `field` names.
     pub index: usize,
+    /// A description of the valid input.
     pub expected: String,
+    /// What was given instead, as text.
     pub found: String,
     /// Whether the element refers to a label, edge or output by a name that does not exist.
     pub is_unknown_name: bool,

@@ -16,16 +16,24 @@ const MAX_RESTART: usize = 1_000;
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum MethodName {
+    /// Jacobi iteration, which updates every unknown from the previous iterate.
     Jacobi,
+    /// Gauss-Seidel iteration, which uses each updated unknown at once in the rows that follow.
     GaussSeidel,
+    /// Conjugate gradients, for a symmetric positive definite matrix.
     Cg,
+    /// The stabilized biconjugate gradient method (BiCGSTAB), for any square matrix.
     Bicgstab,
+    /// The restarted generalized minimal residual method (GMRES), for any square matrix.
     Gmres,
+    /// A sparse Cholesky, LDLᵀ or LU factorization.
     Direct,
+    /// Chooses a method from an analysis of the matrix, and switches to another if it fails.
     Hybrid,
 }
 
 impl MethodName {
+    /// Every method, including `Hybrid`, in order of declaration.
     pub const ALL: [Self; 7] = [
         Self::Jacobi,
         Self::GaussSeidel,
@@ -56,6 +64,7 @@ impl MethodName {
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum PreconditionerName {
+    /// No preconditioning, `M = I`.
     None,
     /// Diagonal preconditioning, `M = diag(A)`: divides each entry of the residual by the diagonal
     /// entry of its row.
@@ -69,6 +78,7 @@ pub enum PreconditionerName {
 }
 
 impl PreconditionerName {
+    /// Every preconditioner, including `None`, in order of declaration.
     pub const ALL: [Self; 5] = [Self::None, Self::Jacobi, Self::Ssor, Self::Ilu, Self::Amg];
 
     /// Returns the preconditioner's name in JSON and on the command line, such as `ilu`.
@@ -89,12 +99,14 @@ impl PreconditionerName {
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 pub enum Sweep {
+    /// Each Gauss-Seidel iteration visits the rows once, first to last.
     Forward,
     /// Each Gauss-Seidel iteration visits the rows first to last, then last to first.
     Symmetric,
 }
 
 impl Sweep {
+    /// Every sweep order, in order of declaration.
     pub const ALL: [Self; 2] = [Self::Forward, Self::Symmetric];
 
     /// Returns the name of this Gauss-Seidel row order in JSON and on the command line, such as
@@ -111,7 +123,9 @@ impl Sweep {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("expected one of {}, found `{found}`", expected.join(", "))]
 pub struct ParseNameError {
+    /// The text that matches no name.
     pub found: String,
+    /// All valid names.
     pub expected: Vec<&'static str>,
 }
 
@@ -207,7 +221,9 @@ impl Default for Options {
 pub struct OptionError {
     /// The name of the field in [`Options`].
     pub field: &'static str,
+    /// A description of the valid values.
     pub expected: &'static str,
+    /// The value that was given, as text.
     pub found: String,
 }
 

@@ -4,6 +4,7 @@
 /// The result of recomputing the residual of row `i = row`. `aᵢ` denotes that row of `A`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RowProbe {
+    /// The zero-based index of the checked row.
     pub row: usize,
     /// The recomputed residual `bᵢ − aᵢ·x`.
     pub residual: f64,
@@ -12,6 +13,7 @@ pub struct RowProbe {
     /// `|bᵢ|`. Together with `norm`, which is `‖aᵢ‖₁`, it determines the largest residual at which
     /// the row counts as converged.
     pub b: f64,
+    /// `‖aᵢ‖₁`, the sum of the absolute values in the row.
     pub norm: f64,
     /// Number of stored entries in the checked row of `A`.
     pub entries: usize,

@@ -37,8 +37,11 @@ pub enum Change {
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Edit<Position> {
+    /// The entry to edit: an [`EntryIndex`] for `A`, or a [`BIndex`] for `b`.
     pub position: Position,
+    /// The value to set, or the amount to add.
     pub change: Change,
+    /// The value that the entry must have before the edit. `None` makes the edit unconditional.
     pub old_value: Option<f64>,
 }
 
@@ -46,7 +49,9 @@ pub struct Edit<Position> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct EntryIndex {
+    /// The zero-based row, which is the index of the equation.
     pub row: usize,
+    /// The zero-based column, which is the index of the unknown.
     pub col: usize,
 }
 
@@ -54,6 +59,7 @@ pub struct EntryIndex {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct BIndex {
+    /// The zero-based row, which is the index of the equation.
     pub row: usize,
 }
 
@@ -101,7 +107,9 @@ pub struct UpdateParts<'a> {
     pub b: Cow<'a, [Edit<BIndex>]>,
     /// The edits of `A` that precede `assignments`.
     pub entries: Cow<'a, [Edit<EntryIndex>]>,
+    /// The edits that refer to labels, edges and outputs, if there are any.
     pub network: Option<Cow<'a, NetworkEdits>>,
+    /// The bulk assignments of values, if there are any. They are applied after `b` and `entries`.
     pub assignments: Option<Cow<'a, Assignments>>,
 }
 
@@ -121,7 +129,9 @@ impl From<UpdateParts<'_>> for Update {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum UpdateField {
+    /// The edits of the right-hand side `b`.
     B,
+    /// The edits of the matrix `A`.
     Entries,
 }
 
@@ -130,10 +140,12 @@ pub enum UpdateField {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[error("{field}[{index}]: {error}")]
 pub struct UpdateError {
+    /// The list of edits that contains the invalid one.
     pub field: UpdateField,
     /// The position of the invalid edit among the update's edits of `b` or of `A`, whichever
     /// `field` names.
     pub index: usize,
+    /// Why the edit cannot be applied.
     pub error: EditError,
 }
 
@@ -142,31 +154,69 @@ pub struct UpdateError {
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum EditError {
+    /// The row is outside the system.
     #[error("expected a row index less than {order}, found {row}")]
-    RowOutOfRange { row: usize, order: usize },
+    RowOutOfRange {
+        /// The zero-based row that the edit refers to.
+        row: usize,
+        /// The number of unknowns, which every index must be less than.
+        order: usize,
+    },
+    /// The column is outside the matrix.
     #[error("expected a column index less than {order}, found {col}")]
-    ColOutOfRange { col: usize, order: usize },
+    ColOutOfRange {
+        /// The zero-based column that the edit refers to.
+        col: usize,
+        /// The number of unknowns, which every index must be less than.
+        order: usize,
+    },
+    /// The value to set or add is NaN or infinite.
     #[error("expected a finite value, found {value}")]
-    NotFinite { value: f64 },
+    NotFinite {
+        /// The operand of the edit.
+        value: f64,
+    },
+    /// The `old_value` of a compare-and-set is NaN or infinite.
     #[error("expected a finite `old_value`, found {value}")]
-    OldValueNotFinite { value: f64 },
+    OldValueNotFinite {
+        /// The `old_value` of the edit.
+        value: f64,
+    },
     /// A compare-and-set failed: the entry has changed since the sender read it.
     #[error(
         "stale `old_value`: the current value is {current}, not {expected}; retry with the \
          current value"
     )]
-    Stale { current: f64, expected: f64 },
+    Stale {
+        /// The value of the entry before this edit.
+        current: f64,
+        /// The `old_value` of the edit.
+        expected: f64,
+    },
+    /// An addition has a result that is not finite.
     #[error("{current} + {added} overflows; add a smaller value")]
-    Overflow { current: f64, added: f64 },
+    Overflow {
+        /// The value of the entry before this edit.
+        current: f64,
+        /// The amount that the edit adds.
+        added: f64,
+    },
     /// The value exceeds `MAX_VALUE`. A system with such a value cannot be opened, so it could not
     /// be restored after a restart.
     #[error("expected a resulting magnitude of at most {MAX_VALUE:e}, found {value:e}")]
-    TooLarge { value: f64 },
+    TooLarge {
+        /// The value that the entry would have after the edit.
+        value: f64,
+    },
+    /// `A` would have more stored entries than the system allows.
     #[error(
         "the matrix has reached its limit of {max_entries} stored entries; open it again with \
          a higher memory limit"
     )]
-    TooManyEntries { max_entries: usize },
+    TooManyEntries {
+        /// The limit on the number of stored entries.
+        max_entries: usize,
+    },
 }
 
 impl UpdateField {

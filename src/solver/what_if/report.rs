@@ -76,6 +76,7 @@ pub struct CaseResult {
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct ViolationCounts {
+    /// Violations by outputs that were not in violation without the case.
     pub new: usize,
     /// Existing ones that have grown by at least 1 % of the limit.
     pub worse: usize,

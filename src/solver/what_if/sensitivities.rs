@@ -14,6 +14,7 @@ use crate::types::orientation::Orientation;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Sensitivities {
+    /// The output `y`, with its current value.
     pub output: OutputValue,
     /// `∂y/∂bᵢ`, where ground balances the change. Unknowns in islands are omitted.
     pub b: Vec<BSensitivity>,
@@ -28,7 +29,9 @@ pub struct Sensitivities {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct BSensitivity {
+    /// The unknown `i` whose entry of `b` is varied, by its label or zero-based index.
     pub unknown: Id,
+    /// `∂y/∂bᵢ`: the change of the output `y` per unit added to that entry of `b`.
     pub derivative: f64,
 }
 
@@ -37,7 +40,10 @@ pub struct BSensitivity {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct EdgeSensitivity {
+    /// The name of the edge whose weight and offset are multiplied by `1 + t`.
     pub edge: String,
+    /// `∂y/∂t` at `t = 0`, in the units of the output `y`. To first order, scaling the edge up by 1
+    /// % changes `y` by 1 % of this.
     pub derivative: f64,
 }
 
@@ -46,8 +52,11 @@ pub struct EdgeSensitivity {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct EntrySensitivity {
+    /// The row `i` of the entry, by its label or zero-based index.
     pub row: Id,
+    /// The column `j` of the entry, by its label or zero-based index.
     pub col: Id,
+    /// `∂y/∂Aᵢⱼ`: to first order, the change of the output `y` per unit added to the entry.
     pub derivative: f64,
 }
 

@@ -27,7 +27,9 @@ use class::MatrixClass;
 /// The method and preconditioner chosen for a system, with the reasons.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Selection {
+    /// The method that runs, after `Hybrid` has been resolved to a specific one.
     pub method: MethodName,
+    /// The preconditioner that `method` runs with.
     pub preconditioner: PreconditionerName,
     /// Human-readable explanations of why the solution method and preconditioner were chosen, most
     /// important first.
