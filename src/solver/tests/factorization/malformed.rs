@@ -184,14 +184,23 @@ mod memory {
     use super::*;
     use crate::Complex64;
 
+    thread_local! {
+        static EXPECTS_PANICS: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+    }
+
     #[test]
     fn malformed_input_is_rejected_without_reading_out_of_bounds() {
-        // The expected panics would each resolve a backtrace.
+        // The expected panics would each resolve a backtrace. Other tests share the hook.
         let hook = std::panic::take_hook();
-        std::panic::set_hook(Box::new(|_| {}));
+        std::panic::set_hook(Box::new(move |panic| {
+            if !EXPECTS_PANICS.get() {
+                hook(panic);
+            }
+        }));
+        EXPECTS_PANICS.set(true);
         let advanced =
             catch_unwind(|| (0..400).for_each(|seed| call_advanced(&mut TestRng::seeded(seed))));
-        std::panic::set_hook(hook);
+        EXPECTS_PANICS.set(false);
         advanced.expect("only products may panic");
 
         let cache = FactorizationCache::new(u64::MAX);
