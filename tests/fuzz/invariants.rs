@@ -37,7 +37,7 @@ const API_KEY: &str = "weir_fuzz";
 const ORDER: usize = 3;
 
 /// Parses `bytes` both as a matrix and as a right-hand side. Returns `true` if either is accepted.
-pub fn matrix_market(bytes: &[u8]) -> bool {
+pub(crate) fn matrix_market(bytes: &[u8]) -> bool {
     let matrix = match read_matrix(bytes, LIMITS) {
         Ok(parsed) => {
             let (rows, cols) = (parsed.rows, parsed.cols);
@@ -78,7 +78,7 @@ pub fn matrix_market(bytes: &[u8]) -> bool {
 }
 
 /// Parses `bytes` as a solve request and prepares its session. Returns `true` if it is accepted.
-pub fn json_system(bytes: &[u8]) -> bool {
+pub(crate) fn json_system(bytes: &[u8]) -> bool {
     try_prepare(SolveRequest::from_json(bytes))
 }
 
@@ -87,7 +87,7 @@ const PART_SEPARATOR: &[u8] = b"\n--\n";
 
 /// Parses `bytes` as an uploaded matrix, optionally followed by a `--` line and a right-hand side,
 /// and prepares its session. Returns `true` if it is accepted.
-pub fn upload(bytes: &[u8]) -> bool {
+pub(crate) fn upload(bytes: &[u8]) -> bool {
     let end = bytes.windows(PART_SEPARATOR.len()).position(|window| window == PART_SEPARATOR);
     let (matrix, vector) = match end {
         Some(end) => (&bytes[..end], Some(&bytes[end + PART_SEPARATOR.len()..])),
@@ -97,7 +97,7 @@ pub fn upload(bytes: &[u8]) -> bool {
 }
 
 /// Parses `bytes` as a verification request. Returns `true` if it is accepted.
-pub fn verify(bytes: &[u8]) -> bool {
+pub(crate) fn verify(bytes: &[u8]) -> bool {
     match VerifyRequest::from_json(bytes) {
         Ok(VerifyRequest { selection: RowSelection::Rows(rows), .. }) => {
             assert!((1..=MAX_ROWS).contains(&rows.len()));
@@ -120,7 +120,7 @@ const MAX_LINE_BYTES: usize = 512;
 
 /// Parses `bytes` both as a cost update body and as an NDJSON stream of updates. Returns `true` if
 /// any update is accepted.
-pub fn costs(bytes: &[u8]) -> bool {
+pub(crate) fn costs(bytes: &[u8]) -> bool {
     let session = Some(SessionId::from_random_bits(1).into());
     let mut any_accepted = false;
     match read_body(bytes, session) {
@@ -206,7 +206,7 @@ fn assert_finite(update: &Update) {
 /// `access.yaml`. Returns `true` if the request is authenticated or the file is usable.
 ///
 /// Asserts that no credential other than [`API_KEY`] is accepted.
-pub fn access(bytes: &[u8]) -> bool {
+pub(crate) fn access(bytes: &[u8]) -> bool {
     static AUTHENTICATOR: LazyLock<Authenticator> = LazyLock::new(|| {
         let source = KeySource { key: Some(API_KEY.to_owned()), ..KeySource::default() };
         Authenticator::new(source, [7; 32].into(), Clock::system())
@@ -307,7 +307,7 @@ fn assert_round_trip(matrix: &CsrMatrix) {
 
 /// Parses `bytes` both as the chunk stream of a cluster link and as a single message. Returns
 /// `true` if the single message is accepted.
-pub fn link(bytes: &[u8]) -> bool {
+pub(crate) fn link(bytes: &[u8]) -> bool {
     const MAX_BYTES: usize = 1_000;
     let (mut reader, mut input) = (ChunkReader::new(MAX_BYTES), bytes.into());
     while let Ok(Some(message)) = reader.next_message(&mut input) {

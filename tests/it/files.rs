@@ -13,11 +13,11 @@ use weir_solver::CsrMatrix;
 use weir_solver::advanced::{MatrixArrays, assemble};
 
 /// Returns the path of a file in `tests/it/cases/`.
-pub fn case_path(name: &str) -> PathBuf {
+pub(crate) fn case_path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/cases").join(name)
 }
 
-pub fn gzip(bytes: &[u8]) -> Vec<u8> {
+pub(crate) fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     encoder.write_all(bytes).unwrap();
     encoder.finish().unwrap()

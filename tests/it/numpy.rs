@@ -50,7 +50,7 @@ fn vector_round_trips() {
 }
 
 /// Sets the uncompressed size of every file in the ZIP central directory of `archive` to `bytes`.
-pub fn with_declared_size(mut archive: Vec<u8>, bytes: u32) -> Vec<u8> {
+pub(crate) fn with_declared_size(mut archive: Vec<u8>, bytes: u32) -> Vec<u8> {
     let entries: Vec<usize> = (0..archive.len() - 4)
         .filter(|&offset| archive[offset..].starts_with(b"PK\x01\x02"))
         .collect();

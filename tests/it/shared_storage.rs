@@ -15,13 +15,13 @@ use weir_runtime::storage::{
 /// A folder store that successive nodes can share, and whose writes fail as on a full disk while
 /// `is_full` is set.
 #[derive(Clone)]
-pub struct SharedStorage {
+pub(crate) struct SharedStorage {
     inner: Arc<Mutex<FolderStorage>>,
     pub is_full: Arc<AtomicBool>,
 }
 
 impl SharedStorage {
-    pub fn in_folder(folder: &Path) -> Self {
+    pub(crate) fn in_folder(folder: &Path) -> Self {
         let inner = FolderStorage::open(&folder.join("sessions")).unwrap();
         Self { inner: Arc::new(Mutex::new(inner)), is_full: Arc::default() }
     }

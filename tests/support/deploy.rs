@@ -3,30 +3,30 @@
 use std::net::SocketAddr;
 use std::process::{Command, Output};
 
-pub const WORKFLOW: &str = include_str!("../../deploy/workflow.yaml");
+pub(crate) const WORKFLOW: &str = include_str!("../../deploy/workflow.yaml");
 
 /// Returns the command `weir`, without any environment variables.
-pub fn weir() -> Command {
+pub(crate) fn weir() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
     command.env_clear();
     command
 }
 
 /// Runs `weir workflow` with `flags` on a file with this text.
-pub fn run_workflow(text: &str, flags: &[&str]) -> Output {
+pub(crate) fn run_workflow(text: &str, flags: &[&str]) -> Output {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("workflow.yaml"), text).unwrap();
     weir().current_dir(&dir).args(["workflow", "workflow.yaml"]).args(flags).output().unwrap()
 }
 
 #[track_caller]
-pub fn stdout(output: Output) -> String {
+pub(crate) fn stdout(output: Output) -> String {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
 
 /// Returns the exit code and the output of `weir health`.
-pub fn health(address: SocketAddr, variables: &[(&str, &str)]) -> (i32, String) {
+pub(crate) fn health(address: SocketAddr, variables: &[(&str, &str)]) -> (i32, String) {
     let bind = format!("0.0.0.0:{}", address.port());
     let output = weir()
         .arg("health")

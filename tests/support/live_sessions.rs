@@ -10,7 +10,7 @@ use weir_stream::frame_channel::ClientSocket;
 
 const TOLERANCE: f64 = 1e-10;
 
-pub fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
+pub(crate) fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
     let options = Options { method, tolerance: TOLERANCE, ..Options::default() };
     let solver = Solver::open(system, None, None, options, Mode::Live).unwrap();
     let stream = StreamOptions {
@@ -26,12 +26,12 @@ pub fn live_session(system: LinearSystem, method: MethodName) -> NewSession {
     }
 }
 
-pub fn add_cost(row: usize, amount: f64) -> SourcedUpdate {
+pub(crate) fn add_cost(row: usize, amount: f64) -> SourcedUpdate {
     let mut update = Update::default();
     update.edit_b(row, Change::Add(amount), None);
     SourcedUpdate::new(update, None)
 }
 
-pub fn accepted(version: u64) -> UpdateVerdict {
+pub(crate) fn accepted(version: u64) -> UpdateVerdict {
     UpdateVerdict::Accepted { system_version: SystemVersion(version) }
 }

@@ -2,21 +2,21 @@
 //!
 //! For the tests in `tests/it/`, they start no tool, except Redis and curl in relayed mode.
 
-pub mod deploy;
-pub mod http;
-pub mod live_sessions;
-pub mod redis;
-pub mod simulation;
-pub mod storage;
-pub mod sweep;
-pub mod system;
-pub mod terminal;
-pub mod wait;
+pub(crate) mod deploy;
+pub(crate) mod http;
+pub(crate) mod live_sessions;
+pub(crate) mod redis;
+pub(crate) mod simulation;
+pub(crate) mod storage;
+pub(crate) mod sweep;
+pub(crate) mod system;
+pub(crate) mod terminal;
+pub(crate) mod wait;
 
 #[path = "../../src/solver/tests/oracle.rs"]
 mod oracle;
 
-pub use oracle::*;
+pub(crate) use oracle::*;
 
 /// The allocator of the `weir` binary, so that in-process servers behave like it.
 #[global_allocator]

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::support::wait::eventually;
 
 /// A Redis server for one test, which syncs its append-only file after every write.
-pub struct Redis {
+pub(crate) struct Redis {
     server: Option<Child>,
     port: u16,
     directory: TempDir,
@@ -27,22 +27,22 @@ struct Certificates {
 }
 
 impl Redis {
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self::new(false, vec![])
     }
 
     /// Starts Redis with additional command-line arguments.
-    pub fn with_settings(settings: Vec<String>) -> Self {
+    pub(crate) fn with_settings(settings: Vec<String>) -> Self {
         Self::new(false, settings)
     }
 
-    pub fn with_tls() -> Self {
+    pub(crate) fn with_tls() -> Self {
         Self::new(true, vec![])
     }
 
     /// Starts a Redis Cluster of three primaries. With `has_replica`, a fourth server replicates the
     /// first.
-    pub fn start_cluster(has_replica: bool) -> Vec<Self> {
+    pub(crate) fn start_cluster(has_replica: bool) -> Vec<Self> {
         let start = |_| {
             let bus = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
             let settings =
@@ -69,7 +69,7 @@ impl Redis {
     }
 
     /// Starts a replica of this server, and waits until it has the data.
-    pub fn start_replica(&self) -> Self {
+    pub(crate) fn start_replica(&self) -> Self {
         let settings = ["--replicaof", "127.0.0.1", &self.port.to_string()];
         let replica = Self::new(false, settings.map(str::to_owned).to_vec());
         replica.await_output(&["INFO", "replication"], "master_link_status:up");
@@ -77,7 +77,7 @@ impl Redis {
     }
 
     /// Starts a Sentinel that monitors this server as `main`, and waits until it knows `replicas`.
-    pub fn start_sentinel(&self, replicas: usize) -> Self {
+    pub(crate) fn start_sentinel(&self, replicas: usize) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let (path, primary) = (directory.path().join("sentinel.conf"), self.port);
@@ -100,40 +100,40 @@ impl Redis {
     }
 
     /// Returns the number that follows `label` in the output of `INFO`, or 0.
-    pub fn statistic(&self, label: &str) -> usize {
+    pub(crate) fn statistic(&self, label: &str) -> usize {
         let info = self.command(&["INFO", "everything"]);
         let rest = info.lines().find_map(|line| line.strip_prefix(label)).unwrap_or("0");
         rest.split(',').next().unwrap().trim().parse().unwrap()
     }
 
     /// Returns the key of a session's state, given its ID or its path.
-    pub fn session_key(session: &str) -> String {
+    pub(crate) fn session_key(session: &str) -> String {
         format!("weir:session:{{{}}}", session.trim_start_matches("/api/v1/sessions/"))
     }
 
     /// Returns the path of the CA certificate. The server must use TLS.
-    pub fn authority(&self) -> &Path {
+    pub(crate) fn authority(&self) -> &Path {
         &self.certificates.as_ref().unwrap().authority
     }
 
-    pub fn socket(&self) -> SocketAddr {
+    pub(crate) fn socket(&self) -> SocketAddr {
         ([127, 0, 0, 1], self.port).into()
     }
 
     /// Runs a command with `redis-cli` and returns its output.
-    pub fn command(&self, arguments: &[&str]) -> String {
+    pub(crate) fn command(&self, arguments: &[&str]) -> String {
         self.try_command(arguments).expect("Redis responds")
     }
 
     /// Works like [`command`](Self::command), but returns `None` if the connection fails.
-    pub fn try_command(&self, arguments: &[&str]) -> Option<String> {
+    pub(crate) fn try_command(&self, arguments: &[&str]) -> Option<String> {
         let port = self.port.to_string();
         let output =
             Command::new("redis-cli").args(["-p", &port]).args(arguments).output().unwrap();
         output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
     }
 
-    pub fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(self.server.as_ref().unwrap()), signal).unwrap();
     }
 
@@ -146,13 +146,13 @@ impl Redis {
         redis
     }
 
-    pub fn address(&self) -> String {
+    pub(crate) fn address(&self) -> String {
         let scheme = if self.certificates.is_some() { "rediss" } else { "redis" };
         format!("{scheme}://127.0.0.1:{}", self.port)
     }
 
     /// Starts the server process on the existing data directory, and waits until it is ready.
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         let port = self.port.to_string();
         let mut command = Command::new("redis-server");
         command.current_dir(self.directory.path()).stdout(Stdio::null());
@@ -187,11 +187,11 @@ impl Redis {
     }
 
     /// Deletes the persisted data. The server must not be running.
-    pub fn wipe_data(&self) {
+    pub(crate) fn wipe_data(&self) {
         std::fs::remove_dir_all(self.directory.path().join("appendonlydir")).unwrap();
     }
 
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         let mut server = self.server.take().unwrap();
         server.kill().unwrap();
         server.wait().unwrap();

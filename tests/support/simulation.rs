@@ -6,27 +6,27 @@ use weir_simulation::details::Detail;
 use weir_simulation::runner;
 use weir_simulation::scenario::Scenario;
 
-pub const BYZANTINE: &str = include_str!("../../scenarios/byzantine.yaml");
-pub const HEARTBEATS: &str = include_str!("../../scenarios/heartbeats.yaml");
+pub(crate) const BYZANTINE: &str = include_str!("../../scenarios/byzantine.yaml");
+pub(crate) const HEARTBEATS: &str = include_str!("../../scenarios/heartbeats.yaml");
 
-pub const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
+pub(crate) const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
 
 /// Runs `weir` and returns its exit code and standard output.
-pub fn weir(arguments: &[&str]) -> (Option<i32>, String) {
+pub(crate) fn weir(arguments: &[&str]) -> (Option<i32>, String) {
     let output =
         std::process::Command::new(env!("CARGO_BIN_EXE_weir")).args(arguments).output().unwrap();
     (output.status.code(), String::from_utf8(output.stdout).unwrap())
 }
 
 /// Returns the latencies of one run of [`BYZANTINE`].
-pub fn samples(seed: u64) -> Vec<LatencySample> {
+pub(crate) fn samples(seed: u64) -> Vec<LatencySample> {
     let scenario = Scenario::from_yaml(BYZANTINE).unwrap();
     let outcome = runner::run_with_detail(&scenario, seed, None, Detail::Latencies).unwrap();
     outcome.trace.details().latencies.clone()
 }
 
 /// Returns the latency of every single operation in nanoseconds, in ascending order.
-pub fn sorted(samples: &[LatencySample], operation: TimedOperation) -> Vec<f64> {
+pub(crate) fn sorted(samples: &[LatencySample], operation: TimedOperation) -> Vec<f64> {
     let own = samples.iter().filter(|sample| sample.operation == operation);
     let times = own.flat_map(|it| vec![it.elapsed.as_nanos() as f64; it.count as usize]);
     let mut times = Vec::from_iter(times);
@@ -35,7 +35,7 @@ pub fn sorted(samples: &[LatencySample], operation: TimedOperation) -> Vec<f64> 
 }
 
 /// Asserts that `found` is the nearest-rank percentile of `times`, to three significant digits.
-pub fn assert_percentile(times: &[f64], percentile: f64, found: f64) {
+pub(crate) fn assert_percentile(times: &[f64], percentile: f64, found: f64) {
     let rank = percentile / 100.0 * times.len() as f64;
     let exact = |rank: f64| times[(rank.ceil() as usize).clamp(1, times.len()) - 1];
     let is_close = |exact: f64| (found - exact).abs() <= exact / 1e3;

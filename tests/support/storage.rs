@@ -1,6 +1,6 @@
 //! The contract of every `Storage` backend.
 
-pub mod feeds;
+pub(crate) mod feeds;
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use weir_policy::ids::{PublicKey, SessionId};
 use weir_policy::roster::{Roster, RosterChange};
 use weir_runtime::storage::{AcquireOutcome, Storage, StorageWrite, StoredSession};
 
-pub fn update_write(session: SessionId, number: u64) -> StorageWrite {
+pub(crate) fn update_write(session: SessionId, number: u64) -> StorageWrite {
     StorageWrite::Updates { session, number, record: vec![number as u8; 3] }
 }
 
@@ -26,7 +26,7 @@ fn check_rosters(mut open: impl FnMut() -> Box<dyn Storage>) {
 }
 
 /// Checks the `Storage` contract. Every call to `open` must reopen the same store.
-pub fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn Storage>) {
+pub(crate) fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn Storage>) {
     check_rosters(&mut open);
     let [first, second] = [1, 2].map(SessionId::from_random_bits);
     let record: Vec<u8> = (0..chunk_bytes / 2 * 3).map(|offset| (offset / 7) as u8).collect();
@@ -80,4 +80,4 @@ pub fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn Stor
     assert_eq!((storage.sessions().unwrap(), found), (vec![], AcquireOutcome::Missing));
 }
 
-pub const HOUR: Duration = Duration::from_secs(3_600);
+pub(crate) const HOUR: Duration = Duration::from_secs(3_600);

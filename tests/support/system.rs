@@ -7,23 +7,23 @@ use actix::{System, SystemRunner};
 
 /// An actix system that stops its arbiters on drop. Those of a plain [`System`] would run until the
 /// process exits.
-pub struct TestSystem {
+pub(crate) struct TestSystem {
     system: System,
     runner: Option<SystemRunner>,
 }
 
 impl TestSystem {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let runner = System::new();
         Self { system: System::current(), runner: Some(runner) }
     }
 
-    pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+    pub(crate) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
         self.runner.as_ref().unwrap().block_on(future)
     }
 
     /// Starts to record the panics of this system.
-    pub fn watch_panics(&self) -> PanicWatch {
+    pub(crate) fn watch_panics(&self) -> PanicWatch {
         install_panic_hook();
         PanicWatch { system: self.system.id(), start: PANICS.lock().unwrap().len() }
     }
@@ -37,7 +37,7 @@ impl Drop for TestSystem {
 }
 
 /// The panics of one system. The server survives most panics, so tests would otherwise miss them.
-pub struct PanicWatch {
+pub(crate) struct PanicWatch {
     system: usize,
     /// The length of [`PANICS`] when the watch started.
     start: usize,
@@ -46,7 +46,7 @@ pub struct PanicWatch {
 impl PanicWatch {
     /// Returns the messages of the panics in the system's arbiters, and in any thread pool. A pool's
     /// thread does not know its system, so its panic is reported by every current watch.
-    pub fn messages(&self) -> Vec<String> {
+    pub(crate) fn messages(&self) -> Vec<String> {
         let panics = PANICS.lock().unwrap();
         panics[self.start..]
             .iter()

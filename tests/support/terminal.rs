@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 /// Writes a Poisson system on which Jacobi takes much longer than a second. Returns the temporary
 /// directory and the path of the matrix file.
-pub fn slow_system() -> (TempDir, String) {
+pub(crate) fn slow_system() -> (TempDir, String) {
     let directory = TempDir::new().unwrap();
     let path = directory.path().join("slow.mtx").to_str().unwrap().to_owned();
     let status = Command::new(env!("CARGO_BIN_EXE_weir"))

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Calls `poll` until it returns a value. Panics with `description` after trying for at least a
 /// minute.
 #[track_caller]
-pub fn eventually<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn eventually<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     for _ in 0..6_000 {
         if let Some(found) = poll() {
             return found;
@@ -16,6 +16,6 @@ pub fn eventually<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> 
 }
 
 #[allow(clippy::disallowed_methods, reason = "a client waits between retries")]
-pub fn pause() {
+pub(crate) fn pause() {
     std::thread::sleep(Duration::from_millis(10));
 }

@@ -1,5 +1,5 @@
 //! Tests that check simulations with a browser, Node.js or real links.
 
 mod html_report;
-pub mod latencies;
+pub(crate) mod latencies;
 mod real_links;

@@ -20,7 +20,7 @@ use crate::support::http::systems::{long_running, poisson};
     clippy::disallowed_methods,
     reason = "the test measures how long the process takes to exit"
 )]
-pub fn check_drain(mut process: Process, signal: Signal) {
+pub(crate) fn check_drain(mut process: Process, signal: Signal) {
     let address = process.address;
     let mut streams: Vec<_> = (0..3)
         .map(|_| {

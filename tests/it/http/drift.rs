@@ -7,7 +7,7 @@ use crate::support::http::server::TestServer;
 use crate::support::http::systems::poisson;
 
 /// Returns a request for Jacobi with a damping factor of 1.5, which diverges on this system.
-pub fn overrelaxed(auto_correction: bool) -> String {
+pub(crate) fn overrelaxed(auto_correction: bool) -> String {
     let options = json!({
         "damping": 1.5,
         "tolerance": 1e-6,

@@ -65,7 +65,7 @@ fn inconsistent_files_are_rejected_with_the_cause() {
 }
 
 /// Sends a multipart form with the given named parts.
-pub fn post_form(server: &TestServer, path: &str, parts: &[(&str, &[u8])]) -> Response {
+pub(crate) fn post_form(server: &TestServer, path: &str, parts: &[(&str, &[u8])]) -> Response {
     let mut body = vec![];
     for (name, content) in parts {
         let head = format!("--part\r\ncontent-disposition: form-data; name=\"{name}\"\r\n\r\n");

@@ -17,7 +17,7 @@ use crate::support::http::systems::{SPEC_EXAMPLE, long_running};
     clippy::disallowed_methods,
     reason = "a test against a real server needs a wall-clock deadline"
 )]
-pub fn await_status(
+pub(crate) fn await_status(
     server: SocketAddr,
     session: &str,
     timeout: Duration,

@@ -3,7 +3,7 @@
 use clap::{Arg, Command, CommandFactory};
 use weir::cli::{COMMAND_GROUPS, Cli};
 
-pub fn reference() -> String {
+pub(crate) fn reference() -> String {
     let mut weir = Cli::command().disable_help_subcommand(true);
     weir.build();
     let mut page = String::new();

@@ -34,7 +34,7 @@ use weir_swarm::message::{CallId, Message, Response};
 
 use crate::support::http::contract::check_frame;
 
-pub fn frame(sequence: u64, body: FrameBody) -> Frame {
+pub(crate) fn frame(sequence: u64, body: FrameBody) -> Frame {
     Frame {
         session_id: SessionId::from_random_bits(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef),
         name: None,
@@ -65,7 +65,7 @@ fn opened() -> FrameBody {
     }))
 }
 
-pub fn update(entries: u32) -> FrameBody {
+pub(crate) fn update(entries: u32) -> FrameBody {
     FrameBody::IterationUpdate(Box::new(IterationUpdate {
         swarm_consensus: SwarmConsensus::default(),
         iteration: 42,
@@ -120,7 +120,7 @@ fn live_update() -> FrameBody {
     }))
 }
 
-pub fn verification_result() -> VerificationResult {
+pub(crate) fn verification_result() -> VerificationResult {
     let (tolerance, x_max) = (1e-5, 1.0);
     let claim =
         Claim { order: 1_000, residual_threshold: 1e-6, tolerance, x_max, is_settled: true };

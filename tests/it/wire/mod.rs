@@ -4,6 +4,6 @@
 mod command_line;
 mod frames;
 mod openapi;
-pub mod reference;
+pub(crate) mod reference;
 mod requests;
 mod responses;

@@ -30,7 +30,7 @@ fn reference_pages_are_up_to_date() {
     pages.iter().for_each(|(name, generated)| check_generated_page(name, generated));
 }
 
-pub fn check_generated_page(name: &str, generated: &str) {
+pub(crate) fn check_generated_page(name: &str, generated: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference").join(name);
     let page = fs::read_to_string(&path).unwrap();
     let (introduction, current) = page.split_once(MARKER).expect("the page has the marker");

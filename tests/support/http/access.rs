@@ -16,10 +16,10 @@ use crate::support::http::server::TestServer;
 use crate::support::http::systems::poisson;
 
 /// Access settings that disable the request rate limits, which many tests would exceed.
-pub const UNLIMITED: &str = "limits: {user: {requests: off}, address: {requests: off}}";
+pub(crate) const UNLIMITED: &str = "limits: {user: {requests: off}, address: {requests: off}}";
 
 /// A test server with an `access.yaml`.
-pub struct AuthServer {
+pub(crate) struct AuthServer {
     pub inner: TestServer,
     dir: TempDir,
     /// The contents of `access.yaml` other than the keys.
@@ -27,7 +27,7 @@ pub struct AuthServer {
 }
 
 /// An API key and its entry in `access.yaml`.
-pub struct ApiKey {
+pub(crate) struct ApiKey {
     pub secret: String,
     entry: String,
 }
@@ -35,12 +35,12 @@ pub struct ApiKey {
 impl ApiKey {
     /// Creates a key whose secret is derived from its name and tenant. `permissions` is a
     /// comma-separated list.
-    pub fn new(name: &str, tenant: &str, permissions: &str) -> Self {
+    pub(crate) fn new(name: &str, tenant: &str, permissions: &str) -> Self {
         Self::with_secret(&format!("weir_{tenant}_{name}"), name, tenant, permissions)
     }
 
     /// Creates a key with an explicit secret, so that one user can have several keys.
-    pub fn with_secret(key: &str, name: &str, tenant: &str, permissions: &str) -> Self {
+    pub(crate) fn with_secret(key: &str, name: &str, tenant: &str, permissions: &str) -> Self {
         let hash = KeyHash::from_key(key);
         let entry = format!(
             "- {{name: {name}, tenant: {tenant}, permissions: [{permissions}], hash: {hash}}}"
@@ -48,18 +48,18 @@ impl ApiKey {
         Self { secret: key.to_owned(), entry }
     }
 
-    pub fn header(&self) -> String {
+    pub(crate) fn header(&self) -> String {
         format!("Bearer {}", self.secret)
     }
 }
 
 impl AuthServer {
-    pub fn start(keys: &[&ApiKey], extra_config: &str) -> Self {
+    pub(crate) fn start(keys: &[&ApiKey], extra_config: &str) -> Self {
         Self::behind_proxies(&[], keys, extra_config)
     }
 
     /// Starts a server that trusts the given reverse proxies.
-    pub fn behind_proxies(proxies: &[&str], keys: &[&ApiKey], extra_config: &str) -> Self {
+    pub(crate) fn behind_proxies(proxies: &[&str], keys: &[&ApiKey], extra_config: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("access.yaml");
         fs::write(&file, access_yaml(keys, extra_config)).unwrap();
@@ -73,17 +73,22 @@ impl AuthServer {
     }
 
     /// Rewrites `access.yaml` with exactly these keys.
-    pub fn set_keys(&self, keys: &[&ApiKey]) {
+    pub(crate) fn set_keys(&self, keys: &[&ApiKey]) {
         self.set_config(&self.extra_config, keys);
     }
 
     /// Rewrites `access.yaml` with these settings and keys.
-    pub fn set_config(&self, extra_config: &str, keys: &[&ApiKey]) {
+    pub(crate) fn set_config(&self, extra_config: &str, keys: &[&ApiKey]) {
         fs::write(self.dir.path().join("access.yaml"), access_yaml(keys, extra_config)).unwrap();
     }
 
     /// Sends a request with an optional `Authorization` header.
-    pub fn request(&self, request_line: &str, authorization: Option<&str>, body: &str) -> Response {
+    pub(crate) fn request(
+        &self,
+        request_line: &str,
+        authorization: Option<&str>,
+        body: &str,
+    ) -> Response {
         let mut headers = vec![];
         headers.extend(authorization.map(|value| ("authorization", value)));
         headers.extend((!body.is_empty()).then_some(("content-type", "application/json")));
@@ -92,7 +97,7 @@ impl AuthServer {
 
     /// Sends a `HEAD` request and returns the status, without expecting the body that the response
     /// headers describe.
-    pub fn head(&self, request_line: &str, authorization: Option<&str>) -> u16 {
+    pub(crate) fn head(&self, request_line: &str, authorization: Option<&str>) -> u16 {
         let mut socket = TcpStream::connect(self.inner.address).unwrap();
         let header = authorization.map(|value| format!("authorization: {value}\r\n"));
         let head = format!(
@@ -106,7 +111,7 @@ impl AuthServer {
     }
 
     /// Opens a live session with 36 unknowns and returns its ID.
-    pub fn open(&self, key: &ApiKey) -> String {
+    pub(crate) fn open(&self, key: &ApiKey) -> String {
         let body = poisson(6, "hybrid", json!({"live": true}));
         let opened = self.request("POST /api/v1/sessions", Some(&key.header()), &body);
         assert_eq!(opened.status, 201);
@@ -115,12 +120,12 @@ impl AuthServer {
 }
 
 /// Returns the contents of an `access.yaml` with these keys and settings.
-pub fn access_yaml(keys: &[&ApiKey], extra_config: &str) -> String {
+pub(crate) fn access_yaml(keys: &[&ApiKey], extra_config: &str) -> String {
     let entries: Vec<&str> = keys.iter().map(|key| key.entry.as_str()).collect();
     format!("keys:\n{}\n{extra_config}\n", entries.join("\n"))
 }
 
 /// Returns the last path segment of a problem's `type`.
-pub fn problem_code(problem: &Value) -> String {
+pub(crate) fn problem_code(problem: &Value) -> String {
     problem["type"].as_str().unwrap_or_default().trim_start_matches("/problems/").to_owned()
 }

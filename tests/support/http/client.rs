@@ -18,7 +18,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_CHECKED_BODY_BYTES: usize = 1 << 20;
 
 /// An HTTP response whose status and headers have been read. The body is read on demand.
-pub struct Response {
+pub(crate) struct Response {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     reader: BufReader<TcpStream>,
@@ -36,7 +36,12 @@ enum Framing {
 
 /// Sends a request and reads the response headers. `line` is the method and path, such as
 /// `GET /api/v1/health`.
-pub fn request(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
+pub(crate) fn request(
+    address: SocketAddr,
+    line: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> Response {
     let response = Response::read_from(line, send(address, line, headers, body));
     let is_json = headers.contains(&("content-type", "application/json"));
     if response.status < 300 && is_json && body.len() < MAX_CHECKED_BODY_BYTES {
@@ -46,7 +51,11 @@ pub fn request(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: 
 }
 
 /// Requests a path that is not in the OpenAPI document, such as a configured alias.
-pub fn get_undocumented(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Response {
+pub(crate) fn get_undocumented(
+    address: SocketAddr,
+    path: &str,
+    headers: &[(&str, &str)],
+) -> Response {
     Response::read_head(BufReader::new(send(address, &format!("GET {path}"), headers, b"")))
 }
 
@@ -66,18 +75,18 @@ fn send(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: &[u8]) 
     socket
 }
 
-pub fn get(address: SocketAddr, path: &str) -> Response {
+pub(crate) fn get(address: SocketAddr, path: &str) -> Response {
     request(address, &format!("GET {path}"), &[], b"")
 }
 
-pub fn post_json(address: SocketAddr, path: &str, body: &str) -> Response {
+pub(crate) fn post_json(address: SocketAddr, path: &str, body: &str) -> Response {
     let headers = [("content-type", "application/json")];
     request(address, &format!("POST {path}"), &headers, body.as_bytes())
 }
 
 /// Posts JSON to a server that may exit at any time. Returns `None` unless a complete JSON response
 /// arrives.
-pub fn try_post_json(address: SocketAddr, path: &str, body: &str) -> Option<Value> {
+pub(crate) fn try_post_json(address: SocketAddr, path: &str, body: &str) -> Option<Value> {
     let mut socket = TcpStream::connect(address).ok()?;
     socket.set_read_timeout(Some(READ_TIMEOUT)).ok()?;
     let head = format!(
@@ -95,13 +104,13 @@ pub fn try_post_json(address: SocketAddr, path: &str, body: &str) -> Option<Valu
 impl Response {
     /// Reads the response headers from `socket`. `request` (method and path) selects the OpenAPI
     /// operation against which the response is validated.
-    pub fn read_from(request: &str, socket: TcpStream) -> Self {
+    pub(crate) fn read_from(request: &str, socket: TcpStream) -> Self {
         Self::read(request, BufReader::new(socket))
     }
 
     /// Returns this response's body and the response to the next pipelined request on the same
     /// connection.
-    pub fn read_next(mut self, request: &str) -> (Vec<u8>, Self) {
+    pub(crate) fn read_next(mut self, request: &str) -> (Vec<u8>, Self) {
         let mut body = vec![];
         self.read_to_end(&mut body).unwrap();
         (body, Self::read(request, self.reader))
@@ -147,43 +156,43 @@ impl Response {
         Self { status, headers, reader, framing, checker: None }
     }
 
-    pub fn header(&self, name: &str) -> Option<&str> {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str())
     }
 
     /// Reads the body to its end.
-    pub fn bytes(mut self) -> Vec<u8> {
+    pub(crate) fn bytes(mut self) -> Vec<u8> {
         let mut body = vec![];
         self.read_to_end(&mut body).unwrap();
         body
     }
 
     /// Reads the body to its end without validating it, which is slow for a large one.
-    pub fn discard_unchecked(self) -> std::io::Result<u64> {
+    pub(crate) fn discard_unchecked(self) -> std::io::Result<u64> {
         std::io::copy(&mut self.unchecked(), &mut std::io::sink())
     }
 
     /// Turns off the validation of the body, which is slow for long lines.
-    pub fn unchecked(self) -> Self {
+    pub(crate) fn unchecked(self) -> Self {
         Self { checker: None, ..self }
     }
 
-    pub fn text(self) -> String {
+    pub(crate) fn text(self) -> String {
         String::from_utf8(self.bytes()).unwrap()
     }
 
-    pub fn json(self) -> Value {
+    pub(crate) fn json(self) -> Value {
         let text = self.text();
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
     }
 
     /// Iterates over the lines of the body as they arrive.
-    pub fn lines(self) -> impl Iterator<Item = String> {
+    pub(crate) fn lines(self) -> impl Iterator<Item = String> {
         BufReader::new(self).lines().map(|line| line.expect("cannot read the response body"))
     }
 
     /// Iterates over the frames of an NDJSON body as they arrive.
-    pub fn frames(self) -> impl Iterator<Item = Value> {
+    pub(crate) fn frames(self) -> impl Iterator<Item = Value> {
         self.lines().map(|line| serde_json::from_str(&line).unwrap())
     }
 }

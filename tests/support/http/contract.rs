@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use weir_http::router::ALL_ROUTES_DOCUMENT;
 
 /// Incremental schema validator for one response body.
-pub struct BodyChecker {
+pub(crate) struct BodyChecker {
     context: String,
     format: BodyFormat,
     text: Vec<u8>,
@@ -31,7 +31,7 @@ enum BodyFormat {
 ///
 /// # Panics
 /// Panics if the OpenAPI document does not list the status or the media type.
-pub fn check_response_head(
+pub(crate) fn check_response_head(
     request: &str,
     status: u16,
     media_type: Option<&str>,
@@ -65,7 +65,7 @@ pub fn check_response_head(
 }
 
 /// Checks that a JSON request body that the server accepted conforms to the documented schema.
-pub fn check_accepted_body(request: &str, body: &[u8]) {
+pub(crate) fn check_accepted_body(request: &str, body: &[u8]) {
     let Some(operation) = find_operation(request) else { return };
     let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
     let Ok(body) = serde_json::from_slice::<Value>(body) else { return };
@@ -78,7 +78,7 @@ pub fn check_accepted_body(request: &str, body: &[u8]) {
 }
 
 /// Validates a WebSocket message from the server against its schema.
-pub fn check_message(text: &str) {
+pub(crate) fn check_message(text: &str) {
     let message: Value = serde_json::from_str(text).unwrap();
     let is_frame = message.get("sequence").is_some() && message.get("timestamp").is_some();
     let schema = if is_frame { "Frame" } else { "SocketResponse" };
@@ -86,14 +86,14 @@ pub fn check_message(text: &str) {
 }
 
 /// Validates a frame against the `Frame` schema.
-pub fn check_frame(frame: &Value) {
+pub(crate) fn check_frame(frame: &Value) {
     check(&validator("Frame"), frame, "a frame");
 }
 
 impl BodyChecker {
     /// Appends the next chunk of the body. In a streamed body, validates each line that is now
     /// complete.
-    pub fn feed(&mut self, chunk: &[u8]) {
+    pub(crate) fn feed(&mut self, chunk: &[u8]) {
         self.text.extend_from_slice(chunk);
         if matches!(self.format, BodyFormat::Document(_) | BodyFormat::Problem(..)) {
             return;
@@ -118,7 +118,7 @@ impl BodyChecker {
     }
 
     /// Validates a single-document body once it has been read completely.
-    pub fn finish(self) {
+    pub(crate) fn finish(self) {
         let Self { context, format, text } = self;
         if matches!(format, BodyFormat::Document(_) | BodyFormat::Problem(..)) {
             assert!(text.ends_with(b"}\n"), "{context} does not end with a newline");

@@ -10,19 +10,19 @@ use crate::support::{dense_solution, to_dense};
 
 /// A dense copy of a session's system. Tests apply the same updates to it and solve it by Gaussian
 /// elimination.
-pub struct Oracle {
+pub(crate) struct Oracle {
     pub dense: Vec<Vec<f64>>,
     pub b: Vec<f64>,
 }
 
 impl Oracle {
-    pub fn new(system: &LinearSystem) -> Self {
+    pub(crate) fn new(system: &LinearSystem) -> Self {
         Self { dense: to_dense(system), b: system.b().to_vec() }
     }
 
     /// Waits until the session has settled at `version`, and compares its `x` with the dense
     /// solution.
-    pub fn check(&self, server: &TestServer, session: &str, version: u64) {
+    pub(crate) fn check(&self, server: &TestServer, session: &str, version: u64) {
         let expected = dense_solution(&self.dense, &self.b).expect("the system is nonsingular");
         let x = settled_solution(server, session, version);
         let max_norm = expected.iter().fold(0.0f64, |max_norm, x| max_norm.max(x.abs()));
@@ -36,11 +36,11 @@ impl Oracle {
 }
 
 /// Opens a live session and returns its ID.
-pub fn open(server: &TestServer, system: &LinearSystem) -> String {
+pub(crate) fn open(server: &TestServer, system: &LinearSystem) -> String {
     open_with(server, system, json!({"live": true, "tolerance": 1e-10}))
 }
 
-pub fn open_with(server: &TestServer, system: &LinearSystem, options: Value) -> String {
+pub(crate) fn open_with(server: &TestServer, system: &LinearSystem, options: Value) -> String {
     let (mut rows, mut cols, mut values) = (vec![], vec![], vec![]);
     for row in 0..system.order() {
         let (found_cols, found_values) = system.rows().row(row);
@@ -61,23 +61,23 @@ pub fn open_with(server: &TestServer, system: &LinearSystem, options: Value) -> 
 
 /// Waits until the session has settled and returns `x`. Asserts that the system is at exactly
 /// `version`.
-pub fn settled_solution(server: &TestServer, session: &str, version: u64) -> Vec<f64> {
+pub(crate) fn settled_solution(server: &TestServer, session: &str, version: u64) -> Vec<f64> {
     let path = format!("/api/v1/sessions/{session}/solution?at_least={version}");
     let state = get(server.address, &path).json();
     assert_eq!((&state["settled"], &state["system_version"]), (&json!(true), &json!(version)));
     serde_json::from_value(state["x"].clone()).unwrap()
 }
 
-pub fn costs_path(session: &str) -> String {
+pub(crate) fn costs_path(session: &str) -> String {
     format!("/api/v1/sessions/{session}/costs")
 }
 
-pub fn dominant_system(order: usize) -> LinearSystem {
+pub(crate) fn dominant_system(order: usize) -> LinearSystem {
     gallery::diagonally_dominant(order, 5 * order, 3).unwrap()
 }
 
 /// Returns an NDJSON line with a keyed update that adds `value` to `b[row]`.
-pub fn line(row: usize, value: f64, sequence: u64) -> String {
+pub(crate) fn line(row: usize, value: f64, sequence: u64) -> String {
     let update = json!({
         "delta_costs": {"indices": [row], "values": [value]},
         "source_node": "storm",

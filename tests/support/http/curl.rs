@@ -3,7 +3,7 @@
 use std::process::Command;
 
 /// Runs curl in the repository root and returns its standard output. Panics if curl fails.
-pub fn curl(arguments: &[&str]) -> String {
+pub(crate) fn curl(arguments: &[&str]) -> String {
     let output = Command::new("curl")
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .args(["--silent", "--show-error", "--no-buffer"])

@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-pub const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-pub const MANUAL_DIR: &str = "docs";
+pub(crate) const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+pub(crate) const MANUAL_DIR: &str = "docs";
 
 /// Returns the Markdown files in `dir` and its subdirectories, sorted and relative to [`ROOT`].
-pub fn pages(dir: &str) -> Vec<String> {
+pub(crate) fn pages(dir: &str) -> Vec<String> {
     let mut found = vec![];
     for entry in fs::read_dir(Path::new(ROOT).join(dir)).unwrap().map(Result::unwrap) {
         let path = format!("{dir}/{}", entry.file_name().display());

@@ -8,7 +8,7 @@ use crate::support::http::client::{Response, get, post_json, request};
 
 /// Returns a live network in which two parallel lines carry 1 from `north` to `south`, and `G`
 /// carries the 0.5 that is not consumed there to ground.
-pub fn grid() -> Value {
+pub(crate) fn grid() -> Value {
     json!({
         "labels": ["north", "south"],
         "vector": [1.0, -0.5],
@@ -25,20 +25,20 @@ pub fn grid() -> Value {
 }
 
 /// A session on a server.
-pub struct Session(pub SocketAddr, pub String);
+pub(crate) struct Session(pub SocketAddr, pub String);
 
 impl Session {
-    pub fn open(address: SocketAddr, body: &Value) -> Self {
+    pub(crate) fn open(address: SocketAddr, body: &Value) -> Self {
         let opened = post_json(address, "/api/v1/sessions", &body.to_string()).json();
         let id = opened["session_id"].as_str().unwrap_or_else(|| panic!("{opened}"));
         Self(address, format!("/api/v1/sessions/{id}"))
     }
 
-    pub fn id(&self) -> &str {
+    pub(crate) fn id(&self) -> &str {
         self.1.rsplit('/').next().unwrap()
     }
 
-    pub fn get(&self, path: &str) -> Value {
+    pub(crate) fn get(&self, path: &str) -> Value {
         get(self.0, &format!("{}{path}", self.1)).json()
     }
 
@@ -47,17 +47,17 @@ impl Session {
         request(self.0, &line, &[("content-type", "application/json")], body.as_bytes())
     }
 
-    pub fn update(&self, body: Value) -> Value {
+    pub(crate) fn update(&self, body: Value) -> Value {
         self.send("POST", "/costs", &body).json()
     }
 
-    pub fn put(&self, path: &str, body: Value) -> Value {
+    pub(crate) fn put(&self, path: &str, body: Value) -> Value {
         self.send("PUT", path, &body).json()
     }
 
     /// Asserts the values of all outputs, and returns their states.
     #[track_caller]
-    pub fn assert_outputs(&self, expected: &[f64]) -> Vec<Value> {
+    pub(crate) fn assert_outputs(&self, expected: &[f64]) -> Vec<Value> {
         let response = self.get("/outputs?settled=1");
         assert_eq!(response["converged"], true, "{response}");
         let outputs = response["outputs"].as_array().unwrap();
@@ -71,6 +71,6 @@ impl Session {
     }
 }
 
-pub fn set_edge(edge: &str, weight: f64) -> Value {
+pub(crate) fn set_edge(edge: &str, weight: f64) -> Value {
     json!({ "edge_updates": [{ "edge": edge, "weight": weight }] })
 }

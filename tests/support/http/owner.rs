@@ -24,13 +24,13 @@ use crate::support::redis::Redis;
 const LEASE: Duration = Duration::from_secs(3);
 
 /// Returns whether the tests are running in relayed mode.
-pub fn is_relayed() -> bool {
+pub(crate) fn is_relayed() -> bool {
     std::env::var_os("RELAYED").is_some()
 }
 
 /// Normalizes an acknowledgement to that of a server without a store. In relayed mode the owner has
 /// a store, so this asserts that `durability` is present and removes the durability fields.
-pub fn without_durability(mut ack: Value) -> Value {
+pub(crate) fn without_durability(mut ack: Value) -> Value {
     if is_relayed() {
         assert!(matches!(ack["durability"].as_str(), Some("pending" | "durable")), "{ack}");
         let fields = ack.as_object_mut().unwrap();
@@ -41,14 +41,14 @@ pub fn without_durability(mut ack: Value) -> Value {
 
 /// The node that owns the sessions in relayed mode, and the shared Redis server. Dropping it drains
 /// the node and checks that it exits successfully.
-pub struct Owner {
+pub(crate) struct Owner {
     process: Process,
     redis: Redis,
 }
 
 impl Owner {
     /// Starts Redis and an owner node with additional `weir serve` arguments.
-    pub fn start(arguments: &[&str]) -> Self {
+    pub(crate) fn start(arguments: &[&str]) -> Self {
         let redis = Redis::with_settings(vec!["--appendfsync".into(), "no".into()]);
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
         command.args(["serve", "--port", "0", "--store", &redis.address()]).args(arguments);
@@ -57,7 +57,7 @@ impl Owner {
 
     /// Starts an owner node with the flags that correspond to `node`. Panics if `node` changes a
     /// setting that is not forwarded.
-    pub fn with_config(node: &NodeConfig) -> Self {
+    pub(crate) fn with_config(node: &NodeConfig) -> Self {
         let NodeConfig { stall_timeout, max_session_duration, max_history_bytes, .. } = *node;
         // Responses are charged to the node that sends them.
         let max_request_memory_bytes = node.max_request_memory_bytes;
@@ -86,17 +86,17 @@ impl Owner {
         ])
     }
 
-    pub fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.process.address
     }
 
     /// Returns the `--store` URL for a relay node.
-    pub fn store_url(&self) -> String {
+    pub(crate) fn store_url(&self) -> String {
         self.redis.address()
     }
 
     /// Opens the shared store for a relay node that runs in the test process.
-    pub fn storage(
+    pub(crate) fn storage(
         &self,
         address: SocketAddr,
         is_encrypted: bool,

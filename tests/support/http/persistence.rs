@@ -16,28 +16,28 @@ use crate::support::http::process::Process;
 use crate::support::sweep::sample_or_full;
 use crate::support::to_dense;
 
-pub const ORDER: usize = 200;
-pub const TOLERANCE: f64 = 1e-10;
+pub(crate) const ORDER: usize = 200;
+pub(crate) const TOLERANCE: f64 = 1e-10;
 const SENDERS: usize = 3;
 
 /// The senders' own copy of the system.
-pub struct ReferenceSystem {
+pub(crate) struct ReferenceSystem {
     dense: Vec<Vec<f64>>,
     b: Vec<f64>,
 }
 
 impl ReferenceSystem {
-    pub fn new(system: &LinearSystem) -> Self {
+    pub(crate) fn new(system: &LinearSystem) -> Self {
         Self { dense: to_dense(system), b: system.b().to_vec() }
     }
 
-    pub fn apply(&mut self, update: &Update) {
+    pub(crate) fn apply(&mut self, update: &Update) {
         self.b[update.row] += update.added;
         self.dense[update.row][update.row] = update.diagonal;
     }
 
     /// Returns `‖b − A x‖₂ / ‖b‖₂`.
-    pub fn relative_residual(&self, x: &[f64]) -> f64 {
+    pub(crate) fn relative_residual(&self, x: &[f64]) -> f64 {
         let residual = self.dense.iter().zip(&self.b).map(|(row, b)| {
             b - row.iter().zip(x).map(|(value, unknown)| value * unknown).sum::<f64>()
         });
@@ -50,7 +50,7 @@ impl ReferenceSystem {
 
 /// An update whose loss or duplication would show in the solution.
 #[derive(Debug, Clone)]
-pub struct Update {
+pub(crate) struct Update {
     sequence: u64,
     row: usize,
     added: f64,
@@ -58,7 +58,7 @@ pub struct Update {
 }
 
 /// A client that sends updates one at a time, for rows that no other sender touches.
-pub struct Sender {
+pub(crate) struct Sender {
     name: String,
     rows: std::ops::Range<usize>,
     rng: ChaCha8Rng,
@@ -72,7 +72,7 @@ pub struct Sender {
 }
 
 impl Sender {
-    pub fn new(number: usize) -> Self {
+    pub(crate) fn new(number: usize) -> Self {
         let rows = number * ORDER / SENDERS..(number + 1) * ORDER / SENDERS;
         Self {
             name: format!("sender-{number}"),
@@ -86,7 +86,7 @@ impl Sender {
         }
     }
 
-    pub fn random_update(&mut self) -> Update {
+    pub(crate) fn random_update(&mut self) -> Update {
         self.sequence += 1;
         Update {
             sequence: self.sequence,
@@ -97,7 +97,7 @@ impl Sender {
         }
     }
 
-    pub fn request_body(&self, session: &str, update: &Update) -> String {
+    pub(crate) fn request_body(&self, session: &str, update: &Update) -> String {
         let Update { sequence, row, added, diagonal } = update;
         json!({
             "session_id": session,
@@ -164,13 +164,13 @@ impl Sender {
 }
 
 /// Returns the request body that opens a live session for `system`.
-pub fn open_request(system: &LinearSystem) -> String {
+pub(crate) fn open_request(system: &LinearSystem) -> String {
     let options = json!({ "live": true, "tolerance": TOLERANCE });
     String::from_utf8(json_request(system, "hybrid", &options)).unwrap()
 }
 
 /// Waits for a converged solution and checks its residual against the reference system.
-pub fn check_solution(address: SocketAddr, session: &str, reference: &ReferenceSystem) {
+pub(crate) fn check_solution(address: SocketAddr, session: &str, reference: &ReferenceSystem) {
     let x = loop {
         let state = get(address, &format!("/api/v1/sessions/{session}/solution")).json();
         if state["converged"] == true {
@@ -192,7 +192,7 @@ fn sequence_and_version(address: SocketAddr, session: &str) -> (u64, u64) {
     clippy::disallowed_methods,
     reason = "the server is killed after a random wall-clock delay"
 )]
-pub fn kill_under_load(args: &[&str]) {
+pub(crate) fn kill_under_load(args: &[&str]) {
     let kills = sample_or_full(25, 200);
     let system = gallery::diagonally_dominant(ORDER, 1_000, 5).unwrap();
     let mut reference = ReferenceSystem::new(&system);

@@ -13,10 +13,10 @@ use crate::support::http::curl::curl;
 use crate::support::http::owner::{Owner, is_relayed};
 
 /// API key for reading the health statistics of a relay node that requires authentication.
-pub const OPERATOR_KEY: &str = "weir_operator-of-the-front";
+pub(crate) const OPERATOR_KEY: &str = "weir_operator-of-the-front";
 
 /// A child process, usually a server. Killed on drop.
-pub struct Process {
+pub(crate) struct Process {
     child: Child,
     /// Listening address; `0.0.0.0:0` for a process wrapped by [`Self::from_child`].
     pub address: SocketAddr,
@@ -27,24 +27,24 @@ pub struct Process {
 
 impl Process {
     /// Starts a server on a free port, with additional `weir serve` arguments.
-    pub fn start(arguments: &[&str]) -> Self {
+    pub(crate) fn start(arguments: &[&str]) -> Self {
         Self::start_at("127.0.0.1:0".parse().unwrap(), arguments)
     }
 
     /// Starts a server on `address`, with additional `weir serve` arguments.
-    pub fn start_at(address: SocketAddr, arguments: &[&str]) -> Self {
+    pub(crate) fn start_at(address: SocketAddr, arguments: &[&str]) -> Self {
         Self::spawn(address, arguments, None)
     }
 
     /// Starts a server that logs at trace level, and closes the read end of its stderr pipe.
-    pub fn start_with_closed_stderr(arguments: &[&str]) -> Self {
+    pub(crate) fn start_with_closed_stderr(arguments: &[&str]) -> Self {
         let mut process = Self::spawn("127.0.0.1:0".parse().unwrap(), arguments, Some("trace"));
         drop(process.stderr());
         process
     }
 
     /// Starts a server from a shell that first runs the commands in `prelude`.
-    pub fn start_with_shell_prelude(prelude: &str, arguments: &[&str]) -> Self {
+    pub(crate) fn start_with_shell_prelude(prelude: &str, arguments: &[&str]) -> Self {
         let mut command = Command::new("sh");
         let server = env!("CARGO_BIN_EXE_weir");
         command.args(["-c", &format!("{prelude}; exec \"$0\" \"$@\""), server]);
@@ -52,16 +52,16 @@ impl Process {
     }
 
     /// Wraps any other child process, so that it is killed on drop.
-    pub fn from_child(child: Child) -> Self {
+    pub(crate) fn from_child(child: Child) -> Self {
         Self { child, address: ([0, 0, 0, 0], 0).into(), origin: String::new(), owner: None }
     }
 
-    pub fn id(&self) -> u32 {
+    pub(crate) fn id(&self) -> u32 {
         self.child.id()
     }
 
     /// Returns the address of the node that runs the sessions, which differs in relayed mode.
-    pub fn owner_address(&self) -> SocketAddr {
+    pub(crate) fn owner_address(&self) -> SocketAddr {
         self.owner.as_ref().map_or(self.address, |owner| owner.address())
     }
 
@@ -111,7 +111,7 @@ impl Process {
     }
 
     /// Runs a command that starts a server, and waits until the server is listening.
-    pub fn spawn_and_await_listening(command: &mut Command) -> Self {
+    pub(crate) fn spawn_and_await_listening(command: &mut Command) -> Self {
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
@@ -121,20 +121,20 @@ impl Process {
         Self { child, address, origin, owner: None }
     }
 
-    pub fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         self.check_relay();
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
     /// Kills the process with SIGKILL and waits for it to exit.
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         self.check_relay();
         self.child.kill().unwrap();
         self.wait().unwrap();
     }
 
     /// Waits for the process to exit, and checks its stderr for panics.
-    pub fn wait(&mut self) -> std::io::Result<ExitStatus> {
+    pub(crate) fn wait(&mut self) -> std::io::Result<ExitStatus> {
         let status = self.child.wait();
         self.owner = None;
         let mut stderr_text = String::new();
@@ -146,7 +146,7 @@ impl Process {
     }
 
     /// Takes the process's stderr pipe. Can be called only once.
-    pub fn stderr(&mut self) -> BufReader<ChildStderr> {
+    pub(crate) fn stderr(&mut self) -> BufReader<ChildStderr> {
         BufReader::new(self.child.stderr.take().expect("stderr was already taken"))
     }
 }
@@ -172,7 +172,7 @@ fn take_flag<'a>(flag: &str, arguments: &[&'a str]) -> (Option<&'a str>, Vec<&'a
 }
 
 /// Returns the peak resident memory of a process, in bytes.
-pub fn peak_bytes(pid: u32) -> u64 {
+pub(crate) fn peak_bytes(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
     1_024 * line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-pub fn report(arguments: &[&str]) -> (Option<i32>, String) {
+pub(crate) fn report(arguments: &[&str]) -> (Option<i32>, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_weir")).arg("report").args(arguments).output();
     let output = output.unwrap();
     let text = [output.stdout, output.stderr].concat();

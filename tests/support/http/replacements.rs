@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 
 use crate::support::http::client::{Response, get, post_json, request};
 
-pub const JSON: (&str, &str) = ("content-type", "application/json");
+pub(crate) const JSON: (&str, &str) = ("content-type", "application/json");
 
 /// Returns the system `diag(1, 2, …) x = b` whose solution is `x`.
-pub fn diagonal(x: &[f64]) -> Value {
+pub(crate) fn diagonal(x: &[f64]) -> Value {
     let n = x.len();
     let values = Vec::from_iter((1..=n).map(|value| value as f64));
     let vector = Vec::from_iter(values.iter().zip(x).map(|(a, x)| a * x));
@@ -21,18 +21,18 @@ pub fn diagonal(x: &[f64]) -> Value {
 }
 
 /// Opens and solves a live session, and returns its path.
-pub fn open(address: SocketAddr, query: &str, system: &Value) -> String {
+pub(crate) fn open(address: SocketAddr, query: &str, system: &Value) -> String {
     let path = format!("/api/v1/sessions?live=true&wait_ms=15000{query}");
     let opened = post_json(address, &path, &system.to_string()).json();
     let id = opened["session_id"].as_str().unwrap_or_else(|| panic!("{opened}"));
     format!("/api/v1/sessions/{id}")
 }
 
-pub fn put(address: SocketAddr, session: &str, query: &str, system: &Value) -> Response {
+pub(crate) fn put(address: SocketAddr, session: &str, query: &str, system: &Value) -> Response {
     let line = format!("PUT {session}/system?{query}");
     request(address, &line, &[JSON], system.to_string().as_bytes())
 }
 
-pub fn system(address: SocketAddr, session: &str) -> Value {
+pub(crate) fn system(address: SocketAddr, session: &str) -> Value {
     get(address, &format!("{session}/system")).json()
 }

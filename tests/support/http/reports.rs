@@ -10,13 +10,13 @@ use crate::support::http::access::problem_code;
 use crate::support::http::client::{get, post_json};
 
 /// A session and the address of the server through which it is accessed.
-pub struct Session {
+pub(crate) struct Session {
     pub server: SocketAddr,
     pub id: Value,
 }
 
 impl Session {
-    pub fn open(server: SocketAddr, aggregation: Option<&str>) -> Self {
+    pub(crate) fn open(server: SocketAddr, aggregation: Option<&str>) -> Self {
         let body = json!({
             "matrix": [[1, 0], [0, 1]], "vector": [1, 1], "options": {"live": true},
             "flow_nexus": {"cost_aggregation": aggregation},
@@ -28,57 +28,57 @@ impl Session {
         }
     }
 
-    pub fn path(&self) -> String {
+    pub(crate) fn path(&self) -> String {
         format!("/api/v1/sessions/{}", self.id.as_str().unwrap())
     }
 
-    pub fn send(&self, body: &Value) -> Value {
+    pub(crate) fn send(&self, body: &Value) -> Value {
         post_json(self.server, &format!("{}/costs", self.path()), &body.to_string()).json()
     }
 
     #[track_caller]
-    pub fn assert_accepted(&self, body: &Value) {
+    pub(crate) fn assert_accepted(&self, body: &Value) {
         let response = self.send(body);
         assert_eq!(response["status"], "accepted", "{response}");
     }
 
     #[track_caller]
-    pub fn assert_first_cost(&self, first_cost: f64) {
+    pub(crate) fn assert_first_cost(&self, first_cost: f64) {
         let state = get(self.server, &format!("{}/solution?settled=1", self.path())).json();
         assert!((state["x"][0].as_f64().unwrap() - first_cost).abs() < 1e-6, "{state}");
     }
 }
 
 /// Returns an agent's registration. Its secret key is the byte `secret`, repeated 32 times.
-pub fn agent(name: &str, secret: u8) -> Value {
+pub(crate) fn agent(name: &str, secret: u8) -> Value {
     json!({"node_id": name, "public_key": SigningKey::from_secret([secret; 32]).verifying_key()})
 }
 
-pub fn join(server: SocketAddr, name: &str, secret: u8) -> Value {
+pub(crate) fn join(server: SocketAddr, name: &str, secret: u8) -> Value {
     post_json(server, "/api/v1/swarm/join", &agent(name, secret).to_string()).json()
 }
 
-pub fn report(name: &str, timestamp: u64, first_cost: f64) -> Value {
+pub(crate) fn report(name: &str, timestamp: u64, first_cost: f64) -> Value {
     let costs = json!({"indices": [0], "values": [first_cost]});
     json!({"type": "cost_report", "node_id": name, "timestamp": timestamp, "local_costs": costs})
 }
 
-pub fn withdrawal(name: &str) -> Value {
+pub(crate) fn withdrawal(name: &str) -> Value {
     json!({"type": "cost_report", "node_id": name, "withdraw": true})
 }
 
-pub fn with_field(mut body: Value, field: &str, value: impl Into<Value>) -> Value {
+pub(crate) fn with_field(mut body: Value, field: &str, value: impl Into<Value>) -> Value {
     body[field] = value.into();
     body
 }
 
 /// Formats a problem document as its status, its code and the pointer to the first invalid field.
-pub fn problem_summary(problem: &Value) -> String {
+pub(crate) fn problem_summary(problem: &Value) -> String {
     let pointer = problem["errors"][0]["pointer"].as_str().unwrap_or_default();
     format!("{} {} {pointer}", problem["status"], problem_code(problem))
 }
 
-pub fn write_agent_list(dir: &Path, agents: Value) -> String {
+pub(crate) fn write_agent_list(dir: &Path, agents: Value) -> String {
     let file = dir.join("agents.json");
     std::fs::write(&file, json!({"agents": agents}).to_string()).unwrap();
     file.to_str().unwrap().to_owned()

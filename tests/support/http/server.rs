@@ -16,7 +16,7 @@ use crate::support::system::TestSystem;
 
 /// A running in-process server. Dropping it drains the server, stops its threads and checks that
 /// none of them has panicked.
-pub struct TestServer {
+pub(crate) struct TestServer {
     pub address: SocketAddr,
     /// Base URL, including the scheme.
     origin: String,
@@ -33,13 +33,13 @@ struct Outcome {
 }
 
 impl TestServer {
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self::with_config(|_, _| {})
     }
 
     /// Starts a server after `configure` has modified the default configuration.
     #[allow(clippy::disallowed_methods, reason = "the test server needs its own thread")]
-    pub fn with_config(configure: impl FnOnce(&mut HttpConfig, &mut NodeConfig)) -> Self {
+    pub(crate) fn with_config(configure: impl FnOnce(&mut HttpConfig, &mut NodeConfig)) -> Self {
         let mut http = HttpConfig::new("127.0.0.1:0".parse().unwrap(), 2);
         http.extra_routes = weir_mcp::register;
         let mut node = NodeConfig { event_loops: 2, ..NodeConfig::for_cores(2) };
@@ -78,12 +78,12 @@ impl TestServer {
     }
 
     /// Returns the full URL of `path`.
-    pub fn url(&self, path: &str) -> String {
+    pub(crate) fn url(&self, path: &str) -> String {
         format!("{}{path}", self.origin)
     }
 
     /// Starts a graceful shutdown without waiting for it to finish.
-    pub fn begin_drain(&mut self) {
+    pub(crate) fn begin_drain(&mut self) {
         let _ = self.stop.as_ref().map(|stop| stop.send(()));
     }
 }

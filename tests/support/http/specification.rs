@@ -41,12 +41,12 @@ fn solve_request(session_id: &str) -> String {
 }
 
 /// The message of section 9.5.
-pub fn subscription(session_id: &str) -> String {
+pub(crate) fn subscription(session_id: &str) -> String {
     format!("{{\n  \"type\": \"subscribe\",\n  \"session_id\": \"{session_id}\"\n}}\n")
 }
 
 /// Sends the [`subscription`], and returns the first frame that has all of `x`.
-pub fn subscribe(address: SocketAddr, session_id: &str) -> Value {
+pub(crate) fn subscribe(address: SocketAddr, session_id: &str) -> Value {
     let mut socket = Socket::open(address);
     socket.send(&subscription(session_id));
     loop {
@@ -57,10 +57,10 @@ pub fn subscribe(address: SocketAddr, session_id: &str) -> Value {
     }
 }
 
-pub type Subscribe = fn(SocketAddr, &str) -> Value;
+pub(crate) type Subscribe = fn(SocketAddr, &str) -> Value;
 
 /// Runs the sections in sequence, sending each request to the next of `addresses`.
-pub fn run_sections(addresses: &[SocketAddr], session_id: &str, subscribe: Subscribe) {
+pub(crate) fn run_sections(addresses: &[SocketAddr], session_id: &str, subscribe: Subscribe) {
     let mut addresses = addresses.iter().copied().cycle();
     let mut next = || addresses.next().unwrap();
 
@@ -106,9 +106,10 @@ pub fn run_sections(addresses: &[SocketAddr], session_id: &str, subscribe: Subsc
     );
 }
 
-pub const SESSION_IDS: [&str; 2] = ["uuid-session-123", "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11"];
+pub(crate) const SESSION_IDS: [&str; 2] =
+    ["uuid-session-123", "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11"];
 
-pub fn run_on_one_node(subscribe: Subscribe) {
+pub(crate) fn run_on_one_node(subscribe: Subscribe) {
     let server = TestServer::start();
     for session_id in SESSION_IDS {
         run_sections(&[server.address], session_id, subscribe);

@@ -5,12 +5,12 @@ use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
 /// Returns a request to solve `-Δu = 1` on a `side` × `side` grid.
-pub fn poisson(side: usize, method: &str, options: Value) -> String {
+pub(crate) fn poisson(side: usize, method: &str, options: Value) -> String {
     request_for(&gallery::poisson_2d(side, 0).unwrap(), method, options)
 }
 
 /// Returns a request to solve `A x = 1` for the matrix of `system`.
-pub fn request_for(system: &LinearSystem, method: &str, options: Value) -> String {
+pub(crate) fn request_for(system: &LinearSystem, method: &str, options: Value) -> String {
     let n = system.order();
     let (rows, cols, values) = triplets(system.matrix());
     let data = json!({"values": values, "row_indices": rows, "col_indices": cols});
@@ -24,7 +24,7 @@ pub fn request_for(system: &LinearSystem, method: &str, options: Value) -> Strin
 }
 
 /// Returns a request for a solve that takes minutes and publishes all of `x` at every iteration.
-pub fn long_running(side: usize) -> String {
+pub(crate) fn long_running(side: usize) -> String {
     let options = json!({
         "tolerance": 1e-12, "max_iterations": 100_000_000u64, "update_every": 1,
         "max_x_partial_entries": "all", "damping": 0.01,
@@ -46,7 +46,7 @@ fn triplets(matrix: &weir_solver::CsrMatrix) -> (Vec<u32>, Vec<u32>, Vec<f64>) {
 
 /// Example 9.1 of the specification, corrected, and with `swarm_enabled` turned off so that the
 /// session ends after the solve.
-pub const SPEC_EXAMPLE: &str = r#"{
+pub(crate) const SPEC_EXAMPLE: &str = r#"{
     "matrix": {
         "rows": 3, "cols": 3,
         "data": {
@@ -62,5 +62,5 @@ pub const SPEC_EXAMPLE: &str = r#"{
 }"#;
 
 /// Request for a live session with the identity matrix, so that `x` equals `b`.
-pub const IDENTITY: &str =
+pub(crate) const IDENTITY: &str =
     r#"{"matrix": [[1, 0], [0, 1]], "vector": [0, 1], "options": {"live": true}}"#;

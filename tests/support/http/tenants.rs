@@ -14,19 +14,19 @@ use crate::support::http::process::Process;
 use crate::support::http::systems::poisson;
 
 /// The size of an [`IDENTITY`] session in the store: 12 bytes per entry and 20 per row.
-pub const IDENTITY_BYTES: u64 = 2 * 12 + 2 * 20;
+pub(crate) const IDENTITY_BYTES: u64 = 2 * 12 + 2 * 20;
 
 /// A directory with a store and an access file for the tenants `greedy` and `polite`.
-pub struct Settings(pub TempDir);
+pub(crate) struct Settings(pub TempDir);
 
 impl Settings {
-    pub fn new(settings: &str) -> Self {
+    pub(crate) fn new(settings: &str) -> Self {
         let this = Self(tempfile::tempdir().unwrap());
         this.set(settings);
         this
     }
 
-    pub fn with_quotas(quotas: &str) -> Self {
+    pub(crate) fn with_quotas(quotas: &str) -> Self {
         let this = Self::new("");
         this.set_quotas(quotas);
         this
@@ -38,11 +38,11 @@ impl Settings {
     }
 
     /// Sets the quotas of the tenant `greedy`.
-    pub fn set_quotas(&self, quotas: &str) {
+    pub(crate) fn set_quotas(&self, quotas: &str) {
         self.set(&format!("{UNLIMITED}\nquotas: {{tenants: {{greedy: {{{quotas}}}}}}}"));
     }
 
-    pub fn start(&self, flags: &str) -> Process {
+    pub(crate) fn start(&self, flags: &str) -> Process {
         let dir = self.0.path().display();
         let flags =
             format!("--access {dir}/access.yaml --store {dir}/db --durability sync {flags}");
@@ -54,67 +54,67 @@ fn key(tenant: &str) -> ApiKey {
     ApiKey::new("user", tenant, "solve, change, metrics")
 }
 
-pub struct Client {
+pub(crate) struct Client {
     pub address: SocketAddr,
     pub authorization: Option<String>,
 }
 
 /// Returns clients of the tenants `greedy` and `polite`.
-pub fn clients(address: SocketAddr) -> [Client; 2] {
+pub(crate) fn clients(address: SocketAddr) -> [Client; 2] {
     ["greedy", "polite"].map(|tenant| Client { address, authorization: Some(key(tenant).header()) })
 }
 
 impl Client {
-    pub fn send(&self, line: &str, body: &str) -> Response {
+    pub(crate) fn send(&self, line: &str, body: &str) -> Response {
         let mut headers = vec![("content-type", "application/json")];
         headers.retain(|_| !body.is_empty());
         headers.extend(self.authorization.as_deref().map(|value| ("authorization", value)));
         request(self.address, line, &headers, body.as_bytes())
     }
 
-    pub fn try_open(&self, body: &str) -> Response {
+    pub(crate) fn try_open(&self, body: &str) -> Response {
         self.send("POST /api/v1/sessions", body)
     }
 
     /// Opens a session and returns its path.
     #[track_caller]
-    pub fn open(&self, body: &str) -> String {
+    pub(crate) fn open(&self, body: &str) -> String {
         let opened = self.try_open(body).json();
         let id = opened["session_id"].as_str().unwrap_or_else(|| panic!("{opened}"));
         format!("/api/v1/sessions/{id}")
     }
 
-    pub fn read(&self, session: &str) -> Response {
+    pub(crate) fn read(&self, session: &str) -> Response {
         self.send(&format!("GET {session}/solution?settled=1"), "")
     }
 
-    pub fn x(&self, session: &str) -> Value {
+    pub(crate) fn x(&self, session: &str) -> Value {
         self.read(session).json()["x"].take()
     }
 
-    pub fn state(&self, session: &str) -> Value {
+    pub(crate) fn state(&self, session: &str) -> Value {
         self.send(&format!("GET {session}"), "").json()["state"].take()
     }
 
     /// Adds 1 to an entry of `A`.
-    pub fn add_entry(&self, session: &str, row: usize, col: usize) -> Response {
+    pub(crate) fn add_entry(&self, session: &str, row: usize, col: usize) -> Response {
         let update = json!({ "delta_matrix": { "rows": [row], "cols": [col], "values": [1] } });
         self.send(&format!("POST {session}/costs"), &update.to_string())
     }
 
-    pub fn replace(&self, session: &str, side: usize) -> Response {
+    pub(crate) fn replace(&self, session: &str, side: usize) -> Response {
         let system: Value = serde_json::from_str(&poisson(side, "cg", json!({}))).unwrap();
         let body = json!({ "matrix": system["matrix"], "vector": system["vector"] });
         self.send(&format!("PUT {session}/system"), &body.to_string())
     }
 
     /// Solves a system, and returns the frames.
-    pub fn solve(&self, body: &str) -> Vec<Value> {
+    pub(crate) fn solve(&self, body: &str) -> Vec<Value> {
         self.send("POST /api/v1/solve-stream", body).frames().collect()
     }
 
     /// Starts a request with a body of `length` bytes, and sends all but the last.
-    pub fn stall(&self, path: &str, length: usize) -> TcpStream {
+    pub(crate) fn stall(&self, path: &str, length: usize) -> TcpStream {
         let authorization =
             self.authorization.as_ref().map(|it| format!("authorization: {it}\r\n"));
         let request = format!(
@@ -130,7 +130,7 @@ impl Client {
     }
 
     /// Returns how often `quota` has been exceeded, according to the metrics.
-    pub fn times_exceeded(&self, quota: &str) -> f64 {
+    pub(crate) fn times_exceeded(&self, quota: &str) -> f64 {
         let scrape = Scrape::parse(&self.send("GET /metrics", "").text());
         scrape.sum(&format!("weir_quota_exceeded_total{{quota=\"{quota}\"}}"))
     }
@@ -138,7 +138,7 @@ impl Client {
 
 /// Checks that `response` reports `quota` with its `limit`, and returns the problem.
 #[track_caller]
-pub fn expect_quota(response: Response, quota: &str, limit: u64) -> Value {
+pub(crate) fn expect_quota(response: Response, quota: &str, limit: u64) -> Value {
     let problem = response.json();
     assert_eq!(problem_code(&problem), "tenant-over-quota", "{problem}");
     assert_eq!((&problem["quota"], &problem["limit"]), (&json!(quota), &json!(limit)));

@@ -19,7 +19,7 @@ use weir_runtime::config::NodeConfig;
 use crate::support::http::server::TestServer;
 
 /// A self-signed TLS certificate for 127.0.0.1, and its private key.
-pub struct Certificate {
+pub(crate) struct Certificate {
     pub dir: TempDir,
     pub path: PathBuf,
     pub key: PathBuf,
@@ -27,12 +27,12 @@ pub struct Certificate {
 
 impl Certificate {
     /// Returns a copy of a certificate in `tls/`, which is valid from 2020 to 2120.
-    pub fn first() -> Self {
+    pub(crate) fn first() -> Self {
         Self::from_pem(include_str!("tls/first-cert.pem"), include_str!("tls/first-key.pem"))
     }
 
     /// Works like [`first`](Self::first), but the certificate has another key.
-    pub fn second() -> Self {
+    pub(crate) fn second() -> Self {
         Self::from_pem(include_str!("tls/second-cert.pem"), include_str!("tls/second-key.pem"))
     }
 
@@ -45,14 +45,14 @@ impl Certificate {
     }
 
     /// Returns the server flags for serving this certificate.
-    pub fn args(&self) -> [&str; 4] {
+    pub(crate) fn args(&self) -> [&str; 4] {
         ["--tls-cert", self.path.to_str().unwrap(), "--tls-key", self.key.to_str().unwrap()]
     }
 }
 
 /// Starts an HTTPS server with `certificate`. The test clients do not support TLS, so the server's
 /// `address` is replaced with a tunnel.
-pub fn start(
+pub(crate) fn start(
     certificate: &Certificate,
     configure: impl FnOnce(&mut HttpConfig, &mut NodeConfig),
 ) -> TestServer {
@@ -69,7 +69,7 @@ pub fn start(
 /// Starts a tunnel that forwards plain connections to `server` over TLS, and returns its address.
 /// Each connection trusts only the certificate that is in the file at that time.
 #[allow(clippy::disallowed_methods, reason = "the idle thread ends with the process")]
-pub fn tunnel(server: SocketAddr, certificate: &Certificate) -> SocketAddr {
+pub(crate) fn tunnel(server: SocketAddr, certificate: &Certificate) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     listener.set_nonblocking(true).unwrap();

@@ -9,7 +9,7 @@ fn seal(record: &mut [u8]) {
 }
 
 /// Returns a record as the next version of the format would write it.
-pub fn future_record() -> Vec<u8> {
+pub(crate) fn future_record() -> Vec<u8> {
     let mut record = journal_to_bytes(&"unknown layout");
     record[0] += 1;
     seal(&mut record);
@@ -17,7 +17,7 @@ pub fn future_record() -> Vec<u8> {
 }
 
 #[track_caller]
-pub fn assert_names_both_formats(error: &str) {
+pub(crate) fn assert_names_both_formats(error: &str) {
     let versions = format!("expected {FORMAT_VERSION}, found {}", FORMAT_VERSION + 1);
     assert!(error.contains(&versions), "{error}");
 }

@@ -1,6 +1,6 @@
 //! Sessions and requests for the tests of the WebSocket API.
 
-pub mod client;
+pub(crate) mod client;
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use crate::support::http::server::TestServer;
 use crate::support::http::systems::poisson;
 
 /// Opens a live session with 36 unknowns and no subscribers, and returns its ID.
-pub fn live_session(server: &TestServer) -> String {
+pub(crate) fn live_session(server: &TestServer) -> String {
     let options = json!({"live": true, "tolerance": 1e-9});
     let body = poisson(6, "hybrid", options);
     let opened = post_json(server.address, "/api/v1/sessions", &body);
@@ -18,7 +18,7 @@ pub fn live_session(server: &TestServer) -> String {
 }
 
 /// Converts an HTTP solve request body into a `solve_request` message.
-pub fn solve_request(body: &str, request_id: Value) -> Value {
+pub(crate) fn solve_request(body: &str, request_id: Value) -> Value {
     let mut message: Value = serde_json::from_str(body).unwrap();
     message["type"] = json!("solve_request");
     message["request_id"] = request_id;

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 /// A loop with parallel edges and an offset, and a spur that alone supplies `town`.
-pub fn grid() -> Value {
+pub(crate) fn grid() -> Value {
     json!({
         "labels": ["north", "south", "east", "town"],
         "vector": [1, -0.2, -0.3, -0.25],

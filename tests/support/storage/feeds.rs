@@ -12,17 +12,21 @@ use weir_runtime::feed_log::{
 
 use crate::support::storage::HOUR;
 
-pub const NO_LIMIT: u64 = u64::MAX;
+pub(crate) const NO_LIMIT: u64 = u64::MAX;
 
-pub fn feed(tenant: &str, name: &str) -> FeedId {
+pub(crate) fn feed(tenant: &str, name: &str) -> FeedId {
     FeedId { tenant: Tenant::new(tenant), name: FeedName::new(name).unwrap() }
 }
 
-pub fn entry(key: u8, bytes: usize) -> NewEntry {
+pub(crate) fn entry(key: u8, bytes: usize) -> NewEntry {
     NewEntry { key: key.into(), content_digest: bytes as u64, record: vec![key; bytes] }
 }
 
-pub fn read_all_after(log: &mut dyn FeedLog, feed: &FeedId, start: FeedPosition) -> Vec<Entry> {
+pub(crate) fn read_all_after(
+    log: &mut dyn FeedLog,
+    feed: &FeedId,
+    start: FeedPosition,
+) -> Vec<Entry> {
     let mut all: Vec<Entry> = vec![];
     loop {
         let page = log.read(feed, all.last().map_or(start, |it| it.position)).unwrap();
@@ -34,7 +38,7 @@ pub fn read_all_after(log: &mut dyn FeedLog, feed: &FeedId, start: FeedPosition)
 }
 
 /// Checks the `FeedLog` contract. Every call to `open` must reopen the same log.
-pub fn check_feed_contract(open: impl Fn() -> Box<dyn FeedLog>) {
+pub(crate) fn check_feed_contract(open: impl Fn() -> Box<dyn FeedLog>) {
     let (mut log, prices) = (open(), feed("a", "prices"));
     let start = log.append(&prices, vec![], NO_LIMIT).unwrap().head;
     let entries = vec![entry(1, 5), entry(2, 5), entry(1, 5), entry(2, 6)];
@@ -124,7 +128,7 @@ fn check_tombstone_limit(log: &mut dyn FeedLog) {
     assert_eq!((heads[0], heads.iter().flatten().count()), (None, MAX_TOMBSTONES));
 }
 
-pub fn check_limits(open: impl Fn(Duration) -> Box<dyn FeedLog>) {
+pub(crate) fn check_limits(open: impl Fn(Duration) -> Box<dyn FeedLog>) {
     let mut log = open(HOUR);
     log.append(&feed("a", "prices"), vec![entry(1, 5)], NO_LIMIT).unwrap();
     for number in 1..MAX_FEEDS {

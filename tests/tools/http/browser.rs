@@ -15,11 +15,11 @@ use crate::support::http::process::Process;
 use crate::support::http::server::TestServer;
 
 /// Runs a script from `tests/browser` against the server and returns its JSON output.
-pub fn run_in_browser(server: &TestServer, script: &str) -> Value {
+pub(crate) fn run_in_browser(server: &TestServer, script: &str) -> Value {
     run_script(script, &[&server.url("/")])
 }
 
-pub fn run_script(script: &str, arguments: &[&str]) -> Value {
+pub(crate) fn run_script(script: &str, arguments: &[&str]) -> Value {
     let output = Command::new("node")
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .arg(format!("tests/browser/{script}"))
@@ -64,7 +64,7 @@ fn browser_clients_resume_after_a_server_restart() {
 ///
 /// The server is started with `arguments`. `proxy` maps its address to one that the test's own
 /// client can reach without TLS.
-pub fn check_restart(
+pub(crate) fn check_restart(
     scheme: &str,
     arguments: &[&str],
     proxy: impl FnOnce(SocketAddr) -> SocketAddr,

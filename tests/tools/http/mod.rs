@@ -3,7 +3,7 @@
 mod access;
 mod backup;
 mod block_solves;
-pub mod browser;
+pub(crate) mod browser;
 mod connections;
 mod costs;
 mod curl;
@@ -21,7 +21,7 @@ mod replacements;
 mod reports;
 mod request_memory;
 mod specification;
-pub mod swarm;
+pub(crate) mod swarm;
 mod tenants;
 mod tls;
 mod upgrades;

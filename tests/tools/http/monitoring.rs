@@ -39,7 +39,7 @@ fn start_service(program: &str, arguments: &[String]) -> Process {
 }
 
 /// Asserts that `promtool check metrics` finds no problem in `text`.
-pub fn check_with_promtool(text: &str) {
+pub(crate) fn check_with_promtool(text: &str) {
     let mut command = Command::new("promtool");
     command.args(["check", "metrics"]).stdin(Stdio::piped()).stderr(Stdio::piped());
     let mut promtool = command.spawn().expect("promtool should be installed");

@@ -13,18 +13,18 @@ use crate::support::http::systems::poisson;
 use crate::support::http::websocket::client::Socket;
 
 /// An nginx process that proxies requests to its servers in turn. Killed on drop.
-pub struct Nginx {
+pub(crate) struct Nginx {
     pub address: SocketAddr,
     _process: Process,
     _dir: TempDir,
 }
 
 impl Nginx {
-    pub fn start(upstream: SocketAddr) -> Self {
+    pub(crate) fn start(upstream: SocketAddr) -> Self {
         Self::round_robin(&[upstream])
     }
 
-    pub fn round_robin(upstreams: &[SocketAddr]) -> Self {
+    pub(crate) fn round_robin(upstreams: &[SocketAddr]) -> Self {
         let servers = String::from_iter(upstreams.iter().map(|it| format!("server {it}; ")));
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let manual = include_str!("../../../docs/operations/tls.md");

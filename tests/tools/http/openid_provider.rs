@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::support::http::process::Process;
 
 /// A running OpenID provider, killed on drop. It accepts any client ID with the secret `secret`.
-pub struct OpenIdProvider {
+pub(crate) struct OpenIdProvider {
     /// Issuer URL, which includes a path.
     pub issuer: String,
     commands: Mutex<(ChildStdin, BufReader<ChildStdout>)>,
@@ -20,7 +20,7 @@ pub struct OpenIdProvider {
 
 /// Signature algorithm of a JWT.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub enum Algorithm {
+pub(crate) enum Algorithm {
     #[serde(rename = "RS256")]
     Rs256,
     #[serde(rename = "PS256")]
@@ -35,7 +35,7 @@ pub enum Algorithm {
 
 /// Parameters of an access token request.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub struct TokenRequest<'a> {
+pub(crate) struct TokenRequest<'a> {
     /// Client ID. It becomes `sub` and `client_id` in a JWT, and `client_id` in an opaque token.
     pub client: &'a str,
     /// Signature algorithm, or `None` for an opaque token.
@@ -50,7 +50,7 @@ pub struct TokenRequest<'a> {
 /// The way in which a forged token is signed. Its header always names a published key.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Signature {
+pub(crate) enum Signature {
     /// No signature: `alg` is `none`.
     Unsigned,
     /// Signed with a key that the provider has not published.
@@ -68,7 +68,7 @@ pub enum Signature {
 
 /// Options for rotating the provider's signing keys.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub struct KeyRotation {
+pub(crate) struct KeyRotation {
     /// Whether the previous keys remain published.
     pub retain_old_keys: bool,
     /// Whether published keys have an `alg` field. Before the first rotation, they do.
@@ -77,7 +77,7 @@ pub struct KeyRotation {
 
 /// Number of requests that each of the provider's endpoints has received.
 #[derive(Debug, PartialEq, Deserialize)]
-pub struct RequestCounts {
+pub(crate) struct RequestCounts {
     pub discovery: u32,
     /// Requests for the JSON Web Key Set.
     pub jwks: u32,
@@ -85,7 +85,8 @@ pub struct RequestCounts {
 }
 
 impl Algorithm {
-    pub const ALL: [Self; 5] = [Self::Rs256, Self::Ps256, Self::Es256, Self::Es384, Self::EdDsa];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Rs256, Self::Ps256, Self::Es256, Self::Es384, Self::EdDsa];
 }
 
 impl Default for TokenRequest<'_> {
@@ -102,7 +103,7 @@ impl Default for TokenRequest<'_> {
 }
 
 impl OpenIdProvider {
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let mut child = Command::new("node")
             .current_dir(env!("CARGO_MANIFEST_DIR"))
             .arg("tests/oidc_provider.mjs")
@@ -118,12 +119,12 @@ impl OpenIdProvider {
     }
 
     /// Returns the URL of the token introspection endpoint.
-    pub fn introspection_url(&self) -> String {
+    pub(crate) fn introspection_url(&self) -> String {
         format!("{}/token/introspection", self.issuer)
     }
 
     /// Obtains an access token from the token endpoint.
-    pub fn token(&self, request: &TokenRequest<'_>) -> String {
+    pub(crate) fn token(&self, request: &TokenRequest<'_>) -> String {
         self.call("token", request)
     }
 
@@ -132,41 +133,41 @@ impl OpenIdProvider {
     /// By default the token has the audience `weir`, is issued now and expires in ten minutes.
     /// `header` and `claims` add or override fields, and null removes one. `iat`, `nbf` and `exp`
     /// are given in seconds from now.
-    pub fn forge(&self, signature: Signature, header: &Value, claims: &Value) -> String {
+    pub(crate) fn forge(&self, signature: Signature, header: &Value, claims: &Value) -> String {
         self.call("forge", json!({ "signature": signature, "header": header, "claims": claims }))
     }
 
     /// Creates an opaque token of the provider's class `kind`, such as `RefreshToken`.
-    pub fn store_token(&self, kind: &str, fields: &Value) -> String {
+    pub(crate) fn store_token(&self, kind: &str, fields: &Value) -> String {
         self.call("store_token", json!({ "kind": kind, "fields": fields }))
     }
 
     /// Revokes an opaque token. JWTs cannot be revoked.
-    pub fn revoke(&self, token: &str) {
+    pub(crate) fn revoke(&self, token: &str) {
         self.call("revoke", token)
     }
 
     /// Generates new signing keys, which sign all subsequent tokens.
-    pub fn rotate_keys(&self, rotation: KeyRotation) {
+    pub(crate) fn rotate_keys(&self, rotation: KeyRotation) {
         self.call("rotate_keys", rotation)
     }
 
-    pub fn request_counts(&self) -> RequestCounts {
+    pub(crate) fn request_counts(&self) -> RequestCounts {
         self.call("counts", ())
     }
 
     /// Delays responses from the endpoints in [`RequestCounts`] until [`Self::release_responses`]
     /// is called.
-    pub fn hold_responses(&self) {
+    pub(crate) fn hold_responses(&self) {
         self.call("hold", ())
     }
 
-    pub fn release_responses(&self) {
+    pub(crate) fn release_responses(&self) {
         self.call("release", ())
     }
 
     /// Closes the connection of the next request to each endpoint, without a response.
-    pub fn drop_next_requests(&self) {
+    pub(crate) fn drop_next_requests(&self) {
         self.call("drop_next_requests", ())
     }
 

@@ -12,7 +12,7 @@ use crate::support::http::server::TestServer;
 
 const NPZ: (&str, &str) = ("content-type", "application/x-npz");
 
-pub fn run_python(dir: &Path, script: &str) {
+pub(crate) fn run_python(dir: &Path, script: &str) {
     let python = concat!(env!("CARGO_MANIFEST_DIR"), "/.tools/python/bin/python");
     let script = format!("import numpy as np, scipy.sparse as sp\n{script}");
     let output = Command::new(python).args(["-c", &script]).current_dir(dir).output().unwrap();

@@ -92,7 +92,7 @@ fn agents_are_isolated_by_tenant() {
 }
 
 /// Signs a report with PyNaCl, using the code example in the manual.
-pub fn signed(session: &Session, report: Value, secret: u8) -> Value {
+pub(crate) fn signed(session: &Session, report: Value, secret: u8) -> Value {
     let manual = include_str!("../../../docs/server/agent-reports.md");
     let (_, section) = manual.split_once("## Signed reports").unwrap();
     let sign = section.split("```").find_map(|block| block.strip_prefix("python")).unwrap();

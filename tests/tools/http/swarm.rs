@@ -1,7 +1,7 @@
 //! Cluster tests with real server processes that share a Redis store. This file covers Redis
 //! outages and misconfiguration.
 
-pub mod certificates;
+pub(crate) mod certificates;
 mod clients;
 mod consistency;
 mod failover;
@@ -11,9 +11,9 @@ mod growth;
 mod memory;
 mod names;
 mod networks;
-pub mod node;
+pub(crate) mod node;
 mod outcomes;
-pub mod proxy;
+pub(crate) mod proxy;
 mod redis;
 mod relay;
 mod replacements;

@@ -22,7 +22,7 @@ const JSON: &str = "content-type: application/json";
 /// The methods that run OpenSSL or curl.
 impl Certificate {
     /// Returns a new certificate that expires in two days.
-    pub fn generate() -> Self {
+    pub(crate) fn generate() -> Self {
         let certificate = Self::first();
         certificate.renew();
         certificate
@@ -33,7 +33,7 @@ impl Certificate {
         self.renew_for_days(2);
     }
 
-    pub fn renew_for_days(&self, days: u32) {
+    pub(crate) fn renew_for_days(&self, days: u32) {
         let output = Command::new("openssl")
             .args([
                 "req",
@@ -61,7 +61,7 @@ impl Certificate {
     }
 
     /// Runs curl, trusting only this certificate.
-    pub fn curl(&self, args: &[&str]) -> String {
+    pub(crate) fn curl(&self, args: &[&str]) -> String {
         curl(&[&["--cacert", self.path.to_str().unwrap()], args].concat())
     }
 }

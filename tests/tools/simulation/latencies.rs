@@ -8,7 +8,7 @@ use weir_protocol::cluster::TimedOperation;
 use crate::support::simulation::{SCENARIOS, assert_percentile, samples, sorted, weir};
 
 /// Reads a log with HdrHistogramJS. Returns each tag's count and some percentiles.
-pub fn read_with_javascript(log: &str) -> Value {
+pub(crate) fn read_with_javascript(log: &str) -> Value {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/monitoring/read_histogram_log.cjs");
     let output = Command::new("node").args([script, log]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -39,7 +39,7 @@ impl Wire {
         Self::start_with(|command| command)
     }
 
-    pub fn start_with(configure: impl FnOnce(&mut Command) -> &mut Command) -> Self {
+    pub(crate) fn start_with(configure: impl FnOnce(&mut Command) -> &mut Command) -> Self {
         let mut wire = Self {
             lines: JsonLines::spawn(configure(Command::new(WEIR).arg("mcp"))),
             unanswered: BTreeSet::new(),
@@ -57,7 +57,7 @@ impl Wire {
         self.lines.send(request);
     }
 
-    pub fn request(&mut self, request: Value) -> Value {
+    pub(crate) fn request(&mut self, request: Value) -> Value {
         let id = request["id"].clone();
         self.send(request);
         self.receive_until(|message| message["id"] == id)

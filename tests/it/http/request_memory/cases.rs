@@ -48,7 +48,7 @@ const WITHOUT_AMPLIFICATION: &[&str] = &[
     "DELETE /api/v1/sessions/{id}",
 ];
 
-pub struct Case {
+pub(crate) struct Case {
     /// The method and the path template, or the name of a tool.
     pub operation: String,
     pub line: String,
@@ -62,7 +62,7 @@ pub struct Case {
 
 impl Case {
     /// Creates a request for the session `grid`.
-    pub fn new(template: &str, body: impl Display, expected: &'static str) -> Self {
+    pub(crate) fn new(template: &str, body: impl Display, expected: &'static str) -> Self {
         let line = template
             .replace("{id}", "grid")
             .replace("{path}", "index.js")
@@ -97,13 +97,13 @@ fn array(item: &str, count: usize) -> String {
     format!("[{}{item}]", format!("{item},").repeat(count - 1))
 }
 
-pub fn cut_all_chains(cases: usize) -> Value {
+pub(crate) fn cut_all_chains(cases: usize) -> Value {
     let outages = Vec::from_iter((0..20).map(|chain| json!({ "edge": 100 * chain, "weight": 0 })));
     json!(vec![json!({ "edge_updates": outages }); cases])
 }
 
 /// Returns one node with `count` edges to ground, each with a long name and a flow of 1.
-pub fn star(count: usize, limit: f64) -> Value {
+pub(crate) fn star(count: usize, limit: f64) -> Value {
     let edges = json!({
         "name": Vec::from_iter((0..count).map(long_name)), "from": vec![0; count],
         "to": vec![Value::Null; count], "weight": vec![1; count], "limit": vec![limit; count],
@@ -118,7 +118,7 @@ fn parallel_edges(count: usize) -> String {
 }
 
 /// Returns all cases. The last ones delete the sessions `star` and `grid`.
-pub fn all() -> Vec<Case> {
+pub(crate) fn all() -> Vec<Case> {
     let others = WITHOUT_AMPLIFICATION.iter().map(|it| Case::new(it, "", "HTTP/1.1"));
     reads().into_iter().chain(uploads()).chain(tools()).chain(others).collect()
 }

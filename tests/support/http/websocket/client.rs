@@ -13,28 +13,28 @@ use crate::support::http::contract::check_message;
 const TIMEOUT: Duration = Duration::from_secs(20);
 const MASK: [u8; 4] = [0x12, 0x34, 0x56, 0x78];
 
-pub const CONTINUE: u8 = 0;
-pub const TEXT: u8 = 1;
-pub const BINARY: u8 = 2;
-pub const CLOSE: u8 = 8;
-pub const PING: u8 = 9;
-pub const PONG: u8 = 10;
+pub(crate) const CONTINUE: u8 = 0;
+pub(crate) const TEXT: u8 = 1;
+pub(crate) const BINARY: u8 = 2;
+pub(crate) const CLOSE: u8 = 8;
+pub(crate) const PING: u8 = 9;
+pub(crate) const PONG: u8 = 10;
 
 /// An open WebSocket connection.
-pub struct Socket {
+pub(crate) struct Socket {
     reader: BufReader<TcpStream>,
 }
 
 /// A WebSocket protocol frame, as opposed to a session's JSON frame.
 #[derive(Debug, PartialEq)]
-pub struct WireFrame {
+pub(crate) struct WireFrame {
     pub is_final: bool,
     pub opcode: u8,
     pub payload: Vec<u8>,
 }
 
 /// Sends an upgrade request with additional `headers`. Returns the response head and the socket.
-pub fn upgrade(address: SocketAddr, path: &str, headers: &str) -> (String, Socket) {
+pub(crate) fn upgrade(address: SocketAddr, path: &str, headers: &str) -> (String, Socket) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.set_nodelay(true).unwrap();
@@ -54,7 +54,7 @@ pub fn upgrade(address: SocketAddr, path: &str, headers: &str) -> (String, Socke
 }
 
 /// Encodes a masked client frame. `first_byte` holds the FIN bit, the reserved bits and the opcode.
-pub fn masked(first_byte: u8, payload: &[u8]) -> Vec<u8> {
+pub(crate) fn masked(first_byte: u8, payload: &[u8]) -> Vec<u8> {
     let mut frame = vec![first_byte];
     match payload.len() {
         length @ 0..=125 => frame.push(0x80 | length as u8),
@@ -74,11 +74,11 @@ pub fn masked(first_byte: u8, payload: &[u8]) -> Vec<u8> {
 
 impl Socket {
     /// Opens a socket at `/ws/solver`.
-    pub fn open(address: SocketAddr) -> Self {
+    pub(crate) fn open(address: SocketAddr) -> Self {
         Self::open_at(address, "/ws/solver")
     }
 
-    pub fn open_at(address: SocketAddr, path: &str) -> Self {
+    pub(crate) fn open_at(address: SocketAddr, path: &str) -> Self {
         let (response, socket) = upgrade(address, path, "");
         assert!(response.starts_with("HTTP/1.1 101 "), "{response}");
         // The example value from RFC 6455, §1.3.
@@ -88,25 +88,25 @@ impl Socket {
     }
 
     /// Returns the underlying TCP stream.
-    pub fn into_stream(self) -> TcpStream {
+    pub(crate) fn into_stream(self) -> TcpStream {
         self.reader.into_inner()
     }
 
-    pub fn send_bytes(&mut self, bytes: &[u8]) {
+    pub(crate) fn send_bytes(&mut self, bytes: &[u8]) {
         self.reader.get_mut().write_all(bytes).unwrap();
     }
 
-    pub fn send(&mut self, text: &str) {
+    pub(crate) fn send(&mut self, text: &str) {
         self.send_bytes(&masked(0x80 | TEXT, text.as_bytes()));
     }
 
-    pub fn send_json(&mut self, message: &Value) {
+    pub(crate) fn send_json(&mut self, message: &Value) {
         self.send(&message.to_string());
     }
 
     /// Reads the next frame. Returns `None` if the server has closed the connection, even in the
     /// middle of a frame.
-    pub fn frame(&mut self) -> Option<WireFrame> {
+    pub(crate) fn frame(&mut self) -> Option<WireFrame> {
         let mut head = [0; 2];
         match self.reader.read_exact(&mut head) {
             Ok(()) => {}
@@ -137,7 +137,7 @@ impl Socket {
     }
 
     /// Reads the next text message, and returns it with its number of fragments. Responds to pings.
-    pub fn message(&mut self) -> (String, usize) {
+    pub(crate) fn message(&mut self) -> (String, usize) {
         let (mut text, mut frames) = (vec![], 0);
         loop {
             let frame =
@@ -165,13 +165,13 @@ impl Socket {
         }
     }
 
-    pub fn json(&mut self) -> Value {
+    pub(crate) fn json(&mut self) -> Value {
         let (text, _) = self.message();
         serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
     }
 
     /// Returns the next message of type `name`, skipping all others.
-    pub fn next_of_type(&mut self, name: &str) -> Value {
+    pub(crate) fn next_of_type(&mut self, name: &str) -> Value {
         loop {
             let message = self.json();
             if message["type"] == name {
@@ -181,7 +181,7 @@ impl Socket {
     }
 
     /// Sends a request and returns its response, skipping all other messages.
-    pub fn request(&mut self, message: &Value) -> Value {
+    pub(crate) fn request(&mut self, message: &Value) -> Value {
         self.send_json(message);
         loop {
             let response = self.json();
@@ -193,7 +193,7 @@ impl Socket {
 
     /// Skips to the server's close frame and returns its code and reason. Asserts that the
     /// connection then ends.
-    pub fn await_close(&mut self) -> (u16, String) {
+    pub(crate) fn await_close(&mut self) -> (u16, String) {
         loop {
             let frame = self.frame().expect("the server should send a close frame");
             if frame.opcode == CLOSE {

@@ -27,10 +27,10 @@ const SYSTEM: &str =
 
 /// A temporary directory with the signing keys of validators `v0`, `v1`, … and their validator
 /// list.
-pub struct ValidatorDir(pub TempDir);
+pub(crate) struct ValidatorDir(pub TempDir);
 
 impl ValidatorDir {
-    pub fn new(validators: usize) -> Self {
+    pub(crate) fn new(validators: usize) -> Self {
         let dir = Self(tempfile::tempdir().unwrap());
         (0..validators).for_each(|index| {
             dir.assert_command(&format!("keygen v{index}.key --add validators.json"), 0, "")
@@ -39,17 +39,17 @@ impl ValidatorDir {
     }
 
     /// Returns the server flags for the validator with the given index.
-    pub fn flags(&self, index: usize) -> String {
+    pub(crate) fn flags(&self, index: usize) -> String {
         format!("--validators {0}/validators.json --key {0}/v{index}.key", self.0.path().display())
     }
 
-    pub fn start(&self, redis: &Redis, index: usize, flags: &str) -> Node {
+    pub(crate) fn start(&self, redis: &Redis, index: usize, flags: &str) -> Node {
         Node::start(redis, &format!("{} {flags}", self.flags(index)))
     }
 
     /// Runs `weir` in this directory, and asserts that it exits with `code` and prints `text`.
     #[track_caller]
-    pub fn assert_command(&self, args: &str, code: i32, text: &str) {
+    pub(crate) fn assert_command(&self, args: &str, code: i32, text: &str) {
         let output =
             Command::new(WEIR).args(args.split_whitespace()).current_dir(&self.0).output().unwrap();
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -60,13 +60,13 @@ impl ValidatorDir {
         );
     }
 
-    pub fn write(&self, name: &str, text: impl ToString) {
+    pub(crate) fn write(&self, name: &str, text: impl ToString) {
         fs::write(self.0.path().join(name), text.to_string()).unwrap();
     }
 }
 
 /// Requests a new certificate through `POST /api/v1/verify`, adding `extra_fields` to the body.
-pub fn request_certificate(node: &Node, session: &str, extra_fields: Value) -> Value {
+pub(crate) fn request_certificate(node: &Node, session: &str, extra_fields: Value) -> Value {
     let mut body =
         json!({ "session_id": session.rsplit('/').next(), "certificate": true, "wait_ms": 15_000 });
     body.as_object_mut().unwrap().extend(extra_fields.as_object().unwrap().clone());

@@ -21,7 +21,7 @@ const NUMBERS_PER_EPOCH: u64 = 10_000_000_000;
 
 /// Picks a random running node. It knows which nodes the test has stopped, but not about any other
 /// fault.
-pub struct LoadBalancer {
+pub(crate) struct LoadBalancer {
     addresses: Vec<SocketAddr>,
     /// Number of stops plus restarts of each node. The count is even while the node is running.
     generations: Vec<AtomicU64>,
@@ -30,13 +30,13 @@ pub struct LoadBalancer {
 }
 
 impl LoadBalancer {
-    pub fn new(addresses: Vec<SocketAddr>) -> Self {
+    pub(crate) fn new(addresses: Vec<SocketAddr>) -> Self {
         let generations = addresses.iter().map(|_| AtomicU64::new(0)).collect();
         Self { addresses, generations, is_closed: AtomicBool::new(false) }
     }
 
     /// Runs `action` with `node` out of rotation. Streams from that node are allowed to end.
-    pub fn with_node_down(&self, node: usize, action: impl FnOnce()) {
+    pub(crate) fn with_node_down(&self, node: usize, action: impl FnOnce()) {
         self.generations[node].fetch_add(1, SeqCst);
         action();
         self.generations[node].fetch_add(1, SeqCst);
@@ -60,14 +60,14 @@ impl LoadBalancer {
 
 /// A session's path, and the results that its clients have recorded.
 #[derive(Default)]
-pub struct Session {
+pub(crate) struct Session {
     pub path: String,
     pub outcomes: Mutex<Outcomes>,
     pub stream_stats: Mutex<StreamStats>,
 }
 
 #[derive(Default)]
-pub struct StreamStats {
+pub(crate) struct StreamStats {
     pub streams: usize,
     pub frames: usize,
     pub restored: usize,
@@ -75,7 +75,7 @@ pub struct StreamStats {
 }
 
 /// A sender or subscriber of one session.
-pub struct Client<'a> {
+pub(crate) struct Client<'a> {
     pub balancer: &'a LoadBalancer,
     pub session: &'a Session,
     pub rng: TestRng,
@@ -91,7 +91,7 @@ enum Outcome {
 
 impl Client<'_> {
     /// Sends updates with idempotency keys, retrying each until it is acknowledged as durable.
-    pub fn send_keyed(mut self) {
+    pub(crate) fn send_keyed(mut self) {
         let mut sequence = 0;
         while !self.balancer.is_closed.load(SeqCst) {
             sequence += 1;
@@ -102,7 +102,7 @@ impl Client<'_> {
     }
 
     /// Sends updates without idempotency keys, and never retries.
-    pub fn send_unkeyed(mut self) {
+    pub(crate) fn send_unkeyed(mut self) {
         while !self.balancer.is_closed.load(SeqCst) {
             let addition = self.random_addition();
             let outcome = self.send(addition, json!({}));
@@ -143,7 +143,7 @@ impl Client<'_> {
 
     /// Reads the stream until the session is deleted. Switches nodes only if the test has stopped
     /// the current node.
-    pub fn subscribe(mut self) {
+    pub(crate) fn subscribe(mut self) {
         let mut checker = SequenceChecker::default();
         loop {
             let (address, was_stopped) = self.balancer.choose(&mut self.rng);

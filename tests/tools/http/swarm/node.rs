@@ -13,12 +13,12 @@ use crate::support::redis::Redis;
 use crate::support::wait::eventually;
 
 /// Flags for a node with the maximum lease, which does not expire even on a busy machine.
-pub const LONG_LEASE: &str = "--durability sync --lease 10s";
+pub(crate) const LONG_LEASE: &str = "--durability sync --lease 10s";
 /// Flags for a node with a short lease, which detects changes in the cluster quickly.
-pub const SHORT_LEASE: &str = "--durability sync --lease 300ms";
+pub(crate) const SHORT_LEASE: &str = "--durability sync --lease 300ms";
 
 /// A server process that other nodes reach through a [`Proxy`].
-pub struct Node {
+pub(crate) struct Node {
     pub process: Process,
     /// The address for clients. Partitions do not affect it.
     pub address: SocketAddr,
@@ -31,12 +31,12 @@ pub struct Node {
 
 impl Node {
     /// Starts a node with the given space-separated `flags`.
-    pub fn start(redis: &Redis, flags: &str) -> Self {
+    pub(crate) fn start(redis: &Redis, flags: &str) -> Self {
         Self::with_store(&redis.address(), flags)
     }
 
     /// Starts a node that reaches Redis at the URL `store`.
-    pub fn with_store(store: &str, flags: &str) -> Self {
+    pub(crate) fn with_store(store: &str, flags: &str) -> Self {
         let ports = [reserve_port(), reserve_port()];
         let [address, advertised] =
             ports.each_ref().map(|port| port.local_addr().unwrap().as_socket().unwrap());
@@ -45,39 +45,39 @@ impl Node {
         Self { process, address, advertised, proxy, flags, _ports: ports }
     }
 
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         (self.proxy, self.process) = launch(self.address, self.advertised, &self.flags);
     }
 
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         self.proxy = None;
         self.process.kill();
     }
 
     /// Sends SIGTERM, waits for the node to exit and returns its exit code.
-    pub fn drain(&mut self) -> Option<i32> {
+    pub(crate) fn drain(&mut self) -> Option<i32> {
         self.process.signal(Signal::TERM);
         let code = self.process.wait().unwrap().code();
         self.proxy = None;
         code
     }
 
-    pub fn proxy(&self) -> &Proxy {
+    pub(crate) fn proxy(&self) -> &Proxy {
         self.proxy.as_ref().expect("the node should be running")
     }
 
     /// Disrupts the connections that `other` opens to this node.
-    pub fn partition_from(&self, other: &Self, mode: PartitionMode) {
+    pub(crate) fn partition_from(&self, other: &Self, mode: PartitionMode) {
         self.proxy().partition(other.process.id(), mode);
     }
 
     /// Returns the URL that identifies this node in API responses.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         format!("http://{}", self.advertised)
     }
 
     /// Waits until this node lists `count` nodes, including itself, and returns the list.
-    pub fn await_nodes(&self, count: usize) -> Vec<Value> {
+    pub(crate) fn await_nodes(&self, count: usize) -> Vec<Value> {
         eventually("the nodes know each other", || {
             let cluster = get(self.address, "/api/v1/swarm").json();
             cluster["nodes"].as_array().filter(|nodes| nodes.len() == count).cloned()
@@ -85,43 +85,43 @@ impl Node {
     }
 
     /// Opens a session and returns its path.
-    pub fn open(&self, body: &str) -> String {
+    pub(crate) fn open(&self, body: &str) -> String {
         let opened = self.retry_on_503(|| post_json(self.address, "/api/v1/sessions", body)).json();
         let id = opened["session_id"].as_str().unwrap_or_else(|| panic!("{opened}"));
         format!("/api/v1/sessions/{id}")
     }
 
-    pub fn get(&self, path: &str) -> Response {
+    pub(crate) fn get(&self, path: &str) -> Response {
         self.retry_on_503(|| get(self.address, path))
     }
 
     /// Retries `send` while it returns 503, as a client would. Short leases can expire on a busy
     /// machine.
-    pub fn retry_on_503(&self, send: impl Fn() -> Response) -> Response {
+    pub(crate) fn retry_on_503(&self, send: impl Fn() -> Response) -> Response {
         let description = format!("{} responds with a status other than 503", self.name());
         eventually(&description, || Some(send()).filter(|response| response.status != 503))
     }
 
     /// Adds 1 to `b[0]`. `update` supplies any other fields of the request.
-    pub fn add(&self, session: &str, mut update: Value) -> Response {
+    pub(crate) fn add(&self, session: &str, mut update: Value) -> Response {
         update["delta_costs"] = json!({"indices": [0], "values": [1]});
         post_json(self.address, &format!("{session}/costs"), &update.to_string())
     }
 
-    pub fn solution(&self, session: &str) -> Vec<f64> {
+    pub(crate) fn solution(&self, session: &str) -> Vec<f64> {
         let state = self.get(&format!("{session}/solution?settled=1")).json();
         assert_eq!(state["settled"], true, "{state}");
         serde_json::from_value(state["x"].clone()).unwrap()
     }
 
     /// Returns the number of additions applied to an [`IDENTITY`] session.
-    pub fn additions(&self, session: &str) -> i64 {
+    pub(crate) fn additions(&self, session: &str) -> i64 {
         self.solution(session)[0].round() as i64
     }
 }
 
 /// Returns the JSON fields that form an update's idempotency key.
-pub fn idempotency_key(sequence: u64) -> Value {
+pub(crate) fn idempotency_key(sequence: u64) -> Value {
     json!({"source_node": "test", "sequence": sequence})
 }
 
@@ -131,7 +131,7 @@ fn launch(address: SocketAddr, advertised: SocketAddr, flags: &str) -> (Option<P
 }
 
 /// Reserves a free port. It refuses connections until another socket listens on it.
-pub fn reserve_port() -> Socket {
+pub(crate) fn reserve_port() -> Socket {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     socket.set_reuse_address(true).unwrap();
     socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();

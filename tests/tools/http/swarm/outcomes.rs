@@ -8,14 +8,14 @@ use weir_solver::advanced::LinearSystem;
 /// An update that adds an integer to an entry of `b`. Amounts are random, so that one update is
 /// unlikely to be mistaken for another.
 #[derive(Debug, Clone, Copy)]
-pub struct Addition {
+pub(crate) struct Addition {
     pub row: usize,
     pub amount: i64,
 }
 
 /// The outcomes of all updates sent to one session.
 #[derive(Debug, Default)]
-pub struct Outcomes {
+pub(crate) struct Outcomes {
     /// Updates that were applied exactly once.
     pub durable: Vec<Addition>,
     /// Updates that were applied at most once.
@@ -29,7 +29,7 @@ pub struct Outcomes {
 impl Outcomes {
     /// Asserts that `A x − b`, with the initial `b`, is the sum of all durable updates and a subset
     /// of the unknown updates.
-    pub fn check(&self, initial: &LinearSystem, x: &[f64]) {
+    pub(crate) fn check(&self, initial: &LinearSystem, x: &[f64]) {
         for (row, entries) in initial.matrix().outer_iterator().enumerate() {
             let product: f64 = entries.iter().map(|(col, value)| value * x[col]).sum();
             let added = (product - initial.b()[row]).round() as i64;

@@ -14,7 +14,7 @@ use weir_runtime::moment::Moment;
 
 /// How a partition affects the connections that one process opens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PartitionMode {
+pub(crate) enum PartitionMode {
     /// No data is delivered until the partition heals.
     Blackhole,
     /// Requests are delivered, but responses are held until the partition heals.
@@ -24,7 +24,7 @@ pub enum PartitionMode {
 }
 
 /// A proxy in front of one node. Its port refuses connections after it is dropped.
-pub struct Proxy {
+pub(crate) struct Proxy {
     listener: TcpListener,
     gate: Arc<Gate>,
 }
@@ -64,7 +64,7 @@ enum Direction {
 
 impl Proxy {
     #[allow(clippy::disallowed_methods, reason = "the proxy threads exit when their sockets close")]
-    pub fn start(address: SocketAddr, node: SocketAddr) -> Self {
+    pub(crate) fn start(address: SocketAddr, node: SocketAddr) -> Self {
         let (listener, gate) = (TcpListener::bind(address).unwrap(), Arc::<Gate>::default());
         let proxy = Self { listener: listener.try_clone().unwrap(), gate: gate.clone() };
         std::thread::spawn(move || {
@@ -82,41 +82,41 @@ impl Proxy {
         proxy
     }
 
-    pub fn partition(&self, pid: u32, partition: PartitionMode) {
+    pub(crate) fn partition(&self, pid: u32, partition: PartitionMode) {
         self.gate.set(Some((pid, partition)));
     }
 
-    pub fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.listener.local_addr().unwrap()
     }
 
     /// Limits the total rate of all connections, and delays data by `latency` in each direction.
-    pub fn throttle(&self, bytes_per_second: f64, latency: Duration) {
+    pub(crate) fn throttle(&self, bytes_per_second: f64, latency: Duration) {
         let (clock, busy_until) = (Clock::system(), Moment::default());
         *self.gate.throttle.lock().unwrap() =
             Some(Throttle { bytes_per_second, latency, clock, busy_until, sends: 0 });
     }
 
     /// Returns an upper bound on the number of round trips since the link was throttled.
-    pub fn round_trips(&self) -> u64 {
+    pub(crate) fn round_trips(&self) -> u64 {
         self.gate.throttle.lock().unwrap().as_ref().unwrap().sends
     }
 
     /// Refuses new connections.
-    pub fn refuse(&self) {
+    pub(crate) fn refuse(&self) {
         let _ = SockRef::from(&self.listener).shutdown(Shutdown::Both);
     }
 
-    pub fn heal(&self) {
+    pub(crate) fn heal(&self) {
         self.gate.set(None);
     }
 
-    pub fn forwarded_bytes(&self) -> u64 {
+    pub(crate) fn forwarded_bytes(&self) -> u64 {
         self.gate.forwarded_bytes.load(Ordering::Relaxed)
     }
 
     /// Closes all open connections, discarding any data held back.
-    pub fn break_connections(&self) {
+    pub(crate) fn break_connections(&self) {
         let connections = self.gate.connections.lock().unwrap();
         connections.iter().filter_map(Weak::upgrade).for_each(|connection| connection.close());
     }
