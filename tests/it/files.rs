@@ -219,9 +219,10 @@ fn format_fortran(value: f64) -> String {
     let text = format!("{value:.16e}");
     let (digits, exponent) = text.split_once('e').unwrap();
     let exponent: i32 = exponent.parse().unwrap();
-    let number = match exponent.abs() < 100 {
-        true => format!("{digits}D{exponent:+03}"),
-        false => format!("{digits}{exponent:+04}"),
+    let number = if exponent.abs() < 100 {
+        format!("{digits}D{exponent:+03}")
+    } else {
+        format!("{digits}{exponent:+04}")
     };
     format!("{number:>23}")
 }

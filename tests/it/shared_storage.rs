@@ -29,9 +29,10 @@ impl SharedStorage {
 
 impl Storage for SharedStorage {
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
-        match self.is_full.load(Ordering::Relaxed) {
-            true => Err(fail_all(writes, &StorageError::new("no space left on device"))),
-            false => self.inner.lock().unwrap().commit(writes),
+        if self.is_full.load(Ordering::Relaxed) {
+            Err(fail_all(writes, &StorageError::new("no space left on device")))
+        } else {
+            self.inner.lock().unwrap().commit(writes)
         }
     }
 
@@ -57,9 +58,10 @@ impl Storage for SharedStorage {
         from_others: bool,
     ) -> Result<AcquireOutcome, StorageError> {
         // Acquiring a session increments its epoch, which is a write.
-        match self.is_full.load(Ordering::Relaxed) {
-            true => Err(StorageError::new("no space left on device")),
-            false => self.inner.lock().unwrap().acquire(session, from_others),
+        if self.is_full.load(Ordering::Relaxed) {
+            Err(StorageError::new("no space left on device"))
+        } else {
+            self.inner.lock().unwrap().acquire(session, from_others)
         }
     }
 }

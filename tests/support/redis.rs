@@ -55,15 +55,19 @@ impl Redis {
             server.command(&["CLUSTER", "ADDSLOTSRANGE", from, to]);
         }
         let (port, bus) = (servers[0].port.to_string(), &servers[0].settings[1]);
-        servers
-            .iter()
-            .for_each(|it| drop(it.command(&["CLUSTER", "MEET", "127.0.0.1", &port, bus])));
-        servers.iter().for_each(|it| it.await_output(&["CLUSTER", "INFO"], "cluster_state:ok"));
+        for server in servers.iter() {
+            server.command(&["CLUSTER", "MEET", "127.0.0.1", &port, bus]);
+        }
+        for server in servers.iter() {
+            server.await_output(&["CLUSTER", "INFO"], "cluster_state:ok");
+        }
         if let Some(replica) = servers.get(3) {
             let id = servers[0].command(&["CLUSTER", "MYID"]);
             replica.await_output(&["CLUSTER", "REPLICATE", id.trim()], "OK");
             replica.await_output(&["INFO", "replication"], "master_link_status:up");
-            servers.iter().for_each(|it| it.await_output(&["CLUSTER", "NODES"], "slave"));
+            for server in servers.iter() {
+                server.await_output(&["CLUSTER", "NODES"], "slave");
+            }
         }
         servers
     }

@@ -251,9 +251,13 @@ fn sessions_of_all_shards_are_listed_without_the_sets_of_their_owners() {
     let servers = Redis::start_cluster(false);
     let mut storage = open_storage(&servers[0], 1, 1);
     let sessions = Vec::from_iter((1..=20).map(SessionId::from_random_bits));
-    sessions.iter().for_each(|session| storage.commit(&[checkpoint_write(*session, 0)]).unwrap());
+    for session in sessions.iter() {
+        storage.commit(&[checkpoint_write(*session, 0)]).unwrap();
+    }
     storage.commit(&[StorageWrite::Delete(sessions[0])]).unwrap();
-    servers.iter().for_each(|server| drop(server.command(&["DEL", "weir:owned:127.0.0.1:1"])));
+    for server in servers.iter() {
+        server.command(&["DEL", "weir:owned:127.0.0.1:1"]);
+    }
     assert_eq!(storage.all_sessions().unwrap(), sessions[1..]);
 }
 

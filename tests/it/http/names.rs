@@ -189,7 +189,9 @@ fn expired_session_cannot_be_read_and_its_name_is_free() {
 fn list_has_every_session_once_in_order_with_its_last_activity() {
     let server = TestServer::start();
     let mut names: Vec<String> = (0..7).map(|index| format!("s{}", 3 * index % 7)).collect();
-    names.iter().for_each(|name| assert_eq!(create(server.address, name, 0, live()).status, 201));
+    for name in names.iter() {
+        assert_eq!(create(server.address, name, 0, live()).status, 201);
+    }
     names.sort();
     for limit in [1, 3, 7, 100] {
         assert_eq!(list_names(server.address, limit), names);

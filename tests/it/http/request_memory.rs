@@ -83,20 +83,21 @@ impl Server {
         socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         let Case { line, body, content_type, expected, .. } = case;
         let is_socket = line.starts_with("GET") && !body.is_empty();
-        let (headers, body) = match is_socket {
-            true => (
+        let (headers, body) = if is_socket {
+            (
                 "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
                  sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ=="
                     .to_owned(),
                 masked(0x81, body.as_bytes()),
-            ),
-            false => (
+            )
+        } else {
+            (
                 format!(
                     "connection: close\r\ncontent-type: {content_type}\r\ncontent-length: {}",
                     body.len()
                 ),
                 body.clone().into_bytes(),
-            ),
+            )
         };
         let accept =
             if line == "POST /mcp" { "application/json, text/event-stream" } else { "*/*" };

@@ -53,9 +53,10 @@ fn session_without_validators_or_checks_lists_only_its_owner() {
     let path = "/api/v1/sessions?session_id=a&wait_ms=60000&verification_enabled=false";
     post_json(server.address, path, IDENTITY);
     let status = get(server.address, "/api/v1/sessions/a").json();
-    let owner = match is_relayed() {
-        true => json!({ "role": "owner", "address": status["owner"] }),
-        false => json!({ "role": "owner" }),
+    let owner = if is_relayed() {
+        json!({ "role": "owner", "address": status["owner"] })
+    } else {
+        json!({ "role": "owner" })
     };
     assert_eq!(status["swarm_nodes"], json!([owner]));
     let unchecked = json!({

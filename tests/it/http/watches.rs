@@ -111,9 +111,13 @@ fn dead_band_delays_the_end_of_a_violation() {
 fn more_watches_than_a_session_has_query_slots_all_get_their_alert() {
     let server = open();
     let mut watches = Vec::from_iter((0..80).map(|_| watch(server.address, "outputs=limits")));
-    watches.iter_mut().for_each(|next| assert_eq!(next(), "0:"));
+    for next in watches.iter_mut() {
+        assert_eq!(next(), "0:");
+    }
     set_edge(server.address, "L1", 0.0);
-    watches.iter_mut().for_each(|next| assert_eq!(next(), "1: L2 0.90 violated"));
+    for next in watches.iter_mut() {
+        assert_eq!(next(), "1: L2 0.90 violated");
+    }
 }
 
 #[test]

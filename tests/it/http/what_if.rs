@@ -146,7 +146,9 @@ fn invalid_cases_keep_their_place_across_chunks() {
         (256, json!({ "b_updates": [{ "index": 4, "new_value": 1 }] }), ""),
         (299, many, "invalid-request"),
     ];
-    invalid.iter().for_each(|(index, case, _)| cases[*index] = case.clone());
+    for (index, case, _) in invalid.iter() {
+        cases[*index] = case.clone();
+    }
     let body = json!({ "cases": cases, "report": { "outputs": ["spur"] } }).to_string();
     // With a charset, the test client does not require that the body matches its schema.
     let headers = [("content-type", "application/json; charset=utf-8")];

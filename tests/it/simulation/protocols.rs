@@ -79,7 +79,9 @@ fn traces_do_not_depend_on_delays_or_values() {
             let delays = [&mut link.latency_min, &mut link.between_nodes].into_iter();
             let delays = delays.chain(node.store.iter_mut().map(|store| &mut store.latency));
             delays.for_each(|delay| delay.0 = delay.0.mul_f64(factor));
-            faults.iter_mut().for_each(|fault| fault.duration.0 += Duration::from_millis(seed));
+            for fault in faults.iter_mut() {
+                fault.duration.0 += Duration::from_millis(seed);
+            }
             let seed = if name == "drift" { 1 } else { seed };
             let found = to_text(&trace(&scenario, seed, None));
             assert!(found == expected, "{name} at {factor}:\n{found}\nexpected:\n{expected}");

@@ -81,9 +81,8 @@ fn long_iterations_and_their_readers_do_not_wait_for_factorizations() {
 fn followed_entries_are_estimated_within_their_bounds_before_x_is_settled() {
     const N: usize = 100_000;
     const STRIDE: usize = 10;
-    let exact = |version: u64, row: usize| match row % STRIDE == 5 && version > 0 {
-        true => 64f64.powi(version as i32),
-        false => 0.0,
+    let exact = |version: u64, row: usize| {
+        if row % STRIDE == 5 && version > 0 { 64f64.powi(version as i32) } else { 0.0 }
     };
     let update = move |version: u64| {
         let (mut update, step) = (Update::new(), exact(version, 5) - exact(version - 1, 5));

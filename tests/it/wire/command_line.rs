@@ -77,8 +77,9 @@ fn description(argument: &Arg) -> String {
 fn quote_if_code(word: &str) -> String {
     let bare = word.trim_matches(['(', ')', ',', ';', '.']);
     let is_code = bare.starts_with(['-', '*', '$', '~']) || bare.contains("://");
-    match is_code && !bare.contains('`') {
-        true => word.replace(bare, &format!("`{bare}`")),
-        false => word.to_owned(),
+    if is_code && !bare.contains('`') {
+        word.replace(bare, &format!("`{bare}`"))
+    } else {
+        word.to_owned()
     }
 }

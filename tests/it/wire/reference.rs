@@ -27,7 +27,9 @@ fn reference_pages_are_up_to_date() {
         ("command-line.md", command_line::reference()),
         ("metrics.md", metrics()),
     ];
-    pages.iter().for_each(|(name, generated)| check_generated_page(name, generated));
+    for (name, generated) in pages.iter() {
+        check_generated_page(name, generated);
+    }
 }
 
 pub(crate) fn check_generated_page(name: &str, generated: &str) {

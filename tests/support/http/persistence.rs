@@ -230,9 +230,9 @@ pub(crate) fn kill_under_load(args: &[&str]) {
         sequence = current;
         let newest = senders.iter().map(|sender| sender.system_version).max().unwrap();
         assert!(version > newest, "version {version} does not exceed {newest} after kill {kill}");
-        senders
-            .iter_mut()
-            .for_each(|it| it.resend_and_check(server.address, session, &mut reference));
+        for sender in senders.iter_mut() {
+            sender.resend_and_check(server.address, session, &mut reference);
+        }
         check_solution(server.address, session, &reference);
     }
     assert!(acknowledged > kills, "too little load; acknowledged updates: {acknowledged}");

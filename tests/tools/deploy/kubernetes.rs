@@ -121,9 +121,9 @@ fn pods_form_a_cluster_that_certifies_and_fails_over() {
         for index in 0..workload["spec"]["replicas"].as_u64().unwrap() {
             let pod = format!("{NAME}-{agent}-{index}");
             let (arguments, mut variables) = objects.prepare(workload, &pod, &path(&pod));
-            variables
-                .values_mut()
-                .for_each(|it| *it = it.replace(&service, &redis.socket().to_string()));
+            for value in variables.values_mut() {
+                *value = value.replace(&service, &redis.socket().to_string());
+            }
             // The image sets WEIR_BIND.
             let node = Process::spawn_and_await_listening(
                 weir().env("WEIR_BIND", "127.0.0.1:0").envs(variables).args(arguments),

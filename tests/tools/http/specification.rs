@@ -15,7 +15,9 @@ use crate::support::redis::Redis;
 fn run_on_a_cluster(subscribe: Subscribe) {
     let redis = Redis::start();
     let nodes = [""; 3].map(|flags| Node::start(&redis, flags));
-    nodes.iter().for_each(|node| drop(node.await_nodes(3)));
+    for node in nodes.iter() {
+        node.await_nodes(3);
+    }
     let addresses = nodes.each_ref().map(|node| node.address);
     for session_id in SESSION_IDS {
         run_sections(&addresses, session_id, subscribe);

@@ -282,12 +282,11 @@ impl StressTest {
         let response = std::thread::scope(|scope| {
             let sent = scope.spawn(move || try_post_json(address, path, body));
             std::thread::sleep(Duration::from_micros(delay));
-            match is_killed {
-                true => server.kill(),
-                false => {
-                    server.signal(Signal::TERM);
-                    assert!(server.wait().unwrap().success());
-                }
+            if is_killed {
+                server.kill()
+            } else {
+                server.signal(Signal::TERM);
+                assert!(server.wait().unwrap().success());
             }
             sent.join().unwrap()
         });

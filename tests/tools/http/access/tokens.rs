@@ -66,7 +66,9 @@ fn opaque_token_is_introspected_once() {
             (0..20).map(|_| scope.spawn(|| (0..50).all(|_| status(&server, &token) == 200)));
         let requests: Vec<_> = requests.collect();
         provider.release_responses();
-        requests.into_iter().for_each(|requests| assert!(requests.join().unwrap()));
+        for request in requests {
+            assert!(request.join().unwrap());
+        }
     });
     assert_eq!(provider.request_counts().introspection, 1);
 }

@@ -62,7 +62,9 @@ fn rest_solution(address: SocketAddr, name: &str, query: &str) -> Value {
 fn check_over_http(sdk: Sdk) {
     let redis = Redis::start();
     let nodes = [(); 2].map(|()| Node::start(&redis, LONG_LEASE));
-    nodes.iter().for_each(|node| drop(node.await_nodes(2)));
+    for node in nodes.iter() {
+        node.await_nodes(2);
+    }
     let proxy = Nginx::round_robin(&nodes.each_ref().map(|node| node.address));
     for name in REVISIONS {
         let mut client =
@@ -79,7 +81,9 @@ fn check_over_http(sdk: Sdk) {
                 "relative_residual",
                 "error_bound",
             ];
-            same.iter().for_each(|field| assert_eq!(summary[field], rest[field], "{field}"));
+            for field in same.iter() {
+                assert_eq!(summary[field], rest[field], "{field}");
+            }
         });
         let x = client.read_x(&json!(format!("weir://sessions/{name}/x")));
         assert_eq!(json!(x), rest_solution(nodes[1].address, name, "")["x"]);

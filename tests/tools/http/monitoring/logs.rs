@@ -12,7 +12,9 @@ fn expired_lease_and_lost_session_are_logged() {
     let mut redis = Redis::start();
     let flags = "--durability sync --lease 1s --max-idle 100ms --log-format json";
     let [mut owner, other] = [(); 2].map(|()| Node::start(&redis, flags));
-    [&owner, &other].into_iter().for_each(|node| drop(node.await_nodes(2)));
+    for node in [&owner, &other] {
+        node.await_nodes(2);
+    }
     let mut lines = log_lines(&mut owner.process);
     owner.retry_on_503(|| create(owner.address, "grid", 0, persistent()));
     assert_eq!(next(&mut lines, "session_evicted", &["session"]), json!(["grid"]));

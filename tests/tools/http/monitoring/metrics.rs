@@ -54,7 +54,9 @@ fn counters_equal_the_acknowledgements_of_100_000_updates_over_every_transport()
     assert_eq!((replies.len(), expected["weir_updates_accepted_total"]), (100_000, 85_000.0));
     await_metric(address, "weir_update_settle_duration_seconds_count", 85_000.0);
     let scrape = Scrape::of(address);
-    expected.iter().for_each(|(series, count)| assert_eq!(scrape.sum(series), *count, "{series}"));
+    for (series, count) in expected.iter() {
+        assert_eq!(scrape.sum(series), *count, "{series}");
+    }
     assert_eq!(scrape.sum("weir_updates_rejected_total"), 10_000.0);
     assert_eq!(scrape.sum("weir_updates_applied_total"), 85_000.0);
     let requests = r#"weir_http_requests_total{method="POST",route="/api/v1/sessions/{id}/costs""#;

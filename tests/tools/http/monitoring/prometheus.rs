@@ -52,7 +52,9 @@ fn storm(node: &Node, session: &str) -> usize {
 fn every_dashboard_query_has_samples_after_a_cost_storm_with_a_failover() {
     let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
     let mut nodes = [0, 1, 2, 3].map(|index| dir.start(&redis, index, LONG_LEASE));
-    nodes.iter().for_each(|node| drop(node.await_nodes(4)));
+    for node in nodes.iter() {
+        node.await_nodes(4);
+    }
     let targets = json!([{ "targets": nodes.each_ref().map(|node| node.address) }]);
     let config = json!({
         "global": { "scrape_interval": "1s", "evaluation_interval": "1s" },

@@ -393,9 +393,9 @@ fn validator_evicts_replicas_and_reports_out_of_memory() {
     let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
     let node = dir.start(&redis, 0, "--max-replica-memory 2KiB");
     let sessions = [SYSTEM; 2].map(|system| node.open(system));
-    sessions
-        .iter()
-        .for_each(|session| assert_eq!(node.get(&format!("{session}/certificate")).status, 200));
+    for session in sessions.iter() {
+        assert_eq!(node.get(&format!("{session}/certificate")).status, 200);
+    }
     let fetched = [1, 0, 0, 1].map(|index| {
         validator_fields(
             &request_certificate(&node, &sessions[index], json!({})),
@@ -491,7 +491,9 @@ fn node_after_data_loss(epoch: u64) -> (Node, String, Redis, ValidatorDir) {
     let key = Redis::session_key(&session);
     let keys = [(key.clone(), "state"), (format!("{key}:log"), "log")];
     node.kill();
-    keys.iter().for_each(|(key, copy)| assert_eq!(redis.command(&["COPY", key, copy]), "1\n"));
+    for (key, copy) in keys.iter() {
+        assert_eq!(redis.command(&["COPY", key, copy]), "1\n");
+    }
     // Simulate earlier takeovers, ending with a release in the previous epoch.
     redis.command(&["HSET", &key, "epoch", &(epoch - 1).to_string(), "owner", ""]);
     node.restart();
@@ -499,7 +501,9 @@ fn node_after_data_loss(epoch: u64) -> (Node, String, Redis, ValidatorDir) {
     let signed = node.get(&format!("{session}/certificate?settled=1")).json();
     assert_eq!(signed["statement"]["system_version"], epoch * NUMBERS_PER_EPOCH + 1);
     node.kill();
-    keys.iter().for_each(|(key, copy)| assert_eq!(redis.command(&["RENAME", copy, key]), "OK\n"));
+    for (key, copy) in keys.iter() {
+        assert_eq!(redis.command(&["RENAME", copy, key]), "OK\n");
+    }
     node.restart();
     (node, session, redis, dir)
 }

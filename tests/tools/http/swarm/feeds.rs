@@ -32,7 +32,9 @@ fn feed_updates_apply_once_and_in_order_across_failovers() {
     // Each session is paired with the running total at the time it was opened.
     let mut sessions = vec![];
     for victim in [0, 1, 2] {
-        nodes.iter().for_each(|node| drop(node.await_nodes(3)));
+        for node in nodes.iter() {
+            node.await_nodes(3);
+        }
         let body = json!({"matrix": [[1, 0], [0, 1]], "vector": [0, sequence], "options": {"feeds": ["a", "b"]}});
         let session = nodes[victim].open(&body.to_string());
         eventually("the session is durable", || {

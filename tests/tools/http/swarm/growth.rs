@@ -45,7 +45,9 @@ fn sessions_that_outgrow_their_node_move_to_one_with_capacity() {
     let (_, x) = open_updated_grid(&large, "direct");
     let sessions = [(); 4].map(|()| (open_updated_grid(&small, "direct").0, x.clone()));
     eventually("a session moves to the large node", || {
-        sessions.iter().for_each(|session| check_solution(&small, session));
+        for session in sessions.iter() {
+            check_solution(&small, session);
+        }
         let mut statuses = sessions.iter().map(|(session, _)| small.get(session).json());
         statuses.find(|it| it["owner"] == large.name() && it["system_version"] != 1)
     });
@@ -69,7 +71,9 @@ fn drain_loses_no_session_when_successor_is_short_of_memory() {
             "duplicate"
         );
     }
-    sessions.iter().for_each(|session| check_solution(&small, session));
+    for session in sessions.iter() {
+        check_solution(&small, session);
+    }
 }
 
 #[test]

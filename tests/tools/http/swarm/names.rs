@@ -12,7 +12,9 @@ use crate::support::wait::eventually;
 
 fn cluster<const N: usize>(redis: &Redis, flags: &str) -> [Node; N] {
     let nodes = [flags; N].map(|flags| Node::start(redis, flags));
-    nodes.iter().for_each(|node| drop(node.await_nodes(N)));
+    for node in nodes.iter() {
+        node.await_nodes(N);
+    }
     nodes
 }
 
@@ -37,7 +39,9 @@ fn nodes_that_create_one_name_at_once_produce_one_session() {
         let [(created, first, winner), (other, _, loser)] = outcomes;
         assert_eq!((created, other), (201, [200, 409][round % 2]));
         assert!(other == 409 || winner == loser);
-        nodes.iter().for_each(|node| assert_eq!(first_entry(node.address, name), first as f64));
+        for node in nodes.iter() {
+            assert_eq!(first_entry(node.address, name), first as f64);
+        }
     }
     assert_eq!(list_names(nodes[0].address, 7), names);
 }

@@ -21,7 +21,9 @@ const FLAGS: &str = "--durability sync --lease 2s";
 
 fn start_nodes(store: &str) -> [Node; 2] {
     let nodes = [(); 2].map(|()| Node::with_store(store, FLAGS));
-    nodes.iter().for_each(|node| drop(node.await_nodes(2)));
+    for node in nodes.iter() {
+        node.await_nodes(2);
+    }
     nodes
 }
 
