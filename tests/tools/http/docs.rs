@@ -27,10 +27,10 @@ const HEAVY_PAGES: [&str; 8] = [
     "docs/networks/power-grid.md",
 ];
 
-/// Start of every script: stops at the first failing command, and replaces `cargo run --release --`
-/// with the binary under test.
+/// Start of every script: stops at the first failing command, and replaces `cargo run --` with the
+/// binary under test.
 const SHELL_PRELUDE: &str = "set -e\n\
-    cargo() { [ \"$1 $2 $3\" = 'run --release --' ] && shift 3 && weir \"$@\"; }\n";
+    cargo() { [ \"$1 $2\" = 'run --' ] && shift 2 && weir \"$@\"; }\n";
 
 /// The Python in which `.ci/run` installs SciPy and the `weir` package from this repository.
 const PYTHON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/.tools/python/bin/python");
