@@ -1,6 +1,9 @@
-//! End-to-end test of `weir demo`.
+//! End-to-end tests of a newcomer's first commands: `weir demo` and `weir serve`.
 
+use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
 
 #[test]
 fn demo_checks_three_steps_and_fits_on_one_screen() {
@@ -32,4 +35,23 @@ fn demo_checks_three_steps_and_fits_on_one_screen() {
     assert!(text.lines().count() < 24, "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
     assert!(!text.contains('\x1b'), "{text}");
+}
+
+#[test]
+fn server_mentions_release_only_in_a_debug_build() {
+    let mut server = Command::new(env!("CARGO_BIN_EXE_weir"))
+        .args(["serve", "--port", "0"])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(server.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.next().unwrap().starts_with("weir is listening"));
+
+    // A graceful shutdown begins only after the whole banner is printed.
+    kill_process(Pid::from_child(&server), Signal::TERM).unwrap();
+    let rest: String = lines.collect();
+    assert!(server.wait().unwrap().success());
+
+    assert_eq!(rest.contains("--release"), cfg!(debug_assertions), "{rest}");
 }

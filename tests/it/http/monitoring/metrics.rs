@@ -141,3 +141,42 @@ fn hanging_disk_is_a_failing_store_and_an_abandoned_request_is_counted() {
         Scrape::of(address).0.keys().any(is_abandoned).then_some(())
     });
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn process_metrics_agree_with_the_kernel() {
+    let server = start("", &[]);
+    open(server.address, "grid");
+    let read =
+        |file: &str| std::fs::read_to_string(format!("/proc/{}/{file}", server.id())).unwrap();
+    let first_number_after = |label: &str, file: &str| -> f64 {
+        let text = read(file);
+        let (_, rest) = text.split_once(label).unwrap();
+        rest.split_whitespace().next().unwrap().parse().unwrap()
+    };
+    // Fields 14 and 15 are the user and system times, in hundredths of a second.
+    let cpu_seconds = || -> f64 {
+        let stat = read("stat");
+        let times = stat.split(' ').skip(13).take(2);
+        times.map(|ticks| ticks.parse::<f64>().unwrap()).sum::<f64>() / 100.0
+    };
+
+    // The server keeps running, so one scrape need not agree with a later reading.
+    eventually("the process metrics agree with /proc", || {
+        let scrape = Scrape::of(server.address);
+        let descriptors = std::fs::read_dir(format!("/proc/{}/fd", server.id())).unwrap().count();
+        let expected = [
+            ("cpu_seconds_total", cpu_seconds(), 0.005),
+            ("resident_memory_bytes", 1024.0 * first_number_after("VmRSS:", "status"), 4e6),
+            ("virtual_memory_bytes", 1024.0 * first_number_after("VmSize:", "status"), 4e6),
+            ("threads", first_number_after("Threads:", "status"), 0.0),
+            ("max_fds", first_number_after("Max open files", "limits"), 0.0),
+            // The scrape itself holds a connection and reads /proc.
+            ("open_fds", descriptors as f64, 4.0),
+        ];
+        let agrees = expected.iter().all(|(name, value, tolerance)| {
+            (scrape.sum(&format!("weir_process_{name}")) - value).abs() <= *tolerance
+        });
+        agrees.then_some(())
+    });
+}
