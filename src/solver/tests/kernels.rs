@@ -1,7 +1,7 @@
 //! The kernels of the factorization. Solves are not refined here, so that nothing hides a wrong
 //! factor. The entries have few bits, so `b = A x` is exact for an integer `x`.
 //!
-//! `.ci/run kernels` also runs the module `memory` under valgrind.
+//! `.ci/run checked` also runs the module `memory` under valgrind.
 
 use std::collections::BTreeMap;
 

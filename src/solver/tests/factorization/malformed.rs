@@ -1,5 +1,5 @@
 //! Fuzzes the public interface with malformed shapes, indices and lengths. The everyday interface must
-//! return an error, and the advanced one may panic. `.ci/run kernels` runs this under valgrind, which
+//! return an error, and the advanced one may panic. `.ci/run checked` runs this under valgrind, which
 //! shows that neither reads out of bounds.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
