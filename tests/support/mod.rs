@@ -8,6 +8,7 @@ pub(crate) mod live_sessions;
 pub(crate) mod redis;
 pub(crate) mod simulation;
 pub(crate) mod storage;
+#[path = "../../src/solver/tests/sweep.rs"]
 pub(crate) mod sweep;
 pub(crate) mod system;
 pub(crate) mod terminal;

@@ -21,3 +21,4 @@ mod replacement;
 mod selection;
 mod single_precision;
 mod support;
+mod sweep;

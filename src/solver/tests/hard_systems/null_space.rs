@@ -4,6 +4,7 @@
 use super::{connect, solve, undetermined};
 use crate::advanced::{Outcome, StepReport};
 use crate::tests::support::{Dense, TestRng, cold_solver, step, system_from_dense};
+use crate::tests::sweep::sample_or_full;
 use crate::{CancelToken, Matrix, Options, Undetermined, gallery};
 
 /// Returns the nullity of a matrix of moderately sized values, by Gaussian elimination.
@@ -217,7 +218,9 @@ fn large_kkt_system_is_not_reported_singular() {
 
 #[test]
 fn regular_block_that_is_singular_to_working_precision_gets_no_small_bound() {
-    check_bound_of_nearly_singular_block_beside_cube(3);
+    for side in sample_or_full(vec![3], vec![3, 29]) {
+        check_bound_of_nearly_singular_block_beside_cube(side);
+    }
 }
 
 fn check_bound_of_nearly_singular_block_beside_cube(side: usize) {
@@ -233,12 +236,5 @@ fn check_bound_of_nearly_singular_block_beside_cube(side: usize) {
         // The exact solution of the block is [2, 0].
         let error = (solution.x[n as usize] - 2.0).abs();
         assert!(error <= solution.accuracy.error_bound.absolute, "side {side}, sign {sign}");
-    }
-}
-
-mod heavy {
-    #[test]
-    fn nearly_singular_block_of_a_large_system_gets_no_small_bound() {
-        super::check_bound_of_nearly_singular_block_beside_cube(29);
     }
 }
