@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::tests::support::power_grid;
+use crate::tests::sweep::sample_or_full;
 
 /// Asserts that a case has the exact flows and the islands of `after`.
 #[track_caller]
@@ -320,8 +321,11 @@ fn check_all_outages(name: &str) {
 }
 
 #[test]
-fn all_outages_of_small_grids_match_a_factorization() {
-    ["ieee118", "case300"].into_iter().for_each(check_all_outages);
+fn all_outages_of_grids_match_a_factorization() {
+    let grids = ["ieee118", "case300", "case1354pegase", "case2869pegase"];
+    for name in &grids[..sample_or_full(2, grids.len())] {
+        check_all_outages(name);
+    }
 }
 
 #[test]
@@ -349,13 +353,6 @@ fn large_cases_are_refined_or_factorized() {
     {
         let mut pairs = result.values.iter().zip(factorized_flows(&after));
         assert!(pairs.all(|(output, flow)| (output.value.unwrap() - flow).abs() < 1e-10));
-    }
-}
-
-mod heavy {
-    #[test]
-    fn all_outages_of_large_grids_match_a_factorization() {
-        ["case1354pegase", "case2869pegase"].into_iter().for_each(super::check_all_outages);
     }
 }
 
