@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Finds or installs the tools of `.ci/run` and `.ci/release`. Their versions are in .ci/requirements.
 #
-# Only Debian packages are installed outside .tools, and only if CI is set or the user agrees.
+# Tools are installed in .tools, and Rust targets with rustup. Debian packages are installed only if CI is set or the
+# user agrees.
 
 fail() {
   echo "$1" >&2

@@ -1,7 +1,7 @@
 //! Integration tests that need Redis, a browser, Python or other tools, and those that take long.
 //! The modules have the same names as in `tests/it/`.
 //!
-//! Run them with `cargo nextest run --test tools`, which gives each test its own process.
+//! Run them with `.ci/run tools`. It uses nextest, which gives each test its own process.
 
 mod cli_cluster;
 mod deploy;

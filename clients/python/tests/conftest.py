@@ -57,7 +57,7 @@ def redis() -> Iterator[str]:
 
 @pytest.fixture
 def pp() -> Any:
-    """The module `pandapower`, which only `.ci/run system` installs."""
+    """The module `pandapower`, which only the system jobs install."""
     return import_module("pandapower")
 
 

@@ -39,7 +39,7 @@ mod heavy {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("websocat is installed; see `.ci/run`");
+            .expect("cannot run websocat; `.ci/run heavy` installs it");
         let message = subscription(session_id);
         websocat.stdin.take().unwrap().write_all(message.as_bytes()).unwrap();
         let lines = BufReader::new(websocat.stdout.take().unwrap()).lines();
