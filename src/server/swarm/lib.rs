@@ -13,7 +13,6 @@ mod ballot;
 pub mod chunk;
 pub mod connection;
 pub mod consensus_coordinator;
-mod decoder;
 pub mod evidence;
 pub mod labels;
 pub mod message;

@@ -32,11 +32,13 @@ use weir_session::solve::SourcedUpdate;
 use weir_telemetry::LatencyCounts;
 
 use crate::chunk::{MAX_CHUNK_BYTES, MessageError};
-use crate::decoder::decode;
 use crate::validator_message::{ValidatorReply, ValidatorRequest};
 
 /// The cluster protocol version. Two nodes are compatible if their versions differ by at most one.
 pub const VERSION: u32 = 10;
+/// Maximum nesting depth accepted when decoding a MessagePack message from another node. It is
+/// above the depth of any valid message.
+const MAX_DEPTH: usize = 32;
 /// Maximum number of edits or indices in a query that is forwarded to another node on the
 /// connection for small requests, [`TrafficClass::Short`].
 const MAX_SHORT_ITEMS: usize = 512;
@@ -297,8 +299,12 @@ impl Message {
     /// # Errors
     /// Returns [`MessageError::Decode`] if `bytes` is not a valid message.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, MessageError> {
-        decode(bytes)
-            .map_err(|error| MessageError::Decode(error.to_string().chars().take(200).collect()))
+        let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
+        reader.set_max_depth(MAX_DEPTH);
+        let to_error = |error: rmp_serde::decode::Error| {
+            MessageError::Decode(error.to_string().chars().take(200).collect())
+        };
+        Self::deserialize(&mut reader).map_err(to_error)
     }
 }
 
