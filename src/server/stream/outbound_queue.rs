@@ -410,54 +410,54 @@ mod tests {
     }
 
     proptest! {
-            /// Models a subscriber that reads only occasionally. Kinds 0 and 1 are a convergence signal
-            /// and a heartbeat, and the others are iteration updates.
-            #[test]
-            fn slow_subscriber_has_exact_x_at_every_update_and_signal(
-                steps in prop::collection::vec(
-                    (0..6, prop::collection::btree_map(0u32..20, -1e3f64..1e3, 0..6),
-                     prop::bool::weighted(0.002)),
-                    300..900),
-                group_size in 1usize..9,
-            ) {
-                let (mut queue, mut group, mut received) = (OutboundQueue::default(), vec![], vec![]);
-                let (mut x, mut states) = ([0.0; 20], vec![]);
-                for (sequence, (kind, entries, is_read)) in (0..).zip(&steps) {
-                    let entries: Vec<(u32, f64)> = entries.clone().into_iter().collect();
-                    group.push(match kind {
-                        0 => signal(sequence),
-                        1 => heartbeat(sequence),
-                        _ => {
-                            for &(index, value) in &entries {
-    x[index as usize] = value;
-    }
-                            update(sequence, &entries)
+        /// Models a subscriber that reads only occasionally. Kinds 0 and 1 are a convergence signal
+        /// and a heartbeat, and the others are iteration updates.
+        #[test]
+        fn slow_subscriber_has_exact_x_at_every_update_and_signal(
+            steps in prop::collection::vec(
+                (0..6, prop::collection::btree_map(0u32..20, -1e3f64..1e3, 0..6),
+                 prop::bool::weighted(0.002)),
+                300..900),
+            group_size in 1usize..9,
+        ) {
+            let (mut queue, mut group, mut received) = (OutboundQueue::default(), vec![], vec![]);
+            let (mut x, mut states) = ([0.0; 20], vec![]);
+            for (sequence, (kind, entries, is_read)) in (0..).zip(&steps) {
+                let entries: Vec<(u32, f64)> = entries.clone().into_iter().collect();
+                group.push(match kind {
+                    0 => signal(sequence),
+                    1 => heartbeat(sequence),
+                    _ => {
+                        for &(index, value) in &entries {
+                            x[index as usize] = value;
                         }
-                    });
-                    states.push(x);
-                    if group.len() >= group_size || states.len() == steps.len() {
-                        queue.push(&Arc::new(PublishedFrames::new(std::mem::take(&mut group))));
+                        update(sequence, &entries)
                     }
-                    prop_assert!(queue.held.iter().filter(|it| it.body.is_conflatable()).count() <= 3);
-                    if *is_read {
-                        received.extend(take(&mut queue));
-                    }
+                });
+                states.push(x);
+                if group.len() >= group_size || states.len() == steps.len() {
+                    queue.push(&Arc::new(PublishedFrames::new(std::mem::take(&mut group))));
                 }
-                received.extend(drain(&mut queue));
-                prop_assert!(received.is_sorted_by_key(|frame| frame.sequence));
-                let (mut copy, mut represented) = (vec![0.0; 20], received.len() as u64);
-                for frame in received {
-                    represented += match &frame.body {
-                        FrameBody::IterationUpdate(update) => {
-                            update.x_partial.apply_to(&mut copy);
-                            update.skipped
-                        }
-                        FrameBody::ConvergenceSignal(signal) => signal.skipped,
-                        _ => continue,
-                    };
-                    prop_assert_eq!(&copy, &states[frame.sequence.0 as usize]);
+                prop_assert!(queue.held.iter().filter(|it| it.body.is_conflatable()).count() <= 3);
+                if *is_read {
+                    received.extend(take(&mut queue));
                 }
-                prop_assert_eq!((copy, represented), (x.to_vec(), steps.len() as u64));
             }
+            received.extend(drain(&mut queue));
+            prop_assert!(received.is_sorted_by_key(|frame| frame.sequence));
+            let (mut copy, mut represented) = (vec![0.0; 20], received.len() as u64);
+            for frame in received {
+                represented += match &frame.body {
+                    FrameBody::IterationUpdate(update) => {
+                        update.x_partial.apply_to(&mut copy);
+                        update.skipped
+                    }
+                    FrameBody::ConvergenceSignal(signal) => signal.skipped,
+                    _ => continue,
+                };
+                prop_assert_eq!(&copy, &states[frame.sequence.0 as usize]);
+            }
+            prop_assert_eq!((copy, represented), (x.to_vec(), steps.len() as u64));
         }
+    }
 }
