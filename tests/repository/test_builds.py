@@ -40,15 +40,25 @@ def builds(command):
     }
 
 
+def repeated_builds(first, second):
+    """Return the names of the libraries and executables that both commands compile, in different ways."""
+    built = builds(first)
+    return [name for key, name in builds(second).items() if key not in built and name in built.values()]
+
+
 def solver_profile(command):
     return next(unit["profile"] for unit in plan(command) if unit["target"]["name"] == "weir_solver")
 
 
 @pytest.mark.parametrize("command", ["test", "test --test tools", "build --workspace --exclude weir-wasm"])
 def test_nothing_is_compiled_again_after_cargo_run(command):
-    built = builds(RUN)
-    repeated = [name for key, name in builds(command).items() if key not in built and name in built.values()]
+    repeated = repeated_builds(RUN, command)
     assert repeated == [], "give the binary the features that the tests or the bindings enable; see Cargo.toml"
+
+
+def test_solver_level_compiles_nothing_again_for_the_python_package():
+    selection = "--profile checked --package weir-solver --package weir-python"
+    assert repeated_builds(f"test {selection}", f"build {selection} --lib --examples") == []
 
 
 def test_cargo_test_covers_every_crate_of_the_server_but_not_the_tools():
