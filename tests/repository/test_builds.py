@@ -46,6 +46,18 @@ def repeated_builds(first, second):
     return [name for key, name in builds(second).items() if key not in built and name in built.values()]
 
 
+def cargo_command_of(function):
+    """Return the Cargo command that a function of `.ci/run` would run."""
+    script = f"""
+        source .ci/run
+        cargo() {{ echo "$@"; }}
+        install_built_wheel() {{ :; }}
+        {function}
+    """
+    command = subprocess.check_output(["bash", "-c", script, ".ci/test"], cwd=ROOT, text=True)
+    return command.replace("--locked", "")
+
+
 def solver_profile(command):
     return next(unit["profile"] for unit in plan(command) if unit["target"]["name"] == "weir_solver")
 
@@ -57,8 +69,8 @@ def test_nothing_is_compiled_again_after_cargo_run(command):
 
 
 def test_solver_level_compiles_nothing_again_for_the_python_package():
-    selection = "--profile checked --package weir-solver --package weir-python"
-    assert repeated_builds(f"test {selection}", f"build {selection} --lib --examples") == []
+    solver_tests = "test --profile checked --package weir-solver --package weir-python"
+    assert repeated_builds(solver_tests, cargo_command_of("build_checked_python_package")) == []
 
 
 def test_cargo_test_covers_every_crate_of_the_server_but_not_the_tools():
