@@ -117,9 +117,9 @@ setup_browser() {
 }
 
 setup_python() {
+  python3 -c 'import ensurepip, venv' >/dev/null 2>&1 || install_packages python3-venv
   python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' ||
     fail "the tests need Python 3.11 or later; put it on the PATH as python3, and run this again"
-  python3 -c 'import ensurepip, venv' >/dev/null 2>&1 || install_packages python3-venv
   need_pip_packages python .ci/requirements/pip/base.txt
 }
 
