@@ -4,7 +4,7 @@ use std::fs;
 
 use weir_formats::matrix_file::{read_b, read_matrix};
 use weir_formats::matrix_market::ReadLimits;
-use weir_formats::numpy::write_vector;
+use weir_formats::numpy::{Array, NumpyError, to_values, write_vector};
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::assemble;
 
@@ -84,4 +84,21 @@ fn files_without_a_system_are_rejected() {
     }
     let error = read_b(&read_case("csr.npz")[..], 4).unwrap_err().to_string();
     assert!(error.contains("numpy.save"), "{error}");
+}
+
+/// Returns a 2 × 3 array in Fortran order, with dimensions of length 1 between those two.
+fn array_with_dimensions(dimensions: usize) -> Vec<u8> {
+    let ones = "1, ".repeat(dimensions - 2);
+    let header = format!("{{'descr': '|u1', 'fortran_order': True, 'shape': (2, {ones}3)}}");
+    let length = u16::try_from(header.len()).unwrap().to_le_bytes();
+    [b"\x93NUMPY\x01\x00", &length[..], header.as_bytes(), &[1, 4, 2, 5, 3, 6]].concat()
+}
+
+#[test]
+fn array_has_at_most_64_dimensions() {
+    let largest = Array::read("", array_with_dimensions(64)).unwrap();
+    assert_eq!(to_values(largest).unwrap(), [1.0, 2.0, 3.0, 4.0, 5.0, 6.0]);
+
+    let too_large = Array::read("", array_with_dimensions(65));
+    assert!(matches!(too_large, Err(NumpyError::Shape { .. })), "{too_large:?}");
 }

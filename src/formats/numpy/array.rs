@@ -99,7 +99,9 @@ impl<'f> Array<'f> {
 
     /// Reorders the elements into row-major order if they are stored in Fortran order.
     fn to_row_major<T: Copy>(&self, stored: Vec<T>) -> Vec<T> {
-        let shape = &self.header.shape;
+        // A dimension of length 1 does not affect the order, but would cost time for each element.
+        let mut shape = self.header.shape.clone();
+        shape.retain(|&length| length != 1);
         if !self.header.fortran_order || shape.len() < 2 {
             return stored;
         }
@@ -108,10 +110,10 @@ impl<'f> Array<'f> {
             // In Fortran order, the stride of a dimension is the product of all earlier dimensions.
             let offset = indices
                 .iter()
-                .zip(shape)
+                .zip(&shape)
                 .rev()
                 .fold(0, |offset, (&index, &dim)| offset * dim + index);
-            for (index, &dim) in indices.iter_mut().zip(shape).rev() {
+            for (index, &dim) in indices.iter_mut().zip(&shape).rev() {
                 *index += 1;
                 if *index < dim {
                     break;

@@ -6,6 +6,9 @@ use super::{ARRAY_MAGIC, NumpyError};
 /// Maximum header length. The header of a numeric array is about 100 bytes.
 const MAX_HEADER_BYTES: usize = 1 << 16;
 
+/// Maximum number of dimensions, as in NumPy 2.
+const MAX_DIMENSIONS: usize = 64;
+
 /// The element type of an array.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Dtype {
@@ -65,10 +68,19 @@ impl Header {
         let dtype = field("descr").ok_or_else(|| malformed("the header has no `descr` field"))?;
         let fortran_order = field("fortran_order").is_some_and(|value| value.starts_with("True"));
         let shape = field("shape").and_then(parse_shape);
+        let shape = shape.ok_or_else(|| malformed("the header has no valid `shape` field"))?;
+        if shape.len() > MAX_DIMENSIONS {
+            return Err(NumpyError::Shape {
+                array: name.to_owned(),
+                expected: format!("at most {MAX_DIMENSIONS} dimensions"),
+                found: shape.len().to_string(),
+            });
+        }
+
         Ok(Self {
             dtype: Dtype::parse(name, dtype)?,
             fortran_order,
-            shape: shape.ok_or_else(|| malformed("the header has no valid `shape` field"))?,
+            shape,
             bytes: ARRAY_MAGIC.len() + 2 + length_bytes + length,
         })
     }
