@@ -6,6 +6,7 @@ use std::sync::Arc;
 use actix_web::body::{BodyStream, BoxBody, MessageBody};
 use actix_web::dev::{Payload, ServiceRequest, ServiceResponse};
 use actix_web::http::Method;
+use actix_web::http::header::{ACCEPT, HeaderValue};
 use actix_web::middleware::{Next, from_fn};
 use actix_web::web::{self, ServiceConfig};
 use actix_web::{Error, FromRequest, HttpMessage, ResponseError};
@@ -17,6 +18,7 @@ use weir_http::access::{Access, AccessRule, AccessRules};
 use weir_http::api::resource_metadata::{MCP_PATH, add_to_challenge};
 use weir_http::error::{HttpProblem, method_not_allowed};
 use weir_http::request::body::{self, BodyKind};
+use weir_http::request::negotiation::negotiate;
 use weir_http::request::raw::estimate_tree_bytes;
 use weir_policy::request_memory::Reservation;
 
@@ -29,6 +31,9 @@ const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
 /// Each tool has its own permission and rate limiting.
 const RULE: AccessRule = AccessRule::AUTHENTICATED.without_rate_limit();
+
+/// The SDK looks for both of these media types in `Accept`, and does not understand wildcards.
+const SDK_ACCEPT: HeaderValue = HeaderValue::from_static("application/json, text/event-stream");
 
 pub fn register(config: &mut ServiceConfig) {
     let service = StreamableHttpService::builder()
@@ -79,6 +84,7 @@ async fn prepare(
 ) -> Result<(ExecutorGuard, Reservation), HttpProblem> {
     let (http, payload) = request.parts_mut();
     let access = Access::extract(http).await?;
+    negotiate(http, &["text/event-stream"])?;
     let (_, encoding) = body::content_format(http, &[BodyKind::Json])?;
     let chunks =
         web::Payload::from_request(http, payload).await.expect("this extractor cannot fail");
@@ -93,6 +99,7 @@ async fn prepare(
     memory.grow(estimate_tree_bytes(&message))?;
     access.revalidate().await?;
     *payload = Payload::from(message);
+    request.headers_mut().insert(ACCEPT, SDK_ACCEPT);
     let (executor, guard) = Executor::start(access);
     request.extensions_mut().insert(executor);
     Ok((guard, memory))

@@ -4,6 +4,6 @@ pub mod body;
 pub(super) mod decoder;
 pub(super) mod fair_semaphore;
 pub(super) mod form;
-pub(super) mod negotiation;
+pub mod negotiation;
 pub mod params;
 pub mod raw;

@@ -12,7 +12,7 @@ use crate::error::HttpProblem;
 ///
 /// # Errors
 /// 406 if the client accepts none of the offers.
-pub(crate) fn negotiate(
+pub fn negotiate(
     request: &HttpRequest,
     offers: &[&'static str],
 ) -> Result<&'static str, HttpProblem> {
