@@ -32,7 +32,7 @@ async function withServer(binary, task) {
     const [origin] = line?.match(/http:\S+/) ?? [];
     if (!origin) throw new Error(`${binary} did not start a server`);
     await task(async (path, request) => {
-      const response = await fetch(origin + path, request);
+      const response = await fetch(new URL(path, origin), request);
       if (!response.ok) throw new Error(`${path}: ${await response.text()}`);
       return response;
     }, connect(origin));

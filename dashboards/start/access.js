@@ -90,4 +90,4 @@ function setKey(key) {
 }
 
 /** Requests a shareable `url` for a session, and its signed `link` if the server requires authentication. */
-const createLink = async sessionId => (await apiFetch(`/api/v1/sessions/${sessionId}/link`, { method: 'POST' })).json();
+const createLink = async sessionId => (await apiFetch(`api/v1/sessions/${sessionId}/link`, { method: 'POST' })).json();

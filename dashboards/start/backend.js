@@ -5,12 +5,15 @@
 /** The `weir-solver` package. The URL is relative to the page, whether or not this script is inlined in it. */
 const client = import(new URL('client/index.js', location));
 
+/** The URL of the server that serves this page, without a final slash. Behind a proxy, it may have a path. */
+const SERVER_URL = new URL('.', location).href.replace(/\/$/, '');
+
 /** How long the server retains a session without subscribers, so that it survives a reload or a hidden tab. */
 const LINGER_MS = 120_000;
 
 const serverBackend = {
   /** The URL of the server, if there is one. */
-  url: location.origin,
+  url: SERVER_URL,
 
   /** Remembers this page's session across a reload. */
   storage: sessionStorage,
@@ -25,7 +28,7 @@ const serverBackend = {
       [values ?? []].flat().forEach(value => form.append(name, value));
     const request = json ? { body: json, headers: { 'content-type': 'application/json' } } : { body: form };
     const controller = new AbortController();
-    const response = await apiFetch(`/api/v1/solve-stream?${query}`, {
+    const response = await apiFetch(`api/v1/solve-stream?${query}`, {
       ...request,
       method: 'POST',
       signal: controller.signal,
@@ -37,7 +40,7 @@ const serverBackend = {
 
   /** Returns the status of the session with this name or internal ID, if it exists. */
   status: name =>
-    apiFetch(`/api/v1/sessions/${name}`).then(
+    apiFetch(`api/v1/sessions/${name}`).then(
       response => response.json(),
       error => {
         if (error.status !== 404) throw error;
@@ -45,15 +48,15 @@ const serverBackend = {
     ),
 
   /** Returns the session as a `Live` of the package. Its requests use the credentials that are current at the time. */
-  open: async id => (await client).connect(location.origin, { fetch: fetchWithCredentials }).open(id),
+  open: async id => (await client).connect(SERVER_URL, { fetch: fetchWithCredentials }).open(id),
 
   /** Returns the layout, if it is ready. A session that has converged and ended has none, so its x is drawn as a profile. */
   async layout(id) {
     try {
-      return await (await apiFetch(`/api/v1/sessions/${id}/picture`)).json();
+      return await (await apiFetch(`api/v1/sessions/${id}/picture`)).json();
     } catch (error) {
       if (!['session-ended', 'solution-not-ready', 'busy'].includes(error.code)) throw error;
-      const { end_reason, unknowns, system_version } = await (await apiFetch(`/api/v1/sessions/${id}`)).json();
+      const { end_reason, unknowns, system_version } = await (await apiFetch(`api/v1/sessions/${id}`)).json();
       if (end_reason === 'converged') return { kind: 'profile', edges: [], unknowns, system_version };
       if (isFinal(end_reason)) throw error;
     }

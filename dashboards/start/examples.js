@@ -2,7 +2,7 @@
 // Example systems. Each is uploaded as files, in the same way as a user's own system.
 
 /** Returns a loader for an example that is bundled with the server. */
-const bundledExample = name => async () => ({ json: await (await apiFetch(`/examples/${name}.json`)).blob() });
+const bundledExample = name => async () => ({ json: await (await apiFetch(`examples/${name}.json`)).blob() });
 
 /** Generates the steady-state heat equation (five-point stencil) on a square with a cold boundary and two heat sources. */
 async function generatePlate() {

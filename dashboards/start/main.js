@@ -97,7 +97,7 @@ function refreshErrorBound() {
     pendingBoundRefresh = null;
     const state = sessionInfo && session.state;
     if (!state?.converged) return;
-    const { settled, error_bound } = await (await apiFetch(`/api/v1/sessions/${session.id}/solution?indices=0`)).json();
+    const { settled, error_bound } = await (await apiFetch(`api/v1/sessions/${session.id}/solution?indices=0`)).json();
     if (
       !settled ||
       !error_bound ||
@@ -514,7 +514,7 @@ async function route() {
 
 /** Displays a recently active session. This is the fallback for a key without the `solve` permission. */
 async function showActiveSession() {
-  const { sessions } = await (await apiFetch('/api/v1/sessions')).json();
+  const { sessions } = await (await apiFetch('api/v1/sessions')).json();
   const lastActivity = ({ last_activity }) => Date.parse(last_activity) || 0;
   const [active] = sessions.filter(({ state }) => state !== 'ended').sort((a, b) => lastActivity(b) - lastActivity(a));
   $('editor').hidden = !active;

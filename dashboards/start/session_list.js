@@ -33,7 +33,7 @@ async function refreshSessionList() {
     query = new URLSearchParams({ limit: SESSIONS_PER_PAGE });
   if (cursors.length) query.set('after', cursors.at(-1));
   const { sessions, next, unreachable_nodes, store_unavailable } = await (
-    await apiFetch(`/api/v1/sessions?${query}`)
+    await apiFetch(`api/v1/sessions?${query}`)
   ).json();
   if (cursors !== sessionList.cursors) return;
   const text = sessions.map(status => `${status.internal_id} ${describeSession(status)}`).join();
@@ -71,7 +71,7 @@ function createSessionItem(status) {
   const remove = () =>
     reportErrors(async () => {
       if (!confirm(`Delete the session ${label} for all of its clients? This cannot be undone.`)) return;
-      await apiFetch(`/api/v1/sessions/${id}`, { method: 'DELETE' });
+      await apiFetch(`api/v1/sessions/${id}`, { method: 'DELETE' });
       await refreshSessionList();
     });
   const button = {

@@ -43,7 +43,7 @@ function setStale(isStale) {
 }
 
 poll(
-  '/api/v1/cluster',
+  'api/v1/cluster',
   CLUSTER_INTERVAL_MS,
   cluster => {
     renderCluster(cluster);
@@ -63,7 +63,7 @@ poll(
 );
 
 poll(
-  `/api/v1/sessions?limit=${MAX_SESSIONS}`,
+  `api/v1/sessions?limit=${MAX_SESSIONS}`,
   SESSIONS_INTERVAL_MS,
   page => {
     renderSessions(page);

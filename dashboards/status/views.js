@@ -245,7 +245,7 @@ const sessionRow = ({
   last_activity,
 }) => ({
   // An administrator sees all tenants, whose sessions can have equal names.
-  Name: [createElement('a', { href: `/#session=${internal_id}` }, formatName(session_id)), ' ', createNote(tenant)],
+  Name: [createElement('a', { href: `./#session=${internal_id}` }, formatName(session_id)), ' ', createNote(tenant)],
   State: end_reason ? `${state} (${end_reason.replaceAll('_', ' ')})` : state,
   Owner: owner,
   ...(last_activity && {

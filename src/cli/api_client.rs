@@ -23,6 +23,16 @@ pub(crate) enum ApiError {
     Unreachable { base: String, error: String },
     #[error("{base} is not a weir server: it responded with {status}")]
     Unexpected { base: String, status: StatusCode },
+    #[error(
+        "a proxy in front of {base} rejected the request as too large (413)\nhint: raise its limit \
+         on request bodies (`client_max_body_size` in nginx), or use the URL of a node"
+    )]
+    TooLargeForProxy { base: String },
+    #[error(
+        "a proxy in front of {base} responded with {status}\nhint: check that the server behind it \
+         is running, and the proxy's timeouts"
+    )]
+    Gateway { base: String, status: StatusCode },
     #[error("{0}\nhint: set WEIR_KEY to a suitable key")]
     Denied(String),
     #[error("{base} responded with {status}: {detail}")]
@@ -74,6 +84,10 @@ impl ApiClient {
             return Ok(body);
         }
         let problem: Value = self.parse(status, &body)?;
+        if !problem["type"].as_str().is_some_and(|uri| uri.starts_with("/problems/")) {
+            return Err(self.foreign_response(status));
+        }
+
         let field = |name: &str| problem[name].as_str().unwrap_or_default();
         let (code, detail) = (field("type").replace("/problems/", ""), field("detail").to_owned());
         let detail = match field("hint") {
@@ -87,7 +101,16 @@ impl ApiClient {
     }
 
     fn parse<T: DeserializeOwned>(&self, status: StatusCode, body: &[u8]) -> Result<T, ApiError> {
-        serde_json::from_slice(body)
-            .map_err(|_| ApiError::Unexpected { base: self.base.clone(), status })
+        serde_json::from_slice(body).map_err(|_| self.foreign_response(status))
+    }
+
+    /// Explains a response that does not come from weir.
+    fn foreign_response(&self, status: StatusCode) -> ApiError {
+        let base = self.base.clone();
+        match status.as_u16() {
+            413 => ApiError::TooLargeForProxy { base },
+            502..=504 => ApiError::Gateway { base, status },
+            _ => ApiError::Unexpected { base, status },
+        }
     }
 }

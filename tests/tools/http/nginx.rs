@@ -6,7 +6,10 @@ use std::process::Command;
 use serde_json::json;
 use tempfile::TempDir;
 
+use crate::http::browser::run_script;
+use crate::support::http::backup::{GRID, create, run};
 use crate::support::http::client::{get, post_json};
+use crate::support::http::curl::curl;
 use crate::support::http::process::Process;
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::poisson;
@@ -25,16 +28,20 @@ impl Nginx {
     }
 
     pub(crate) fn round_robin(upstreams: &[SocketAddr]) -> Self {
+        Self::with_config(upstreams, manual_block(0))
+    }
+
+    /// Starts a proxy that serves `upstream` under `/weir/`.
+    fn with_prefix(upstream: SocketAddr) -> Self {
+        let at_root = "    location / {\n        proxy_pass http://127.0.0.1:3000;\n";
+        Self::with_config(&[upstream], &manual_block(0).replace(at_root, manual_block(1)))
+    }
+
+    fn with_config(upstreams: &[SocketAddr], config: &str) -> Self {
         let servers = String::from_iter(upstreams.iter().map(|it| format!("server {it}; ")));
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let manual = include_str!("../../../docs/operations/tls.md");
-        let manual_config =
-            manual.split("```nginx\n").nth(1).and_then(|rest| rest.split("```").next());
         let config = include_str!("../../it/http/nginx.conf")
-            .replace(
-                "MANUAL_CONFIG",
-                &format!("upstream weir {{ {servers} }}\n{}", manual_config.unwrap()),
-            )
+            .replace("MANUAL_CONFIG", &format!("upstream weir {{ {servers} }}\n{config}"))
             .replace("listen 8080", &format!("listen {address}"))
             .replace("127.0.0.1:3000", "weir");
         let dir = tempfile::tempdir().unwrap();
@@ -52,6 +59,13 @@ impl Nginx {
     }
 }
 
+/// Returns the nginx block of the manual with this index.
+fn manual_block(index: usize) -> &'static str {
+    let manual = include_str!("../../../docs/operations/tls.md");
+    let rest = manual.split("```nginx\n").nth(index + 1).unwrap();
+    rest.split("```").next().unwrap()
+}
+
 #[test]
 fn updates_and_streams_work_through_nginx() {
     let server = TestServer::start();
@@ -66,4 +80,48 @@ fn updates_and_streams_work_through_nginx() {
     let update = json!({ "type": "cost_update", "session_id": session, "b_updates": updates });
     assert_eq!(socket.request(&update)["status"], "accepted");
     assert!(frames.any(|frame| frame["settled_version"] == 1));
+}
+
+#[test]
+fn urls_in_responses_have_the_path_prefix() {
+    let server = TestServer::start();
+    let nginx = Nginx::with_prefix(server.address);
+    let base = format!("http://{}/weir", nginx.address);
+    let sessions = format!("{base}/api/v1/sessions");
+
+    let created = curl(&["--include", "--json", GRID, "-H", "accept: text/plain", &sessions]);
+    assert!(created.contains("location: /weir/api/v1/sessions/grid\r\n"), "{created}");
+    assert!(created.ends_with(&format!("{sessions}/grid\n")), "{created}");
+
+    let link = curl(&["-X", "POST", &format!("{sessions}/grid/link")]);
+    assert!(link.contains(&format!("{base}/#session=")), "{link}");
+}
+
+#[test]
+fn pages_work_under_a_path_prefix() {
+    let server = TestServer::start();
+    let nginx = Nginx::with_prefix(server.address);
+    let base = format!("http://{}/weir/", nginx.address);
+
+    let pages = run_script("path_prefix.mjs", &[&base]);
+    assert_eq!(pages["outside"], json!([]));
+
+    let reference = run_script("docs_page.mjs", &[&base]);
+    assert_eq!(reference["errors"], json!([]));
+    assert_eq!(reference["external_requests"], json!([]));
+}
+
+#[test]
+fn restore_names_the_body_limit_of_a_proxy() {
+    let source = TestServer::start();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("backup");
+    create(source.address, "", GRID);
+    run("backup", &file, source.address, 0);
+
+    let target = TestServer::start();
+    let config = manual_block(0).replace("client_max_body_size 0", "client_max_body_size 100");
+    let nginx = Nginx::with_config(&[target.address], &config);
+    let errors = run("restore", &file, nginx.address, 1);
+    assert!(errors.contains("client_max_body_size"), "{errors}");
 }

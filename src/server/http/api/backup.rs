@@ -19,7 +19,9 @@ use crate::error::HttpProblem;
 use crate::openapi::Tag;
 use crate::request::negotiation::negotiate;
 use crate::request::params::VersionParams;
-use crate::request::params::{TenantParams, at_least_param, params, parse_session_name};
+use crate::request::params::{
+    TenantParams, at_least_param, params, parse_session_name, path_prefix,
+};
 
 pub(crate) const EXPORT_SESSION: Endpoint = Endpoint {
     method: Method::GET,
@@ -105,9 +107,8 @@ async fn import(
     let session = session.map_err(|error| explain_import_error(error.into()))?;
     let status = access.node.status(session).await?;
     // The name would be looked up in the caller's tenant, which may be another one.
-    Ok(HttpResponse::Created()
-        .insert_header((LOCATION, format!("/api/v1/sessions/{session}")))
-        .json(status))
+    let location = format!("{}/api/v1/sessions/{session}", path_prefix(&request));
+    Ok(HttpResponse::Created().insert_header((LOCATION, location)).json(status))
 }
 
 fn explain_import_error(problem: Problem) -> Problem {

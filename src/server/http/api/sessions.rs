@@ -31,7 +31,7 @@ use crate::openapi::{Operation, Tag};
 use crate::request::negotiation::negotiate;
 use crate::request::params::{
     TenantParams, VersionParams, WaitMs, at_least_param, base_url, params, parse_session_name,
-    query,
+    path_prefix, query,
 };
 
 /// Default lifetime of a signed link, in seconds.
@@ -103,16 +103,16 @@ async fn create(
             access.node.read_solved(session, SystemVersion::default(), wait, Unknowns::NONE).await;
         status = result.map_or(status, |result| result.status);
     }
-    let location = format!("/api/v1/sessions/{}", status.session_id);
+    let path = format!("/api/v1/sessions/{}", status.session_id);
     let mut created = match creation {
         Creation::New => HttpResponse::Created(),
         Creation::Existing => HttpResponse::Ok(),
     };
     created
-        .insert_header((LOCATION, location.clone()))
+        .insert_header((LOCATION, format!("{}{path}", path_prefix(&request))))
         .insert_header(("cache-control", "no-store"));
     if format == "text/plain" {
-        let url = format!("{}{location}\n", base_url(&request));
+        let url = format!("{}{path}\n", base_url(&request));
         return Ok(created.content_type("text/plain").body(url));
     }
     Ok(created.json(status))

@@ -147,12 +147,26 @@ pub fn decode_name(name: &str) -> String {
     percent_encoding::percent_decode_str(name).decode_utf8_lossy().into_owned()
 }
 
-/// Returns the server's base URL as the client sees it, such as `https://weir.example`.
+/// Returns the path under which a proxy serves this server, such as `/weir`, from the header
+/// `X-Forwarded-Prefix`. It is empty unless that header is a plain path.
+pub fn path_prefix(request: &HttpRequest) -> &str {
+    let header = request.headers().get("x-forwarded-prefix");
+    let prefix = header.and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let prefix = prefix.trim_end_matches('/');
+
+    // In a `Location`, anything else could name another host, as `//host` does.
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%".contains(&byte);
+    let is_path = prefix.starts_with('/') && !prefix.starts_with("//");
+    if is_path && prefix.bytes().all(is_plain) { prefix } else { "" }
+}
+
+/// Returns the server's base URL as the client sees it, such as `https://weir.example` or
+/// `https://example.com/weir`.
 pub fn base_url(request: &HttpRequest) -> String {
     let info = request.connection_info();
     let is_encrypted = request.conn_data::<Connection>().is_some_and(Connection::is_encrypted);
     let scheme = if is_encrypted { "https" } else { info.scheme() };
-    format!("{scheme}://{}", info.host())
+    format!("{scheme}://{}{}", info.host(), path_prefix(request))
 }
 
 /// Parses the name or internal ID of a session in a URL path.
