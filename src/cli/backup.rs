@@ -1,9 +1,11 @@
-//! `weir backup` and `weir restore`, which export and import one session at a time over HTTP.
+//! `weir backup` and `weir restore`, which export and import one session at a time over HTTP,
+//! and `weir serve --restore`.
 
 mod create;
 mod list;
 mod restore;
 mod server;
+mod startup;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,6 +13,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use server::Server;
+pub(crate) use startup::restore_at_startup;
 use weir_protocol::backup::{BackupError, qualified_name};
 use weir_protocol::record::SessionRecord;
 
@@ -59,7 +62,7 @@ pub(crate) struct RestoreArguments {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Error {
+pub(crate) enum Error {
     #[error(transparent)]
     Api(#[from] ApiError),
     #[error(transparent)]

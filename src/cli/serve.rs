@@ -12,7 +12,7 @@ mod workflow;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::parent_id;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -34,6 +34,7 @@ use weir_session::error::NodeError;
 use weir_solver::advanced::ByteSize;
 
 use crate::cli::address::{parse_address, parse_host};
+use crate::cli::backup::restore_at_startup;
 use crate::cli::duration::{parse_interval, parse_limit};
 use crate::cli::memory::{MemoryLimit, parse_memory_limit};
 use crate::cli::serve::access::AccessArguments;
@@ -451,7 +452,8 @@ pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
         let parts = NodeParts { id, storage, links, keys, telemetry, fault_injector };
         let node = Node::launch_with(&node, parts);
         // The server starts first, so that it can respond to probes in the meantime.
-        let restoring = pin!(node.restore());
+        let backup = arguments.persistence.restore.as_deref();
+        let restoring = pin!(node.while_restoring(load_sessions(&node, backup)));
         let server = match serve_on_socket(socket, &http, node.clone()) {
             Ok(server) => server,
             Err(error) => return cannot_listen(error),
@@ -462,7 +464,7 @@ pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
                 Either::Right(_) => None,
             };
         if let Some(restored) = restored {
-            if let Err(code) = report_restore(restored) {
+            if let Err(code) = restored {
                 return code;
             }
             print_banner(&server, &http);
@@ -483,6 +485,17 @@ pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
     // clock.
     std::mem::forget(system);
     code
+}
+
+/// Restores the sessions of the store, and then those of the `backup` file.
+async fn load_sessions(node: &Node, backup: Option<&Path>) -> Result<(), ExitCode> {
+    report_restore(node.restore_stored().await)?;
+
+    let Some(path) = backup else { return Ok(()) };
+    restore_at_startup(node, path).await.map_err(|error| {
+        errln!("weir: cannot restore {}: {error}", path.display());
+        ExitCode::from(2)
+    })
 }
 
 /// Logs the result of restoring the persisted sessions.

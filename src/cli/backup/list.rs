@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 use std::process::ExitCode;
 
+use weir_policy::names::NameKey;
 use weir_protocol::backup::{BackupError, BackupHeader, BackupReader, decode_session};
 use weir_protocol::timestamp::Timestamp;
 use weir_solver::Network;
@@ -17,6 +18,8 @@ use crate::cli::text::{format_count, plural, table};
 pub(crate) struct SessionSummary {
     /// `TENANT/NAME`.
     pub name: String,
+    /// `None` for a session without a name.
+    pub key: Option<NameKey>,
     unknowns: usize,
     nonzeros: usize,
     edges: usize,
@@ -68,6 +71,7 @@ pub(crate) fn summarize(
     while let Some(line) = reader.next_session()? {
         sessions.push(decode_session(&line).map(|record| SessionSummary {
             name: name_of(&record),
+            key: record.stream.name.map(|name| NameKey { tenant: record.tenant.clone(), name }),
             unknowns: record.checkpoint.b.len(),
             nonzeros: record.checkpoint.matrix.nnz(),
             edges: record.checkpoint.network.as_ref().map_or(0, Network::edge_count),

@@ -35,7 +35,7 @@ pub(crate) async fn run(server: &Server, path: &Path, only: &[String]) -> Result
 }
 
 /// Opens a regular file, or copies any other input to an anonymous temporary one.
-fn open_seekable(path: &Path) -> Result<File, Error> {
+pub(super) fn open_seekable(path: &Path) -> Result<File, Error> {
     if !is_standard_stream(path) && path.is_file() {
         return Ok(File::open(path)?);
     }

@@ -13,9 +13,9 @@ use crate::cli::api_client::{ApiClient, ApiError};
 
 const TIMEOUT: Duration = Duration::from_secs(600);
 const MAX_EXPORT_BYTES: usize = u32::MAX as usize;
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Enough for three times the idle time after which a session can be evicted, or the longest lease.
-const MAX_RETRIES: usize = 30;
+pub(super) const MAX_RETRIES: usize = 30;
 /// The errors after which a read is repeated.
 const READ_ERRORS: [ProblemKind; 6] = [
     Busy,
@@ -27,7 +27,7 @@ const READ_ERRORS: [ProblemKind; 6] = [
 ];
 /// The errors after which an import has certainly created no session. A store can hold more sessions
 /// than fit in memory, and those that were just imported take a while to become evictable.
-const IMPORT_ERRORS: [ProblemKind; 4] =
+pub(super) const IMPORT_ERRORS: [ProblemKind; 4] =
     [Busy, TooManySessions, InsufficientMemory, TenantOverQuota];
 
 pub(crate) struct Server(ApiClient);

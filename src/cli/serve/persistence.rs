@@ -28,6 +28,12 @@ pub(crate) struct PersistenceArguments {
     /// [default: weir/PORT in $XDG_STATE_HOME or ~/.local/state; none with port 0]
     #[arg(long, value_name = "LOCATION", env = "WEIR_STORE", hide_env_values = true)]
     store: Option<OsString>,
+    /// Backup to load into an empty store before the server becomes ready
+    ///
+    /// A store that already has its sessions is left unchanged. With any other store, the server
+    /// does not start
+    #[arg(long, value_name = "FILE", env = "WEIR_RESTORE")]
+    pub restore: Option<PathBuf>,
     /// Address at which other nodes reach this node [default: the listen address or, if that is a
     /// wildcard, the local address used to reach Redis]
     #[arg(long, value_name = "ADDRESS", env = "WEIR_ADVERTISE", value_parser = parse_reachable)]

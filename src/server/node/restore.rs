@@ -50,11 +50,20 @@ impl Node {
     /// # Errors
     /// [`NodeError::Store`] if the stored sessions cannot be listed.
     pub fn restore(&self) -> impl Future<Output = Result<RestoreSummary, NodeError>> {
+        self.while_restoring(self.restore_stored())
+    }
+
+    /// Runs `startup`. The node [is restoring](Self::is_restoring) from this call until that has
+    /// succeeded.
+    pub fn while_restoring<T, E>(
+        &self,
+        startup: impl Future<Output = Result<T, E>>,
+    ) -> impl Future<Output = Result<T, E>> {
         self.inner.is_restoring.replace(true);
         async move {
-            let summary = self.restore_all().await?;
+            let output = startup.await?;
             self.inner.is_restoring.replace(false);
-            Ok(summary)
+            Ok(output)
         }
     }
 
@@ -68,7 +77,12 @@ impl Node {
         self.inner.is_restoring.wait_for(|is_restoring| (!is_restoring).then_some(())).await;
     }
 
-    async fn restore_all(&self) -> Result<RestoreSummary, NodeError> {
+    /// Restores the stored sessions like [`restore`](Self::restore), as one step of
+    /// [`while_restoring`](Self::while_restoring).
+    ///
+    /// # Errors
+    /// [`NodeError::Store`] if the stored sessions cannot be listed.
+    pub async fn restore_stored(&self) -> Result<RestoreSummary, NodeError> {
         let mut summary = RestoreSummary::default();
         let Some(store) = &self.inner.store else { return Ok(summary) };
         for session in store.address.send(ListStored).await?? {

@@ -3,6 +3,7 @@
 mod compatibility;
 mod completeness;
 mod pipes;
+mod startup;
 
 use std::fs;
 use std::net::SocketAddr;
