@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use weir_formats::edge_table::Injection;
 use weir_formats::numpy::inflated_bytes;
-use weir_http::request::raw::{estimate_file_bytes, estimate_json_bytes, estimate_table_bytes};
+use weir_http::request::raw::{estimate_file_bytes, estimate_system_bytes, estimate_table_bytes};
 use weir_policy::request_memory::Reservation;
 use weir_protocol::options::RequestOptions;
 use weir_protocol::problem::{Problem, ProblemKind};
@@ -63,7 +63,7 @@ impl FileRoot {
             return Err(invalid(detail.to_owned()));
         }
         if matrix.extension().is_some_and(|it| it == "json") && vector.is_none() {
-            let body = load(&matrix, estimate_json_bytes, memory)?;
+            let body = load(&matrix, estimate_system_bytes, memory)?;
             let request =
                 SolveRequest::from_json_with_options(options.clone(), &body)?.assemble()?;
             return Ok(PreparedSolve { options: options.solve, stream: options.stream, ..request });

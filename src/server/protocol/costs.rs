@@ -34,7 +34,7 @@ pub const MAX_LINE_BYTES: usize = 1 << 20;
 /// Maximum number of updates to `A` or `b` that a client may send as one JSON array.
 pub const MAX_UPDATES: usize = 1 << 16;
 /// Maximum number of invalid updates in an array. Beyond it, the whole array is rejected.
-const MAX_INVALID_UPDATES: usize = 1 << 10;
+pub const MAX_INVALID_UPDATES: usize = 1 << 10;
 /// Maximum number of updates in an array for which warnings are reported.
 const MAX_UPDATES_WITH_WARNINGS: usize = 1 << 10;
 

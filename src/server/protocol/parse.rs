@@ -8,12 +8,14 @@
 //! Parsing stops at the first error of syntax or type, and after an object that lacks a field.
 
 mod deserializer;
+mod estimate;
 mod numbers;
 mod query;
 mod rules;
 mod syntax;
 
 use deserializer::Reader;
+pub use estimate::{BYTES_PER_NUMBER, count_byte, decoded_bytes, decoded_field_bytes};
 use jiter::{Jiter, JiterResult, Peek};
 pub use numbers::Numbers;
 pub use query::Query;
@@ -98,8 +100,7 @@ impl<'a> Json<'a> {
     }
 
     /// Passes the name and the text of each top-level field to `visit`, up to the first syntax error.
-    /// Returns whether the text starts with a well-formed object.
-    pub fn for_each_field(self, mut visit: impl FnMut(&str, &'a [u8])) -> bool {
+    pub fn for_each_field(self, mut visit: impl FnMut(&str, &'a [u8])) {
         let mut tokens = Jiter::new(self.text);
         let mut scan = || {
             let mut next = tokens.next_object()?.map(str::to_owned);
@@ -109,7 +110,7 @@ impl<'a> Json<'a> {
             }
             JiterResult::Ok(())
         };
-        scan().is_ok()
+        let _ = scan();
     }
 
     pub fn is_array(self) -> bool {

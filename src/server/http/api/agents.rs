@@ -9,6 +9,7 @@ use weir_policy::access::Permission;
 use weir_protocol::agents::{
     AgentList, AgentRegistration, JoinRequest, JoinResponse, roster_problem, roster_to_json,
 };
+use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::ProblemKind;
 
 use crate::access::{Access, AccessRule};
@@ -47,7 +48,7 @@ async fn join(
     negotiate(&request, &["application/json"])?;
     access.authorize()?;
     let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
-    let estimate_bytes = |text: &[u8]| text.len() as u64;
+    let estimate_bytes = decoded_bytes::<JoinRequest>;
     let (agent, _memory) = access
         .decoder
         .read_and_decode(&request, payload, encoding, estimate_bytes, AgentRegistration::from_json)

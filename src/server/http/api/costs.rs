@@ -44,14 +44,13 @@ use crate::request::body::{BodyEncoding, BodyKind, content_format};
 use crate::request::form::check_inflated_size;
 use crate::request::negotiation::negotiate;
 use crate::request::params::{IDEMPOTENCY_KEY, parse_session_name};
-use crate::request::raw::{estimate_string_bytes, max_json_items};
+use crate::request::raw::{BYTES_PER_ERROR, estimate_update_bytes};
 
 /// Upper bound on the decoded size of one JSON array item, in bytes: at most one edit of an entry
 /// of `A` or `b` (40 to 48 bytes), plus its share of the parsed arrays (12 bytes).
 const BYTES_PER_ITEM: u64 = 64;
-/// Memory for the outcome of one update and its text, and for each error or warning in it.
+/// Memory for the outcome of one update and its text, apart from its errors and warnings.
 const BYTES_PER_OUTCOME: u64 = 1_024;
-const BYTES_PER_ERROR: u64 = 512;
 
 /// How long each batch of an update array waits for capacity in its session's queue.
 const ARRAY_BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -201,11 +200,6 @@ async fn handle_updates(
         CostBody::One(update) => handle_single(&access, Ok(update), params).await,
         CostBody::Array(updates) => handle_array(&access, updates, params, memory).await,
     }
-}
-
-/// Returns an upper bound on the memory for the decoded updates of a JSON text.
-pub fn estimate_update_bytes(text: &[u8]) -> u64 {
-    BYTES_PER_ITEM * max_json_items(text) + estimate_string_bytes(text)
 }
 
 /// Handles one update sent as a NumPy `.npz` archive.

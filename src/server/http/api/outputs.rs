@@ -11,6 +11,7 @@ use weir_protocol::costs::CostAcknowledgement;
 use weir_protocol::json::to_reserved_vec;
 use weir_protocol::outputs::{BYTES_PER_OUTPUT, OutputsRequest, OutputsResponse};
 use weir_protocol::parse::Findings;
+use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::ProblemKind;
 use weir_session::error::NodeError;
 use weir_session::query::{OutputsResult, Unknowns};
@@ -27,7 +28,6 @@ use crate::openapi::Tag;
 use crate::request::body::{BodyKind, content_format};
 use crate::request::negotiation::negotiate;
 use crate::request::params::{WaitParams, WriteParams, parse_session_name, query, split_names};
-use crate::request::raw::estimate_json_bytes;
 
 #[derive(Deserialize, JsonSchema)]
 struct OutputParams {
@@ -147,7 +147,8 @@ async fn replace_outputs(
     let put = PutRequest::authorize(&request, &path, access)?;
     let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
     let (decoder, decode) = (&put.access.decoder, OutputsRequest::from_json);
+    let estimate_bytes = decoded_bytes::<OutputsRequest>;
     let (update, memory) =
-        decoder.read_and_decode(&request, payload, encoding, estimate_json_bytes, decode).await?;
+        decoder.read_and_decode(&request, payload, encoding, estimate_bytes, decode).await?;
     put.apply(SourcedUpdate::new(update, None), vec![], memory).await
 }

@@ -8,6 +8,7 @@ use weir_policy::access::Permission;
 use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::request_memory::Reservation;
 use weir_protocol::json::to_reserved_vec;
+use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::Problem;
 use weir_protocol::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
 
@@ -47,8 +48,9 @@ async fn sensitivities(
     let name = parse_session_name(&path)?;
     let access = access.at_least(at_least_param(&request)?);
     let session = access.authorize_session(name).await?;
-    let query =
-        access.decoder.read_query(&request, payload, SensitivitiesRequest::from_json).await?;
+    let estimate_bytes = decoded_bytes::<SensitivitiesRequest>;
+    let parse = SensitivitiesRequest::from_json;
+    let query = access.decoder.read_query(&request, payload, estimate_bytes, parse).await?;
     let queue_permit = access.decoder.query_queue_permit()?;
     let encode = |response, mut memory| Ok((to_reserved_vec(&response, &mut memory)?, memory));
     let (body, memory) = compute_sensitivities(&access, name, session, query, encode).await?;

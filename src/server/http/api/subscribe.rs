@@ -15,6 +15,7 @@ use weir_protocol::frame::{EndReason, Frame};
 use weir_protocol::id::Id;
 use weir_protocol::options::FlushInterval;
 use weir_protocol::parse::Findings;
+use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::sse::{self, FrameEvent};
 use weir_protocol::status::SessionState;
@@ -31,7 +32,6 @@ use crate::openapi::{Operation, Tag};
 use crate::request::body::{BodyKind, content_format};
 use crate::request::negotiation::stream_format;
 use crate::request::params::{VersionParams, parse_session_name, query, split_names};
-use crate::request::raw::estimate_json_bytes;
 
 /// What each subscriber chooses. All other options are fixed when the session is opened.
 #[derive(Deserialize, JsonSchema)]
@@ -159,7 +159,13 @@ async fn subscribe_to_entries(
     let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
     let decoder = &access.decoder;
     let (follow, _memory) = decoder
-        .read_and_decode(&request, payload, encoding, estimate_json_bytes, Follow::from_json)
+        .read_and_decode(
+            &request,
+            payload,
+            encoding,
+            decoded_bytes::<FollowField>,
+            Follow::from_json,
+        )
         .await?;
     access.revalidate().await?;
     open_stream(request, name, format, SubscribeOptions { follow, ..options }, access).await

@@ -8,9 +8,10 @@ use actix_web::web::Payload;
 use actix_web::{HttpRequest, HttpResponse};
 use weir_policy::access::Permission;
 use weir_protocol::json::{FieldError, FieldErrors};
+use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::verification::{
-    MAX_ROWS, RowSelection, VerificationResult, VerifyBody, VerifyRequest, VerifyResponse,
+    RowSelection, VerificationResult, VerifyBody, VerifyRequest, VerifyResponse,
 };
 use weir_session::error::NodeError;
 use weir_session::messages::Challenge;
@@ -24,11 +25,6 @@ use crate::openapi::Tag;
 use crate::request::body::{BodyKind, content_format};
 use crate::request::negotiation::negotiate;
 use crate::request::params::{VersionParams, at_least_param};
-use crate::request::raw::max_json_items;
-
-/// Upper bound on the decoded size of one JSON array item (a row index or label), in bytes.
-/// Excludes the body itself.
-const BYTES_PER_ITEM: u64 = 320;
 
 pub const VERIFY: Endpoint = Endpoint {
     method: Method::POST,
@@ -68,7 +64,7 @@ async fn verify(
     let access = access.at_least(at_least_param(&request)?);
     let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
     let decode = VerifyRequest::from_json;
-    let estimate_bytes = |text: &[u8]| BYTES_PER_ITEM * max_json_items(text).min(MAX_ROWS as u64);
+    let estimate_bytes = decoded_bytes::<VerifyBody>;
     let (query, _memory) =
         access.decoder.read_and_decode(&request, payload, encoding, estimate_bytes, decode).await?;
     access.revalidate().await?;

@@ -30,6 +30,7 @@ use crate::openapi::{Operation, Tag};
 use crate::request::negotiation::negotiate;
 use crate::request::params::VersionParams;
 use crate::request::params::{at_least_param, parse_session_name};
+use crate::request::raw::estimate_what_if_bytes;
 
 const NDJSON: &str = "application/x-ndjson";
 
@@ -72,7 +73,8 @@ async fn what_if(
     let name = parse_session_name(&path)?;
     let access = access.at_least(at_least_param(&request)?);
     let session = access.authorize_session(name).await?;
-    let query = access.decoder.read_query(&request, payload, WhatIfRequest::from_json).await?;
+    let parse = WhatIfRequest::from_json;
+    let query = access.decoder.read_query(&request, payload, estimate_what_if_bytes, parse).await?;
     let queue_permit = access.decoder.query_queue_permit()?;
     let run = WhatIfRun::start(&access, name, session, query).await?;
     access.revalidate().await?;

@@ -205,9 +205,9 @@ impl RequestDecoder {
         }
     }
 
-    /// Reads a whole body and decodes it with `decode`. Small, uncompressed bodies are decoded
-    /// inline. Others are decoded on the blocking pool, after the memory that `estimate_bytes`
-    /// predicts has been reserved. Hold that reservation as long as the result.
+    /// Reads a whole body, reserves the memory that `estimate_bytes` predicts, and decodes the body
+    /// with `decode`. Small, uncompressed bodies are decoded inline, and others on the blocking
+    /// pool. Hold the reservation as long as the result.
     ///
     /// # Errors
     /// Fails if the body cannot be read or decoded, or if a limit is exceeded.
@@ -222,7 +222,8 @@ impl RequestDecoder {
         let mut meter = self.body_meter(request)?;
         let bytes = body::read_to_end(request, payload, &mut meter).await?;
         if encoding == BodyEncoding::Plain && bytes.len() <= MAX_INLINE_DECODE_BYTES {
-            return Ok((decode(&bytes)?, self.node.reservation(Purpose::Input)));
+            let memory = self.node.reserve(Purpose::Input, estimate_bytes(&bytes))?;
+            return Ok((decode(&bytes)?, memory));
         }
         let max_bytes = self.pools.limits.max_bytes;
         let unpack = move |memory: &mut Reservation| decompress(bytes, encoding, max_bytes, memory);

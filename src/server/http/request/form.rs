@@ -9,7 +9,8 @@ use futures_util::StreamExt;
 use weir_formats::numpy::inflated_bytes;
 use weir_policy::request_memory::Reservation;
 use weir_protocol::network::NetworkParts;
-use weir_protocol::options::RequestOptions;
+use weir_protocol::options::{Options, RequestOptions};
+use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::{Problem, ProblemEntry, ProblemKind};
 use weir_runtime::system_files::GZIP_MAGIC;
 
@@ -111,7 +112,10 @@ impl Form {
         memory: &mut Reservation,
     ) -> Result<RawRequest, Problem> {
         let options = match self.options.take() {
-            Some(options) => query_options.with_json(&options, "options")?,
+            Some(options) => {
+                memory.grow(decoded_bytes::<Options>(&options))?;
+                query_options.with_json(&options, "options")?
+            }
             None => query_options,
         };
         let Some(edges) = self.edges else {

@@ -2,17 +2,17 @@
 
 use weir_formats::matrix_file::declared_entries;
 use weir_formats::numpy;
+use weir_protocol::costs::{MAX_INVALID_UPDATES, ReportBody, UpdateBody};
+use weir_protocol::json::MAX_ERRORS;
 use weir_protocol::network::NetworkParts;
 use weir_protocol::options::RequestOptions;
-use weir_protocol::parse::Json;
+use weir_protocol::parse::{
+    BYTES_PER_NUMBER, Json, count_byte, decoded_bytes, decoded_field_bytes,
+};
 use weir_protocol::problem::Problem;
-use weir_protocol::solve::SolveRequest;
+use weir_protocol::solve::{SolveBody, SolveRequest};
+use weir_protocol::what_if::{MAX_MALFORMED_CASES, WhatIfBody};
 
-/// Memory per JSON array item. An item takes at least two bytes of text and becomes a value and a
-/// CSR index (8 + 4 bytes). Other formats have two or three items per entry and need less per item.
-/// The analysis may transpose the pattern (4 bytes). Each matrix row also has a vector item, whose
-/// unused share covers the per-row data of the analysis.
-const BYTES_PER_ITEM: u64 = 16;
 /// Memory per line of a matrix file. In a symmetric matrix, a line becomes two COO entries (16
 /// bytes each) and then two CSR entries (12 bytes each). The analysis runs after the COO entries
 /// are freed. Harwell-Boeing files have many entries per line, so their declared entry count is
@@ -26,12 +26,8 @@ const BYTES_PER_VECTOR_LINE: u64 = 8;
 const BYTES_PER_EDGE: u64 = 1_024;
 /// Memory per node of a system of edges. Measured: 220 bytes.
 const BYTES_PER_NODE: u64 = 256;
-/// Memory per JSON array item of `edges`, of which an edge takes at least three. Measured: 88 bytes.
-const BYTES_PER_EDGE_ITEM: u64 = 96;
-/// Memory per JSON array item, and per string, of labels and outputs. Measured: 30 to 52 bytes.
-const BYTES_PER_TERM_ITEM: u64 = 64;
-/// Memory per label or name apart from its text: up to three copies, and an entry in an index.
-const BYTES_PER_STRING: u64 = 192;
+/// Memory per error or warning that is reported for an item of an array.
+pub(crate) const BYTES_PER_ERROR: u64 = 512;
 
 /// The unparsed contents of a solve request.
 #[derive(Debug)]
@@ -53,7 +49,7 @@ impl RawRequest {
     /// the input size.
     pub fn max_decoded_bytes(&self) -> u64 {
         match self {
-            Self::Json(text, _) => estimate_json_bytes(text),
+            Self::Json(text, _) => estimate_system_bytes(text),
             Self::Files { matrix, vector, initial_guess, .. } => {
                 estimate_file_bytes(matrix, vector.as_deref())
                     + estimate_vector_bytes(initial_guess.as_deref())
@@ -81,53 +77,51 @@ impl RawRequest {
     }
 }
 
-/// Returns an upper bound on the memory for the decoded arrays of a JSON text, in bytes.
-pub fn estimate_json_bytes(text: &[u8]) -> u64 {
-    // The letters of a field name can also be spelled with escapes.
-    let markers = [r#""edges""#, r#""labels""#, r#""outputs""#, r#""limits""#, r"\u006", r"\u007"];
-    if markers.iter().all(|it| memchr::memmem::find(text, it.as_bytes()).is_none()) {
-        return BYTES_PER_ITEM * max_json_items(text);
+/// Returns an upper bound on the memory for a decoded JSON solve request, in bytes.
+pub fn estimate_system_bytes(text: &[u8]) -> u64 {
+    let fields = decoded_field_bytes::<SolveBody>(text);
+
+    // In a system of edges, each entry of `vector` also becomes a node.
+    let vector_bytes = fields.get("vector").filter(|_| fields.contains_key("edges"));
+    let nodes = vector_bytes.map_or(0, |bytes| bytes / BYTES_PER_NUMBER);
+    fields.values().sum::<u64>() + BYTES_PER_NODE * nodes
+}
+
+/// Returns an upper bound on the memory for a decoded update, report or array of them, in bytes.
+pub(crate) fn estimate_update_bytes(text: &[u8]) -> u64 {
+    if !Json::new(text).is_array() {
+        return decoded_bytes::<UpdateBody>(text).max(decoded_bytes::<ReportBody>(text));
     }
-    estimate_network_bytes(text)
-        .unwrap_or_else(|| BYTES_PER_NODE * max_json_items(text) + estimate_string_bytes(text))
+
+    let updates = decoded_bytes::<Vec<UpdateBody>>(text);
+    let reports = decoded_bytes::<Vec<ReportBody>>(text);
+    updates.max(reports) + estimate_error_bytes(text, MAX_INVALID_UPDATES)
 }
 
-/// Estimates each field of a JSON object at its own rate. Returns `None` if the text is malformed.
-fn estimate_network_bytes(text: &[u8]) -> Option<u64> {
-    let mut bytes = 0;
-    let mut unknowns = 0;
-    let mut bytes_per_unknown = BYTES_PER_ITEM;
-    let is_object = Json::new(text).for_each_field(|name, value| {
-        let items = max_json_items(value);
-        let name_bytes = 3 * value.len() as u64;
-        match name {
-            "matrix" => bytes += BYTES_PER_ITEM * items,
-            "vector" => unknowns = items,
-            "edges" => {
-                bytes += BYTES_PER_EDGE_ITEM * items + name_bytes;
-                bytes_per_unknown = BYTES_PER_NODE;
-            }
-            _ => bytes += BYTES_PER_TERM_ITEM * (items + count(value, b'"') / 2) + name_bytes,
-        }
-    });
-    is_object.then_some(bytes + bytes_per_unknown * unknowns)
+/// Returns an upper bound on the memory for a decoded what-if request, in bytes.
+pub(crate) fn estimate_what_if_bytes(text: &[u8]) -> u64 {
+    // The text of each case is copied before it is parsed.
+    let copy = text.len() as u64;
+    copy + decoded_bytes::<WhatIfBody>(text) + estimate_error_bytes(text, MAX_MALFORMED_CASES)
 }
 
-/// Returns an upper bound on the memory for the labels and names in a JSON text, in bytes.
-pub(crate) fn estimate_string_bytes(text: &[u8]) -> u64 {
-    BYTES_PER_STRING * count(text, b'"') / 2 + 3 * text.len() as u64
+/// Returns an upper bound on the memory for the errors in an array, if each of up to `max_invalid`
+/// objects has a list of its own.
+fn estimate_error_bytes(text: &[u8], max_invalid: usize) -> u64 {
+    let lists = count_byte(text, b'{').min(max_invalid as u64 + 1);
+    BYTES_PER_ERROR * max_json_items(text).min(MAX_ERRORS as u64 * lists)
 }
 
 /// Returns an upper bound on the number of array items in a JSON text.
 pub(crate) fn max_json_items(text: &[u8]) -> u64 {
-    1 + count(text, b',')
+    1 + count_byte(text, b',')
 }
 
 /// Returns an upper bound on the memory for a decoded matrix file and vector file, in bytes.
 pub fn estimate_file_bytes(matrix: &[u8], vector: Option<&[u8]>) -> u64 {
     let entries = match declared_entries(matrix) {
         Some(declared) => declared,
-        None => 1 + count(matrix, b'\n'),
+        None => 1 + count_byte(matrix, b'\n'),
     };
     BYTES_PER_MATRIX_LINE.saturating_mul(entries).saturating_add(estimate_vector_bytes(vector))
 }
@@ -136,26 +130,21 @@ pub fn estimate_file_bytes(matrix: &[u8], vector: Option<&[u8]>) -> u64 {
 pub fn estimate_table_bytes(edges: &[u8]) -> u64 {
     // A CSV record can also end with a carriage return alone.
     let pairs = memchr::memmem::find_iter(edges, b"\r\n").count() as u64;
-    let lines = 1 + count(edges, b'\n') + count(edges, b'\r') - pairs;
+    let lines = 1 + count_byte(edges, b'\n') + count_byte(edges, b'\r') - pairs;
     BYTES_PER_EDGE * lines + 4 * edges.len() as u64
 }
 
 /// Returns an upper bound on the memory for a JSON text as a tree of values, which the MCP SDK
 /// copies while it parses a message.
 pub fn estimate_tree_bytes(text: &[u8]) -> u64 {
-    let containers = count(text, b'[') + count(text, b'{');
-    256 * max_json_items(text) + 1_024 * containers + estimate_string_bytes(text)
+    let containers = count_byte(text, b'[') + count_byte(text, b'{');
+    let strings = count_byte(text, b'"') / 2;
+    256 * max_json_items(text) + 1_024 * containers + 192 * strings + 3 * text.len() as u64
 }
 
 fn estimate_vector_bytes(file: Option<&[u8]>) -> u64 {
-    let lines = |file| numpy::declared_entries(file).unwrap_or_else(|| 1 + count(file, b'\n'));
+    let lines = |file| numpy::declared_entries(file).unwrap_or_else(|| 1 + count_byte(file, b'\n'));
     BYTES_PER_VECTOR_LINE * file.map_or(0, lines)
-}
-
-fn count(text: &[u8], separator: u8) -> u64 {
-    // The count of a 255-byte chunk fits in a `u8`, which lets the compiler vectorize the loop.
-    let chunks = text.chunks(255);
-    chunks.map(|chunk| u64::from(chunk.iter().map(|&b| u8::from(b == separator)).sum::<u8>())).sum()
 }
 
 #[cfg(test)]
@@ -229,13 +218,5 @@ mod tests {
             initial_guess: None,
             options: RequestOptions::default(),
         });
-    }
-
-    #[test]
-    fn separators_are_counted_across_chunks() {
-        for size in [0, 1, 254, 255, 256, 1_000] {
-            assert_eq!(count(&vec![b','; size], b','), size as u64);
-            assert_eq!(count(&vec![b'.'; size], b','), 0);
-        }
     }
 }

@@ -42,12 +42,13 @@ use weir_runtime::moment::Moment;
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::access::{Access, StreamPermit};
-use crate::api::costs::{PendingUpdates, estimate_update_bytes};
+use crate::api::costs::PendingUpdates;
 use crate::api::solve_stream;
 use crate::api::verify;
 use crate::error::HttpProblem;
 use crate::request::body::BodyPermit;
 use crate::request::decoder::MAX_INLINE_DECODE_BYTES;
+use crate::request::raw::estimate_update_bytes;
 use crate::state::AppState;
 use crate::transport::connection::Connection;
 use crate::websocket::inbound::{Incoming, MessageDecoder, TextMessage};

@@ -102,6 +102,16 @@ impl DenseRows {
         mut row: S,
         max_numbers: usize,
     ) -> Result<(), S::Error> {
+        let index = self.row_pointers.len() - 1;
+        if index == 0 {
+            // Growing would leave behind as much memory as the final vectors use, whereas untouched
+            // capacity is never committed.
+            let order = row.size_hint().unwrap_or(0);
+            let capacity = order.saturating_mul(order).min(max_numbers);
+            self.values.reserve_exact(capacity);
+            self.col_indices.reserve_exact(capacity);
+        }
+
         let mut length = 0;
         while let Some(value) = row.next_element::<f64>()? {
             if value != 0.0 {
@@ -111,13 +121,9 @@ impl DenseRows {
             }
             length += 1;
         }
-        let index = self.row_pointers.len() - 1;
+
         if index == 0 {
-            // Growing would leave behind as much memory as the final vectors use, whereas untouched
-            // capacity is never committed.
             self.cols = length;
-            self.values.reserve_exact(length.saturating_mul(length).min(max_numbers));
-            self.col_indices.reserve_exact(length.saturating_mul(length).min(max_numbers));
         } else if length != self.cols && self.ragged_rows.len() < MAX_ERRORS {
             self.ragged_rows.push((index, length));
         }

@@ -373,12 +373,12 @@ impl<'de> SeqAccess<'de> for Items<'_, 'de> {
         Ok(Some(item))
     }
 
-    /// Returns the length of an array of numbers. For an array of arrays, returns an upper bound on
-    /// the numbers in all of them.
+    /// Returns the length of an array of numbers. For an unlimited array of arrays, which is a dense
+    /// matrix, returns an upper bound on the numbers in all of them.
     fn size_hint(&self) -> Option<usize> {
         let rest = &self.reader.json.text[self.reader.tokens.current_index()..];
         match self.next? {
-            Peek::Array => Some(rest.len() / 2),
+            Peek::Array if *self.rules.length.end() == usize::MAX => Some(rest.len() / 2),
             first if first.is_num() => {
                 let list = &rest[..memchr::memchr(b']', rest)?];
                 let commas = memchr::memchr_iter(b',', list).count();

@@ -25,7 +25,7 @@ pub const MAX_LISTED: usize = 1 << 16;
 /// Maximum of the number of cases times the number of values that the report can have per case.
 pub const MAX_REPORTED_VALUES: usize = 1 << 24;
 /// Maximum number of malformed cases. Beyond it, the whole request is rejected.
-const MAX_MALFORMED_CASES: usize = 1 << 10;
+pub const MAX_MALFORMED_CASES: usize = 1 << 10;
 /// Memory for a case or an edit, apart from the text of its names.
 pub(super) const BYTES_PER_ITEM: u64 = 256;
 

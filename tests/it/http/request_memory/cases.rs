@@ -173,7 +173,7 @@ fn uploads() -> Vec<Case> {
         Case::new("GET /api/v1/solve-stream", message, TOO_LARGE),
         Case::new("PUT /api/v1/sessions/{id}/system", &system, TOO_LARGE),
         Case::new("PUT /api/v1/sessions/{id}/outputs", outputs, TOO_LARGE),
-        Case::new("POST /api/v1/sessions/{id}/costs", array(&rejected, 1_200), OK),
+        Case::new("POST /api/v1/sessions/{id}/costs", array(&rejected, 600), OK),
         Case {
             content_type: "application/x-ndjson",
             ..Case::new("POST /api/v1/sessions/{id}/costs", "1\n".repeat(50_000), "rejected")

@@ -31,7 +31,7 @@ use weir_session::messages::UpdateVerdicts;
 use weir_session::solve::{SourcedUpdate, UpdateVerdict};
 
 use crate::access::Access;
-use crate::api::costs::{BYTES_PER_ITEM, feeds, max_outcome_bytes};
+use crate::api::costs::{feeds, max_outcome_bytes};
 
 /// Maximum number of unacknowledged updates before backpressure applies.
 const MAX_PENDING_UPDATES: usize = 4_096;
@@ -41,6 +41,8 @@ const MAX_STREAMED_UPDATES: usize = 32_768;
 /// Approximate limit on the total weight of unacknowledged updates. Each edit of an entry of `A` or
 /// `b` has weight 1.
 const MAX_PENDING_WEIGHT: usize = 1 << 16;
+/// Memory for one pending edit of an entry of `A` or `b`.
+const BYTES_PER_EDIT: u64 = 64;
 /// Weight that one validation error counts toward `MAX_PENDING_WEIGHT`, where an edit counts 1.
 const ERROR_WEIGHT: usize = 8;
 /// Maximum number of sessions and feeds from which one request or WebSocket may be awaiting the
@@ -145,7 +147,7 @@ impl PendingUpdates {
                 (receipt, weight, Some(CostOutcome::Rejected(Box::new(problem))))
             }
         };
-        let bytes = outcome_bytes + BYTES_PER_ITEM * weight as u64;
+        let bytes = outcome_bytes + BYTES_PER_EDIT * weight as u64;
         self.weight += weight;
         self.bytes += bytes;
         self.slots.push_back(Slot { line, receipt, weight, bytes, outcome });

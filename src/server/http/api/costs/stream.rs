@@ -31,6 +31,7 @@ use crate::api::costs::pending_updates::{
 use crate::middleware::unread_body::{LINGER, discard_body};
 use crate::request::body::BodyMeter;
 use crate::request::decoder::MAX_INLINE_DECODE_BYTES;
+use crate::request::raw::estimate_update_bytes;
 use crate::transport::abortable_body::AbortOnDrop;
 use crate::transport::chunk_source::CHUNK_BYTES;
 use crate::transport::connection::{Connection, StreamGuard};
@@ -331,7 +332,7 @@ impl CostStream {
                 SplitLine::Large(text) => {
                     self.access
                         .decoder
-                        .decode_message(text, super::estimate_update_bytes, move |text| {
+                        .decode_message(text, estimate_update_bytes, move |text| {
                             read_line(text, session)
                         })
                         .await?

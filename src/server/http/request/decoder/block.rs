@@ -4,7 +4,8 @@
 use actix_web::HttpRequest;
 use actix_web::web::Payload;
 use weir_policy::request_memory::Reservation;
-use weir_protocol::block::RightHandSides;
+use weir_protocol::block::{BlockSolveRequest, RightHandSides};
+use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::Problem;
 
 use super::{RequestDecoder, decompress};
@@ -39,18 +40,23 @@ impl RequestDecoder {
         let bytes = body::read_to_end(request, payload, &mut meter).await?;
         let queue_permit = self.query_queue_permit()?;
         let max_bytes = self.pools.limits.max_bytes;
-        let count_values = move |body: &[u8]| {
-            if is_archive { RightHandSides::declared_values(body) } else { max_json_items(body) }
-        };
         let unpack = move |memory: &mut Reservation| {
             let body = decompress(bytes, encoding, max_bytes, memory)?;
             check_inflated_size(&body, max_bytes)?;
             Ok(body)
         };
-        let estimate_bytes = move |body: &Vec<u8>| BYTES_PER_VALUE * count_values(body);
+        let estimate_bytes = move |body: &Vec<u8>| {
+            if is_archive {
+                BYTES_PER_VALUE * RightHandSides::declared_values(body)
+            } else {
+                decoded_bytes::<BlockSolveRequest>(body)
+            }
+        };
         let prepare = move |body: Vec<u8>| match is_archive {
             true => RightHandSides::from_npz(&body),
-            false if count_values(&body) > max_bytes as u64 / 8 => Err(body::too_large(max_bytes)),
+            false if max_json_items(&body) > max_bytes as u64 / 8 => {
+                Err(body::too_large(max_bytes))
+            }
             false => RightHandSides::from_json(&body),
         };
         let (b, reservation) = self.decode_with(meter, unpack, estimate_bytes, prepare).await?;

@@ -5,15 +5,16 @@ use actix_web::HttpRequest;
 use actix_web::web::Payload;
 use weir_policy::request_memory::{Purpose, Reservation};
 use weir_protocol::entries::{
-    EntriesRequest, PreparedEntries, SessionEntriesRequest, SystemEntriesRequest,
+    EntriesBody, EntriesRequest, PreparedEntries, SessionEntriesRequest, SystemEntriesRequest,
 };
+use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::Problem;
 
 use super::{MAX_INLINE_DECODE_BYTES, RequestDecoder, decompress};
 use crate::request::body::{self, BodyEncoding, BodyKind};
 use crate::request::fair_semaphore::FairPermit;
 use crate::request::form::{Form, InflatedForm};
-use crate::request::raw::{estimate_file_bytes, estimate_json_bytes};
+use crate::request::raw::estimate_file_bytes;
 
 /// A decoded request for selected entries of a solution.
 pub enum EntriesJob {
@@ -58,7 +59,7 @@ impl RequestDecoder {
                 let queue_permit = self.query_queue_permit()?;
                 let unpack =
                     move |memory: &mut Reservation| decompress(bytes, encoding, max_bytes, memory);
-                let estimate_bytes = |text: &Vec<u8>| estimate_json_bytes(text);
+                let estimate_bytes = |text: &Vec<u8>| decoded_bytes::<EntriesBody>(text);
                 let prepare = |text: Vec<u8>| prepare_request(EntriesRequest::from_json(&text)?);
                 match self.decode_with(meter, unpack, estimate_bytes, prepare).await? {
                     (PreparedRequest::System(prepared), reservation) => {
@@ -93,12 +94,12 @@ impl RequestDecoder {
     /// Decodes a small JSON request for selected entries of `x` on the current thread, which is
     /// faster than using the blocking pool.
     fn decode_entries_inline(&self, text: &[u8]) -> Result<EntriesJob, Problem> {
+        let reservation = self.node.reserve(Purpose::Input, decoded_bytes::<EntriesBody>(text))?;
         let request = match EntriesRequest::from_json(text)? {
             EntriesRequest::Session(query) => return Ok(EntriesJob::Session(query)),
             EntriesRequest::System(request) => request,
         };
         let queue_permit = self.query_queue_permit()?;
-        let reservation = self.node.reserve(Purpose::Input, estimate_json_bytes(text))?;
         let prepared = request.prepare()?;
         Ok(EntriesJob::System(SystemEntriesJob { prepared, reservation, queue_permit }))
     }

@@ -9,15 +9,12 @@ use weir_solver::CsrMatrix;
 
 use super::{RequestDecoder, run_blocking};
 use crate::request::body::{self, BodyKind};
-use crate::request::raw::max_json_items;
 
-/// Memory for decoding one item of a JSON array or object.
-const BYTES_PER_ITEM: u64 = 128;
 /// The workspace of a small factorization is larger than its factors.
 const MIN_FACTOR_BYTES: u64 = 4 << 20;
 
 impl RequestDecoder {
-    /// Reads a JSON body and parses it with `parse`.
+    /// Reads a JSON body and parses it with `parse`, within a reservation of `estimate_bytes`.
     ///
     /// # Errors
     /// Fails if the body is invalid or a limit is exceeded.
@@ -25,10 +22,10 @@ impl RequestDecoder {
         &self,
         request: &HttpRequest,
         payload: Payload,
+        estimate_bytes: fn(&[u8]) -> u64,
         parse: fn(&[u8]) -> Result<T, Problem>,
     ) -> Result<T, Problem> {
         let (_, encoding) = body::content_format(request, &[BodyKind::Json])?;
-        let estimate_bytes = |body: &[u8]| BYTES_PER_ITEM * max_json_items(body);
         Ok(self.read_and_decode(request, payload, encoding, estimate_bytes, parse).await?.0)
     }
 
