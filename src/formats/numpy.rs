@@ -11,6 +11,7 @@
 mod archive;
 mod array;
 mod header;
+mod size;
 mod sparse;
 mod write;
 
@@ -19,6 +20,7 @@ use weir_solver::advanced::MatrixArrays;
 use crate::matrix_market::{RawMatrix, ReadLimits};
 pub use archive::Archive;
 pub use array::{Array, to_columns, to_indices, to_values};
+pub use size::DeclaredSize;
 pub use write::{write_block_solution, write_system, write_vector};
 
 /// The magic bytes of an `.npy` file.

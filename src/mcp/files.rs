@@ -4,7 +4,6 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use weir_formats::edge_table::Injection;
-use weir_formats::numpy::inflated_bytes;
 use weir_http::request::raw::{estimate_file_bytes, estimate_system_bytes, estimate_table_bytes};
 use weir_policy::request_memory::Reservation;
 use weir_protocol::options::RequestOptions;
@@ -141,7 +140,7 @@ fn load(
 }
 
 fn estimate_array_bytes(file: &[u8]) -> u64 {
-    estimate_file_bytes(file, None).max(inflated_bytes(file).unwrap_or(0))
+    estimate_file_bytes(file, None)
 }
 
 fn is_edge_table(path: &str) -> bool {

@@ -6,6 +6,7 @@
 
 mod hostile;
 mod json;
+mod npz;
 mod server;
 #[path = "../support/wait.rs"]
 mod wait;

@@ -9,9 +9,9 @@ use rawzip::{
     CompressionMethod, ZipArchive, ZipArchiveEntryWayfinder, ZipSliceArchive, ZipVerification,
 };
 
-use super::NumpyError;
 use super::array::Array;
-use super::header::Header;
+use super::header::{Header, MAX_DATA_OFFSET};
+use super::{ARCHIVE_MAGIC, DeclaredSize, NumpyError};
 
 /// An `.npz` archive in memory.
 pub struct Archive<'f> {
@@ -31,9 +31,6 @@ struct Member {
 /// Maximum number of arrays in an archive. A linear system has at most eight.
 const MAX_MEMBERS: usize = 64;
 
-/// Number of bytes decompressed to read an array header. Ample even for long headers.
-const HEADER_BYTES: u64 = 4 << 10;
-
 /// Maximum number of bytes to preallocate. Larger buffers grow during decompression.
 const MAX_RESERVED_BYTES: u64 = 1 << 20;
 
@@ -43,6 +40,12 @@ impl<'f> Archive<'f> {
     /// # Errors
     /// Fails if `file` is not a zip archive or has more than 64 members.
     pub fn open(file: &'f [u8]) -> Result<Self, NumpyError> {
+        // Zip allows other data before an archive, but callers recognize one by its first bytes.
+        if !file.starts_with(ARCHIVE_MAGIC) {
+            let message = "it does not start with an array".to_owned();
+            return Err(NumpyError::Archive { message });
+        }
+
         let zip = ZipArchive::from_slice(file).map_err(|error| archive_error(&error))?;
         let mut members = BTreeMap::new();
         let mut entries = zip.entries();
@@ -72,6 +75,20 @@ impl<'f> Archive<'f> {
         self.members.values().fold(0, |sum, member| sum.saturating_add(member.declared_bytes))
     }
 
+    /// Returns whether any array is compressed.
+    pub fn is_compressed(&self) -> bool {
+        self.members.values().any(|member| member.method != CompressionMethod::STORE)
+    }
+
+    /// Returns the declared size of all arrays. Decompresses only their headers.
+    pub(super) fn declared_size(&self) -> DeclaredSize {
+        let mut size = DeclaredSize::default();
+        for (name, &member) in &self.members {
+            size.add_array(member.declared_bytes, self.header(name, member).ok());
+        }
+        size
+    }
+
     /// Decompresses the array `name`, or returns `None` if it does not exist.
     ///
     /// # Errors
@@ -97,10 +114,13 @@ impl<'f> Archive<'f> {
     /// it does not exist. Decompresses only the start of the array.
     pub fn array_len(&self, name: &str) -> Result<u64, NumpyError> {
         let Some(&member) = self.members.get(name) else { return Ok(0) };
+        Ok(self.header(name, member)?.elements_in(member.declared_bytes))
+    }
+
+    fn header(&self, name: &str, member: Member) -> Result<Header, NumpyError> {
         let mut prefix = vec![];
-        self.inflate(name, member, HEADER_BYTES, &mut prefix)?;
-        let header = Header::read(name, &prefix)?;
-        Ok(member.declared_bytes.saturating_sub(header.bytes as u64) / header.dtype.bytes as u64)
+        self.inflate(name, member, MAX_DATA_OFFSET as u64, &mut prefix)?;
+        Header::read(name, &prefix)
     }
 
     /// Decompresses at most `max_bytes` bytes of a member into `file`. Returns the checksum that the

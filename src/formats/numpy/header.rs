@@ -3,8 +3,11 @@
 
 use super::{ARRAY_MAGIC, NumpyError};
 
-/// Maximum header length. The header of a numeric array is about 100 bytes.
-const MAX_HEADER_BYTES: usize = 1 << 16;
+/// Maximum header length, as in `numpy.load`. The header of a numeric array is about 100 bytes.
+const MAX_HEADER_BYTES: usize = 10_000;
+
+/// Maximum offset of an array's data: after the magic bytes, the version, the length and the header.
+pub(crate) const MAX_DATA_OFFSET: usize = ARRAY_MAGIC.len() + 2 + 4 + MAX_HEADER_BYTES;
 
 /// Maximum number of dimensions, as in NumPy 2.
 const MAX_DIMENSIONS: usize = 64;
@@ -83,6 +86,11 @@ impl Header {
             shape,
             bytes: ARRAY_MAGIC.len() + 2 + length_bytes + length,
         })
+    }
+
+    /// Returns the number of elements in a file of `file_bytes` that starts with this header.
+    pub(crate) fn elements_in(&self, file_bytes: u64) -> u64 {
+        file_bytes.saturating_sub(self.bytes as u64) / self.dtype.bytes as u64
     }
 }
 

@@ -100,11 +100,6 @@ impl RightHandSides {
         Ok(Self { values, length, pointer: "/b", warnings: vec![] })
     }
 
-    /// Returns the number of values that an archive declares, or 0 if it is malformed.
-    pub fn declared_values(archive: &[u8]) -> u64 {
-        Archive::open(archive).and_then(|archive| archive.array_len(ARRAY)).unwrap_or(0)
-    }
-
     /// Checks that the right-hand sides fit a system with this many unknowns.
     ///
     /// # Errors

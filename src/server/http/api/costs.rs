@@ -14,14 +14,13 @@ use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use futures_util::future::join_all;
 use serde_json::json;
-use weir_formats::numpy::inflated_bytes;
 use weir_policy::access::Permission;
 use weir_policy::durability::epoch_of;
 use weir_policy::ids::{SessionName, SystemVersion};
 use weir_policy::request_memory::Reservation;
 use weir_protocol::costs::{
-    CostBody, CostOutcome, CostRequest, CostResponse, CostStreamLine, CostUpdate, MAX_EDITS,
-    ParsedUpdate, Receipt, UpdateBody, read_body, write_acknowledgement, write_acknowledgements,
+    CostBody, CostOutcome, CostRequest, CostResponse, CostStreamLine, CostUpdate, ParsedUpdate,
+    Receipt, UpdateBody, read_body, write_acknowledgement, write_acknowledgements,
 };
 use weir_protocol::json::MAX_ERRORS;
 use weir_protocol::problem::{Problem, ProblemKind};
@@ -40,15 +39,11 @@ use crate::api::download::{json_head, reserved_response};
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
 use crate::openapi::{Operation, Tag};
-use crate::request::body::{BodyEncoding, BodyKind, content_format};
-use crate::request::form::check_inflated_size;
+use crate::request::body::{BodyKind, content_format};
 use crate::request::negotiation::negotiate;
 use crate::request::params::{IDEMPOTENCY_KEY, parse_session_name};
-use crate::request::raw::{BYTES_PER_ERROR, estimate_update_bytes};
+use crate::request::raw::{BYTES_PER_ERROR, estimate_npz_update_bytes, estimate_update_bytes};
 
-/// Upper bound on the decoded size of one JSON array item, in bytes: at most one edit of an entry
-/// of `A` or `b` (40 to 48 bytes), plus its share of the parsed arrays (12 bytes).
-const BYTES_PER_ITEM: u64 = 64;
 /// Memory for the outcome of one update and its text, apart from its errors and warnings.
 const BYTES_PER_OUTCOME: u64 = 1_024;
 
@@ -218,19 +213,9 @@ async fn handle_npz(
         .with_hint("add the query parameter `session_id`")
     })?;
     let source = params.write.source.clone();
+    let decode = move |body: &[u8]| CostUpdate::from_npz(body, session, source);
     let decoder = &access.decoder;
-    let max_bytes = decoder.max_bytes();
-    let decode = move |body: &[u8]| {
-        check_inflated_size(body, max_bytes)?;
-        CostUpdate::from_npz(body, session, source)
-    };
-    // Each edit takes at least two bytes of the decompressed archive.
-    let estimate_bytes = |body: &[u8]| {
-        let inflated = inflated_bytes(body).unwrap_or(0);
-        BYTES_PER_ITEM * (inflated / 2).min(MAX_EDITS as u64)
-    };
-    let encoding = BodyEncoding::Plain;
-    let update = decoder.read_and_decode(request, payload, encoding, estimate_bytes, decode).await;
+    let update = decoder.read_archive(request, payload, estimate_npz_update_bytes, decode).await;
     let (update, _memory) = update.inspect_err(|problem| count_unreadable(access, problem))?;
     access.revalidate().await?;
     handle_single(access, Ok(update), params).await

@@ -13,6 +13,7 @@ use actix_web::HttpRequest;
 use actix_web::web::{self, Payload};
 pub(crate) use block::BlockJob;
 pub(crate) use entries::EntriesJob;
+use weir_formats::numpy::Archive;
 use weir_node::Node;
 use weir_policy::access::Permission;
 use weir_policy::request_memory::{Purpose, Reservation};
@@ -25,7 +26,7 @@ use weir_session::prepared::PreparedSession;
 
 use crate::request::body::{self, BodyEncoding, BodyKind, BodyLimits, BodyMeter, BodyPermit};
 use crate::request::fair_semaphore::{FairPermit, FairSemaphore};
-use crate::request::form::{Form, inflate_if_gzip};
+use crate::request::form::{Form, check_inflated_size, inflate_if_gzip};
 use crate::request::raw::RawRequest;
 
 /// Maximum size of an uncompressed body or message that may be decoded on the HTTP thread. Up to
@@ -231,6 +232,32 @@ impl RequestDecoder {
             .await
     }
 
+    /// Reads and decodes a NumPy archive like [`read_and_decode`](Self::read_and_decode). The size
+    /// of its arrays, not that of the body, decides where it is decoded.
+    ///
+    /// # Errors
+    /// Fails if the body cannot be read or decoded, or if a limit is exceeded.
+    pub async fn read_archive<T: Send + 'static>(
+        &self,
+        request: &HttpRequest,
+        payload: Payload,
+        estimate_bytes: fn(&[u8]) -> u64,
+        decode: impl FnOnce(&[u8]) -> Result<T, Problem> + Send + 'static,
+    ) -> Result<(T, Reservation), Problem> {
+        let mut meter = self.body_meter(request)?;
+        let bytes = body::read_to_end(request, payload, &mut meter).await?;
+        if is_small_archive(&bytes) {
+            let memory = self.node.reserve(Purpose::Input, estimate_bytes(&bytes))?;
+            return Ok((decode(&bytes)?, memory));
+        }
+
+        let max_bytes = self.pools.limits.max_bytes;
+        let check =
+            move |_: &mut Reservation| check_inflated_size(&bytes, max_bytes).map(|()| bytes);
+        self.decode_with(meter, check, move |file| estimate_bytes(file), move |file| decode(&file))
+            .await
+    }
+
     /// Decodes a large NDJSON line or WebSocket message on the blocking pool, within a reservation
     /// of `estimate_bytes`.
     ///
@@ -349,6 +376,16 @@ impl RequestDecoder {
         })
         .await
     }
+}
+
+/// Returns whether an archive may be decoded on the HTTP thread. A compressed one never may, because
+/// even empty deflate blocks take time.
+fn is_small_archive(file: &[u8]) -> bool {
+    // Arrays can overlap, and so be larger than the file.
+    let has_small_arrays = |archive: Archive<'_>| {
+        !archive.is_compressed() && archive.declared_bytes() <= MAX_INLINE_DECODE_BYTES as u64
+    };
+    file.len() <= MAX_INLINE_DECODE_BYTES && Archive::open(file).is_ok_and(has_small_arrays)
 }
 
 fn prepare_session(raw: RawRequest) -> Result<PreparedSession, Problem> {

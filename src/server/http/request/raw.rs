@@ -1,8 +1,8 @@
 //! Decompressed request bodies before parsing, and upper bounds on the memory that parsing needs.
 
 use weir_formats::matrix_file::declared_entries;
-use weir_formats::numpy;
-use weir_protocol::costs::{MAX_INVALID_UPDATES, ReportBody, UpdateBody};
+use weir_formats::numpy::{self, DeclaredSize};
+use weir_protocol::costs::{MAX_EDITS, MAX_INVALID_UPDATES, ReportBody, UpdateBody};
 use weir_protocol::json::MAX_ERRORS;
 use weir_protocol::network::NetworkParts;
 use weir_protocol::options::RequestOptions;
@@ -26,6 +26,13 @@ const BYTES_PER_VECTOR_LINE: u64 = 8;
 const BYTES_PER_EDGE: u64 = 1_024;
 /// Memory per node of a system of edges. Measured: 220 bytes.
 const BYTES_PER_NODE: u64 = 256;
+/// Memory per matrix entry of a NumPy file, in addition to that for its numbers. A single number in
+/// DIA or BSR format becomes a COO entry, and then a CSR entry.
+const BYTES_PER_NUMPY_ENTRY: u64 = 32;
+/// Memory per number of an update in a NumPy archive. An edit has at least two.
+const BYTES_PER_UPDATE_NUMBER: u64 = 64;
+/// Memory per label in a NumPy archive, apart from its text.
+const BYTES_PER_NUMPY_LABEL: u64 = 256;
 /// Memory per error or warning that is reported for an item of an array.
 pub(crate) const BYTES_PER_ERROR: u64 = 512;
 
@@ -119,11 +126,40 @@ pub(crate) fn max_json_items(text: &[u8]) -> u64 {
 
 /// Returns an upper bound on the memory for a decoded matrix file and vector file, in bytes.
 pub fn estimate_file_bytes(matrix: &[u8], vector: Option<&[u8]>) -> u64 {
-    let entries = match declared_entries(matrix) {
-        Some(declared) => declared,
-        None => 1 + count_byte(matrix, b'\n'),
+    let matrix_bytes = match (numpy::declared_entries(matrix), declared_entries(matrix)) {
+        (Some(entries), _) => BYTES_PER_NUMPY_ENTRY
+            .saturating_mul(entries)
+            .saturating_add(estimate_numpy_bytes(matrix)),
+        (None, Some(entries)) => BYTES_PER_MATRIX_LINE * entries,
+        (None, None) => BYTES_PER_MATRIX_LINE * (1 + count_byte(matrix, b'\n')),
     };
-    BYTES_PER_MATRIX_LINE.saturating_mul(entries).saturating_add(estimate_vector_bytes(vector))
+    matrix_bytes.saturating_add(estimate_vector_bytes(vector))
+}
+
+/// Returns an upper bound on the memory for converting all arrays of a NumPy file, in bytes.
+pub(crate) fn estimate_numpy_bytes(file: &[u8]) -> u64 {
+    let size = DeclaredSize::of(file).unwrap_or_default();
+    estimate_array_bytes(file, size, BYTES_PER_NUMBER)
+}
+
+/// Returns an upper bound on the memory for a decoded update in a NumPy archive, in bytes.
+pub(crate) fn estimate_npz_update_bytes(archive: &[u8]) -> u64 {
+    let mut size = DeclaredSize::of(archive).unwrap_or_default();
+
+    // Arrays beyond the limit on edits are not decompressed. An edit of `A` has three elements.
+    let max_elements = 3 * MAX_EDITS as u64;
+    size.numbers = size.numbers.min(max_elements);
+    size.strings = size.strings.min(max_elements);
+    estimate_array_bytes(archive, size, BYTES_PER_UPDATE_NUMBER)
+}
+
+fn estimate_array_bytes(file: &[u8], size: DeclaredSize, bytes_per_number: u64) -> u64 {
+    // The buffer for a decompressed array grows by doubling. A reader may also copy the file.
+    let buffers = size.bytes.saturating_mul(2).saturating_add(file.len() as u64);
+    let numbers = size.numbers.saturating_mul(bytes_per_number);
+    let labels = size.strings.saturating_mul(BYTES_PER_NUMPY_LABEL);
+    let text = size.string_bytes.saturating_mul(4);
+    [buffers, numbers, labels, text].into_iter().fold(0, u64::saturating_add)
 }
 
 /// Returns an upper bound on the memory for a decoded table of edges, in bytes.
@@ -143,8 +179,11 @@ pub fn estimate_tree_bytes(text: &[u8]) -> u64 {
 }
 
 fn estimate_vector_bytes(file: Option<&[u8]>) -> u64 {
-    let lines = |file| numpy::declared_entries(file).unwrap_or_else(|| 1 + count_byte(file, b'\n'));
-    BYTES_PER_VECTOR_LINE * file.map_or(0, lines)
+    match file {
+        Some(file) if numpy::is_numpy(file) => estimate_numpy_bytes(file),
+        Some(file) => BYTES_PER_VECTOR_LINE * (1 + count_byte(file, b'\n')),
+        None => 0,
+    }
 }
 
 #[cfg(test)]

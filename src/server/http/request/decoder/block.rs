@@ -12,10 +12,7 @@ use super::{RequestDecoder, decompress};
 use crate::request::body::{self, BodyKind};
 use crate::request::fair_semaphore::FairPermit;
 use crate::request::form::check_inflated_size;
-use crate::request::raw::max_json_items;
-
-/// Memory for decoding one entry of a right-hand side.
-const BYTES_PER_VALUE: u64 = 24;
+use crate::request::raw::{estimate_numpy_bytes, max_json_items};
 
 /// Decoded right-hand sides, with their memory reservation and their position in the queue.
 pub struct BlockJob {
@@ -47,7 +44,7 @@ impl RequestDecoder {
         };
         let estimate_bytes = move |body: &Vec<u8>| {
             if is_archive {
-                BYTES_PER_VALUE * RightHandSides::declared_values(body)
+                estimate_numpy_bytes(body)
             } else {
                 decoded_bytes::<BlockSolveRequest>(body)
             }
