@@ -40,7 +40,8 @@ const FAULT_NAMES = {
   store_hangs: 'silent store connection',
   lease_down: 'lease outage',
   store_fails_over: 'store failover',
-  store_loses_latest: 'loss of recent writes',
+  primary_fails: 'failure of the primary',
+  replicas_stall: 'stalled replication',
   store_loses_all: 'loss of all stored data',
 };
 const faultKinds = new Set(lanes.flatMap(lane => lane.faults).map(({ text }) => text.split(' ')[0]));

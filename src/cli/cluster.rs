@@ -13,6 +13,7 @@ use futures_util::future::{Either, select};
 use tokio::signal::unix::{SignalKind, signal};
 use weir_policy::quorum::quorum_size;
 use weir_runtime::clock::Clock;
+use weir_runtime::storage::redis::RedisStorage;
 
 use crate::cli::duration::parse_lease;
 use crate::cli::keygen::{
@@ -86,7 +87,12 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<ChildProcess>, String> {
     let keys = if arguments.validators { ensure_validators(arguments.nodes)? } else { vec![] };
     let mut children = vec![];
     let store = match &arguments.store {
-        Some(store) => store.clone(),
+        Some(store) => {
+            // The nodes would wait for it.
+            RedisStorage::check_available(store)
+                .map_err(|error| format!("cannot open the store in Redis: {error}"))?;
+            store.clone()
+        }
         None => {
             let (redis, address) = start_redis()?;
             children.push(redis);

@@ -22,6 +22,7 @@ use clap::{Args, Command, FromArgMatches};
 use futures_util::future::{Either, select};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use weir_http::server::{HttpConfig, RunningServer, bind, listen, serve_on_socket};
+use weir_http::standby;
 use weir_http::transport::tls::TlsAcceptor;
 use weir_node::{Node, NodeParts, RestoreSummary};
 use weir_policy::ids::NodeId;
@@ -30,6 +31,7 @@ use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::links::tls::TlsLinks;
 use weir_runtime::recording::Recording;
+use weir_runtime::tasks::race;
 use weir_session::error::NodeError;
 use weir_solver::advanced::ByteSize;
 
@@ -38,7 +40,7 @@ use crate::cli::backup::restore_at_startup;
 use crate::cli::duration::{parse_interval, parse_limit};
 use crate::cli::memory::{MemoryLimit, parse_memory_limit};
 use crate::cli::serve::access::AccessArguments;
-use crate::cli::serve::persistence::PersistenceArguments;
+use crate::cli::serve::persistence::{OpenError, PersistenceArguments, wait_for_redis};
 use crate::cli::serve::workflow::Assignment;
 use crate::cli::workflow::Requirement;
 use crate::cli::{OutputFormat, fail, note_debug_build};
@@ -383,15 +385,28 @@ pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
         let bound = socket.local_addr().ok().and_then(|bound| bound.as_socket());
         let (port, bound) = (http.bind.port(), bound.unwrap_or(http.bind));
         let links = Arc::new(TlsLinks::generate());
-        let mut storage = match arguments.persistence.open_storage(
-            port,
-            bound,
-            http.tls.is_some(),
-            links.key(),
-            node.max_session_duration,
-        ) {
-            Ok(storage) => storage,
-            Err(code) => return code,
+        let mut storage = loop {
+            let opened = arguments.persistence.open_storage(
+                port,
+                bound,
+                http.tls.is_some(),
+                links.key(),
+                node.max_session_duration,
+            );
+            let waiting = match opened {
+                Ok(storage) => break storage,
+                Err(OpenError::Fatal) => return ExitCode::from(2),
+                Err(OpenError::Unavailable { url, reason }) => wait_for_redis(url, reason),
+            };
+
+            let standby = pin!(standby::respond_during(&socket, http.tls.clone(), waiting));
+            let signal = next_signal(&mut terminate, &mut interrupt);
+            match select(standby, pin!(race(signal, wait_for_parent_exit(arguments.parent)))).await
+            {
+                Either::Left((Ok(()), _)) => {}
+                Either::Left((Err(error), _)) => return cannot_listen(error),
+                Either::Right(_) => return ExitCode::SUCCESS,
+            }
         };
         if storage.as_ref().is_some_and(|storage| storage.lease().is_some()) {
             // Listen now: other nodes consider a node dead if it holds a lease but refuses

@@ -71,16 +71,24 @@ pub enum FaultKind {
     StoreHangs,
     /// The node cannot renew its lease, although its data connection works.
     LeaseDown,
-    /// The shared store loses its most recent writes in a failover. The node's lease connection
-    /// moves to the new primary at once, and its data connection only after `duration`.
+    /// Like `primary_fails`, but the node's data connection moves to the new primary only after
+    /// `duration`.
     StoreFailsOver,
     /// Every write of the node to its session store takes 50 ms longer to commit.
     StoreSlow,
     /// Other data fills the shared store, which rejects writes. Deletions, leases and takeovers
     /// still work.
     StoreFull,
-    /// The shared store loses its most recent writes, like Redis after failing over to a replica.
-    StoreLosesLatest,
+    /// The primary of the shared store fails, and a replica is promoted. It lacks the writes that
+    /// it has not received.
+    PrimaryFails,
+    /// The replicas of the shared store receive nothing.
+    ReplicasStall,
+    /// The node and the primary of the shared store are cut off from the replicas and all other
+    /// nodes. A replica is promoted within 1.5 leases, while the former primary stays writable for
+    /// the node. With `replicas: 0`, nothing is promised to clients on that side, so they are cut
+    /// off from the node too.
+    ZoneCut,
     /// The shared store loses all data, like Redis after a restart without persistence.
     StoreLosesAll,
     /// One bit of a stored record is flipped. The session may be lost, but must not be restored
@@ -141,7 +149,7 @@ impl FaultKind {
     ];
 
     /// The accidental faults: all kinds that are not Byzantine.
-    const NON_BYZANTINE: [Self; 26] = [
+    const NON_BYZANTINE: [Self; 28] = [
         Self::Crash,
         Self::Restart,
         Self::Freeze,
@@ -159,7 +167,7 @@ impl FaultKind {
         Self::StoreFailsOver,
         Self::StoreSlow,
         Self::StoreFull,
-        Self::StoreLosesLatest,
+        Self::PrimaryFails,
         Self::StoreLosesAll,
         Self::BitFlip,
         Self::TornRecord,
@@ -168,6 +176,8 @@ impl FaultKind {
         Self::OneWayCut,
         Self::LostReplies,
         Self::SlowPeer,
+        Self::ReplicasStall,
+        Self::ZoneCut,
     ];
 
     /// Returns the non-Byzantine kinds that apply to `nodes` nodes with or without a store.
@@ -188,8 +198,13 @@ impl FaultKind {
 
     /// Returns whether the fault ignores its duration.
     pub fn is_instantaneous(self) -> bool {
-        use FaultKind::{BitFlip, StoreLosesAll, StoreLosesLatest, TornRecord, WorkerPanic};
-        matches!(self, WorkerPanic | StoreLosesLatest | StoreLosesAll | BitFlip | TornRecord)
+        use FaultKind::{BitFlip, PrimaryFails, StoreLosesAll, TornRecord, WorkerPanic};
+        matches!(self, WorkerPanic | PrimaryFails | StoreLosesAll | BitFlip | TornRecord)
+    }
+
+    /// Returns whether the fault destroys stored data, which no replica protects against.
+    pub fn destroys_data(self) -> bool {
+        matches!(self, Self::StoreLosesAll | Self::BitFlip | Self::TornRecord)
     }
 
     pub fn needs_store(self) -> bool {
@@ -200,8 +215,10 @@ impl FaultKind {
     /// Returns whether the fault requires a store that several nodes share.
     fn needs_shared_store(self) -> bool {
         let connections = [Self::StoreHangs, Self::LeaseDown, Self::StoreFailsOver];
+        let replication = [Self::PrimaryFails, Self::ReplicasStall, Self::ZoneCut];
         connections.contains(&self)
-            || matches!(self, Self::StoreFull | Self::StoreLosesLatest | Self::StoreLosesAll)
+            || replication.contains(&self)
+            || matches!(self, Self::StoreFull | Self::StoreLosesAll)
     }
 
     /// Returns whether the fault requires several nodes that share a store.
@@ -235,7 +252,9 @@ impl FaultKind {
             Self::StoreFailsOver => "store_fails_over",
             Self::StoreSlow => "store_slow",
             Self::StoreFull => "store_full",
-            Self::StoreLosesLatest => "store_loses_latest",
+            Self::PrimaryFails => "primary_fails",
+            Self::ReplicasStall => "replicas_stall",
+            Self::ZoneCut => "zone_cut",
             Self::StoreLosesAll => "store_loses_all",
             Self::BitFlip => "bit_flip",
             Self::TornRecord => "torn_record",
@@ -265,7 +284,7 @@ pub const SLOW_COMMIT_DELAY: Duration = Duration::from_millis(50);
 
 /// Random faults generated from the seed. Each run picks a random subset of the fault kinds, and
 /// then the number of faults and their start times and durations.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RandomFaults {
     /// Maximum number of faults to generate, of all kinds together; 1 to 1,000.
@@ -274,17 +293,28 @@ pub struct RandomFaults {
     pub within: ScenarioDuration,
     /// Upper limit on how long each randomly generated fault lasts.
     pub duration: ScenarioDuration,
+    /// Kinds of fault that are never generated.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub except: Vec<FaultKind>,
 }
 
 impl RandomFaults {
+    /// Returns those of the `applicable` kinds that may be generated.
+    pub fn kinds(&self, applicable: impl IntoIterator<Item = FaultKind>) -> Vec<FaultKind> {
+        applicable.into_iter().filter(|kind| !self.except.contains(kind)).collect()
+    }
+
     /// Generates faults of the `applicable` kinds for the first `nodes` nodes, sorted by start
     /// time.
     pub fn sample(
-        self,
+        &self,
         nodes: u16,
         applicable: &[FaultKind],
         rng: &mut ChaCha8Rng,
     ) -> Vec<NodeFault> {
+        if applicable.is_empty() {
+            return vec![];
+        }
         let mut kinds = applicable.to_vec();
         kinds.retain(|_| rng.random_bool(0.5));
         if kinds.is_empty() {

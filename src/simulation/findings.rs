@@ -33,6 +33,9 @@ pub enum LossCause {
     UnavailableAtShutdown,
     /// The owner was frozen or could not reach the store, which other nodes cannot tell from a crash.
     OwnerCutOff,
+    /// Two primaries have acknowledged different histories of a session, which requires `replicas: 0`.
+    /// The store then lost its own, and had no means to reject the other.
+    TwoPrimaries,
 }
 
 impl LossCause {
@@ -45,6 +48,9 @@ impl LossCause {
                 "the store lost data, and was full or unreachable while the owner shut down"
             }
             Self::OwnerCutOff => "the store lost data, and the owner's lease expired meanwhile",
+            Self::TwoPrimaries => {
+                "the store lost data, and a node from a former primary rewrote it first"
+            }
         }
     }
 }

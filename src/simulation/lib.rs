@@ -38,7 +38,7 @@ mod script;
 pub mod script_plan;
 mod serde_defaults;
 pub mod session_plan;
-mod store;
+pub mod store;
 mod subscriber_copy;
 pub mod system_plan;
 pub mod trace;

@@ -410,6 +410,12 @@ impl Simulation {
             let leak = check_for_leaks(&machines, &clock).await;
             findings.record(&[Invariant::NoLeaks], "the simulation", leak);
         }
+        if scenario.promises_no_loss() {
+            let invariant = Invariant::AcknowledgedUpdatesSurvive;
+            let excuse = findings.borrow_mut().losses.first().copied();
+            let failure = excuse.map(|cause| (invariant, cause.description().to_owned()));
+            findings.record(&[invariant], "the simulation", failure);
+        }
 
         for (kind, stats) in machines.iter().flat_map(Machine::fault_stats) {
             faults.entry(kind).or_default().merge(stats);

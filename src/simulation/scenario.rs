@@ -127,6 +127,9 @@ pub struct NodePlan {
     pub store: Option<StorePlan>,
 }
 
+/// Number of replicas of the shared store's primary.
+pub(crate) const REPLICAS: u8 = 2;
+
 /// Settings of the simulated store that persists sessions: when updates become durable, its speed and
 /// size, and the lease duration. All nodes share the store if there are several.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -144,6 +147,11 @@ pub struct StorePlan {
     /// Lease duration in a cluster. A node that does not renew its lease within this time is
     /// considered dead.
     pub lease: ScenarioDuration,
+    /// Number of the shared store's two replicas that must have a write before it counts, like
+    /// `?replicas=N` in a Redis URL. With 1 or 2, no failover or partition may lose anything.
+    pub replicas: u8,
+    /// Time after which the replicas receive a write for which no client waits.
+    pub replica_lag: ScenarioDuration,
 }
 
 impl Default for StorePlan {
@@ -156,6 +164,8 @@ impl Default for StorePlan {
             bandwidth: None,
             capacity: None,
             lease,
+            replicas: 0,
+            replica_lag: milliseconds(100),
         }
     }
 }
@@ -275,15 +285,14 @@ impl Scenario {
         let entropy = Entropy::seeded(seed, NodeId::default());
         let nodes = entropy.stream("nodes").random_range(self.nodes..=self.node_limit());
         let mut faults = self.faults.clone();
-        if let Some(random) = self.random_faults {
-            let applicable: Vec<_> =
-                FaultKind::applicable(nodes, self.node.store.is_some()).collect();
+        if let Some(random) = &self.random_faults {
+            let applicable = random.kinds(FaultKind::applicable(nodes, self.node.store.is_some()));
             faults.extend(random.sample(nodes, &applicable, &mut entropy.stream("faults")));
         }
-        if let Some(random) = self.random_byzantine_faults {
+        if let Some(random) = &self.random_byzantine_faults {
             faults.extend(random.sample(
                 (nodes - 1) / 3,
-                &FaultKind::BYZANTINE,
+                &random.kinds(FaultKind::BYZANTINE),
                 &mut entropy.stream("lies"),
             ));
         }
@@ -306,11 +315,17 @@ impl Scenario {
     /// Returns every kind of fault that the scenario can inject.
     pub fn fault_kinds(&self) -> BTreeSet<FaultKind> {
         let planned = self.faults.iter().map(|fault| fault.kind);
-        let random = self
-            .random_faults
-            .map(|_| FaultKind::applicable(self.node_limit(), self.node.store.is_some()));
-        let byzantine = self.random_byzantine_faults.iter().flat_map(|_| FaultKind::BYZANTINE);
-        planned.chain(random.into_iter().flatten()).chain(byzantine).collect()
+        let applicable = || FaultKind::applicable(self.node_limit(), self.node.store.is_some());
+        let random = self.random_faults.iter().flat_map(|random| random.kinds(applicable()));
+        let byzantine = self.random_byzantine_faults.iter();
+        let byzantine = byzantine.flat_map(|random| random.kinds(FaultKind::BYZANTINE));
+        planned.chain(random).chain(byzantine).collect()
+    }
+
+    /// Returns whether the settings promise that no durable data is lost under the scenario's faults.
+    pub fn promises_no_loss(&self) -> bool {
+        let waits_for_replicas = self.node.store.is_some_and(|store| store.replicas > 0);
+        waits_for_replicas && !self.fault_kinds().into_iter().any(FaultKind::destroys_data)
     }
 
     fn validate(&self) -> Result<(), ScenarioError> {
@@ -355,11 +370,16 @@ impl Scenario {
         }
         self.faults.iter().try_for_each(|fault| self.validate_fault(fault))?;
         self.validate_validators()?;
+        if let Some(StorePlan { replicas: found, .. }) = self.node.store
+            && found > REPLICAS
+        {
+            return Err(ScenarioError::Replicas { found, limit: REPLICAS });
+        }
         for (field, random) in [
-            ("random_faults", self.random_faults),
-            ("random_byzantine_faults", self.random_byzantine_faults),
+            ("random_faults", &self.random_faults),
+            ("random_byzantine_faults", &self.random_byzantine_faults),
         ] {
-            if let Some(RandomFaults { max_count: found, .. }) = random
+            if let Some(RandomFaults { max_count: found, .. }) = *random
                 && !(1..=MAX_RANDOM_FAULTS).contains(&found)
             {
                 return Err(ScenarioError::RandomFaultCount {

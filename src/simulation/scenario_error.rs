@@ -22,6 +22,8 @@ pub enum ScenarioError {
     DuplicateName { name: String },
     #[error("`node.{field}` must be 1 to 64, found {found}")]
     Workers { field: &'static str, found: u16 },
+    #[error("`node.store.replicas` must be 0 to {limit}, found {found}")]
+    Replicas { found: u8, limit: u8 },
     #[error("session `{session}`: `costs.{field}` must be {expected}, found {found}")]
     Costs { session: String, field: &'static str, expected: &'static str, found: String },
     #[error("session `{session}`: `agents` requires {requirement}")]

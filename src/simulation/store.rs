@@ -2,16 +2,18 @@
 //! cluster.
 //!
 //! It provides only the guarantees of real storage. An acknowledged commit survives a crash. Of the
-//! commits in flight during a crash, a random prefix survives. A shared store can also lose its
-//! most recent writes, or all of its data, and can fill up.
+//! commits in flight during a crash, a random prefix survives. A shared store has replicas and can
+//! fail over (`replication`). It can also lose all of its data, and can fill up.
 //!
 //! A commit takes time according to its size. It is ordered before any later takeover, but a session
 //! that it creates is invisible to other nodes until it completes.
 
+mod claims;
 mod connections;
 mod leases;
 mod losses;
 mod repetitions;
+mod replication;
 mod shutdowns;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +21,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use claims::Claims;
 use connections::{Connection, Outage};
 use leases::MountedLeases;
 use losses::Loss;
@@ -27,13 +30,14 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use repetitions::LostChange;
 pub(crate) use repetitions::{ChangeKind, Excuse};
+use replication::{LogPosition, Replication, Undo};
 use shutdowns::Shutdown;
 use weir_policy::access::Tenant;
+use weir_policy::history::{History, VersionRange};
 use weir_policy::ids::{NodeId, PublicKey, SessionId, SessionName};
 use weir_policy::names::{Binding, NameChange, NameKey, NameTable};
-use weir_policy::ownership::{Ownership, StoreRun, next_token};
+use weir_policy::ownership::{Ownership, StoreRun};
 use weir_policy::roster::{Roster, RosterChange};
-use weir_protocol::record::{SessionRecord, UpdateRecord, split_cursors};
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
@@ -49,7 +53,7 @@ use crate::scenario::StorePlan;
 #[derive(Debug, Clone)]
 pub struct Store(Arc<Mutex<Contents>>);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Contents {
     clock: Clock,
     rng: ChaCha8Rng,
@@ -59,20 +63,22 @@ struct Contents {
     leases: BTreeMap<NodeId, Lease>,
     rosters: BTreeMap<Tenant, Roster>,
     names: NameTable,
-    /// The names before each recent change, oldest first.
-    name_history: Vec<(Moment, NameTable)>,
+    replication: Replication,
     /// The current process number of each node. Earlier processes are dead and may not write.
     processes: BTreeMap<NodeId, u64>,
-    /// Commits that are in flight or recent enough to be lost, oldest first.
+    /// Commits that are in flight or not replicated yet, oldest first.
     commits: Vec<Commit>,
     plan: StorePlan,
     bug: Option<SeededBug>,
     /// Time until which other data takes all free space.
     full_until: Moment,
     outages: BTreeMap<NodeId, Outage>,
-    /// Number of times that an injected fault has made the simulated store lose recent writes or
-    /// all data. Each loss breaks all connections to the store.
-    loss_count: u64,
+    /// Number of failovers and erasures. Each breaks all connections to the store.
+    run: u64,
+    /// The latest run that can have begun with a loss of acknowledged writes.
+    lossy_run: u64,
+    /// The latest run that has begun with an erasure.
+    erased_run: u64,
     /// The pending losses, oldest first.
     losses: Vec<Loss>,
     rollbacks: BTreeMap<SessionId, Vec<Rollback>>,
@@ -91,19 +97,12 @@ struct Contents {
     dropped: BTreeSet<(NodeId, SessionId)>,
     /// The sessions that a process has given up after a takeover, and has not acquired since.
     given_up: BTreeSet<(Writer, SessionId)>,
+    /// The sessions that a process has owned on a former primary, and has not written or given up since.
+    diverged: BTreeSet<(Writer, SessionId)>,
     /// Time of the store's last reply to each process.
     last_reply_at: BTreeMap<Writer, Moment>,
     /// Time of each process's last lease renewal. Unlike `leases`, this survives data loss.
     renewed_at: BTreeMap<Writer, Moment>,
-}
-
-/// A process's record of a session that it owns.
-#[derive(Debug, Clone, Copy)]
-struct Claim {
-    epoch: u64,
-    token: u64,
-    /// Number of writes that it has sent in this epoch.
-    writes: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -141,7 +140,7 @@ const NO_OWNER: Writer = Writer { node: NodeId(u16::MAX), process: 0 };
 struct SessionEntry {
     epoch: u64,
     owner: Writer,
-    token: u64,
+    history: Option<History>,
     /// Number of writes in the current epoch; `None` if the records are those of an earlier one.
     writes: Option<u64>,
     /// The latest system version in the records.
@@ -149,6 +148,8 @@ struct SessionEntry {
     snapshot: Arc<Vec<u8>>,
     updates: BTreeMap<u64, Arc<Vec<u8>>>,
     has_ended: bool,
+    /// Whether it has ended with a final deletion.
+    is_final: bool,
     /// Whether an injected fault has corrupted the session's stored checkpoint or one of its update
     /// records.
     is_damaged: bool,
@@ -156,10 +157,10 @@ struct SessionEntry {
     is_checkpoint_due: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Commit {
     node: NodeId,
-    completes_at: Moment,
+    position: LogPosition,
     /// The stored state of each session before this commit wrote to it, so that a simulated crash
     /// or data loss can roll the commit back.
     undo: Vec<(SessionId, Option<SessionEntry>)>,
@@ -184,13 +185,10 @@ pub enum Damage {
 pub struct MountedStore {
     store: Store,
     writer: Writer,
-    owned: BTreeMap<SessionId, Claim>,
-    losses_seen: u64,
+    claims: Claims,
+    run_seen: u64,
     commit_latency: Duration,
 }
-
-/// Age up to which an acknowledged commit can be lost by `store_loses_latest`.
-pub(crate) const LOSS_WINDOW: Duration = Duration::from_millis(100);
 
 /// Returns the address of a simulated node.
 pub(crate) fn socket_address(node: NodeId) -> SocketAddr {
@@ -224,14 +222,16 @@ impl Store {
             leases: BTreeMap::new(),
             rosters: BTreeMap::new(),
             names: NameTable::default(),
-            name_history: vec![],
+            replication: Replication::new(plan.replica_lag.0),
             processes: BTreeMap::new(),
             commits: vec![],
             plan,
             bug: bug.filter(|_| cfg!(debug_assertions)),
             full_until: Moment::default(),
             outages: BTreeMap::new(),
-            loss_count: 0,
+            run: 0,
+            lossy_run: 0,
+            erased_run: 0,
             losses: vec![],
             rollbacks: BTreeMap::new(),
             issued_epochs: BTreeMap::new(),
@@ -242,6 +242,7 @@ impl Store {
             overlooked: BTreeMap::new(),
             dropped: BTreeSet::new(),
             given_up: BTreeSet::new(),
+            diverged: BTreeSet::new(),
             last_reply_at: BTreeMap::new(),
             renewed_at: BTreeMap::new(),
         })))
@@ -259,10 +260,13 @@ impl Store {
         let process = contents.processes.entry(node).or_default();
         *process += 1;
         let writer = Writer { node, process: *process };
-        let (owned, losses_seen) = (BTreeMap::new(), contents.loss_count);
-        drop(contents);
-        let (store, commit_latency) = (self.clone(), Duration::ZERO);
-        MountedStore { store, writer, owned, losses_seen, commit_latency }
+        MountedStore {
+            store: self.clone(),
+            writer,
+            claims: Claims::new(writer),
+            run_seen: contents.primary_of(node).run,
+            commit_latency: Duration::ZERO,
+        }
     }
 
     /// Records that `node`'s process has crashed, and rolls back a random suffix of its commits in
@@ -274,7 +278,7 @@ impl Store {
     /// Returns the stored epoch of a session. A writer with an earlier epoch is no longer the
     /// owner.
     pub fn stored_epoch(&self, session: SessionId) -> Option<u64> {
-        self.contents().sessions.get(&session).map(|entry| entry.epoch)
+        self.contents().acknowledged_entry(session).map(|entry| entry.epoch)
     }
 
     /// Leaves no room for new data for `duration`, or until the store loses all data.
@@ -283,35 +287,21 @@ impl Store {
         contents.full_until = contents.full_until.max(contents.clock.now().after(duration));
     }
 
-    /// Rolls back the commits that are in flight or completed within [`LOSS_WINDOW`].
-    pub fn lose_latest(&self) {
-        let mut contents = self.contents();
-        let now = contents.clock.now();
-        contents.commits.retain(|commit| commit.completes_at.after(LOSS_WINDOW) > now);
-        let undo = Vec::from_iter(contents.commits.drain(..).flat_map(|commit| commit.undo));
-        let mut before = contents.sessions.clone();
-        before.retain(|session, _| undo.iter().any(|it| it.0 == *session));
-        undo.into_iter().rev().for_each(|(session, entry)| contents.put(session, entry));
-        let recent = contents.name_history.iter().find(|it| it.0.after(LOSS_WINDOW) > now);
-        if let Some((_, names)) = recent.cloned() {
-            contents.roll_back_names(names);
-        }
-        contents.name_history.clear();
-        contents.record_losses(before);
-    }
-
     /// Erases all sessions, leases, rosters and names from the simulated store, like a restart of Redis
     /// without persistence.
     pub fn lose_all(&self) {
         let mut contents = self.contents();
-        let before = std::mem::take(&mut contents.sessions);
-        contents.record_losses(before);
-        contents.name_history.clear();
+        let sessions = std::mem::take(&mut contents.sessions);
+        let names = std::mem::take(&mut contents.names);
         contents.leases.clear();
         contents.rosters.clear();
-        contents.roll_back_names(NameTable::default());
-        contents.commits.clear();
         contents.full_until = Moment::default();
+        contents.resynchronize();
+
+        contents.start_run();
+        contents.record_losses(sessions, names);
+        contents.lossy_run = contents.run;
+        contents.erased_run = contents.run;
     }
 
     /// Corrupts a random record of a random session that has not ended. Returns whether it
@@ -371,7 +361,8 @@ impl Contents {
     fn kill_process(&mut self, node: NodeId) {
         *self.processes.entry(node).or_default() += 1;
         let now = self.clock.now();
-        let is_in_flight = |commit: &Commit| commit.node == node && commit.completes_at > now;
+        let is_in_flight =
+            |commit: &Commit| commit.node == node && commit.position.completes_at > now;
         let in_flight = self.commits.iter().filter(|commit| is_in_flight(commit)).count();
         let surviving = if in_flight == 0 { 0 } else { self.rng.random_range(0..=in_flight) };
         let rolled_back: Vec<Commit> =
@@ -391,8 +382,9 @@ impl Contents {
     /// Completes the commits that `node` has in flight.
     fn complete_commits(&mut self, node: NodeId) {
         let now = self.clock.now();
-        let own = self.commits.iter_mut().filter(|commit| commit.node == node);
-        own.for_each(|commit| commit.completes_at = commit.completes_at.min(now));
+        for commit in self.commits.iter_mut().filter(|commit| commit.node == node) {
+            commit.position.completes_at = commit.position.completes_at.min(now);
+        }
     }
 
     fn put(&mut self, session: SessionId, entry: Option<SessionEntry>) {
@@ -408,12 +400,10 @@ impl Contents {
         let before = self.sessions.insert(session, entry);
         let nodes = before.iter().map(|it| it.owner.node).chain([node]);
         nodes.for_each(|node| self.complete_commits(node));
-        let (completes_at, undo) = (self.clock.now(), vec![(session, before)]);
-        self.commits.push(Commit { node, completes_at, undo, repaired: vec![] });
-    }
 
-    fn next_token(&self, previous: u64) -> u64 {
-        next_token(previous, self.clock.now().since(Moment::default()).as_millis() as u64)
+        let position = self.replication.append(self.clock.now());
+        let undo = vec![(session, before)];
+        self.commits.push(Commit { node, position, undo, repaired: vec![] });
     }
 
     /// Returns whether new data is rejected. As in Redis, the write that crosses the limit is not.
@@ -443,114 +433,19 @@ impl Contents {
     /// Returns a session that has not ended, unless another node is still sending its first record.
     fn visible(&self, session: SessionId, node: NodeId) -> Option<&SessionEntry> {
         let now = self.clock.now();
-        let others = self.commits.iter().filter(|it| it.node != node && it.completes_at > now);
+        let others =
+            self.commits.iter().filter(|it| it.node != node && it.position.completes_at > now);
         let is_incomplete =
             others.flat_map(|it| &it.undo).any(|(id, before)| *id == session && before.is_none());
         self.sessions.get(&session).filter(|entry| !entry.has_ended && !is_incomplete)
     }
 
-    /// Returns whether `writer`'s `claim` is over, because the session was taken over or has ended.
-    fn is_fenced(&self, session: SessionId, claim: Claim, writer: Writer) -> bool {
-        self.sessions.get(&session).is_some_and(|entry| {
-            let is_own = (entry.owner, entry.epoch) == (writer, claim.epoch) && !entry.has_ended;
-            entry.token >= claim.token && !is_own
-        })
-    }
-
-    /// Returns the entry of a session if it has all writes of `claim`.
-    fn intact(
-        &mut self,
-        session: SessionId,
-        claim: Claim,
-        writer: Writer,
-    ) -> Option<&mut SessionEntry> {
-        let expected = (writer, claim.epoch, Some(claim.writes));
-        self.sessions.get_mut(&session).filter(|it| (it.owner, it.epoch, it.writes) == expected)
-    }
-
-    fn write(
-        &mut self,
-        writer: Writer,
-        owned: &mut BTreeMap<SessionId, Claim>,
-        write: &StorageWrite,
-        repaired: &mut Vec<Loss>,
-    ) -> Result<(), StorageError> {
-        let session = write.session();
-        match write {
-            StorageWrite::Checkpoint { epoch, record, .. } => {
-                let claim = Claim { epoch: *epoch, token: 0, writes: 0 };
-                let claim = owned.entry(session).or_insert(claim);
-                if self.is_fenced(session, *claim, writer) {
-                    return Err(StorageError::Fenced);
-                }
-                claim.writes += 1;
-                let Claim { epoch, token, writes } = *claim;
-                let is_own =
-                    |it: &Loss| (it.session, it.owner, it.epoch) == (session, writer, epoch);
-                if self.is_full() {
-                    self.losses.iter_mut().for_each(|loss| loss.was_rejected |= is_own(loss));
-                    self.hinder_shutdown(writer);
-                    return Err(StorageError::Full);
-                }
-                repaired.extend(self.losses.extract_if(.., |loss| is_own(loss)));
-                let decoded = SessionRecord::from_bytes(session, record);
-                let entry = SessionEntry {
-                    epoch,
-                    owner: writer,
-                    token,
-                    writes: Some(writes),
-                    version: decoded.map_or(0, |it| it.checkpoint.version.0),
-                    snapshot: Arc::new(record.clone()),
-                    ..SessionEntry::default()
-                };
-                self.sessions.insert(session, entry);
-            }
-            StorageWrite::Updates { number, record, .. } => {
-                let claim = owned.get_mut(&session).ok_or(StorageError::DataLost)?;
-                if self.is_fenced(session, *claim, writer) {
-                    return Err(StorageError::Fenced);
-                }
-                let is_full = self.is_full();
-                let entry = self.intact(session, *claim, writer).ok_or(StorageError::DataLost)?;
-                claim.writes += 1;
-                if is_full {
-                    return Err(StorageError::Full);
-                }
-                entry.writes = Some(claim.writes);
-                let updates =
-                    split_cursors(record).and_then(|it| UpdateRecord::from_bytes(session, it.0));
-                entry.version =
-                    updates.iter().flatten().last().map_or(entry.version, |it| it.version.0);
-                entry.updates.insert(*number, Arc::new(record.clone()));
-            }
-            StorageWrite::Delete(_) | StorageWrite::DeleteAgain { .. } => {
-                self.reject_if_full_with(SeededBug::FullStoreRejectsDeletions)?;
-                self.record_attempt(session, ChangeKind::Deletion, writer);
-                let own =
-                    owned.remove(&session).map(|claim| claim.token).max(write.deleted_token());
-                let entry = match (self.sessions.get_mut(&session), own) {
-                    (Some(entry), _) => entry,
-                    // As in Redis, the marker is written even if the session is lost.
-                    (None, Some(_)) => {
-                        let marker = SessionEntry { owner: writer, ..SessionEntry::default() };
-                        self.sessions.entry(session).or_insert(marker)
-                    }
-                    (None, None) => return Ok(()),
-                };
-                let is_own = match own {
-                    Some(token) => entry.token < token || entry.owner == writer,
-                    None => entry.owner.node == writer.node,
-                };
-                if !is_own && !entry.has_ended {
-                    return Err(StorageError::Fenced);
-                }
-                (entry.has_ended, entry.snapshot) = (true, Arc::default());
-                entry.token = entry.token.max(own.unwrap_or(0));
-                entry.updates.clear();
-                self.record_change(session, ChangeKind::Deletion, writer);
-            }
+    /// Waits for the replicas after a renewal, a takeover, a verification or a change of a name.
+    fn replicate_authority(&mut self) -> Result<(), StorageError> {
+        if self.bug == Some(SeededBug::AuthorityIgnoresReplicas) {
+            return Ok(());
         }
-        Ok(())
+        self.await_replicas()
     }
 }
 
@@ -564,38 +459,41 @@ impl MountedStore {
 
 impl Storage for MountedStore {
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
-        let mut contents = self.store.contents();
+        self.commit_as(writes, Ownership::Confirmed)
+    }
+
+    fn commit_as(
+        &mut self,
+        writes: &[StorageWrite],
+        ownership: Ownership,
+    ) -> Result<(), WriteFailures> {
+        let mut store = self.store.contents();
         self.commit_latency = Duration::ZERO;
-        contents
-            .check_access(self.writer, Connection::Data)
-            .map_err(|error| fail_all(writes, &error))?;
+        let fail = |error| fail_all(writes, &error);
+        let contents = store.connect(self.writer, Connection::Data).map_err(fail)?;
         let now = contents.clock.now();
-        contents.commits.retain(|commit| commit.completes_at.after(LOSS_WINDOW) > now);
+        contents.trim_commits();
         let (mut undo, mut failures) = (vec![], WriteFailures::new());
         let mut repaired = vec![];
         for write in writes {
             let session = write.session();
             let before = contents.sessions.get(&session).cloned();
-            match contents.write(self.writer, &mut self.owned, write, &mut repaired) {
+            match self.claims.write(contents, write, ownership, &mut repaired) {
                 Ok(()) if undo.iter().any(|(existing, _)| *existing == session) => {}
                 Ok(()) => undo.push((session, before)),
-                Err(error) => {
-                    if error == StorageError::Fenced {
-                        self.owned.remove(&session);
-                        contents.given_up.insert((self.writer, session));
-                    }
-                    failures.entry(session).or_insert(error);
-                }
+                Err(error) => _ = failures.entry(session).or_insert(error),
             }
         }
         let node = self.writer.node;
         let latency = contents.plan.latency.0 + contents.outage(node).extra_latency(now);
         // A node's commits complete in order.
         let own = contents.commits.iter().rfind(|commit| commit.node == node);
-        let start = own.map_or(now, |commit| commit.completes_at.max(now));
+        let start = own.map_or(now, |commit| commit.position.completes_at.max(now));
         let completes_at = start.after(latency + contents.transfer_time(writes));
-        contents.commits.push(Commit { node, completes_at, undo, repaired });
+        let position = contents.replication.append(completes_at);
+        contents.commits.push(Commit { node, position, undo, repaired });
         self.commit_latency = completes_at.since(now);
+        contents.await_replicas().map_err(fail)?;
         if failures.is_empty() { Ok(()) } else { Err(failures) }
     }
 
@@ -604,8 +502,8 @@ impl Storage for MountedStore {
     }
 
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
-        let mut contents = self.store.contents();
-        contents.check_access(self.writer, Connection::Data)?;
+        let mut store = self.store.contents();
+        let contents = store.connect(self.writer, Connection::Data)?;
         let own = contents.sessions.iter().filter(|(_, entry)| {
             entry.owner.node == self.writer.node && !entry.snapshot.is_empty()
         });
@@ -617,8 +515,8 @@ impl Storage for MountedStore {
         session: SessionId,
         from_others: bool,
     ) -> Result<AcquireOutcome, StorageError> {
-        let mut contents = self.store.contents();
-        contents.check_access(self.writer, Connection::Data)?;
+        let mut store = self.store.contents();
+        let contents = store.connect(self.writer, Connection::Data)?;
         let now = contents.clock.now();
         let (node, half) = (self.writer.node, contents.lease.unwrap_or_default() / 2);
         let owner = contents.visible(session, node).map_or(NO_OWNER, |entry| entry.owner);
@@ -631,38 +529,34 @@ impl Storage for MountedStore {
         }
         let Some(entry) = contents.restorable(session, node).cloned() else {
             contents.record_miss(session);
-            self.owned.remove(&session);
+            self.claims.remove(session);
             return Ok(AcquireOutcome::Missing);
         };
-        let is_held = self.owned.get(&session).is_some_and(|claim| claim.epoch == entry.epoch);
+        let is_held = self.claims.epoch(session) == Some(entry.epoch);
         let is_alone = contents.leases.keys().all(|other| *other == node);
         if !(from_others || owner.node == node && (is_held || is_alone)) {
             return Ok(AcquireOutcome::RetryLater);
         }
+        let epoch = self.claims.acquire(contents, session, entry.clone())?;
         contents.supersede(session, self.writer, None);
         contents.dropped.remove(&(node, session));
         contents.given_up.remove(&(self.writer, session));
         if entry.is_damaged && !contents.has_omitted_checkpoint(session, &entry) {
             contents.corrupted.insert(session);
         }
-        let (epoch, token) = (entry.epoch + 1, contents.next_token(entry.token));
         contents.issued_epochs.entry(session).or_default().push(epoch);
-        let (updates, snapshot) = (entry.updates.clone(), Arc::clone(&entry.snapshot));
-        self.owned.insert(session, Claim { epoch, token, writes: 0 });
-        let entry = SessionEntry { epoch, owner: self.writer, token, writes: Some(0), ..entry };
-        contents.change_owner(session, entry);
         Ok(AcquireOutcome::Acquired(StoredSession {
             epoch,
-            checkpoint: snapshot.to_vec(),
-            updates: updates.values().map(|record| record.to_vec()).collect(),
+            checkpoint: entry.snapshot.to_vec(),
+            updates: entry.updates.values().map(|record| record.to_vec()).collect(),
             is_truncated: false,
             is_takeover: owner.node != node,
         }))
     }
 
     fn read(&mut self, session: SessionId) -> Result<Option<StoredSession>, StorageError> {
-        let mut contents = self.store.contents();
-        contents.check_access(self.writer, Connection::Data)?;
+        let mut store = self.store.contents();
+        let contents = store.connect(self.writer, Connection::Data)?;
         let node = self.writer.node;
         let Some(entry) = contents.restorable(session, node).cloned() else { return Ok(None) };
         let lease = contents.leases.get(&entry.owner.node).filter(|_| entry.owner.node != node);
@@ -685,27 +579,28 @@ impl Storage for MountedStore {
         tenant: &Tenant,
         change: Option<RosterChange>,
     ) -> Result<Roster, StorageError> {
-        let mut contents = self.store.contents();
-        contents.check_access(self.writer, Connection::Data)?;
-        let roster = contents.rosters.entry(tenant.clone()).or_default();
+        let mut store = self.store.contents();
+        let contents = store.connect(self.writer, Connection::Data)?;
+        let mut roster = contents.rosters.get(tenant).cloned().unwrap_or_default();
         if let Some(change) = change {
+            contents.log(Undo::Roster(tenant.clone(), roster.clone()));
             roster.apply(change);
+            contents.rosters.insert(tenant.clone(), roster.clone());
+            contents.await_replicas()?;
         }
-        Ok(roster.clone())
+        Ok(roster)
     }
 
     fn names(
         &mut self,
         changes: &[(NameKey, Option<NameChange>)],
     ) -> Result<Vec<Option<Binding>>, StorageError> {
-        let mut contents = self.store.contents();
-        contents.check_access(self.writer, Connection::Data)?;
+        let mut store = self.store.contents();
+        let contents = store.connect(self.writer, Connection::Data)?;
         if changes.iter().any(|(_, change)| change.is_some()) {
             // A real commit blocks, so it precedes this change.
             contents.complete_commits(self.writer.node);
-            let (now, names) = (contents.clock.now(), contents.names.clone());
-            contents.name_history.retain(|it| it.0.after(LOSS_WINDOW) > now);
-            contents.name_history.push((now, names));
+            contents.log(Undo::Names(contents.names.clone()));
         }
         let lost = Vec::from_iter(contents.losses.iter().map(|loss| loss.session));
         for session in lost {
@@ -722,22 +617,37 @@ impl Storage for MountedStore {
             }
             bound
         };
-        Ok(changes.iter().map(apply).collect())
+        let bindings = changes.iter().map(apply).collect();
+        if changes.iter().any(|(_, change)| change.is_some()) {
+            contents.replicate_authority()?;
+        }
+        Ok(bindings)
     }
 
     fn persistent_names(
         &mut self,
         tenant: &Tenant,
     ) -> Result<Vec<(SessionName, Binding)>, StorageError> {
-        let mut contents = self.store.contents();
-        contents.check_access(self.writer, Connection::Data)?;
-        Ok(contents.names.persistent(tenant))
+        let mut store = self.store.contents();
+        let contents = store.connect(self.writer, Connection::Data)?;
+        let has_ended = |(_, binding): &(SessionName, Binding)| {
+            contents.sessions.get(&binding.session).is_some_and(|entry| entry.has_ended)
+        };
+        let (deleted, existing): (Vec<_>, Vec<_>) =
+            contents.names.persistent(tenant).into_iter().partition(has_ended);
+        drop(store);
+
+        for (name, binding) in deleted {
+            let key = NameKey { tenant: tenant.clone(), name };
+            self.names(&[(key, Some(NameChange::Release(binding.session)))])?;
+        }
+        Ok(existing)
     }
 
     fn release(&mut self, session: SessionId) -> Result<(), StorageError> {
-        let mut contents = self.store.contents();
-        contents.check_access(self.writer, Connection::Data)?;
-        if self.owned.remove(&session).is_some()
+        let mut store = self.store.contents();
+        let contents = store.connect(self.writer, Connection::Data)?;
+        if self.claims.remove(session)
             && let Some(entry) = contents.sessions.get(&session).cloned()
             && entry.owner == self.writer
         {
@@ -751,47 +661,32 @@ impl Storage for MountedStore {
     }
 
     fn take_leases(&mut self) -> Option<Box<dyn LeaseStore>> {
-        let (store, writer, losses_seen) = (self.store.clone(), self.writer, self.losses_seen);
-        Some(Box::new(MountedLeases { store, writer, losses_seen }))
+        let store = self.store.clone();
+        Some(Box::new(MountedLeases { store, writer: self.writer, run_seen: self.run_seen }))
     }
 
     fn has_reconnected(&mut self) -> bool {
-        std::mem::replace(&mut self.losses_seen, self.store.contents().loss_count)
-            != self.losses_seen
+        let run = self.store.contents().primary_of(self.writer.node).run;
+        std::mem::replace(&mut self.run_seen, run) != run
     }
 
-    fn fencing_token(&self, session: SessionId) -> Option<u64> {
-        self.owned.get(&session).map(|claim| claim.token)
+    fn history(&self, session: SessionId) -> Option<&History> {
+        self.claims.history(session)
+    }
+
+    fn take_discarded(&mut self) -> Vec<(SessionId, VersionRange)> {
+        std::mem::take(&mut self.claims.discarded)
     }
 
     fn verify_owned(&mut self, ownership: Ownership) -> Result<WriteFailures, StorageError> {
-        let (mut contents, owner) = (self.store.contents(), self.writer);
-        contents.check_access(owner, Connection::Data)?;
-        let mut failures = WriteFailures::new();
-        for (&session, claim) in &mut self.owned {
-            if contents.is_fenced(session, *claim, owner) {
-                failures.insert(session, StorageError::Fenced);
-                contents.given_up.insert((owner, session));
-                continue;
-            }
-            let writes = contents.intact(session, *claim, owner).and_then(|entry| entry.writes);
-            failures.extend(writes.is_none().then_some((session, StorageError::DataLost)));
-            if ownership == Ownership::Confirmed {
-                claim.token = contents.next_token(claim.token);
-                contents.supersede(session, owner, Some(claim.epoch));
-            }
-            let Claim { epoch, token, .. } = *claim;
-            let entry = contents.sessions.get(&session).cloned().unwrap_or_default();
-            let entry = SessionEntry { epoch, owner, token, writes, has_ended: false, ..entry };
-            contents.change_owner(session, entry);
-        }
-        self.owned.retain(|session, _| failures.get(session) != Some(&StorageError::Fenced));
-        Ok(failures)
+        let mut store = self.store.contents();
+        let contents = store.connect(self.writer, Connection::Data)?;
+        self.claims.verify(contents, ownership)
     }
 
     fn orphans(&mut self, limit: usize) -> Result<Orphans, StorageError> {
-        let mut contents = self.store.contents();
-        contents.check_access(self.writer, Connection::Data)?;
+        let mut store = self.store.contents();
+        let contents = store.connect(self.writer, Connection::Data)?;
         let now = contents.clock.now();
         let is_orphaned = |entry: &SessionEntry| {
             let lease = contents.leases.get(&entry.owner.node);
@@ -824,10 +719,13 @@ mod tests {
             0 => StorageWrite::Checkpoint {
                 session,
                 epoch: 0,
+                version: Default::default(),
                 is_persistent: false,
                 record: vec![0],
             },
-            _ => StorageWrite::Updates { session, number, record: vec![number as u8] },
+            _ => {
+                StorageWrite::Updates { session, number, version: None, record: vec![number as u8] }
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! Tests of the folder store, and of the errors for invalid store URLs.
 
 mod feeds;
+mod simulated;
 
 use std::process::Command;
 
@@ -59,13 +60,18 @@ fn corruption_is_detected_and_affects_only_one_session() {
     let sessions = [damaged, other].map(|session| StorageWrite::Checkpoint {
         session,
         epoch: 0,
+        version: SystemVersion(0),
         is_persistent: false,
         record: record(session, 1),
     });
     storage.commit(&sessions).unwrap();
     for number in 2..2 + UPDATES as u64 {
-        let update =
-            |session| StorageWrite::Updates { session, number, record: record(session, number) };
+        let update = |session| StorageWrite::Updates {
+            session,
+            number,
+            version: None,
+            record: record(session, number),
+        };
         storage.commit(&[damaged, other].map(update)).unwrap();
     }
     let path = folder.join(damaged.to_string());
@@ -97,7 +103,7 @@ fn corruption_is_detected_and_affects_only_one_session() {
     let number = UPDATES as u64 + 2;
     let next = || {
         let record = record(damaged, number);
-        [StorageWrite::Updates { session: damaged, number, record }]
+        [StorageWrite::Updates { session: damaged, number, version: None, record }]
     };
     for _ in 0..100 {
         std::fs::write(&path, &file).unwrap();
@@ -133,12 +139,14 @@ fn errors_never_print_the_store_password() {
     });
     let malformed = ["redis:/:secret@host:1", ":secret@host:1", "host:6379,password=secret"];
     for address in addresses.as_flattened().iter().map(String::as_str).chain(malformed) {
+        // `--parent 0` is not the real parent process, so the server does not wait for Redis.
         let output = Command::new(env!("CARGO_BIN_EXE_weir"))
-            .args(["serve", "--port", "0", "--store", address])
+            .args(["serve", "--port", "0", "--parent", "0", "--store", address])
             .output()
             .unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{stderr}");
+        let is_valid = address == "redis://user:secret@127.0.0.1:1/0";
+        assert_eq!(output.status.code(), Some(if is_valid { 0 } else { 2 }), "{stderr}");
         assert!(!stderr.is_empty() && !stderr.contains("secret"), "{stderr}");
     }
 }

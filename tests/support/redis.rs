@@ -40,16 +40,16 @@ impl Redis {
         Self::new(true, vec![])
     }
 
-    /// Starts a Redis Cluster of three primaries. With `has_replica`, a fourth server replicates the
-    /// first.
-    pub(crate) fn start_cluster(has_replica: bool) -> Vec<Self> {
+    /// Starts a Redis Cluster of three primaries. A fourth server replicates the one with the
+    /// index `replicated`, if any.
+    pub(crate) fn start_cluster(replicated: Option<usize>) -> Vec<Self> {
         let start = |_| {
             let bus = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
             let settings =
                 format!("--cluster-port {bus} --cluster-enabled yes --cluster-node-timeout 2000");
             Self::with_settings(settings.split(' ').map(str::to_owned).collect())
         };
-        let servers: Vec<Self> = (0..3 + usize::from(has_replica)).map(start).collect();
+        let servers: Vec<Self> = (0..3 + usize::from(replicated.is_some())).map(start).collect();
         let slots = [["0", "8000"], ["8001", "12000"], ["12001", "16383"]];
         for (server, [from, to]) in servers.iter().zip(slots) {
             server.command(&["CLUSTER", "ADDSLOTSRANGE", from, to]);
@@ -61,8 +61,8 @@ impl Redis {
         for server in servers.iter() {
             server.await_output(&["CLUSTER", "INFO"], "cluster_state:ok");
         }
-        if let Some(replica) = servers.get(3) {
-            let id = servers[0].command(&["CLUSTER", "MYID"]);
+        if let Some((replica, primary)) = servers.get(3).zip(replicated) {
+            let id = servers[primary].command(&["CLUSTER", "MYID"]);
             replica.await_output(&["CLUSTER", "REPLICATE", id.trim()], "OK");
             replica.await_output(&["INFO", "replication"], "master_link_status:up");
             for server in servers.iter() {
@@ -76,18 +76,33 @@ impl Redis {
     pub(crate) fn start_replica(&self) -> Self {
         let settings = ["--replicaof", "127.0.0.1", &self.port.to_string()];
         let replica = Self::new(false, settings.map(str::to_owned).to_vec());
-        replica.await_output(&["INFO", "replication"], "master_link_status:up");
+        self.await_replication(&replica);
         replica
+    }
+
+    /// Waits until `replica` has all writes so far.
+    pub(crate) fn await_replication(&self, replica: &Self) {
+        let count = self.command(&["INCR", "test:replication"]);
+        replica.await_output(&["GET", "test:replication"], &count);
     }
 
     /// Starts a Sentinel that monitors this server as `main`, and waits until it knows `replicas`.
     pub(crate) fn start_sentinel(&self, replicas: usize) -> Self {
+        let sentinel = Self::sentinel_of(self.socket(), 1, "");
+        sentinel.await_output(&["INFO", "sentinel"], &format!("slaves={replicas}"));
+        sentinel
+    }
+
+    /// Starts a Sentinel that monitors `primary` as `main`, with additional lines of `settings`.
+    pub(crate) fn sentinel_of(primary: SocketAddr, quorum: u32, settings: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let (path, primary) = (directory.path().join("sentinel.conf"), self.port);
+        let path = directory.path().join("sentinel.conf");
+        let primary = primary.port();
         let settings = format!(
-            "bind 127.0.0.1\nport {port}\nsentinel monitor main 127.0.0.1 {primary} 1\n\
-             sentinel down-after-milliseconds main 2000\nsentinel failover-timeout main 5000\n"
+            "bind 127.0.0.1\nport {port}\nsentinel monitor main 127.0.0.1 {primary} {quorum}\n\
+             sentinel down-after-milliseconds main 2000\nsentinel failover-timeout main 5000\n\
+             {settings}"
         );
         std::fs::write(&path, settings).unwrap();
         let server =
@@ -95,11 +110,10 @@ impl Redis {
         let sentinel =
             Self { server: server.ok(), port, directory, certificates: None, settings: vec![] };
         eventually("the Sentinel is ready", || sentinel.is_ready().then_some(()));
-        sentinel.await_output(&["INFO", "sentinel"], &format!("slaves={replicas}"));
         sentinel
     }
 
-    fn await_output(&self, arguments: &[&str], expected: &str) {
+    pub(crate) fn await_output(&self, arguments: &[&str], expected: &str) {
         eventually(expected, || self.command(arguments).contains(expected).then_some(()));
     }
 
@@ -135,6 +149,10 @@ impl Redis {
         let output =
             Command::new("redis-cli").args(["-p", &port]).args(arguments).output().unwrap();
         output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
+    }
+
+    pub(crate) fn id(&self) -> u32 {
+        self.server.as_ref().unwrap().id()
     }
 
     pub(crate) fn signal(&self, signal: Signal) {

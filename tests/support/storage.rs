@@ -1,16 +1,31 @@
 //! The contract of every `Storage` backend.
 
 pub(crate) mod feeds;
+pub(crate) mod ownership;
 
 use std::time::Duration;
 
 use weir_policy::access::Tenant;
-use weir_policy::ids::{PublicKey, SessionId};
+use weir_policy::ids::{PublicKey, SessionId, SystemVersion};
 use weir_policy::roster::{Roster, RosterChange};
-use weir_runtime::storage::{AcquireOutcome, Storage, StorageWrite, StoredSession};
+use weir_runtime::storage::{AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession};
 
+pub(crate) fn checkpoint_write(session: SessionId, epoch: u64) -> StorageWrite {
+    let version = SystemVersion(0);
+    StorageWrite::Checkpoint { session, epoch, version, is_persistent: false, record: vec![9; 4] }
+}
+
+/// Returns the update that produces version `number`.
 pub(crate) fn update_write(session: SessionId, number: u64) -> StorageWrite {
-    StorageWrite::Updates { session, number, record: vec![number as u8; 3] }
+    let version = Some(SystemVersion(number));
+    StorageWrite::Updates { session, number, version, record: vec![number as u8; 3] }
+}
+
+/// Commits `write` and returns the error for its session, if any.
+pub(crate) fn write_error(storage: &mut dyn Storage, write: StorageWrite) -> Option<StorageError> {
+    let session = write.session();
+    let mut failures = storage.commit(&[write]).err()?;
+    Some(failures.remove(&session).unwrap())
 }
 
 fn check_rosters(mut open: impl FnMut() -> Box<dyn Storage>) {
@@ -35,12 +50,14 @@ pub(crate) fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<d
     let large = StorageWrite::Checkpoint {
         session: first,
         epoch: 0,
+        version: SystemVersion(0),
         is_persistent: false,
         record: record.clone(),
     };
     let small = StorageWrite::Checkpoint {
         session: second,
         epoch: 0,
+        version: SystemVersion(0),
         is_persistent: false,
         record: vec![9],
     };
@@ -62,6 +79,7 @@ pub(crate) fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<d
     let checkpoint = StorageWrite::Checkpoint {
         session: first,
         epoch: 3,
+        version: SystemVersion(0),
         is_persistent: false,
         record: vec![5; 4],
     };

@@ -1,6 +1,7 @@
 //! Contract tests of the Redis store, and tests of Redis failures.
 
 mod feeds;
+mod ownership;
 
 use std::path::Path;
 use std::process::Command;
@@ -8,20 +9,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use weir_policy::access::Tenant;
-use weir_policy::ids::{PublicKey, SessionId, SessionName};
+use weir_policy::ids::{PublicKey, SessionId, SessionName, SystemVersion};
 use weir_policy::names::{Binding, NameChange, NameKey, NameTable};
 use weir_policy::ownership::Ownership;
 use weir_runtime::clock::Clock;
 use weir_runtime::storage::redis::{NodeIdentity, RedisStorage};
-use weir_runtime::storage::{
-    AcquireOutcome, NodeAddress, Storage, StorageError, StorageWrite, WriteFailures,
-};
+use weir_runtime::storage::{AcquireOutcome, Storage, StorageError, StorageWrite};
 
 use crate::http::swarm::proxy::{PartitionMode, Proxy};
 use crate::support::TestRng;
 use crate::support::redis::Redis;
 use crate::support::storage::feeds::check_feed_contract;
-use crate::support::storage::{HOUR, check_contract, update_write};
+use crate::support::storage::{HOUR, check_contract, checkpoint_write, update_write, write_error};
 use crate::support::wait::eventually;
 
 const LEASE: Duration = Duration::from_millis(300);
@@ -33,20 +32,8 @@ fn identity(port: u16, run: u64) -> NodeIdentity {
 }
 
 fn open_storage(redis: &Redis, port: u16, run: u64) -> RedisStorage {
-    RedisStorage::open(&redis.address(), HOUR, identity(port, run)).unwrap()
-}
-
-fn checkpoint_write(session: SessionId, epoch: u64) -> StorageWrite {
-    StorageWrite::Checkpoint { session, epoch, is_persistent: false, record: vec![9; 4] }
-}
-
-/// Commits `write` and returns the error for its session, if any.
-fn write_error(storage: &mut RedisStorage, write: StorageWrite) -> Option<StorageError> {
-    let session = write.session();
-    storage
-        .commit(&[write])
-        .err()
-        .map(|mut failures: WriteFailures| failures.remove(&session).unwrap())
+    RedisStorage::open(&format!("{}?replicas=0", redis.address()), HOUR, identity(port, run))
+        .unwrap()
 }
 
 #[test]
@@ -67,6 +54,7 @@ fn redis_reconnects_and_abandoned_sessions_expire() {
         .commit(&[StorageWrite::Checkpoint {
             session,
             epoch: 0,
+            version: SystemVersion(0),
             is_persistent: false,
             record: vec![1],
         }])
@@ -97,11 +85,18 @@ fn deletion_leaves_only_a_small_marker_that_expires() {
     let key = Redis::session_key(&session.to_string());
     let record = vec![1; 1 << 20];
     storage
-        .commit(&[StorageWrite::Checkpoint { session, epoch: 0, is_persistent: true, record }])
+        .commit(&[StorageWrite::Checkpoint {
+            session,
+            epoch: 0,
+            version: SystemVersion(0),
+            is_persistent: true,
+            record,
+        }])
         .unwrap();
     (0..2).for_each(|_| storage.commit(&[StorageWrite::Delete(session)]).unwrap());
     assert_eq!(redis.command(&["KEYS", "weir:[so]*"]).trim(), key);
-    assert_eq!(redis.command(&["HVALS", &key]), "0\nended\n0\n0\n");
+    assert_eq!(redis.command(&["HGET", &key, "owner"]), "ended\n");
+    assert!(redis.command(&["HVALS", &key]).len() < 50);
     assert!(redis.command(&["PTTL", &key]).trim().parse::<i64>().unwrap() > 0);
     assert_eq!(write_error(&mut storage, checkpoint_write(session, 0)), Some(StorageError::Fenced));
 }
@@ -115,6 +110,7 @@ fn large_write_is_invisible_until_it_is_complete() {
     let large = StorageWrite::Checkpoint {
         session,
         epoch: 0,
+        version: SystemVersion(0),
         is_persistent: false,
         record: vec![1; 8 << 20],
     };
@@ -125,59 +121,6 @@ fn large_write_is_invisible_until_it_is_complete() {
     storage.commit(&[checkpoint_write(session, 0)]).unwrap();
     assert_eq!(write_error(&mut storage, large), Some(StorageError::Full));
     assert_eq!(storage.acquire(session, false).unwrap().acquired().unwrap().checkpoint, [9; 4]);
-}
-
-#[test]
-fn takeover_fences_the_previous_owner() {
-    let redis = Redis::start();
-    let (mut first, mut second) = (open_storage(&redis, 1, 1), open_storage(&redis, 2, 1));
-    let [session, other] = [1, 2].map(SessionId::from_random_bits);
-    first
-        .commit(&[
-            checkpoint_write(session, 0),
-            checkpoint_write(other, 0),
-            update_write(session, 1),
-        ])
-        .unwrap();
-    let owner = NodeAddress { socket: identity(1, 1).address, is_encrypted: false };
-    assert_eq!(second.acquire(session, true).unwrap(), AcquireOutcome::OwnedBy(owner));
-    let mut leases = second.take_leases().unwrap();
-    let renewal = leases.renew(None).unwrap();
-    assert_eq!((renewal.peers[0].address, renewal.peers.len()), (owner, 1));
-
-    // The first node stops renewing its lease. After the lease expires, the second takes over only
-    // if `from_others` is set.
-    let is_expired = |outcome: &AcquireOutcome| !matches!(outcome, AcquireOutcome::OwnedBy(_));
-    while !is_expired(&second.acquire(session, false).unwrap()) {}
-    while !leases.renew(None).unwrap().peers.is_empty() {}
-    assert_eq!(second.acquire(session, false).unwrap(), AcquireOutcome::RetryLater);
-    let mut orphans = second.orphans(8).unwrap().stored;
-    orphans.sort_unstable();
-    assert_eq!(orphans, [session, other]);
-    let stored = second.acquire(session, true).unwrap().acquired().unwrap();
-    assert_eq!(
-        (stored.epoch, stored.checkpoint, stored.updates),
-        (1, vec![9; 4], vec![vec![1; 3]])
-    );
-    assert_eq!(second.orphans(8).unwrap().stored, [other]);
-
-    // The first node resumes. Its writes are fenced for the session that was taken over, and
-    // succeed for the other one.
-    assert_eq!(write_error(&mut first, update_write(other, 2)), None);
-    assert_eq!(write_error(&mut first, update_write(session, 2)), Some(StorageError::Fenced));
-    assert_eq!(write_error(&mut first, checkpoint_write(session, 0)), Some(StorageError::Fenced));
-    assert_eq!(write_error(&mut first, StorageWrite::Delete(session)), Some(StorageError::Fenced));
-    assert_eq!(write_error(&mut second, update_write(session, 3)), None);
-    assert!(
-        first.take_leases().unwrap().renew(None).unwrap().store_was_reset
-            && first.verify_owned(Ownership::Confirmed).unwrap().is_empty()
-    );
-    drop(second);
-    let mut second = open_storage(&redis, 2, 2);
-    assert_eq!(second.sessions().unwrap(), [session]);
-    assert_eq!(second.acquire(session, false).unwrap(), AcquireOutcome::RetryLater);
-    let stored = second.acquire(session, true).unwrap().acquired().unwrap();
-    assert_eq!((stored.epoch, stored.updates), (2, vec![vec![1; 3], vec![3; 3]]));
 }
 
 #[test]
@@ -200,14 +143,17 @@ fn settings_that_can_lose_acknowledged_writes_cause_a_warning() {
 
 #[test]
 fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
-    let servers = Redis::start_cluster(true);
+    let servers = Redis::start_cluster(Some(1));
+    let error = RedisStorage::open(&servers[0].address(), HOUR, identity(1, 1)).err().unwrap();
+    assert!(error.to_string().contains("`?replicas=1`") && !error.is_partitioned(), "{error}");
+
     let url = format!("{}?replicas=1", servers[0].address());
     let mut storage = RedisStorage::open(&url, HOUR, identity(1, 1)).unwrap();
-    // Only the primary of the first slots has a replica.
+    // Only the second primary, which has the leases, has a replica.
     for is_replicated in [true, false] {
         let is_suitable = |session: &SessionId| {
             let slot = servers[0].command(&["CLUSTER", "KEYSLOT", &session.to_string()]);
-            (slot.trim().parse::<u32>().unwrap() <= 8_000) == is_replicated
+            (8_001..=12_000).contains(&slot.trim().parse::<u32>().unwrap()) == is_replicated
         };
         let session = (1..).map(SessionId::from_random_bits).find(is_suitable).unwrap();
         assert_eq!(
@@ -230,7 +176,7 @@ fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
 
 #[test]
 fn all_nodes_see_a_new_run_after_any_shard_fails_over_or_is_erased() {
-    let servers = Redis::start_cluster(true);
+    let servers = Redis::start_cluster(Some(0));
     let open = |port| open_storage(&servers[1], port, 1).take_leases().unwrap();
     let mut leases = open(1);
     let mut previous = leases.renew(None).unwrap().run;
@@ -248,7 +194,7 @@ fn all_nodes_see_a_new_run_after_any_shard_fails_over_or_is_erased() {
 
 #[test]
 fn sessions_of_all_shards_are_listed_without_the_sets_of_their_owners() {
-    let servers = Redis::start_cluster(false);
+    let servers = Redis::start_cluster(None);
     let mut storage = open_storage(&servers[0], 1, 1);
     let sessions = Vec::from_iter((1..=20).map(SessionId::from_random_bits));
     for session in sessions.iter() {
@@ -318,31 +264,6 @@ fn silent_request_moves_to_the_new_primary_with_the_other_connections() {
     assert!(has_session(&promoted));
 }
 
-#[test]
-fn repeated_deletion_succeeds_although_the_takeover_was_lost() {
-    let (redis, session) = (Redis::start(), SessionId::from_random_bits(1));
-    let (mut first, mut second) = (open_storage(&redis, 1, 1), open_storage(&redis, 2, 2));
-    first.commit(&[checkpoint_write(session, 0)]).unwrap();
-    let deletion = |token| StorageWrite::DeleteAgain { session, token };
-    assert_eq!(write_error(&mut second, deletion(None)), Some(StorageError::Fenced));
-    assert_eq!(write_error(&mut second, deletion(Some(1))), None);
-    assert_eq!(first.acquire(session, true).unwrap(), AcquireOutcome::Missing);
-}
-
-/// Saves the stored state of `session`, and returns a function that makes Redis lose all later writes
-/// of it.
-fn save_point(redis: &Redis, session: SessionId) -> impl Fn() {
-    let key = Redis::session_key(&session.to_string());
-    let copy = move |from: &str, to: &str| {
-        for key in [key.clone(), format!("{key}:log")] {
-            let (from, to) = (format!("{key}{from}"), format!("{key}{to}"));
-            assert_eq!(redis.command(&["COPY", &from, &to, "REPLACE"]).trim(), "1");
-        }
-    };
-    copy("", ":saved");
-    move || copy(":saved", "")
-}
-
 /// Returns two nodes with leases, and a stored session that a third one has released.
 fn released_session(redis: &Redis) -> ([RedisStorage; 2], SessionId) {
     let (mut first, session) = (open_storage(redis, 1, 1), SessionId::from_random_bits(1));
@@ -363,55 +284,6 @@ fn released_session_is_listed_for_a_backup_and_needs_a_takeover() {
     assert_eq!(node.acquire(session, false), Ok(AcquireOutcome::RetryLater));
     assert!(node.acquire(session, true).unwrap().acquired().is_some());
     assert_eq!(redis.command(&["EXISTS", "weir:owned:none"]).trim(), "0");
-}
-
-#[test]
-fn owner_reclaims_a_lost_takeover_although_redis_is_full() {
-    let redis = Redis::start();
-    let ([mut owner, mut other], session) = released_session(&redis);
-    let roll_back = save_point(&redis, session);
-    let epoch = owner.acquire(session, true).unwrap().acquired().unwrap().epoch;
-    roll_back();
-    redis.command(&["CONFIG", "SET", "maxmemory", "1"]);
-    let lost = owner.verify_owned(Ownership::Confirmed).unwrap();
-    assert_eq!(lost, [(session, StorageError::DataLost)].into());
-    assert!(matches!(other.acquire(session, true), Ok(AcquireOutcome::OwnedBy(_))));
-    redis.command(&["CONFIG", "SET", "maxmemory", "0"]);
-    assert_eq!(write_error(&mut owner, update_write(session, 1)), Some(StorageError::DataLost));
-    assert_eq!(write_error(&mut owner, checkpoint_write(session, epoch)), None);
-}
-
-#[test]
-fn former_owner_with_a_lost_later_epoch_does_not_displace_the_current_one() {
-    let redis = Redis::start();
-    let ([mut former, mut current], session) = released_session(&redis);
-    let roll_back = save_point(&redis, session);
-    let acquire =
-        |node: &mut RedisStorage| node.acquire(session, true).unwrap().acquired().unwrap().epoch;
-    let lost_epoch = acquire(&mut former).max(acquire(&mut former));
-    roll_back();
-    // A node waits for a lease before it takes over.
-    let (token, now) =
-        (former.fencing_token(session).unwrap(), || std::time::UNIX_EPOCH.elapsed().unwrap());
-    while now().as_millis() <= token.into() {}
-    let epoch = acquire(&mut current);
-    assert!(epoch < lost_epoch);
-    let returned = write_error(&mut former, checkpoint_write(session, lost_epoch));
-    assert_eq!(returned, Some(StorageError::Fenced));
-    assert_eq!(write_error(&mut current, checkpoint_write(session, epoch)), None);
-}
-
-#[test]
-fn lease_is_revoked_only_if_key_matches() {
-    let redis = Redis::start();
-    let (old, current) = (identity(1, 1), NodeIdentity { lease: HOUR, ..identity(1, 2) });
-    let (address, key) = (current.address, current.key);
-    let _current = RedisStorage::open(&redis.address(), HOUR, current).unwrap();
-    let mut other = open_storage(&redis, 2, 3).take_leases().unwrap();
-    other.end(address, old.key).unwrap();
-    assert_eq!(other.renew(None).unwrap().peers[0].key, Some(key));
-    other.end(address, key).unwrap();
-    assert!(other.renew(None).unwrap().peers.is_empty());
 }
 
 /// The shared secret lets each server validate the signed links that the others create.
@@ -493,7 +365,7 @@ fn redis_data_loss_is_detected() {
 
 #[test]
 fn redis_cluster_satisfies_storage_contract() {
-    let servers = Redis::start_cluster(false);
+    let servers = Redis::start_cluster(None);
     let mut run = 0;
     check_contract(1 << 20, || {
         run += 1;
@@ -510,20 +382,20 @@ fn redis_cluster_satisfies_storage_contract() {
 }
 
 #[test]
-fn commit_requires_the_configured_replicas() {
+fn store_opens_only_with_the_configured_replicas() {
     let redis = Redis::start();
-    let open = || {
-        RedisStorage::open(&format!("{}?replicas=1", redis.address()), HOUR, identity(1, 1))
-            .unwrap()
-    };
-    let session = SessionId::from_random_bits(1);
-    let failures = open().commit(&[checkpoint_write(session, 0)]).unwrap_err();
-    assert!(failures[&session].to_string().contains("0 of 1 Redis replicas"), "{failures:?}");
-    let replica = redis.start_replica();
+    let url = format!("{}?replicas=1", redis.address());
+    let error = RedisStorage::open(&url, HOUR, identity(1, 1)).err().unwrap();
+    assert!(
+        error.is_partitioned() && error.to_string().contains("0 of 1 Redis replicas"),
+        "{error}"
+    );
 
-    open().commit(&[checkpoint_write(SessionId::from_random_bits(2), 0)]).unwrap();
+    let replica = redis.start_replica();
+    let mut storage = RedisStorage::open(&url, HOUR, identity(1, 1)).unwrap();
+    storage.commit(&[checkpoint_write(SessionId::from_random_bits(1), 0)]).unwrap();
     // The address of a replica leads to its primary.
-    assert_eq!(open_storage(&replica, 1, 2).sessions().unwrap().len(), 2);
+    assert_eq!(open_storage(&replica, 1, 2).sessions().unwrap().len(), 1);
 }
 
 #[test]

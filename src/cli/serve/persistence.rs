@@ -3,14 +3,15 @@
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use rand::RngExt;
 use rustix::system::uname;
+use tokio::task::spawn_blocking;
 use weir_policy::durability::Durability;
 use weir_policy::ids::{NodeId, PublicKey};
+use weir_runtime::clock::Clock;
 use weir_runtime::entropy::Entropy;
 use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::redis::{NodeIdentity, RedisStorage, RedisUrl};
@@ -24,7 +25,8 @@ use crate::cli::duration::{parse_lease, parse_limit};
 pub(crate) struct PersistenceArguments {
     /// Store for live sessions: a directory, a Redis URL, or none
     ///
-    /// The URL is redis://HOSTS, rediss://HOSTS or redis+sentinel://HOSTS/NAME
+    /// The URL is redis://HOSTS, rediss://HOSTS or redis+sentinel://HOSTS/NAME. With Sentinel or
+    /// Redis Cluster, append ?replicas=N
     /// [default: weir/PORT in $XDG_STATE_HOME or ~/.local/state; none with port 0]
     #[arg(long, value_name = "LOCATION", env = "WEIR_STORE", hide_env_values = true)]
     store: Option<OsString>,
@@ -76,7 +78,7 @@ impl PersistenceArguments {
     /// (`is_encrypted`), and the public `key` of its node-to-node TLS connections.
     ///
     /// # Errors
-    /// Prints the error and returns exit code 2 if `--store` is invalid or cannot be opened.
+    /// Prints the error if `--store` is invalid or cannot be opened, unless Redis may become available.
     pub(crate) fn open_storage(
         &self,
         port: u16,
@@ -84,10 +86,10 @@ impl PersistenceArguments {
         is_encrypted: bool,
         key: PublicKey,
         max_duration: Duration,
-    ) -> Result<Option<Box<dyn Storage>>, ExitCode> {
+    ) -> Result<Option<Box<dyn Storage>>, OpenError> {
         let Some(store) = &self.store else { return Ok(default_storage(port)) };
 
-        let (opened, location): (Result<Box<dyn Storage>, StorageError>, _) = match store.to_str() {
+        match store.to_str() {
             Some("none") => return Ok(None),
             Some(address) if address.contains("://") && !RedisUrl::is_supported(address) => {
                 // The rest of the URL may contain a password.
@@ -96,7 +98,7 @@ impl PersistenceArguments {
                     "weir: unsupported store {scheme}://…; expected a directory, redis://HOST, \
                      rediss://HOST or redis+sentinel://HOST/NAME"
                 );
-                return Err(ExitCode::from(2));
+                return Err(OpenError::Fatal);
             }
             Some(address) if RedisUrl::is_supported(address) => {
                 let identity = NodeIdentity {
@@ -110,27 +112,62 @@ impl PersistenceArguments {
                     key,
                 };
                 let opened = RedisStorage::open(address, max_duration + REDIS_GRACE, identity);
-                (opened.map(|storage| Box::new(storage) as _), "Redis".to_owned())
+                return match opened {
+                    Ok(storage) => Ok(Some(Box::new(storage))),
+                    Err(StorageError::Partitioned(reason)) => {
+                        Err(OpenError::Unavailable { url: address.to_owned(), reason })
+                    }
+                    Err(error) => {
+                        errln!("weir: cannot open the store in Redis: {error}");
+                        Err(OpenError::Fatal)
+                    }
+                };
             }
             Some(text) if text.contains([':', '@']) && !text.starts_with(['/', '.']) => {
                 errln!("weir: --store looks like a malformed URL; expected redis://HOST:PORT");
                 errln!("hint: if it is a directory, write it with a leading ./");
-                return Err(ExitCode::from(2));
+                return Err(OpenError::Fatal);
             }
-            _ => {
-                let path = PathBuf::from(store);
-                let opened = FolderStorage::open(&path);
-                (opened.map(|storage| Box::new(storage) as _), path.display().to_string())
-            }
-        };
-        opened.map(Some).map_err(|error| {
-            errln!("weir: cannot open the store in {location}: {error}");
+            _ => {}
+        }
+
+        let path = PathBuf::from(store);
+        let storage = FolderStorage::open(&path).map_err(|error| {
+            errln!("weir: cannot open the store in {}: {error}", path.display());
             errln!(
                 "hint: choose another location with --store, or disable persistence with --store \
                  none"
             );
-            ExitCode::from(2)
-        })
+            OpenError::Fatal
+        })?;
+        Ok(Some(Box::new(storage)))
+    }
+}
+
+/// Why the store could not be opened.
+pub(crate) enum OpenError {
+    /// The error has been printed.
+    Fatal,
+    /// The Redis at `url` is unreachable or loading, or lacks the replicas that writes wait for.
+    Unavailable { url: String, reason: String },
+}
+
+/// Interval at which a starting server checks whether Redis has become available.
+const REDIS_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Waits until the Redis at `url` is worth opening again, and logs each new `reason` why it is not.
+pub(crate) async fn wait_for_redis(url: String, mut reason: String) {
+    loop {
+        tracing::warn!(event = "waiting_for_store", "waiting for Redis: {reason}");
+        reason = loop {
+            Clock::system().sleep(REDIS_POLL_INTERVAL).await;
+            let url = url.clone();
+            match spawn_blocking(move || RedisStorage::check_available(&url)).await {
+                Ok(Err(StorageError::Partitioned(latest))) if latest == reason => {}
+                Ok(Err(StorageError::Partitioned(latest))) => break latest,
+                Ok(_) | Err(_) => return,
+            }
+        };
     }
 }
 

@@ -12,6 +12,7 @@ mod openapi;
 pub mod request;
 pub mod router;
 pub mod server;
+pub mod standby;
 pub mod state;
 pub mod transport;
 mod websocket;

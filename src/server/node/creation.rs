@@ -140,6 +140,7 @@ impl Node {
         session: SessionId,
         request_digest: u128,
     ) -> Result<SessionId, NodeError> {
+        let mut has_released_stale_names = false;
         loop {
             // A query would fail if this node has begun to drain, and leave the session unbound.
             let bound = if self.inner.names.is_owned(session) {
@@ -148,7 +149,8 @@ impl Node {
                 Box::pin(self.query_binding(session, SessionRequest::BindName)).await?
             };
             let Some(bound) = bound else {
-                if self.release_stale_names().await? {
+                if !std::mem::replace(&mut has_released_stale_names, true) {
+                    self.release_stale_names().await?;
                     continue;
                 }
                 let limit = self.inner.max_persistent_sessions;
@@ -163,16 +165,15 @@ impl Node {
         }
     }
 
-    /// Frees the tenant's names whose sessions are gone, and returns whether there were any. A store
-    /// outage during a creation or a deletion can leave such a name, which counts toward the limit.
-    async fn release_stale_names(&self) -> Result<bool, NodeError> {
-        let mut has_released = false;
+    /// Frees the tenant's names whose sessions are gone. A store outage during a creation or a
+    /// deletion can leave such a name, which counts toward the limit.
+    async fn release_stale_names(&self) -> Result<(), NodeError> {
         for listed in self.list_bound().await? {
             let key = NameKey { tenant: self.caller.tenant.clone(), name: listed.session_id };
             // A session whose owner does not respond still counts.
-            has_released |= self.release_if_gone(&key, listed.internal_id).await == Ok(true);
+            let _ = self.release_if_gone(&key, listed.internal_id).await;
         }
-        Ok(has_released)
+        Ok(())
     }
 
     /// Returns the session that has a name if it was created by a request with `request_digest`.

@@ -21,6 +21,9 @@ use crate::store_health::StoreHealth;
 /// Number of revoked leases to remember, more than the number of nodes in any cluster.
 const MAX_REVOKED: usize = 1_000;
 
+/// Longest time between a failed renewal and the next attempt.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
 /// Access to the lease. The store actor shares it with the [`LeaseRenewer`], because a takeover
 /// needs a renewal of its own. The lock is held only for calls to the [`LeaseStore`].
 #[derive(Clone)]
@@ -104,7 +107,7 @@ impl Lease {
     }
 }
 
-/// The actor that renews the lease three times per lease period.
+/// The actor that renews the lease three times per lease period, and soon after a failure.
 pub(crate) struct LeaseRenewer {
     lease: Lease,
     store: WeakRecipient<CheckStore>,
@@ -118,20 +121,26 @@ impl LeaseRenewer {
         Self { lease, store, revoked: VecDeque::new() }
     }
 
-    fn renew(&self) {
-        if let Some(store) = self.store.upgrade()
-            && (self.lease.renew() || self.lease.is_repair_overdue())
-        {
+    /// Renews the lease, and returns the time until the next renewal is due.
+    fn renew(&self) -> Duration {
+        let Some(store) = self.store.upgrade() else { return self.interval() };
+        if self.lease.renew() || self.lease.is_repair_overdue() {
             store.do_send(CheckStore);
+            self.interval()
+        } else {
+            RETRY_DELAY.min(self.lease.duration / 10)
         }
     }
 
-    fn schedule_renewal(&self, ctx: &mut Context<Self>) {
-        let Lease { environment, duration, .. } = &self.lease;
-        run_later(ctx, &environment.clock, *duration / 3, |renewer: &mut Self, ctx| {
+    fn interval(&self) -> Duration {
+        self.lease.duration / 3
+    }
+
+    fn schedule_renewal(&self, delay: Duration, ctx: &mut Context<Self>) {
+        run_later(ctx, &self.lease.environment.clock, delay, |renewer: &mut Self, ctx| {
             if renewer.lease.connection().store.is_some() {
-                renewer.renew();
-                renewer.schedule_renewal(ctx);
+                let delay = renewer.renew();
+                renewer.schedule_renewal(delay, ctx);
             }
         });
     }
@@ -141,7 +150,7 @@ impl Actor for LeaseRenewer {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        self.schedule_renewal(ctx);
+        self.schedule_renewal(self.interval(), ctx);
     }
 }
 

@@ -7,6 +7,7 @@
 mod backup;
 mod names;
 mod repair;
+mod tombstone;
 mod unwritten;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -14,11 +15,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use actix::{Actor, AsyncContext, Context, Handler, Message, Recipient, WeakRecipient, WrapFuture};
+use tombstone::Tombstone;
 use unwritten::UnwrittenCheckpoints;
 use weir_policy::durability::{self, Durability, StoreActivity};
 use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::names::Binding;
-use weir_policy::ownership::{FINAL_TOKEN, LeaseState};
+use weir_policy::ownership::{LeaseState, Ownership};
 use weir_policy::roster::Roster;
 use weir_protocol::record::{UpdateRecord, close_marker_to_bytes, with_cursors};
 use weir_runtime::environment::Environment;
@@ -81,8 +83,7 @@ pub(crate) struct SessionStore {
     /// leave a gap.
     failed: BTreeMap<SessionId, StorageError>,
     unwritten: UnwrittenCheckpoints,
-    /// Tombstones of recently deleted sessions, whose late writes are discarded, with their tokens.
-    deleted: VecDeque<(SessionId, Option<u64>)>,
+    deleted: VecDeque<Tombstone>,
     /// Sessions recently taken over by other nodes. Writes that they sent before learning of the
     /// takeover are rejected.
     fenced: VecDeque<SessionId>,
@@ -152,7 +153,11 @@ impl SessionStore {
     }
 
     fn is_deleted(&self, session: SessionId) -> bool {
-        self.deleted.iter().any(|it| it.0 == session)
+        self.deleted.iter().any(|tombstone| tombstone.session == session)
+    }
+
+    fn tombstone(&mut self, session: SessionId) -> Option<&mut Tombstone> {
+        self.deleted.iter_mut().find(|tombstone| tombstone.session == session)
     }
 
     fn commit_soon(&mut self, ctx: &mut Context<Self>) {
@@ -294,10 +299,14 @@ impl SessionStore {
             return WriteFailures::new();
         }
         let started = self.now();
-        let is_confirmed_owner = self.health.outdated_for(started).is_none();
+        let ownership = match self.health.outdated_for(started) {
+            None => Ownership::Confirmed,
+            Some(_) => Ownership::InDoubt,
+        };
         self.store_activity.begin(started);
-        let mut errors = self.storage.commit(&writes).err().unwrap_or_default();
+        let mut errors = self.storage.commit_as(&writes, ownership).err().unwrap_or_default();
         self.store_activity.end();
+        self.report_discarded();
         let has_failed = errors.values().any(|error| *error != StorageError::Fenced);
         self.measure(StoreOperation::Commit, started, has_failed);
         errors.retain(|_, error| !self.is_ignored_by_seeded_bug(error));
@@ -322,15 +331,15 @@ impl SessionStore {
             let session = write.session();
             match failed.remove(&session) {
                 None => {
-                    if is_confirmed_owner {
-                        self.finalize_deletion(session);
+                    if let Some(tombstone) = self.tombstone(session) {
+                        tombstone.is_confirmed |= ownership == Ownership::Confirmed;
                     }
                     // The request that would free the name may have failed before a retry succeeded.
                     self.names.upgrade().iter().for_each(|names| names.release(session));
                 }
                 // The session was not deleted, because another node owns it. It keeps its name.
                 Some(StorageError::Fenced) => {
-                    self.deleted.retain(|(deleted, _)| *deleted != session);
+                    self.deleted.retain(|tombstone| tombstone.session != session);
                     self.names.upgrade().iter().for_each(|names| names.forget_release(session));
                 }
                 Some(_) => self.pending.push(write),
@@ -338,16 +347,6 @@ impl SessionStore {
         }
         self.failed.extend(failed);
         errors
-    }
-
-    /// Makes the repetitions of a committed deletion outrank any takeover.
-    fn finalize_deletion(&mut self, session: SessionId) {
-        if self.environment.has_seeded_bug(SeededBug::DeletionYieldsToTakeover) {
-            return;
-        }
-        for (_, token) in self.deleted.iter_mut().filter(|(deleted, _)| *deleted == session) {
-            *token = token.map(|_| FINAL_TOKEN);
-        }
     }
 
     /// Reclassifies a storage failure as a partition if another node could take over the session.
@@ -443,18 +442,20 @@ impl SessionStore {
             StoreWrite::Checkpoint(record) => {
                 self.failed.remove(&session);
                 self.unwritten.expect(session);
-                let epoch = durability::epoch_of(record.checkpoint.version.0);
+                let version = record.checkpoint.version;
                 let is_persistent = record.stream.is_long_lived();
                 StorageWrite::Checkpoint {
                     session,
-                    epoch,
+                    epoch: durability::epoch_of(version.0),
+                    version,
                     is_persistent,
                     record: record.to_bytes(),
                 }
             }
             StoreWrite::Close(last) => {
                 let record = close_marker_to_bytes(session, last);
-                let marker = StorageWrite::Updates { session, number: u64::MAX, record };
+                let marker =
+                    StorageWrite::Updates { session, number: u64::MAX, version: None, record };
                 self.unwritten.close(&marker);
                 marker
             }
@@ -465,7 +466,8 @@ impl SessionStore {
                     if cursors.is_empty() { record } else { with_cursors(&record, &cursors) };
                 // Number the record by ticket, not by version: a cursor also advances past updates
                 // that create no version.
-                StorageWrite::Updates { session, number: ticket, record }
+                let version = updates.last().map(|update| update.version);
+                StorageWrite::Updates { session, number: ticket, version, record }
             }
         };
         if let Some(error) = self.failed.get(&session) {
@@ -481,7 +483,7 @@ impl Handler<DeleteStored> for SessionStore {
     type Result = ();
 
     fn handle(&mut self, message: DeleteStored, ctx: &mut Self::Context) {
-        // The storage has forgotten the token by now, and the first deletion is retried if it fails.
+        // The storage has forgotten the history by now, and the first deletion is retried if it fails.
         if self.is_deleted(message.0) {
             return;
         }
@@ -489,7 +491,8 @@ impl Handler<DeleteStored> for SessionStore {
         self.failed.remove(&message.0);
         self.unwritten.forget(message.0);
         self.owned.remove(&message.0);
-        self.deleted.push_front((message.0, self.storage.fencing_token(message.0)));
+        let history = self.storage.history(message.0).cloned();
+        self.deleted.push_front(Tombstone::new(message.0, history));
         self.deleted.truncate(MAX_TOMBSTONES);
         self.pending.push(StorageWrite::Delete(message.0));
         self.commit_soon(ctx);
@@ -516,6 +519,10 @@ impl Handler<FlushStore> for SessionStore {
     fn handle(&mut self, message: FlushStore, ctx: &mut Self::Context) -> Self::Result {
         if message.deletes {
             self.handle(DeleteStored(message.session), ctx);
+            let is_final = !self.environment.has_seeded_bug(SeededBug::DeletionYieldsToTakeover);
+            if let Some(tombstone) = self.tombstone(message.session) {
+                tombstone.is_requested = is_final;
+            }
         }
         self.commit(ctx).remove(&message.session).map_or(Ok(()), Err)
     }
@@ -599,7 +606,7 @@ impl Handler<ListOrphans> for SessionStore {
         }
         let Orphans { stored, lost } = self.storage.orphans(message.0)?;
         for session in lost {
-            self.environment.recorder.record(Event::SessionLost { session });
+            self.environment.recorder.record(Event::SessionLost { session, discarded: None });
         }
         Ok(stored)
     }
@@ -633,7 +640,7 @@ impl Handler<AcquireSession> for SessionStore {
         };
         // After an expired lease, an evicted session may be running elsewhere.
         let is_in_doubt = self.health.outdated_for(self.now()).is_some()
-            && self.storage.fencing_token(message.0).is_some();
+            && self.storage.history(message.0).is_some();
         if is_in_doubt && !self.lease_permits(LeaseState::is_store_complete, ctx) {
             return self.health.renewal_error().map_or(Ok(AcquireOutcome::RetryLater), Err);
         }

@@ -141,12 +141,18 @@ impl StoreHealth {
         lease: Duration,
         during: Range<Moment>,
     ) {
-        let LeaseRenewal { local: own, peers: others, run, store_was_reset, was_erased, is_full } =
-            renewal;
+        let LeaseRenewal { local: own, peers: others, run, was_erased, is_full, .. } = renewal;
         let [sent, received] = [during.start, during.end].map(|it| it.since(Moment::default()));
+
         // A new node has nothing that the store could have lost.
-        let store_was_reset = store_was_reset && self.lock().is_some();
-        self.resets.fetch_add(store_was_reset.into(), Ordering::Relaxed);
+        let previous_run = self.with_lease(|state| state.run());
+        let has_reconnected = previous_run.is_some() && renewal.has_reconnected;
+        let had_expired = previous_run.is_some() && !renewal.was_held && !was_erased;
+        let may_have_lost_writes = previous_run.is_some() && renewal.may_have_lost_writes;
+        let is_new_run = previous_run.is_some_and(|previous| previous != run);
+        let is_reset = has_reconnected || had_expired || may_have_lost_writes || is_new_run;
+        self.resets.fetch_add(is_reset.into(), Ordering::Relaxed);
+
         self.is_full.store(is_full, Ordering::Relaxed);
         self.update(recorder, |it| it.full = is_full.then_some(StorageError::Full));
         if was_erased {
@@ -164,7 +170,9 @@ impl StoreHealth {
         };
         let view = StoreView {
             run,
-            was_reset: store_was_reset,
+            has_reconnected,
+            had_expired,
+            may_have_lost_writes,
             have_peers_repaired: others.iter().all(has_repaired),
             has_new_repair: others.iter().any(is_new_repair),
         };

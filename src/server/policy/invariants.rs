@@ -151,8 +151,7 @@ impl Invariant {
                  version, and signals convergence only with the required agreement."
             }
             Self::SessionsHaveOneOwner => {
-                "No two nodes hold a valid fencing token for the same session, and writes with a \
-                 stale token are rejected."
+                "No node accepts an update of a session after another has taken it over."
             }
             Self::ClockSkewIsSafe => {
                 "A session has only one owner, even if the nodes' clocks are skewed."

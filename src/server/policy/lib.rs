@@ -10,6 +10,7 @@ pub mod cost_merge;
 pub mod durability;
 pub mod epochs;
 pub mod fair_queue;
+pub mod history;
 pub mod idempotency;
 pub mod ids;
 pub mod invariants;

@@ -1,27 +1,34 @@
-//! Lease rules for nodes that share a store: when a node may take over sessions, and when it may
-//! acknowledge writes as durable.
+//! Ownership rules for nodes that share a store: when a node may serve a session, take one over, or
+//! rewrite one.
+//!
+//! **Rule 1: authority is as durable as data.** With `replicas=N`, a lease renewal, a takeover, the
+//! confirmation of an owner, a name and a deletion count only once N replicas have them, like any write.
+//! A node that is cut off together with the primary therefore loses its lease, and a failover loses
+//! nothing that has counted.
+//!
+//! **Rule 2: a repair only extends history.** A node writes a session only if the stored state is an
+//! ancestor of its own ([`History`]). Otherwise the store wins, and the node
+//! reports the versions that it discards. Clocks never decide between two histories. This rule holds
+//! with any settings.
 //!
 //! Each node holds a lease in the store, and only the store decides whether a lease has expired. A
-//! node uses its own clock only to restrict itself further.
+//! node uses its own clock only to restrict itself further. After an expiry, it serves its sessions
+//! again once it has *confirmed* in the store that it still owns them.
 //!
-//! Sessions have fencing tokens, so the store rejects writes from a former owner. Fencing fails if
-//! the store itself has lost the latest writes. Each node then *repairs* the store: it claims its
-//! sessions, and repeats its deletions and the bindings of its names. Its lease states the run of the
-//! store that it has repaired.
-//!
-//! The store is *complete* once every valid lease names the current run, and one lease period has
-//! passed, because leases can be lost too. Until then a node takes over no session, reports none as
-//! missing and gives no name to a new one. Nor does it acknowledge writes as durable, if its own lease
-//! has expired.
+//! The remaining rules apply only after the store may have lost writes that had counted: in an
+//! erasure, or in a failover or restart that its settings do not cover. Each node then *repairs* the
+//! store: it claims its sessions, and repeats its deletions and the bindings of its names. Its lease
+//! states the run of the store that it has repaired. The store is *complete* once every valid lease
+//! names the current run, and one lease period has passed, because leases can be lost too. Until then
+//! a node takes over no session, reports none as missing and gives no name to a new one. If its own
+//! lease has expired, it is also in *quarantine*, and confirms nothing.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The token of a deletion by a confirmed owner. It outranks any takeover of the deleted state. It is
-/// the largest integer that a Lua script represents exactly.
-pub const FINAL_TOKEN: u64 = (1 << 53) - 1;
+use crate::history::History;
 
 /// Number of lease periods after which a node that has not repaired the store stops renewing its
 /// lease, so that the others can continue without it.
@@ -36,8 +43,12 @@ pub struct StoreRun(pub u64);
 #[derive(Debug, Clone, Copy)]
 pub struct StoreView {
     pub run: StoreRun,
-    /// Whether the store may have lost data since the previous renewal.
-    pub was_reset: bool,
+    /// Whether the connection was replaced since the previous renewal.
+    pub has_reconnected: bool,
+    /// Whether the store had this node's lease as expired or revoked.
+    pub had_expired: bool,
+    /// Whether the store may have lost writes that had counted, since the previous renewal.
+    pub may_have_lost_writes: bool,
     /// Whether no other valid lease names an earlier run.
     pub have_peers_repaired: bool,
     /// Whether a peer has finished a repair since the previous renewal. It may have deleted one of this
@@ -45,22 +56,24 @@ pub struct StoreView {
     pub has_new_repair: bool,
 }
 
-/// Returns the fencing token that follows `previous` at time `now_ms` on the store's clock. A new
-/// session has token 0.
-///
-/// A counter would not do: after the store has lost takeovers, it would issue their tokens again,
-/// and an owner that was cut off meanwhile could return and displace the current one.
-pub fn next_token(previous: u64, now_ms: u64) -> u64 {
-    now_ms.max(previous + 1)
-}
-
 /// Whether a node knows that no other node is serving its sessions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ownership {
-    /// Its lease has expired, and the quarantine is not over.
+    /// Its lease has expired since its last confirmation. No client learns of what it writes now, so
+    /// the writes do not extend its history, and cannot diverge from a takeover that the store has lost.
     InDoubt,
-    /// Its sessions get new fencing tokens, which outrank any takeover that the store has lost.
+    /// Each write extends its history, and so fences any owner that started from an earlier write.
     Confirmed,
+}
+
+impl Ownership {
+    /// Returns what `history` is after the write or verification with this `number`.
+    pub fn extend(self, history: History, number: u64) -> History {
+        match self {
+            Self::InDoubt => history,
+            Self::Confirmed => history.with_write(number),
+        }
+    }
 }
 
 /// A node's view of its lease in the shared store, which decides when it may take over sessions and
@@ -73,9 +86,8 @@ pub struct LeaseState {
     /// Time since which the lease has been held continuously, without expiring or being lost by the
     /// store.
     held_since: Duration,
-    /// End of the quarantine that follows an expired lease. No write is acknowledged as durable
-    /// before this time.
-    quarantined_until: Duration,
+    /// Whether the store may have lost writes, and has not been complete since.
+    is_loss_possible: bool,
     /// Time at which the lease expired, if the ownership of this node's sessions has not been
     /// confirmed since.
     unconfirmed_since: Option<Duration>,
@@ -98,7 +110,8 @@ impl LeaseState {
             lease,
             renewed_at: now,
             held_since: now,
-            quarantined_until: now,
+            // The node does not know what happened just before it started.
+            is_loss_possible: true,
             unconfirmed_since: None,
             is_verification_due: false,
             is_first_lease: true,
@@ -111,26 +124,28 @@ impl LeaseState {
 
     /// Records a successful renewal, from its request to its response.
     pub fn renew(&mut self, during: Range<Duration>, store: StoreView) {
-        let store_was_reset = store.was_reset || store.run != self.run;
+        let is_interrupted = store.has_reconnected || store.run != self.run;
         self.run = store.run;
         self.have_peers_repaired = store.have_peers_repaired;
         self.is_verification_due |= store.has_new_repair;
         if self.run != self.repaired_run {
             self.repair_deadline.get_or_insert(during.end + REPAIR_LEASES * self.lease);
         }
+
         // The store may have received the request at any time up to the response.
-        let has_expired = self.has_expired(during.end);
+        let has_expired = store.had_expired || self.has_expired(during.end);
         if has_expired {
-            self.unconfirmed_since.get_or_insert(self.renewed_at + self.lease);
+            self.unconfirmed_since.get_or_insert(during.end.min(self.renewed_at + self.lease));
         }
-        if has_expired || store_was_reset {
-            (self.held_since, self.is_verification_due) = (during.end, true);
+        if has_expired || is_interrupted || store.may_have_lost_writes {
+            self.held_since = during.end;
+            self.is_verification_due = true;
             self.is_first_lease = false;
-            if self.unconfirmed_since.is_some() {
-                self.quarantined_until = during.end + self.lease;
-            }
         }
         self.renewed_at = during.start;
+
+        self.is_loss_possible |= store.may_have_lost_writes;
+        self.is_loss_possible = self.awaits_repairs(during.end);
     }
 
     /// Returns the run of the store at the last renewal.
@@ -154,18 +169,26 @@ impl LeaseState {
         self.repair_deadline.is_some_and(|deadline| now >= deadline)
     }
 
-    fn is_store_repaired(&self) -> bool {
-        self.run == self.repaired_run && self.have_peers_repaired
+    /// Returns whether the store may lack writes that a node with a lease has yet to repeat.
+    fn awaits_repairs(&self, now: Duration) -> bool {
+        let is_repaired = self.run == self.repaired_run && self.have_peers_repaired;
+        self.is_loss_possible && !(is_repaired && now >= self.held_since + self.lease)
     }
 
-    /// Returns whether a renewal since the last call requires the node to verify its sessions.
-    pub fn take_verification_due(&mut self) -> bool {
-        std::mem::take(&mut self.is_verification_due)
+    /// Returns whether the node must verify its sessions: because of a renewal since the last call, or
+    /// to confirm its ownership.
+    pub fn take_verification_due(&mut self, now: Duration) -> bool {
+        let is_confirmation_due = self.unconfirmed_since.is_some() && self.can_confirm(now);
+        std::mem::take(&mut self.is_verification_due) || is_confirmation_due
     }
 
-    /// Records that this node's sessions were verified in the store, or are being rewritten to it,
-    /// after the waiting period that follows an expired lease. Has no effect if a renewal has
-    /// required another verification in the meantime.
+    /// Returns whether a verification now proves that no other node serves this node's sessions.
+    pub fn can_confirm(&self, now: Duration) -> bool {
+        !self.has_expired(now) && !self.is_quarantined(now)
+    }
+
+    /// Records a verification that began while the node [could confirm](Self::can_confirm). Has no
+    /// effect if a renewal has required another verification in the meantime.
     pub fn confirm_ownership(&mut self) {
         self.unconfirmed_since.take_if(|_| !self.is_verification_due);
     }
@@ -185,19 +208,27 @@ impl LeaseState {
     /// Returns whether the node must acknowledge no write as durable, because its lease has expired
     /// and a takeover may not be visible in the store yet.
     pub fn is_quarantined(&self, now: Duration) -> bool {
-        now < self.quarantined_until
-            || self.unconfirmed_since.is_some() && !self.is_store_repaired()
+        self.unconfirmed_since.is_some() && self.awaits_repairs(now)
     }
 
     /// Returns the minimum time for which the quarantine continues.
     pub fn quarantine_remaining(&self, now: Duration) -> Duration {
-        self.quarantined_until.saturating_sub(now)
+        if self.is_quarantined(now) {
+            (self.held_since + self.lease).saturating_sub(now)
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Returns whether the store has all that the nodes with a lease know, so that this node may take
     /// over the other sessions, and treat what the store lacks as missing.
+    ///
+    /// After any interruption, the other nodes get half a lease period to return. A takeover would
+    /// be safe, but would lose their pending updates.
     pub fn is_store_complete(&self, now: Duration) -> bool {
-        !self.has_expired(now) && now >= self.held_since + self.lease && self.is_store_repaired()
+        !self.has_expired(now)
+            && now >= self.held_since + self.lease / 2
+            && !self.awaits_repairs(now)
     }
 
     /// Returns whether the node may take over a session that its owner has offered to it. A new node
@@ -219,16 +250,30 @@ mod tests {
 
     const UNCHANGED: StoreView = StoreView {
         run: StoreRun(1),
-        was_reset: false,
+        has_reconnected: false,
+        had_expired: false,
+        may_have_lost_writes: false,
         have_peers_repaired: true,
         has_new_repair: false,
     };
     const FAILED_OVER: StoreView = StoreView { run: StoreRun(2), ..UNCHANGED };
+    const LOST_WRITES: StoreView = StoreView { may_have_lost_writes: true, ..FAILED_OVER };
 
     /// Renews at `now`, and returns whether the sessions must be verified.
-    fn renew(state: &mut LeaseState, now: u64, was_reset: bool) -> bool {
-        state.renew(at(now)..at(now), StoreView { was_reset, ..UNCHANGED });
-        state.take_verification_due()
+    fn renew(state: &mut LeaseState, now: u64, view: StoreView) -> bool {
+        state.renew(at(now)..at(now), view);
+        state.take_verification_due(at(now))
+    }
+
+    /// Returns the state of a node that has last renewed at 3 s, after its first lease period.
+    fn established() -> LeaseState {
+        let mut state = LeaseState::new(LEASE, at(0), UNCHANGED.run);
+        for now in 1..=3 {
+            assert!(!state.is_store_complete(at(now - 1)));
+            assert!(!renew(&mut state, now, UNCHANGED));
+        }
+        assert!(state.is_store_complete(at(3)));
+        state
     }
 
     #[test]
@@ -256,27 +301,52 @@ mod tests {
     }
 
     #[test]
-    fn takeover_requires_holding_the_lease_for_a_full_period() {
-        let mut state = LeaseState::new(LEASE, at(10), UNCHANGED.run);
-        assert!(!state.is_store_complete(at(10)) && state.quarantine_remaining(at(10)).is_zero());
-        assert!((11..=13).all(|now| !renew(&mut state, now, false)));
-        assert!(!state.is_store_complete(at(12)) && state.is_store_complete(at(13)));
-        // The store was briefly unavailable, or has lost the lease.
-        assert!(renew(&mut state, 14, true));
-        assert!(!state.is_store_complete(at(16)) && state.quarantine_remaining(at(14)).is_zero());
+    fn expired_lease_can_be_confirmed_at_once_if_nothing_was_lost() {
+        for view in [UNCHANGED, StoreView { have_peers_repaired: false, ..FAILED_OVER }] {
+            let mut state = established();
+            assert_eq!(state.stale_for(at(8)), Some(at(2)));
+            assert!(!state.can_confirm(at(8)));
+
+            assert!(renew(&mut state, 8, view));
+            assert!(state.can_confirm(at(8)));
+            state.confirm_ownership();
+            assert_eq!(state.stale_for(at(8)), None);
+
+            // The other nodes get time to renew theirs.
+            assert!(!state.is_store_complete(at(9)));
+            assert!(state.is_store_complete(at(10)));
+        }
     }
 
     #[test]
-    fn expired_lease_quarantines_even_a_node_without_peers() {
-        let mut state = LeaseState::new(LEASE, at(0), UNCHANGED.run);
-        assert_eq!((state.stale_for(at(2)), state.stale_for(at(8))), (None, Some(at(5))));
-        assert!(!state.is_store_complete(at(8)) && renew(&mut state, 8, false));
-        assert_eq!(
-            (state.quarantine_remaining(at(8)), state.stale_for(at(9))),
-            (LEASE, Some(at(6)))
-        );
-        state.confirm_ownership();
-        assert_eq!(state.stale_for(at(9)), None);
+    fn expired_lease_and_a_possible_loss_quarantine_even_a_node_without_peers() {
+        let mut state = established();
+        assert!(renew(&mut state, 8, LOST_WRITES));
+        state.record_repair(LOST_WRITES.run);
+        assert_eq!(state.quarantine_remaining(at(8)), LEASE);
+
+        assert!(!renew(&mut state, 10, FAILED_OVER));
+        assert!(!state.can_confirm(at(10)));
+        assert!(state.take_verification_due(at(11)) && state.can_confirm(at(11)));
+    }
+
+    #[test]
+    fn possible_loss_delays_takeovers_for_a_lease_but_not_the_owner() {
+        let mut state = established();
+        assert!(renew(&mut state, 4, LOST_WRITES));
+        state.record_repair(LOST_WRITES.run);
+        assert!(state.can_confirm(at(4)));
+
+        renew(&mut state, 6, FAILED_OVER);
+        assert!(!state.is_store_complete(at(6)));
+        assert!(state.is_store_complete(at(7)));
+    }
+
+    #[test]
+    fn lease_of_a_former_primary_ends_when_the_new_one_has_it_as_expired() {
+        let mut state = established();
+        renew(&mut state, 4, StoreView { had_expired: true, ..LOST_WRITES });
+        assert_eq!(state.stale_for(at(4)), Some(Duration::ZERO));
     }
 
     #[test]

@@ -241,6 +241,8 @@ pub enum HealthStatus {
     Degraded,
     /// The server's lease has expired, so it serves none of its persisted sessions.
     LeaseExpired,
+    /// The server has just started, and Redis or its replicas are not available yet.
+    WaitingForStore,
     /// The server has just started, and requests wait until it has restored its sessions.
     Restoring,
     /// The server is shutting down.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weir_policy::correction::DriftKind;
+use weir_policy::history::VersionRange;
 use weir_policy::ids::{FeedName, SessionId, SessionName, SubscriptionId, SystemVersion, WorkerId};
 use weir_protocol::frame::EndReason;
 use weir_protocol::problem::ProblemKind;
@@ -155,9 +156,11 @@ pub enum Event {
     LeaseRegained,
     /// The store has lost all of its data, so the sessions that no node has in memory are lost.
     StoreErased,
-    /// The store has lost data of a session that is not in memory, and so cannot be written again.
+    /// The store has lost data of a session that is not in memory, and so cannot be written again. Or
+    /// it has another history of the session, for which this node gives up the `discarded` versions.
     SessionLost {
         session: SessionId,
+        discarded: Option<VersionRange>,
     },
     /// The store has lost the binding of `name` to `session`, and the later session `holder` has it.
     NameLost {
@@ -283,7 +286,7 @@ impl Event {
             | Self::ReplicaMismatch { session, .. }
             | Self::QuorumMissed { session, .. }
             | Self::QuorumRecovered { session }
-            | Self::SessionLost { session }
+            | Self::SessionLost { session, .. }
             | Self::NameLost { session, .. }
             | Self::SlowIteration { session, .. }
             | Self::FeedGap { session, .. }
@@ -402,7 +405,10 @@ impl fmt::Display for Event {
             Self::LeaseExpired => write!(f, "lease_expired"),
             Self::StoreErased => write!(f, "store_erased"),
             Self::LeaseRegained => write!(f, "lease_regained"),
-            Self::SessionLost { session } => write!(f, "session_lost {session}"),
+            Self::SessionLost { session, discarded: None } => write!(f, "session_lost {session}"),
+            Self::SessionLost { session, discarded: Some(VersionRange { after, last }) } => {
+                write!(f, "session_lost {session} versions after {} up to {}", after.0, last.0)
+            }
             Self::NameLost { session, name, .. } => write!(f, "name_lost {session} {name}"),
             Self::SlowIteration { session, elapsed, usual } => {
                 write!(f, "slow_iteration {session} took {elapsed:?} instead of {usual:?}")

@@ -99,10 +99,14 @@ pub enum SeededBug {
     IgnoresUnrepairedPeers,
     /// A restored session ends if its first solve fails in a way that ends a new session.
     EndsRestoredSession,
+    /// Renewals, takeovers, confirmations and names count without waiting for the replicas.
+    AuthorityIgnoresReplicas,
+    /// A repair replaces a diverged history if its own epoch is the later one.
+    LaterEpochWins,
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 40] = [
+    pub const ALL: [Self; 42] = [
         Self::AcknowledgesTooEarly,
         Self::SkipsDeduplication,
         Self::ResumesOneTooLate,
@@ -143,5 +147,7 @@ impl SeededBug {
         Self::EarlierBindingWins,
         Self::IgnoresUnrepairedPeers,
         Self::EndsRestoredSession,
+        Self::AuthorityIgnoresReplicas,
+        Self::LaterEpochWins,
     ];
 }

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weir_policy::access::Tenant;
-use weir_policy::ids::{PublicKey, SessionId, SessionName};
+use weir_policy::history::{History, VersionRange};
+use weir_policy::ids::{PublicKey, SessionId, SessionName, SystemVersion};
 use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_policy::ownership::{Ownership, StoreRun};
 use weir_policy::roster::{Roster, RosterChange};
@@ -28,15 +29,30 @@ use crate::feed_log::{FeedError, FeedLog};
 pub enum StorageWrite {
     /// Replaces all records of the session with a full snapshot, written in `epoch`. The
     /// records never expire if `is_persistent`.
-    Checkpoint { session: SessionId, epoch: u64, is_persistent: bool, record: Vec<u8> },
+    Checkpoint {
+        session: SessionId,
+        epoch: u64,
+        version: SystemVersion,
+        is_persistent: bool,
+        record: Vec<u8>,
+    },
     /// Appends an encoded group of updates to a session's stored data, after its checkpoint.
-    /// `number` must increase from record to record.
-    Updates { session: SessionId, number: u64, record: Vec<u8> },
+    /// `number` must increase from record to record. `version` is that of the last update, if any.
+    Updates { session: SessionId, number: u64, version: Option<SystemVersion>, record: Vec<u8> },
     /// Deletes all records of the session.
     Delete(SessionId),
-    /// Deletes a session again that this process has deleted. The store may have lost not only the
-    /// deletion, but also the takeover before it. `token` outranks all smaller fencing tokens.
-    DeleteAgain { session: SessionId, token: Option<u64> },
+    /// Deletes a session again that this process has deleted.
+    DeleteAgain { session: SessionId, deletion: Deletion },
+}
+
+/// A deletion as its author remembers it, in case the store loses it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Deletion {
+    /// The deleted state, or `None` if the author had not acquired the session.
+    pub history: Option<History>,
+    /// Whether a client was told that the session is deleted. That ends every history of the session.
+    /// Any other deletion applies only to `history` and its ancestors.
+    pub is_final: bool,
 }
 
 impl StorageWrite {
@@ -61,9 +77,13 @@ impl StorageWrite {
         matches!(self, Self::Delete(_) | Self::DeleteAgain { .. })
     }
 
-    /// Returns the fencing token of a repeated deletion, which the storage no longer remembers.
-    pub fn deleted_token(&self) -> Option<u64> {
-        if let Self::DeleteAgain { token, .. } = self { *token } else { None }
+    /// Returns the system version that the session has after this write, if the write sets it.
+    pub fn version(&self) -> Option<SystemVersion> {
+        match self {
+            Self::Checkpoint { version, .. } => Some(*version),
+            Self::Updates { version, .. } => *version,
+            Self::Delete(_) | Self::DeleteAgain { .. } => None,
+        }
     }
 }
 
@@ -163,9 +183,13 @@ pub struct LeaseRenewal {
     pub local: Peer,
     pub peers: Vec<Peer>,
     pub run: StoreRun,
-    /// Whether the store may have lost data, because the lease was missing or the connection was
-    /// reestablished.
-    pub store_was_reset: bool,
+    /// Whether the connection was replaced since the previous renewal.
+    pub has_reconnected: bool,
+    /// Whether the store had this process's lease as valid.
+    pub was_held: bool,
+    /// Whether the store may have lost writes since the previous renewal, although it had reported them
+    /// as durable. A failover or a restart that its settings cover does not count.
+    pub may_have_lost_writes: bool,
     /// Whether the store has lost all of its data since the previous renewal.
     pub was_erased: bool,
     /// Whether the store rejects new data for lack of memory.
@@ -177,7 +201,7 @@ pub trait LeaseStore: Send {
     /// Renews this node's lease, which then states `repaired_run`, and returns the current cluster membership.
     ///
     /// # Errors
-    /// Fails if the store is unreachable.
+    /// Fails if the store, or the replicas that it waits for, are unreachable.
     fn renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError>;
 
     /// Ends the lease of the node at `address` early, provided that the lease still contains `key`.
@@ -225,6 +249,9 @@ pub fn fail_all(writes: &[StorageWrite], error: &StorageError) -> WriteFailures 
 }
 
 /// A durable store for session records. Calls block on disk or network I/O.
+///
+/// A shared store follows the rules of `policy::ownership`: a write, a takeover, a verification and a
+/// change of a name succeed only once they are replicated, and none replaces a diverged history.
 pub trait Storage: Send {
     /// Returns the address at which other nodes reach this one, if the storage is shared.
     fn advertised_address(&self) -> Option<SocketAddr> {
@@ -236,6 +263,14 @@ pub trait Storage: Send {
     /// # Errors
     /// Returns the sessions that failed. Any subset of their writes may have been applied.
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures>;
+
+    /// Works like [`commit`](Self::commit), which assumes [`Ownership::Confirmed`].
+    ///
+    /// # Errors
+    /// Returns the sessions that failed.
+    fn commit_as(&mut self, writes: &[StorageWrite], _: Ownership) -> Result<(), WriteFailures> {
+        self.commit(writes)
+    }
 
     /// Returns the simulated latency of the last commit, which the caller must wait out.
     ///
@@ -313,7 +348,8 @@ pub trait Storage: Send {
         Err(StorageError::new("only a shared store holds session names"))
     }
 
-    /// Returns the names and bindings of a tenant's persistent sessions in a shared store.
+    /// Returns the names and bindings of a tenant's persistent sessions in a shared store. Frees the
+    /// names of deleted sessions instead of returning them.
     ///
     /// # Errors
     /// Fails if the store is unreachable.
@@ -357,9 +393,15 @@ pub trait Storage: Send {
         false
     }
 
-    /// Returns the token with which this process owns `session` in a shared store.
-    fn fencing_token(&self, _session: SessionId) -> Option<u64> {
+    /// Returns the history with which this process owns `session` in a shared store.
+    fn history(&self, _session: SessionId) -> Option<&History> {
         None
+    }
+
+    /// Returns the durable versions that this process has given up since the last call, because the
+    /// history in the store had diverged from its own.
+    fn take_discarded(&mut self) -> Vec<(SessionId, VersionRange)> {
+        vec![]
     }
 
     /// Checks this node's sessions against the store, and returns those that have changed, each
@@ -415,7 +457,7 @@ pub enum StorageError {
     /// The store has no room for the write. Reads and deletions still work.
     #[error("the store is full")]
     Full,
-    /// Another node has taken over or ended the session.
+    /// The stored state is no ancestor of the caller's: another node has taken over or ended the session.
     #[error("another node has taken over the session")]
     Fenced,
 }

@@ -16,6 +16,11 @@ pub async fn race<T>(preferred: impl Future<Output = T>, other: impl Future<Outp
 pub struct Spawner(pub Addr<TaskHost>);
 
 impl Spawner {
+    /// Returns a handle for the calling thread, which must run an actix system.
+    pub fn on_current_thread() -> Self {
+        Self(TaskHost.start())
+    }
+
     /// Spawns the future that `task` creates. The caller must bound the number of tasks.
     pub fn spawn<F: Future<Output = ()> + 'static>(
         &self,

@@ -165,7 +165,12 @@ pub(crate) fn message(event: &Event) -> String {
         }
         Event::StoreErased => "the store has lost all of its data".to_owned(),
         Event::LeaseRegained => "the lease is valid again".to_owned(),
-        Event::SessionLost { .. } => {
+        Event::SessionLost { discarded: Some(versions), .. } => format!(
+            "the store has another history of the session, so this node discards its durable \
+             versions after {}, up to {}",
+            versions.after.0, versions.last.0
+        ),
+        Event::SessionLost { discarded: None, .. } => {
             "the store has lost a session that is not in memory, or its latest updates".to_owned()
         }
         Event::NameLost { session, name, holder } => format!(

@@ -78,19 +78,20 @@ impl Machine {
             (FaultKind::StoreDown, Some(store)) => store.fail_for(node, duration),
             (FaultKind::StoreHangs, Some(store)) => store.hang_for(node, duration),
             (FaultKind::LeaseDown, Some(store)) => store.fail_leases_for(node, duration),
-            (FaultKind::StoreFailsOver, Some(store)) => {
-                store.lose_latest();
-                store.disconnect_for(node, duration);
+            (FaultKind::StoreFailsOver, Some(store)) if store.fail_over() => {
+                store.disconnect_for(node, duration)
             }
             (FaultKind::StoreSlow, Some(store)) => {
                 store.slow_down_for(node, duration, SLOW_COMMIT_DELAY)
             }
             (FaultKind::StoreFull, Some(store)) => store.fill_for(duration),
-            (FaultKind::StoreLosesLatest, Some(store)) => store.lose_latest(),
+            (FaultKind::PrimaryFails, Some(store)) if store.fail_over() => {}
+            (FaultKind::ReplicasStall, Some(store)) => store.stall_replicas(duration),
+            (FaultKind::ZoneCut, Some(store)) if self.cut_zone(store, duration) => {}
             (FaultKind::StoreLosesAll, Some(store)) => store.lose_all(),
             (FaultKind::BitFlip, Some(store)) if store.damage(Damage::BitFlip) => {}
             (FaultKind::TornRecord, Some(store)) if store.damage(Damage::Truncation) => {}
-            // There is no store, or no record to damage.
+            // There is no store or no record to damage, or the store is partitioned already.
             (kind, _) if kind.needs_store() => return,
             (kind, _) => unreachable!("the injector does not handle {}", kind.as_str()),
         }
@@ -110,6 +111,33 @@ impl Machine {
         let lease = self.0.store.as_ref().and_then(Store::lease).unwrap_or_default();
         let until = self.clock().now().after(duration + RECOVERY_MARGIN + 3 * lease);
         self.0.healthy_from.set(until.max(self.0.healthy_from.get()));
+    }
+
+    /// Cuts off this machine and the primary of `store`. Returns `false` during another partition.
+    fn cut_zone(&self, store: &Store, duration: Duration) -> bool {
+        let node = self.0.environment.node;
+        let Some(detection_time) = store.isolate_primary(node) else { return false };
+
+        if store.waits_for_replicas() {
+            self.0.network.cut(node, None, duration);
+        } else {
+            // The node holds a lease of the former primary, and may serve old states until it expires.
+            let isolation = duration + store.lease().unwrap_or_default();
+            self.0.network.cut(node, None, isolation);
+            self.0.link.cut_for(isolation);
+        }
+
+        let clock = self.clock().clone();
+        let store = store.clone();
+        actix_rt::spawn(async move {
+            clock.sleep(detection_time.min(duration)).await;
+            if detection_time < duration {
+                store.replace_isolated_primary();
+                clock.sleep(duration - detection_time).await;
+            }
+            store.heal();
+        });
+        true
     }
 
     fn skew_clock(&self, microseconds: i64, duration: Duration) {

@@ -6,6 +6,7 @@ use weir_policy::ids::NodeId;
 use weir_runtime::moment::Moment;
 use weir_runtime::storage::StorageError;
 
+use super::replication::Route;
 use super::{Contents, Store, Writer};
 
 #[derive(Debug, Clone, Copy)]
@@ -82,11 +83,13 @@ impl Store {
         contents.outage(node).hangs_until.since(contents.clock.now())
     }
 
-    /// Returns the time since which `node` has had no connection to the store, if that is so now.
+    /// Returns the time since which `node` has had no connection to the store, or to the replicas that
+    /// its writes need, if that is so now.
     pub fn unreachable_since(&self, node: NodeId) -> Option<Moment> {
         let contents = self.contents();
         let outage = contents.outage(node);
-        (contents.clock.now() < outage.down_until).then_some(outage.down_since)
+        let down_since = (contents.clock.now() < outage.down_until).then_some(outage.down_since);
+        down_since.or(contents.in_minority_since(node))
     }
 
     /// Moves the end time that `select` returns to at least `duration` from now.
@@ -108,25 +111,30 @@ impl Contents {
         self.outages.get(&node).copied().unwrap_or_default()
     }
 
-    /// Checks that `writer` is alive and that its `connection` works.
-    pub(super) fn check_access(
+    /// Returns the primary that `writer` reaches, if it is alive and its `connection` works.
+    pub(super) fn connect(
         &mut self,
         writer: Writer,
         connection: Connection,
-    ) -> Result<(), StorageError> {
+    ) -> Result<&mut Self, StorageError> {
         if self.processes.get(&writer.node) != Some(&writer.process) {
             return Err(StorageError::new("the process has crashed"));
         }
         let now = self.clock.now();
         let outage = self.outage(writer.node);
-        if outage.affects(connection, now) {
+        let route = self.route(writer.node);
+        if outage.affects(connection, now) || route == Route::None {
             self.hinder_shutdown(writer);
             return Err(StorageError::new("the store is unreachable"));
         }
-        // A node needs one connection to notice a loss, and the other to repair it.
-        if !outage.affects(Connection::Data, now) && !outage.affects(Connection::Lease, now) {
+
+        if route == Route::FormerPrimary || !self.has_enough_replicas() {
+            self.hinder_shutdown(writer);
+        } else if !outage.affects(Connection::Data, now) && !outage.affects(Connection::Lease, now)
+        {
+            // A node needs one connection to notice a loss, and the other to repair it.
             self.record_reply(writer);
         }
-        Ok(())
+        Ok(self.primary_of(writer.node))
     }
 }

@@ -3,11 +3,13 @@
 //! A loss is pending until its owner rewrites the session, or another state of the session replaces
 //! it. In the second case it becomes a [`Rollback`] only if the owner could not have rewritten it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use weir_policy::ids::{NodeId, SessionId, SystemVersion};
+use weir_policy::names::NameTable;
 use weir_runtime::moment::Moment;
 
 use super::{Contents, SessionEntry, Store, Writer};
@@ -85,15 +87,23 @@ impl Store {
 }
 
 impl Contents {
-    /// Records that the store has gone back from the entries `before` to the current ones.
+    /// Records a failover or an erasure, after which every node must reconnect.
+    pub(super) fn start_run(&mut self) {
+        self.run += 1;
+        for loss in &mut self.losses {
+            loss.first_reply_at = None;
+        }
+    }
+
+    /// Records that the store has gone back from these `sessions` and `names` to the current ones.
     pub(super) fn record_losses(
         &mut self,
-        before: impl IntoIterator<Item = (SessionId, SessionEntry)>,
+        sessions: BTreeMap<SessionId, SessionEntry>,
+        names: NameTable,
     ) {
-        self.loss_count += 1;
-        self.losses.iter_mut().for_each(|loss| loss.first_reply_at = None);
+        self.record_lost_names(names);
         self.sessions.values_mut().for_each(|entry| entry.is_checkpoint_due = false);
-        for (session, entry) in before {
+        for (session, entry) in sessions {
             if entry.has_ended {
                 self.record_lost_deletion(session);
                 continue;
@@ -172,6 +182,20 @@ impl Contents {
             loss.session == session && !self.given_up.contains(&(loss.owner, session))
         };
         self.excuse(self.losses.iter().rfind(is_of_last_owner).filter(|_| is_erased)?)
+    }
+
+    /// Records that the store has accepted the history of `writer` for `session`. If that comes from a
+    /// former primary, it now wins over the history that the new primary has lost.
+    pub(super) fn record_accepted_history(&mut self, session: SessionId, writer: Writer) {
+        if !self.diverged.remove(&(writer, session)) {
+            return;
+        }
+
+        let is_overruled = |loss: &mut Loss| loss.session == session && loss.owner != writer;
+        for Loss { versions, at, .. } in self.losses.extract_if(.., is_overruled) {
+            let rollback = Rollback { versions, at, cause: LossCause::TwoPrimaries };
+            self.rollbacks.entry(session).or_default().push(rollback);
+        }
     }
 
     /// Records that `writer` continues `session` in `epoch`, or from the stored records, so that no

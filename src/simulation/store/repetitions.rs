@@ -13,7 +13,7 @@ pub enum ChangeKind {
     Deletion,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct LostChange {
     session: SessionId,
     kind: ChangeKind,
@@ -75,8 +75,9 @@ impl Contents {
         }
     }
 
-    pub(super) fn roll_back_names(&mut self, earlier: NameTable) {
-        for (key, binding) in std::mem::replace(&mut self.names, earlier).0 {
+    /// Records the loss of those `names` that the store no longer has.
+    pub(super) fn record_lost_names(&mut self, names: NameTable) {
+        for (key, binding) in names.0 {
             if self.names.0.get(&key) != Some(&binding) {
                 self.record_lost_change(binding.session, ChangeKind::Binding);
             }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use weir_policy::ids::SessionId;
+use weir_policy::ids::{SessionId, SystemVersion};
 use weir_protocol::request_encoder::json_request;
 use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::{Storage, StorageWrite};
@@ -154,12 +154,14 @@ fn corrupt_records_are_reported_and_never_served() {
         writes.push(StorageWrite::Checkpoint {
             session,
             epoch: 1,
+            version: SystemVersion(0),
             is_persistent: false,
             record: stored.checkpoint.clone(),
         });
         writes.extend((1..).zip(&stored.updates).map(|(number, record)| StorageWrite::Updates {
             session,
             number,
+            version: None,
             record: record.clone(),
         }));
     }

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use weir_policy::access::Tenant;
-use weir_policy::ids::SessionId;
+use weir_policy::ids::{SessionId, SystemVersion};
 use weir_runtime::clock::Clock;
 use weir_runtime::ledger::Ledger;
 use weir_runtime::storage::folder::FolderStorage;
@@ -28,7 +28,13 @@ fn folder_that_is_recreated_while_in_use_is_marked_again() {
     fs::create_dir(&folder).unwrap();
     let session = SessionId::from_bits(1);
     let record = vec![1];
-    let write = StorageWrite::Checkpoint { session, epoch: 0, is_persistent: false, record };
+    let write = StorageWrite::Checkpoint {
+        session,
+        epoch: 0,
+        version: SystemVersion(0),
+        is_persistent: false,
+        record,
+    };
     storage.commit(&[write]).unwrap();
     assert!(folder.path().join("format").exists());
 }
@@ -38,7 +44,13 @@ fn feed_journal_of_another_format_is_not_deleted() {
     let folder = tempfile::tempdir().unwrap();
     let journal = || FolderStorage::open(&folder.path().join("feeds")).unwrap();
     let (session, record) = (SessionId::from_bits(1), future_record());
-    let write = StorageWrite::Checkpoint { session, epoch: 0, is_persistent: false, record };
+    let write = StorageWrite::Checkpoint {
+        session,
+        epoch: 0,
+        version: SystemVersion(0),
+        is_persistent: false,
+        record,
+    };
     journal().commit(&[write]).unwrap();
     let feeds = FolderStorage::open(folder.path())
         .unwrap()

@@ -152,7 +152,7 @@ fn session_is_certified_in_new_epoch_after_owner_equivocates() {
 
 #[test]
 fn session_is_certified_in_new_epoch_after_store_loses_takeover() {
-    let faults = "{ at: 200 ms, kind: crash }, { at: 380 ms, kind: store_loses_latest }, \
+    let faults = "{ at: 200 ms, kind: crash }, { at: 380 ms, kind: primary_fails }, \
                   { at: 380100us, kind: crash, node: 2 }";
     assert_certified_in_new_epoch(&run(
         &scenario_with(4, &[], faults).replace("every: 70", "every: 20"),

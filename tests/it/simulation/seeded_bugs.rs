@@ -42,6 +42,7 @@ const LOST_LEASE: &str = include_str!("../../../scenarios/lost_lease.yaml");
 const LARGE_WRITE: &str = include_str!("../../../scenarios/large_write.yaml");
 const FULL_STORE: &str = include_str!("../../../scenarios/full_store.yaml");
 const REUSED_NAMES: &str = include_str!("../../../scenarios/reused_names.yaml");
+const ZONE_FAILURES: &str = include_str!("../../../scenarios/zone_failures.yaml");
 const LONE_NODE: &str = include_str!("../../../scenarios/lone_node.yaml");
 
 /// Defines one test per seeded bug, from the invariant that it violates, a scenario and a known
@@ -101,6 +102,8 @@ seeded_bugs! {
     earlier_binding_wins: EarlierBindingWins breaks LatestSessionHasName in REUSED_NAMES at 29;
     ignores_unrepaired_peers: IgnoresUnrepairedPeers breaks NamesAreStable in REUSED_NAMES at 6;
     ends_restored_session: EndsRestoredSession breaks AcknowledgedUpdatesSurvive in REUSED_NAMES at 1;
+    authority_ignores_replicas: AuthorityIgnoresReplicas breaks NamesAreStable in ZONE_FAILURES at 1;
+    later_epoch_wins: LaterEpochWins breaks AcknowledgedUpdatesSurvive in SWARM_DAY at 75;
 }
 
 /// Tries `known_seed` first. If a change to the simulated code has moved the failure, searches for

@@ -50,6 +50,21 @@ fn cluster_invariants_hold_for_requests_at_any_node() {
 }
 
 #[test]
+fn no_run_is_excused_if_writes_wait_for_a_replica() {
+    let scenario =
+        Scenario::from_yaml(include_str!("../../../scenarios/zone_failures.yaml")).unwrap();
+    assert!(scenario.promises_no_loss());
+    for seed in 1..=sample_or_full(8, 200) {
+        let findings = runner::run(&scenario, seed).unwrap().findings;
+        assert_eq!(
+            (findings.violations, findings.losses),
+            (vec![], BTreeSet::new()),
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
 fn subscribers_are_exact_under_random_faults() {
     let scenario = Scenario::from_yaml(SUBSCRIBERS).unwrap();
     for seed in 1..=sample_or_full(4, 300) {
@@ -177,6 +192,8 @@ fn regression_scenarios_pass() {
         (2346, include_str!("../cases/simulations/release-after-fenced-deletion-2346.yaml")),
         (7330, include_str!("../cases/simulations/erasure-after-lost-takeover-7330.yaml")),
         (9842, include_str!("../cases/simulations/eviction-before-repair-9842.yaml")),
+        (30, include_str!("../cases/simulations/name-given-in-minority-zone-30.yaml")),
+        (75, include_str!("../cases/simulations/minority-zone-overwrites-updates-75.yaml")),
         (18035, include_str!("../cases/simulations/exit-without-releasing-lease-18035.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
@@ -249,6 +266,19 @@ fn missed_durable_data_is_reported_by_cause() {
     check("at: 510 ms, kind: crash, duration: 1 s", &[]);
     check("node: 2, at: 300 ms, kind: crash, duration: 130 ms", &[]);
     check("at: 420 ms, kind: freeze, duration: 1 s", &[LossCause::OwnerCutOff]);
+}
+
+#[test]
+fn history_from_a_former_primary_replaces_an_erased_one_only_without_replicas() {
+    let text = include_str!("../cases/simulations/erasure-after-partition-20.yaml");
+    let outcome = run(text, 20);
+    assert_eq!(outcome.findings.violations, []);
+    assert_eq!(Vec::from_iter(outcome.findings.losses), [LossCause::TwoPrimaries]);
+    assert!(outcome.trace.matches("session_lost first versions after").count() > 0);
+
+    let findings = run(&text.replace("replicas: 0", "replicas: 1"), 20).findings;
+    assert_eq!(findings.violations, []);
+    assert!(findings.losses.is_empty(), "{:?}", findings.losses);
 }
 
 /// Returns a three-node scenario in which the session's owner fails at `at_ms` and stays down until
@@ -345,7 +375,7 @@ fn relayed_update_p99_latency_is_within_2_ms() {
 
 #[test]
 fn unused_routes_expire_and_are_found_again() {
-    let mut scenario = Scenario { faults: vec![], ..Scenario::from_yaml(SWARM_DAY).unwrap() };
+    let mut scenario = Scenario { random_faults: None, ..Scenario::from_yaml(SWARM_DAY).unwrap() };
     scenario.node.heartbeat_interval.0 = Duration::from_secs(1);
     runner::with_nodes(&scenario, 1, async |nodes| {
         let open = async || {

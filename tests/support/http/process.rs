@@ -2,7 +2,7 @@
 //! relay node of an [`Owner`].
 
 use std::io::{BufRead, BufReader, Read};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 
@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::support::http::curl::curl;
 use crate::support::http::owner::{Owner, is_relayed};
+use crate::support::wait::eventually;
 
 /// API key for reading the health statistics of a relay node that requires authentication.
 pub(crate) const OPERATOR_KEY: &str = "weir_operator-of-the-front";
@@ -49,6 +50,17 @@ impl Process {
         let server = env!("CARGO_BIN_EXE_weir");
         command.args(["-c", &format!("{prelude}; exec \"$0\" \"$@\""), server]);
         Self::run(command, "127.0.0.1:0".parse().unwrap(), arguments, None)
+    }
+
+    /// Starts a server on `address`, and does not wait until it is ready.
+    pub(crate) fn start_without_waiting(address: SocketAddr, arguments: &[&str]) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+        command.args(["serve", "--bind", &address.to_string()]).args(arguments);
+        let mut process =
+            Self::from_child(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
+        process.address = address;
+        eventually("the server listens", || TcpStream::connect(address).ok());
+        process
     }
 
     /// Wraps any other child process, so that it is killed on drop.

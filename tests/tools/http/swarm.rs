@@ -12,6 +12,7 @@ mod memory;
 mod names;
 mod networks;
 pub(crate) mod node;
+mod outages;
 mod outcomes;
 pub(crate) mod proxy;
 mod redis;
@@ -20,6 +21,7 @@ mod replacements;
 mod reports;
 mod sentinel;
 mod session_status;
+mod zones;
 
 use std::process::Command;
 use std::time::Duration;

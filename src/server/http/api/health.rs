@@ -24,7 +24,7 @@ pub(crate) const GET_LIVENESS: Endpoint = Endpoint {
     },
 };
 
-async fn livez() -> HttpResponse {
+pub(crate) async fn livez() -> HttpResponse {
     HttpResponse::Ok()
         .content_type("text/plain")
         .insert_header(("cache-control", "no-store"))
@@ -32,8 +32,7 @@ async fn livez() -> HttpResponse {
 }
 
 const READY: &str = "The server accepts sessions";
-const NOT_READY: &str =
-    "The server is restoring its sessions or shutting down, or its lease has expired";
+const NOT_READY: &str = "The server is starting or shutting down, or its lease has expired";
 
 pub(crate) const GET_HEALTH: Endpoint = Endpoint {
     method: Method::GET,
@@ -82,12 +81,13 @@ async fn health(
     Ok(respond(&health))
 }
 
-fn respond(health: &Health) -> HttpResponse {
+pub(crate) fn respond(health: &Health) -> HttpResponse {
     let mut response = match health.status {
         HealthStatus::Ok | HealthStatus::Degraded => HttpResponse::Ok(),
-        HealthStatus::LeaseExpired | HealthStatus::Restoring | HealthStatus::Draining => {
-            HttpResponse::ServiceUnavailable()
-        }
+        HealthStatus::LeaseExpired
+        | HealthStatus::WaitingForStore
+        | HealthStatus::Restoring
+        | HealthStatus::Draining => HttpResponse::ServiceUnavailable(),
     };
     response.insert_header(("cache-control", "no-store")).json(health)
 }

@@ -289,7 +289,7 @@ impl Handler<StoredSessionChanged> for SessionDirectory {
             StorageError::DataLost if !std::mem::replace(&mut evicted.is_reported_lost, true) => {
                 self.environment
                     .recorder
-                    .record_in(&evicted.scope(), Event::SessionLost { session });
+                    .record_in(&evicted.scope(), Event::SessionLost { session, discarded: None });
             }
             _ => {}
         }
@@ -367,7 +367,7 @@ impl Handler<RestoreFailed> for SessionDirectory {
                 {
                     self.environment
                         .recorder
-                        .record_in(&entry.scope(), Event::SessionLost { session });
+                        .record_in(&entry.scope(), Event::SessionLost { session, discarded: None });
                 }
                 self.names.release_lost(session);
             }

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use actix::{Context, Handler};
 use weir_policy::ownership::{LeaseState, Ownership};
+use weir_runtime::event::Event;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::storage::{StorageError, StorageWrite, WriteFailures};
 use weir_session::timer::run_later;
 
 use super::SessionStore;
+use super::tombstone::Tombstone;
 use crate::lease::Lease;
 use crate::messages::{CheckStore, IsStoreComplete};
 
@@ -25,13 +27,12 @@ impl SessionStore {
     /// Fails if the storage is unavailable. The repair is then retried at the next commit.
     pub(super) fn repair(&mut self) -> Result<(), StorageError> {
         let run = self.health.with_lease(|state| state.run());
-        let has_lease = self.health.with_lease(|state| state.has_expired(self.now())) != Some(true);
-        let ownership = if has_lease && !self.is_quarantined() {
-            Ownership::Confirmed
-        } else {
-            Ownership::InDoubt
-        };
+        let can_confirm = self.health.with_lease(|state| state.can_confirm(self.now()));
+        let is_confirmed = can_confirm != Some(false)
+            || self.environment.has_seeded_bug(SeededBug::ContinuesWithoutLease);
+        let ownership = if is_confirmed { Ownership::Confirmed } else { Ownership::InDoubt };
         let changed = self.storage.verify_owned(ownership);
+        self.report_discarded();
         let changed = changed.map_err(|error| self.classify_error(error))?;
         // This precedes the rewrites, so that no session is stored without its name.
         let repeated = self.repeat_deletions().and_then(|()| self.rebind_names());
@@ -39,7 +40,7 @@ impl SessionStore {
         repeated.map_err(|error| self.classify_error(error))?;
         self.is_verify_due = false;
         self.verified_at = self.now();
-        if self.in_doubt.is_empty() {
+        if is_confirmed && self.in_doubt.is_empty() {
             self.health.with_lease(LeaseState::confirm_ownership);
         }
         let is_news = run.and_then(|run| self.health.with_lease(|state| state.record_repair(run)));
@@ -48,6 +49,14 @@ impl SessionStore {
             self.check_verification_due();
         }
         Ok(())
+    }
+
+    /// Reports the durable versions that this node has given up for another history in the store.
+    pub(super) fn report_discarded(&mut self) {
+        for (session, versions) in self.storage.take_discarded() {
+            let event = Event::SessionLost { session, discarded: Some(versions) };
+            self.environment.recorder.record(event);
+        }
     }
 
     /// Notifies the sessions that were taken over or have lost data.
@@ -74,17 +83,16 @@ impl SessionStore {
         let committed = self
             .deleted
             .iter()
-            .filter(|(session, _)| !self.pending.contains(&StorageWrite::Delete(*session)));
-        let deletions =
-            committed.map(|&(session, token)| StorageWrite::DeleteAgain { session, token });
+            .filter(|tombstone| !self.pending.contains(&StorageWrite::Delete(tombstone.session)));
+        let deletions = committed.map(Tombstone::repetition);
         let mut errors = self.write(deletions.collect()).into_values();
         errors.find(|error| *error != StorageError::Fenced).map_or(Ok(()), Err)
     }
 
     /// Returns whether the owned sessions must be verified, and notes which of them are in doubt.
     pub(super) fn check_verification_due(&mut self) -> bool {
-        self.is_verify_due |=
-            self.health.with_lease(LeaseState::take_verification_due) == Some(true);
+        let is_due = self.health.with_lease(|state| state.take_verification_due(self.now()));
+        self.is_verify_due |= is_due == Some(true);
         if self.is_verify_due && self.is_quarantined() {
             self.in_doubt.extend(self.owned.keys());
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weir_policy::access::Tenant;
-use weir_policy::ids::{FeedPosition, SessionId};
+use weir_policy::ids::{FeedPosition, SessionId, SystemVersion};
 use weir_protocol::feeds::FeedSummary;
 use weir_protocol::record::{RecordError, journal_from_bytes, journal_to_bytes};
 
@@ -151,7 +151,12 @@ impl LocalFeeds {
                     let record = journal_to_bytes(&batch);
                     (
                         before + record.len(),
-                        StorageWrite::Updates { session, number: before as u64, record },
+                        StorageWrite::Updates {
+                            session,
+                            number: before as u64,
+                            version: None,
+                            record,
+                        },
                     )
                 }
                 None => {
@@ -164,6 +169,7 @@ impl LocalFeeds {
                         StorageWrite::Checkpoint {
                             session,
                             epoch: 0,
+                            version: SystemVersion(0),
                             is_persistent: false,
                             record,
                         },

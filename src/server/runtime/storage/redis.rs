@@ -8,7 +8,7 @@
 //! | `weir:{nodes}…` | leases and the secret for signed links; see `redis/leases.rs` |
 //! | `weir:owned:ADDRESS` | set: the sessions that a node has written; only a hint |
 //! | `weir:owned:none` | set: the sessions that their owners have released |
-//! | `weir:run:…` | a marker on each primary of a Redis Cluster; see `redis/primaries.rs` |
+//! | `weir:run:…` | a marker on each primary; see `redis/primaries.rs` |
 //! | `weir:feeds:…` | feeds; see `redis/feeds.rs` |
 //! | `weir:names:…` | session names; see `redis/names.rs` |
 //! | `weir:agents:TENANT` | hash: the public keys of agents, by name |
@@ -24,6 +24,7 @@ mod names;
 mod primaries;
 mod read;
 mod records;
+mod sentinels;
 mod server_info;
 mod url;
 
@@ -35,25 +36,26 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ::redis::{Cmd, cmd};
-use connection::{REPLY_TIMEOUT, RedisConnection, parse_reply, script};
+use connection::{REPLY_TIMEOUT, RedisConnection, Reply, parse_reply, script};
 use feeds::RedisFeeds;
 pub use identity::NodeIdentity;
 use leases::{Nodes, Published, RedisLeases};
 use primaries::MarkerKeys;
-use records::{Claim, StoredState, Write, WriteKind};
+use records::{Claim, Outcome, StoredState, Write, WriteKind};
 pub use url::RedisUrl;
 use weir_policy::access::Tenant;
+use weir_policy::history::{History, TermId, VersionRange};
 use weir_policy::ids::{PublicKey, SessionId, SessionName};
 use weir_policy::names::{Binding, NameChange, NameKey};
-use weir_policy::ownership::{FINAL_TOKEN, Ownership, next_token};
+use weir_policy::ownership::Ownership;
 use weir_policy::roster::{Roster, RosterChange};
 use weir_protocol::record::FORMAT_VERSION;
 
 use crate::clock::Clock;
 use crate::feed_log::FeedLog;
 use crate::storage::{
-    AcquireOutcome, LeaseStore, NodeAddress, Orphans, SharedSecret, Storage, StorageError,
-    StorageWrite, StoredSession, WriteFailures, check_format, fail_all,
+    AcquireOutcome, Deletion, LeaseStore, NodeAddress, Orphans, SharedSecret, Storage,
+    StorageError, StorageWrite, StoredSession, WriteFailures, check_format, fail_all,
 };
 
 /// Timeout for probing whether another server is running at this node's address.
@@ -87,6 +89,7 @@ pub struct RedisStorage {
     owned: BTreeMap<SessionId, (Claim, u64)>,
     /// The sequence number of the last write of any session.
     sequence: u64,
+    discarded: Vec<(SessionId, VersionRange)>,
     /// The number of connects that `has_reconnected` has seen.
     connects: u64,
     published: Arc<Published>,
@@ -94,65 +97,101 @@ pub struct RedisStorage {
     warnings: Vec<String>,
 }
 
+/// The commands that apply the writes of one session.
+struct PreparedWrite {
+    /// The reply to the first is the outcome.
+    commands: Vec<Cmd>,
+    /// The session's history if they succeed, or `None` for a deletion.
+    history: Option<History>,
+    has_staged: bool,
+}
+
 impl RedisStorage {
     /// Connects to Redis and acquires this node's lease. See [`RedisUrl::parse`] for the URL.
     ///
     /// TLS connections are verified against the system's root certificates. With `?replicas=N`, a
-    /// write is durable only once N replicas have acknowledged it. Sessions that are abandoned for
+    /// write or a renewal counts only once N replicas have acknowledged it. Sessions that are abandoned for
     /// `time_to_live` expire, unless they are persistent.
     ///
     /// # Errors
-    /// Fails if the URL is invalid, Redis is unreachable or unsupported, the store has another
-    /// format, or another node is using this node's address.
+    /// [`StorageError::Partitioned`] if Redis or its replicas are not available yet. Also fails if the
+    /// URL is invalid, Redis is unsupported, the store has another format, or another node is using
+    /// this node's address.
     pub fn open(
         url: &str,
         time_to_live: Duration,
         identity: NodeIdentity,
     ) -> Result<Self, StorageError> {
-        let (mut connection, warnings) = RedisConnection::open(RedisUrl::parse(url)?)?;
+        let (mut connection, settings) = RedisConnection::open(RedisUrl::parse(url)?)?;
         check_store_format(&mut connection)?;
         check_address_unused(&mut connection, identity.address)?;
         let published = Arc::<Published>::default();
         let mut leases =
-            RedisLeases::new(connection.duplicate(), identity.clone(), published.clone());
+            RedisLeases::new(&connection, settings, identity.clone(), published.clone());
         leases.renew(None)?;
-        let (owned, leases) = (BTreeMap::new(), Some(leases));
         Ok(Self {
             connects: connection.connects,
             connection,
             identity,
             time_to_live,
-            owned,
+            owned: BTreeMap::new(),
             sequence: 0,
+            discarded: vec![],
             published,
-            leases,
-            warnings,
+            warnings: leases.warnings(),
+            leases: Some(leases),
         })
     }
 
-    /// Returns the commands that apply the writes of one session, after staging any large record.
-    /// The reply to the first is the outcome.
+    /// Checks that Redis and its replicas accept writes, without acquiring a lease.
+    ///
+    /// # Errors
+    /// [`StorageError::Partitioned`] if they are not available yet, or another error of
+    /// [`open`](Self::open).
+    pub fn check_available(url: &str) -> Result<(), StorageError> {
+        let (mut connection, _) = RedisConnection::open(RedisUrl::parse(url)?)?;
+        connection.write(&Nodes::read_command()).map(drop)
+    }
+
+    /// Returns the ID of a new term, and advances the sequence number.
+    fn next_term(&mut self) -> TermId {
+        self.sequence += 1;
+        let digest =
+            blake3::hash(format!("{} {}", self.identity.owner(), self.sequence).as_bytes());
+        TermId(u64::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte])))
+    }
+
+    /// Returns the history that `session` has after another write, if this process owns it.
+    fn next_history(&mut self, session: SessionId, ownership: Ownership) -> Option<History> {
+        self.sequence += 1;
+        let history = self.history(session)?.clone();
+        Some(ownership.extend(history, self.sequence))
+    }
+
+    /// Prepares the writes of one session, and stages any large record.
     fn prepare(
         &mut self,
         session: SessionId,
         writes: &[&StorageWrite],
-        has_staged: &mut bool,
-    ) -> Result<Vec<Cmd>, StorageError> {
+        ownership: Ownership,
+    ) -> Result<PreparedWrite, StorageError> {
         let owner = self.identity.owner();
-        let (mut kind, mut records) = (None, vec![]);
+        let mut kind = None;
+        let mut records = vec![];
         for write in writes {
             match write {
-                StorageWrite::Delete(_) | StorageWrite::DeleteAgain { .. } => {
-                    let token = self.fencing_token(session).max(write.deleted_token());
-                    return Ok(vec![records::delete_command(
-                        session,
-                        token,
-                        owner,
-                        self.time_to_live,
-                    )]);
+                StorageWrite::Delete(_) => {
+                    let history = self.next_history(session, ownership);
+                    return Ok(
+                        self.prepare_deletion(session, &Deletion { history, is_final: false })
+                    );
+                }
+                StorageWrite::DeleteAgain { deletion, .. } => {
+                    return Ok(self.prepare_deletion(session, deletion));
                 }
                 StorageWrite::Checkpoint { epoch, is_persistent, record, .. } => {
-                    let claim = Claim { session, epoch: *epoch, owner, token: 0 };
+                    let history = History::new(self.next_term());
+                    let claim = Claim { session, epoch: *epoch, owner, history };
                     self.owned.entry(session).or_insert((claim, 0));
                     kind = Some(WriteKind::Replace((!is_persistent).then_some(self.time_to_live)));
                     records = vec![record.as_slice()];
@@ -160,25 +199,60 @@ impl RedisStorage {
                 StorageWrite::Updates { record, .. } => records.push(record),
             }
         }
+
+        let history = self.next_history(session, ownership).ok_or(StorageError::DataLost)?;
+        let versions = writes.iter().filter_map(|write| write.version());
+        let history = versions.fold(history, History::with_update);
+
         let (claim, last) = self.owned.get_mut(&session).ok_or(StorageError::DataLost)?;
-        self.sequence += 1;
         let previous = std::mem::replace(last, self.sequence);
         let write = Write {
-            claim: *claim,
+            claim: Claim { history, ..claim.clone() },
             sequence: self.sequence,
             kind: kind.unwrap_or(WriteKind::Append(previous)),
             records,
         };
+
+        let mut has_staged = false;
         let commit = write.stage(|command| {
-            *has_staged = true;
-            self.connection.query(command)
+            has_staged = true;
+            // Waiting keeps the replicas from falling so far behind that lease renewals time out.
+            self.connection.write(command)
         });
         if commit.as_ref().err() == Some(&StorageError::Full) {
             // Otherwise the parts expire.
             let _ = self.connection.query(&write.discard_command());
         }
+
         let register = kind.map(|_| register(owner.address, session));
-        Ok([commit?].into_iter().chain(register).collect())
+        let commands = [commit?].into_iter().chain(register).collect();
+        Ok(PreparedWrite { commands, history: Some(write.claim.history), has_staged })
+    }
+
+    fn prepare_deletion(&self, session: SessionId, deletion: &Deletion) -> PreparedWrite {
+        let owner = self.identity.owner();
+        let command = records::delete_command(session, deletion, owner, self.time_to_live);
+        PreparedWrite { commands: vec![command], history: None, has_staged: false }
+    }
+
+    /// Converts the reply to a write of `session`. If it is fenced, notes the versions that are lost.
+    fn check_outcome(&mut self, session: SessionId, reply: Reply) -> Result<(), StorageError> {
+        match Outcome::parse(reply)? {
+            Outcome::Applied => Ok(()),
+            Outcome::Lost => Err(StorageError::DataLost),
+            Outcome::Fenced(stored) => {
+                let histories = self.history(session).zip(stored);
+                let lost = histories.and_then(|(own, stored)| own.versions_missing_from(&stored));
+                self.discarded.extend(lost.map(|versions| (session, versions)));
+                Err(StorageError::Fenced)
+            }
+        }
+    }
+
+    fn set_history(&mut self, session: SessionId, history: History) {
+        if let Some((claim, _)) = self.owned.get_mut(&session) {
+            claim.history = history;
+        }
     }
 
     fn states(&mut self, sessions: &[SessionId]) -> Result<Vec<Option<StoredState>>, StorageError> {
@@ -193,7 +267,7 @@ impl RedisStorage {
     fn check_owner(
         &self,
         session: SessionId,
-        state: StoredState,
+        state: &StoredState,
         nodes: &Nodes,
         allow_takeover: bool,
     ) -> Option<AcquireOutcome> {
@@ -219,15 +293,19 @@ impl RedisStorage {
         }
     }
 
-    /// Starts the epoch of `claim` and reads the session's log. Returns `None` if another node was
-    /// faster, or the session has ended.
-    fn read_log(&mut self, claim: Claim) -> Result<Option<Vec<u8>>, StorageError> {
+    /// Starts the epoch of `claim` from the state `parent`, and reads the session's log. Returns `None`
+    /// if another node was faster, or the session has ended.
+    fn read_log(
+        &mut self,
+        claim: &Claim,
+        parent: &History,
+    ) -> Result<Option<Vec<u8>>, StorageError> {
         let (mut log, mut count) = (vec![], 0);
         // Registering first makes sure that a session is found if this node dies now.
         let mut commands = vec![register(claim.owner.address, claim.session)];
         loop {
-            commands.push(claim.acquire_command(count));
-            let replies = self.connection.query_all(&std::mem::take(&mut commands))?;
+            commands.push(claim.acquire_command(parent, count));
+            let replies = self.connection.write_all(&std::mem::take(&mut commands))?;
             let mut replies = replies.into_iter().collect::<Result<Vec<_>, _>>()?;
             let page = parse_reply(replies.pop().expect("each command has a reply"))?;
             let Some((total, parts)): Option<(usize, Vec<Vec<u8>>)> = page else { return Ok(None) };
@@ -302,41 +380,53 @@ impl Storage for RedisStorage {
     }
 
     fn commit(&mut self, writes: &[StorageWrite]) -> Result<(), WriteFailures> {
+        self.commit_as(writes, Ownership::Confirmed)
+    }
+
+    fn commit_as(
+        &mut self,
+        writes: &[StorageWrite],
+        ownership: Ownership,
+    ) -> Result<(), WriteFailures> {
         let mut by_session: BTreeMap<SessionId, Vec<&StorageWrite>> = BTreeMap::new();
         for write in writes {
             by_session.entry(write.session()).or_default().push(write);
         }
-        let (mut failures, mut commands, mut counts) = (WriteFailures::new(), vec![], vec![]);
-        let (mut replies, fail) = (vec![], |error| fail_all(writes, &error));
-        // A repair must not depend on replicas. It is repeated if Redis loses it.
-        let is_repair =
-            writes.iter().all(|write| matches!(write, StorageWrite::DeleteAgain { .. }));
-        let send = if is_repair { RedisConnection::query_all } else { RedisConnection::write_all };
+
+        let fail = |error| fail_all(writes, &error);
+        let mut failures = WriteFailures::new();
+        let mut commands = vec![];
+        let mut sent = vec![];
+        let mut replies = vec![];
         for (&session, writes) in &by_session {
-            let mut has_staged = false;
-            match self.prepare(session, writes, &mut has_staged) {
-                Ok(own) => {
-                    counts.push((session, own.len()));
-                    commands.extend(own);
+            let prepared = match self.prepare(session, writes, ownership) {
+                Ok(prepared) => prepared,
+                Err(error) => {
+                    failures.insert(session, error);
+                    continue;
                 }
-                Err(error) => drop(failures.insert(session, error)),
-            }
+            };
+            sent.push((session, prepared.commands.len(), prepared.history));
+            commands.extend(prepared.commands);
             // Staged parts would expire behind the large records of other sessions.
-            if has_staged || commands.len() >= MAX_COMMANDS {
-                replies.extend(
-                    send(&mut self.connection, &std::mem::take(&mut commands)).map_err(fail)?,
-                );
+            if prepared.has_staged || commands.len() >= MAX_COMMANDS {
+                let batch = std::mem::take(&mut commands);
+                replies.extend(self.connection.write_all(&batch).map_err(fail)?);
             }
         }
-        replies.extend(send(&mut self.connection, &commands).map_err(fail)?);
-        let (mut replies, mut gone) = (replies.into_iter(), vec![]);
-        for (session, count) in counts {
-            let outcome = records::parse_outcome(replies.next().expect("each command has a reply"));
+        replies.extend(self.connection.write_all(&commands).map_err(fail)?);
+
+        let mut replies = replies.into_iter();
+        let mut gone = vec![];
+        for (session, count, history) in sent {
+            let reply = replies.next().expect("each command has a reply");
+            let outcome = self.check_outcome(session, reply);
             let outcome =
                 replies.by_ref().take(count - 1).fold(outcome, |all, it| all.and(it.map(drop)));
-            let is_deleted = by_session[&session].iter().any(|it| it.is_deletion());
-            if outcome == Err(StorageError::Fenced) || outcome.is_ok() && is_deleted {
-                gone.push(session);
+            match (&outcome, history) {
+                (Ok(()), Some(history)) => self.set_history(session, history),
+                (Ok(()), None) | (Err(StorageError::Fenced), _) => gone.push(session),
+                (Err(_), _) => {}
             }
             failures.extend(outcome.err().map(|error| (session, error)));
         }
@@ -364,7 +454,7 @@ impl Storage for RedisStorage {
                 let (next, page): (u64, ::redis::Value) = parse_reply(reply?)?;
                 let page = parse_sessions(page)?;
                 for (state, session) in self.states(&page)?.into_iter().zip(page) {
-                    if state.is_some_and(|state| state.is_complete || state.is_lost) {
+                    if state.is_some_and(|state| !state.has_ended) {
                         all.push(session);
                     }
                 }
@@ -394,7 +484,7 @@ impl Storage for RedisStorage {
             // The caller has not seen the leases of a primary that this call has moved to.
             let allow_takeover = allow_takeover && connects == self.connection.connects;
             let refusal =
-                state.and_then(|it| self.check_owner(session, it, &nodes, allow_takeover));
+                state.as_ref().and_then(|it| self.check_owner(session, it, &nodes, allow_takeover));
             if let Some(outcome) = refusal {
                 return Ok(outcome);
             }
@@ -402,9 +492,11 @@ impl Storage for RedisStorage {
                 self.disown(&[session]);
                 return Ok(AcquireOutcome::Missing);
             };
-            let (epoch, token) = (state.epoch + 1, next_token(state.token, nodes.now_ms));
-            let claim = Claim { session, epoch, owner: own, token };
-            let Some(log) = self.read_log(claim)? else { continue };
+            let epoch = state.epoch + 1;
+            let term = self.next_term();
+            let history = state.history.acquired(self.history(session), term, self.sequence);
+            let claim = Claim { session, epoch, owner: own, history };
+            let Some(log) = self.read_log(&claim, &state.history)? else { continue };
             self.owned.insert(session, (claim, 0));
             self.publish_count();
             let former = state.owner.map(|it| it.address);
@@ -425,12 +517,13 @@ impl Storage for RedisStorage {
 
     fn delete_lost(&mut self, session: SessionId) -> Result<bool, StorageError> {
         let state = StoredState::parse(self.connection.query(&StoredState::command(session)))?;
-        if !state.is_some_and(|state| state.is_lost) {
+        if !state.is_some_and(|state| state.is_lost()) {
             return Ok(false);
         }
         let owner = self.identity.owner();
-        let command = records::delete_command(session, Some(FINAL_TOKEN), owner, self.time_to_live);
-        records::parse_outcome(self.connection.write(&command))?;
+        let deletion = Deletion { history: None, is_final: true };
+        let command = records::delete_command(session, &deletion, owner, self.time_to_live);
+        self.connection.write(&command)?;
         Ok(true)
     }
 
@@ -475,7 +568,21 @@ impl Storage for RedisStorage {
         &mut self,
         tenant: &Tenant,
     ) -> Result<Vec<(SessionName, Binding)>, StorageError> {
-        self.read_persistent_names(tenant)
+        let bound = self.read_persistent_names(tenant)?;
+        let sessions: Vec<SessionId> = bound.iter().map(|(_, binding)| binding.session).collect();
+
+        let mut existing = vec![];
+        let mut releases = vec![];
+        for (state, (name, binding)) in self.states(&sessions)?.into_iter().zip(bound) {
+            if state.is_some_and(|state| state.has_ended) {
+                let key = NameKey { tenant: tenant.clone(), name };
+                releases.push((key, Some(NameChange::Release(binding.session))));
+            } else {
+                existing.push((name, binding));
+            }
+        }
+        self.names(&releases)?;
+        Ok(existing)
     }
 
     fn release(&mut self, session: SessionId) -> Result<(), StorageError> {
@@ -502,32 +609,41 @@ impl Storage for RedisStorage {
         std::mem::replace(&mut self.connects, self.connection.connects) != self.connects
     }
 
-    fn fencing_token(&self, session: SessionId) -> Option<u64> {
-        self.owned.get(&session).map(|(claim, _)| claim.token)
+    fn history(&self, session: SessionId) -> Option<&History> {
+        self.owned.get(&session).map(|(claim, _)| &claim.history)
+    }
+
+    fn take_discarded(&mut self) -> Vec<(SessionId, VersionRange)> {
+        std::mem::take(&mut self.discarded)
     }
 
     fn verify_owned(&mut self, ownership: Ownership) -> Result<WriteFailures, StorageError> {
         check_store_format(&mut self.connection)?;
-        let now_ms = Nodes::parse(self.connection.query(&Nodes::read_command()))?.now_ms;
-        let token = |claim: &Claim| match ownership {
-            Ownership::InDoubt => claim.token,
-            Ownership::Confirmed => next_token(claim.token, now_ms),
-        };
-        let commands = self.owned.values().flat_map(|(claim, sequence)| {
-            let verify = claim.verify_command(*sequence, token(claim), self.time_to_live);
-            [verify, register(claim.owner.address, claim.session)]
-        });
-        let replies = self.connection.query_all(&Vec::from_iter(commands))?.into_iter().step_by(2);
-        let mut failures = WriteFailures::new();
-        for (reply, (claim, _)) in replies.zip(self.owned.values_mut()) {
-            let error = records::parse_outcome(Ok(reply?)).err();
-            if error != Some(StorageError::Fenced) {
-                claim.token = token(claim);
-            }
-            failures.extend(error.map(|error| (claim.session, error)));
+
+        self.sequence += 1;
+        let mut commands = vec![];
+        let mut histories = vec![];
+        for (claim, last_write) in self.owned.values() {
+            let history = ownership.extend(claim.history.clone(), self.sequence);
+            commands.push(claim.verify_command(*last_write, &history, self.time_to_live));
+            commands.push(register(claim.owner.address, claim.session));
+            histories.push((claim.session, history));
         }
-        let fenced = failures.iter().filter(|(_, error)| **error == StorageError::Fenced);
-        self.disown(&fenced.map(|(session, _)| *session).collect::<Vec<_>>());
+        let replies = self.connection.write_all(&commands)?.into_iter().step_by(2);
+        let replies = replies.collect::<Result<Vec<_>, _>>()?;
+
+        let mut failures = WriteFailures::new();
+        let mut fenced = vec![];
+        for (reply, (session, history)) in replies.into_iter().zip(histories) {
+            let error = self.check_outcome(session, Ok(reply)).err();
+            if error == Some(StorageError::Fenced) {
+                fenced.push(session);
+            } else {
+                self.set_history(session, history);
+            }
+            failures.extend(error.map(|error| (session, error)));
+        }
+        self.disown(&fenced);
         Ok(failures)
     }
 

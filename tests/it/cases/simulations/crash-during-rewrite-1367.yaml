@@ -31,6 +31,6 @@ sessions:
 faults:
 - node: 2
   at: 1.098 s
-  kind: store_loses_latest
+  kind: primary_fails
 - at: 1.1003 s
   kind: crash

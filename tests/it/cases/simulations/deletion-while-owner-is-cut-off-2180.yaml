@@ -34,7 +34,7 @@ sessions:
 faults:
 - node: 3
   at: 352 ms
-  kind: store_loses_latest
+  kind: primary_fails
 - node: 1
   at: 359 ms
   kind: store_down

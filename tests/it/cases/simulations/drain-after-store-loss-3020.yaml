@@ -81,7 +81,7 @@ faults:
   duration: 71 ms
 - node: 3
   at: 1.045 s
-  kind: store_loses_latest
+  kind: primary_fails
 - at: 1.066 s
   kind: restart
   duration: 276.2 ms

@@ -37,7 +37,7 @@ faults:
   duration: 200 ms
 - node: 2
   at: 410 ms
-  kind: store_loses_latest
+  kind: primary_fails
 - node: 1
   at: 480 ms
   kind: power_loss

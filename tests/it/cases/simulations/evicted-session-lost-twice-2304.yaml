@@ -72,10 +72,10 @@ sessions:
 faults:
 - node: 2
   at: 434 ms
-  kind: store_loses_latest
+  kind: primary_fails
 - node: 1
   at: 546 ms
-  kind: store_loses_latest
+  kind: primary_fails
 - node: 1
   at: 742 ms
   kind: store_loses_all

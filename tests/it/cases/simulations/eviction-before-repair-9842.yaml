@@ -73,7 +73,7 @@ faults:
   at: 609 ms
   kind: store_loses_all
 - at: 747 ms
-  kind: store_loses_latest
+  kind: primary_fails
 - node: 1
   at: 967 ms
   kind: store_loses_all

@@ -70,4 +70,4 @@ faults:
   duration: 84.1 ms
 - node: 3
   at: 85 ms
-  kind: store_loses_latest
+  kind: primary_fails

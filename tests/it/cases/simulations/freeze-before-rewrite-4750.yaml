@@ -39,7 +39,7 @@ faults:
   duration: 303.722 ms
 - node: 1
   at: 833 ms
-  kind: store_loses_latest
+  kind: primary_fails
 - node: 1
   at: 872.8 ms
   kind: freeze

@@ -9,5 +9,5 @@ sessions:
     costs: { starts_at: 1 ms, every: 50 ms, updates: 20, costs: 1 }
     client: { reconnects_after: 10 ms }
 faults:
-  - { at: 480 ms, kind: store_loses_latest }
+  - { at: 480 ms, kind: primary_fails }
   - { at: 481 ms, kind: crash, duration: 100 ms }

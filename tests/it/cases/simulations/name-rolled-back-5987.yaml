@@ -78,4 +78,4 @@ faults:
   kind: restart
 - node: 2
   at: 927 ms
-  kind: store_loses_latest
+  kind: primary_fails

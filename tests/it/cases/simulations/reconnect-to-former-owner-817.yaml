@@ -33,7 +33,7 @@ sessions:
 faults:
 - node: 1
   at: 36 ms
-  kind: store_loses_latest
+  kind: primary_fails
 - node: 1
   at: 309 ms
   kind: freeze

@@ -29,6 +29,6 @@ faults:
   - { node: 2, at: 312631 us, kind: partition, duration: 867.672 ms }
   - { node: 2, at: 351371 us, kind: freeze, duration: 683.484 ms }
   - { node: 1, at: 547555 us, kind: torn_record, duration: 96.95 ms }
-  - { node: 2, at: 685804 us, kind: store_loses_latest, duration: 820.59 ms }
+  - { node: 2, at: 685804 us, kind: primary_fails, duration: 820.59 ms }
   - { node: 1, at: 771706 us, kind: store_full, duration: 391 ms }
   - { node: 0, at: 959498 us, kind: partition, duration: 146.451 ms }

@@ -65,4 +65,4 @@ sessions:
     burst: 3
 faults:
 - at: 277 ms
-  kind: store_loses_latest
+  kind: primary_fails

@@ -38,10 +38,10 @@ faults:
   duration: 635.565 ms
 - node: 2
   at: 360 ms
-  kind: store_loses_latest
+  kind: primary_fails
 - node: 1
   at: 432 ms
-  kind: store_loses_latest
+  kind: primary_fails
 - node: 2
   at: 584 ms
   kind: store_full

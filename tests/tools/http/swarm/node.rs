@@ -49,6 +49,13 @@ impl Node {
         (self.proxy, self.process) = launch(self.address, self.advertised, &self.flags);
     }
 
+    /// Restarts a node that may not become ready.
+    pub(crate) fn restart_without_waiting(&mut self) {
+        let flags: Vec<&str> = self.flags.split_whitespace().collect();
+        self.proxy = Some(Proxy::start(self.advertised, self.address));
+        self.process = Process::start_without_waiting(self.address, &flags);
+    }
+
     pub(crate) fn kill(&mut self) {
         self.proxy = None;
         self.process.kill();

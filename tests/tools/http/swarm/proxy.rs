@@ -4,7 +4,7 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -23,6 +23,13 @@ pub(crate) enum PartitionMode {
     Disconnect,
 }
 
+/// The processes whose connections a partition affects, by PID.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Sources {
+    Only(Vec<u32>),
+    AllBut(Vec<u32>),
+}
+
 /// A proxy in front of one node. Its port refuses connections after it is dropped.
 pub(crate) struct Proxy {
     listener: TcpListener,
@@ -31,8 +38,7 @@ pub(crate) struct Proxy {
 
 #[derive(Default)]
 struct Gate {
-    /// The PID of the partitioned process, and the partition mode.
-    partition: Mutex<Option<(u32, PartitionMode)>>,
+    partition: Mutex<Option<(Sources, PartitionMode)>>,
     changed: Condvar,
     connections: Mutex<Vec<Weak<Connection>>>,
     forwarded_bytes: AtomicU64,
@@ -54,6 +60,8 @@ struct Connection {
     node: TcpStream,
     /// The client socket's name in `/proc/{pid}/fd`.
     socket_name: OnceLock<String>,
+    /// Whether all further data is dropped.
+    is_silent: AtomicBool,
 }
 
 #[derive(Clone, Copy)]
@@ -70,8 +78,12 @@ impl Proxy {
         std::thread::spawn(move || {
             while let Ok((client, _)) = listener.accept() {
                 let Ok(node) = TcpStream::connect(node) else { continue };
-                let connection =
-                    Arc::new(Connection { client, node, socket_name: OnceLock::new() });
+                let connection = Arc::new(Connection {
+                    client,
+                    node,
+                    socket_name: OnceLock::new(),
+                    is_silent: AtomicBool::new(false),
+                });
                 gate.connections.lock().unwrap().push(Arc::downgrade(&connection));
                 for direction in [Direction::Upstream, Direction::Downstream] {
                     let (gate, connection) = (gate.clone(), connection.clone());
@@ -83,7 +95,18 @@ impl Proxy {
     }
 
     pub(crate) fn partition(&self, pid: u32, partition: PartitionMode) {
-        self.gate.set(Some((pid, partition)));
+        self.partition_sources(Sources::Only(vec![pid]), partition);
+    }
+
+    pub(crate) fn partition_sources(&self, sources: Sources, partition: PartitionMode) {
+        self.gate.set(Some((sources, partition)));
+    }
+
+    /// Drops all further data of the open connections, like a firewall that has forgotten them.
+    pub(crate) fn silence_connections(&self) {
+        for connection in self.gate.connections.lock().unwrap().iter().filter_map(Weak::upgrade) {
+            connection.is_silent.store(true, Ordering::SeqCst);
+        }
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -130,7 +153,7 @@ impl Drop for Proxy {
 }
 
 impl Gate {
-    fn set(&self, partition: Option<(u32, PartitionMode)>) {
+    fn set(&self, partition: Option<(Sources, PartitionMode)>) {
         *self.partition.lock().unwrap() = partition;
         self.changed.notify_all();
     }
@@ -150,8 +173,9 @@ impl Gate {
     /// close the connection.
     fn wait_to_forward(&self, connection: &Connection, direction: Direction) -> bool {
         loop {
-            let partition = *self.partition.lock().unwrap();
-            match (partition.filter(|(pid, _)| connection.is_from_process(*pid)), direction) {
+            let partition = self.partition.lock().unwrap().clone();
+            match (partition.as_ref().filter(|(sources, _)| connection.is_from(sources)), direction)
+            {
                 (None, _) | (Some((_, PartitionMode::HoldResponses)), Direction::Upstream) => {
                     return true;
                 }
@@ -176,6 +200,9 @@ impl Connection {
         let mut bytes = vec![0; 64 << 10];
         loop {
             let count = from.read(&mut bytes).unwrap_or(0);
+            if count > 0 && self.is_silent.load(Ordering::SeqCst) {
+                continue;
+            }
             gate.delay(count, direction);
             // A partition also delays the end of the stream.
             if !gate.wait_to_forward(self, direction)
@@ -191,6 +218,13 @@ impl Connection {
     fn close(&self) {
         let _ = self.client.shutdown(Shutdown::Both);
         let _ = self.node.shutdown(Shutdown::Both);
+    }
+
+    fn is_from(&self, sources: &Sources) -> bool {
+        match sources {
+            Sources::Only(pids) => pids.iter().any(|pid| self.is_from_process(*pid)),
+            Sources::AllBut(pids) => !pids.iter().any(|pid| self.is_from_process(*pid)),
+        }
     }
 
     /// Returns whether process `pid` opened this connection. Uses `/proc`, because all nodes share

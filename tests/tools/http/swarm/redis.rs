@@ -174,7 +174,7 @@ fn nodes_leave_a_running_primary_that_sentinel_has_replaced() {
     let primary = Redis::start();
     let replica = primary.start_replica();
     let sentinel = primary.start_sentinel(1);
-    let store = format!("redis+sentinel://{}/main", sentinel.socket());
+    let store = format!("redis+sentinel://{}/main?replicas=0", sentinel.socket());
     check_under_updates(start_nodes(&store), |_, _| {
         let fail_over = || sentinel.command(&["SENTINEL", "FAILOVER", "main"]);
         eventually("the failover starts", || (fail_over() == "OK\n").then_some(()));
@@ -189,14 +189,14 @@ fn nodes_leave_a_running_primary_that_sentinel_has_replaced() {
 
 #[test]
 fn writes_resume_after_the_seed_of_a_redis_cluster_dies() {
-    let mut servers = Redis::start_cluster(true);
-    let nodes = start_nodes(&servers[0].address());
+    let mut servers = Redis::start_cluster(Some(0));
+    let nodes = start_nodes(&format!("{}?replicas=0", servers[0].address()));
     let seeds: Vec<String> = servers.iter().map(|it| it.socket().to_string()).collect();
     check_under_updates(nodes, |_, await_progress| {
         servers[0].kill();
         await_role(&servers[3], "master");
         await_progress();
-        Node::with_store(&format!("redis://{}", seeds.join(",")), FLAGS).await_nodes(3);
+        Node::with_store(&format!("redis://{}?replicas=0", seeds.join(",")), FLAGS).await_nodes(3);
     });
 }
 
@@ -323,11 +323,14 @@ mod heavy {
 
     #[test]
     fn writes_resume_after_the_only_seed_of_a_redis_cluster_hangs() {
-        let servers = Redis::start_cluster(true);
-        check_under_updates(start_nodes(&servers[0].address()), |_, _| {
-            servers[0].signal(Signal::STOP);
-            await_role(&servers[3], "master");
-        });
+        let servers = Redis::start_cluster(Some(0));
+        check_under_updates(
+            start_nodes(&format!("{}?replicas=0", servers[0].address())),
+            |_, _| {
+                servers[0].signal(Signal::STOP);
+                await_role(&servers[3], "master");
+            },
+        );
     }
 
     #[test]

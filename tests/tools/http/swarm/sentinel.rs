@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::http::swarm::node::Node;
 use crate::support::http::client::get;
-use crate::support::http::names::{add, create, delete, persistent};
+use crate::support::http::names::{add, create, delete, list_names, persistent};
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;
 
@@ -29,12 +29,16 @@ impl Cluster {
         let primary = Redis::start();
         let replica = primary.start_replica();
         let sentinel = primary.start_sentinel(1);
-        for (redis, keys) in [(&primary, "~*"), (&replica, "~weir:{nodes}*")] {
-            redis.command(&["ACL", "SETUSER", "delayed", "on", ">secret", "+@all", keys]);
-        }
+        let user = ["ACL", "SETUSER", "delayed", "on", ">secret", "+@all"];
+        primary.command(&[&user[..], &["~*"]].concat());
+        replica.command(&[&user[..], &["~weir:{nodes}*", "~weir:run:*"]].concat());
+
         let flags = format!("--durability sync --lease {}s", LEASE.as_secs());
         let start = |user: &str| {
-            Node::with_store(&format!("redis+sentinel://{user}{}/main", sentinel.socket()), &flags)
+            Node::with_store(
+                &format!("redis+sentinel://{user}{}/main?replicas=0", sentinel.socket()),
+                &flags,
+            )
         };
         let delayed = start("delayed:secret@");
         let others = [start(""), start("")];
@@ -92,11 +96,15 @@ fn deleted_session_neither_stays_nor_takes_the_name_of_its_successor() {
         (get(cluster.others[1].address, &deleted).status == 200).then_some(())
     });
     cluster.others.iter().for_each(|node| assert_eq!(node.additions(GRID), 210));
+    eventually("it has another name", || {
+        (list_names(cluster.others[0].address, 10)[0].starts_with("displaced-")).then_some(())
+    });
     cluster.end_delay();
     for node in cluster.nodes() {
         eventually("the session is deleted again", || {
             (get(node.address, &deleted).status == 404).then_some(())
         });
+        assert_eq!(list_names(node.address, 10), ["grid"]);
         assert_eq!(node.additions(GRID), 210);
     }
 }

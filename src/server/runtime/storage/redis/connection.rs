@@ -3,19 +3,19 @@
 //! Only the asynchronous clients of the library survive the loss of a cluster node, so all I/O runs
 //! on one background thread.
 
+use std::error::Error;
 use std::io;
 use std::sync::{Arc, LazyLock, mpsc};
 use std::time::Duration;
 
-use ::redis::cluster_routing::{MultipleNodeRoutingInfo, RoutingInfo};
 use ::redis::{Arg, Cmd, FromRedisValue, Pipeline, RedisError, RedisResult, Value, cmd};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::runtime::{Builder, Handle};
 
 use super::endpoint::{Endpoint, Link, Transport};
-use super::server_info::ServerInfo;
-use super::url::RedisUrl;
+use super::server_info::DurabilitySettings;
+use super::url::{RedisUrl, missing_replicas};
 use crate::clock::Clock;
 use crate::moment::Moment;
 use crate::storage::StorageError;
@@ -30,8 +30,6 @@ pub(crate) const ROUND_TRIP_BYTES: usize = 512 << 10;
 /// Time after a timeout during which queries fail immediately, so that callers do not each wait for
 /// their own timeout.
 const TIMEOUT_COOLDOWN: Duration = Duration::from_secs(1);
-/// Time for which a write waits for the replicas.
-const WAIT_TIMEOUT_MS: u64 = 2_000;
 
 pub(crate) type Reply = Result<Value, StorageError>;
 
@@ -39,41 +37,76 @@ pub(crate) type Reply = Result<Value, StorageError>;
 pub(crate) struct RedisConnection {
     endpoint: Arc<Endpoint>,
     link: Option<Link>,
-
+    /// Timeout for a small request. A write waits half as long for the replicas.
+    timeout: Duration,
+    cooldown: Duration,
     has_failed: bool,
     /// The number of links opened so far.
     pub connects: u64,
     clock: Clock,
-    timed_out_at: Option<Moment>,
+    /// The time of the last timeout, and the endpoint's generation then.
+    timed_out: Option<(Moment, u64)>,
+}
+
+/// The replicas for which a request waits.
+#[derive(Clone, Copy)]
+struct Wait {
+    replicas: u32,
+    timeout: Duration,
+}
+
+impl Wait {
+    fn command(self) -> Cmd {
+        let mut command = cmd("WAIT");
+        command.arg(self.replicas).arg(self.timeout.as_millis() as u64);
+        command
+    }
 }
 
 impl RedisConnection {
-    /// Checks the deployment at `url`, and returns a connection with warnings about its settings.
+    /// Checks the deployment at `url`, and returns a connection with its settings.
     ///
     /// # Errors
-    /// Fails if Redis is unreachable or unsupported.
-    pub(crate) fn open(url: RedisUrl) -> Result<(Self, Vec<String>), StorageError> {
+    /// Fails if Redis is unreachable or unsupported, or if the URL of a cluster lacks `replicas`.
+    pub(crate) fn open(url: RedisUrl) -> Result<(Self, DurabilitySettings), StorageError> {
         // This fails harmlessly if a crypto provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let (endpoint, info) = block_on(Endpoint::discover(url)).map_err(to_storage_error)?;
-        let (mut warnings, replicas) = (info.check()?, endpoint.url.replicas);
+        info.check_version()?;
+        if endpoint.is_cluster && endpoint.url.replicas.is_none() {
+            return Err(missing_replicas("Redis Cluster"));
+        }
         let connection = Self::to(endpoint);
+
         // Managed services disable `CONFIG`.
-        let setting = connection.duplicate().query(cmd("CONFIG").arg("GET").arg("appendfsync"));
-        let setting = setting.and_then(parse_reply::<(String, String)>);
-        let is_synced = setting.ok().is_none_or(|(_, value)| value == "always");
-        warnings.extend(info.durability_warning(is_synced, replicas));
-        Ok((connection, warnings))
+        let policy = connection.duplicate().query(cmd("CONFIG").arg("GET").arg("appendfsync"));
+        let policy = policy.and_then(parse_reply::<(String, String)>);
+        let syncs_every_write = policy.ok().map(|(_, value)| value == "always");
+        let settings = DurabilitySettings { replicas: connection.replicas(), syncs_every_write };
+        Ok((connection, settings))
     }
 
     fn to(endpoint: Arc<Endpoint>) -> Self {
-        let clock = Clock::system();
-        Self { endpoint, link: None, has_failed: false, connects: 0, clock, timed_out_at: None }
+        Self {
+            endpoint,
+            link: None,
+            timeout: REPLY_TIMEOUT,
+            cooldown: TIMEOUT_COOLDOWN,
+            has_failed: false,
+            connects: 0,
+            clock: Clock::system(),
+            timed_out: None,
+        }
     }
 
     /// Returns a separate connection to the same Redis. It connects on first use.
     pub(crate) fn duplicate(&self) -> Self {
         Self::to(Arc::clone(&self.endpoint))
+    }
+
+    /// Returns a separate connection whose requests time out after `timeout`, and can be retried at once.
+    pub(crate) fn duplicate_with_timeout(&self, timeout: Duration) -> Self {
+        Self { timeout, cooldown: Duration::ZERO, ..self.duplicate() }
     }
 
     /// Runs `commands` in as few round trips as their size allows. They must be idempotent, because
@@ -88,7 +121,7 @@ impl RedisConnection {
 
     /// Like [`query_all`](Self::query_all), but also waits for the configured number of replicas.
     pub(crate) fn write_all(&mut self, commands: &[Cmd]) -> Result<Vec<Reply>, StorageError> {
-        self.run(commands, self.endpoint.url.replicas)
+        self.run(commands, self.replicas())
     }
 
     /// Runs one idempotent command.
@@ -104,38 +137,6 @@ impl RedisConnection {
         self.write_all(std::slice::from_ref(command))?.swap_remove(0)
     }
 
-    /// Returns the `INFO` of every primary, or `None` unless all respond within `timeout`.
-    pub(crate) fn primaries(&mut self, timeout: Duration) -> Option<Vec<ServerInfo>> {
-        let link = self.link.clone()?;
-        let infos = block_on(within(timeout, async move {
-            match link.transport {
-                Transport::Primary { mut connection, .. } => {
-                    Ok(vec![cmd("INFO").query_async(&mut connection).await?])
-                }
-                Transport::Cluster(mut connection) => {
-                    let all = RoutingInfo::MultiNode((MultipleNodeRoutingInfo::AllMasters, None));
-                    let reply = connection.route_command(cmd("INFO"), all).await?;
-                    let by_address: Vec<(String, String)> = ::redis::from_redis_value(reply)?;
-                    Ok(by_address.into_iter().map(|(_, info)| info).collect())
-                }
-            }
-        }));
-        // A cluster link learns that a silent node was replaced only by starting again.
-        self.has_failed |= infos.is_err() && self.is_cluster();
-        Some(infos.ok()?.into_iter().map(ServerInfo).collect())
-    }
-
-    /// Returns the run ID of the primary, or `None` for a Redis Cluster.
-    ///
-    /// # Errors
-    /// Fails if there is no connection, and none can be opened.
-    pub(crate) fn single_run_id(&mut self) -> Result<Option<String>, StorageError> {
-        Ok(match self.link().map_err(to_storage_error)?.transport {
-            Transport::Primary { run_id, .. } => Some(run_id),
-            Transport::Cluster(_) => None,
-        })
-    }
-
     /// Sends `commands` once. A timeout does not delay later queries.
     ///
     /// # Errors
@@ -146,29 +147,34 @@ impl RedisConnection {
         commands: Vec<Cmd>,
     ) -> Result<Vec<Value>, StorageError> {
         let link = self.link().map_err(to_storage_error)?;
-        let replies = block_on(within(timeout, send(link, commands, 0)));
+        let replies = block_on(within(timeout, send(link, commands, None)));
         // A cluster link learns that a silent node was replaced only by starting again.
         self.has_failed = replies.is_err();
         replies.and_then(|replies| replies.into_iter().collect()).map_err(to_storage_error)
     }
 
-    /// Aborts the requests of all connections to a Redis Cluster, one of whose primaries has changed.
-    /// Without a cluster, the first connection that reaches the new primary has done that.
-    pub(crate) fn report_new_primaries(&self) {
-        if self.is_cluster() {
-            self.endpoint.abandon_links();
+    /// Makes the node's other connections repeat their requests on new links. They may be waiting for
+    /// a server or a socket that has gone silent.
+    pub(crate) fn reset_others(&mut self) {
+        self.endpoint.abandon_links();
+        if let Some(link) = &mut self.link {
+            link.generation += 1;
         }
     }
 
-    fn is_cluster(&self) -> bool {
-        matches!(self.link, Some(Link { transport: Transport::Cluster(_), .. }))
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.endpoint.is_cluster
+    }
+
+    fn replicas(&self) -> u32 {
+        self.endpoint.url.replicas.unwrap_or(0)
     }
 
     fn run(&mut self, mut commands: &[Cmd], replicas: u32) -> Result<Vec<Reply>, StorageError> {
-        if self.timed_out_at.is_some_and(|at| self.clock.now().since(at) < TIMEOUT_COOLDOWN) {
-            return Err(StorageError::new(
-                "Redis timed out less than a second ago; check that it is running and reachable",
-            ));
+        if self.is_cooling_down() {
+            let reason =
+                "Redis timed out less than a second ago; check that it is running and reachable";
+            return Err(StorageError::Partitioned(reason.to_owned()));
         }
         let mut replies = vec![];
         while !commands.is_empty() {
@@ -179,17 +185,9 @@ impl RedisConnection {
             };
             let batch;
             (batch, commands) = commands.split_at(commands.iter().take_while(fits).count().max(1));
-            let was_open = self.usable_link().is_some();
-            let result = match self.round_trip(batch, replicas) {
-                // The connection may have been closed while it was idle, or the primary has changed.
-                Err(error) if was_open && !error.is_timeout() => self.round_trip(batch, replicas),
-                result => result,
-            };
-            if result.as_ref().is_err_and(RedisError::is_timeout) {
-                self.timed_out_at = Some(self.clock.now());
-            }
-            let results = result.map_err(to_storage_error)?.into_iter();
-            replies.extend(results.map(|result| result.map_err(to_storage_error)));
+
+            let results = self.round_trip_with_retry(batch, replicas).map_err(to_storage_error)?;
+            replies.extend(results.into_iter().map(|result| result.map_err(to_storage_error)));
             if replicas > 0 {
                 check_replicas(replies.pop().expect("WAIT has a reply"), replicas)?;
             }
@@ -197,23 +195,45 @@ impl RedisConnection {
         Ok(replies)
     }
 
+    fn is_cooling_down(&self) -> bool {
+        self.timed_out.is_some_and(|(at, generation)| {
+            self.clock.now().since(at) < self.cooldown && generation == self.endpoint.generation()
+        })
+    }
+
+    fn round_trip_with_retry(&mut self, batch: &[Cmd], replicas: u32) -> RoundTrip {
+        let was_open = self.usable_link().is_some();
+        let generation = self.endpoint.generation();
+        let mut result = self.round_trip(batch, replicas);
+
+        // The connection may have been closed while it was idle, or the primary has changed.
+        let is_worth_retrying = was_open || generation != self.endpoint.generation();
+        if is_worth_retrying && result.as_ref().is_err_and(|error| !error.is_timeout()) {
+            result = self.round_trip(batch, replicas);
+        }
+
+        if result.as_ref().is_err_and(RedisError::is_timeout) {
+            self.timed_out = Some((self.clock.now(), self.endpoint.generation()));
+        }
+        result
+    }
+
     fn usable_link(&self) -> Option<Link> {
-        self.link.clone().filter(|link| !self.has_failed && self.endpoint.is_current(link))
+        let is_current = |link: &Link| link.generation == self.endpoint.generation();
+        self.link.clone().filter(|link| !self.has_failed && is_current(link))
     }
 
     fn link(&mut self) -> RedisResult<Link> {
         self.usable_link().map_or_else(|| self.reconnect(), Ok)
     }
 
-    fn round_trip(&mut self, batch: &[Cmd], replicas: u32) -> RedisResult<Vec<RedisResult<Value>>> {
+    fn round_trip(&mut self, batch: &[Cmd], replicas: u32) -> RoundTrip {
         let link = self.link()?;
         let bytes: usize = batch.iter().map(command_bytes).sum();
-        let timeout = REPLY_TIMEOUT * (1 + bytes / (2 * ROUND_TRIP_BYTES)) as u32;
-        let aborted = self.endpoint.abandoned(&link).map(|()| {
-            let reason = "the Redis primary changed during the request";
-            Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason).into())
-        });
-        let request = race(aborted, send(link, batch.to_vec(), replicas));
+        let timeout = self.timeout * (1 + bytes / (2 * ROUND_TRIP_BYTES)) as u32;
+        let wait = (replicas > 0).then_some(Wait { replicas, timeout: self.timeout / 2 });
+
+        let request = race(self.aborted(link.generation), send(link, batch.to_vec(), wait));
         let replies = block_on(within(timeout, request));
         self.has_failed = replies.is_err();
         replies
@@ -221,46 +241,57 @@ impl RedisConnection {
 
     fn reconnect(&mut self) -> RedisResult<Link> {
         let endpoint = Arc::clone(&self.endpoint);
-        let link = block_on(async move { endpoint.connect().await })?;
+        let timeout = self.timeout;
+        let connect = async move { endpoint.connect(timeout).await };
+        // A connection that finds a new primary abandons the earlier links itself, so it must win.
+        let link = block_on(race(connect, self.aborted(self.endpoint.generation())))?;
+
         self.connects += 1;
         self.has_failed = false;
         Ok(self.link.insert(link).clone())
     }
+
+    /// Returns a future that fails once the links of `generation` are abandoned.
+    fn aborted<T>(&self, generation: u64) -> impl Future<Output = RedisResult<T>> + Send + use<T> {
+        self.endpoint.abandoned(generation).map(|()| {
+            let reason = "the connection to Redis was replaced during the request";
+            Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason).into())
+        })
+    }
 }
 
-/// Sends `commands`, followed by `WAIT` if there are `replicas`. Fails as a whole if the link does
-/// not lead to a working primary.
-async fn send(
-    link: Link,
-    commands: Vec<Cmd>,
-    replicas: u32,
-) -> RedisResult<Vec<RedisResult<Value>>> {
+/// The result of each command, unless the request has failed as a whole.
+type RoundTrip = RedisResult<Vec<RedisResult<Value>>>;
+
+/// Sends `commands`, followed by `WAIT` if there are replicas to `wait` for. Fails as a whole if the
+/// link does not lead to a working primary.
+async fn send(link: Link, commands: Vec<Cmd>, wait: Option<Wait>) -> RoundTrip {
     let replies: Vec<RedisResult<Value>> = match link.transport {
-        Transport::Primary { mut connection, .. } => {
+        Transport::Primary(mut connection) => {
             let (mut pipeline, count) = (Pipeline::new(), commands.len());
             for command in commands {
                 pipeline.add_command(command);
             }
-            if replicas > 0 {
+            if let Some(wait) = wait {
                 // `WAIT` covers only earlier writes of its own connection, and a repeated command
                 // writes nothing. This no-op is always replicated.
                 pipeline.cmd("EVAL").arg(MARK).arg(1).arg("weir:wait");
-                pipeline.cmd("WAIT").arg(replicas).arg(WAIT_TIMEOUT_MS);
+                pipeline.add_command(wait.command());
             }
             let mut replies = connection.send_packed_commands(&pipeline, 0, pipeline.len()).await?;
             replies.drain(count..replies.len().min(count + 1));
             replies.into_iter().map(Value::extract_error).collect()
         }
-        Transport::Cluster(connection) if replicas > 0 => {
+        Transport::Cluster(connection) if let Some(wait) = wait => {
             // A pipeline goes to one primary as a whole, so `WAIT` covers its command.
             let query = async |command: Cmd| {
                 let (mut pipeline, key) = (Pipeline::new(), mark_key(&command));
                 pipeline.add_command(command).cmd("EVAL").arg(MARK).arg(1).arg(key).ignore();
-                pipeline.cmd("WAIT").arg(replicas).arg(WAIT_TIMEOUT_MS);
+                pipeline.add_command(wait.command());
                 pipeline.query_async::<(Value, u32)>(&mut connection.clone()).await
             };
             let results = join_all(commands.into_iter().map(query)).await;
-            let fewest = results.iter().flatten().map(|it| it.1).min().unwrap_or(replicas);
+            let fewest = results.iter().flatten().map(|it| it.1).min().unwrap_or(wait.replicas);
             let replies = results.into_iter().map(|result| result.map(|it| it.0));
             replies.chain([Ok(Value::Int(fewest.into()))]).collect()
         }
@@ -292,7 +323,7 @@ fn mark_key(command: &Cmd) -> Vec<u8> {
 
 fn check_replicas(reply: Reply, replicas: u32) -> Result<(), StorageError> {
     match parse_reply::<u32>(reply?)? {
-        found if found < replicas => Err(StorageError::new(format!(
+        found if found < replicas => Err(StorageError::Partitioned(format!(
             "only {found} of {replicas} Redis replicas acknowledged the write; check the replicas, \
              or lower `replicas` in the `--store` URL"
         ))),
@@ -360,5 +391,26 @@ fn to_storage_error(error: RedisError) -> StorageError {
              redis://USER:PASSWORD@HOST",
         );
     }
-    if has_code(&error, "OOM") { StorageError::Full } else { StorageError::new(error) }
+    if has_code(&error, "OOM") {
+        StorageError::Full
+    } else if is_transient(&error) {
+        StorageError::Partitioned(error.to_string())
+    } else {
+        StorageError::new(error)
+    }
+}
+
+/// Returns whether Redis is unreachable or not ready, as opposed to misconfigured.
+fn is_transient(error: &RedisError) -> bool {
+    const CODES: [&str; 7] =
+        ["BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "NOREPLICAS", "READONLY", "TRYAGAIN"];
+
+    // A failed TLS handshake is reported as invalid data.
+    let source = error.source().and_then(|it| it.downcast_ref::<Arc<dyn Error + Send + Sync>>());
+    let kind = source.and_then(|source| source.downcast_ref::<io::Error>()).map(io::Error::kind);
+    let is_unreachable = error.is_io_error() && kind != Some(io::ErrorKind::InvalidData);
+
+    is_unreachable
+        || error.kind() == ::redis::ErrorKind::ClusterConnectionNotFound
+        || CODES.iter().any(|code| has_code(error, code))
 }

@@ -1,43 +1,46 @@
 //! Finding the current primary: at a fixed address or name, through Sentinel, or in a Redis Cluster.
 //!
-//! The client library asks the Sentinels and follows a cluster's topology. This module makes all
+//! The client library follows a cluster's topology. This module makes all
 //! connections of a node agree on one primary, because a lease in one server proves nothing about
 //! the data in another.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use ::redis::aio::MultiplexedConnection;
 use ::redis::cluster::ClusterClient;
 use ::redis::cluster_async::ClusterConnection;
-use ::redis::sentinel::{Sentinel, SentinelNodeConnectionInfo};
 use ::redis::{
-    AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, RedisResult, TlsMode, Value,
-    cmd, from_redis_value,
+    AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, RedisResult, Value, cmd,
+    from_redis_value,
 };
+use futures_util::future::join_all;
 use tokio::sync::watch;
 
 use super::connection::{REPLY_TIMEOUT, within};
+use super::sentinels::{NamedPrimary, Sentinel};
 use super::server_info::ServerInfo;
 use super::url::{RedisUrl, SentinelService};
 
 /// Timeout for connecting to one host.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for asking one Sentinel, and the interval at which they are asked.
-const SENTINEL_PERIOD: Duration = Duration::from_secs(1);
+/// Interval at which each Sentinel is asked.
+const SENTINEL_PERIOD: Duration = Duration::from_millis(200);
 /// How often the cluster client follows a redirection or reconnects for one command.
 const CLUSTER_RETRIES: u32 = 3;
 
 /// A Redis deployment, shared by all connections of a node.
 pub(crate) struct Endpoint {
     pub url: RedisUrl,
-    is_cluster: bool,
+    pub is_cluster: bool,
     /// The servers that the latest connection learned of: the nodes of a cluster, or the primary
     /// that a replica named. They are tried in addition to the URL's hosts, which may be gone by
     /// then.
     learned: Mutex<Vec<ConnectionInfo>>,
-
+    /// The last reply of each Sentinel, or `None` if it has failed.
+    named: Mutex<Vec<Option<NamedPrimary>>>,
     /// The address and run ID of the primary that the latest connection reached.
     primary: Mutex<Option<(ConnectionAddr, String)>>,
     /// The number of times that a primary was found to be replaced.
@@ -49,59 +52,117 @@ pub(crate) struct Endpoint {
 pub(crate) struct Link {
     pub transport: Transport,
     /// The endpoint's generation when the connection was opened.
-    generation: u64,
+    pub generation: u64,
 }
 
 #[derive(Clone)]
 pub(crate) enum Transport {
-    Primary { connection: MultiplexedConnection, run_id: String },
+    Primary(MultiplexedConnection),
     Cluster(ClusterConnection),
 }
 
 impl Endpoint {
     /// Reaches any of the hosts to find out what kind of deployment it belongs to.
     pub(crate) async fn discover(url: RedisUrl) -> RedisResult<(Arc<Self>, ServerInfo)> {
-        let (_, _, info) = find_primary(&url.hosts, url.sentinel.as_ref()).await?;
-        let (learned, primary, generation) = Default::default();
-        let endpoint =
-            Arc::new(Self { url, is_cluster: info.is_cluster(), learned, primary, generation });
-        if endpoint.url.sentinel.is_some() {
-            tokio::spawn(watch_sentinels(Arc::downgrade(&endpoint)));
+        let mut sentinels = vec![];
+        if let Some(service) = &url.sentinel {
+            let hosts = url.hosts.iter().cloned();
+            sentinels.extend(hosts.map(|host| Sentinel::new(host, &service.name)));
+        }
+        let replies = join_all(sentinels.iter_mut().map(Sentinel::ask)).await;
+        if replies.iter().all(Result::is_err) {
+            // A Sentinel that responds with an error explains more than one that is down.
+            let errors = replies.iter().filter_map(|reply| reply.as_ref().err());
+            errors.min_by_key(|error| error.is_io_error()).cloned().map_or(Ok(()), Err)?;
+        }
+
+        let mut endpoint = Self {
+            url,
+            is_cluster: false,
+            learned: Mutex::default(),
+            named: Mutex::new(replies.into_iter().map(Result::ok).collect()),
+            primary: Mutex::default(),
+            generation: watch::Sender::default(),
+        };
+        let (_, _, info) = endpoint.find_primary(CONNECT_TIMEOUT).await?;
+        endpoint.is_cluster = info.is_cluster();
+
+        let endpoint = Arc::new(endpoint);
+        for (index, sentinel) in sentinels.into_iter().enumerate() {
+            tokio::spawn(watch_sentinel(Arc::downgrade(&endpoint), index, sentinel));
         }
         Ok((endpoint, info))
     }
 
-    pub(crate) async fn connect(&self) -> RedisResult<Link> {
-        let hosts = [self.url.hosts.clone(), self.learned().clone()].concat();
+    /// Opens a link. Outside a cluster, it waits at most `timeout` for each host.
+    pub(crate) async fn connect(&self, timeout: Duration) -> RedisResult<Link> {
         if self.is_cluster {
-            let generation = *self.generation.borrow();
-            let (connection, nodes) = within(REPLY_TIMEOUT, open_cluster(hosts)).await?;
+            let generation = self.generation();
+            let (connection, nodes) = within(REPLY_TIMEOUT, open_cluster(self.hosts())).await?;
             self.learn(nodes);
             return Ok(Link { transport: Transport::Cluster(connection), generation });
         }
-        let (connection, address, info) = find_primary(&hosts, self.url.sentinel.as_ref()).await?;
+
+        let (connection, address, info) = self.find_primary(timeout.min(CONNECT_TIMEOUT)).await?;
         if self.url.sentinel.is_none() {
             self.learn(vec![address.clone()]);
         }
+
         let mut primary = self.primary();
-        let run_id = info.run_id().to_owned();
-        let previous = primary.replace((address, run_id.clone()));
-        if previous.is_some_and(|(_, previous)| previous != run_id) {
+        let previous = primary.replace((address, info.run_id().to_owned()));
+        if previous.is_some_and(|(_, run_id)| run_id != info.run_id()) {
             self.abandon_links();
         }
-        let generation = *self.generation.borrow();
-        Ok(Link { transport: Transport::Primary { connection, run_id }, generation })
+        Ok(Link { transport: Transport::Primary(connection), generation: self.generation() })
     }
 
-    /// Returns whether `link` leads to the primary, as far as this node knows.
-    pub(crate) fn is_current(&self, link: &Link) -> bool {
-        link.generation == *self.generation.borrow()
+    /// Connects to the primary that the Sentinels name. Without Sentinels, connects through the first
+    /// host that leads to a primary, or to any node of a cluster.
+    async fn find_primary(&self, timeout: Duration) -> RedisResult<Connected> {
+        if let Some(service) = &self.url.sentinel {
+            let primary = self.named_primary(service).ok_or_else(|| {
+                io::Error::new(io::ErrorKind::NotConnected, "no Sentinel is reachable")
+            })?;
+            let (connection, address, info) = open(primary, timeout).await?;
+            if info.primary().is_some() {
+                let reason = "the server that the Sentinels name is a replica";
+                return Err(io::Error::new(io::ErrorKind::NotConnected, reason).into());
+            }
+            return Ok((connection, address, info));
+        }
+
+        let hosts = self.hosts();
+        let (last, others) = hosts.split_last().expect("a URL has a host");
+        for host in others {
+            if let Ok(connected) = follow_replica(host, timeout).await {
+                return Ok(connected);
+            }
+        }
+        follow_replica(last, timeout).await
     }
 
-    /// Returns a future that resolves once `link` is no longer current.
-    pub(crate) fn abandoned(&self, link: &Link) -> impl Future<Output = ()> + Send + use<> {
+    /// Returns the hosts to try, beginning with the latest primary.
+    fn hosts(&self) -> Vec<ConnectionInfo> {
+        let mut hosts = [self.url.hosts.clone(), self.learned().clone()].concat();
+        if let Some((latest, _)) = &*self.primary() {
+            hosts.sort_by_key(|host| host.addr() != latest);
+        }
+        hosts
+    }
+
+    fn named_primary(&self, service: &SentinelService) -> Option<ConnectionInfo> {
+        let latest = self.named().iter().flatten().max()?.address.clone();
+        let address = relocate(service.template.addr().clone(), latest);
+        Some(service.template.clone().set_addr(address))
+    }
+
+    pub(crate) fn generation(&self) -> u64 {
+        *self.generation.borrow()
+    }
+
+    /// Returns a future that resolves once the links of generation `opened_in` are abandoned.
+    pub(crate) fn abandoned(&self, opened_in: u64) -> impl Future<Output = ()> + Send + use<> {
         let mut current = self.generation.subscribe();
-        let opened_in = link.generation;
         async move { drop(current.wait_for(|generation| *generation != opened_in).await) }
     }
 
@@ -121,6 +182,10 @@ impl Endpoint {
         self.learned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn named(&self) -> MutexGuard<'_, Vec<Option<NamedPrimary>>> {
+        self.named.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn primary(&self) -> MutexGuard<'_, Option<(ConnectionAddr, String)>> {
         self.primary.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -128,31 +193,13 @@ impl Endpoint {
 
 type Connected = (MultiplexedConnection, ConnectionAddr, ServerInfo);
 
-/// Connects through the first host that leads to a primary, or to any node of a cluster.
-async fn find_primary(
-    hosts: &[ConnectionInfo],
-    sentinel: Option<&SentinelService>,
-) -> RedisResult<Connected> {
-    let connect = async |host: &ConnectionInfo| match sentinel {
-        Some(service) => open(ask_sentinel(host, service).await?).await,
-        None => follow_replica(host).await,
-    };
-    let (last, others) = hosts.split_last().expect("a URL has a host");
-    for host in others {
-        if let Ok(connected) = connect(host).await {
-            return Ok(connected);
-        }
-    }
-    connect(last).await
-}
-
 /// Connects to `host` or, if a failover has made it a replica, to its primary.
-async fn follow_replica(host: &ConnectionInfo) -> RedisResult<Connected> {
-    let (connection, address, info) = open(host.clone()).await?;
+async fn follow_replica(host: &ConnectionInfo, timeout: Duration) -> RedisResult<Connected> {
+    let (connection, address, info) = open(host.clone(), timeout).await?;
     let Some(primary) = info.primary().filter(|_| !info.is_cluster()) else {
         return Ok((connection, address, info));
     };
-    open(host.clone().set_addr(relocate(address, primary))).await
+    open(host.clone().set_addr(relocate(address, primary)), timeout).await
 }
 
 /// Returns `address` with another host and port, and the same TLS settings.
@@ -186,51 +233,37 @@ async fn open_cluster(
     Ok((connection, nodes.into_iter().map(|node| relocate(template.clone(), node)).collect()))
 }
 
-async fn open(host: ConnectionInfo) -> RedisResult<Connected> {
+async fn open(host: ConnectionInfo, timeout: Duration) -> RedisResult<Connected> {
     let address = host.addr().clone();
-    // Callers set their own timeouts, which depend on the size of a request.
-    let config =
-        AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
-    within(CONNECT_TIMEOUT, async {
-        let client = Client::open(host)?;
-        let mut connection = client.get_multiplexed_async_connection_with_config(&config).await?;
+    within(timeout, async {
+        let mut connection = open_connection(host).await?;
         let info = ServerInfo(cmd("INFO").query_async(&mut connection).await?);
         Ok((connection, address, info))
     })
     .await
 }
 
-/// Returns the primary that the Sentinel at `host` names.
-async fn ask_sentinel(
-    host: &ConnectionInfo,
-    service: &SentinelService,
-) -> RedisResult<ConnectionInfo> {
-    let mut settings = SentinelNodeConnectionInfo::default()
-        .set_redis_connection_info(service.template.redis_settings().clone());
-    if matches!(service.template.addr(), ConnectionAddr::TcpTls { .. }) {
-        settings = settings.set_tls_mode(TlsMode::Secure);
-    }
-    let mut sentinel = Sentinel::build(vec![host.clone()])?;
-    let client = within(SENTINEL_PERIOD, sentinel.async_master_for(&service.name, Some(&settings)));
-    Ok(client.await?.get_connection_info().clone())
+/// Connects without any timeout. Callers set their own, which depend on the size of a request.
+pub(super) async fn open_connection(host: ConnectionInfo) -> RedisResult<MultiplexedConnection> {
+    let config =
+        AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
+    Client::open(host)?.get_multiplexed_async_connection_with_config(&config).await
 }
 
-/// Abandons the primary as soon as a Sentinel names another. The former primary accepts writes for
-/// several more seconds, and then discards them.
+/// Follows the Sentinel with the given `index`, and abandons the primary as soon as another is named.
+/// The former primary accepts writes for several more seconds, and then discards them.
 #[expect(clippy::disallowed_methods, reason = "Redis is never used under virtual time")]
-async fn watch_sentinels(endpoint: Weak<Endpoint>) {
+async fn watch_sentinel(endpoint: Weak<Endpoint>, index: usize, mut sentinel: Sentinel) {
     loop {
         tokio::time::sleep(SENTINEL_PERIOD).await;
+        let reply = sentinel.ask().await;
         let Some(endpoint) = endpoint.upgrade() else { return };
         let Some(service) = &endpoint.url.sentinel else { return };
-        for host in &endpoint.url.hosts {
-            if let Ok(named) = ask_sentinel(host, service).await {
-                let mut primary = endpoint.primary();
-                if primary.take_if(|(address, _)| address != named.addr()).is_some() {
-                    endpoint.abandon_links();
-                }
-                break;
-            }
+
+        endpoint.named()[index] = reply.ok();
+        let Some(named) = endpoint.named_primary(service) else { continue };
+        if endpoint.primary().take_if(|(address, _)| address != named.addr()).is_some() {
+            endpoint.abandon_links();
         }
     }
 }

@@ -3,12 +3,12 @@
 //!
 //! | key | contents |
 //! |---|---|
-//! | `weir:{nodes}` | hash: `EXPIRY KEY JSON` by node address, and `created`, the time of the first write |
+//! | `weir:{nodes}` | hash: `EXPIRY KEY JSON` by node address |
 //! | `weir:{nodes}:secret` | the time of its creation, and the secret for signed links |
 //!
 //! Times are on the clock of Redis. An expired lease stays until its node's sessions are taken over.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -18,13 +18,16 @@ use ::redis::Cmd;
 use weir_policy::ids::PublicKey;
 use weir_policy::ownership::StoreRun;
 
-use super::connection::{REPLY_TIMEOUT, RedisConnection, Reply, parse_reply, script};
+use super::connection::{RedisConnection, Reply, parse_reply, script};
 use super::identity::{Lease, NodeIdentity};
-use super::primaries::{MarkerKeys, PrimaryIds};
-use super::server_info::ServerInfo;
+use super::primaries::{MarkerKeys, Primaries};
+use super::server_info::{DurabilitySettings, ServerInfo};
 use crate::storage::{LeaseRenewal, LeaseStore, Peer, SharedSecret, StorageError};
 
 const NODES_KEY: &str = "weir:{nodes}";
+
+/// Shortest timeout for a renewal, so that a short lease tolerates a busy Redis.
+const MIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Applies an action to one node's lease. Returns the time, the earlier lease and the whole hash.
 /// A script that has deleted something may write although Redis is out of memory.
@@ -37,7 +40,6 @@ local expiry, owner = before:match('^(%d+) (%x+) ')
 if action == 'renew' then
   redis.call('HDEL', nodes, address)
   redis.call('HSET', nodes, address, string.format('%.0f %s %s', now + duration, key, lease))
-  redis.call('HSETNX', nodes, 'created', time[1] .. '.' .. time[2])
 elseif action == 'end' and owner == key then
   redis.call('HDEL', nodes, address)
   redis.call('HSET', nodes, address, '0' .. before:sub(#expiry + 1))
@@ -69,13 +71,10 @@ pub(crate) struct Published {
 
 /// The leases of all nodes at one moment.
 pub(crate) struct Nodes {
-    /// That moment, on the clock of Redis.
-    pub now_ms: u64,
     /// Each node's lease and the time until it expires, which is zero if it has.
     pub leases: BTreeMap<SocketAddr, (Lease, Duration)>,
     /// The lease that the command addressed, as it was before.
     previous: Option<(Lease, Duration)>,
-    created: Option<String>,
 }
 
 impl Nodes {
@@ -91,17 +90,15 @@ impl Nodes {
     }
 
     pub(crate) fn parse(reply: Reply) -> Result<Self, StorageError> {
-        let (now, previous, mut fields): (u64, String, BTreeMap<String, String>) =
-            parse_reply(reply?)?;
+        let (now, previous, fields): (u64, String, BTreeMap<String, String>) = parse_reply(reply?)?;
         let lease = |text: &str| {
             let (expiry, rest) = text.split_once(' ')?;
             let remaining = Duration::from_millis(expiry.parse::<u64>().ok()?.saturating_sub(now));
             Some((serde_json::from_str(rest.split_once(' ')?.1).ok()?, remaining))
         };
-        let created = fields.remove("created");
         let leases =
             fields.iter().filter_map(|(node, text)| Some((node.parse().ok()?, lease(text)?)));
-        Ok(Self { now_ms: now, leases: leases.collect(), previous: lease(&previous), created })
+        Ok(Self { leases: leases.collect(), previous: lease(&previous) })
     }
 
     /// Returns the lease of `address` and its remaining time, unless it has expired.
@@ -113,104 +110,133 @@ impl Nodes {
 /// One node's access to the leases.
 pub(crate) struct RedisLeases {
     connection: RedisConnection,
+    settings: DurabilitySettings,
     identity: NodeIdentity,
     published: Arc<Published>,
-    /// What the previous renewal saw: the number of connects, the primaries, and the `created` field.
+    /// The number of connects that the previous renewal saw.
     connects: u64,
-    primaries: PrimaryIds,
-    created: Option<String>,
+    /// The primaries that were last identified.
+    primaries: Primaries,
     marker_keys: MarkerKeys,
     /// Whether the lease must not be renewed before the primaries are identified, because it may state
     /// an earlier run, for which the other nodes would wait forever.
     is_identification_due: bool,
+    has_failed: bool,
 }
 
 impl RedisLeases {
+    /// Creates the access with a connection of its own to the Redis of `data`.
     pub(crate) fn new(
-        connection: RedisConnection,
+        data: &RedisConnection,
+        settings: DurabilitySettings,
         identity: NodeIdentity,
         published: Arc<Published>,
     ) -> Self {
         Self {
-            connection,
+            connection: data.duplicate_with_timeout(timeout(&identity)),
+            settings,
             identity,
             published,
             connects: 0,
-            primaries: PrimaryIds::new(),
-            created: None,
+            primaries: Primaries::default(),
             marker_keys: MarkerKeys::default(),
             is_identification_due: true,
+            has_failed: false,
         }
     }
 
-    /// Records the current primaries. Returns whether one of them has lost its marker.
-    fn set_primaries(&mut self, primaries: PrimaryIds) -> bool {
-        let previous = std::mem::replace(&mut self.primaries, primaries);
-        if !previous.is_empty() && previous != self.primaries {
-            self.connection.report_new_primaries();
-        }
-        previous.iter().any(|(key, before)| {
-            self.primaries.get(key).is_some_and(|primary| primary.created != before.created)
-        })
+    /// Returns warnings about the settings of the primaries at the last renewal.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let warnings = self.primaries.infos().flat_map(|info| info.warnings(self.settings));
+        warnings.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Returns a digest of what changes when Redis loses data: the IDs of its processes in a restart or
-    /// a failover, and `created` in an erasure.
-    fn store_run(&self) -> StoreRun {
-        let mut hasher = blake3::Hasher::new();
-        let parts = self.primaries.values().flat_map(|primary| [&primary.run_id, &primary.created]);
-        for part in parts.chain(&self.created) {
-            hasher.update(part.as_bytes());
-        }
-        let digest = hasher.finalize();
-        StoreRun(u64::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte])))
+    fn identify(&mut self) -> Result<Primaries, StorageError> {
+        self.marker_keys.identify(&mut self.connection, timeout(&self.identity))
     }
-}
 
-impl LeaseStore for RedisLeases {
-    fn renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError> {
-        let NodeIdentity { address, key, lease: duration, run, .. } = self.identity;
-        let mut identified = None;
-        if self.is_identification_due {
-            identified = Some(self.marker_keys.identify(&mut self.connection, REPLY_TIMEOUT)?);
-        }
-        let own =
-            self.identity.to_lease(self.published.sessions.load(Ordering::Relaxed), repaired_run);
-        let json = serde_json::to_string(&own).expect("a lease is always serializable");
-        let mut renew = action("renew", address);
-        renew.arg(key_text(key)).arg(duration.as_millis() as u64).arg(json);
+    /// Stores `lease` and the secret, and returns all leases once the replicas have them too.
+    fn store_lease(&mut self, lease: &Lease) -> Result<Nodes, StorageError> {
+        let json = serde_json::to_string(lease).expect("a lease is always serializable");
+        let mut renew = action("renew", self.identity.address);
+        renew.arg(key_text(lease.key)).arg(lease.lease_ms).arg(json);
+
         let secret = self.published.secret.get();
         let restore = secret.map(|(secret, created)| secret_command(secret.get(), *created));
         let commands: Vec<Cmd> = [renew].into_iter().chain(restore).collect();
-        let mut replies = self.connection.query_all(&commands)?;
+        let mut replies = self.connection.write_all(&commands)?;
+
         let nodes = Nodes::parse(replies.remove(0))?;
         if let Some(((secret, _), reply)) = secret.zip(replies.pop()) {
             secret.set(parse_secret(reply)?.0);
         }
-        let latest = self.marker_keys.identify(&mut self.connection, duration / 4).ok();
-        // A primary that does not respond must not delay the renewal twice.
-        let infos = latest.as_ref().and_then(|_| self.connection.primaries(duration / 4));
-        let run_before = self.store_run();
-        let identified = latest.or(identified);
+        Ok(nodes)
+    }
+
+    fn try_renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError> {
+        let NodeIdentity { address, lease: duration, run: process, .. } = self.identity;
+        let before = self.is_identification_due.then(|| self.identify()).transpose()?;
+        let sessions = self.published.sessions.load(Ordering::Relaxed);
+        let own = self.identity.to_lease(sessions, repaired_run);
+        let nodes = self.store_lease(&own)?;
+
+        // In a Redis Cluster, a primary that does not respond must not cost the lease.
+        let identified = match self.identify() {
+            Err(_) if self.connection.is_cluster() => before,
+            latest => Some(latest?),
+        };
         let is_identified = identified.is_some();
-        let was_shard_erased = identified.is_some_and(|primaries| self.set_primaries(primaries));
-        let created = std::mem::replace(&mut self.created, nodes.created);
-        let store_run = self.store_run();
+        let earlier = identified.map(|latest| std::mem::replace(&mut self.primaries, latest));
+
         let connects = std::mem::replace(&mut self.connects, self.connection.connects);
-        let was_held = nodes.previous.is_some_and(|(it, left)| it.run == run && !left.is_zero());
-        let is_peer = |it: &Peer| it.address.socket != address && !it.lease_remaining.is_zero();
-        let peers = nodes.leases.into_iter().map(|(node, (lease, left))| lease.to_peer(node, left));
-        let peers: Vec<Peer> = peers.filter(is_peer).collect();
-        let disagrees = |peer: &Peer| peer.repaired_run.is_some_and(|stated| stated != store_run);
+        let has_reconnected = connects != self.connects;
+        let may_have_lost_writes = match &earlier {
+            Some(earlier) => self.primaries.may_have_lost_writes_since(earlier, self.settings),
+            None => has_reconnected && self.settings.replicas == 0,
+        };
+
+        let run = self.primaries.run();
+        let peers =
+            nodes.leases.iter().filter(|(node, (_, left))| **node != address && !left.is_zero());
+        let peers: Vec<Peer> =
+            peers.map(|(node, (lease, left))| lease.to_peer(*node, *left)).collect();
+        let disagrees = |peer: &Peer| peer.repaired_run.is_some_and(|stated| stated != run);
         self.is_identification_due = !is_identified && peers.iter().any(disagrees);
+
+        let was_held =
+            nodes.previous.is_some_and(|(lease, left)| lease.run == process && !left.is_zero());
         Ok(LeaseRenewal {
             local: own.to_peer(address, duration),
             peers,
-            run: store_run,
-            store_was_reset: !was_held || store_run != run_before || connects != self.connects,
-            was_erased: was_shard_erased || created.is_some() && created != self.created,
-            is_full: infos.iter().flatten().any(ServerInfo::is_full),
+            run,
+            has_reconnected,
+            was_held,
+            may_have_lost_writes,
+            was_erased: earlier.is_some_and(|earlier| self.primaries.was_erased_since(&earlier)),
+            is_full: self.primaries.infos().any(ServerInfo::is_full),
         })
+    }
+}
+
+/// Returns the timeout for each step of a renewal. It leaves time for another attempt on a new
+/// connection before the lease expires.
+fn timeout(identity: &NodeIdentity) -> Duration {
+    MIN_TIMEOUT.max(identity.lease / 3)
+}
+
+impl LeaseStore for RedisLeases {
+    fn renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError> {
+        let previous_run = self.primaries.infos().next().map(|_| self.primaries.run());
+        let renewal = self.try_renew(repaired_run);
+        let had_failed = std::mem::replace(&mut self.has_failed, renewal.is_err());
+        let renewal = renewal?;
+
+        // Outside a cluster, the first connection that reaches a new primary has reset the others.
+        let has_new_primary = previous_run.is_some_and(|previous| previous != renewal.run);
+        if had_failed || has_new_primary && self.connection.is_cluster() {
+            self.connection.reset_others();
+        }
+        Ok(renewal)
     }
 
     fn end(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError> {

@@ -64,9 +64,7 @@ impl RedisStorage {
     ) -> Result<Vec<Option<Binding>>, StorageError> {
         let commands: Vec<Cmd> =
             changes.iter().map(|(key, change)| self.name_command(key, *change)).collect();
-        // The other changes are repeated if Redis loses them, and a repair must not depend on replicas.
-        let is_new = |change| matches!(change, Some(NameChange::Bind { .. }));
-        let replies = if changes.iter().any(|(_, change)| is_new(*change)) {
+        let replies = if changes.iter().any(|(_, change)| change.is_some()) {
             self.connection.write_all(&commands)?
         } else {
             self.connection.query_all(&commands)?

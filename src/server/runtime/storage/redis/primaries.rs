@@ -1,39 +1,78 @@
-//! Identifies the primaries, so that a node notices when one has lost data.
+//! Identifies the primaries, so that a node notices when one may have lost data.
 //!
-//! In a Redis Cluster, each primary is asked through a key `weir:run:{N}` in its first slot, which
-//! holds the time of its first write. A request for a key follows a failover even if the former
-//! primary still runs, and the key reveals an erasure of its shard.
+//! Each primary is asked through a key `weir:run:{N}`, which holds the time of its first write. In a
+//! Redis Cluster the key is in the primary's first slot. A request for a key follows a failover even
+//! if the former primary still runs, and the key reveals an erasure.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ::redis::cluster_routing::Slot;
 use ::redis::{Value, cmd};
+use weir_policy::ownership::StoreRun;
 
 use super::connection::{RedisConnection, parse_reply, script};
+use super::server_info::{DurabilitySettings, ServerInfo};
 use crate::storage::StorageError;
 
-/// Returns the server's run ID and the marker, which is set first if there is none, even if Redis is full.
+/// Returns the server's `INFO` and the marker, which is set first if there is none, even if Redis is full.
 const IDENTIFY: &str = "
 if redis.call('EXISTS', KEYS[1]) == 0 then
   local time = redis.call('TIME')
   redis.call('DEL', KEYS[1])
   redis.call('SET', KEYS[1], time[1] .. '.' .. time[2])
 end
-return {redis.call('INFO', 'server'):match('run_id:(%x+)'), redis.call('GET', KEYS[1])}
+return {redis.call('INFO'), redis.call('GET', KEYS[1])}
 ";
 
-/// What changes when a primary loses data.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PrimaryId {
-    /// Changes in a restart or a failover.
-    pub run_id: String,
-    /// Changes in an erasure. It is empty outside a cluster, where the leases reveal that.
-    pub created: String,
+struct Primary {
+    info: ServerInfo,
+    /// Changes in an erasure.
+    marker: String,
 }
 
-/// The primaries of a deployment, by their marker keys.
-pub(crate) type PrimaryIds = BTreeMap<String, PrimaryId>;
+/// The primaries of a deployment at one moment, by their marker keys.
+#[derive(Default)]
+pub(crate) struct Primaries(BTreeMap<String, Primary>);
+
+impl Primaries {
+    pub(crate) fn infos(&self) -> impl Iterator<Item = &ServerInfo> {
+        self.0.values().map(|primary| &primary.info)
+    }
+
+    /// Returns a digest of what changes in a restart, a failover or an erasure of any primary.
+    pub(crate) fn run(&self) -> StoreRun {
+        let mut hasher = blake3::Hasher::new();
+        for Primary { info, marker } in self.0.values() {
+            for part in [info.run_id(), info.replication_id(), marker] {
+                hasher.update(part.as_bytes());
+            }
+        }
+        let digest = hasher.finalize();
+        StoreRun(u64::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte])))
+    }
+
+    /// Returns whether any primary has lost all of its data since `earlier`.
+    pub(crate) fn was_erased_since(&self, earlier: &Self) -> bool {
+        self.0.iter().any(|(key, primary)| {
+            earlier.0.get(key).is_some_and(|before| before.marker != primary.marker)
+        })
+    }
+
+    /// Returns whether any primary may lack writes that were durable under `settings`.
+    pub(crate) fn may_have_lost_writes_since(
+        &self,
+        earlier: &Self,
+        settings: DurabilitySettings,
+    ) -> bool {
+        self.0.iter().any(|(key, primary)| {
+            earlier.0.get(key).is_none_or(|before| {
+                before.marker != primary.marker
+                    || primary.info.may_have_lost_writes_since(&before.info, settings)
+            })
+        })
+    }
+}
 
 /// A cache of the marker key of each slot that has been a primary's first.
 #[derive(Default)]
@@ -49,7 +88,7 @@ impl MarkerKeys {
         connection: &mut RedisConnection,
         timeout: Duration,
     ) -> Result<Vec<String>, StorageError> {
-        if connection.single_run_id()?.is_some() {
+        if !connection.is_cluster() {
             return Ok(vec![marker_key(0)]);
         }
         let replies =
@@ -77,18 +116,15 @@ impl MarkerKeys {
         &mut self,
         connection: &mut RedisConnection,
         timeout: Duration,
-    ) -> Result<PrimaryIds, StorageError> {
-        if let Some(run_id) = connection.single_run_id()? {
-            return Ok([(marker_key(0), PrimaryId { run_id, created: String::new() })].into());
-        }
+    ) -> Result<Primaries, StorageError> {
         let keys = self.list(connection, timeout)?;
         let commands = keys.iter().map(|key| script(IDENTIFY, std::slice::from_ref(key)));
         let replies = connection.query_within(timeout, commands.collect())?;
         let parse = |(key, reply)| {
-            let (run_id, created) = parse_reply(reply)?;
-            Ok((key, PrimaryId { run_id, created }))
+            let (info, marker) = parse_reply(reply)?;
+            Ok((key, Primary { info: ServerInfo(info), marker }))
         };
-        keys.into_iter().zip(replies).map(parse).collect()
+        keys.into_iter().zip(replies).map(parse).collect::<Result<_, _>>().map(Primaries)
     }
 
     /// Returns the first marker key in `slot`, which takes about 16,384 attempts to find.

@@ -28,9 +28,10 @@ impl RedisStorage {
     ) -> Result<Option<StoredSession>, StorageError> {
         let state = StoredState::parse(self.connection.query(&StoredState::command(session)))?;
         let nodes = Nodes::parse(self.connection.query(&Nodes::read_command()))?;
-        let state = state.filter(|state| self.check_owner(session, *state, &nodes, true).is_none());
-        let Some(StoredState { epoch, is_lost, .. }) = state else { return Ok(None) };
-        let log = if is_lost { Some(vec![]) } else { self.read_unchanged_log(session)? };
+        let state = state.filter(|state| self.check_owner(session, state, &nodes, true).is_none());
+        let Some(state) = state else { return Ok(None) };
+        let epoch = state.epoch;
+        let log = if state.is_lost() { Some(vec![]) } else { self.read_unchanged_log(session)? };
         Ok(log.map(|log| {
             let (checkpoint, updates) = split_log(&log);
             StoredSession { epoch, checkpoint, updates, is_truncated: false, is_takeover: false }

@@ -2,47 +2,55 @@
 //!
 //! | key | contents |
 //! |---|---|
-//! | `weir:session:{ID}` | hash: `epoch`, `owner`, `token`, the `sequence` of the last write, and the number of `parts` |
+//! | `weir:session:{ID}` | hash: `epoch`, `owner`, `history`, the `sequence` of the last write, and the number of `parts` |
 //! | `weir:session:{ID}:log` | list: the checkpoint and later updates, each after its length, cut into parts |
 //! | `weir:session:{ID}:WRITE` | list: the parts of a large write until its last one arrives; it expires |
 //!
-//! A script rejects any writer but the owner, unless its fencing token is larger. `owner` is empty for
-//! a released session, and `ended` for a deleted one. A script that has deleted something may write
+//! A script rejects any writer but the owner, unless the stored history is an ancestor of the writer's.
+//! `owner` is empty for a released session, and `ended` for a deleted one, or `deleted` if no history
+//! can outlast the deletion. A script that has deleted something may write
 //! although Redis is out of memory, which takeovers and deletions rely on.
 
 use std::time::Duration;
 
 use ::redis::{Cmd, cmd};
+use weir_policy::history::History;
 use weir_policy::ids::SessionId;
 
 use super::connection::{ROUND_TRIP_BYTES, Reply, parse_reply, script};
 use super::identity::Owner;
-use crate::storage::StorageError;
+use crate::storage::{Deletion, StorageError};
 
 const PART_BYTES: usize = ROUND_TRIP_BYTES - 2_048;
 
+/// `is_ancestor` is the equivalent of `History::extends`.
 const PRELUDE: &str = "
-local state, log, epoch, owner, token = KEYS[1], KEYS[2], tonumber(ARGV[1]), ARGV[2], tonumber(ARGV[3])
-local found = redis.call('HMGET', state, 'epoch', 'owner', 'sequence', 'parts', 'token')
-local stored, stored_token = tonumber(found[1]) or -1, tonumber(found[5]) or -1
+local state, log, epoch, owner, history = KEYS[1], KEYS[2], tonumber(ARGV[1]), ARGV[2], ARGV[3]
+local found = redis.call('HMGET', state, 'epoch', 'owner', 'sequence', 'parts', 'history')
+local stored, stored_history = tonumber(found[1]) or -1, found[5] or ''
+local term, write, version = stored_history:match('^(%x+):(%d+):(%d+)')
+local known_write = term and history:match(term .. ':(%d+)')
+local is_ancestor = not term or known_write and tonumber(write) <= tonumber(known_write)
 local is_own = stored == epoch and found[2] == owner
-local is_fenced = stored_token >= token and not is_own
-local function set_owner(owner, token, sequence)
+local is_fenced = not is_own and not is_ancestor or found[2] == 'deleted'
+local fenced = 'fenced ' .. stored_history
+local function set_owner(owner, history, sequence)
   redis.call('HDEL', state, 'owner')
-  token = string.format('%.0f', math.max(token, stored_token))
-  redis.call('HSET', state, 'epoch', epoch, 'owner', owner, 'token', token, 'sequence', sequence)
+  redis.call('HSET', state, 'epoch', epoch, 'owner', owner, 'history', history, 'sequence', sequence)
 end
 local is_complete = redis.call('LLEN', log) == tonumber(found[4])
 ";
 
 const STATE: &str =
-    "return stored >= 0 and {stored, found[2], stored_token, is_complete and 1 or 0}";
+    "return stored >= 0 and {stored, found[2], stored_history, is_complete and 1 or 0}";
 
 /// Checks that the log ends with write `sequence`, and makes the caller the owner unless it is fenced.
+/// The history keeps the version of the stored data, as in `History::with_data_of`.
 const VERIFY: &str = "
-local sequence, new_token, time_to_live = unpack(ARGV, 4)
-if is_fenced then return 'fenced' end
-set_owner(owner, tonumber(new_token), is_own and found[3] or -1)
+local sequence, new_history, time_to_live = unpack(ARGV, 4)
+if is_fenced then return fenced end
+new_history = new_history:gsub('^(%x+:%d+):%d+', '%1:' .. (version or 0))
+set_owner(owner, new_history, is_own and found[3] or -1)
 if stored < 0 then redis.call('PEXPIRE', state, time_to_live) end
 return is_own and is_complete and tonumber(found[3]) >= tonumber(sequence) and 'ok' or 'lost'
 ";
@@ -56,7 +64,7 @@ redis.call('PEXPIRE', KEYS[1], 60000)
 /// Makes the staged parts and the last one visible: as the whole log, or after write `previous`.
 const COMMIT: &str = "
 local sequence, previous, count, time_to_live, part = unpack(ARGV, 4)
-if is_fenced then return 'fenced' end
+if is_fenced then return fenced end
 if is_own and tonumber(found[3]) >= tonumber(sequence) then return 'ok' end
 if previous ~= '' and not (is_own and is_complete and found[3] == previous)
   or redis.call('LLEN', KEYS[3]) ~= tonumber(count) then return 'lost' end
@@ -64,8 +72,8 @@ local pushed = redis.pcall('RPUSH', KEYS[3], part)
 if type(pushed) == 'table' then redis.call('UNLINK', KEYS[3]) return pushed end
 if previous == '' then redis.call('RENAME', KEYS[3], log)
 else while redis.call('LMOVE', KEYS[3], log, 'LEFT', 'RIGHT') do end end
-if previous == '' then set_owner(owner, token, sequence) end
-redis.call('HSET', state, 'sequence', sequence, 'parts', redis.call('LLEN', log))
+set_owner(owner, history, sequence)
+redis.call('HSET', state, 'parts', redis.call('LLEN', log))
 for key = 1, previous == '' and 2 or 0 do
   if time_to_live == '' then redis.call('PERSIST', KEYS[key])
   else redis.call('PEXPIRE', KEYS[key], time_to_live) end
@@ -73,12 +81,12 @@ end
 return 'ok'
 ";
 
-/// Starts `epoch` if it is the next one and `from` is 0. Returns the number of parts and a page of
-/// them, or nil if the epoch is not the caller's.
+/// Starts `epoch` if `from` is 0, and the stored history is still the one that the caller has read.
+/// Returns the number of parts and a page of them, or nil if the epoch is not the caller's.
 const ACQUIRE: &str = "
 local from, budget, page, width = tonumber(ARGV[4]), tonumber(ARGV[5]), {}, 1
 if not is_complete then return false end
-if from == 0 and stored == epoch - 1 and not is_fenced then set_owner(owner, token, 0)
+if from == 0 and stored == epoch - 1 and stored_history == ARGV[6] then set_owner(owner, history, 0)
 elseif not is_own then return false end
 while budget > 0 and from + #page < tonumber(found[4]) do
   for _, part in ipairs(redis.call('LRANGE', log, from + #page, from + #page + width - 1)) do
@@ -92,58 +100,87 @@ return {found[4], page}
 const RELEASE: &str = "
 if not is_own then return end
 epoch = epoch + 1
-set_owner('', token, 0)
+set_owner('', stored_history, 0)
 ";
 
-/// Leaves a marker that keeps former owners from writing the session again. A `token` of -1 means
+/// Leaves a marker that keeps former owners from writing the session again. An empty `history` means
 /// that the caller has not acquired the session, but an earlier run at its address may have.
 const DELETE: &str = "
-if found[2] == 'ended' and stored_token >= token or token < 0 and stored < 0 then return 'ok' end
-local is_local = token < 0 and (found[2] == '' or found[2]:match('^%S+') == owner:match('^%S+'))
-if is_fenced and found[2] ~= owner and not is_local then return 'fenced' end
+local time_to_live, marker = unpack(ARGV, 4)
+if found[2] == 'deleted' or history == '' and stored < 0 then return 'ok' end
+if marker == 'ended' and not is_ancestor then
+  if found[2] == 'ended' then return 'ok' end
+  local is_local = history == '' and (found[2] == '' or found[2]:match('^%S+') == owner:match('^%S+'))
+  if found[2] ~= owner and not is_local then return fenced end
+end
 redis.call('UNLINK', state, log)
-set_owner('ended', token, 0)
-redis.call('PEXPIRE', state, ARGV[4])
+set_owner(marker, history == '' and stored_history or history, 0)
+redis.call('PEXPIRE', state, time_to_live)
 return 'ok'
 ";
 
 /// What Redis has of a session.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct StoredState {
     pub epoch: u64,
     /// `None` if the session was released or has ended.
     pub owner: Option<Owner>,
-    pub token: u64,
+    pub history: History,
     /// Whether the session can be restored.
     pub is_complete: bool,
-    /// Whether Redis lacks all or part of the log, although the session was not deleted.
-    pub is_lost: bool,
+    pub has_ended: bool,
 }
 
 impl StoredState {
     pub(crate) fn command(session: SessionId) -> Cmd {
-        session_script(STATE, session, None, (0, String::new(), 0))
+        session_script(STATE, session, None, (0, String::new(), None))
     }
 
     pub(crate) fn parse(reply: Reply) -> Result<Option<Self>, StorageError> {
-        let found: Option<(u64, String, u64, bool)> = parse_reply(reply?)?;
-        Ok(found.map(|(epoch, owner, token, is_complete)| Self {
-            epoch,
-            owner: Owner::parse(&owner),
-            token,
-            is_complete,
-            is_lost: !is_complete && owner != "ended",
-        }))
+        let found: Option<(u64, String, String, bool)> = parse_reply(reply?)?;
+        let Some((epoch, owner, history, is_complete)) = found else { return Ok(None) };
+        let history = History::parse(&history).ok_or_else(|| {
+            StorageError::new(
+                "invalid session history in Redis; make sure that only weir writes to `weir:*` keys",
+            )
+        })?;
+        let has_ended = owner == "ended" || owner == "deleted";
+        Ok(Some(Self { epoch, owner: Owner::parse(&owner), history, is_complete, has_ended }))
+    }
+
+    /// Returns whether Redis lacks all or part of the log, although the session was not deleted.
+    pub(crate) fn is_lost(&self) -> bool {
+        !self.is_complete && !self.has_ended
     }
 }
 
 /// A session as one process holds it, or intends to.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Claim {
     pub session: SessionId,
     pub epoch: u64,
     pub owner: Owner,
-    pub token: u64,
+    pub history: History,
+}
+
+/// The result of a script that writes a session.
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    Applied,
+    Lost,
+    /// The store has this other history.
+    Fenced(Option<History>),
+}
+
+impl Outcome {
+    pub(crate) fn parse(reply: Reply) -> Result<Self, StorageError> {
+        let reply = parse_reply::<String>(reply?)?;
+        Ok(match reply.strip_prefix("fenced ") {
+            Some(history) => Self::Fenced(History::parse(history)),
+            None if reply == "ok" => Self::Applied,
+            None => Self::Lost,
+        })
+    }
 }
 
 /// How a write relates to the stored log.
@@ -207,23 +244,24 @@ impl Write<'_> {
 }
 
 impl Claim {
-    /// Returns the command that acquires the session if `from` is 0, and reads parts from there on.
-    pub(crate) fn acquire_command(&self, from: usize) -> Cmd {
+    /// Returns the command that acquires the session in the state `parent` if `from` is 0, and reads
+    /// parts from there on.
+    pub(crate) fn acquire_command(&self, parent: &History, from: usize) -> Cmd {
         let mut command = self.script(ACQUIRE, None);
-        command.arg(from).arg(PART_BYTES);
+        command.arg(from).arg(PART_BYTES).arg(parent.to_string());
         command
     }
 
-    /// Returns the command that verifies the last write, and continues the claim with `new_token`.
+    /// Returns the command that verifies the last write, and continues the claim with `new_history`.
     /// If Redis has lost the session, the claim expires after `time_to_live`.
     pub(crate) fn verify_command(
         &self,
         sequence: u64,
-        new_token: u64,
+        new_history: &History,
         time_to_live: Duration,
     ) -> Cmd {
         let mut command = self.script(VERIFY, None);
-        command.arg(sequence).arg(new_token).arg(time_to_live.as_millis() as u64);
+        command.arg(sequence).arg(new_history.to_string()).arg(time_to_live.as_millis() as u64);
         command
     }
 
@@ -232,35 +270,23 @@ impl Claim {
     }
 
     fn script(&self, body: &str, staged: Option<String>) -> Cmd {
-        session_script(
-            body,
-            self.session,
-            staged,
-            (self.epoch, self.owner.to_string(), self.token as i64),
-        )
+        let caller = (self.epoch, self.owner.to_string(), Some(&self.history));
+        session_script(body, self.session, staged, caller)
     }
 }
 
-/// Returns the command that deletes a session, which `owner` holds with `token` if that is known.
+/// Returns the command with which `owner` deletes a session.
 pub(crate) fn delete_command(
     session: SessionId,
-    token: Option<u64>,
+    deletion: &Deletion,
     owner: Owner,
     time_to_live: Duration,
 ) -> Cmd {
-    let token = token.map_or(-1, |token| token as i64);
-    let mut command = session_script(DELETE, session, None, (0, owner.to_string(), token));
-    command.arg(time_to_live.as_millis() as u64);
+    let caller = (0, owner.to_string(), deletion.history.as_ref());
+    let marker = if deletion.is_final { "deleted" } else { "ended" };
+    let mut command = session_script(DELETE, session, None, caller);
+    command.arg(time_to_live.as_millis() as u64).arg(marker);
     command
-}
-
-/// Converts the reply to a write or a deletion.
-pub(crate) fn parse_outcome(reply: Reply) -> Result<(), StorageError> {
-    match parse_reply::<String>(reply?)?.as_str() {
-        "ok" => Ok(()),
-        "fenced" => Err(StorageError::Fenced),
-        _ => Err(StorageError::DataLost),
-    }
 }
 
 /// Splits the concatenated parts of a log into its checkpoint and its updates. A damaged length
@@ -279,12 +305,12 @@ fn session_script(
     body: &str,
     session: SessionId,
     staged: Option<String>,
-    (epoch, owner, token): (u64, String, i64),
+    (epoch, owner, history): (u64, String, Option<&History>),
 ) -> Cmd {
     let keys = [state_key(session), format!("{}:log", state_key(session))];
     let keys: Vec<String> = keys.into_iter().chain(staged).collect();
     let mut command = script(&[PRELUDE, body].concat(), &keys);
-    command.arg(epoch).arg(owner).arg(token);
+    command.arg(epoch).arg(owner).arg(history.map(History::to_string).unwrap_or_default());
     command
 }
 

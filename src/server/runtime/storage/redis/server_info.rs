@@ -5,6 +5,15 @@ use crate::storage::StorageError;
 /// Oldest supported Redis version, which introduced `LMOVE`.
 const MIN_VERSION: (u32, u32) = (6, 2);
 
+/// The settings that decide which failures of Redis can lose writes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DurabilitySettings {
+    /// Number of replicas for which each write waits.
+    pub replicas: u32,
+    /// Whether `appendfsync` is `always`, or `None` if the server does not permit `CONFIG`.
+    pub syncs_every_write: Option<bool>,
+}
+
 /// The output of `INFO`.
 pub(crate) struct ServerInfo(pub String);
 
@@ -20,6 +29,48 @@ impl ServerInfo {
     /// Returns the ID of the server process, which changes when it restarts.
     pub(crate) fn run_id(&self) -> &str {
         self.field("run_id").unwrap_or_default()
+    }
+
+    /// Returns the ID of the server's replication history, which changes when it is promoted.
+    pub(crate) fn replication_id(&self) -> &str {
+        self.field("master_replid").unwrap_or_default()
+    }
+
+    /// Returns whether this primary may lack writes that were durable on the `earlier` one. A restart
+    /// loses none if every write is synced, and a failover none if every write waits for a replica.
+    pub(crate) fn may_have_lost_writes_since(
+        &self,
+        earlier: &Self,
+        settings: DurabilitySettings,
+    ) -> bool {
+        let is_same_process = self.run_id() == earlier.run_id();
+        if is_same_process && self.replication_id() == earlier.replication_id() {
+            return false;
+        }
+
+        // The uptime is rounded to whole seconds.
+        let started_at = self.time_in_seconds().saturating_sub(self.number("uptime_in_seconds"));
+        let has_restarted = !is_same_process && started_at + 1 >= earlier.time_in_seconds();
+        let survives_restart = self.is_append_only() && settings.syncs_every_write == Some(true);
+
+        let former_id = self.field("master_replid2").unwrap_or_default();
+        let was_promoted = former_id.bytes().any(|digit| digit != b'0');
+        let may_be_another_server = !is_same_process && (!has_restarted || earlier.replicas() > 0);
+        let may_have_failed_over = was_promoted || may_be_another_server;
+
+        has_restarted && !survives_restart || may_have_failed_over && settings.replicas == 0
+    }
+
+    fn time_in_seconds(&self) -> u64 {
+        self.number("server_time_usec") / 1_000_000
+    }
+
+    fn is_append_only(&self) -> bool {
+        self.number("aof_enabled") == 1
+    }
+
+    fn replicas(&self) -> u64 {
+        self.number("connected_slaves")
     }
 
     pub(crate) fn is_cluster(&self) -> bool {
@@ -43,37 +94,45 @@ impl ServerInfo {
         self.field("maxmemory_policy").filter(|policy| is_limited && *policy != "noeviction")
     }
 
-    /// Returns a warning if a restart or a failover can lose acknowledged writes. `is_synced` is false
-    /// unless `appendfsync` may be `always`, and writes wait for so many `replicas`.
-    pub(crate) fn durability_warning(&self, is_synced: bool, replicas: u32) -> Option<String> {
-        let (event, hint) = match () {
-            // Replicas do not help: they follow a primary that restarts without its latest writes.
-            () if self.number("aof_enabled") == 0 || !is_synced => {
-                ("restart", "set `appendonly yes` and `appendfsync always` in Redis")
-            }
-            () if replicas == 0 && self.number("connected_slaves") > 0 => {
-                ("failover", "add `?replicas=N` to the `--store` URL")
-            }
-            () => return None,
-        };
-        Some(format!("a {event} of Redis can lose acknowledged writes; {hint}"))
+    /// Returns warnings about settings with which this primary can lose acknowledged writes.
+    pub(crate) fn warnings(&self, settings: DurabilitySettings) -> Vec<String> {
+        let mut warnings = vec![];
+        if let Some(policy) = self.eviction_policy() {
+            warnings.push(format!(
+                "Redis may evict sessions when its memory is full (maxmemory-policy is {policy}); \
+                 set it to noeviction"
+            ));
+        }
+
+        // Replicas do not help: they follow a primary that restarts without its latest writes.
+        if !self.is_append_only() || settings.syncs_every_write == Some(false) {
+            let warning = "a restart of Redis can lose acknowledged writes; set `appendonly yes` \
+                           and `appendfsync always` in Redis";
+            warnings.push(warning.to_owned());
+        }
+
+        let servers = 1 + self.replicas();
+        let copies = 1 + u64::from(settings.replicas);
+        if 2 * copies <= servers {
+            warnings.push(format!(
+                "a failover of Redis can lose acknowledged writes, because each waits for only \
+                 {copies} of {servers} servers, which is no majority; put `?replicas={}` in the \
+                 `--store` URL",
+                servers / 2
+            ));
+        }
+        warnings
     }
 
-    /// Checks that the server is supported, and returns warnings about its configuration.
-    pub(crate) fn check(&self) -> Result<Vec<String>, StorageError> {
+    /// Checks that the server's version is supported.
+    pub(crate) fn check_version(&self) -> Result<(), StorageError> {
         let version = self.field("redis_version").unwrap_or("(unknown version)");
         let mut parts = version.split('.').map(|part| part.parse::<u32>().unwrap_or(0));
         if (parts.next().unwrap_or(0), parts.next().unwrap_or(0)) < MIN_VERSION {
             let message = format!("Redis {version} is not supported; upgrade to 6.2 or later");
             return Err(StorageError::Failed(message));
         }
-        let warning = |policy| {
-            format!(
-                "Redis may evict sessions when its memory is full (maxmemory-policy is {policy}); \
-                 set it to noeviction"
-            )
-        };
-        Ok(self.eviction_policy().map(warning).into_iter().collect())
+        Ok(())
     }
 }
 
@@ -81,16 +140,36 @@ impl ServerInfo {
 mod tests {
     use super::*;
 
+    fn info(fields: &str) -> ServerInfo {
+        ServerInfo(fields.replace(' ', "\r\n"))
+    }
+
+    fn synced(replicas: u32) -> DurabilitySettings {
+        DurabilitySettings { replicas, syncs_every_write: Some(true) }
+    }
+
     #[test]
-    fn old_servers_are_rejected_and_eviction_policies_warn() {
-        let warnings = |info: &str| ServerInfo(info.to_owned()).check().map(|it| it.len()).ok();
-        let usual = "redis_version:7.0.15\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction";
-        let evicting = usual.replace("noeviction", "allkeys-lru");
-        assert_eq!(warnings(usual), Some(0));
-        assert_eq!(warnings(&evicting), Some(0));
-        assert_eq!(warnings(&evicting.replace(":0\r", ":99\r")), Some(1));
-        assert_eq!(warnings("redis_version:6.2.0"), Some(0));
-        assert_eq!(warnings("redis_version:6.0.16"), None);
-        assert_eq!(warnings(""), None);
+    fn old_servers_are_rejected() {
+        assert!(info("redis_version:6.2.0").check_version().is_ok());
+        assert!(info("redis_version:6.0.16").check_version().is_err());
+        assert!(info("").check_version().is_err());
+    }
+
+    #[test]
+    fn eviction_policy_warns_only_with_a_memory_limit() {
+        for (limit, policy, expected) in [(0, "lru", 0), (99, "lru", 1), (99, "noeviction", 0)] {
+            let info = info(&format!("aof_enabled:1 maxmemory:{limit} maxmemory_policy:{policy}"));
+            assert_eq!(info.warnings(synced(0)).len(), expected);
+        }
+    }
+
+    #[test]
+    fn replicas_that_are_no_majority_warn() {
+        for (connected, required) in [(0, 0), (1, 1), (2, 1), (3, 2), (4, 2)] {
+            let info = info(&format!("aof_enabled:1 connected_slaves:{connected}"));
+            for replicas in 0..=connected {
+                assert_eq!(info.warnings(synced(replicas)).is_empty(), replicas >= required);
+            }
+        }
     }
 }

@@ -11,7 +11,8 @@ pub struct RedisUrl {
     /// The servers, seeds of a Redis Cluster, or Sentinels to try, in order. Never empty.
     pub hosts: Vec<ConnectionInfo>,
     pub sentinel: Option<SentinelService>,
-    pub replicas: u32,
+    /// `None` if the operator has not chosen.
+    pub replicas: Option<u32>,
 }
 
 /// A primary that Sentinels monitor.
@@ -35,7 +36,7 @@ impl RedisUrl {
     /// commas. The query may set `replicas` and `sentinel_password`.
     ///
     /// # Errors
-    /// Fails if the URL is malformed or has another parameter.
+    /// Fails if the URL is malformed, has another parameter, or names Sentinels without `replicas`.
     pub fn parse(text: &str) -> Result<Self, StorageError> {
         let (text, query) = text.split_once('?').unwrap_or((text, ""));
         let (scheme, rest) = text.split_once("://").ok_or_else(malformed)?;
@@ -54,6 +55,9 @@ impl RedisUrl {
         if name.is_empty() {
             return Err(malformed());
         }
+        if replicas.is_none() {
+            return Err(missing_replicas("Sentinel"));
+        }
         let sentinels = hosts.split(',').map(|host| {
             let has_port = !host.ends_with(']') && host.contains(':');
             let port = if has_port { "" } else { ":26379" };
@@ -66,13 +70,14 @@ impl RedisUrl {
 }
 
 /// Returns the number of replicas, and the user information of a Sentinel's URL.
-fn parse_query(query: &str) -> Result<(u32, String), StorageError> {
-    let (mut replicas, mut sentinel_user) = (0, String::new());
+fn parse_query(query: &str) -> Result<(Option<u32>, String), StorageError> {
+    let mut replicas = None;
+    let mut sentinel_user = String::new();
     for parameter in query.split('&').filter(|it| !it.is_empty()) {
         match parameter.split_once('=') {
             Some(("replicas", count)) => {
                 let expected = "invalid `replicas` in the Redis URL: expected a whole number";
-                replicas = count.parse().map_err(|_| StorageError::new(expected))?;
+                replicas = Some(count.parse().map_err(|_| StorageError::new(expected))?);
             }
             Some(("sentinel_password", password)) => sentinel_user = format!(":{password}@"),
             _ => {
@@ -84,6 +89,15 @@ fn parse_query(query: &str) -> Result<(u32, String), StorageError> {
         }
     }
     Ok((replicas, sentinel_user))
+}
+
+/// Returns the error for a `deployment` that fails over by itself, whose URL lacks `replicas`.
+pub(super) fn missing_replicas(deployment: &str) -> StorageError {
+    StorageError::new(format!(
+        "with {deployment}, the URL must say how many replicas each write waits for. Append \
+         `?replicas=1` if each primary has two replicas, or `?replicas=0` to accept that a \
+         failover loses acknowledged writes"
+    ))
 }
 
 fn malformed() -> StorageError {
@@ -104,14 +118,16 @@ mod tests {
     #[test]
     fn every_host_gets_the_credentials() {
         let url = RedisUrl::parse("redis://u:p%40ss@a,b:7000/2?replicas=1").unwrap();
-        assert_eq!((hosts(&url), url.replicas), (vec!["a:6379".into(), "b:7000".into()], 1));
+        assert_eq!((hosts(&url), url.replicas), (vec!["a:6379".into(), "b:7000".into()], Some(1)));
         let settings = url.hosts[1].redis_settings();
         assert_eq!((settings.password(), settings.db()), (Some("p@ss"), 2));
     }
 
     #[test]
     fn sentinels_have_their_own_port_and_password() {
-        let url = RedisUrl::parse("redis+sentinel://:p@a,b:1/main/3?sentinel_password=s").unwrap();
+        let url =
+            RedisUrl::parse("redis+sentinel://:p@a,b:1/main/3?sentinel_password=s&replicas=0")
+                .unwrap();
         assert_eq!(hosts(&url), ["a:26379", "b:1"]);
         assert_eq!(url.hosts[0].redis_settings().password(), Some("s"));
         let SentinelService { name, template } = url.sentinel.unwrap();
@@ -121,7 +137,7 @@ mod tests {
 
     #[test]
     fn malformed_urls_are_rejected() {
-        for url in ["redis://", "redis://a,", "redis+sentinel://a", "redis://a?replica=1"] {
+        for url in ["redis://", "redis://a,", "redis+sentinel://a/main", "redis://a?replica=1"] {
             assert!(RedisUrl::parse(url).is_err(), "{url}");
         }
     }

@@ -1,0 +1,65 @@
+//! The ownership rules on a real primary and its replica.
+
+use std::time::Duration;
+
+use weir_runtime::storage::Storage;
+use weir_runtime::storage::redis::{NodeIdentity, RedisStorage};
+
+use super::identity;
+use crate::support::redis::Redis;
+use crate::support::storage::HOUR;
+use crate::support::storage::ownership::{ReplicatedStore, ownership_tests};
+
+/// It outlasts a test, and a renewal waits a sixth of it for the replica.
+const LEASE: Duration = Duration::from_secs(45);
+
+struct Replicated {
+    primary: Redis,
+    replica: Redis,
+    replicas: u8,
+    url: String,
+    processes: u64,
+}
+
+impl ReplicatedStore for Replicated {
+    fn start(replicas: u8) -> Self {
+        let primary = Redis::start();
+        let replica = primary.start_replica();
+        let url = format!("redis://{},{}?replicas={replicas}", primary.socket(), replica.socket());
+        Self { primary, replica, replicas, url, processes: 0 }
+    }
+
+    fn open(&mut self, node: u16) -> Box<dyn Storage> {
+        self.processes += 1;
+        let identity = NodeIdentity { lease: LEASE, ..identity(node, self.processes) };
+        Box::new(RedisStorage::open(&self.url, HOUR, identity).unwrap())
+    }
+
+    fn stall_replica(&mut self) {
+        self.primary.await_replication(&self.replica);
+        self.replica.command(&["REPLICAOF", "127.0.0.1", "1"]);
+    }
+
+    fn fail_over(&mut self) {
+        self.primary.kill();
+        self.replica.command(&["REPLICAOF", "NO", "ONE"]);
+        std::mem::swap(&mut self.primary, &mut self.replica);
+        if self.replicas > 0 {
+            self.replica = self.primary.start_replica();
+        }
+    }
+
+    fn erase(&mut self) {
+        self.primary.command(&["FLUSHALL"]);
+    }
+
+    fn fill(&mut self) {
+        self.primary.command(&["CONFIG", "SET", "maxmemory", "1"]);
+    }
+
+    fn make_room(&mut self) {
+        self.primary.command(&["CONFIG", "SET", "maxmemory", "0"]);
+    }
+}
+
+ownership_tests!(Replicated);
