@@ -26,7 +26,8 @@ use crate::cli::text::format_duration;
 const EXAMPLES: &str = "\
 Exit codes:
   0  every client finished or disconnected as planned, and all invariants held
-  1  the time limit was reached, a stream was interrupted, or an invariant was violated
+  1  the time limit was reached, a stream was interrupted, an invariant was violated, or --seeds
+     never injected some kind of fault
   2  the scenario is unreadable or invalid
 
 Examples:

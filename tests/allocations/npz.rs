@@ -6,12 +6,14 @@ use std::io::Write;
 use flate2::Compression;
 use flate2::write::DeflateEncoder;
 use rawzip::{CompressionMethod, ZipArchiveWriter};
+use weir_http::request::raw::RawRequest;
 use weir_http::router::ALL_ROUTES_DOCUMENT;
 use weir_policy::ids::SessionName;
 use weir_protocol::block::RightHandSides;
 use weir_protocol::costs::CostUpdate;
 use weir_protocol::options::RequestOptions;
 use weir_protocol::solve::SolveRequest;
+use weir_session::prepared::PreparedSession;
 use weir_solver::advanced::analysis::Analysis;
 
 use crate::server::{Head, Server};
@@ -210,4 +212,22 @@ fn data_before_an_archive_does_not_hide_its_size() {
     let archive = zip(&updates()[0], CompressionMethod::DEFLATE);
     let body = [b"#", &archive[..]].concat();
     assert!(CostUpdate::from_npz(&body, SessionName::new("a").unwrap(), None).is_err());
+}
+
+#[test]
+fn empty_rows_of_a_matrix_file_are_reserved() {
+    let file = b"%%MatrixMarket matrix coordinate real general\n100000 100000 1\n1 1 1\n";
+    let build = || {
+        let matrix = file.to_vec();
+        let options = RequestOptions::default();
+        let raw = RawRequest::Files { matrix, vector: None, initial_guess: None, options };
+        drop(PreparedSession::try_from(raw.decode().unwrap().assemble().unwrap()));
+    };
+    let allocated = allocation_counter::measure(build).bytes_max;
+    assert!(allocated > 1 << 20, "{allocated}");
+
+    let mut server = Server::start();
+    let head = Head::new("POST /api/v1/sessions", "application/x-matrix-market");
+    server.check(head, file, allocated, "100,000 empty rows");
+    server.finish();
 }

@@ -127,17 +127,31 @@ fn large_write_is_invisible_until_it_is_complete() {
 fn settings_that_can_lose_acknowledged_writes_cause_a_warning() {
     let redis = Redis::start();
     let warnings = |query| {
-        RedisStorage::open(&(redis.address() + query), HOUR, identity(1, 1))
-            .unwrap()
-            .warnings()
-            .concat()
+        let storage = RedisStorage::open(&(redis.address() + query), HOUR, identity(1, 1));
+        let mut leases = storage.unwrap().take_leases().unwrap();
+        leases.renew(None).unwrap().warnings.concat()
     };
+    let mut running = open_storage(&redis, 2, 1).take_leases().unwrap();
     assert_eq!(warnings(""), "");
+
     let _replica = redis.start_replica();
+    assert!(running.renew(None).unwrap().warnings.concat().contains("no majority"));
     assert!(warnings("").contains("?replicas") && warnings("?replicas=1").is_empty());
     for [enabled, policy] in [["yes", "everysec"], ["no", "always"]] {
         redis.command(&["CONFIG", "SET", "appendonly", enabled, "appendfsync", policy]);
         assert!(warnings("?replicas=1").contains("appendfsync always"));
+    }
+}
+
+#[test]
+fn mistakes_in_a_sentinel_url_are_explained() {
+    let sentinel = Redis::start().start_sentinel(0);
+    let misspelled = format!("redis+sentinel://{}/mian?replicas=0", sentinel.socket());
+
+    for (url, hint) in [(sentinel.address(), "redis+sentinel://"), (misspelled, "SENTINEL MASTERS")]
+    {
+        let error = RedisStorage::open(&url, HOUR, identity(1, 1)).err().unwrap();
+        assert!(error.to_string().contains(hint) && !error.is_partitioned(), "{error}");
     }
 }
 

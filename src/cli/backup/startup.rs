@@ -65,7 +65,11 @@ pub(crate) async fn restore_at_startup(node: &Node, path: &Path) -> Result<(), S
     let stored = node.backup_manifest().await?.sessions.len();
     if stored > 0 {
         backup.check_restored(node, stored).await?;
-        tracing::info!(event = "store_loaded", "the backup was restored earlier; remove --restore");
+        tracing::warn!(
+            event = "configuration",
+            "nothing was restored, because the store already has sessions with all names of the \
+             backup; remove --restore, or start with an empty store"
+        );
         return Ok(());
     }
 

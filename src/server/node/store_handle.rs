@@ -37,7 +37,6 @@ pub(crate) struct StoreHandle {
     unreadable: Arc<Mutex<BTreeSet<SessionId>>>,
     /// Whether other nodes use the same store.
     pub is_shared: bool,
-    warnings: Arc<Vec<String>>,
 }
 
 impl StoreHandle {
@@ -50,7 +49,6 @@ impl StoreHandle {
         directory: &Addr<SessionDirectory>,
     ) -> Self {
         let lease_duration = storage.lease();
-        let warnings = Arc::new(storage.warnings());
         let store_activity = StoreActivity::default();
         let health = Arc::<StoreHealth>::default();
         let lease = storage.take_leases().zip(lease_duration).map(|(leases, duration)| {
@@ -81,7 +79,6 @@ impl StoreHandle {
             restored: Arc::default(),
             unreadable: Arc::default(),
             is_shared: lease_duration.is_some(),
-            warnings,
         }
     }
 
@@ -132,10 +129,10 @@ impl Node {
 
     /// Returns warnings about store and cluster settings that put sessions at risk.
     pub fn store_warnings(&self) -> Vec<String> {
-        let mut warnings =
-            self.inner.store.as_ref().map_or(vec![], |store| store.warnings.to_vec());
-        if let Some(Membership { own, others, .. }) = self.membership()
-            && own.address.socket.ip().is_loopback()
+        let Some(Membership { own, others, mut warnings, .. }) = self.membership() else {
+            return vec![];
+        };
+        if own.address.socket.ip().is_loopback()
             && let Some(other) =
                 others.iter().find(|other| !other.address.socket.ip().is_loopback())
         {

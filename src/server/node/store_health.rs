@@ -1,6 +1,7 @@
 //! What a node knows about its store: whether it works, and which nodes share it.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::mem::discriminant;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -56,6 +57,8 @@ pub struct Membership {
     /// lease and key.
     pub own: Peer,
     pub others: Vec<Peer>,
+    /// Warnings about the store's configuration.
+    pub warnings: Vec<String>,
 }
 
 impl StoreHealth {
@@ -68,17 +71,17 @@ impl StoreHealth {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner).renewal.clone()
     }
 
-    /// Changes the reasons for a failure, and records an event if the store starts or stops failing.
+    /// Changes the reasons for a failure, and records an event if the store starts or stops failing, or
+    /// fails with another kind of error.
     pub(crate) fn update(&self, recorder: &Recorder, change: impl FnOnce(&mut Failures)) {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        let was_failing = failures.first().is_some();
+        let previous_kind = failures.first().map(discriminant);
         change(&mut failures);
-        match (was_failing, failures.first()) {
-            (false, Some(error)) => {
-                recorder.record(Event::StoreFailing { error: error.to_string() })
-            }
-            (true, None) => recorder.record(Event::StoreRecovered),
-            (false, None) | (true, Some(_)) => {}
+
+        match failures.first() {
+            current if current.map(discriminant) == previous_kind => {}
+            Some(error) => recorder.record(Event::StoreFailing { error: error.to_string() }),
+            None => recorder.record(Event::StoreRecovered),
         }
     }
 
@@ -141,7 +144,8 @@ impl StoreHealth {
         lease: Duration,
         during: Range<Moment>,
     ) {
-        let LeaseRenewal { local: own, peers: others, run, was_erased, is_full, .. } = renewal;
+        let LeaseRenewal { local: own, peers: others, run, was_erased, is_full, warnings, .. } =
+            renewal;
         let [sent, received] = [during.start, during.end].map(|it| it.since(Moment::default()));
 
         // A new node has nothing that the store could have lost.
@@ -177,7 +181,7 @@ impl StoreHealth {
             has_new_repair: others.iter().any(is_new_repair),
         };
         lease_state.renew(sent..received, view);
-        *membership = Some(Membership { lease_state, own, others: others.clone() });
+        *membership = Some(Membership { lease_state, own, others: others.clone(), warnings });
         drop(membership);
         self.record_peers(recorder, &previous, &others, during.end);
     }

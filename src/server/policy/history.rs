@@ -54,8 +54,7 @@ impl History {
     /// otherwise the term `id` starts.
     pub fn acquired(&self, held: Option<&Self>, id: TermId, write: u64) -> Self {
         let mut history = self.clone();
-        let is_continued = held.is_some_and(|held| held.current().id == self.current().id)
-            && held.is_some_and(|held| self.extends(held));
+        let is_continued = held.is_some_and(|held| self.is_in_term_of(held) && self.extends(held));
         if !is_continued {
             history.terms.insert(0, Term { id, ..*self.current() });
             history.terms.truncate(MAX_TERMS);
@@ -81,6 +80,11 @@ impl History {
     pub fn with_data_of(mut self, stored: Option<&Self>) -> Self {
         self.terms[0].version = stored.map_or(SystemVersion(0), |stored| stored.current().version);
         self
+    }
+
+    /// Returns whether both histories end in the same term.
+    pub fn is_in_term_of(&self, other: &Self) -> bool {
+        self.current().id == other.current().id
     }
 
     /// Returns whether `other` is this state or one of its ancestors. O(terms).

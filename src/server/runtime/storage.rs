@@ -194,6 +194,8 @@ pub struct LeaseRenewal {
     pub was_erased: bool,
     /// Whether the store rejects new data for lack of memory.
     pub is_full: bool,
+    /// Warnings for the operator about the store's configuration.
+    pub warnings: Vec<String>,
 }
 
 /// The leases in a shared store, reached independently of its data. Calls block on network I/O.
@@ -429,11 +431,6 @@ pub trait Storage: Send {
     /// Fails if the store is unreachable.
     fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<SharedSecret, StorageError> {
         Ok(candidate.into())
-    }
-
-    /// Returns warnings for the operator about the store's configuration.
-    fn warnings(&self) -> Vec<String> {
-        vec![]
     }
 }
 

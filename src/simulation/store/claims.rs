@@ -80,7 +80,11 @@ impl Claims {
         let mut failures = WriteFailures::new();
         let mut verified = vec![];
         for (&session, claim) in &self.owned {
-            let entry = store.sessions.get(&session).cloned().unwrap_or_default();
+            let mut entry = store.sessions.get(&session).cloned().unwrap_or_default();
+            if self.is_failed_acquisition(&entry, claim) {
+                entry = self.claimed(entry, claim);
+            }
+
             let is_overruled =
                 store.bug == Some(SeededBug::LaterEpochWins) && claim.epoch > entry.epoch;
             if self.is_fenced(&entry, claim) && (entry.has_ended || !is_overruled) {
@@ -271,6 +275,13 @@ impl Claims {
 
     fn is_own(&self, entry: &SessionEntry, claim: &Claim) -> bool {
         (entry.owner, entry.epoch) == (self.writer, claim.epoch) && !entry.has_ended
+    }
+
+    /// Returns whether this process has acquired its own session again, but received an error.
+    fn is_failed_acquisition(&self, entry: &SessionEntry, claim: &Claim) -> bool {
+        (entry.owner, entry.epoch) == (self.writer, claim.epoch + 1)
+            && !entry.has_ended
+            && entry.history.as_ref().is_some_and(|stored| stored.is_in_term_of(&claim.history))
     }
 
     /// Returns whether `claim` is over, because the session was taken over or has ended.

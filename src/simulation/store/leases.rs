@@ -59,6 +59,7 @@ impl LeaseStore for MountedLeases {
             may_have_lost_writes: previous_run < contents.lossy_run,
             was_erased: previous_run < contents.erased_run,
             is_full: contents.is_full(),
+            warnings: vec![],
         })
     }
 

@@ -55,6 +55,10 @@ impl ReplicatedStore for Simulated {
         self.store.stall_replicas(FAULT);
     }
 
+    fn resume_replica(&mut self) {
+        self.wait(FAULT);
+    }
+
     fn fail_over(&mut self) {
         self.wait(FAULT / 2);
         assert!(self.store.fail_over());

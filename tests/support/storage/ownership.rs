@@ -22,6 +22,8 @@ pub(crate) trait ReplicatedStore {
     fn open(&mut self, node: u16) -> Box<dyn Storage>;
     /// Lets the replica catch up, and then makes it miss all further writes.
     fn stall_replica(&mut self);
+    /// Ends the stall, and waits until the replica is connected.
+    fn resume_replica(&mut self);
     /// Replaces the primary with its replica. Writes then find the replicas that they need.
     fn fail_over(&mut self);
     fn erase(&mut self);
@@ -39,6 +41,7 @@ macro_rules! ownership_tests {
             only_one_node_takes_a_session_over,
             lease_is_revoked_only_if_its_key_matches,
             nothing_counts_before_a_replica_has_it,
+            failed_acquisition_does_not_fence_the_owner_itself,
             renewal_reports_a_possible_loss_only_without_replicas,
             owner_reclaims_a_lost_takeover_although_the_store_is_full,
             repair_yields_to_a_diverged_history_and_names_its_versions,
@@ -347,6 +350,19 @@ pub(crate) fn only_a_final_deletion_ends_a_diverged_history<S: ReplicatedStore>(
     assert_eq!(second.verify(Ownership::Confirmed), FENCED);
     let discarded = VersionRange { after: SystemVersion(1), last: SystemVersion(2) };
     assert_eq!(second.take_discarded(), [(session(), discarded)]);
+}
+
+pub(crate) fn failed_acquisition_does_not_fence_the_owner_itself<S: ReplicatedStore>() {
+    let (mut store, [mut owner, _]) = start_with_session::<S>(1);
+    store.stall_replica();
+    assert!(owner.acquire(session(), false).is_err());
+    store.resume_replica();
+
+    assert_eq!(owner.verify(Ownership::Confirmed), None);
+    assert_eq!(owner.verify(Ownership::Confirmed), None);
+    assert_eq!(owner.sessions().unwrap(), [session()]);
+    let stored = owner.acquire(session(), false).unwrap().acquired().unwrap();
+    assert_eq!(stored.updates, [vec![1; 3]]);
 }
 
 pub(crate) fn name_of_a_deleted_session_is_not_listed<S: ReplicatedStore>() {

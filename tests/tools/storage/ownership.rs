@@ -40,6 +40,12 @@ impl ReplicatedStore for Replicated {
         self.replica.command(&["REPLICAOF", "127.0.0.1", "1"]);
     }
 
+    fn resume_replica(&mut self) {
+        let port = self.primary.socket().port().to_string();
+        self.replica.command(&["REPLICAOF", "127.0.0.1", &port]);
+        self.primary.await_replication(&self.replica);
+    }
+
     fn fail_over(&mut self) {
         self.primary.kill();
         self.replica.command(&["REPLICAOF", "NO", "ONE"]);

@@ -27,7 +27,7 @@ use weir_session::prepared::PreparedSession;
 use crate::request::body::{self, BodyEncoding, BodyKind, BodyLimits, BodyMeter, BodyPermit};
 use crate::request::fair_semaphore::{FairPermit, FairSemaphore};
 use crate::request::form::{Form, check_inflated_size, inflate_if_gzip};
-use crate::request::raw::RawRequest;
+use crate::request::raw::{RawRequest, estimate_empty_row_bytes};
 
 /// Maximum size of an uncompressed body or message that may be decoded on the HTTP thread. Up to
 /// this size, that is faster than a round trip to the blocking pool.
@@ -102,7 +102,7 @@ impl RequestDecoder {
     ) -> Result<PreparedSession, Problem> {
         let format = body::content_format(request, &BodyKind::FOR_SYSTEMS)?;
         let options = self.pools.default_options.clone().with_query(query)?;
-        Ok(self.read_system(request, payload, format, options, prepare_session).await?.0)
+        Ok(self.read_system(request, payload, format, options, self.session_preparer()).await?.0)
     }
 
     /// Reads the request body as a system that replaces a session's. Hold the reservation until the
@@ -164,6 +164,18 @@ impl RequestDecoder {
         self.decode_with(meter, unpack, estimate, move |bytes| prepare(&bytes)).await
     }
 
+    /// Returns a function that decodes a system and builds its solver.
+    fn session_preparer(
+        &self,
+    ) -> impl FnOnce(RawRequest) -> Result<PreparedSession, Problem> + Send + use<> {
+        let mut memory = self.node.reservation(Purpose::Input);
+        move |raw| {
+            let solve = raw.decode()?.assemble()?;
+            memory.grow(estimate_empty_row_bytes(solve.system.matrix()))?;
+            solve.try_into()
+        }
+    }
+
     /// Reads a body that holds a system in any format, and runs `prepare` on the blocking pool.
     async fn read_system<T: Send + 'static>(
         &self,
@@ -171,7 +183,7 @@ impl RequestDecoder {
         payload: Payload,
         (kind, encoding): (BodyKind, BodyEncoding),
         options: RequestOptions,
-        prepare: fn(RawRequest) -> Result<T, Problem>,
+        prepare: impl FnOnce(RawRequest) -> Result<T, Problem> + Send + 'static,
     ) -> Result<(T, Reservation), Problem> {
         let mut meter = self.body_meter(request)?;
         let max_bytes = self.pools.limits.max_bytes;
@@ -300,7 +312,7 @@ impl RequestDecoder {
     ) -> Result<PreparedSession, Problem> {
         let options = self.pools.default_options.clone();
         let unpack = move |_: &mut Reservation| Ok(RawRequest::Json(text.into_bytes(), options));
-        Ok(self.decode_system(permit, prepare_session, unpack).await?.0)
+        Ok(self.decode_system(permit, self.session_preparer(), unpack).await?.0)
     }
 
     /// Returns the maximum size of one body or message, in bytes.
@@ -346,7 +358,7 @@ impl RequestDecoder {
     async fn decode_system<H: Send + 'static, T: Send + 'static>(
         &self,
         guard: H,
-        prepare: fn(RawRequest) -> Result<T, Problem>,
+        prepare: impl FnOnce(RawRequest) -> Result<T, Problem> + Send + 'static,
         unpack: impl FnOnce(&mut Reservation) -> Result<RawRequest, Problem> + Send + 'static,
     ) -> Result<(T, Reservation), Problem> {
         self.decode_with(guard, unpack, RawRequest::max_decoded_bytes, prepare).await
@@ -386,10 +398,6 @@ fn is_small_archive(file: &[u8]) -> bool {
         !archive.is_compressed() && archive.declared_bytes() <= MAX_INLINE_DECODE_BYTES as u64
     };
     file.len() <= MAX_INLINE_DECODE_BYTES && Archive::open(file).is_ok_and(has_small_arrays)
-}
-
-fn prepare_session(raw: RawRequest) -> Result<PreparedSession, Problem> {
-    raw.decode()?.assemble()?.try_into()
 }
 
 async fn run_blocking<T: Send + 'static>(

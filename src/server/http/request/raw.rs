@@ -12,6 +12,7 @@ use weir_protocol::parse::{
 use weir_protocol::problem::Problem;
 use weir_protocol::solve::{SolveBody, SolveRequest};
 use weir_protocol::what_if::{MAX_MALFORMED_CASES, WhatIfBody};
+use weir_solver::CsrMatrix;
 
 /// Memory per line of a matrix file. In a symmetric matrix, a line becomes two COO entries (16
 /// bytes each) and then two CSR entries (12 bytes each). The analysis runs after the COO entries
@@ -134,6 +135,12 @@ pub fn estimate_file_bytes(matrix: &[u8], vector: Option<&[u8]>) -> u64 {
         (None, None) => BYTES_PER_MATRIX_LINE * (1 + count_byte(matrix, b'\n')),
     };
     matrix_bytes.saturating_add(estimate_vector_bytes(vector))
+}
+
+/// Returns an upper bound on the memory for building a solver that the rows beyond the number of
+/// entries take, in bytes. A file declares them without any data.
+pub(crate) fn estimate_empty_row_bytes(matrix: &CsrMatrix) -> u64 {
+    BYTES_PER_NODE * matrix.rows().saturating_sub(matrix.nnz()) as u64
 }
 
 /// Returns an upper bound on the memory for converting all arrays of a NumPy file, in bytes.

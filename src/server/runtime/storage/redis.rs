@@ -94,7 +94,6 @@ pub struct RedisStorage {
     connects: u64,
     published: Arc<Published>,
     leases: Option<RedisLeases>,
-    warnings: Vec<String>,
 }
 
 /// The commands that apply the writes of one session.
@@ -138,7 +137,6 @@ impl RedisStorage {
             sequence: 0,
             discarded: vec![],
             published,
-            warnings: leases.warnings(),
             leases: Some(leases),
         })
     }
@@ -663,10 +661,6 @@ impl Storage for RedisStorage {
         let reply = self.connection.query(&leases::secret_command(candidate, 0));
         let (secret, created) = leases::parse_secret(reply)?;
         Ok(self.published.secret.get_or_init(|| (secret.into(), created)).0.clone())
-    }
-
-    fn warnings(&self) -> Vec<String> {
-        self.warnings.clone()
     }
 }
 

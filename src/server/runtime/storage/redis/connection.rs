@@ -72,7 +72,7 @@ impl RedisConnection {
         // This fails harmlessly if a crypto provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let (endpoint, info) = block_on(Endpoint::discover(url)).map_err(to_storage_error)?;
-        info.check_version()?;
+        info.check_supported()?;
         if endpoint.is_cluster && endpoint.url.replicas.is_none() {
             return Err(missing_replicas("Redis Cluster"));
         }
@@ -82,7 +82,11 @@ impl RedisConnection {
         let policy = connection.duplicate().query(cmd("CONFIG").arg("GET").arg("appendfsync"));
         let policy = policy.and_then(parse_reply::<(String, String)>);
         let syncs_every_write = policy.ok().map(|(_, value)| value == "always");
-        let settings = DurabilitySettings { replicas: connection.replicas(), syncs_every_write };
+        let settings = DurabilitySettings {
+            replicas: connection.replicas(),
+            syncs_every_write,
+            known_replicas: 0,
+        };
         Ok((connection, settings))
     }
 
@@ -389,6 +393,12 @@ fn to_storage_error(error: RedisError) -> StorageError {
         return StorageError::new(
             "the password is missing or wrong; put it in the URL, as in redis://:PASSWORD@HOST or \
              redis://USER:PASSWORD@HOST",
+        );
+    }
+    if error.to_string().contains("No such master") {
+        return StorageError::new(
+            "the Sentinels monitor no primary with the name in the URL; `SENTINEL MASTERS` lists \
+             their names",
         );
     }
     if has_code(&error, "OOM") {

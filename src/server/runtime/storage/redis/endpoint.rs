@@ -94,11 +94,13 @@ impl Endpoint {
         Ok((endpoint, info))
     }
 
-    /// Opens a link. Outside a cluster, it waits at most `timeout` for each host.
+    /// Opens a link, and waits at most `timeout` for each host.
     pub(crate) async fn connect(&self, timeout: Duration) -> RedisResult<Link> {
         if self.is_cluster {
             let generation = self.generation();
-            let (connection, nodes) = within(REPLY_TIMEOUT, open_cluster(self.hosts())).await?;
+            // The client connects to every server, and waits for a silent one more than once.
+            let opened = open_cluster(self.hosts(), CONNECT_TIMEOUT.min(timeout / 4));
+            let (connection, nodes) = within(REPLY_TIMEOUT, opened).await?;
             self.learn(nodes);
             return Ok(Link { transport: Transport::Cluster(connection), generation });
         }
@@ -215,10 +217,11 @@ fn relocate(mut address: ConnectionAddr, to: (String, u16)) -> ConnectionAddr {
 /// Connects to a cluster through any of `seeds`. Also returns the addresses of its nodes.
 async fn open_cluster(
     seeds: Vec<ConnectionInfo>,
+    timeout_per_server: Duration,
 ) -> RedisResult<(ClusterConnection, Vec<ConnectionAddr>)> {
     let template = seeds[0].addr().clone();
     let builder = ClusterClient::builder(seeds)
-        .connection_timeout(CONNECT_TIMEOUT)
+        .connection_timeout(timeout_per_server)
         .retries(CLUSTER_RETRIES)
         .min_retry_wait(10)
         .max_retry_wait(100);

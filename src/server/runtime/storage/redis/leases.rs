@@ -145,14 +145,17 @@ impl RedisLeases {
         }
     }
 
-    /// Returns warnings about the settings of the primaries at the last renewal.
-    pub(crate) fn warnings(&self) -> Vec<String> {
+    /// Returns warnings about the settings of the primaries that were last identified.
+    fn warnings(&self) -> Vec<String> {
         let warnings = self.primaries.infos().flat_map(|info| info.warnings(self.settings));
         warnings.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     fn identify(&mut self) -> Result<Primaries, StorageError> {
-        self.marker_keys.identify(&mut self.connection, timeout(&self.identity))
+        let primaries = self.marker_keys.identify(&mut self.connection, timeout(&self.identity))?;
+        let replicas = primaries.infos().map(ServerInfo::replicas);
+        self.settings.known_replicas = replicas.fold(self.settings.known_replicas, u64::max);
+        Ok(primaries)
     }
 
     /// Stores `lease` and the secret, and returns all leases once the replicas have them too.
@@ -192,7 +195,7 @@ impl RedisLeases {
         let has_reconnected = connects != self.connects;
         let may_have_lost_writes = match &earlier {
             Some(earlier) => self.primaries.may_have_lost_writes_since(earlier, self.settings),
-            None => has_reconnected && self.settings.replicas == 0,
+            None => has_reconnected && !self.settings.survives_failover(),
         };
 
         let run = self.primaries.run();
@@ -214,6 +217,7 @@ impl RedisLeases {
             may_have_lost_writes,
             was_erased: earlier.is_some_and(|earlier| self.primaries.was_erased_since(&earlier)),
             is_full: self.primaries.infos().any(ServerInfo::is_full),
+            warnings: self.warnings(),
         })
     }
 }

@@ -46,8 +46,14 @@ const STATE: &str =
 
 /// Checks that the log ends with write `sequence`, and makes the caller the owner unless it is fenced.
 /// The history keeps the version of the stored data, as in `History::with_data_of`.
+///
+/// An acquisition by the owner itself that has returned an error is undone. Its term continues only if
+/// the data was complete, and its epoch was never used.
 const VERIFY: &str = "
 local sequence, new_history, time_to_live = unpack(ARGV, 4)
+if found[2] == owner and stored == epoch + 1 and term == history:sub(1, 16) then
+  is_own, is_fenced, found[3] = true, false, sequence
+end
 if is_fenced then return fenced end
 new_history = new_history:gsub('^(%x+:%d+):%d+', '%1:' .. (version or 0))
 set_owner(owner, new_history, is_own and found[3] or -1)

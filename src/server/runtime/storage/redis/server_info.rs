@@ -12,6 +12,21 @@ pub(crate) struct DurabilitySettings {
     pub replicas: u32,
     /// Whether `appendfsync` is `always`, or `None` if the server does not permit `CONFIG`.
     pub syncs_every_write: Option<bool>,
+    /// The largest number of replicas that any primary has had. One that is disconnected can still be
+    /// promoted.
+    pub known_replicas: u64,
+}
+
+impl DurabilitySettings {
+    /// Returns whether the most recent replica has every write that has counted.
+    pub(crate) fn survives_failover(self) -> bool {
+        self.replicas > 0 && self.waits_for_majority()
+    }
+
+    /// Returns whether each write waits for a majority of a primary and its replicas.
+    fn waits_for_majority(self) -> bool {
+        2 * (1 + u64::from(self.replicas)) > 1 + self.known_replicas
+    }
 }
 
 /// The output of `INFO`.
@@ -37,7 +52,7 @@ impl ServerInfo {
     }
 
     /// Returns whether this primary may lack writes that were durable on the `earlier` one. A restart
-    /// loses none if every write is synced, and a failover none if every write waits for a replica.
+    /// loses none if every write is synced, and a failover none if every write waits for a majority.
     pub(crate) fn may_have_lost_writes_since(
         &self,
         earlier: &Self,
@@ -58,7 +73,7 @@ impl ServerInfo {
         let may_be_another_server = !is_same_process && (!has_restarted || earlier.replicas() > 0);
         let may_have_failed_over = was_promoted || may_be_another_server;
 
-        has_restarted && !survives_restart || may_have_failed_over && settings.replicas == 0
+        has_restarted && !survives_restart || may_have_failed_over && !settings.survives_failover()
     }
 
     fn time_in_seconds(&self) -> u64 {
@@ -69,7 +84,7 @@ impl ServerInfo {
         self.number("aof_enabled") == 1
     }
 
-    fn replicas(&self) -> u64 {
+    pub(crate) fn replicas(&self) -> u64 {
         self.number("connected_slaves")
     }
 
@@ -111,9 +126,9 @@ impl ServerInfo {
             warnings.push(warning.to_owned());
         }
 
-        let servers = 1 + self.replicas();
-        let copies = 1 + u64::from(settings.replicas);
-        if 2 * copies <= servers {
+        if !settings.waits_for_majority() {
+            let servers = 1 + settings.known_replicas;
+            let copies = 1 + settings.replicas;
             warnings.push(format!(
                 "a failover of Redis can lose acknowledged writes, because each waits for only \
                  {copies} of {servers} servers, which is no majority; put `?replicas={}` in the \
@@ -124,8 +139,14 @@ impl ServerInfo {
         warnings
     }
 
-    /// Checks that the server's version is supported.
-    pub(crate) fn check_version(&self) -> Result<(), StorageError> {
+    /// Checks that the server stores data, and that its version is supported.
+    pub(crate) fn check_supported(&self) -> Result<(), StorageError> {
+        if self.field("redis_mode") == Some("sentinel") {
+            return Err(StorageError::new(
+                "the server is a Sentinel; use redis+sentinel://HOSTS/NAME?replicas=N",
+            ));
+        }
+
         let version = self.field("redis_version").unwrap_or("(unknown version)");
         let mut parts = version.split('.').map(|part| part.parse::<u32>().unwrap_or(0));
         if (parts.next().unwrap_or(0), parts.next().unwrap_or(0)) < MIN_VERSION {
@@ -145,14 +166,14 @@ mod tests {
     }
 
     fn synced(replicas: u32) -> DurabilitySettings {
-        DurabilitySettings { replicas, syncs_every_write: Some(true) }
+        DurabilitySettings { replicas, syncs_every_write: Some(true), known_replicas: 0 }
     }
 
     #[test]
     fn old_servers_are_rejected() {
-        assert!(info("redis_version:6.2.0").check_version().is_ok());
-        assert!(info("redis_version:6.0.16").check_version().is_err());
-        assert!(info("").check_version().is_err());
+        assert!(info("redis_version:6.2.0").check_supported().is_ok());
+        assert!(info("redis_version:6.0.16").check_supported().is_err());
+        assert!(info("").check_supported().is_err());
     }
 
     #[test]
@@ -166,10 +187,23 @@ mod tests {
     #[test]
     fn replicas_that_are_no_majority_warn() {
         for (connected, required) in [(0, 0), (1, 1), (2, 1), (3, 2), (4, 2)] {
-            let info = info(&format!("aof_enabled:1 connected_slaves:{connected}"));
             for replicas in 0..=connected {
-                assert_eq!(info.warnings(synced(replicas)).is_empty(), replicas >= required);
+                let known_replicas = connected.into();
+                let settings = DurabilitySettings { known_replicas, ..synced(replicas) };
+                let warnings = info("aof_enabled:1").warnings(settings);
+                assert_eq!(warnings.is_empty(), replicas >= required);
             }
+        }
+    }
+
+    #[test]
+    fn failover_may_lose_writes_unless_they_wait_for_a_majority() {
+        let former = info("run_id:a master_replid:1 server_time_usec:9000000");
+        let promoted = info("run_id:b master_replid:2 master_replid2:1");
+
+        for (replicas, known_replicas, is_lossy) in [(0, 2, true), (1, 2, false), (1, 3, true)] {
+            let settings = DurabilitySettings { known_replicas, ..synced(replicas) };
+            assert_eq!(promoted.may_have_lost_writes_since(&former, settings), is_lossy);
         }
     }
 }
