@@ -12,10 +12,13 @@ from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
 
 from tests.deploy.conftest import WEIR, eventually, free_port
 
+from .network import Network
+
 # Bytes by key, without the tombstones of deleted sessions, which expire only after the test.
 KEY_SIZES = """local sizes = {}
 for _, key in ipairs(redis.call('KEYS', '*')) do
-  local is_tombstone = redis.pcall('HGET', key, 'owner') == 'ended' and redis.call('PTTL', key) >= 0
+  local owner = redis.pcall('HGET', key, 'owner')
+  local is_tombstone = (owner == 'ended' or owner == 'deleted') and redis.call('PTTL', key) >= 0
   if not is_tombstone then sizes[key] = redis.call('MEMORY', 'USAGE', key, 'SAMPLES', 0) end
 end
 return cjson.encode(sizes)"""
@@ -24,13 +27,10 @@ return cjson.encode(sizes)"""
 class Process:
     """A server with its own port and working directory, which contains its log."""
 
-    def __init__(self, folder, cleanup, command, config=None):
+    def __init__(self, folder, cleanup, command):
         self.folder, self.cleanup, self.port = folder, cleanup, free_port()
         self.command = [*command, "--port", str(self.port)]
         folder.mkdir()
-        if config:
-            (folder / "redis.conf").write_text(f"bind 127.0.0.1\n{config}\n")
-        self.start()
 
     def start(self):
         # With huge pages, resident memory grows in steps of 2 MiB, which would hide a small leak.
@@ -62,30 +62,71 @@ class Process:
 
 
 class Cluster:
-    def __init__(self, folder, cleanup, rng):
-        def start(name, numbers, *arguments):
-            return [Process(folder / f"{name}-{number}", cleanup, *arguments) for number in numbers]
+    """Every link to a Redis server or a Sentinel goes through a proxy. Those to a node do not."""
 
-        redis, config = ["redis-server", "redis.conf"], 'save ""\nappendonly yes\nappendfsync always'
-        self.rng, self.stores = rng, start("redis", [0], redis, config)
-        primary = f"127.0.0.1 {self.stores[0].port}"
-        self.stores += start("redis", [1, 2], redis, f"{config}\nreplicaof {primary}")
-        eventually("replication", lambda: self.stores[0].redis("INFO").count("state=online") == 2)
-        settings = [f"monitor main {primary} 2", "down-after-milliseconds main 2000", "failover-timeout main 5000"]
-        config = "\n".join(f"sentinel {setting}" for setting in settings)
-        self.sentinels = start("sentinel", range(3), [*redis, "--sentinel"], config)
-        eventually("discovery", lambda: all("slaves=2,sentinels=3" in each.redis("INFO") for each in self.sentinels))
-        hosts = ",".join(f"127.0.0.1:{sentinel.port}" for sentinel in self.sentinels)
-        # One replica suffices, because Sentinel promotes the one with the most data.
-        flags = f"--store redis+sentinel://{hosts}/main?replicas=1 --durability sync --max-session-duration 24h"
-        self.nodes = start("node", range(3), [WEIR, "serve", "--workers", "2", "--http-threads", "2", *flags.split()])
-        # The survivor is only ever paused, so that its leaks accumulate.
+    def __init__(self, folder, cleanup, rng):
+        self.folder = folder
+        self.cleanup = cleanup
+        self.rng = rng
+        self.network = Network(cleanup)
+
+        self.stores = self.start_stores()
+        self.sentinels = self.start_sentinels()
+        self.nodes = self.start_nodes()
+        # The survivor is never stopped, so that its leaks accumulate.
         self.survivor, *self.victims = self.nodes
         self.await_recovery()
 
+    def start_stores(self):
+        def start(number, settings):
+            settings = ['save ""', "appendonly yes", "appendfsync always", *settings]
+            return self.start_redis(f"redis-{number}", [], settings, "replica-announce-port")
+
+        primary = start(0, [])
+        replicas = [start(number, [f"replicaof 127.0.0.1 {primary.public_port}"]) for number in (1, 2)]
+        eventually("replication", lambda: primary.redis("INFO").count("state=online") == 2)
+        return [primary, *replicas]
+
+    def start_sentinels(self):
+        settings = [
+            f"sentinel monitor main 127.0.0.1 {self.stores[0].public_port} 2",
+            "sentinel down-after-milliseconds main 2000",
+            "sentinel failover-timeout main 5000",
+        ]
+        sentinels = [
+            self.start_redis(f"sentinel-{number}", ["--sentinel"], settings, "sentinel announce-port")
+            for number in range(3)
+        ]
+        eventually("discovery", lambda: all("slaves=2,sentinels=3" in each.redis("INFO") for each in sentinels))
+        return sentinels
+
+    def start_redis(self, name, flags, settings, announcement):
+        """Starts a Redis server or a Sentinel, which announces the port of its proxy."""
+        process = Process(self.folder / name, self.cleanup, ["redis-server", "redis.conf", *flags])
+        process.public_port = self.network.proxy(process)
+        settings = ["bind 127.0.0.1", f"{announcement} {process.public_port}", *settings]
+        (process.folder / "redis.conf").write_text("\n".join(settings) + "\n")
+        return self.start(process)
+
+    def start_nodes(self):
+        hosts = ",".join(f"127.0.0.1:{sentinel.public_port}" for sentinel in self.sentinels)
+        # One replica suffices, because Sentinel promotes the one with the most data.
+        flags = f"--store redis+sentinel://{hosts}/main?replicas=1 --durability sync --max-session-duration 24h"
+        command = [WEIR, "serve", "--workers", "2", "--http-threads", "2", *flags.split()]
+        return [self.start(Process(self.folder / f"node-{number}", self.cleanup, command)) for number in range(3)]
+
+    def start(self, process):
+        process.start()
+        self.network.processes.append(process)
+        return process
+
     def primary(self):
+        """Returns the primary according to the first Sentinel, which is never cut off."""
         port = int(self.sentinels[0].redis("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main").split()[1])
-        return next(store for store in self.stores if store.port == port)
+        return next(store for store in self.stores if store.public_port == port)
+
+    def await_failover(self, former_primary):
+        eventually("Sentinel promotes a replica", lambda: self.primary() is not former_primary)
 
     def await_recovery(self):
         eventually("Redis has two replicas", lambda: self.primary().redis("INFO").count("state=online") == 2)
@@ -110,19 +151,36 @@ class Cluster:
         primary = self.primary()
         for process in primary, *nodes:
             process.stop(SIGKILL)
-        eventually("Sentinel promotes a replica", lambda: self.primary() is not primary)
-        # A node exits if it starts while Redis has no primary.
-        promoted = f"status=ok,address=127.0.0.1:{self.primary().port},"
-        eventually("the failover ends", lambda: all(promoted in each.redis("INFO") for each in self.sentinels))
-        for process in primary, *nodes:
-            process.start()
+        for node in nodes:
+            node.start()
+        self.await_failover(primary)
+        primary.start()
 
     def kill_primary_and_node(self):
         """Leaves no owner that could write its sessions again, so that they depend on replication alone."""
         self.kill_primary(self.rng.choice(self.victims))
 
+    def cut_off_node(self):
+        with self.network.partition(self.rng.choice(self.nodes)):
+            time.sleep(self.rng.uniform(1, 8))
+
+    def cut_off_zone(self):
+        """Cuts off the primary, which stays writable, with a Sentinel and a node. Clients still reach that node."""
+        primary = self.primary()
+        with self.network.partition(primary, self.rng.choice(self.sentinels[1:]), self.rng.choice(self.nodes)):
+            self.await_failover(primary)
+            time.sleep(self.rng.uniform(1, 8))
+
     def faults(self):
-        kinds = [self.kill_node, self.terminate_node, self.pause_node, self.kill_primary, self.kill_primary_and_node]
+        kinds = [
+            self.kill_node,
+            self.terminate_node,
+            self.pause_node,
+            self.cut_off_node,
+            self.kill_primary,
+            self.kill_primary_and_node,
+            self.cut_off_zone,
+        ]
         while True:
             yield from self.rng.sample(kinds, len(kinds))
 
@@ -141,4 +199,4 @@ class Cluster:
         """Returns the gauges and Redis keys that show a session or a subscriber."""
         metrics = "".join(eventually("metrics", lambda node=node: node.get("/metrics")) for node in self.nodes)
         gauges = re.findall(r"^weir_(?:sessions\{.*\}|session_memory_bytes|subscribers) [1-9].*", metrics, re.M)
-        return gauges + [key for key in self.key_sizes() if not re.match("weir:(format|{nodes}|wait)", key)]
+        return gauges + [key for key in self.key_sizes() if not re.match("weir:(format|{nodes}|run:|wait)", key)]
