@@ -35,7 +35,9 @@ impl SessionStore {
         self.report_discarded();
         let changed = changed.map_err(|error| self.classify_error(error))?;
         // This precedes the rewrites, so that no session is stored without its name.
-        let repeated = self.repeat_deletions().and_then(|()| self.rebind_names());
+        let repeated = self.repeat_deletions();
+        let repeated = repeated.and_then(|()| self.confirm_deletions(ownership));
+        let repeated = repeated.and_then(|()| self.rebind_names());
         self.report_changes(changed);
         repeated.map_err(|error| self.classify_error(error))?;
         self.is_verify_due = false;
@@ -87,6 +89,22 @@ impl SessionStore {
         let deletions = committed.map(Tombstone::repetition);
         let mut errors = self.write(deletions.collect()).into_values();
         errors.find(|error| *error != StorageError::Fenced).map_or(Ok(()), Err)
+    }
+
+    /// Confirms the deletions that were committed in doubt, which no takeover has fenced. The store
+    /// must learn of that, or an owner from a former primary could bring their sessions back.
+    fn confirm_deletions(&mut self, ownership: Ownership) -> Result<(), StorageError> {
+        if ownership == Ownership::InDoubt {
+            return Ok(());
+        }
+
+        let mut has_changed = false;
+        for tombstone in &mut self.deleted {
+            if !self.pending.contains(&StorageWrite::Delete(tombstone.session)) {
+                has_changed |= !std::mem::replace(&mut tombstone.is_confirmed, true);
+            }
+        }
+        if has_changed { self.repeat_deletions() } else { Ok(()) }
     }
 
     /// Returns whether the owned sessions must be verified, and notes which of them are in doubt.

@@ -11,7 +11,7 @@ pub(super) struct Tombstone {
     /// Whether a client has asked for the deletion. A node also deletes sessions that have expired, and
     /// on the wrong side of a partition it cannot see that another node still serves them.
     pub is_requested: bool,
-    /// Whether the store has committed the deletion while this node was a confirmed owner.
+    /// Whether the store has accepted the deletion from this node as a confirmed owner.
     pub is_confirmed: bool,
 }
 
