@@ -59,9 +59,18 @@ pub(crate) struct OwnedName {
 pub(crate) enum NameState {
     /// The session is being created, and has not got its name yet.
     New,
-    /// The store was not asked since the session was taken over, or has bound the name to another one.
+    /// The store was not asked since the session was taken over.
     Unconfirmed,
+    /// The store has bound the name to another session. Only a complete store can give it back,
+    /// because an incomplete one may just have lost that binding.
+    Contested,
     Bound,
+}
+
+impl NameState {
+    pub(crate) fn is_unsettled(self) -> bool {
+        matches!(self, Self::Unconfirmed | Self::Contested)
+    }
 }
 
 impl Names {
@@ -87,19 +96,15 @@ impl Names {
         }
         // Without a shared store no binding is lost, so none needs a token.
         let binding = lock(&self.table).apply(key, change, 0);
-        self.update_state(key, change, binding);
-        Ok(NameLookup { binding, is_final: true })
+        let lookup = NameLookup { binding, is_final: true };
+        self.update_state(key, change, lookup);
+        Ok(lookup)
     }
 
-    /// Records the `binding` that the shared store has after `change`.
-    pub(crate) fn observe(
-        &self,
-        key: &NameKey,
-        change: Option<NameChange>,
-        binding: Option<Binding>,
-    ) {
-        self.update_state(key, change, binding);
-        let Some(binding) = binding else { return };
+    /// Records what the shared store has after `change`.
+    pub(crate) fn observe(&self, key: &NameKey, change: Option<NameChange>, lookup: NameLookup) {
+        self.update_state(key, change, lookup);
+        let Some(binding) = lookup.binding else { return };
         let cache = &mut lock(&self.table).0;
         if cache.len() >= MAX_CACHED_NAMES {
             cache.clear();
@@ -107,7 +112,7 @@ impl Names {
         cache.insert(key.clone(), binding);
     }
 
-    fn update_state(&self, key: &NameKey, change: Option<NameChange>, found: Option<Binding>) {
+    fn update_state(&self, key: &NameKey, change: Option<NameChange>, lookup: NameLookup) {
         let Some(NameChange::Bind { binding, .. } | NameChange::Rebind(binding)) = change else {
             return;
         };
@@ -115,13 +120,14 @@ impl Names {
         let Some(name) = owned.get_mut(&binding.session).filter(|name| name.key == *key) else {
             return;
         };
-        match found.filter(|found| found.session == binding.session) {
+        match lookup.binding.filter(|found| found.session == binding.session) {
+            Some(_) if name.state == NameState::Contested && !lookup.is_final => {}
             Some(found) => {
                 name.binding = found;
                 name.state = NameState::Bound;
             }
-            None if name.state == NameState::Bound => name.state = NameState::Unconfirmed,
-            None => {}
+            None if name.state == NameState::New => {}
+            None => name.state = NameState::Contested,
         }
     }
 
@@ -173,9 +179,9 @@ impl Names {
         (owned.state == NameState::Bound && owned.key.name == name).then_some(owned.binding)
     }
 
-    pub(crate) fn unconfirmed(&self) -> Vec<OwnedName> {
+    pub(crate) fn unsettled(&self) -> Vec<OwnedName> {
         let owned = lock(&self.owned);
-        owned.values().filter(|name| name.state == NameState::Unconfirmed).cloned().collect()
+        owned.values().filter(|name| name.state.is_unsettled()).cloned().collect()
     }
 
     /// Gives one of this node's sessions another name, which has yet to be bound.

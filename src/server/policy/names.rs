@@ -4,7 +4,7 @@
 //! it is bound to. A late or repeated change therefore cannot affect a later session of the same name.
 //!
 //! After the store has lost writes, two sessions can claim one name. The later binding wins, by the
-//! store's clock.
+//! store's clock. The other session is renamed, and keeps its history.
 
 use std::collections::BTreeMap;
 

@@ -195,6 +195,7 @@ fn regression_scenarios_pass() {
         (30, include_str!("../cases/simulations/name-given-in-minority-zone-30.yaml")),
         (75, include_str!("../cases/simulations/minority-zone-overwrites-updates-75.yaml")),
         (976, include_str!("../cases/simulations/deletion-in-doubt-976.yaml")),
+        (2107, include_str!("../cases/simulations/contested-name-after-failover-2107.yaml")),
         (18035, include_str!("../cases/simulations/exit-without-releasing-lease-18035.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();

@@ -37,7 +37,7 @@ impl Node {
             return;
         };
         stream.name = stream.name.and(Some(name.key.name));
-        if name.state == NameState::Unconfirmed {
+        if name.state.is_unsettled() {
             // After a failure the name stays unconfirmed, and is bound later.
             let _ = self.rebind(&name).await;
         }
@@ -58,14 +58,14 @@ impl Node {
         Ok(if is_taken { displaced_name(session) } else { key.name })
     }
 
-    /// Periodically binds the unconfirmed names, or renames their sessions.
+    /// Periodically binds the unsettled names, or renames their sessions.
     pub(crate) fn settle_name_conflicts(&self, lease: Option<Duration>) {
         let Some((relay, lease)) = self.inner.relay.as_ref().zip(lease) else { return };
         let node = self.clone();
         Arc::clone(relay).spawn_until_drain(move || async move {
             loop {
                 node.inner.environment.clock.sleep(lease / 3).await;
-                for name in node.inner.names.unconfirmed() {
+                for name in node.inner.names.unsettled() {
                     // The next round retries.
                     let _ = Box::pin(node.settle_name(name)).await;
                 }

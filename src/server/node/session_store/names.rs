@@ -18,7 +18,7 @@ impl SessionStore {
         let changes = names.to_changes();
         let bindings = self.apply_names(changes.clone())?;
         for ((key, change), binding) in changes.iter().zip(bindings) {
-            names.observe(key, *change, binding);
+            names.observe(key, *change, NameLookup { binding, is_final: false });
         }
         names.record_verification(resets);
         Ok(())
@@ -84,8 +84,9 @@ impl Handler<SyncName> for SessionStore {
             change = Some(NameChange::Release(new.session));
             binding = self.apply_name(&key, change)?;
         }
-        names.observe(&key, change, binding);
-        Ok(NameLookup { binding, is_final })
+        let lookup = NameLookup { binding, is_final };
+        names.observe(&key, change, lookup);
+        Ok(lookup)
     }
 }
 
