@@ -174,7 +174,7 @@ def test_watch_reports_what_changed_while_it_was_disconnected(server: weir.serve
 def test_watch_warns_while_the_server_lacks_memory(
     monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
 ) -> None:
-    monkeypatch.setenv("WEIR_MAX_REQUEST_MEMORY", "1620KiB")
+    monkeypatch.setenv("WEIR_MAX_REQUEST_MEMORY", "1760KiB")
     server, names = request.getfixturevalue("server"), [f"{edge:0250}" for edge in range(1_000)]
     star = server.network([0] * 1_000, [None] * 1_000, 1, [0], limit=[1] + [3] * 999, edge_names=names)
     with star.watch() as alerts, warnings.catch_warnings():

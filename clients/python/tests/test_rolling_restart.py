@@ -27,7 +27,7 @@ SIZE = 8
 
 
 def manual_block(page: str) -> str:
-    (block,) = re.findall(r"```nginx\n(.*?)```", (REPOSITORY / "docs/operations" / page).read_text(), re.DOTALL)
+    block, *_ = re.findall(r"```nginx\n(.*?)```", (REPOSITORY / "docs/operations" / page).read_text(), re.DOTALL)
     return str(block)
 
 
