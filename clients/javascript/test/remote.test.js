@@ -373,7 +373,7 @@ test('100 cuts and a failover during a cost storm leave x exact and each update 
 });
 
 test('a watch warns while the server lacks memory, and then catches up', async t => {
-  const { url } = await during(t, startServer(['--max-request-memory', '1500KiB']));
+  const { url } = await during(t, startServer(['--max-request-memory', '1760KiB']));
   const edges = Array.from({ length: 1000 }, (_, edge) => ({
     name: String(edge).padStart(250, '0'),
     from: 0,
