@@ -29,7 +29,7 @@ from .network import in_background
 PROBE_INTERVAL = 0.02
 # The time between two faults exceeds the lease, before which a new node takes over nothing.
 QUIET_SECONDS = 4
-# A fault of this length outlasts the lease.
+# This is longer than the lease.
 FAULT_SECONDS = 5
 
 

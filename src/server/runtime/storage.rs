@@ -50,7 +50,8 @@ pub enum StorageWrite {
 pub struct Deletion {
     /// The deleted state, or `None` if the author had not acquired the session.
     pub history: Option<History>,
-    /// Whether a client was told that the session is deleted. That ends every history of the session.
+    /// Whether a confirmed owner has deleted the session at a client's request. Such a deletion ends
+    /// every history of the session.
     /// Any other deletion applies only to `history` and its ancestors.
     pub is_final: bool,
 }

@@ -10,7 +10,7 @@ use crate::support::redis::Redis;
 use crate::support::storage::HOUR;
 use crate::support::storage::ownership::{ReplicatedStore, ownership_tests};
 
-/// It outlasts a test, and a renewal waits a sixth of it for the replica.
+/// Longer than any test. A renewal waits a sixth of it for the replica.
 const LEASE: Duration = Duration::from_secs(45);
 
 struct Replicated {

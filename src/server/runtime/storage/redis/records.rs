@@ -7,9 +7,9 @@
 //! | `weir:session:{ID}:WRITE` | list: the parts of a large write until its last one arrives; it expires |
 //!
 //! A script rejects any writer but the owner, unless the stored history is an ancestor of the writer's.
-//! `owner` is empty for a released session, and `ended` for a deleted one, or `deleted` if no history
-//! can outlast the deletion. A script that has deleted something may write
-//! although Redis is out of memory, which takeovers and deletions rely on.
+//! `owner` is empty for a released session, and `ended` for a deleted one, or `deleted` if the deletion
+//! is final. A script that has deleted something may write although
+//! Redis is out of memory, which takeovers and deletions rely on.
 
 use std::time::Duration;
 
