@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use actix::{Actor, Context, Handler, WeakRecipient};
 use weir_policy::ids::PublicKey;
+use weir_policy::ownership::renewal_interval;
 use weir_runtime::environment::Environment;
 use weir_runtime::measurement::{Measurement, StoreOperation};
 use weir_runtime::moment::Moment;
@@ -133,7 +134,7 @@ impl LeaseRenewer {
     }
 
     fn interval(&self) -> Duration {
-        self.lease.duration / 3
+        renewal_interval(self.lease.duration)
     }
 
     fn schedule_renewal(&self, delay: Duration, ctx: &mut Context<Self>) {

@@ -10,7 +10,7 @@ mod repair;
 mod tombstone;
 mod unwritten;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -62,10 +62,6 @@ pub(crate) struct SessionStore {
     /// Whether the owned sessions must be verified against the storage before the next write is
     /// acknowledged as durable.
     is_verify_due: bool,
-    /// Sessions that this node owned when its lease expired. Their writes are not acknowledged
-    /// until the quarantine ends, the waiting period after which any takeover is visible in the
-    /// storage.
-    in_doubt: BTreeSet<SessionId>,
     is_quarantine_timer_set: bool,
     /// Tracks the storage call in progress, so that sessions do not promise durability while the
     /// storage is unresponsive.
@@ -125,7 +121,6 @@ impl SessionStore {
             health,
             lease,
             is_verify_due: false,
-            in_doubt: BTreeSet::new(),
             is_quarantine_timer_set: false,
             store_activity,
             writes: WriteQueue::default(),
@@ -180,41 +175,35 @@ impl SessionStore {
         }
     }
 
-    /// Commits the pending writes and acknowledges them, except for the updates of `in_doubt`
-    /// sessions, which are deferred. Returns the sessions whose writes or deletions failed.
+    /// Commits the pending writes and acknowledges them. While ownership is in doubt, no write
+    /// succeeds: it waits for the confirmation if the node holds a lease again, and otherwise fails.
+    /// Returns the sessions whose writes or deletions failed.
     fn commit(&mut self, ctx: &mut Context<Self>) -> WriteFailures {
         self.collect_writes();
         self.is_commit_due = false;
-        self.check_verification_due();
-        let was_in_doubt = if self.is_quarantined() {
-            BTreeSet::new()
-        } else {
-            std::mem::take(&mut self.in_doubt)
-        };
-        // The quarantine is over, so any takeover of these sessions is now visible in the storage.
-        self.is_verify_due |= !was_in_doubt.is_empty();
-        if self.is_verify_due
-            && let Err(error) = self.repair()
-        {
-            // Ownership is unverified, so the waiting writes cannot be acknowledged as durable.
-            let was_in_doubt =
-                was_in_doubt.into_iter().filter(|it| self.pending_acks.contains_key(it));
-            self.failed.extend(was_in_doubt.map(|session| (session, error.clone())));
-        }
+        let repaired = if self.check_verification_due() { self.repair() } else { Ok(()) };
         self.set_quarantine_timer(ctx);
+
+        let ownership = self.ownership();
+        let is_in_doubt = ownership == Ownership::InDoubt;
+        if is_in_doubt && let Err(error) = repaired.and_then(|()| self.require_lease()) {
+            for &session in self.pending_acks.keys() {
+                self.failed.entry(session).or_insert_with(|| error.clone());
+            }
+        }
+
         let is_update = |write: &StorageWrite| matches!(write, StorageWrite::Updates { .. });
         let writes = std::mem::take(&mut self.pending).into_iter();
         let (deferred, mut writes): (Vec<_>, Vec<_>) =
-            writes.partition(|write| is_update(write) && self.in_doubt.contains(&write.session()));
+            writes.partition(|write| is_update(write) && is_in_doubt);
         self.pending = deferred;
         writes.retain(|write| !(is_update(write) && self.failed.contains_key(&write.session())));
-        let errors = self.write(writes);
+        let errors = self.write(writes, ownership);
+
         // Only success is in doubt. A session must learn of a failure at once, or it would not write
         // a last checkpoint if the node shuts down. That checkpoint replaces the deferred updates.
         self.pending.retain(|it| !(is_update(it) && self.failed.contains_key(&it.session())));
-        let is_unresolved = |session: &SessionId| {
-            self.in_doubt.contains(session) && !self.failed.contains_key(session)
-        };
+        let is_unresolved = |session: &SessionId| is_in_doubt && !self.failed.contains_key(session);
         let (pending_acks, resolved): (BTreeMap<_, _>, BTreeMap<_, _>) =
             std::mem::take(&mut self.pending_acks)
                 .into_iter()
@@ -226,12 +215,14 @@ impl SessionStore {
         });
         let acks: Vec<_> = acks.collect();
         self.fence_taken_over();
+
         let is_failing = !self.failed.is_empty() || self.pending.iter().any(|it| !is_update(it));
         // A retried deletion has its error in `errors` only.
         let error = self.failed.values().chain(errors.values()).next().filter(|_| is_failing);
         self.health.update(&self.environment.recorder, |it| it.commit = error.cloned());
         let oversized = self.failed.iter().filter(|(_, error)| **error == StorageError::Full);
         *self.health.oversized() = oversized.map(|(session, _)| *session).collect();
+
         // One acknowledgement per session and commit. It is dropped if the session has stopped.
         let send_acks = move || acks.into_iter().for_each(|(to, ack)| to.do_send(ack));
         match self.storage.commit_latency() {
@@ -294,15 +285,11 @@ impl SessionStore {
         self.fenced.truncate(MAX_TOMBSTONES);
     }
 
-    fn write(&mut self, writes: Vec<StorageWrite>) -> WriteFailures {
+    fn write(&mut self, writes: Vec<StorageWrite>, ownership: Ownership) -> WriteFailures {
         if writes.is_empty() {
             return WriteFailures::new();
         }
         let started = self.now();
-        let ownership = match self.health.outdated_for(started) {
-            None => Ownership::Confirmed,
-            Some(_) => Ownership::InDoubt,
-        };
         self.store_activity.begin(started);
         let mut errors = self.storage.commit_as(&writes, ownership).err().unwrap_or_default();
         self.store_activity.end();
@@ -320,10 +307,12 @@ impl SessionStore {
             writes.into_iter().partition(StorageWrite::is_deletion);
         for write in records.into_iter().filter(|it| matches!(it, StorageWrite::Checkpoint { .. }))
         {
-            if self.lease.is_some() && errors.contains_key(&write.session()) {
+            let session = write.session();
+            let has_failed = errors.contains_key(&session) || self.failed.contains_key(&session);
+            if self.lease.is_some() && has_failed {
                 self.unwritten.retain(write);
             } else {
-                self.unwritten.forget(write.session());
+                self.unwritten.forget(session);
             }
         }
         // Retry failed deletions, so that a storage outage cannot bring back an ended session.

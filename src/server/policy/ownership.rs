@@ -34,6 +34,11 @@ use crate::history::History;
 /// lease, so that the others can continue without it.
 const REPAIR_LEASES: u32 = 3;
 
+/// Returns the time between two renewals of a lease that lasts for `lease`.
+pub fn renewal_interval(lease: Duration) -> Duration {
+    lease / 3
+}
+
 /// Identifies a period in which a shared store has lost no data. A restart, a failover and an erasure
 /// each begin a new one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -199,15 +204,16 @@ impl LeaseState {
     }
 
     /// Returns the time since the lease expired, after which another node may have taken over. This
-    /// also holds for a node that was alone, because another may have started since. A renewal alone does not end that state;
+    /// also holds for a node that was alone, because another may have started since. Meanwhile, the
+    /// node acknowledges no write as durable. A renewal alone does not end that state;
     /// [`confirm_ownership`](Self::confirm_ownership) does.
     pub fn stale_for(&self, now: Duration) -> Option<Duration> {
         now.checked_sub(self.unconfirmed_since.unwrap_or(self.renewed_at + self.lease))
     }
 
-    /// Returns whether the node must acknowledge no write as durable, because its lease has expired
-    /// and a takeover may not be visible in the store yet.
-    pub fn is_quarantined(&self, now: Duration) -> bool {
+    /// Returns whether the node cannot confirm its ownership despite a renewal, because its lease had
+    /// expired and a takeover may not be visible in the store yet.
+    fn is_quarantined(&self, now: Duration) -> bool {
         self.unconfirmed_since.is_some() && self.awaits_repairs(now)
     }
 
@@ -223,11 +229,11 @@ impl LeaseState {
     /// Returns whether the store has all that the nodes with a lease know, so that this node may take
     /// over the other sessions, and treat what the store lacks as missing.
     ///
-    /// After any interruption, the other nodes get half a lease period to return. A takeover would
+    /// After any interruption, the other nodes get one renewal interval to return. A takeover would
     /// be safe, but would lose their pending updates.
     pub fn is_store_complete(&self, now: Duration) -> bool {
         !self.has_expired(now)
-            && now >= self.held_since + self.lease / 2
+            && now >= self.held_since + renewal_interval(self.lease)
             && !self.awaits_repairs(now)
     }
 
@@ -313,8 +319,8 @@ mod tests {
             assert_eq!(state.stale_for(at(8)), None);
 
             // The other nodes get time to renew theirs.
-            assert!(!state.is_store_complete(at(9)));
-            assert!(state.is_store_complete(at(10)));
+            assert!(!state.is_store_complete(at(8)));
+            assert!(state.is_store_complete(at(9)));
         }
     }
 

@@ -197,6 +197,7 @@ fn regression_scenarios_pass() {
         (976, include_str!("../cases/simulations/deletion-in-doubt-976.yaml")),
         (2107, include_str!("../cases/simulations/contested-name-after-failover-2107.yaml")),
         (18035, include_str!("../cases/simulations/exit-without-releasing-lease-18035.yaml")),
+        (2739, include_str!("../cases/simulations/write-with-expired-lease-2739.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");

@@ -42,7 +42,7 @@ impl SessionStore {
         repeated.map_err(|error| self.classify_error(error))?;
         self.is_verify_due = false;
         self.verified_at = self.now();
-        if is_confirmed && self.in_doubt.is_empty() {
+        if is_confirmed {
             self.health.with_lease(LeaseState::confirm_ownership);
         }
         let is_news = run.and_then(|run| self.health.with_lease(|state| state.record_repair(run)));
@@ -87,7 +87,7 @@ impl SessionStore {
             .iter()
             .filter(|tombstone| !self.pending.contains(&StorageWrite::Delete(tombstone.session)));
         let deletions = committed.map(Tombstone::repetition);
-        let mut errors = self.write(deletions.collect()).into_values();
+        let mut errors = self.write(deletions.collect(), self.ownership()).into_values();
         errors.find(|error| *error != StorageError::Fenced).map_or(Ok(()), Err)
     }
 
@@ -107,19 +107,29 @@ impl SessionStore {
         if has_changed { self.repeat_deletions() } else { Ok(()) }
     }
 
-    /// Returns whether the owned sessions must be verified, and notes which of them are in doubt.
+    /// Returns whether the owned sessions must be verified.
     pub(super) fn check_verification_due(&mut self) -> bool {
         let is_due = self.health.with_lease(|state| state.take_verification_due(self.now()));
         self.is_verify_due |= is_due == Some(true);
-        if self.is_verify_due && self.is_quarantined() {
-            self.in_doubt.extend(self.owned.keys());
-        }
         self.is_verify_due
     }
 
-    pub(super) fn is_quarantined(&self) -> bool {
-        !self.environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
-            && self.health.with_lease(|state| state.is_quarantined(self.now())) == Some(true)
+    /// Returns whether this node knows that no other node serves its sessions.
+    pub(super) fn ownership(&self) -> Ownership {
+        let is_confirmed = self.health.outdated_for(self.now()).is_none()
+            || self.environment.has_seeded_bug(SeededBug::ContinuesWithoutLease);
+        if is_confirmed { Ownership::Confirmed } else { Ownership::InDoubt }
+    }
+
+    /// Fails if the lease has expired, and has not been renewed since.
+    pub(super) fn require_lease(&self) -> Result<(), StorageError> {
+        if self.health.with_lease(|state| state.has_expired(self.now())) != Some(true) {
+            return Ok(());
+        }
+
+        let error = self.health.renewal_error();
+        let error = error.unwrap_or_else(|| StorageError::new("this node's lease has expired"));
+        Err(self.classify_error(error))
     }
 
     /// Schedules a commit for the earliest end of the quarantine. After that, each renewal commits.
@@ -142,8 +152,7 @@ impl SessionStore {
             self.notify_session(session, &StorageError::DataLost);
         }
         self.is_verify_due |= self.now() - self.verified_at > self.verification_interval;
-        let has_quarantine_ended = !self.in_doubt.is_empty() && !self.is_quarantined();
-        if self.check_verification_due() || has_quarantine_ended {
+        if self.check_verification_due() {
             self.commit(ctx);
         }
         self.retry_unwritten(ctx);

@@ -8,8 +8,8 @@
 //!
 //! A script rejects any writer but the owner, unless the stored history is an ancestor of the writer's.
 //! `owner` is empty for a released session, and `ended` for a deleted one, or `deleted` if the deletion
-//! is final. A script that has deleted something may write although
-//! Redis is out of memory, which takeovers and deletions rely on.
+//! is final. A script that has deleted something may write although Redis is out of memory, which
+//! takeovers and deletions rely on.
 
 use std::time::Duration;
 
