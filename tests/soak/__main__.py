@@ -10,7 +10,7 @@ import signal
 import tempfile
 import threading
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
@@ -25,8 +25,11 @@ MAX_GROWTH = {"node KiB": 2048, "node descriptors": 10, "Redis KiB": 512}
 
 
 def run_under_faults(cluster, steps, seconds):
-    """Repeats each step in its own thread. Returns the number of faults by kind, and the usage before each."""
-    stopped, faults, samples, deadline = threading.Event(), Counter(), [], time.monotonic() + seconds
+    """Repeats each step in its own thread. Returns the faults by start time, and the usage before each."""
+    stopped = threading.Event()
+    deadline = time.monotonic() + seconds
+    faults = {}
+    samples = []
 
     def repeat(step):
         try:
@@ -44,20 +47,35 @@ def run_under_faults(cluster, steps, seconds):
                 return faults, samples
             samples.append(cluster.usage())
             print(time.strftime("%T", time.gmtime()), samples[-1], fault.__name__, flush=True)
+            faults[time.monotonic()] = fault.__name__
             fault()
-            faults[fault.__name__] += 1
             cluster.await_recovery()
 
 
-def report(clients, writers, seconds):
+def report(clients, writers, faults, seconds):
     work = sum((client.work for client in clients), Counter())
     responses = sum((client.responses for client in clients), Counter())
     outages = [outage for writer in writers for outage in writer.outages]
     print(f"work in {seconds:.0f} s: {dict(work)}\nresponses: {dict(responses)}")
     print(f"availability by request: {responses['ok'] / responses.total():.2%}, without a load balancer")
-    print(f"availability by time: {1 - sum(outages) / len(writers) / seconds:.2%}, mean over the long-lived sessions")
-    print(f"longest outage of a session: {max(outages, default=0):.1f} s")
+    downtime = sum(outage.seconds for outage in outages) / len(writers)
+    print(f"availability by time: {1 - downtime / seconds:.2%}, mean over the long-lived sessions")
+    report_by_kind(faults, outages, len(writers))
     assert work["frames"], "the subscribers received nothing"
+
+
+def report_by_kind(faults, outages, sessions):
+    """Attributes each outage to the last fault that began before the end of its first second."""
+    durations = defaultdict(list)
+    for outage in outages:
+        earlier = [kind for started, kind in faults.items() if started < outage.started + 1]
+        durations[earlier[-1] if earlier else "none"].append(outage.seconds)
+
+    counts = Counter(faults.values())
+    print(f"{'fault':24}{'count':>6}{'mean outage per session':>26}{'longest':>10}")
+    for kind in sorted({*counts, *durations}):
+        mean = sum(durations[kind]) / sessions / max(counts[kind], 1)
+        print(f"{kind:24}{counts[kind]:6}{mean:24.1f} s{max(durations[kind], default=0):8.1f} s")
 
 
 def check_growth(samples):
@@ -91,8 +109,7 @@ def soak(cluster, seconds):
     steps += [partial(subscriber.subscribe, writer.path, 100) for subscriber, writer in zip(subscribers, writers)]
     started = time.monotonic()
     faults, samples = run_under_faults(cluster, steps, seconds)
-    print(f"faults: {dict(faults)}")
-    report(clients, writers, time.monotonic() - started)
+    report(clients, writers, faults, time.monotonic() - started)
     for writer in writers:
         writer.verify()
         writer.delete()

@@ -6,6 +6,7 @@ import time
 from collections import Counter
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
+from typing import NamedTuple
 
 from tests.deploy.conftest import eventually
 
@@ -14,6 +15,11 @@ IDENTITY = [[int(row == column) for column in range(SIZE)] for row in range(SIZE
 KINDS = ["unnamed", "named", "persistent"]
 # A session remembers 65,536 sequence numbers, so one with keyed updates would grow for hours.
 KEYED_UPDATES_PER_SESSION = 500
+
+
+class Outage(NamedTuple):
+    started: float
+    seconds: float
 
 
 class Client:
@@ -46,7 +52,7 @@ class Client:
         started = time.monotonic()
         text = eventually(f"{method} {path}", attempt)
         if (elapsed := time.monotonic() - started) > 1:
-            self.outages.append(elapsed)
+            self.outages.append(Outage(started, elapsed))
         return json.loads(text)
 
     def create(self, kind):
