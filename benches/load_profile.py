@@ -63,7 +63,7 @@ def throughput_cell(row: dict) -> str:
 
 def latency_cell(row: dict | None) -> str:
     def marked(column: str, verdict: str) -> str:
-        return row[column] if row[verdict].endswith(" met") else f"**{row[column]}**"
+        return f"**{row[column]}**" if row[verdict].endswith("MISSED") else row[column]
 
     return f"{marked('median', 'target')} / {row['p99']}, {marked('within', 'sla')}".replace(" %", "%") if row else "–"
 

@@ -6,13 +6,6 @@ import example
 from common import ROOT, fastest, speedup, table
 
 PATH = ROOT / "README.md"
-LATENCIES = {
-    "Initial connection": "connecting to a stream",
-    "Iteration update": "one iteration",
-    "Cost propagation": "solving an update",
-    "Verification probe": "verifying a solution",
-    "Swarm consensus": "reaching a quorum",
-}
 
 
 def ratio(value: float) -> str:
@@ -58,14 +51,25 @@ def grid(results: dict) -> str:
 def latencies(results: dict) -> str:
     loads = [results["server"]["loads"][name] for name in ("a tenth", "full load")]
     rows = []
-    for name, label in LATENCIES.items():
-        measured = [load["servers"][name] for load in loads]
-        target = measured[0]["target"].rpartition(" ")[0]
-        cells = [row["median"] + ("" if row["target"].endswith(" met") else ", **missed**") for row in measured]
-        rows.append([label, target, *cells])
+    for name in loads[0]["servers"]:
+        side = "client" if name in loads[0]["client"] else "servers"
+        measured = [load[side][name] for load in loads]
+        label = name.lower() + ("" if side == "client" else ", inside the server only")
+        rows.append([label, objectives(measured[0]), *map(latency_cell, measured)])
+
     rates = [int(load["throughput"]["matrix updates per second"]["offered"]) for load in loads]
-    header = ["median latency in the server", "target", *(f"at {rate:,} changed entries/s" for rate in rates)]
-    return table(header, rows)
+    columns = (f"at {rate:,} changed entries/s" for rate in rates)
+    return table(["latency as the client sees it", "median; SLA", *columns], rows)
+
+
+def objectives(row: dict) -> str:
+    target, maximum, sla = (" ".join(row[column].split()[:2]) for column in ("target", "maximum", "sla"))
+    return f"{target}; {sla.replace(' ', '')} within {maximum}"
+
+
+def latency_cell(row: dict) -> str:
+    is_missed = any(row[column].endswith("MISSED") for column in ("target", "sla"))
+    return f"{row['median']}; {row['within'].replace(' ', '')}" + (", **missed**" if is_missed else "")
 
 
 def sections(results: dict) -> dict[str, str]:

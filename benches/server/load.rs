@@ -12,10 +12,9 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWriteExt, BufReader};
 use tokio::runtime::Handle;
 use weir_protocol::cluster::TimedOperation;
-use weir_runtime::measurement::LatencySample;
 use weir_solver::gallery;
-use weir_telemetry::LatencyHistograms;
 
+use crate::client_recording::ClientRecording;
 use crate::endpoint::Endpoint;
 use crate::harness::percentiles;
 use crate::http::{
@@ -97,6 +96,7 @@ struct Cluster {
 /// The outcomes of the same updates, up to two points in time.
 #[derive(Default)]
 struct UpdateOutcomes {
+    sessions: Vec<String>,
     acknowledged: Vec<Outcome>,
     solved: Vec<Outcome>,
 }
@@ -111,7 +111,7 @@ pub(crate) fn run(arguments: &Arguments) {
         endpoints => run_deployed(arguments, endpoints),
     }
     println!("\nLatencies measured by the client, from the due time");
-    report("client.hlog -o client.html");
+    report("client.ndjson -o client.html --histograms client.hlog");
     println!("\nfiles: {}", dir.display());
 }
 
@@ -222,7 +222,7 @@ impl Cluster {
         (users, streams.into_iter().flatten().collect(), idle)
     }
 
-    /// Offers the load, prints the throughput and writes `client.hlog`. Returns when the steady
+    /// Offers the load, prints the throughput and writes `client.ndjson`. Returns when the steady
     /// state started and ended.
     fn steady_state(
         &self,
@@ -274,24 +274,34 @@ impl Cluster {
         let sessions =
             before.ok().zip(self.sessions().ok()).map(|(before, after)| before.min(after));
 
-        let UpdateOutcomes { acknowledged, solved: updates } = updates;
+        let UpdateOutcomes { sessions: updated_sessions, acknowledged, solved: updates } = updates;
         print_outcomes("solves", &solves);
-        let mut histograms = LatencyHistograms::default();
-        for (name, operation, outcomes) in [
-            ("subscriptions", TimedOperation::StreamOpen, &subscriptions),
-            ("updates", TimedOperation::UpdateSettle, &updates),
-            ("verifications", TimedOperation::Verification, &verifications),
+        print_outcomes("subscriptions", &subscriptions);
+        print_outcomes("updates", &updates);
+        print_outcomes("verifications", &verifications);
+
+        let mut recording = ClientRecording::new(start);
+        let session = |index: usize| users[index % users.len()].session.id.as_str();
+        for (operation, outcomes) in [
+            (TimedOperation::InitialConnection, &subscriptions),
+            (TimedOperation::VerificationProbe, &verifications),
         ] {
-            print_outcomes(name, outcomes);
-            for elapsed in outcomes.iter().map(Outcome::latency) {
-                histograms.record(LatencySample { operation, elapsed, count: 1 });
+            for (index, outcome) in outcomes.iter().enumerate() {
+                recording.add(operation, session(index), outcome, None);
             }
         }
+        for ((session, acknowledged), solved) in
+            updated_sessions.iter().zip(&acknowledged).zip(&updates)
+        {
+            let accepted = acknowledged.result.is_ok().then_some(acknowledged.ended);
+            recording.add(TimedOperation::CostPropagation, session, solved, accepted);
+        }
+        recording.write("client.ndjson");
+
         for (event, outcomes) in [("acknowledged", &acknowledged), ("solved", &updates)] {
             let latencies = Vec::from_iter(outcomes.iter().map(Outcome::latency));
             println!("time until an update is {event}: {}", percentiles(&latencies));
         }
-        std::fs::write("client.hlog", histograms.to_log(end - start)).expect("a writable file");
 
         // Work that completes after the steady state does not count toward its throughput.
         let achieved = |outcomes: &[Outcome], each| {
@@ -364,6 +374,7 @@ impl Cluster {
             let mut all = UpdateOutcomes::default();
             for thread in threads {
                 let outcomes = thread.join().expect("no sender panics");
+                all.sessions.extend(outcomes.sessions);
                 all.acknowledged.extend(outcomes.acknowledged);
                 all.solved.extend(outcomes.solved);
             }
@@ -457,6 +468,7 @@ fn update(
                 (_, Err(Failure::Rejected)) => acknowledged,
                 _ => times.next().map_or(unfinished, |time| (time, Ok(()))),
             };
+            outcomes.sessions.push(users[user].session.id.clone());
             outcomes.acknowledged.push(outcome(acknowledged));
             outcomes.solved.push(outcome(solved));
         }

@@ -8,6 +8,7 @@ mod http;
 #[path = "../harness/process.rs"]
 mod process;
 
+mod client_recording;
 mod endpoint;
 mod fanout;
 mod load;

@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::runtime::{Builder, Handle};
+use weir_runtime::client_request::FAILURE_LATENCY;
 
 use crate::endpoint::{Connection, Endpoint};
 use crate::http::{encode_request, number_after};
 
 /// Time after which a request is abandoned.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = FAILURE_LATENCY;
 
 /// A connection from which the body of a response can be read.
 pub(crate) type Response = BufReader<Box<dyn Connection>>;

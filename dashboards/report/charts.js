@@ -1,6 +1,7 @@
 // The latency and residual charts.
 
 const MAX_NINES = 4;
+const VERDICT_STYLES = { met: 'ok', missed: 'error', not_enough_samples: 'muted' };
 
 /** Draws a percentile curve. The horizontal axis counts nines, which spreads out the tail. */
 function percentileChart({ title, target, maximum, sla_percent: sla, measured }, width) {
@@ -52,8 +53,8 @@ function latencyCard({ title, target, maximum, sla_percent: sla, measured }) {
       heading,
       element('p', { class: 'muted' }, 'No samples, so its objectives were not tested.'),
     );
-  const objective = (text, isMet) =>
-    element('li', {}, text, element('b', { class: isMet ? 'ok' : 'error' }, isMet ? 'met' : 'missed'));
+  const objective = (text, verdict) =>
+    element('li', {}, text, element('b', { class: VERDICT_STYLES[verdict] }, verdict.replaceAll('_', ' ')));
   // Round down, so that a missed objective never appears to be reached.
   const within = Math.floor(100 * measured.percent_within_maximum) / 100;
   return element(
@@ -65,20 +66,30 @@ function latencyCard({ title, target, maximum, sla_percent: sla, measured }) {
     element(
       'ul',
       {},
-      objective(`Target ${formatTime(target)}: median ${formatTime(measured.median)}`, measured.meets_target),
-      objective(`Maximum ${formatTime(maximum)}: slowest ${formatTime(measured.slowest)}`, measured.meets_maximum),
-      objective(`SLA ${sla} %: ${within} % within the maximum`, measured.meets_sla),
+      objective(`Target ${formatTime(target)}: median ${formatTime(measured.median)}`, measured.target),
+      objective(`Maximum ${formatTime(maximum)}: slowest ${formatTime(measured.slowest)}`, measured.maximum),
+      objective(`SLA ${sla} %: ${within} % within the maximum`, measured.sla),
     ),
   );
 }
 
 function renderLatencies() {
-  const sorted = report.latencies.toSorted((a, b) => !a.measured - !b.measured),
+  const sorted = report.latencies.judged.toSorted((a, b) => !a.measured - !b.measured),
     cards = sorted.map(latencyCard);
   $('latencies').replaceChildren(...cards);
   cards.forEach((card, i) => {
     if (sorted[i].measured) card.querySelector('.chart').innerHTML = percentileChart(sorted[i], card.clientWidth);
   });
+}
+
+function renderBreakdown() {
+  const { breakdown } = report.latencies;
+  $('breakdown').hidden = !breakdown.length;
+  for (const { title, measured } of breakdown) {
+    const times = [measured.median, measured.p99, measured.slowest].map(time => formatTime(time));
+    const cells = [measured.count.toLocaleString('en'), ...times].map(text => element('td', {}, text));
+    $('breakdown').tBodies[0].append(element('tr', {}, element('th', { scope: 'row' }, title), ...cells));
+  }
 }
 
 function renderResiduals() {

@@ -1,35 +1,64 @@
-// The verdict, the summary and the invariants.
+// The verdicts, the summary and the invariants.
 
-const objectives = report.latencies
-  .filter(it => it.measured)
-  .map(it => it.measured)
-  .flatMap(it => [it.meets_target, it.meets_maximum, it.meets_sla]);
-const samples = report.latencies.reduce((sum, it) => sum + (it.measured?.count ?? 0), 0);
-const missed = objectives.filter(isMet => !isMet).length;
-const latencyVerdict = !objectives.length
-  ? 'No latencies were recorded'
-  : missed
-    ? `${missed} of ${objectives.length} latency objectives missed`
-    : `All ${objectives.length} tested latency objectives met, in ${plural(samples, 'sample')}`;
+/** Each verdict has a headline, a detail, and the class `ok`, `error` or `muted`. */
+function safetyVerdict() {
+  if (!simulation) return { headline: 'Not checked', detail: 'Only a simulation checks invariants.', style: 'muted' };
+
+  const violated = simulation.invariants.find(invariant => invariant.violations);
+  if (violated) return { headline: 'Invariant violated', detail: failure?.invariant ?? violated.code, style: 'error' };
+
+  const checks = simulation.invariants.reduce((sum, invariant) => sum + invariant.checks, 0);
+  const detail = `${plural(simulation.invariants.length, 'invariant')}, ${plural(checks, 'check')}`;
+  return { headline: 'All invariants held', detail, style: 'ok' };
+}
+
+function availabilityVerdict() {
+  if (!traffic) return { headline: 'Not measured', detail: 'No client’s requests were recorded.', style: 'muted' };
+
+  const detail = `of the requests completed within 1 s; ${traffic.recovery}`;
+  return { headline: `${traffic.availability} %`, detail, style: traffic.availability >= 99.9 ? 'ok' : 'error' };
+}
+
+function latencyVerdict() {
+  const { judged, is_server_only: isServerOnly } = report.latencies;
+  const measured = judged.filter(summary => summary.measured);
+  if (!measured.length) return { headline: 'Not measured', detail: 'No latencies were recorded.', style: 'muted' };
+
+  const verdicts = measured.flatMap(({ measured }) => [measured.target, measured.maximum, measured.sla]);
+  const missed = verdicts.filter(verdict => verdict === 'missed').length;
+  const met = verdicts.filter(verdict => verdict === 'met').length;
+  const headline = `${missed || met} of ${verdicts.length} objectives ${missed ? 'missed' : 'met'}`;
+
+  const shown = measured.find(summary => summary.operation === 'cost_propagation') ?? measured[0];
+  const details = [
+    `p99 of ${shown.title.toLowerCase()} ${formatTime(shown.measured.p99)}`,
+    isServerOnly && 'inside the servers only',
+    !missed && met < verdicts.length && 'not enough samples for the others',
+  ];
+  const style = missed ? 'error' : isServerOnly ? 'muted' : 'ok';
+  return { headline, detail: details.filter(Boolean).join('; '), style };
+}
 
 function renderOverview() {
-  const violated = simulation?.invariants.filter(it => it.violations) ?? [];
-  const [verdict, hasFailed] = !simulation
-    ? [latencyVerdict, missed > 0 || !objectives.length]
-    : violated.length
-      ? [`Invariant violated: ${failure?.invariant ?? violated[0].code}`, true]
-      : [`All ${plural(simulation.invariants.length, 'invariant')} held`, false];
   document.title = `weir: ${report.title}`;
-  $('kind').textContent = simulation ? 'simulation report' : lanes.length ? 'recording report' : 'latency report';
+  $('kind').textContent = simulation ? 'simulation report' : hasTimeline ? 'recording report' : 'latency report';
   $('title').textContent = report.title;
-  Object.assign($('verdict'), { textContent: verdict, className: hasFailed ? 'error' : 'ok' });
-  $('warnings').append(...report.warnings.map(text => element('li', {}, `Incomplete. ${text}.`)));
+
+  const verdicts = { Safety: safetyVerdict(), Availability: availabilityVerdict(), Latency: latencyVerdict() };
+  for (const [name, { headline, detail, style }] of Object.entries(verdicts)) {
+    const value = element('dd', {}, element('strong', { class: style }, headline), ' ', detail);
+    $('verdicts').append(element('div', {}, element('dt', {}, name), value));
+  }
+
+  const warnings = [
+    ...(simulation?.missed_objectives ?? []).map(text => `The scenario’s objective was missed: ${text}.`),
+    ...report.warnings.map(text => `Incomplete. ${text}.`),
+  ];
+  $('warnings').append(...warnings.map(text => element('li', {}, text)));
+
   const reduction = failure && `${failure.reduction} This report shows the minimized run.`;
-  $('summary').append(
-    ...[reduction, ...report.summary.map(nameFaults), simulation && `${latencyVerdict}.`]
-      .filter(Boolean)
-      .map(text => element('li', {}, text)),
-  );
+  const sentences = [reduction, ...report.summary.map(nameFaults)].filter(Boolean);
+  $('summary').append(...sentences.map(text => element('li', {}, text)));
   $('reproduce').hidden = !simulation;
   $('reproduce').append('To reproduce: ', element('code', {}, simulation?.command));
   if (failure) renderViolation();
@@ -83,18 +112,20 @@ function renderInvariants() {
 }
 
 function renderCharts() {
-  if (lanes.length) renderTimeline();
+  if (hasTimeline) renderTimeline();
   renderLatencies();
   renderResiduals();
 }
 
 renderOverview();
-$('timeline-section').hidden = !lanes.length;
+$('timeline-section').hidden = !hasTimeline;
 $('scenario-section').hidden = !failure;
 $('messages-section').hidden = $('invariants-section').hidden = !simulation;
 $('latency-hint').textContent =
-  'The median must be below the target. The SLA is the share of operations that must be within the maximum.' +
-  (simulation ? ' Times are simulated: the network, the store and the solver take time, and nothing else does.' : '');
+  `${report.latencies.source} The median must be below the target. ` +
+  'The SLA is the share of operations that must be within the maximum.' +
+  (simulation ? ' The network, the store and the solver take simulated time, and nothing else does.' : '');
+renderBreakdown();
 startTimeline(at => simulation && showMessages({ at }));
 if (simulation) {
   renderMessages();

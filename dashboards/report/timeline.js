@@ -1,4 +1,5 @@
-// The timeline: one lane per node, with rows for its sessions, its faults and its votes.
+// The timeline: one lane per node, with rows for its sessions, its faults and its votes. The clients'
+// charts follow below.
 
 const MARKS = {
   takeover: { name: 'Takeover', path: 'M-5-5H5L0 5Z' },
@@ -15,7 +16,13 @@ const ROW_HEIGHT = 19,
   MAX_LISTED_EVENTS = 200;
 const AXIS_HEIGHT = 20;
 
+/** The fill of the class `late`. */
+const HATCHING = `<defs><pattern id="hatching" width="6" height="6" patternUnits="userSpaceOnUse"
+  patternTransform="rotate(45)"><rect width="6" height="6" fill="var(--background)"/>
+  <rect width="2" height="6" fill="var(--error)"/></pattern></defs>`;
+
 const { lanes } = report.timeline;
+const hasTimeline = lanes.length > 0 || traffic?.intervals.length > 0;
 const sessionNames = [
   ...new Set(
     lanes
@@ -91,19 +98,23 @@ function laneRows(lane, toX, width) {
     spans
       .filter(span => span.session === name)
       .map(span => {
-        const text = `${name}, epoch ${span.epoch}`,
-          room = toX(span.to) - toX(span.from) - 8;
-        const label = [span.end && `${text}, until ${span.end}`, text, name].find(
-          it => it && textWidth(it, 600) < room,
-        );
-        return (
-          bar(
-            span,
-            y,
-            `fill="${seriesColor(sessionNames.indexOf(name))}"`,
-            `${text}, ${period(span)}${span.end ? `: ${span.end}` : ''}`,
-          ) + svgText(toX(span.from) + 5, y + 13.5, label ?? '', 'class="inside"')
-        );
+        const text = `${name}, epoch ${span.epoch}`;
+        const title = `${text}, ${period(span)}${span.end ? `: ${span.end}` : ''}`;
+        const late = latePeriods(span).filter(part => toX(part.to) - toX(part.from) >= 1);
+
+        // The label goes into the widest part of the bar that is not hatched.
+        const starts = [span.from, ...late.map(part => part.to).sort((a, b) => a - b)];
+        const ends = [...late.map(part => part.from).sort((a, b) => a - b), span.to];
+        const widths = starts.map((start, index) => toX(ends[index]) - toX(start));
+        const widest = widths.indexOf(Math.max(...widths));
+        const labels = [span.end && `${text}, until ${span.end}`, text, name];
+        const label = labels.find(label => label && textWidth(label, 600) < widths[widest] - 8);
+
+        return [
+          bar(span, y, `fill="${seriesColor(sessionNames.indexOf(name))}"`, title),
+          svgText(toX(starts[widest]) + 5, y + 13.5, label ?? '', 'class="inside"'),
+          ...late.map(part => bar(part, y, 'class="late"', `Updates of ${name} were late ${period(part)}`)),
+        ].join('');
       })
       .join('');
   const countRow = y => {
@@ -179,6 +190,11 @@ function renderTimeline() {
     }
     y += 6;
   }
+
+  const charts = trafficCharts(view, toX, width, y);
+  parts.push(...charts.parts);
+  y += charts.height;
+
   for (const [className, at] of [
     ['violated', failure?.at],
     ['cursor', view.cursor],
@@ -186,9 +202,9 @@ function renderTimeline() {
     if (at != null && at >= view.from && at <= view.to)
       parts.push(svgLine(className, toX(at), AXIS_HEIGHT, toX(at), y));
   }
-  const label = 'Timeline of each node. The list of events below has the same information.';
+  const label = 'Timeline of each node and of the clients’ updates. The list of events and the summary describe it.';
   const axis = timeAxis(view.from, view.to, toX, width, AXIS_HEIGHT, y, AXIS_HEIGHT - 6);
-  $('timeline').innerHTML = svgImage(label, width, y, [...axis, ...parts]);
+  $('timeline').innerHTML = svgImage(label, width, y, [HATCHING, ...axis, ...parts]);
   $('zoom-out').disabled = view.from === report.from && view.to === report.to;
 }
 
@@ -226,6 +242,7 @@ function startTimeline(onSelect) {
       ...(isCrowded
         ? [[seriesSymbol(0), 'Number of sessions']]
         : sessionNames.map((name, i) => [seriesSymbol(i), `Owns ${name}`])),
+      !isCrowded && lanes.length && traffic?.degradations.length && [square('late'), 'Updates are late'],
       faults.some(fault => !fault.is_byzantine) && [square('fault'), 'Injected fault'],
       faults.some(fault => fault.is_byzantine) && [square('byzantine'), 'Byzantine behavior'],
       ...Object.entries(MARKS)
@@ -237,7 +254,7 @@ function startTimeline(onSelect) {
   const { omitted_spans: omitted } = report.timeline;
   $('timeline-hint').textContent =
     `Select a time ${simulation ? 'to see its messages, or ' : ''}to zoom in on it.` +
-    (omitted ? ` ${plural(omitted, 'later session')} are not shown.` : '');
+    (omitted ? ` The timeline omits ${plural(omitted, 'later session')}.` : '');
   $('timeline').onclick = event => {
     const { left, width } = $('timeline').getBoundingClientRect();
     view.cursor =

@@ -11,11 +11,11 @@ const NODE_STATES = {
 };
 
 const OPERATIONS = {
-  stream_open: 'Opening a stream',
-  iteration: 'Iteration',
-  update_settle: 'Update to settled solution',
-  verification: 'Verification',
-  consensus: 'Consensus',
+  initial_connection: 'Initial connection',
+  iteration_update: 'Iteration update',
+  cost_propagation: 'Cost propagation',
+  verification_probe: 'Verification probe',
+  swarm_consensus: 'Swarm consensus',
 };
 
 // ---- Text ----

@@ -20,7 +20,7 @@ Examples:
   weir replay scenarios/protocols/takeover.yaml
   weir replay scenarios/protocols/takeover.yaml --show actors --format timed
   weir replay scenarios/protocols/certificate.yaml --format mermaid
-  weir replay scenarios/crash.yaml --source store --kind persist --from '5 ms' --to '25 ms'";
+  weir replay scenarios/node/crash.yaml --source store --kind persist --from '5 ms' --to '25 ms'";
 
 /// Show the messages that a simulated scenario exchanges
 ///

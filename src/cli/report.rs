@@ -2,8 +2,10 @@
 //! table.
 
 mod input;
+pub(super) mod latencies;
 pub(super) mod page;
 pub(super) mod timeline;
+pub(super) mod traffic;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -11,8 +13,10 @@ use std::time::Duration;
 
 use clap::Args;
 use input::{Contents, Input};
-use page::{Page, latency_table};
+use latencies::Latencies;
+use page::Page;
 use timeline::microseconds;
+use traffic::Traffic;
 use weir_simulation::duration::ScenarioDuration;
 
 use crate::cli::output::{check_distinct, write_file, write_output};
@@ -32,8 +36,8 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ReportArguments {
-    /// Recordings from `weir serve --record`, whose servers may still be running, or logs from
-    /// `--histograms`
+    /// Recordings from `weir serve --record`, whose servers may still be running, or from the load
+    /// test's client, or logs from `--histograms`
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
     /// Output file [default: the first file's path with the extension .html]
@@ -67,31 +71,38 @@ fn write_report(arguments: &ReportArguments) -> Result<(), String> {
     let ReportArguments { files, histograms, .. } = arguments;
     let output = arguments.output.clone().unwrap_or_else(|| files[0].with_extension("html"));
     check_distinct(files.iter().chain([&output]).chain(histograms))?;
-    let (Contents { range, timeline, latencies, warnings, end }, opening) = read(arguments)?;
+    let (contents, opening) = read(arguments)?;
+    let Contents { range, timeline, requests, latencies, warnings, end } = contents;
     if let Some(path) = histograms {
-        write_file(path, latencies.to_log(end - *range.start()))?;
+        write_file(path, latencies.to_bytes(end - *range.start()))?;
     }
     for warning in &warnings {
         errln!("warning: {warning}");
     }
+
+    let traffic = Traffic::new(&requests, *range.start(), end);
+    let account = traffic.as_ref().map(|traffic| traffic.account.to_text());
     let names = Vec::from_iter(files.iter().map(|path| file_name(path)));
     let page = Page {
         title: names.join(", "),
-        summary: [opening].into_iter().chain(timeline.summary()).collect(),
+        summary: opening.into_iter().chain(account).chain(timeline.summary()).collect(),
         warnings,
         from: microseconds(*range.start()),
         to: microseconds(end),
         timeline,
-        latencies: latencies.summarize().into(),
+        traffic,
+        latencies: Latencies::new(&latencies),
         simulation: None,
     };
     page.write(&output)?;
-    let (summary, table) = (page.summary.join("\n"), latency_table(&latencies));
+
+    let summary = page.summary.join("\n");
+    let table = page.latencies.to_text();
     write_output(&format!("{summary}\n{table}report: {}\n", output.display()), None)
 }
 
-/// Reads all files. Also returns a sentence that says what they cover.
-fn read(arguments: &ReportArguments) -> Result<(Contents, String), String> {
+/// Reads all files. Also returns sentences that say what they cover.
+fn read(arguments: &ReportArguments) -> Result<(Contents, Vec<String>), String> {
     let ReportArguments { files, from, to, .. } = arguments;
     let inputs = files.iter().map(|path| Input::open(path)).collect::<Result<Vec<_>, _>>()?;
     let first = inputs.iter().filter_map(|input| input.started).min();
@@ -118,21 +129,19 @@ fn read(arguments: &ReportArguments) -> Result<(Contents, String), String> {
         let end = format_duration(contents.end);
         return Err(format!("the range is empty, because it ends at {end}; choose a lower --from"));
     };
-    let recorded = first.map(|first| {
-        let (nodes, sessions) = (files.len() - logs, contents.timeline.sessions());
-        let [nodes, sessions] = [plural(nodes, "node"), plural(sessions, "session")];
-        let duration = format_duration(duration);
-        format!(
-            "The recordings of {nodes} show {sessions} in {duration}. Recording began at {first}."
-        )
+
+    let duration = format_duration(duration);
+    let recorded = first.map(|first| match contents.timeline.lane_count() {
+        0 => format!("The clients were recorded for {duration}, from {first}."),
+        nodes => {
+            let nodes = plural(nodes, "node");
+            let sessions = plural(contents.timeline.sessions(), "session");
+            format!("The recordings of {nodes} show {sessions} in {duration}. Recording began at {first}.")
+        }
     });
-    let logs = (logs > 0).then(|| {
-        let logs = plural(logs, "histogram log");
-        format!(
-            "The latencies include {logs}, whose times are simulated if a simulation wrote them."
-        )
-    });
-    Ok((contents, Vec::from_iter(recorded.into_iter().chain(logs)).join(" ")))
+    let logs =
+        (logs > 0).then(|| format!("The latencies include {}.", plural(logs, "histogram log")));
+    Ok((contents, recorded.into_iter().chain(logs).collect()))
 }
 
 fn file_name(path: &Path) -> String {

@@ -12,31 +12,33 @@ use std::process::ExitCode;
 use clap::Args;
 pub(super) use loaded_scenario::{LoadedScenario, parse_bug};
 use sweep::SeedRange;
+use weir_runtime::client_request::ClientRequest;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_simulation::details::Detail;
 use weir_simulation::findings::Violation;
 use weir_simulation::runner::RunOutcome;
 use weir_simulation::scenario::Scenario;
-use weir_telemetry::LatencyHistograms;
+use weir_telemetry::{LatencyClock, LatencyLog};
 
 use crate::cli::output::{check_distinct, write_file, write_output};
-use crate::cli::report::page::latency_table;
-use crate::cli::text::format_duration;
+use crate::cli::report::latencies::Latencies;
+use crate::cli::report::traffic::Account;
+use crate::cli::text::{format_duration, plural};
 
 const EXAMPLES: &str = "\
 Exit codes:
-  0  every client finished or disconnected as planned, and all invariants held
-  1  the time limit was reached, a stream was interrupted, an invariant was violated, or --seeds
-     never injected some kind of fault
+  0  every client finished or disconnected as planned, and all invariants and objectives held
+  1  the time limit was reached, a stream was interrupted, an invariant was violated, an objective
+     of the scenario was missed, or --seeds never injected some kind of fault
   2  the scenario is unreadable or invalid
 
 Examples:
-  weir simulate scenarios/client_disconnect.yaml --seed 1
-  weir simulate scenarios/client_disconnect.yaml --seed 1 --trace once.txt
-  weir simulate scenarios/client_disconnect.yaml --seed 1 | cmp - once.txt && echo identical
-  weir simulate scenarios/crash.yaml --report crash.html
-  weir simulate scenarios/mixed_faults.yaml --seeds 1..1000
-  weir simulate scenarios/load.yaml --seeds 1..10 --histograms load.hlog
+  weir simulate scenarios/sessions/client_disconnect.yaml --seed 1
+  weir simulate scenarios/sessions/client_disconnect.yaml --seed 1 --trace once.txt
+  weir simulate scenarios/sessions/client_disconnect.yaml --seed 1 | cmp - once.txt && echo identical
+  weir simulate scenarios/node/crash.yaml --report crash.html
+  weir simulate scenarios/randomized/mixed_faults.yaml --seeds 1..1000
+  weir simulate scenarios/storms/load.yaml --seeds 1..10 --histograms load.hlog
   weir simulate --schema > scenario.schema.json";
 
 /// Run a scenario in the deterministic simulator
@@ -91,8 +93,20 @@ pub(crate) fn run(arguments: &SimulateArguments) -> ExitCode {
     }
 }
 
-fn has_passed(outcome: &RunOutcome) -> bool {
-    outcome.findings.violations.is_empty()
+/// Returns the latencies of a run. Those inside the nodes require [`Detail::Latencies`].
+fn latency_log(outcome: &RunOutcome) -> LatencyLog {
+    LatencyLog {
+        client: outcome.requests.iter().map(ClientRequest::sample).collect(),
+        server: outcome.trace.details().latencies.iter().copied().collect(),
+        clocks: [LatencyClock::Simulated].into(),
+    }
+}
+
+/// Describes each invariant that a run has violated, and each objective that it has missed.
+fn describe_failures(outcome: &RunOutcome) -> Vec<String> {
+    let violations = outcome.findings.violations.iter().map(describe_violation);
+    let misses = outcome.missed_objectives.iter().map(|miss| format!("objective missed: {miss}"));
+    violations.chain(misses).collect()
 }
 
 /// Returns whether all checks passed.
@@ -105,24 +119,33 @@ fn simulate(arguments: &SimulateArguments, path: &PathBuf) -> Result<bool, Strin
     }
     let outcome = loaded.run(*seed, arguments.detail())?;
     if let Some(path) = report {
-        let minimal = if has_passed(&outcome) { None } else { loaded.minimize(*seed)? };
+        let minimal =
+            if outcome.findings.violations.is_empty() { None } else { loaded.minimize(*seed)? };
         report::page(&loaded, *seed, &outcome.findings, minimal.as_ref())?.write(path)?;
     }
+    let latencies = latency_log(&outcome);
     if let Some(path) = histograms {
-        let latencies = LatencyHistograms::from_iter(outcome.trace.details().latencies.clone());
-        write_file(path, latencies.to_log(outcome.elapsed))?;
-        errln!("{}", latency_table(&latencies));
+        write_file(path, latencies.to_bytes(outcome.elapsed))?;
     }
     write_output(&outcome.trace, arguments.trace.as_deref())?;
-    let violations = &outcome.findings.violations;
-    for violation in violations {
-        errln!("{}", describe_violation(violation));
+
+    if histograms.is_some() {
+        errln!("{}", Latencies::new(&latencies).to_text());
+    }
+    if let Some(account) = Account::new(&outcome.requests) {
+        errln!("{}", account.to_text());
+        if let Some(warning) = loaded.latency_warning() {
+            errln!("{warning}");
+        }
+    }
+    for failure in describe_failures(&outcome) {
+        errln!("{failure}");
     }
     for cause in &outcome.findings.losses {
         errln!("A client missed durable data: {}.", cause.description());
     }
     errln!("{}", summary(&loaded.scenario.name, *seed, &outcome));
-    Ok(has_passed(&outcome))
+    Ok(outcome.has_passed())
 }
 
 impl SimulateArguments {
@@ -134,15 +157,15 @@ impl SimulateArguments {
 /// Summarizes a simulation run in one line: how many clients finished, the simulated time, the
 /// number of invariant violations, and a hash of the trace.
 fn summary(name: &str, seed: u64, outcome: &RunOutcome) -> String {
-    let clients = if outcome.clients_done == outcome.clients {
-        format!("all {} clients finished", outcome.clients)
-    } else {
-        format!("{} of {} clients finished", outcome.clients_done, outcome.clients)
-    };
-    let verdict = match outcome.findings.violations.len() {
+    let clients =
+        format!("{} of {} finished", outcome.clients_done, plural(outcome.clients, "client"));
+    let invariants = match outcome.findings.violations.len() {
         0 => "all invariants held".to_owned(),
-        1 => "1 invariant violation".to_owned(),
-        count => format!("{count} invariant violations"),
+        count => plural(count, "invariant violation"),
+    };
+    let verdict = match outcome.missed_objectives.len() {
+        0 => invariants,
+        count => format!("{invariants}, {} missed", plural(count, "objective")),
     };
     format!(
         "{name}, seed {seed}: {clients} in {} of simulated time; {verdict} (trace {}).",

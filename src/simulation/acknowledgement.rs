@@ -19,12 +19,21 @@ pub(crate) struct Acknowledgement {
 impl Acknowledgement {
     /// Reads the response to one update. Returns `None` unless the update is applied.
     pub(crate) fn new(response: &UpdateVerdicts, sent_at: Moment) -> Option<Self> {
+        Self::for_verdict(&response.verdicts[0], response.persistence, sent_at)
+    }
+
+    /// Reads one of the verdicts on a batch. Returns `None` unless the update is applied.
+    pub(crate) fn for_verdict(
+        verdict: &UpdateVerdict,
+        persistence: Option<Persistence>,
+        sent_at: Moment,
+    ) -> Option<Self> {
         let (UpdateVerdict::Accepted { system_version: version }
-        | UpdateVerdict::Duplicate { system_version: version }) = response.verdicts[0]
+        | UpdateVerdict::Duplicate { system_version: version }) = *verdict
         else {
             return None;
         };
-        let is_durable = response.persistence == Some(Persistence::Durable);
+        let is_durable = persistence == Some(Persistence::Durable);
         Some(Self { version, sent_at, is_durable })
     }
 

@@ -12,6 +12,7 @@ use weir_policy::durability::{Persistence, epoch_of};
 use weir_policy::ids::{PublicKey, SessionId, SystemVersion};
 use weir_policy::invariants::Invariant;
 use weir_policy::reports::{CostReport, ReportError};
+use weir_protocol::cluster::TimedOperation;
 use weir_protocol::costs::signed_bytes;
 use weir_protocol::keys::{Hex, SigningKey};
 use weir_runtime::clock::Clock;
@@ -27,10 +28,11 @@ use crate::agents_plan::AgentsPlan;
 use crate::checker::ReferenceModel;
 use crate::findings::{CheckFailure, SharedFindings};
 use crate::pool::MachinePool;
+use crate::request_log::RequestLog;
 use crate::trace::Trace;
 
 /// Number of entries of `b`, counted from row 0, for which each simulated agent reports a value.
-const REPORTED_ROWS: usize = 3;
+pub(crate) const REPORTED_ROWS: usize = 3;
 /// Delay before a simulated agent resends its values for `b` if the session has neither applied nor
 /// rejected them.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
@@ -47,10 +49,13 @@ pub(crate) struct Agents {
     pub trace: Trace,
     pub machines: MachinePool,
     pub session: SessionId,
+    /// The scenario's name for the session.
+    pub session_name: String,
     /// Number of unknowns.
     pub order: usize,
     pub model: ReferenceModel,
     pub findings: SharedFindings,
+    pub requests: RequestLog,
 }
 
 /// An agent's values for `b` that the session has applied, with the resulting system version and
@@ -93,8 +98,15 @@ impl Agents {
                         .collect(),
                     ..CostReport::default()
                 };
-                let Some(applied) = self.deliver(agent_report).await else { return };
+
+                let operation = TimedOperation::CostPropagation;
+                let request = self.requests.begin(operation, &self.session_name, self.clock.now());
+                let Some(applied) = self.deliver(agent_report).await else {
+                    return self.requests.reject(request, self.clock.now());
+                };
                 let version = applied.acknowledgement.version;
+                self.requests.accept(request, self.session, version, self.clock.now());
+
                 if let Some(latest) = honest.get_mut(usize::from(agent)) {
                     *latest = Some(applied);
                 }

@@ -34,7 +34,7 @@ use weir_swarm::validator_message::{Proposal, ValidatorReply, ValidatorRequest};
 use self::stream::ByzantineStream;
 use crate::audit::Auditor;
 use crate::details::Activity;
-use crate::faults::{FaultKind, NodeFault};
+use crate::faults::{FaultKind, FaultPlan};
 use crate::store::node_at;
 use crate::trace::Trace;
 
@@ -48,7 +48,7 @@ const SOLUTION_ERROR: f64 = 1e-4;
 pub struct Adversary {
     keys: BTreeMap<NodeId, SigningKey>,
     /// The Byzantine faults, sorted by start time.
-    faults: Vec<NodeFault>,
+    faults: Vec<FaultPlan>,
     auditor: Auditor,
     clock: Clock,
     trace: Trace,
@@ -81,7 +81,7 @@ struct Interceptor {
 impl Adversary {
     pub fn new(
         keys: BTreeMap<NodeId, SigningKey>,
-        faults: Vec<NodeFault>,
+        faults: Vec<FaultPlan>,
         auditor: Auditor,
         clock: Clock,
         trace: Trace,
@@ -343,10 +343,10 @@ impl Interceptor {
     /// started last wins.
     fn active_fault(&self, kinds: &[FaultKind]) -> Option<FaultKind> {
         let now = self.adversary.clock.now().since(Moment::default());
-        let is_active = |fault: &&NodeFault| {
+        let is_active = |fault: &&FaultPlan| {
             now.checked_sub(fault.at.0).is_some_and(|since| since < fault.duration.0)
         };
-        let own = self.adversary.faults.iter().filter(|fault| fault.node == self.node.0);
+        let own = self.adversary.faults.iter().filter(|fault| fault.node() == self.node.0);
         own.filter(is_active).map(|fault| fault.kind).rfind(|kind| kinds.contains(kind))
     }
 

@@ -8,6 +8,7 @@ use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::invariants::Invariant;
 use weir_protocol::certificate::Statement;
 use weir_protocol::certification::{CertificateRequest, Freshness};
+use weir_protocol::cluster::TimedOperation;
 use weir_runtime::clock::Clock;
 use weir_runtime::traced_message::Label;
 use weir_session::error::NodeError;
@@ -15,6 +16,7 @@ use weir_session::error::NodeError;
 use crate::audit::Auditor;
 use crate::findings::{CheckFailure, SharedFindings};
 use crate::pool::MachinePool;
+use crate::request_log::RequestLog;
 use crate::trace::Trace;
 
 /// Timeout of a simulated client's request for a certificate, and the delay before a retry.
@@ -35,6 +37,9 @@ pub(crate) struct CertificateClient {
     pub clock: Clock,
     pub trace: Trace,
     pub findings: SharedFindings,
+    /// The scenario's name for the session.
+    pub session_name: String,
+    pub requests: RequestLog,
 }
 
 impl CertificateClient {
@@ -46,8 +51,26 @@ impl CertificateClient {
                 [Freshness::AtLeast(None), Freshness::Fresh(format!("update {}", index + 1))]
             {
                 let client = self.clone();
-                actix_rt::spawn(async move { client.fetch(freshness).await });
+                actix_rt::spawn(async move { client.fetch_timed(freshness).await });
             }
+        }
+    }
+
+    /// Requests a certificate once. Only a fresh one is timed, because it needs a vote.
+    async fn fetch_timed(&self, freshness: Freshness) {
+        let begin = || {
+            self.requests.begin(
+                TimedOperation::SwarmConsensus,
+                &self.session_name,
+                self.clock.now(),
+            )
+        };
+        let request = matches!(freshness, Freshness::Fresh(_)).then(begin);
+        let statement = self.fetch(freshness).await;
+        match (request, statement) {
+            (Some(request), Some(_)) => self.requests.complete(request, self.clock.now()),
+            (Some(request), None) => self.requests.reject(request, self.clock.now()),
+            (None, _) => {}
         }
     }
 

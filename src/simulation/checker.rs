@@ -52,6 +52,16 @@ impl ReferenceModel {
         self.b.len()
     }
 
+    /// Returns the entry of `b` in `row`.
+    pub(crate) fn cost(&self, row: usize) -> f64 {
+        self.b[row]
+    }
+
+    /// Returns the diagonal entry of `A` in `row`.
+    pub(crate) fn diagonal(&self, row: usize) -> f64 {
+        self.entries.get(&(row, row)).copied().unwrap_or(0.0)
+    }
+
     /// Iterates over the positions and values of the entries of `A`, in row-major order.
     pub fn entries(&self) -> impl Iterator<Item = ((usize, usize), f64)> {
         self.entries.iter().map(|(&position, &value)| (position, value))

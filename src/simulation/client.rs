@@ -5,6 +5,7 @@ mod checks;
 
 use std::cell::Cell;
 use std::pin::pin;
+use std::rc::Rc;
 
 use futures_util::FutureExt;
 use futures_util::future::{Either, join, join_all, select};
@@ -13,6 +14,7 @@ use rand_chacha::ChaCha8Rng;
 use weir_node::{NewSession, OpenedSession};
 use weir_policy::ids::{FrameSequence, SessionId};
 use weir_policy::invariants::Invariant;
+use weir_protocol::cluster::TimedOperation;
 use weir_protocol::follow::Follow;
 use weir_protocol::frame::{EndReason, FrameBody};
 use weir_runtime::clock::Clock;
@@ -33,8 +35,10 @@ use crate::findings::{CheckFailure, SharedFindings};
 use crate::follower::{Follower, check_copy};
 use crate::machine::Process;
 use crate::pool::MachinePool;
+use crate::request_log::{RequestId, RequestLog};
 use crate::scenario::LinkPlan;
-use crate::session_plan::{ClientPlan, SessionPlan};
+use crate::session_plan::{ClientPlan, CostsPlan, SessionPlan};
+use crate::storm::{StormActivity, StormTarget};
 use crate::subscriber_copy::{Selection, SubscriberCopy};
 use crate::trace::Trace;
 use crate::unkeyed::UnkeyedUpdates;
@@ -66,6 +70,12 @@ pub(crate) struct Client {
     pub socket: ClientSocket,
     /// The client's copy of `x` for its current session.
     pub copy: SubscriberCopy,
+    pub requests: RequestLog,
+    /// The request for a stream, from the time at which the client needs one until it has one.
+    pub connecting: Option<RequestId>,
+    pub storms: StormActivity,
+    /// Present if storms update the session.
+    pub storm_target: Option<Rc<StormTarget>>,
 }
 
 /// How a simulated client's attempt to open a session and read its stream ended: it finished as
@@ -90,14 +100,33 @@ impl Client {
         loop {
             match self.open(&mut used).await {
                 ClientOutcome::Completed => return true,
-                ClientOutcome::Failed => return false,
+                ClientOutcome::Failed => {
+                    if let Some(request) = self.connecting {
+                        self.requests.reject(request, self.clock.now());
+                    }
+                    return false;
+                }
                 ClientOutcome::SessionLost => self.log("starting over with a new session"),
             }
         }
     }
 
+    /// Starts to time the request for a stream, unless an earlier attempt has.
+    fn begin_connecting(&mut self) {
+        let operation = TimedOperation::InitialConnection;
+        let begin = || self.requests.begin(operation, &self.plan.name, self.clock.now());
+        self.connecting.get_or_insert_with(begin);
+    }
+
+    fn end_connecting(&mut self) {
+        if let Some(request) = self.connecting.take() {
+            self.requests.complete(request, self.clock.now());
+        }
+    }
+
     /// Opens a session that is not among the `used` ones, and runs it.
     async fn open(&mut self, used: &mut Vec<SessionId>) -> ClientOutcome {
+        self.begin_connecting();
         self.simulate_latency().await;
         let process = self.machines.process().await;
         let PreparedSession { solver, stream, warnings } = (self.prepare)();
@@ -143,6 +172,10 @@ impl Client {
             }
             Some(Ok(OpenedSession { session, frames })) => {
                 used.push(session);
+                self.end_connecting();
+                if let Some(target) = &self.storm_target {
+                    target.set_session(session);
+                }
                 self.trace.name_session(session, &self.plan.name);
                 self.machines
                     .machine(&process)
@@ -215,21 +248,39 @@ impl Client {
                 rng: self.cost_rng.clone(),
                 clock: self.clock.clone(),
                 trace: self.trace.clone(),
-                machines,
+                machines: machines.clone(),
                 session,
+                session_name: self.plan.name.clone(),
                 order,
                 model: model.clone(),
                 findings: self.findings.clone(),
+                requests: self.requests.clone(),
             };
-            return self
-                .consume_stream_during(Box::pin(agents.run(plan)), process, session, frames, &model)
-                .await;
+            let checker =
+                self.storm_target.is_some().then(|| self.cost_sender(machines, session, &model));
+            let sending = Box::pin(async {
+                agents.run(plan).await;
+                if let Some(checker) = checker {
+                    checker.run(CostsPlan::IDLE).await;
+                }
+            });
+            return self.consume_stream_during(sending, process, session, frames, &model).await;
         }
         let Some(costs) = self.plan.costs else {
             return self.consume_stream(process, session, frames, &model, None).await;
         };
-        let sender = CostSender {
-            certificates: self.certificate_client(session, &model),
+        let sending = Box::pin(self.cost_sender(machines, session, &model).run(costs));
+        self.consume_stream_during(sending, process, session, frames, &model).await
+    }
+
+    fn cost_sender(
+        &self,
+        machines: MachinePool,
+        session: SessionId,
+        model: &ReferenceModel,
+    ) -> CostSender {
+        CostSender {
+            certificates: self.certificate_client(session, model),
             label: format!("{}/costs", self.label),
             rng: self.cost_rng.clone(),
             clock: self.clock.clone(),
@@ -240,14 +291,16 @@ impl Client {
             initial: model.clone(),
             model: model.clone(),
             sent: vec![],
-            unkeyed: UnkeyedUpdates::new(order),
+            unkeyed: UnkeyedUpdates::new(model.order()),
             latest_epoch: 0,
             rollbacks_seen: 0,
             name: self.plan.stream_options().name,
+            session_name: self.plan.name.clone(),
             findings: self.findings.clone(),
-        };
-        self.consume_stream_during(Box::pin(sender.run(costs)), process, session, frames, &model)
-            .await
+            requests: self.requests.clone(),
+            storms: self.storms.clone(),
+            storm_target: self.storm_target.clone(),
+        }
     }
 
     /// Reads and checks a session's frames, concurrently with the future `sending`, which sends the
@@ -288,6 +341,8 @@ impl Client {
             clock,
             trace,
             findings: self.findings.clone(),
+            session_name: self.plan.name.clone(),
+            requests: self.requests.clone(),
         })
     }
 
@@ -366,6 +421,7 @@ impl Client {
             .reconnects_after
             .expect("only clients with `reconnects_after` reconnect")
             .0;
+        self.begin_connecting();
         loop {
             self.clock.sleep(delay).await;
             self.simulate_latency().await;
@@ -380,6 +436,7 @@ impl Client {
                     // Any corruption in the previous process's memory is gone, so no warning is
                     // due.
                     self.was_warned = true;
+                    self.end_connecting();
                     return Ok((process, frames));
                 }
                 Some(Err(NodeError::UnknownSession(_))) => {
@@ -437,6 +494,7 @@ impl Client {
             self.simulate_latency().await;
             for frame in batch.frames() {
                 self.machines.trace_frame(process, frame);
+                self.requests.observe(frame, self.clock.now());
                 self.check_frame(process, frame, checker, model);
                 self.check_no_false_alarm(frame);
                 check_copy(&mut self.copy, frame, &self.machines, &self.findings, &self.label);

@@ -4,7 +4,9 @@
 
 mod final_check;
 mod replacements;
+mod storms;
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
@@ -15,6 +17,7 @@ use weir_policy::durability::{Persistence, epoch_of};
 use weir_policy::ids::{SessionId, SessionName, SystemVersion, UpdateKey, UpdateSource};
 use weir_policy::invariants::Invariant;
 use weir_policy::names::NameError;
+use weir_protocol::cluster::TimedOperation;
 use weir_protocol::frame::{Frame, FrameBody};
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
@@ -30,8 +33,10 @@ use crate::checker::ReferenceModel;
 use crate::findings::{CheckFailure, LossCause, SharedFindings};
 use crate::machine::Process;
 use crate::pool::MachinePool;
+use crate::request_log::{RequestId, RequestLog};
 use crate::session_plan::{CostsPlan, SessionPlan};
 use crate::store::ChangeKind;
+use crate::storm::{StormActivity, StormTarget};
 use crate::trace::Trace;
 use crate::unkeyed::UnkeyedUpdates;
 
@@ -43,7 +48,10 @@ pub(crate) struct CostSender {
     pub trace: Trace,
     pub machines: MachinePool,
     pub session: SessionId,
+    /// The name under which the server knows the session, if any.
     pub name: Option<SessionName>,
+    /// The scenario's name for the session.
+    pub session_name: String,
     /// Delay before retrying after a broken connection, or `None` to give up.
     pub reconnects_after: Option<Duration>,
     /// The system as it was when the session was opened.
@@ -61,12 +69,17 @@ pub(crate) struct CostSender {
     pub findings: SharedFindings,
     /// The client that requests certificates, present if the nodes are validators.
     pub certificates: Option<CertificateClient>,
+    pub requests: RequestLog,
+    pub storms: StormActivity,
+    /// Present if storms update the session too.
+    pub storm_target: Option<Rc<StormTarget>>,
 }
 
 /// An update to `A` or `b` that a simulated client has sent, with whether it is known to be durable
 /// and the epoch in which it was last confirmed as applied.
 pub(crate) struct SentUpdate {
     update: SourcedUpdate,
+    request: RequestId,
     /// Time of the first attempt, or of the latest one that was accepted as new.
     sent_at: Moment,
     /// The latest response, unless that was a rejection.
@@ -104,13 +117,16 @@ const MAX_LATENCY: Duration = Duration::from_millis(100);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl CostSender {
-    /// Sends the planned updates, each after the response to the previous one. A reconnecting
-    /// client then verifies that all of them were applied.
+    /// Sends the planned updates, each when it is due and the previous one has its response. A
+    /// reconnecting client then verifies that all of them were applied, and those of storms too.
     pub(crate) async fn run(mut self, plan: CostsPlan) {
         let plan = if plan.randomized { plan.randomize(&mut self.rng) } else { plan };
         let now = self.clock.now().since(Default::default());
         self.clock.sleep(plan.starts_at.0.saturating_sub(now)).await;
+
+        let mut schedule = self.schedule(plan).into_iter();
         for index in 0..plan.updates as usize {
+            let request = self.await_turn(schedule.next()).await;
             let is_nth = |every: u32| every > 0 && (index + 1).is_multiple_of(every as usize);
             let update = match is_nth(plan.replace_every) {
                 true => SourcedUpdate::from_system(self.random_system(), None),
@@ -125,37 +141,81 @@ impl CostSender {
             }
             self.sent.push(SentUpdate {
                 update,
+                request,
                 sent_at: self.clock.now(),
                 acknowledgement: None,
                 confirmed_in: None,
             });
-            match self.deliver(index).await {
+
+            let delivery = self.deliver(index).await;
+            if self.sent[index].acknowledgement.is_none() {
+                self.requests.reject(request, self.clock.now());
+            }
+            match delivery {
                 Ok(()) => {}
                 Err(SendError::SessionGone) if self.reconnects_after.is_some() => {
+                    for (_, unsent) in schedule {
+                        self.requests.abandon(unsent, self.clock.now());
+                    }
                     return self.on_session_gone();
                 }
                 Err(SendError::SessionGone) => self.log(index, "failed: session not found"),
                 Err(SendError::Rejected(reason)) => self.log(index, &reason),
             }
+
             self.certificates.iter().for_each(|client| client.after_update(index));
             if is_nth(plan.stale_every) {
                 self.send_stale_update().await;
             }
             if is_nth(plan.unkeyed_every) {
-                self.clock.sleep(plan.every.0).await;
+                self.pause(plan).await;
                 let sent_at = self.clock.now();
                 let result = self.send_once("unkeyed update", self.unkeyed.next_update()).await;
                 self.unkeyed.record(result.as_ref(), sent_at);
             }
             if is_nth(plan.burst) {
-                self.clock.sleep(plan.every.0).await;
+                self.pause(plan).await;
             }
+        }
+
+        if let Some(target) = &self.storm_target {
+            target.await_calm().await;
         }
         if self.reconnects_after.is_some() {
             self.final_check().await;
         }
         if let Some(client) = &self.certificates {
             client.final_check().await;
+        }
+    }
+
+    /// Returns when each update is due, and its request. A closed loop has no schedule.
+    fn schedule(&self, plan: CostsPlan) -> Vec<(Moment, RequestId)> {
+        if plan.closed_loop {
+            return vec![];
+        }
+        let plan_update = |index: u64| {
+            let due = self.clock.now().after(plan.every.0 * (index as u32 / plan.burst));
+            (due, self.begin_request(due))
+        };
+        (0..plan.updates).map(plan_update).collect()
+    }
+
+    /// Waits until the next update is due, and returns its request. Without a schedule, it is due now.
+    async fn await_turn(&self, scheduled: Option<(Moment, RequestId)>) -> RequestId {
+        let Some((due, request)) = scheduled else { return self.begin_request(self.clock.now()) };
+        self.clock.sleep(due.since(self.clock.now())).await;
+        request
+    }
+
+    fn begin_request(&self, due: Moment) -> RequestId {
+        self.requests.begin(TimedOperation::CostPropagation, &self.session_name, due)
+    }
+
+    /// Waits between a response and the next request, in a closed loop.
+    async fn pause(&self, plan: CostsPlan) {
+        if plan.closed_loop {
+            self.clock.sleep(plan.every.0).await;
         }
     }
 
@@ -291,7 +351,8 @@ impl CostSender {
                 return Some(Err(SendError::Rejected(format!("failed: {rejection}"))));
             }
         };
-        let waited = self.machines.healthy_time_since(sent_at);
+        let calm_since = self.storms.calm_since(self.clock.now());
+        let waited = self.machines.healthy_time_since(sent_at.max(calm_since));
         let failure = (waited > MAX_LATENCY).then(|| {
             let detail =
                 format!("update {} took {waited:?} although no fault was active", index + 1);
@@ -370,6 +431,9 @@ impl CostSender {
         }
         let sent = &mut self.sent[index];
         (sent.sent_at, sent.acknowledgement) = (sent_at, acknowledgement);
+        if let Some(version) = version {
+            self.requests.accept(sent.request, self.session, version, self.clock.now());
+        }
         if let Some((client, system_version)) = self.certificates.as_ref().zip(version) {
             client.auditor.with_history(self.session, |history| {
                 history.record_applied(index, system_version)
@@ -398,6 +462,7 @@ impl CostSender {
             let detail = format!("the session is gone, so {}", self.describe_loss(index));
             (Invariant::AcknowledgedUpdatesSurvive, detail)
         });
+        let failure = failure.or_else(|| self.find_lost_storm_update());
         self.record_check(&[Invariant::AcknowledgedUpdatesSurvive], failure);
     }
 

@@ -7,7 +7,7 @@ use weir_runtime::moment::Moment;
 use weir_runtime::recording::RecordedEvent;
 use weir_runtime::traced_message::{Label, Party, TracedMessage};
 
-use crate::faults::{FaultKind, NodeFault};
+use crate::faults::{FaultKind, FaultPlan};
 
 /// Maximum number of messages and notes of one run, which take about 100 MB.
 pub const MAX_STEPS: usize = 400_000;
@@ -24,6 +24,7 @@ pub enum Detail {
 
 #[derive(Debug, Clone, Default)]
 pub struct Details {
+    /// The times inside the nodes.
     pub latencies: Vec<LatencySample>,
     pub steps: Vec<(Moment, Step)>,
     /// Number of steps after the first [`MAX_STEPS`].
@@ -44,7 +45,7 @@ pub enum Step {
 #[derive(Debug, Clone)]
 pub enum Activity {
     Event(RecordedEvent),
-    Fault(NodeFault),
+    Fault(Box<FaultPlan>),
     /// A message that a Byzantine node has falsified or withheld, with a description.
     Lie(FaultKind, String),
 }

@@ -38,6 +38,19 @@ impl ScenarioDuration {
     pub fn is_zero(&self) -> bool {
         self.0.is_zero()
     }
+
+    /// Rounds up to three significant digits.
+    pub(crate) fn rounded_up(self) -> Self {
+        let nanoseconds = self.0.as_nanos() as u64;
+        let unit = 10_u64.pow(nanoseconds.max(1).ilog10().saturating_sub(2));
+        Self(Duration::from_nanos(nanoseconds.next_multiple_of(unit)))
+    }
+
+    /// Returns a `fraction` of this duration in whole microseconds, which are easier to read and to
+    /// minimize.
+    pub(crate) fn scaled(self, fraction: f64) -> Self {
+        Self(Duration::from_micros(self.0.mul_f64(fraction).as_micros() as u64))
+    }
 }
 
 /// Formats the duration exactly, in the largest of `s`, `ms` and `us` that gives a value of at
@@ -70,6 +83,7 @@ impl JsonSchema for ScenarioDuration {
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({
+            "title": "duration",
             "type": "string",
             "description": "A duration from 0 to 168 h, with its unit.",
             "examples": ["250us", "1.5 ms", "2 s"],

@@ -9,30 +9,108 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::duration::ScenarioDuration;
+use crate::node_name::{self, NodeName};
+use crate::serde_defaults::is_default;
 
-/// A fault that the simulator injects into one node, such as a crash, a partition or a store
-/// outage, with its start time and duration.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+/// A fault that the simulator injects, such as a crash, a partition, a store outage or a cost storm.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct NodeFault {
-    /// Zero-based index of the simulated node into which the fault is injected.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub node: u16,
+pub struct FaultPlan {
+    /// The node that the fault affects. By default, `store_down` and `store_slow` affect all nodes, the
+    /// senders of a `cost_storm` are spread over all nodes, and any other fault affects `node-0`.
+    #[serde(
+        default,
+        deserialize_with = "node_name::deserialize",
+        skip_serializing_if = "is_default"
+    )]
+    #[schemars(with = "NodeName")]
+    pub node: Option<u16>,
     /// Simulated time at which the fault starts.
     pub at: ScenarioDuration,
+    /// What happens.
     pub kind: FaultKind,
     /// The other node of a `cut`, `one_way_cut` or `lost_replies` fault. Defaults to all other
     /// nodes.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        deserialize_with = "node_name::deserialize",
+        skip_serializing_if = "is_default"
+    )]
+    #[schemars(with = "NodeName")]
     pub peer: Option<u16>,
     /// Duration of the fault, or the downtime after a `crash`, `restart` or `power_loss`. Ignored
     /// by instantaneous faults.
     #[serde(default, skip_serializing_if = "ScenarioDuration::is_zero")]
     pub duration: ScenarioDuration,
+    /// For a `cost_storm`: the session that it updates. By default, each update goes to a random one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session: Option<String>,
+    /// For a `cost_storm`, which requires it: updates per second, of all senders together.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate: Option<u32>,
+    /// For a `cost_storm`: the rate at its end, to which `rate` changes linearly.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ramp_to: Option<u32>,
+    /// For a `cost_storm`: the number of updates that are due at the same time. The mean rate stays the
+    /// same. Defaults to 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub burst: Option<u32>,
+    /// For a `cost_storm`: the number of concurrent senders, each with its own NDJSON stream. Defaults
+    /// to 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub senders: Option<u32>,
+    /// For a `cost_storm`: the number of entries of `b` that each update increases. Defaults to 1, or to
+    /// 0 if `entries` is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub costs: Option<u32>,
+    /// For a `cost_storm`: the number of diagonal entries of `A` that each update increases. Defaults
+    /// to 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entries: Option<u32>,
+    /// For a `cost_storm`: the time after an update was due for which its sender retries it after a
+    /// temporary error. Defaults to 1 s.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<ScenarioDuration>,
+    /// For a `cost_storm`: the time after its end within which all updates must have an outcome, and
+    /// `x` must settle. Other faults extend it. Defaults to 5 s.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drains_within: Option<ScenarioDuration>,
 }
 
-fn is_zero(node: &u16) -> bool {
-    *node == 0
+impl FaultPlan {
+    /// Creates a fault with the defaults of all other fields.
+    pub fn new(at: ScenarioDuration, kind: FaultKind) -> Self {
+        Self {
+            node: None,
+            at,
+            kind,
+            peer: None,
+            duration: ScenarioDuration::default(),
+            session: None,
+            rate: None,
+            ramp_to: None,
+            burst: None,
+            senders: None,
+            costs: None,
+            entries: None,
+            timeout: None,
+            drains_within: None,
+        }
+    }
+
+    /// Returns the node of a fault that affects a single one.
+    pub fn node(&self) -> u16 {
+        self.node.unwrap_or(0)
+    }
+
+    /// Returns this fault, or one for each of the `nodes` if it affects them all.
+    pub(crate) fn per_node(&self, nodes: u16) -> Vec<Self> {
+        if self.node.is_none() && self.kind.affects_all_nodes() {
+            (0..nodes).map(|node| Self { node: Some(node), ..self.clone() }).collect()
+        } else {
+            vec![self.clone()]
+        }
+    }
 }
 
 /// The kinds of fault that can affect a node, its links or its store.
@@ -111,6 +189,9 @@ pub enum FaultKind {
     LostReplies,
     /// The node reads from other nodes at only 6 kB/s.
     SlowPeer,
+    /// Open-loop load: `senders` concurrent clients offer `rate` updates per second for `duration`,
+    /// whatever becomes of the earlier ones.
+    CostStorm,
     /// Byzantine validator: refutes true statements and confirms false ones.
     FalseVerdict,
     /// Byzantine validator: votes with an invalid signature.
@@ -148,7 +229,7 @@ impl FaultKind {
         Self::StaleEpoch,
     ];
 
-    /// The accidental faults: all kinds that are not Byzantine.
+    /// The accidental faults of nodes, links and the store: all kinds but storms and Byzantine faults.
     const NON_BYZANTINE: [Self; 28] = [
         Self::Crash,
         Self::Restart,
@@ -194,6 +275,11 @@ impl FaultKind {
 
     pub fn is_byzantine(self) -> bool {
         Self::BYZANTINE.contains(&self)
+    }
+
+    /// Returns whether a fault without a `node` affects all nodes.
+    fn affects_all_nodes(self) -> bool {
+        matches!(self, Self::StoreDown | Self::StoreSlow)
     }
 
     /// Returns whether the fault ignores its duration.
@@ -263,6 +349,7 @@ impl FaultKind {
             Self::OneWayCut => "one_way_cut",
             Self::LostReplies => "lost_replies",
             Self::SlowPeer => "slow_peer",
+            Self::CostStorm => "cost_storm",
             Self::FalseVerdict => "false_verdict",
             Self::InvalidSignature => "invalid_signature",
             Self::ReplayedVote => "replayed_vote",
@@ -311,7 +398,7 @@ impl RandomFaults {
         nodes: u16,
         applicable: &[FaultKind],
         rng: &mut ChaCha8Rng,
-    ) -> Vec<NodeFault> {
+    ) -> Vec<FaultPlan> {
         if applicable.is_empty() {
             return vec![];
         }
@@ -320,16 +407,11 @@ impl RandomFaults {
         if kinds.is_empty() {
             kinds.push(applicable[rng.random_range(0..applicable.len())]);
         }
-        let mut random_up_to = |max: ScenarioDuration| {
-            // Whole microseconds are easier to read and to minimize.
-            let microseconds = max.0.mul_f64(rng.random::<f64>()).as_micros() as u64;
-            ScenarioDuration(Duration::from_micros(microseconds))
-        };
         let times: Vec<_> = (0..self.max_count)
-            .map(|_| (random_up_to(self.within), random_up_to(self.duration)))
+            .map(|_| (self.within.scaled(rng.random()), self.duration.scaled(rng.random())))
             .collect();
         let count = rng.random_range(1..=self.max_count) as usize;
-        let mut faults: Vec<NodeFault> = times
+        let mut faults: Vec<FaultPlan> = times
             .into_iter()
             .take(count)
             .map(|(at, duration)| {
@@ -337,7 +419,8 @@ impl RandomFaults {
                 let node = rng.random_range(0..nodes);
                 let has_one_peer = kind.has_peer() && rng.random();
                 let peer = has_one_peer.then(|| (node + rng.random_range(1..nodes)) % nodes);
-                NodeFault { node, at, kind, peer, duration }
+                let node = (node > 0 || kind.affects_all_nodes()).then_some(node);
+                FaultPlan { node, peer, duration, ..FaultPlan::new(at, kind) }
             })
             .collect();
         faults.sort_by_key(|fault| (fault.at, fault.kind));

@@ -38,8 +38,11 @@ pub(crate) fn describe(frame: &Frame) -> String {
             )
         }
         FrameBody::CostsAccepted(accepted) => format!(
-            "{} updates up to version {}: {} costs, {} entries",
-            accepted.updates, frame.system_version.0, accepted.costs, accepted.entries
+            "{} up to version {}: {}, {}",
+            counted(accepted.updates, "update", "updates"),
+            frame.system_version.0,
+            counted(accepted.costs, "cost", "costs"),
+            counted(accepted.entries, "entry", "entries")
         ),
         FrameBody::SystemReplaced(replaced) => format!(
             "version {}: {} unknowns, {} nonzeros",
@@ -53,7 +56,9 @@ pub(crate) fn describe(frame: &Frame) -> String {
             Some(detail) => detail.clone(),
             None => "durable".to_owned(),
         },
-        FrameBody::Estimates(estimates) => format!("{} entries", estimates.indices.len()),
+        FrameBody::Estimates(estimates) => {
+            counted(estimates.indices.len() as u64, "entry", "entries")
+        }
         FrameBody::Outputs(watched) => {
             let outputs = watched.outputs.iter();
             let states = outputs.map(|it| format!(" {} {}", it.name, it.state.as_str()));
@@ -86,7 +91,11 @@ pub(crate) fn describe(frame: &Frame) -> String {
         FrameBody::Heartbeat(heartbeat) => format!("iteration {}", heartbeat.iteration),
         FrameBody::Error { problem: error } => error.detail.clone(),
         FrameBody::End(end) => {
-            format!("{} after {} iterations", end.reason.as_str(), end.iterations)
+            format!(
+                "{} after {}",
+                end.reason.as_str(),
+                counted(end.iterations, "iteration", "iterations")
+            )
         }
     };
     format!("#{sequence} {name}: {details}")
@@ -112,4 +121,9 @@ fn describe_correction(
     format!(
         "{action} for {cause}{severity}: {norm}{method} with {preconditioner}{weight}{repaired}"
     )
+}
+
+/// Returns a count with the matching form of its noun.
+pub(crate) fn counted(count: u64, singular: &str, plural: &str) -> String {
+    format!("{count} {}", if count == 1 { singular } else { plural })
 }

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use weir_policy::ids::{NodeId, SessionId, SystemVersion};
+use weir_policy::ids::{NodeId, SessionId, SystemVersion, UpdateKey, UpdateSource};
 use weir_runtime::environment::FaultInjector;
 use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
@@ -32,6 +32,15 @@ pub struct PlannedInjector {
     pending: Mutex<Pending>,
     /// The digests of each `x` that the node's live sessions have published, with their versions.
     states: Mutex<BTreeSet<(SessionId, StateDigest, SystemVersion)>>,
+    /// The updates with an ID that the node's sessions have applied.
+    updates: Mutex<Vec<AppliedUpdate>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct AppliedUpdate {
+    pub session: SessionId,
+    pub version: SystemVersion,
+    pub id: String,
 }
 
 #[derive(Debug, Default)]
@@ -47,7 +56,15 @@ struct Pending {
 
 impl PlannedInjector {
     pub fn new(node: NodeId, trace: Trace, bug: Option<SeededBug>, store: Option<Store>) -> Self {
-        Self { node, trace, bug, store, pending: Mutex::default(), states: Mutex::default() }
+        Self {
+            node,
+            trace,
+            bug,
+            store,
+            pending: Mutex::default(),
+            states: Mutex::default(),
+            updates: Mutex::default(),
+        }
     }
 
     /// Schedules corruptions of values of `x`, `A` or `b` in a simulated session's memory, each at
@@ -86,6 +103,11 @@ impl PlannedInjector {
         let states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
         let keys = (session, digest, *versions.start())..=(session, digest, *versions.end());
         !versions.is_empty() && states.range(keys).next().is_some()
+    }
+
+    /// Takes the updates with an ID that the node has applied so far.
+    pub(crate) fn take_updates(&self) -> Vec<AppliedUpdate> {
+        std::mem::take(&mut self.updates.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn pending(&self) -> MutexGuard<'_, Pending> {
@@ -138,6 +160,13 @@ impl FaultInjector for PlannedInjector {
 
     fn seeded_bug(&self) -> Option<SeededBug> {
         self.bug
+    }
+
+    fn observe_update(&self, session: SessionId, version: SystemVersion, source: &UpdateSource) {
+        if let UpdateKey::Id(id) = &source.key {
+            let update = AppliedUpdate { session, version, id: id.to_string() };
+            self.updates.lock().unwrap_or_else(PoisonError::into_inner).push(update);
+        }
     }
 
     fn observe_state(&self, session: SessionId, version: SystemVersion, x: &[f64]) {

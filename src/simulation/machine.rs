@@ -17,7 +17,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use tokio::task::LocalSet;
+use tokio::task::{JoinHandle, LocalSet};
 use weir_node::{Node, Placement};
 use weir_policy::ids::{NodeId, SessionId};
 use weir_runtime::clock::Clock;
@@ -126,6 +126,11 @@ impl Process {
         self.port.is_some()
     }
 
+    /// Runs `task` among those of the node. Returns `None` if the node has drained and has none left.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) -> Option<JoinHandle<()>> {
+        Some(self.tasks.upgrade()?.borrow().spawn_local(task))
+    }
+
     /// Starts accepting connections from other nodes.
     fn listen(&self, machine: &Machine) {
         let (Some(port), node) = (self.port.clone(), self.node.clone()) else { return };
@@ -137,8 +142,7 @@ impl Process {
             let node = node.clone();
             actix_rt::spawn(async move { node.serve_link(stream, dialer).await });
         });
-        let tasks = self.tasks.upgrade().expect("a node has tasks until it has drained");
-        tasks.borrow().spawn_local(listening);
+        self.spawn(listening).expect("a node has tasks until it has drained");
     }
 }
 

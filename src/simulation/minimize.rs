@@ -1,4 +1,4 @@
-//! Minimizes a failing run by removing faults, clients and updates for as long as the same
+//! Minimizes a failing run by removing faults, clients and updates, and by shrinking storms, for as long as the same
 //! invariant is violated.
 //!
 //! The method is delta debugging (A. Zeller and R. Hildebrandt 2002, Simplifying and isolating
@@ -11,8 +11,9 @@ use weir_policy::invariants::Invariant;
 use weir_runtime::seeded_bug::SeededBug;
 
 use crate::duration::ScenarioDuration;
-use crate::faults::NodeFault;
+use crate::faults::FaultPlan;
 use crate::findings::Violation;
+use crate::frame_format::counted;
 use crate::runner::{self, RunError};
 use crate::scenario::Scenario;
 
@@ -54,21 +55,25 @@ impl MinimalCase {
         let Violation { invariant, source, detail, .. } = violation;
         format!(
             "{prefix}, {invariant} was violated for {source}: {detail}. {} Reproduced with {} of \
-             {} faults and {} of {} clients ({}).",
+             {} and {} of {} ({}).",
             invariant.description(),
             scenario.faults.len(),
-            faults_before,
+            counted(*faults_before as u64, "fault", "faults"),
             clients.len(),
-            clients_before,
+            counted(*clients_before as u64, "client", "clients"),
             clients.join(", "),
         )
     }
 }
 
-fn describe_fault(fault: &NodeFault) -> String {
-    let NodeFault { node, at, kind, peer, duration } = fault;
+fn describe_fault(fault: &FaultPlan) -> String {
+    let FaultPlan { at, kind, peer, duration, .. } = fault;
     let kind = kind.as_str().replace('_', " ");
-    let kind = if *node == 0 { kind } else { format!("{kind} on node-{node}") };
+    let kind = match (fault.storm(), fault.node()) {
+        (Some(storm), _) => format!("{kind} of {}", counted(storm.count(), "update", "updates")),
+        (None, 0) => kind,
+        (None, node) => format!("{kind} on node-{node}"),
+    };
     let kind = kind + &peer.map_or(String::new(), |peer| format!(" toward node-{peer}"));
     if duration.is_zero() {
         format!("{kind} at {at}")
@@ -90,7 +95,8 @@ pub fn minimize(
 ) -> Result<Option<MinimalCase>, RunError> {
     let violations = runner::check(scenario, seed, bug)?;
     let Some(violation) = violations.into_iter().next() else { return Ok(None) };
-    let planned = scenario.instantiate(seed);
+    // The objectives describe the whole scenario, and may name sessions that are removed.
+    let planned = Scenario { objectives: vec![], ..scenario.instantiate(seed) };
     let (faults_before, clients_before) = (planned.faults.len(), planned.sessions.len());
     let invariant = violation.invariant;
     let mut minimizer = Minimizer {
@@ -107,6 +113,7 @@ pub fn minimize(
         minimizer.remove_faults()?;
         minimizer.remove_clients()?;
         minimizer.shrink_updates()?;
+        minimizer.shrink_storms()?;
         minimizer.shorten_faults()?;
     }
     let Minimizer { scenario, violation, runs, .. } = minimizer;
@@ -130,7 +137,7 @@ impl Minimizer {
     fn attempt(&mut self, change: impl FnOnce(&mut Scenario)) -> Result<bool, RunError> {
         let mut candidate = self.scenario.clone();
         change(&mut candidate);
-        if self.runs >= MAX_RUNS || candidate == self.scenario {
+        if self.runs >= MAX_RUNS || candidate == self.scenario || candidate.validate().is_err() {
             return Ok(false);
         }
         self.runs += 1;
@@ -164,7 +171,7 @@ impl Minimizer {
         if !matches!(self.invariant, Invariant::ClientsAreServed | Invariant::ExpectationsAreMet) {
             return Ok(true);
         }
-        let faults = self.scenario.faults.iter().filter(|_| self.bug.is_some()).copied().collect();
+        let faults = self.scenario.faults.iter().filter(|_| self.bug.is_some()).cloned().collect();
         let correct = Scenario { time_limit, faults, ..self.scenario.clone() };
         let last_fault = self.scenario.faults.iter().map(|it| it.at.0 + it.duration.0).max();
         let outcome = runner::run(&correct, self.seed)?;
@@ -220,6 +227,26 @@ impl Minimizer {
                     scenario.sessions[index].costs.as_mut().expect("the session has `costs`");
                 (costs.costs, costs.entries) = (1, 0);
             })?;
+        }
+        Ok(())
+    }
+
+    /// Gives each storm a constant rate, fewer senders and a lower rate. Its duration shrinks like that
+    /// of any fault.
+    fn shrink_storms(&mut self) -> Result<(), RunError> {
+        let simplifications: [fn(&mut FaultPlan); 5] = [
+            |storm| storm.ramp_to = None,
+            |storm| storm.burst = None,
+            |storm| {
+                storm.senders = storm.senders.map(|senders| senders / 2).filter(|half| *half > 1)
+            },
+            |storm| (storm.costs, storm.entries) = (None, None),
+            |storm| storm.rate = storm.rate.map(|rate| rate / 2),
+        ];
+        for index in 0..self.scenario.faults.len() {
+            for simplify in simplifications {
+                self.attempt(|scenario| simplify(&mut scenario.faults[index]))?;
+            }
         }
         Ok(())
     }

@@ -18,6 +18,7 @@ use weir_runtime::moment::Moment;
 use weir_runtime::origin::Scope;
 use weir_runtime::traced_message::{Label, Party, TracedMessage};
 
+use crate::faults::FaultKind;
 use crate::findings::LossCause;
 use crate::injector::PlannedInjector;
 use crate::labels::{ClientResponse, frame_label};
@@ -72,6 +73,17 @@ impl MachinePool {
     /// Returns whether there is more than one machine.
     pub(crate) fn is_cluster(&self) -> bool {
         self.machines.len() > 1
+    }
+
+    /// Returns the number of machines.
+    pub(crate) fn len(&self) -> usize {
+        self.machines.len()
+    }
+
+    /// Adds a cost storm to the statistics of the run, with what the sessions of all nodes are doing.
+    pub(crate) fn count_storm(&self) {
+        let phases = self.machines.iter().flat_map(Machine::current_phases);
+        self.machines[0].count_fault(FaultKind::CostStorm, phases.collect());
     }
 
     /// Returns whether any machine has a running process.

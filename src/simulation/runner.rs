@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::{Either, LocalBoxFuture, join, select};
 use rand::RngExt;
 use tokio::task::{JoinError, JoinSet};
@@ -15,6 +16,7 @@ use weir_policy::ids::{NodeId, SessionName};
 use weir_policy::invariants::Invariant;
 use weir_protocol::stream_options::StreamOptions;
 use weir_protocol::timestamp::Timestamp;
+use weir_runtime::client_request::ClientRequest;
 use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::entropy::Entropy;
@@ -30,23 +32,28 @@ use weir_solver::Options;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::analysis::Analysis;
 
+use crate::agents::REPORTED_ROWS;
+use crate::audit::Auditor;
 use crate::client::Client;
 use crate::details::Detail;
 use crate::edge_table::EdgeTable;
 use crate::faults::FaultKind;
 use crate::findings::{CheckFailure, Findings, SharedFindings, Violation};
-use crate::injector::PlannedInjector;
-use crate::leak_check::check_for_leaks;
+use crate::injector::{AppliedUpdate, PlannedInjector};
 use crate::machine::{FaultStats, Machine, MachineParts};
+use crate::memory_checks::check_for_leaks;
 use crate::name_client::NameClient;
 use crate::network::Network;
 use crate::network_client::NetworkClient;
 use crate::pool::MachinePool;
+use crate::request_log::RequestLog;
 use crate::scenario::Scenario;
 use crate::scenario_error::ScenarioError;
 use crate::script::Script;
 use crate::session_plan::SessionPlan;
 use crate::store::Store;
+use crate::storm::{Storm, StormActivity, StormTarget};
+use crate::storm_plan::StormPlan;
 use crate::subscriber_copy::{Selection, SubscriberCopy};
 use crate::system_plan::SystemError;
 use crate::trace::{Trace, TraceEntry, TraceLog};
@@ -76,6 +83,10 @@ pub struct RunOutcome {
     pub findings: Findings,
     /// Statistics on the injected faults, by kind.
     pub faults: BTreeMap<FaultKind, FaultStats>,
+    /// The clients' requests for streams, updates and fresh certificates.
+    pub requests: Vec<ClientRequest>,
+    /// A description of each of the scenario's `objectives` that the run has missed.
+    pub missed_objectives: Vec<String>,
 }
 
 /// Why a simulation cannot start: the scenario is invalid, or a session's linear system cannot be
@@ -161,6 +172,11 @@ pub fn check(
 }
 
 impl RunOutcome {
+    /// Returns whether all invariants held and all objectives were met.
+    pub fn has_passed(&self) -> bool {
+        self.findings.violations.is_empty() && self.missed_objectives.is_empty()
+    }
+
     /// Adds a violation if the trace of `rerun` differs from this run's trace.
     #[must_use]
     pub fn check_determinism(mut self, rerun: &Self) -> Self {
@@ -200,6 +216,8 @@ struct SessionTemplate {
     analysis: Analysis,
     options: Options,
     stream: StreamOptions,
+    /// Present if storms update the session.
+    storm_target: Option<Rc<StormTarget>>,
 }
 
 impl SessionTemplate {
@@ -216,6 +234,7 @@ impl SessionTemplate {
 
 fn build_templates(scenario: &Scenario, seed: u64) -> Result<Vec<SessionTemplate>, RunError> {
     let entropy = Entropy::seeded(seed, NodeId::default());
+    let storms = scenario.storms();
     let mut templates = Vec::new();
     for plan in &scenario.sessions {
         let session = || plan.name.clone();
@@ -230,8 +249,14 @@ fn build_templates(scenario: &Scenario, seed: u64) -> Result<Vec<SessionTemplate
         let options = plan.solve_options()?;
         let mut stream = plan.stream_options();
         stream.swarm_enabled = scenario.validators && stream.live;
+
+        let storm_target = storms.iter().any(|storm| storm.targets(plan)).then(|| {
+            let reserved_rows = if plan.agents.is_some() { REPORTED_ROWS } else { 0 };
+            Rc::new(StormTarget::new(&plan.name, system.order(), reserved_rows))
+        });
         let (plan, table) = (plan.clone(), plan.system.edge_table(seed));
-        let template = SessionTemplate { plan, system, table, analysis, options, stream };
+        let template =
+            SessionTemplate { plan, system, table, analysis, options, stream, storm_target };
         template.prepare().map_err(|error| RunError::Rejected { session: session(), error })?;
         templates.push(template);
     }
@@ -247,11 +272,21 @@ struct Simulation {
     trace: Trace,
     timeline: Timeline,
     validators: Option<Rc<SimulatedValidators>>,
+    requests: RequestLog,
+    storms: StormActivity,
 }
 
 impl Simulation {
     fn new(scenario: &Scenario, seed: u64, bug: Option<SeededBug>, trace: Trace) -> Self {
-        let (scenario, timeline) = (scenario.instantiate(seed), Timeline::default());
+        let mut scenario = scenario.instantiate(seed);
+        let storms = scenario.storms();
+        for session in &mut scenario.sessions {
+            if storms.iter().any(|storm| storm.targets(session)) {
+                session.prepare_for_storms();
+            }
+        }
+
+        let timeline = Timeline::default();
         let validators = scenario.validators.then(|| {
             Rc::new(SimulatedValidators::new(
                 &scenario,
@@ -260,7 +295,9 @@ impl Simulation {
                 trace.clone(),
             ))
         });
-        Self { scenario, seed, bug, trace, timeline, validators }
+        let requests = RequestLog::default();
+        let storms = StormActivity::default();
+        Self { scenario, seed, bug, trace, timeline, validators, requests, storms }
     }
 
     /// Runs `body` to completion in virtual time.
@@ -287,6 +324,7 @@ impl Simulation {
         let (trace, findings) = (self.trace.clone(), findings.clone());
         let auditor = self.validators.as_ref().map(|it| it.auditor.clone());
         let network = template.table.clone().zip(plan.costs);
+        let storm_target = template.storm_target.clone();
         let prepare =
             move || template.prepare().expect("`build_templates` has prepared this session");
         if !plan.script.is_empty() {
@@ -351,10 +389,50 @@ impl Simulation {
             is_deleting: false,
             socket: Default::default(),
             copy: SubscriberCopy::new(Selection::All),
+            requests: self.requests.clone(),
+            connecting: None,
+            storms: self.storms.clone(),
+            storm_target,
             plan,
             prepare: Box::new(prepare),
         };
         Box::pin(client.run())
+    }
+
+    /// Returns a future for each storm, which runs it.
+    fn storms(
+        &self,
+        templates: &[SessionTemplate],
+        machines: &[Machine],
+        findings: &SharedFindings,
+    ) -> Vec<LocalBoxFuture<'static, ()>> {
+        let prepare = |(number, plan): (u32, StormPlan)| {
+            let targeted = templates.iter().filter(|template| plan.targets(&template.plan));
+            let targets =
+                Vec::from_iter(targeted.filter_map(|template| template.storm_target.clone()));
+            for target in &targets {
+                target.expect_storm();
+            }
+
+            // The stream does not depend on the number, so the minimizer can remove other storms.
+            let stream = format!("storm/{}", plan.session.as_deref().unwrap_or_default());
+            let rng = Entropy::seeded(self.seed, NodeId::default()).stream(&stream);
+            let label = format!("storm-{number}");
+            let storm = Storm {
+                machines: MachinePool::new(&label, machines, 0, self.clock()),
+                label,
+                plan,
+                targets,
+                activity: self.storms.clone(),
+                link: self.scenario.link,
+                clock: self.clock(),
+                trace: self.trace.clone(),
+                requests: self.requests.clone(),
+                findings: findings.clone(),
+            };
+            storm.run(rng).boxed_local()
+        };
+        (1..).zip(self.scenario.storms()).map(prepare).collect()
     }
 
     async fn run_clients(self, templates: Vec<SessionTemplate>) -> RunOutcome {
@@ -362,7 +440,13 @@ impl Simulation {
         let (clock, machines) = (self.clock(), self.start_machines());
         let findings = SharedFindings::new(clock.clone());
         let labels = Vec::from_iter(templates.iter().map(|it| format!("client/{}", it.plan.name)));
+        let storm_targets =
+            Vec::from_iter(templates.iter().filter_map(|template| template.storm_target.clone()));
+
         let mut tasks = JoinSet::new();
+        for storm in self.storms(&templates, &machines, &findings) {
+            tasks.spawn_local(storm.map(|()| None));
+        }
         for (label, template) in labels.iter().cloned().zip(templates) {
             let client = self.client(&label, template, &machines, &findings);
             tasks.spawn_local(async move { client.await.then_some(label) });
@@ -386,10 +470,12 @@ impl Simulation {
         // Trace the events that the last disconnect triggers.
         clock.sleep(GRACE_PERIOD).await;
         let log = trace.finish();
+        let requests = self.requests.finish(clock.now());
         check_hops(&log, &mut findings.borrow_mut());
         let mut faults: BTreeMap<FaultKind, FaultStats> = BTreeMap::new();
         if let Some(validators) = &self.validators {
             let store = machines[0].store().expect("validators require a store");
+            record_storm_updates(&validators.auditor, &machines, &storm_targets);
             validators.auditor.check(&log, store, &mut findings.borrow_mut());
             for (kind, count) in validators.adversary.fault_counts() {
                 faults.entry(kind).or_default().count = count;
@@ -422,10 +508,22 @@ impl Simulation {
         }
         let (clients_done, clients) = (completed.len(), labels.len());
         let findings = std::mem::take(&mut *findings.borrow_mut());
-        RunOutcome { trace: log, elapsed, clients_done, clients, findings, faults }
+        let missed_objectives =
+            scenario.objectives.iter().flat_map(|objective| objective.misses(&requests));
+        let missed_objectives = missed_objectives.collect();
+        RunOutcome {
+            trace: log,
+            elapsed,
+            clients_done,
+            clients,
+            findings,
+            faults,
+            requests,
+            missed_objectives,
+        }
     }
 
-    /// Starts one machine per node, in index order, and schedules its non-Byzantine faults.
+    /// Starts one machine per node, in index order, and schedules its accidental faults.
     fn start_machines(&self) -> Vec<Machine> {
         let Self { scenario, seed, bug, trace, .. } = self;
         let is_single_node = scenario.nodes == 1;
@@ -465,8 +563,9 @@ impl Simulation {
             let own = scenario
                 .faults
                 .iter()
-                .filter(|fault| fault.node == node && !fault.kind.is_byzantine())
-                .copied()
+                .filter(|fault| fault.node() == node)
+                .filter(|fault| !fault.kind.is_byzantine() && fault.kind != FaultKind::CostStorm)
+                .cloned()
                 .collect();
             let machine = machine.clone();
             actix_rt::spawn(async move { machine.run_faults(own).await });
@@ -509,6 +608,16 @@ fn config(scenario: &Scenario) -> NodeConfig {
         max_memory_bytes: scenario.node.memory_limit,
         durability,
         ..NodeConfig::for_cores(2)
+    }
+}
+
+/// Adds the updates of storms to the histories against which certificates are checked.
+fn record_storm_updates(auditor: &Auditor, machines: &[Machine], targets: &[Rc<StormTarget>]) {
+    let applied = machines.iter().flat_map(|machine| machine.injector().take_updates());
+    for AppliedUpdate { session, version, id } in applied {
+        if let Some(update) = targets.iter().find_map(|target| target.find(session, &id)) {
+            auditor.with_history(session, |history| history.record_storm_update(version, update));
+        }
     }
 }
 

@@ -1,5 +1,8 @@
-//! The scenario file format and its validation: nodes, links, sessions, faults and expectations.
+//! The scenario file format: nodes, links, sessions, faults and expectations.
 //! `runner` executes a scenario.
+
+mod place;
+mod validation;
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
@@ -13,11 +16,13 @@ use weir_policy::ids::NodeId;
 use weir_runtime::entropy::Entropy;
 
 use crate::duration::ScenarioDuration;
-use crate::faults::{FaultKind, NodeFault, RandomFaults};
-use crate::scenario_error::ScenarioError;
+use crate::faults::{FaultKind, FaultPlan, RandomFaults};
+use crate::objective::Objective;
+use crate::scenario_error::InvalidScenario;
 use crate::serde_defaults::is_default;
 use crate::serde_defaults::serialize_non_default;
 use crate::session_plan::SessionPlan;
+use crate::storm_plan::{RandomStorms, StormPlan};
 use crate::system_plan::SystemPlan;
 
 /// The description of a simulation, as written in a YAML file: its nodes, network latencies,
@@ -30,7 +35,7 @@ pub struct Scenario {
     /// Simulated time at which the run stops even if clients have not finished.
     pub time_limit: ScenarioDuration,
     /// Number of nodes. They are named `node-0`, `node-1` and so on, and share the store if
-    /// `node.store` is set.
+    /// `node.store` is set. Defaults to 1.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub nodes: u16,
     /// If set, the seed selects a node count between `nodes` and this value.
@@ -43,6 +48,7 @@ pub struct Scenario {
     /// The workers, CPU speed, timeouts, memory limit and store of every simulated node.
     #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub node: NodePlan,
+    /// The latencies of the network.
     #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub link: LinkPlan,
     /// The sessions to simulate, each with its linear system and the client that opens it. May be
@@ -51,10 +57,13 @@ pub struct Scenario {
     pub sessions: Vec<SessionPlan>,
     /// Faults to inject at fixed times.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub faults: Vec<NodeFault>,
+    pub faults: Vec<FaultPlan>,
     /// Additional faults generated from the seed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub random_faults: Option<RandomFaults>,
+    /// Cost storms generated from the seed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub random_storms: Option<RandomStorms>,
     /// Byzantine faults generated from the seed. They affect only the first `(nodes - 1) / 3`
     /// nodes, which is fewer than a third.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,6 +72,10 @@ pub struct Scenario {
     /// `time_limit` is earlier.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expect: Vec<Expectation>,
+    /// The availability, latency or time to recover that the clients must see. A run that misses one
+    /// fails.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub objectives: Vec<Objective>,
     /// What `weir replay` shows by default.
     #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub replay: ReplayPlan,
@@ -88,8 +101,10 @@ pub struct Expectation {
     pub source: String,
     /// Prefix of the trace message, such as `session_restored grid`.
     pub event: String,
+    /// Earliest time of the event.
     #[serde(default, skip_serializing_if = "ScenarioDuration::is_zero")]
     pub after: ScenarioDuration,
+    /// Latest time of the event.
     pub by: ScenarioDuration,
     /// If true, the expectation is inverted: no matching line may appear in the trace between
     /// `after` and `by`.
@@ -109,11 +124,15 @@ fn is_one(count: &u16) -> bool {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct NodePlan {
+    /// Number of workers for short solves.
     pub workers: u16,
+    /// Number of workers for large solves.
     pub heavy_workers: u16,
     /// Simulated CPU time per stored matrix entry that the solver processes, in picoseconds.
     pub picoseconds_per_nonzero: u64,
+    /// Time after which a subscriber that does not read is disconnected.
     pub stall_timeout: ScenarioDuration,
+    /// Time between two heartbeats of an idle stream.
     pub heartbeat_interval: ScenarioDuration,
     /// How long the solution of an ended session stays readable.
     pub retention: ScenarioDuration,
@@ -135,6 +154,7 @@ pub(crate) const REPLICAS: u8 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct StorePlan {
+    /// When an accepted update becomes durable.
     pub durability: DurabilityPlan,
     /// Time that a write to the store takes to commit.
     pub latency: ScenarioDuration,
@@ -212,7 +232,9 @@ impl Default for NodePlan {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct LinkPlan {
+    /// Least one-way latency between a client and a node.
     pub latency_min: ScenarioDuration,
+    /// Greatest one-way latency between a client and a node.
     pub latency_max: ScenarioDuration,
     /// One-way latency between two nodes.
     pub between_nodes: ScenarioDuration,
@@ -237,22 +259,18 @@ impl LinkPlan {
     }
 }
 
-/// Maximum number of nodes in a run.
-const MAX_NODES: u16 = 16;
-/// Maximum number of sessions in a scenario.
-const MAX_SESSIONS: usize = 1_000;
-/// Maximum value of `max_count` for random faults.
-const MAX_RANDOM_FAULTS: u32 = 1_000;
-
 impl Scenario {
     /// Parses and validates a scenario.
     ///
     /// # Errors
     /// Returns the first syntax or validation error.
-    pub fn from_yaml(text: &str) -> Result<Self, ScenarioError> {
-        let scenario: Self = serde_saphyr::from_str(text)?;
-        scenario.validate()?;
-        Ok(scenario)
+    pub fn from_yaml(text: &str) -> Result<Self, InvalidScenario> {
+        let options = serde_saphyr::options! { with_snippet: false };
+        let scenario: Self = serde_saphyr::from_str_with_options(text, options)?;
+        match scenario.validate() {
+            Ok(()) => Ok(scenario),
+            Err((place, error)) => Err(InvalidScenario { line: place.line_in(text), error }),
+        }
     }
 
     /// Resolves relative file paths against `dir`, the directory of the scenario file.
@@ -284,7 +302,12 @@ impl Scenario {
     pub fn instantiate(&self, seed: u64) -> Self {
         let entropy = Entropy::seeded(seed, NodeId::default());
         let nodes = entropy.stream("nodes").random_range(self.nodes..=self.node_limit());
-        let mut faults = self.faults.clone();
+        let sessions = self.user_sessions();
+
+        let mut faults = Vec::from_iter(self.faults.iter().flat_map(|fault| fault.per_node(nodes)));
+        if let Some(random) = &self.random_storms {
+            faults.extend(random.sample(nodes, &sessions, &mut entropy.stream("storms")));
+        }
         if let Some(random) = &self.random_faults {
             let applicable = random.kinds(FaultKind::applicable(nodes, self.node.store.is_some()));
             faults.extend(random.sample(nodes, &applicable, &mut entropy.stream("faults")));
@@ -300,12 +323,30 @@ impl Scenario {
         Self {
             nodes,
             max_nodes: None,
-            sessions: self.sessions.iter().flat_map(SessionPlan::per_user).collect(),
+            sessions,
             faults,
             random_faults: None,
+            random_storms: None,
             random_byzantine_faults: None,
             ..self.clone()
         }
+    }
+
+    /// Returns whether a client sends its next update only after a pause that follows a response.
+    pub fn has_closed_loop(&self) -> bool {
+        let is_closed = |session: &SessionPlan| {
+            session.agents.is_some() || session.costs.is_some_and(|costs| costs.closed_loop)
+        };
+        self.sessions.iter().any(is_closed)
+    }
+
+    /// Returns the cost storms among the faults at fixed times.
+    pub fn storms(&self) -> Vec<StormPlan> {
+        self.faults.iter().filter_map(FaultPlan::storm).collect()
+    }
+
+    fn user_sessions(&self) -> Vec<SessionPlan> {
+        self.sessions.iter().flat_map(SessionPlan::per_user).collect()
     }
 
     fn node_limit(&self) -> u16 {
@@ -319,7 +360,8 @@ impl Scenario {
         let random = self.random_faults.iter().flat_map(|random| random.kinds(applicable()));
         let byzantine = self.random_byzantine_faults.iter();
         let byzantine = byzantine.flat_map(|random| random.kinds(FaultKind::BYZANTINE));
-        planned.chain(random).chain(byzantine).collect()
+        let storms = self.random_storms.as_ref().map(|_| FaultKind::CostStorm);
+        planned.chain(random).chain(storms).chain(byzantine).collect()
     }
 
     /// Returns whether the settings promise that no durable data is lost under the scenario's faults.
@@ -327,125 +369,12 @@ impl Scenario {
         let waits_for_replicas = self.node.store.is_some_and(|store| store.replicas > 0);
         waits_for_replicas && !self.fault_kinds().into_iter().any(FaultKind::destroys_data)
     }
-
-    fn validate(&self) -> Result<(), ScenarioError> {
-        if !(1..=MAX_NODES).contains(&self.nodes) {
-            return Err(ScenarioError::NodeCount { found: self.nodes, limit: MAX_NODES });
-        }
-        if !(self.nodes..=MAX_NODES).contains(&self.node_limit()) {
-            let (found, min) = (self.node_limit(), self.nodes);
-            return Err(ScenarioError::MaxNodes { found, min, limit: MAX_NODES });
-        }
-        let last = self.nodes - 1;
-        let session_nodes = self.sessions.iter().map(|session| {
-            let scripted = session.script.iter().filter_map(|step| step.node).max();
-            let other =
-                session.client.subscriber_node.max(session.client.sender_node).max(scripted);
-            (format!("session `{}`", session.name), session.node.max(other.unwrap_or(0)))
-        });
-        let fault_nodes = self.faults.iter().map(|fault| {
-            (format!("the fault at {}", fault.at), fault.node.max(fault.peer.unwrap_or(0)))
-        });
-        if let Some((field, node)) = session_nodes.chain(fault_nodes).find(|(_, node)| *node > last)
-        {
-            return Err(ScenarioError::UnknownNode { field, node, last });
-        }
-        let is_empty = self.sessions.is_empty() && self.expect.is_empty();
-        if let Some(session) = self.sessions.iter().find(|session| session.users == 0) {
-            return Err(ScenarioError::NoUsers { session: session.name.clone() });
-        }
-        let found = self.sessions.iter().map(|session| session.users as usize).sum();
-        if is_empty || found > MAX_SESSIONS {
-            return Err(ScenarioError::SessionCount { found, limit: MAX_SESSIONS });
-        }
-        let pools = [("workers", self.node.workers), ("heavy_workers", self.node.heavy_workers)];
-        for (field, found) in pools {
-            if !(1..=64).contains(&found) {
-                return Err(ScenarioError::Workers { field, found });
-            }
-        }
-        if self.link.latency_min > self.link.latency_max {
-            let (min, max) = (self.link.latency_min.to_string(), self.link.latency_max.to_string());
-            return Err(ScenarioError::Latency { min, max });
-        }
-        self.faults.iter().try_for_each(|fault| self.validate_fault(fault))?;
-        self.validate_validators()?;
-        if let Some(StorePlan { replicas: found, .. }) = self.node.store
-            && found > REPLICAS
-        {
-            return Err(ScenarioError::Replicas { found, limit: REPLICAS });
-        }
-        for (field, random) in [
-            ("random_faults", &self.random_faults),
-            ("random_byzantine_faults", &self.random_byzantine_faults),
-        ] {
-            if let Some(RandomFaults { max_count: found, .. }) = *random
-                && !(1..=MAX_RANDOM_FAULTS).contains(&found)
-            {
-                return Err(ScenarioError::RandomFaultCount {
-                    field,
-                    found,
-                    limit: MAX_RANDOM_FAULTS,
-                });
-            }
-        }
-        self.sessions.iter().try_for_each(|session| session.validate_script(self.time_limit))?;
-        let lease = self.node.store.map(|store| ("store.lease", store.lease));
-        let heartbeat = ("heartbeat_interval", self.node.heartbeat_interval);
-        for (field, found) in lease.into_iter().chain([heartbeat]) {
-            if found.0.as_millis() == 0 {
-                return Err(ScenarioError::Interval { field, found: found.to_string() });
-            }
-        }
-        let is_sync = self.node.store.is_some_and(|it| it.durability == DurabilityPlan::Sync);
-        let mut names = BTreeSet::new();
-        for session in self.sessions.iter().flat_map(SessionPlan::per_user) {
-            if !names.insert(session.name.clone()) {
-                return Err(ScenarioError::DuplicateName { name: session.name.clone() });
-            }
-            session.solve_options()?;
-            session.validate_costs()?;
-            session.validate_network(is_sync && !self.validators)?;
-            session.validate_reuse(is_sync && !self.validators)?;
-            session.validate_agents()?;
-            session.validate_client()?;
-        }
-        Ok(())
-    }
-
-    fn validate_validators(&self) -> Result<(), ScenarioError> {
-        if self.fault_kinds().into_iter().any(FaultKind::is_byzantine)
-            && !(self.validators && self.nodes >= 4)
-        {
-            return Err(ScenarioError::Byzantine);
-        }
-        if self.validators && (self.nodes == 1 || self.node.store.is_none()) {
-            return Err(ScenarioError::Validators);
-        }
-        match self.sessions.iter().find(|session| self.validators && !session.has_known_versions())
-        {
-            Some(session) => Err(ScenarioError::UnknownVersions { session: session.name.clone() }),
-            None => Ok(()),
-        }
-    }
-
-    fn validate_fault(&self, fault: &NodeFault) -> Result<(), ScenarioError> {
-        let (NodeFault { node, kind, peer, .. }, has_store) = (*fault, self.node.store.is_some());
-        if kind.needs_store() && !has_store {
-            return Err(ScenarioError::NeedsStore { kind: kind.as_str() });
-        }
-        if kind.needs_cluster() && (self.nodes == 1 || !has_store) {
-            return Err(ScenarioError::NeedsCluster { kind: kind.as_str() });
-        }
-        match peer.filter(|peer| *peer == node || !kind.has_peer()) {
-            Some(peer) => Err(ScenarioError::Peer { kind: kind.as_str(), node, peer }),
-            None => Ok(()),
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::PathBuf;
+
     use super::*;
 
     const VALID: &str = "
@@ -475,7 +404,10 @@ sessions:
     #[test]
     fn yaml_round_trips() {
         let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scenarios");
-        let files = std::fs::read_dir(shipped).unwrap().map(|file| file.unwrap().path());
+        let entries =
+            |folder| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+        let files =
+            entries(shipped.into()).filter(|path: &PathBuf| path.is_dir()).flat_map(entries);
         let files =
             files.filter(|path| path.extension().is_some_and(|extension| extension == "yaml"));
         let texts = files.map(|path| std::fs::read_to_string(path).unwrap());
@@ -516,7 +448,38 @@ sessions:
     }
 
     #[test]
-    fn parse_error_has_line_number() {
-        check(("opens_at: 1 ms", "opens_at: soon"), "line 8");
+    fn errors_give_the_line_and_the_fix() {
+        check(("opens_at: 1 ms", "opens_at: soon"), "line 8: expected a duration");
+        check(("opens_at", "open_at"), "line 8: unknown field `open_at`; did you mean `opens_at`?");
+        check(("method: cg", "node: first"), "such as `node-1` or `1`");
+        check(("method: cg", "node: node-1"), "line 5: session `grid` refers to node 1");
+        check(("sessions:", "nodes: 17\nsessions:"), "line 4: `nodes` must be 1 to 16");
+
+        let fault = |fault: &str, expected| {
+            let faults = format!(
+                "faults:\n  - {{ at: 0 s, kind: crash }}\n  - {{ at: 1 s, {fault} }}\nsessions:"
+            );
+            check(("sessions:", &faults), &format!("line 6: {expected}"));
+        };
+        fault("kind: coststorm", "unknown value `coststorm`; did you mean `cost_storm`?");
+        fault("kind: cost_storm, duration: 1 s", "a `cost_storm` requires a `rate`");
+        fault("kind: cost_storm, session: grit", "the `cost_storm` refers to the session `grit`");
+        fault("kind: cost_storm, rate: 1000000, duration: 1 s", "the storms offer up to 1000000");
+        fault("kind: crash, rate: 5", "`crash` has a field that only a `cost_storm` has");
+
+        let objectives = "objectives:\n  - { recovery: 1 s }\n  - { percentile: 99 }\nsessions:";
+        check(("sessions:", objectives), "line 6: an objective requires");
+    }
+
+    #[test]
+    fn store_outage_without_a_node_affects_all_nodes() {
+        let cluster =
+            "nodes: 3\nnode: { store: {} }\nfaults: [{ at: 1 s, kind: store_down }]\nsessions:";
+        let nodes = |text: &str| {
+            let scenario = Scenario::from_yaml(&VALID.replace("sessions:", text)).unwrap();
+            Vec::from_iter(scenario.instantiate(1).faults.iter().map(FaultPlan::node))
+        };
+        assert_eq!(nodes(cluster), [0, 1, 2]);
+        assert_eq!(nodes(&cluster.replace("at:", "node: node-2, at:")), [2]);
     }
 }

@@ -1,14 +1,49 @@
-//! The error type for invalid scenarios.
+//! The error types for invalid scenarios.
 
+use serde_saphyr::{MessageFormatter, UserMessageFormatter};
+use weir_protocol::spelling::closest;
 use weir_solver::ParseNameError;
 use weir_solver::advanced::OptionError;
 
-/// A syntax or validation error in a scenario file.
+/// An error in a scenario file, with its line.
+#[derive(Debug, thiserror::Error)]
+#[error("line {line}: {error}")]
+pub struct InvalidScenario {
+    pub line: u64,
+    pub error: ScenarioError,
+}
+
+impl From<serde_saphyr::Error> for InvalidScenario {
+    fn from(error: serde_saphyr::Error) -> Self {
+        let message = match &error {
+            serde_saphyr::Error::SerdeUnknownField { field, expected, .. } => {
+                describe_unknown("field", field, expected)
+            }
+            serde_saphyr::Error::SerdeUnknownVariant { variant, expected, .. } => {
+                describe_unknown("value", variant, expected)
+            }
+            _ => {
+                let message = UserMessageFormatter.format_message(&error);
+                format!("{message}; see \"Scenario files\" in the manual")
+            }
+        };
+        let line = error.location().map_or(1, |location| location.line());
+        Self { line, error: ScenarioError::Yaml(message) }
+    }
+}
+
+fn describe_unknown(noun: &str, found: &str, expected: &[&str]) -> String {
+    match closest(found, expected) {
+        Some(name) => format!("unknown {noun} `{found}`; did you mean `{name}`?"),
+        None => format!("unknown {noun} `{found}`; use one of {}", expected.join(", ")),
+    }
+}
+
+/// A syntax or validation error in a scenario.
 #[derive(Debug, thiserror::Error)]
 pub enum ScenarioError {
-    /// A parse error. Its message includes the line and column.
-    #[error("{0}\ncorrect the scenario's YAML; `weir simulate --schema` lists the valid fields")]
-    Yaml(#[from] serde_saphyr::Error),
+    #[error("{0}")]
+    Yaml(String),
     #[error("`nodes` must be 1 to {limit}, found {found}")]
     NodeCount { found: u16, limit: u16 },
     #[error(
@@ -38,18 +73,38 @@ pub enum ScenarioError {
     Interval { field: &'static str, found: String },
     #[error("session `{session}`: `users` must be at least 1")]
     NoUsers { session: String },
-    #[error("faults: `{kind}` requires a store; set `node.store`")]
+    #[error("`{kind}` requires a store; set `node.store`")]
     NeedsStore { kind: &'static str },
     #[error(
-        "faults: `{kind}` requires several nodes and a store; set `nodes` to at least 2 and set \
+        "`{kind}` requires several nodes and a store; set `nodes` to at least 2 and set \
          `node.store`"
     )]
     NeedsCluster { kind: &'static str },
     #[error(
-        "faults: `{kind}` on node {node} cannot have node {peer} as its `peer`; remove `peer`, or \
+        "`{kind}` on node {node} cannot have node {peer} as its `peer`; remove `peer`, or \
          name a different node in a `cut`, `one_way_cut` or `lost_replies` fault"
     )]
     Peer { kind: &'static str, node: u16, peer: u16 },
+    #[error("a `cost_storm` requires {requirement}")]
+    Storm { requirement: &'static str },
+    #[error(
+        "`{kind}` has a field that only a `cost_storm` has; keep only `at`, `kind`, `node`, \
+         `peer` and `duration`"
+    )]
+    StormField { kind: &'static str },
+    #[error(
+        "the storms offer up to {found} updates, but the limit is {limit}; lower a `rate` or a \
+         `duration`"
+    )]
+    StormSize { found: u64, limit: u64 },
+    #[error(
+        "`random_storms` requires a session with `costs` or `agents` that is no `network`; add one"
+    )]
+    RandomStorms,
+    #[error("an objective requires {requirement}")]
+    Objective { requirement: &'static str },
+    #[error("{field} refers to the session `{name}`, which does not exist; use one of {known}")]
+    UnknownSession { field: &'static str, name: String, known: String },
     #[error("`max_nodes` must be {min} to {limit} (at least `nodes`), found {found}")]
     MaxNodes { found: u16, min: u16, limit: u16 },
     #[error(

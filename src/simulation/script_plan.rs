@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::duration::ScenarioDuration;
+use crate::node_name::{self, NodeName};
 use crate::serde_defaults::is_default;
 
 /// One request of a script. It is sent once, at `at` or as soon as the session is open and a node is
@@ -12,13 +13,20 @@ use crate::serde_defaults::is_default;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ScriptStep {
+    /// Time at which the request is due.
     pub at: ScenarioDuration,
+    /// What the client requests.
     pub action: Action,
     /// Name of the client. Defaults to that of the session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client: Option<String>,
-    /// Index of the node that receives the request. Defaults to the session's `node`.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// The node that receives the request. Defaults to the session's `node`.
+    #[serde(
+        default,
+        deserialize_with = "node_name::deserialize",
+        skip_serializing_if = "is_default"
+    )]
+    #[schemars(with = "NodeName")]
     pub node: Option<u16>,
     /// For `solve` and `subscribe`: the delay after each batch of frames.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -28,6 +36,7 @@ pub struct ScriptStep {
     pub message: Option<Map<String, Value>>,
 }
 
+/// What a step of a script does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
@@ -49,6 +58,7 @@ pub enum Action {
     Verify,
     /// Requests a certificate of the current version.
     Certify,
+    /// Deletes the session.
     Delete,
     /// Sends `message` over the client's WebSocket. The first such step opens it, at its `node`.
     Send,

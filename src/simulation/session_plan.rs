@@ -3,6 +3,7 @@
 mod script_validation;
 
 use std::num::NonZeroU64;
+use std::time::Duration;
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
@@ -17,6 +18,7 @@ use weir_solver::{MethodName, Options, PreconditionerName};
 
 use crate::agents_plan::AgentsPlan;
 use crate::duration::ScenarioDuration;
+use crate::node_name::{self, NodeName};
 use crate::scenario_error::ScenarioError;
 use crate::script_plan::{Action, ScriptStep};
 use crate::serde_defaults::{is_default, serialize_non_default};
@@ -29,18 +31,29 @@ use crate::system_plan::SystemPlan;
 pub struct SessionPlan {
     /// Name of the session in the trace.
     pub name: String,
-    /// Index of the node on which the client opens the session.
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// The node on which the client opens the session. Defaults to `node-0`.
+    #[serde(
+        default,
+        deserialize_with = "node_name::deserialize",
+        skip_serializing_if = "is_default"
+    )]
+    #[schemars(with = "NodeName")]
     pub node: u16,
+    /// The linear system.
     pub system: SystemPlan,
+    /// The solver's method, as in a request.
     #[serde(default = "default_method")]
     pub method: String,
+    /// The preconditioner, as in a request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preconditioner: Option<String>,
+    /// The residual tolerance, relative to `‖b‖`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tolerance: Option<f64>,
+    /// The option `update_tolerance`, as in a request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update_tolerance: Option<f64>,
+    /// Maximum number of iterations of a solve.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_iterations: Option<u64>,
     /// Publish every k-th iteration, where k is this value. By default, iterations are published as
@@ -48,11 +61,13 @@ pub struct SessionPlan {
     /// work.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update_every: Option<NonZeroU64>,
+    /// Time after which a solve ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_budget: Option<ScenarioDuration>,
     /// Initial number of iterations between verifications; 0 disables verification.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verification_interval: Option<u64>,
+    /// How the client connects and reads.
     #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub client: ClientPlan,
     /// Whether the session corrects drift automatically. Defaults to true.
@@ -76,7 +91,7 @@ pub struct SessionPlan {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reuse: Option<ReusePlan>,
     /// Number of such sessions, each with its own system and client. They are named `NAME-1`,
-    /// `NAME-2` and so on.
+    /// `NAME-2` and so on. Defaults to 1.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub users: u32,
     /// The period over which the `users` arrive. Each one's opening and updates are delayed by its
@@ -104,6 +119,7 @@ pub struct SessionPlan {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReusePlan {
+    /// Number of steps.
     pub steps: u16,
     /// Mean delay between two steps.
     pub every: ScenarioDuration,
@@ -113,8 +129,11 @@ pub struct ReusePlan {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MemoryFaultPlan {
+    /// Earliest time of the corruption.
     pub at: ScenarioDuration,
+    /// What is corrupted.
     pub target: FaultTargetPlan,
+    /// The zero-based row.
     #[serde(default)]
     pub row: usize,
     /// Amount that the memory fault adds to the corrupted entry of `x`, `A` or `b`.
@@ -150,9 +169,17 @@ impl From<MemoryFaultPlan> for MemoryFault {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CostsPlan {
+    /// Time at which the first update is due.
     pub starts_at: ScenarioDuration,
-    /// Delay between a response and the next update, except within a `burst`.
+    /// Time from one update, or one `burst`, until the next is due. An update that must wait for the
+    /// response to the previous one is late, and its latency includes that wait. The client of a
+    /// `network` always runs in a closed loop, and is not timed.
     pub every: ScenarioDuration,
+    /// If true, `every` counts from the previous response, so that a slow server gets fewer updates. The
+    /// latencies then omit what other clients would wait (*coordinated omission*).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub closed_loop: bool,
+    /// Number of updates.
     pub updates: u64,
     /// Number of changes to `b` per update, each by up to `magnitude` in either direction.
     #[serde(default)]
@@ -161,13 +188,14 @@ pub struct CostsPlan {
     /// at a random position.
     #[serde(default)]
     pub entries: u32,
+    /// Maximum size of a change.
     #[serde(default = "default_magnitude")]
     pub magnitude: f64,
     /// Number of powers of ten over which the maximum size of a change varies, log-uniformly and
     /// centered on `magnitude`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub decades: f64,
-    /// Number of consecutive updates sent without a delay.
+    /// Number of consecutive updates that are due at the same time. Defaults to 1.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub burst: u32,
     /// If nonzero, 90% of the changes go to the first `hot_rows` rows.
@@ -194,6 +222,25 @@ pub struct CostsPlan {
 }
 
 impl CostsPlan {
+    /// A client that sends nothing itself, and only checks the updates of storms.
+    pub(crate) const IDLE: Self = Self {
+        starts_at: ScenarioDuration(Duration::ZERO),
+        every: ScenarioDuration(Duration::ZERO),
+        closed_loop: false,
+        updates: 0,
+        costs: 0,
+        entries: 0,
+        magnitude: 0.0,
+        decades: 0.0,
+        burst: 1,
+        hot_rows: 0,
+        stale_every: 0,
+        unkeyed_every: 0,
+        replace_every: 0,
+        assign_every: 0,
+        randomized: false,
+    };
+
     /// Returns whether some updates overwrite earlier ones, so that the result depends on their order.
     fn overwrites(self) -> bool {
         self.replace_every > 0 || self.assign_every > 0
@@ -234,19 +281,30 @@ fn default_method() -> String {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClientPlan {
+    /// Time at which the client opens the session.
     pub opens_at: ScenarioDuration,
     /// Delay after each batch of frames that the client reads from its stream.
     pub pause: ScenarioDuration,
     /// Time at which the client closes the connection, even if the stream has not ended.
     pub disconnects_at: Option<ScenarioDuration>,
     /// Delay before reconnecting after a broken connection. The client reconnects until it has
-    /// finished. If unset, it gives up.
+    /// finished. If unset, it gives up, except that it waits 10 ms in a session with a storm.
     pub reconnects_after: Option<ScenarioDuration>,
-    /// Index of the node on which the client subscribes. Defaults to the node on which it opened
-    /// the session.
+    /// The node on which the client subscribes. Defaults to the node on which it opened the session.
+    #[serde(
+        default,
+        deserialize_with = "node_name::deserialize",
+        skip_serializing_if = "is_default"
+    )]
+    #[schemars(with = "NodeName")]
     pub subscriber_node: Option<u16>,
-    /// Index of the node to which the client sends updates. Defaults to the node on which it
-    /// subscribes.
+    /// The node to which the client sends updates. Defaults to the node on which it subscribes.
+    #[serde(
+        default,
+        deserialize_with = "node_name::deserialize",
+        skip_serializing_if = "is_default"
+    )]
+    #[schemars(with = "NodeName")]
     pub sender_node: Option<u16>,
     /// Whether each request after the open request goes to a random node, as behind a load
     /// balancer. For updates, `sender_node` takes precedence.
@@ -257,7 +315,11 @@ pub struct ClientPlan {
 }
 
 /// How long a session waits for its client to reconnect.
-const LINGER: std::time::Duration = std::time::Duration::from_secs(600);
+const LINGER: Duration = Duration::from_secs(600);
+
+/// The default of `client.reconnects_after` in a session with a storm, whose client must stay for the
+/// final check.
+const STORM_RECONNECT_DELAY: ScenarioDuration = ScenarioDuration(Duration::from_millis(10));
 
 /// Maximum number of changes to `b` (`costs.costs`), and of changes to `A` (`costs.entries`), that
 /// a scenario may put in one update.
@@ -268,7 +330,34 @@ const MAX_UPDATES: u64 = 1_000_000;
 /// (`costs.decades`). A wider range could overflow.
 const MAX_DECADES: f64 = 100.0;
 
+/// Returns whether `name` is the session `planned`, or that of one of its `users`.
+pub(crate) fn is_user_of(name: &str, planned: &str) -> bool {
+    let user = name.strip_prefix(planned).and_then(|rest| rest.strip_prefix('-'));
+    name == planned || user.is_some_and(|number| number.parse::<u32>().is_ok())
+}
+
 impl SessionPlan {
+    /// Returns whether the session's client can check the updates of a storm.
+    pub(crate) fn accepts_storms(&self) -> bool {
+        self.script.is_empty()
+            && self.reuse.is_none()
+            && !self.is_network()
+            && self.memory_faults.is_empty()
+            && self.client.disconnects_at.is_none()
+    }
+
+    pub(crate) fn accepts_random_storms(&self) -> bool {
+        self.accepts_storms() && (self.costs.is_some() || self.agents.is_some())
+    }
+
+    /// Makes the session live, with a client that stays until the storms are over.
+    pub(crate) fn prepare_for_storms(&mut self) {
+        self.client.reconnects_after.get_or_insert(STORM_RECONNECT_DELAY);
+        if self.agents.is_none() {
+            self.costs.get_or_insert(CostsPlan::IDLE);
+        }
+    }
+
     /// Returns one session per user.
     pub(crate) fn per_user(&self) -> impl Iterator<Item = Self> {
         (0..self.users).map(|index| {

@@ -14,37 +14,25 @@ use crate::edge_table::EdgeTable;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum SystemPlan {
+    /// The Poisson equation on a square grid, with `side²` unknowns.
     #[serde(rename = "poisson_2d")]
-    Poisson2d {
-        side: usize,
-    },
+    Poisson2d { side: usize },
+    /// The Poisson equation on a cubic grid, with `side³` unknowns.
     #[serde(rename = "poisson_3d")]
-    Poisson3d {
-        side: usize,
-    },
-    DiagonallyDominant {
-        unknowns: usize,
-        nonzeros: usize,
-    },
-    ConvectionDiffusion {
-        side: usize,
-        peclet: f64,
-    },
-    ResistorGrid {
-        side: usize,
-    },
-    PageRank {
-        scale: u32,
-        links: usize,
-    },
-    Cycle {
-        unknowns: usize,
-    },
+    Poisson3d { side: usize },
+    /// A random diagonally dominant matrix.
+    DiagonallyDominant { unknowns: usize, nonzeros: usize },
+    /// A nonsymmetric flow on a square grid, with `side²` unknowns.
+    ConvectionDiffusion { side: usize, peclet: f64 },
+    /// A square grid of random resistors.
+    ResistorGrid { side: usize },
+    /// PageRank on a random graph.
+    PageRank { scale: u32, links: usize },
+    /// A cyclic system.
+    Cycle { unknowns: usize },
     /// A network of 6 to 60 buses with offsets, limits and bridges. Its client sends `costs` as
     /// storms of `burst` outages and other changes, and checks watches and queries.
-    Network {
-        buses: usize,
-    },
+    Network { buses: usize },
     /// `A` from a Matrix Market file `NAME.mtx`, and `b` from `NAME_b.mtx` in the same directory.
     /// Without that file, `b` is the right-hand side embedded in the matrix file, or else all ones.
     File {

@@ -54,9 +54,10 @@ impl SimulatedValidators {
         let set = ValidatorSet::new(set.collect())
             .expect("the nodes are few and their random keys are distinct");
         let byzantine_faults: Vec<_> =
-            scenario.faults.iter().filter(|fault| fault.kind.is_byzantine()).copied().collect();
+            scenario.faults.iter().filter(|fault| fault.kind.is_byzantine()).cloned().collect();
         let mut byzantine_keys = secrets.clone();
-        byzantine_keys.retain(|node, _| byzantine_faults.iter().any(|fault| fault.node == node.0));
+        byzantine_keys
+            .retain(|node, _| byzantine_faults.iter().any(|fault| fault.node() == node.0));
         let auditor =
             Auditor::new(set.clone(), byzantine_keys.keys().map(NodeId::to_string).collect());
         let adversary =

@@ -54,6 +54,8 @@ await withPage(async page => {
       relevant: await texts('#messages .relevant'),
       scenario: await page.textContent('#scenario'),
       invariants: await texts('#invariants code'),
+      charts: await texts('#timeline .chart-title'),
+      latePeriods: await page.locator('#timeline .late').count(),
       curves: await page.locator('.curve').count(),
     };
     if (await page.isVisible('#messages-section')) {

@@ -4,10 +4,13 @@
 mod byzantine;
 mod html_report;
 mod latencies;
+mod objectives;
 mod protocols;
+mod reference;
 mod reports;
 mod scheduling;
 mod seeded_bugs;
+mod storms;
 mod swarm;
 
 use std::collections::BTreeSet;
@@ -28,20 +31,20 @@ use weir_simulation::scenario::Scenario;
 use weir_simulation::trace::{TraceEntry, TraceLog};
 use weir_solver::advanced::{Correction, Strategy};
 
-use crate::support::simulation::{HEARTBEATS, SCENARIOS};
+use crate::support::simulation::{HEARTBEATS, SCENARIOS, shipped_scenarios};
 use crate::support::sweep::sample_or_full;
 
-const CONSTANT_STORM: &str = include_str!("../../scenarios/storm.yaml");
-const DRIFT: &str = include_str!("../../scenarios/drift.yaml");
-const MEMORY_CORRUPTION: &str = include_str!("../../scenarios/memory_corruption.yaml");
-const ADVERSARIAL_UPDATES: &str = include_str!("../../scenarios/adversarial_updates.yaml");
-const SWARM_OWNERS: &str = include_str!("../../scenarios/swarm_owners.yaml");
-const SWARM_DAY: &str = include_str!("../../scenarios/swarm_day.yaml");
-const SUBSCRIBERS: &str = include_str!("../../scenarios/subscribers.yaml");
+const CONSTANT_STORM: &str = include_str!("../../scenarios/storms/running_solve.yaml");
+const DRIFT: &str = include_str!("../../scenarios/sessions/drift.yaml");
+const MEMORY_CORRUPTION: &str = include_str!("../../scenarios/sessions/memory_corruption.yaml");
+const ADVERSARIAL_UPDATES: &str = include_str!("../../scenarios/storms/adversarial_updates.yaml");
+const SWARM_OWNERS: &str = include_str!("../../scenarios/randomized/swarm_owners.yaml");
+const SWARM_DAY: &str = include_str!("../../scenarios/randomized/swarm_day.yaml");
+const SUBSCRIBERS: &str = include_str!("../../scenarios/randomized/subscribers.yaml");
 
-const CRASH: &str = include_str!("../../scenarios/crash.yaml");
-const MIXED_FAULTS: &str = include_str!("../../scenarios/mixed_faults.yaml");
-const CLIENT_DISCONNECT: &str = include_str!("../../scenarios/client_disconnect.yaml");
+const CRASH: &str = include_str!("../../scenarios/node/crash.yaml");
+const MIXED_FAULTS: &str = include_str!("../../scenarios/randomized/mixed_faults.yaml");
+const CLIENT_DISCONNECT: &str = include_str!("../../scenarios/sessions/client_disconnect.yaml");
 
 /// A seed with which the `DRIFT` scenario shows every kind of correction.
 const DRIFT_SEED: u64 = 43;
@@ -65,7 +68,8 @@ fn frames_of<'a>(trace: &'a TraceLog, session: &str) -> impl Iterator<Item = (Mo
 }
 
 fn run(text: &str, seed: u64) -> RunOutcome {
-    let scenario = Scenario::from_yaml(text).unwrap().with_base_dir(Path::new(SCENARIOS));
+    let folder = Path::new(SCENARIOS).join("storms");
+    let scenario = Scenario::from_yaml(text).unwrap().with_base_dir(&folder);
     runner::run(&scenario, seed).unwrap()
 }
 
@@ -566,7 +570,7 @@ time_limit: 10 s
 node: { workers: 1 }
 sessions:
   - name: grid
-    system: { kind: file, path: systems/case9241pegase.mtx }
+    system: { kind: file, path: ../systems/case9241pegase.mtx }
     method: direct
     costs: { starts_at: 9 ms, every: 50us, updates: 120, costs: 2 }
 ";
@@ -660,9 +664,10 @@ fn weir_simulate(scenario: &std::path::Path, seed: &str) -> (Option<i32>, String
 #[test]
 fn simulate_command_reproduces_trace_exactly() {
     let shipped = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
-    let (code, trace, summary) = weir_simulate(&shipped.join("client_disconnect.yaml"), "1");
+    let (code, trace, summary) =
+        weir_simulate(&shipped.join("sessions/client_disconnect.yaml"), "1");
     assert_eq!(code, Some(0), "{summary}");
-    assert!(summary.contains("all 2 clients finished"), "{summary}");
+    assert!(summary.contains("2 of 2 clients finished"), "{summary}");
     assert_eq!(trace, *run(CLIENT_DISCONNECT, 1).trace);
 }
 
@@ -723,11 +728,9 @@ fn constant_storm_reports_earlier_versions_as_settled() {
 
 #[test]
 fn shipped_scenarios_pass_and_are_deterministic() {
-    let files = std::fs::read_dir(SCENARIOS).unwrap().map(|file| file.unwrap().path());
-    let mut files: Vec<_> = files
-        .filter(|path| path.extension().is_some_and(|extension| extension == "yaml"))
-        .collect();
-    files.sort();
+    let mut files = shipped_scenarios();
+    // These have tests of their own.
+    files.retain(|path| !path.parent().unwrap().ends_with("protocols"));
     assert!(files.len() >= 15, "{files:?}");
     for (index, path) in files.into_iter().enumerate() {
         let text = std::fs::read_to_string(&path).unwrap();
@@ -738,6 +741,7 @@ fn shipped_scenarios_pass_and_are_deterministic() {
             outcome = outcome.check_determinism(&run(&text, seed));
         }
         assert_eq!(outcome.findings.violations, [], "{stem}");
+        assert_eq!(outcome.missed_objectives, [""; 0], "{stem}");
     }
 }
 
@@ -889,11 +893,9 @@ fn shipped_scenarios_match_json_schema() {
         let scenario: serde_json::Value = serde_saphyr::from_str(text).unwrap();
         validator.iter_errors(&scenario).map(|error| error.to_string()).collect::<Vec<_>>()
     };
-    for file in std::fs::read_dir(SCENARIOS).unwrap().map(|file| file.unwrap().path()) {
-        if file.extension().is_some_and(|extension| extension == "yaml") {
-            let text = std::fs::read_to_string(&file).unwrap();
-            assert_eq!(check(&text), [""; 0], "{}", file.display());
-        }
+    for file in shipped_scenarios() {
+        let text = std::fs::read_to_string(&file).unwrap();
+        assert_eq!(check(&text), [""; 0], "{}", file.display());
     }
     for line in ["time_limit: 20 s", "kind: crash", "side: 9"] {
         let text = CRASH.replacen(line, "nothing: 1", 1);

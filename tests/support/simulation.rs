@@ -1,15 +1,27 @@
 //! Runs shipped scenarios, and checks latency percentiles.
 
+use std::path::PathBuf;
+
 use weir_protocol::cluster::TimedOperation;
 use weir_runtime::measurement::LatencySample;
 use weir_simulation::details::Detail;
 use weir_simulation::runner;
 use weir_simulation::scenario::Scenario;
 
-pub(crate) const BYZANTINE: &str = include_str!("../../scenarios/byzantine.yaml");
-pub(crate) const HEARTBEATS: &str = include_str!("../../scenarios/heartbeats.yaml");
+pub(crate) const BYZANTINE: &str = include_str!("../../scenarios/randomized/byzantine.yaml");
+pub(crate) const HEARTBEATS: &str = include_str!("../../scenarios/cluster/heartbeats.yaml");
 
 pub(crate) const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
+
+/// Returns the paths of all shipped scenarios, sorted.
+pub(crate) fn shipped_scenarios() -> Vec<PathBuf> {
+    let entries = |folder| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let folders = entries(PathBuf::from(SCENARIOS)).filter(|path| path.is_dir());
+    let mut files = Vec::from_iter(folders.flat_map(entries));
+    files.retain(|path| path.extension().is_some_and(|extension| extension == "yaml"));
+    files.sort();
+    files
+}
 
 /// Runs `weir` and returns its exit code and standard output.
 pub(crate) fn weir(arguments: &[&str]) -> (Option<i32>, String) {
@@ -18,7 +30,7 @@ pub(crate) fn weir(arguments: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8(output.stdout).unwrap())
 }
 
-/// Returns the latencies of one run of [`BYZANTINE`].
+/// Returns the latencies inside the nodes in one run of [`BYZANTINE`].
 pub(crate) fn samples(seed: u64) -> Vec<LatencySample> {
     let scenario = Scenario::from_yaml(BYZANTINE).unwrap();
     let outcome = runner::run_with_detail(&scenario, seed, None, Detail::Latencies).unwrap();

@@ -10,7 +10,7 @@ use crate::cli::demo::screen::Screen;
 use crate::cli::simulate::describe_violation;
 use crate::cli::text::format_duration;
 
-const SCENARIO: &str = include_str!("../../../scenarios/failover.yaml");
+const SCENARIO: &str = include_str!("../../../scenarios/cluster/failover.yaml");
 const SEED: u64 = 1;
 
 pub(crate) fn show(screen: &mut Screen) {

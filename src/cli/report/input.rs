@@ -7,9 +7,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use weir_protocol::timestamp::Timestamp;
+use weir_runtime::client_request::ClientRequest;
 use weir_runtime::recording::{RecordedEvent, RecordedLine};
 use weir_simulation::details::Activity;
-use weir_telemetry::LatencyHistograms;
+use weir_telemetry::{LatencyClock, LatencyLog};
 
 use crate::cli::report::timeline::Timeline;
 use crate::cli::text::plural;
@@ -30,7 +31,8 @@ pub(crate) struct Input<'p> {
 pub(crate) struct Contents {
     pub range: RangeInclusive<Duration>,
     pub timeline: Timeline,
-    pub latencies: LatencyHistograms,
+    pub requests: Vec<ClientRequest>,
+    pub latencies: LatencyLog,
     pub warnings: Vec<String>,
     /// The time of the last event.
     pub end: Duration,
@@ -71,23 +73,28 @@ impl<'p> Input<'p> {
 impl Contents {
     pub(crate) fn new(range: RangeInclusive<Duration>) -> Self {
         let timeline = Timeline::new(*range.start(), Default::default());
-        let (latencies, warnings, end) = Default::default();
-        Self { range, timeline, latencies, warnings, end }
+        let latencies = LatencyLog::default();
+        Self { range, timeline, requests: vec![], latencies, warnings: vec![], end: Duration::ZERO }
     }
 
     pub(crate) fn read_log(&mut self, input: Input) -> Result<(), String> {
         let (path, mut log) = (input.path.display(), vec![]);
         let read = input.reader.take(MAX_LOG_BYTES).read_to_end(&mut log);
         read.map_err(|error| format!("{path}: {error}"))?;
-        let merged = self.latencies.merge_log(&log);
+        let merged = self.latencies.merge_bytes(&log);
         let end = merged.map_err(|error| format!("{path}: {error}; export the log again"))?;
         self.end = self.end.max(end);
         Ok(())
     }
 
-    /// Adds the readable part of a recording that began at `offset`, as the lane `name`.
+    /// Adds the readable part of a recording that began at `offset`, as the lane `name`. A client's
+    /// recording gets no lane.
     pub(crate) fn read_recording(&mut self, mut input: Input, name: String, offset: Duration) {
         let lane = self.timeline.add_lane(name);
+        let earlier_requests = self.requests.len();
+        let time = |nanoseconds| offset.saturating_add(Duration::from_nanos(nanoseconds));
+        self.latencies.clocks.insert(LatencyClock::Real);
+
         let (mut last, mut dropped) = (offset, 0_u64);
         let mut numbers = 2_u64..;
         let problem = loop {
@@ -106,18 +113,28 @@ impl Contents {
                     break Some(format!("the recording has no end marker: {causes}"));
                 }
             };
-            let at = offset.saturating_add(Duration::from_nanos(at_ns));
+            let at = time(at_ns);
             if at > *self.range.end() {
                 last = *self.range.end();
                 break None;
             }
             match event {
-                RecordedEvent::Latencies { .. } | RecordedEvent::Dropped { .. }
+                RecordedEvent::Latencies { .. }
+                | RecordedEvent::Request { .. }
+                | RecordedEvent::Dropped { .. }
                     if !self.range.contains(&at) => {}
                 RecordedEvent::Latencies { operation, histogram } => {
-                    if self.latencies.merge_encoded(operation, &histogram).is_err() {
+                    if self.latencies.server.merge_encoded(operation, &histogram).is_err() {
                         break unreadable("has a corrupt histogram");
                     }
+                }
+                RecordedEvent::Request { operation, session, accepted_ns, ended_ns, outcome } => {
+                    let accepted = accepted_ns.map(time);
+                    let ended = time(ended_ns);
+                    let request =
+                        ClientRequest { operation, session, due: at, accepted, ended, outcome };
+                    self.latencies.client.record(request.sample());
+                    self.requests.push(request);
                 }
                 RecordedEvent::Dropped { count } => dropped = dropped.saturating_add(count),
                 RecordedEvent::RecordingFull => {
@@ -134,7 +151,11 @@ impl Contents {
             }
             last = last.max(at);
         };
+
         self.timeline.end_lane(lane, last, None);
+        if self.requests.len() > earlier_requests {
+            self.timeline.remove_last_lane();
+        }
         self.end = self.end.max(last);
         let dropped = (dropped > 0).then(|| {
             let count = plural(dropped as usize, "event");

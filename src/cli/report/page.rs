@@ -2,29 +2,29 @@
 //! microseconds.
 
 use std::path::Path;
-use std::time::Duration;
 
 use serde::Serialize;
-use weir_telemetry::{LatencyHistograms, LatencySummary};
 
 use crate::cli::output::write_file;
+use crate::cli::report::latencies::Latencies;
 use crate::cli::report::timeline::Timeline;
-use crate::cli::text::{format_count, format_duration, table};
+use crate::cli::report::traffic::Traffic;
 
 const TEMPLATE: &str = include_str!("../../../dashboards/report.html");
 const STYLES: [&str; 2] = [
     include_str!("../../../dashboards/start/style.css"),
     include_str!("../../../dashboards/report/style.css"),
 ];
-const SCRIPTS: [&str; 5] = [
+const SCRIPTS: [&str; 6] = [
     include_str!("../../../dashboards/report/dom.js"),
+    include_str!("../../../dashboards/report/traffic.js"),
     include_str!("../../../dashboards/report/timeline.js"),
     include_str!("../../../dashboards/report/messages.js"),
     include_str!("../../../dashboards/report/charts.js"),
     include_str!("../../../dashboards/report/main.js"),
 ];
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Serialize)]
 pub(crate) struct Page {
     pub title: String,
     /// What happened, in a few sentences.
@@ -34,7 +34,9 @@ pub(crate) struct Page {
     pub from: f64,
     pub to: f64,
     pub timeline: Timeline,
-    pub latencies: Vec<LatencySummary>,
+    /// Absent if no client was measured.
+    pub traffic: Option<Traffic>,
+    pub latencies: Latencies,
     /// Absent for recordings.
     pub simulation: Option<Simulation>,
 }
@@ -46,6 +48,8 @@ pub(crate) struct Simulation {
     /// The invariants that were checked or violated.
     pub invariants: Vec<InvariantRow>,
     pub failure: Option<Failure>,
+    /// The scenario's objectives that the run has missed.
+    pub missed_objectives: Vec<String>,
     pub messages: Vec<MessageRow>,
     pub omitted_messages: usize,
 }
@@ -90,34 +94,4 @@ impl Page {
         let html = TEMPLATE.replacen("/*STYLE*/", &STYLES.concat(), 1);
         write_file(path, html.replacen("/*SCRIPT*/", &script, 1))
     }
-}
-
-/// Formats a table of the five operations, each compared with its objectives.
-pub(crate) fn latency_table(histograms: &LatencyHistograms) -> String {
-    let header = ["", "count", "median", "p99", "slowest", "target", "maximum", "within it", "SLA"];
-    let mut table = table(header);
-    let time = |microseconds: f64| format_duration(Duration::from_secs_f64(microseconds / 1e6));
-    let verdict = |is_met| if is_met { "met" } else { "MISSED" };
-    for LatencySummary { title, target, maximum, sla_percent, measured, .. } in
-        histograms.summarize()
-    {
-        let Some(it) = measured else {
-            table.add_row([title, "none"]);
-            continue;
-        };
-        // Round down, so that a missed objective never appears to be reached.
-        let within = (it.percent_within_maximum * 100.0).floor() / 100.0;
-        table.add_row([
-            title.to_owned(),
-            format_count(it.count as usize),
-            time(it.median),
-            time(it.p99),
-            time(it.slowest),
-            format!("{} ms {}", target / 1e3, verdict(it.meets_target)),
-            format!("{} ms {}", maximum / 1e3, verdict(it.meets_maximum)),
-            format!("{within} %"),
-            format!("{sla_percent} % {}", verdict(it.meets_sla)),
-        ]);
-    }
-    table.trim_fmt() + "\n"
 }

@@ -8,9 +8,12 @@ use serde::Serialize;
 use weir_policy::ids::SessionId;
 use weir_runtime::recording::RecordedEvent;
 use weir_simulation::details::Activity;
-use weir_simulation::faults::{FaultKind, NodeFault};
+use weir_simulation::faults::{FaultKind, FaultPlan};
 
 use crate::cli::text::{format_duration, plural};
+
+/// The name of the lane that shows cost storms.
+pub(crate) const CLIENTS_LANE: &str = "clients";
 
 /// Maximum length of each list. Longer ones are thinned out evenly, except for spans.
 const MAX_ITEMS: usize = 2_000;
@@ -123,6 +126,14 @@ impl Timeline {
         self.lanes.len() - 1
     }
 
+    pub(crate) fn remove_last_lane(&mut self) {
+        self.lanes.pop();
+    }
+
+    pub(crate) fn lane_count(&self) -> usize {
+        self.lanes.len()
+    }
+
     pub(crate) fn add(&mut self, lane: usize, at: Duration, activity: &Activity) {
         match activity {
             Activity::Event(event) => self.add_event(lane, at, event),
@@ -176,6 +187,7 @@ impl Timeline {
             }
             RecordedEvent::RecordingStarted { .. }
             | RecordedEvent::Latencies { .. }
+            | RecordedEvent::Request { .. }
             | RecordedEvent::Dropped { .. }
             | RecordedEvent::RecordingFull
             | RecordedEvent::RecordingStopped => return,
@@ -183,9 +195,12 @@ impl Timeline {
         self.mark(lane, kind, at, text);
     }
 
-    fn add_fault(&mut self, lane: usize, at: Duration, fault: &NodeFault) {
-        let NodeFault { kind, peer, duration, .. } = *fault;
-        let toward = peer.map_or(String::new(), |peer| format!(" toward node-{peer}"));
+    fn add_fault(&mut self, lane: usize, at: Duration, fault: &FaultPlan) {
+        let FaultPlan { kind, peer, duration, .. } = *fault;
+        let toward = peer.map(|peer| format!(" toward node-{peer}"));
+        let toward = toward
+            .or_else(|| Some(format!(" for {}", fault.session.as_ref()?)))
+            .unwrap_or_default();
         let duration = if kind.is_instantaneous() { Duration::ZERO } else { duration.0 };
         let (from, to) = (microseconds(at), microseconds(at + duration));
         let (text, is_byzantine) = (format!("{}{toward}", kind.as_str()), kind.is_byzantine());
@@ -258,7 +273,10 @@ impl Timeline {
         let faults =
             self.lanes.iter().flat_map(|lane| lane.faults.iter().map(move |it| (lane, it)));
         let faults = faults.filter(|(_, fault)| !fault.is_byzantine);
-        let items = faults.map(|(lane, it)| (it.from, format!("{} on {}", it.text, lane.name)));
+        let items = faults.map(|(lane, fault)| {
+            let preposition = if lane.name == CLIENTS_LANE { "from" } else { "on" };
+            (fault.from, format!("{} {preposition} {}", fault.text, lane.name))
+        });
         let items = Vec::from_iter(items);
         let count = plural(items.len(), "fault");
         Some(format!("The simulator injected {count}: {}.", list(items.len(), items)?))

@@ -9,6 +9,7 @@ use weir_simulation::details::Detail;
 use weir_simulation::minimize::{MinimalCase, minimize};
 use weir_simulation::runner::{self, RunOutcome};
 use weir_simulation::scenario::Scenario;
+use weir_simulation::scenario_error::InvalidScenario;
 
 pub(crate) struct LoadedScenario {
     pub path: PathBuf,
@@ -18,11 +19,12 @@ pub(crate) struct LoadedScenario {
 
 impl LoadedScenario {
     pub(crate) fn read(path: &Path, bug: Option<SeededBug>) -> Result<Self, String> {
-        let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
         let text = fs::read_to_string(path).map_err(|error| {
-            with_path(&format!("{error}; pass a readable scenario file (YAML)"))
+            format!("{}: {error}; pass a readable scenario file (YAML)", path.display())
         })?;
-        let scenario = Scenario::from_yaml(&text).map_err(|error| with_path(&error))?;
+        let scenario = Scenario::from_yaml(&text).map_err(|InvalidScenario { line, error }| {
+            format!("{}:{line}: {error}", path.display())
+        })?;
         let scenario = scenario.with_base_dir(path.parent().unwrap_or(Path::new("")));
         Ok(Self { path: path.to_owned(), scenario, bug })
     }
@@ -45,6 +47,13 @@ impl LoadedScenario {
     /// Returns `None` if the run does not fail again, as one that is not deterministic may not.
     pub(crate) fn minimize(&self, seed: u64) -> Result<Option<MinimalCase>, String> {
         minimize(&self.scenario, seed, self.bug).map_err(|error| error.to_string())
+    }
+
+    /// Returns a warning if the scenario's latencies suffer from coordinated omission.
+    pub(crate) fn latency_warning(&self) -> Option<String> {
+        let warning = "Agents and closed-loop clients send nothing while they wait, so the \
+                       availability and the percentiles understate an outage.";
+        self.scenario.has_closed_loop().then(|| warning.to_owned())
     }
 
     /// Returns the command that runs `seed`.

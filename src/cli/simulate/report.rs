@@ -7,16 +7,18 @@ use weir_policy::ids::NodeId;
 use weir_policy::invariants::Invariant;
 use weir_runtime::moment::Moment;
 use weir_simulation::details::{Activity, Detail};
+use weir_simulation::faults::FaultKind;
 use weir_simulation::findings::Findings;
 use weir_simulation::minimize::MinimalCase;
 use weir_simulation::protocol_trace::{self, Granularity};
 use weir_simulation::runner::RunOutcome;
 use weir_simulation::scenario::Scenario;
-use weir_telemetry::LatencyHistograms;
 
+use crate::cli::report::latencies::Latencies;
 use crate::cli::report::page::{Failure, InvariantRow, MessageRow, Page, Simulation};
-use crate::cli::report::timeline::{Timeline, microseconds};
-use crate::cli::simulate::LoadedScenario;
+use crate::cli::report::timeline::{CLIENTS_LANE, Timeline, microseconds};
+use crate::cli::report::traffic::Traffic;
+use crate::cli::simulate::{LoadedScenario, latency_log};
 use crate::cli::text::{format_duration, plural};
 
 const MAX_MESSAGES: usize = 10_000;
@@ -52,17 +54,28 @@ pub(crate) fn page(
         command: loaded.command(seed),
         invariants: invariants(findings),
         failure: minimal.map(failure),
+        missed_objectives: outcome.missed_objectives.clone(),
         messages,
         omitted_messages,
     };
+    let traffic = Traffic::new(&outcome.requests, Duration::ZERO, end);
+    let account = traffic.as_ref().map(|traffic| traffic.account.to_text());
+    let warning = loaded.latency_warning().filter(|_| traffic.is_some());
     Ok(Page {
         title: format!("{}, seed {seed}", scenario.name),
-        summary: [opening].into_iter().chain(timeline.summary()).chain(losses).collect(),
+        summary: [opening]
+            .into_iter()
+            .chain(account)
+            .chain(warning)
+            .chain(timeline.summary())
+            .chain(losses)
+            .collect(),
         warnings: vec![],
         from: 0.0,
         to: microseconds(end),
         timeline,
-        latencies: LatencyHistograms::from_iter(details.latencies.clone()).summarize().into(),
+        traffic,
+        latencies: Latencies::new(&latency_log(&outcome)),
         simulation: Some(simulation),
     })
 }
@@ -72,13 +85,19 @@ fn timeline(scenario: &Scenario, outcome: &RunOutcome, end: Duration) -> Timelin
     let lanes = (0..scenario.nodes).map(|node| timeline.add_lane(NodeId(node).to_string()));
     let lanes = Vec::from_iter(lanes);
     for fault in scenario.faults.iter().filter(|it| it.kind.is_byzantine() && it.at.0 < end) {
-        timeline.add(fault.node.into(), fault.at.0, &Activity::Fault(*fault));
+        timeline.add(fault.node().into(), fault.at.0, &Activity::Fault(Box::new(fault.clone())));
     }
     for (at, node, activity) in &outcome.trace.details().activity {
         timeline.add(node.0.into(), at.since(Moment::default()), activity);
     }
     for lane in lanes {
         timeline.end_lane(lane, end, None);
+    }
+
+    let mut clients = None;
+    for storm in scenario.faults.iter().filter(|fault| fault.kind == FaultKind::CostStorm) {
+        let lane = *clients.get_or_insert_with(|| timeline.add_lane(CLIENTS_LANE.to_owned()));
+        timeline.add(lane, storm.at.0, &Activity::Fault(Box::new(storm.clone())));
     }
     timeline
 }

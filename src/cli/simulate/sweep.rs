@@ -17,14 +17,14 @@ use weir_simulation::findings::LossCause;
 use weir_simulation::machine::FaultStats;
 use weir_simulation::minimize::MinimalCase;
 use weir_simulation::runner::RunOutcome;
-use weir_telemetry::LatencyHistograms;
+use weir_telemetry::LatencyLog;
 
 use crate::cli::output::write_file;
-use crate::cli::report::page::latency_table;
+use crate::cli::report::latencies::Latencies;
 use crate::cli::simulate::{
-    LoadedScenario, SimulateArguments, coverage, describe_violation, has_passed, report,
+    LoadedScenario, SimulateArguments, coverage, describe_failures, latency_log, report,
 };
-use crate::cli::text::{format_count, format_duration};
+use crate::cli::text::{format_count, format_duration, plural};
 
 /// An inclusive range of random seeds, written `FIRST..LAST`. A scenario is simulated once with
 /// each.
@@ -63,16 +63,15 @@ struct SweepSummary {
     checks: BTreeMap<Invariant, u64>,
     /// The seeds in which a client missed durable data through a fault of the store, by cause.
     losses: BTreeMap<LossCause, BTreeSet<u64>>,
-    /// The invariant violations, as text, of each seed whose simulation failed.
+    /// The violations and missed objectives, as text, of each seed whose simulation failed.
     failures: BTreeMap<u64, String>,
-    latencies: LatencyHistograms,
+    latencies: LatencyLog,
 }
 
 impl SweepSummary {
     fn from_outcome(seed: u64, outcome: &RunOutcome) -> Self {
-        let violations: Vec<String> =
-            outcome.findings.violations.iter().map(describe_violation).collect();
-        let failures = (!has_passed(outcome)).then(|| (seed, violations.join("\n")));
+        let failures =
+            (!outcome.has_passed()).then(|| (seed, describe_failures(outcome).join("\n")));
         Self {
             runs: 1,
             simulated: outcome.elapsed,
@@ -80,7 +79,7 @@ impl SweepSummary {
             checks: outcome.findings.check_counts.clone(),
             losses: outcome.findings.losses.iter().map(|cause| (*cause, [seed].into())).collect(),
             failures: failures.into_iter().collect(),
-            latencies: outcome.trace.details().latencies.iter().copied().collect(),
+            latencies: latency_log(outcome),
         }
     }
 
@@ -135,9 +134,9 @@ pub(crate) fn run(
     bar.finish_and_clear();
     let elapsed = clock.now().since(started);
     outln!(
-        "{}: {} runs, {} of simulated time in {}",
+        "{}: {}, {} of simulated time in {}",
         scenario.name,
-        format_count(summary.runs),
+        plural(summary.runs, "run"),
         format_duration(summary.simulated),
         format_duration(elapsed)
     );
@@ -147,8 +146,11 @@ pub(crate) fn run(
         coverage::invariant_table(&summary.checks)
     );
     if let Some(path) = &arguments.histograms {
-        write_file(path, summary.latencies.to_log(summary.simulated))?;
-        outln!("{}", latency_table(&summary.latencies));
+        write_file(path, summary.latencies.to_bytes(summary.simulated))?;
+        outln!("{}", Latencies::new(&summary.latencies).to_text());
+        if let Some(warning) = loaded.latency_warning() {
+            outln!("{warning}");
+        }
     }
     let missing: Vec<&str> = scenario
         .fault_kinds()
@@ -170,7 +172,7 @@ pub(crate) fn run(
         );
     }
     if !summary.failures.is_empty() {
-        outln!("  runs with invariant violations: {}", format_count(summary.failures.len()));
+        outln!("  runs that failed: {}", format_count(summary.failures.len()));
     }
     for (seed, violations) in summary.failures.iter().take(MAX_REPORTED_SEEDS) {
         outln!("\nseed {seed}: {}\n{violations}", loaded.command(*seed));
@@ -187,7 +189,7 @@ pub(crate) fn run(
     }
     let passed = summary.failures.is_empty() && missing.is_empty();
     if passed {
-        outln!("All invariants held in all {} runs.", format_count(summary.runs));
+        outln!("All invariants held in {}.", plural(summary.runs, "run"));
     }
     Ok(passed)
 }

@@ -12,8 +12,9 @@ use actix_web::body::{BodySize, MessageBody};
 use actix_web::dev::{AppConfig, ServiceRequest, ServiceResponse};
 use actix_web::http::{Method, Version};
 use actix_web::middleware::Next;
-use actix_web::web::{Data, ServiceConfig};
+use actix_web::web::{Bytes, Data, ServiceConfig};
 use actix_web::{App, Error, middleware};
+use futures_util::Stream;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
 use tokio::sync::{oneshot, watch};
@@ -23,7 +24,8 @@ use weir_runtime::event::Event;
 use weir_runtime::links::tls::TlsLinks;
 use weir_runtime::origin::Scope;
 
-use crate::access::{self, AccessControl, Authenticator, TrustedProxy};
+use crate::access::{self, Access, AccessControl, Authenticator, TrustedProxy};
+use crate::api::costs;
 use crate::api::system::MAX_DOWNLOADS;
 use crate::middleware::cors::{self, AllowedOrigins};
 use crate::middleware::hosts::{self, AllowedHosts};
@@ -275,6 +277,20 @@ pub async fn connect_websocket(
     let (draining, receiver) = watch::channel(false);
     let config = HttpConfig::new(([127, 0, 0, 1], 0).into(), 1);
     in_memory::connect(node, app_state(&config, clock, receiver), draining).await
+}
+
+/// Opens `POST /api/v1/swarm/costs` on `node` in memory, with the default limits and all permissions.
+/// Returns the acknowledgements of the NDJSON `lines`. A line above 64 KiB would use another thread,
+/// outside virtual time.
+pub fn connect_update_stream(
+    node: Node,
+    clock: Clock,
+    lines: impl Stream<Item = Bytes> + 'static,
+) -> impl Stream<Item = Bytes> {
+    let (_, draining) = watch::channel(false);
+    let config = HttpConfig::new(([127, 0, 0, 1], 0).into(), 1);
+    let state = Data::new(app_state(&config, clock, draining));
+    costs::serve_in_memory(lines, Access::unrestricted(node, state))
 }
 
 /// Returns the limits and pools that all requests share.

@@ -49,6 +49,7 @@ use weir_policy::request_memory::RequestMemory;
 use weir_policy::tenant_quota::{Share, SharedQuotas, TenantQuotas};
 use weir_runtime::environment::Environment;
 use weir_runtime::origin::{Origin, Scope};
+use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::tasks::Spawner;
 use weir_runtime::watched::Watched;
 use weir_session::error::NodeError;
@@ -127,6 +128,11 @@ struct NodeInner {
 }
 
 impl Node {
+    /// Returns whether a simulation has enabled this deliberate bug. Always `false` in a release build.
+    pub fn has_seeded_bug(&self, bug: SeededBug) -> bool {
+        self.inner.environment.has_seeded_bug(bug)
+    }
+
     /// Returns the threads that run the sessions, and should serve their clients' connections.
     pub fn event_loops(&self) -> &[Spawner] {
         &self.inner.event_loops

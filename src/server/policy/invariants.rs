@@ -21,6 +21,8 @@ pub enum Invariant {
     FramesAreNumbered,
     SubscribersAreExact,
     MemoryIsBounded,
+    QueuesAreBounded,
+    StormsDrain,
     NoLeaks,
     RequestsAreAnswered,
     DriftIsDetected,
@@ -41,7 +43,7 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 33] = [
         Self::AcknowledgedUpdatesSurvive,
         Self::UpdatesApplyOnce,
         Self::QuorumsAreValid,
@@ -56,6 +58,8 @@ impl Invariant {
         Self::FramesAreNumbered,
         Self::SubscribersAreExact,
         Self::MemoryIsBounded,
+        Self::QueuesAreBounded,
+        Self::StormsDrain,
         Self::NoLeaks,
         Self::RequestsAreAnswered,
         Self::DriftIsDetected,
@@ -93,6 +97,8 @@ impl Invariant {
             Self::FramesAreNumbered => "frames-are-numbered",
             Self::SubscribersAreExact => "subscribers-are-exact",
             Self::MemoryIsBounded => "memory-is-bounded",
+            Self::QueuesAreBounded => "queues-are-bounded",
+            Self::StormsDrain => "storms-drain",
             Self::NoLeaks => "no-leaks",
             Self::RequestsAreAnswered => "requests-are-answered",
             Self::DriftIsDetected => "drift-is-detected",
@@ -165,6 +171,10 @@ impl Invariant {
                  has the solver's values for the entries that it follows."
             }
             Self::MemoryIsBounded => "A node's memory usage stays within its limits.",
+            Self::QueuesAreBounded => "An update stream holds no more updates than its window.",
+            Self::StormsDrain => {
+                "After a cost storm, the backlog drains and x settles within the stated time."
+            }
             Self::NoLeaks => {
                 "Once all sessions are removed, nothing of them remains in memory or in the store."
             }

@@ -123,76 +123,76 @@ pub struct Latency {
 #[serde(rename_all = "snake_case")]
 pub enum TimedOperation {
     /// From the arrival of a request for a stream or WebSocket to the start of the response.
-    StreamOpen,
+    InitialConnection,
     /// One iteration of a solver.
-    Iteration,
+    IterationUpdate,
     /// From the arrival of an update at its session to a settled solution that includes it.
-    UpdateSettle,
+    CostPropagation,
     /// One verification of a solution.
-    Verification,
+    VerificationProbe,
     /// From proposing a solution to the validators until a quorum has signed it.
-    Consensus,
+    SwarmConsensus,
 }
 
 impl TimedOperation {
     pub const ALL: [Self; 5] = [
-        Self::StreamOpen,
-        Self::Iteration,
-        Self::UpdateSettle,
-        Self::Verification,
-        Self::Consensus,
+        Self::InitialConnection,
+        Self::IterationUpdate,
+        Self::CostPropagation,
+        Self::VerificationProbe,
+        Self::SwarmConsensus,
     ];
 
     /// Returns the operation's name in JSON and in histogram logs.
     pub fn as_str(self) -> &'static str {
         match self {
-            Self::StreamOpen => "stream_open",
-            Self::Iteration => "iteration",
-            Self::UpdateSettle => "update_settle",
-            Self::Verification => "verification",
-            Self::Consensus => "consensus",
+            Self::InitialConnection => "initial_connection",
+            Self::IterationUpdate => "iteration_update",
+            Self::CostPropagation => "cost_propagation",
+            Self::VerificationProbe => "verification_probe",
+            Self::SwarmConsensus => "swarm_consensus",
         }
     }
 
     pub fn title(self) -> &'static str {
         match self {
-            Self::StreamOpen => "Initial connection",
-            Self::Iteration => "Iteration update",
-            Self::UpdateSettle => "Cost propagation",
-            Self::Verification => "Verification probe",
-            Self::Consensus => "Swarm consensus",
+            Self::InitialConnection => "Initial connection",
+            Self::IterationUpdate => "Iteration update",
+            Self::CostPropagation => "Cost propagation",
+            Self::VerificationProbe => "Verification probe",
+            Self::SwarmConsensus => "Swarm consensus",
         }
     }
 
     /// Returns the latency that no operation should exceed.
     pub fn maximum(self) -> Duration {
         Duration::from_millis(match self {
-            Self::StreamOpen => 500,
-            Self::Iteration => 5,
-            Self::UpdateSettle => 10,
-            Self::Verification => 20,
-            Self::Consensus => 50,
+            Self::InitialConnection => 500,
+            Self::IterationUpdate => 5,
+            Self::CostPropagation => 10,
+            Self::VerificationProbe => 20,
+            Self::SwarmConsensus => 50,
         })
     }
 
     /// Returns the percentage of operations that must be within the [`maximum`](Self::maximum).
     pub fn sla_percent(self) -> f64 {
         match self {
-            Self::StreamOpen => 99.9,
-            Self::Iteration => 99.5,
-            Self::UpdateSettle => 99.0,
-            Self::Verification => 98.0,
-            Self::Consensus => 95.0,
+            Self::InitialConnection => 99.9,
+            Self::IterationUpdate => 99.5,
+            Self::CostPropagation => 99.0,
+            Self::VerificationProbe => 98.0,
+            Self::SwarmConsensus => 95.0,
         }
     }
 
     pub fn target(self) -> Duration {
         Duration::from_millis(match self {
-            Self::StreamOpen => 100,
-            Self::Iteration => 1,
-            Self::UpdateSettle => 2,
-            Self::Verification => 5,
-            Self::Consensus => 10,
+            Self::InitialConnection => 100,
+            Self::IterationUpdate => 1,
+            Self::CostPropagation => 2,
+            Self::VerificationProbe => 5,
+            Self::SwarmConsensus => 10,
         })
     }
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use tokio::task::JoinError;
-use weir_policy::ids::{NodeId, SessionId, SystemVersion};
+use weir_policy::ids::{NodeId, SessionId, SystemVersion, UpdateSource};
 use weir_solver::advanced::MemoryFault;
 
 use crate::clock::Clock;
@@ -52,6 +52,11 @@ pub trait FaultInjector: fmt::Debug + Send + Sync {
     /// checker detects it.
     fn seeded_bug(&self) -> Option<SeededBug> {
         None
+    }
+
+    /// Receives the key of each update that a session applies, from which a simulation learns the order
+    /// of concurrent updates whose acknowledgements are lost.
+    fn observe_update(&self, _session: SessionId, _version: SystemVersion, _source: &UpdateSource) {
     }
 
     /// Receives the `x` of each state that a live session publishes, as the oracle for the

@@ -4,6 +4,7 @@
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
 pub mod cancellable;
+pub mod client_request;
 pub mod clock;
 pub mod config;
 pub mod entropy;

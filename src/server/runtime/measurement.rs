@@ -98,13 +98,13 @@ impl Measurement {
     /// Returns the sample that the Prometheus histograms and the HDR histograms both record.
     pub fn latency(self) -> Option<LatencySample> {
         let (operation, elapsed, count) = match self {
-            Self::StreamOpened { elapsed } => (TimedOperation::StreamOpen, elapsed, 1),
-            Self::Iterations { each, .. } => (TimedOperation::Iteration, each?, 1),
+            Self::StreamOpened { elapsed } => (TimedOperation::InitialConnection, elapsed, 1),
+            Self::Iterations { each, .. } => (TimedOperation::IterationUpdate, each?, 1),
             Self::UpdatesSettled { count, elapsed } => {
-                (TimedOperation::UpdateSettle, elapsed, count)
+                (TimedOperation::CostPropagation, elapsed, count)
             }
-            Self::Verification { elapsed, .. } => (TimedOperation::Verification, elapsed, 1),
-            Self::Certificate { elapsed, .. } => (TimedOperation::Consensus, elapsed, 1),
+            Self::Verification { elapsed, .. } => (TimedOperation::VerificationProbe, elapsed, 1),
+            Self::Certificate { elapsed, .. } => (TimedOperation::SwarmConsensus, elapsed, 1),
             _ => return None,
         };
         Some(LatencySample { operation, elapsed, count })

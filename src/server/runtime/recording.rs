@@ -10,6 +10,7 @@ use weir_policy::ids::{SessionId, SystemVersion};
 use weir_protocol::cluster::TimedOperation;
 use weir_protocol::timestamp::Timestamp;
 
+use crate::client_request::RequestOutcome;
 use crate::event::Event;
 use crate::measurement::Measurement;
 use crate::origin::Scope;
@@ -71,6 +72,15 @@ pub enum RecordedEvent {
     Latencies {
         operation: TimedOperation,
         histogram: String,
+    },
+    /// A request of a load test's client, which was due at the time of the line. The fields are those
+    /// of a [`ClientRequest`](crate::client_request::ClientRequest).
+    Request {
+        operation: TimedOperation,
+        session: String,
+        accepted_ns: Option<u64>,
+        ended_ns: u64,
+        outcome: RequestOutcome,
     },
     /// `count` events were not recorded, because the file could not be written fast enough.
     Dropped {

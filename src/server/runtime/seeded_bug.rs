@@ -103,10 +103,16 @@ pub enum SeededBug {
     AuthorityIgnoresReplicas,
     /// A repair replaces a diverged history if its own epoch is the later one.
     LaterEpochWins,
+    /// An update stream keeps reading, however many of its updates are pending.
+    IgnoresWindow,
+    /// The updates that a stream has queued behind a batch are never sent to their session.
+    ForgetsQueuedUpdates,
+    /// A stream reports an update whose outcome is unknown as rejected.
+    RejectsUpdateInDoubt,
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 42] = [
+    pub const ALL: [Self; 45] = [
         Self::AcknowledgesTooEarly,
         Self::SkipsDeduplication,
         Self::ResumesOneTooLate,
@@ -149,5 +155,8 @@ impl SeededBug {
         Self::EndsRestoredSession,
         Self::AuthorityIgnoresReplicas,
         Self::LaterEpochWins,
+        Self::IgnoresWindow,
+        Self::ForgetsQueuedUpdates,
+        Self::RejectsUpdateInDoubt,
     ];
 }

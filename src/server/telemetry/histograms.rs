@@ -1,18 +1,12 @@
-//! HDR histograms of the operations that have a latency target, and their log format.
-//!
-//! Values are nanoseconds, with three significant digits. The format is that of the reference
-//! implementation's `HistogramLogWriter` (<https://github.com/HdrHistogram/HdrHistogram>).
+//! HDR histograms of the operations that have a latency target, and their comparison with it.
+//! Values are nanoseconds, with three significant digits.
 
 use std::io::Read;
-use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::ZlibDecoder;
 use hdrhistogram::Histogram;
-use hdrhistogram::serialization::interval_log::{
-    IntervalLogIterator, IntervalLogWriterBuilder, LogEntry, Tag,
-};
 use hdrhistogram::serialization::{Deserializer, Serializer, V2DeflateSerializer};
 use serde::Serialize;
 use weir_protocol::cluster::TimedOperation;
@@ -35,8 +29,8 @@ pub enum HistogramError {
     #[error("a line is truncated, or is not in the HdrHistogram log format")]
     Syntax,
     #[error(
-        "expected each histogram to be tagged `stream_open`, `iteration`, `update_settle`, \
-         `verification` or `consensus`"
+        "expected each histogram to be tagged with a side and an operation, such as \
+         `client.cost_propagation`"
     )]
     UnknownTag,
 }
@@ -61,13 +55,29 @@ pub struct MeasuredLatency {
     pub slowest: f64,
     pub percent_within_maximum: f64,
     /// Whether the median is below the target.
-    pub meets_target: bool,
+    pub target: Verdict,
     /// Whether no sample exceeds the maximum.
-    pub meets_maximum: bool,
+    pub maximum: Verdict,
     /// Whether the required percentage of the samples is within the maximum.
-    pub meets_sla: bool,
+    pub sla: Verdict,
     /// Percentiles from 0 to 99.99, each with its latency.
     pub curve: Vec<(f64, f64)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    Met,
+    Missed,
+    /// The samples meet an SLA, but are so few that it does not permit a single miss: fewer than 1,000
+    /// for 99.9%.
+    NotEnoughSamples,
+}
+
+impl Verdict {
+    fn met_if(is_met: bool) -> Self {
+        if is_met { Self::Met } else { Self::Missed }
+    }
 }
 
 impl Default for LatencyHistograms {
@@ -126,42 +136,6 @@ impl LatencyHistograms {
         self.0[operation as usize].add(decoded).map_err(|_| HistogramError::Corrupt)
     }
 
-    /// Returns an interval log with one interval of `duration` per operation, tagged with its name.
-    pub fn to_log(&self, duration: Duration) -> Vec<u8> {
-        let (mut log, mut serializer) = (vec![], V2DeflateSerializer::new());
-        let mut writer = IntervalLogWriterBuilder::new()
-            .add_comment("[Latencies of weir in nanoseconds; Interval_Max is in milliseconds]")
-            .with_max_value_divisor(1e6)
-            .begin_log_with(&mut log, &mut serializer)
-            .expect("writing to memory cannot fail");
-        for (operation, histogram) in self.nonempty() {
-            let tag = Tag::new(operation.as_str());
-            let written = writer.write_histogram(histogram, Duration::ZERO, duration, tag);
-            written.expect("writing to memory cannot fail");
-        }
-        log
-    }
-
-    /// Adds the samples of an interval log, and returns the time at which its last interval ends.
-    ///
-    /// # Errors
-    /// Fails at the first line that is invalid or belongs to no operation.
-    pub fn merge_log(&mut self, log: &[u8]) -> Result<Duration, HistogramError> {
-        let mut end = Duration::ZERO;
-        for entry in IntervalLogIterator::new(log) {
-            let LogEntry::Interval(interval) = entry.map_err(|_| HistogramError::Syntax)? else {
-                continue;
-            };
-            let tag = interval.tag().map(|tag| tag.as_str());
-            let operation = TimedOperation::ALL.into_iter().find(|it| Some(it.as_str()) == tag);
-            let operation = operation.ok_or(HistogramError::UnknownTag)?;
-            self.merge_encoded(operation, interval.encoded_histogram())?;
-            end = end.max(interval.start_timestamp().saturating_add(interval.duration()));
-            end = end.min(Duration::from_secs(u32::MAX.into()));
-        }
-        Ok(end)
-    }
-
     /// Compares each operation with its objectives, in the order of [`TimedOperation::ALL`].
     pub fn summarize(&self) -> [LatencySummary; TimedOperation::ALL.len()] {
         TimedOperation::ALL.map(|operation| {
@@ -177,7 +151,11 @@ impl LatencyHistograms {
         })
     }
 
-    fn nonempty(&self) -> impl Iterator<Item = (TimedOperation, &Histogram<u64>)> {
+    pub fn is_empty(&self) -> bool {
+        self.nonempty().next().is_none()
+    }
+
+    pub(crate) fn nonempty(&self) -> impl Iterator<Item = (TimedOperation, &Histogram<u64>)> {
         TimedOperation::ALL.into_iter().zip(&self.0).filter(|(_, it)| !it.is_empty())
     }
 }
@@ -204,15 +182,21 @@ fn measure(operation: TimedOperation, histogram: &Histogram<u64>) -> MeasuredLat
     let percent_within_maximum = 100.0 * within as f64 / count as f64;
     let percentiles = (0..=NINES * POINTS_PER_NINE)
         .map(|step| 100.0 * (1.0 - 0.1_f64.powf(f64::from(step) / f64::from(POINTS_PER_NINE))));
+
+    let required_count = (100.0 / (100.0 - operation.sla_percent())).round() as u64;
+    let sla = match Verdict::met_if(percent_within_maximum >= operation.sla_percent()) {
+        Verdict::Met if count < required_count => Verdict::NotEnoughSamples,
+        verdict => verdict,
+    };
     MeasuredLatency {
         count,
         median,
         p99: at(99.0),
         slowest: at(100.0),
         percent_within_maximum,
-        meets_target: median < operation.target().as_secs_f64() * 1e6,
-        meets_maximum: within == count,
-        meets_sla: percent_within_maximum >= operation.sla_percent(),
+        target: Verdict::met_if(median < operation.target().as_secs_f64() * 1e6),
+        maximum: Verdict::met_if(within == count),
+        sla,
         curve: percentiles.map(|percentile| (percentile, at(percentile))).collect(),
     }
 }

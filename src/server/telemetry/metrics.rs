@@ -210,11 +210,11 @@ impl Metrics {
 
     fn histogram(&self, operation: TimedOperation) -> &Histogram {
         match operation {
-            TimedOperation::StreamOpen => &self.catalog.stream_open,
-            TimedOperation::Iteration => &self.catalog.iteration_duration,
-            TimedOperation::UpdateSettle => &self.catalog.update_settle,
-            TimedOperation::Verification => &self.catalog.verification_duration,
-            TimedOperation::Consensus => &self.catalog.consensus_duration,
+            TimedOperation::InitialConnection => &self.catalog.initial_connection,
+            TimedOperation::IterationUpdate => &self.catalog.iteration_update,
+            TimedOperation::CostPropagation => &self.catalog.cost_propagation,
+            TimedOperation::VerificationProbe => &self.catalog.verification_probe,
+            TimedOperation::SwarmConsensus => &self.catalog.swarm_consensus,
         }
     }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use weir_policy::durability::{epoch_of, epoch_start};
 use weir_policy::ids::SystemVersion;
 use weir_session::solve::SourcedUpdate;
+use weir_solver::Update;
 
 use crate::checker::ReferenceModel;
 
@@ -15,6 +16,8 @@ pub struct SystemHistory {
     sent: Vec<SourcedUpdate>,
     /// Index in `sent` of the update that produced each version, for acknowledged updates.
     applied: BTreeMap<u64, usize>,
+    /// The update of a storm that produced each version.
+    from_storms: BTreeMap<u64, SourcedUpdate>,
     /// For each restore of the session after a restart or failover, the durable system version that
     /// it resumed from, keyed by the epoch that the restore started.
     epoch_bases: BTreeMap<u64, SystemVersion>,
@@ -22,7 +25,13 @@ pub struct SystemHistory {
 
 impl SystemHistory {
     pub fn new(initial: ReferenceModel) -> Self {
-        Self { initial, sent: vec![], applied: BTreeMap::new(), epoch_bases: BTreeMap::new() }
+        Self {
+            initial,
+            sent: vec![],
+            applied: BTreeMap::new(),
+            from_storms: BTreeMap::new(),
+            epoch_bases: BTreeMap::new(),
+        }
     }
 
     pub fn record_sent(&mut self, update: &SourcedUpdate) {
@@ -34,6 +43,12 @@ impl SystemHistory {
         self.applied.insert(version.0, index);
     }
 
+    /// Records the update of a storm that produced `version`. Its owner reports that, because too many
+    /// acknowledgements can be lost at once to try every order.
+    pub fn record_storm_update(&mut self, version: SystemVersion, update: Update) {
+        self.from_storms.insert(version.0, SourcedUpdate::new(update, None));
+    }
+
     pub fn record_restore(&mut self, epoch: u64, durable_version: SystemVersion) {
         self.epoch_bases.insert(epoch, durable_version);
     }
@@ -42,9 +57,10 @@ impl SystemHistory {
     /// lost at the end of an epoch, any sent update may have produced its version.
     pub fn systems_at(&self, version: SystemVersion) -> Vec<ReferenceModel> {
         let epoch = epoch_of(version.0);
+        let update_count = (self.sent.len() + self.from_storms.len()) as u64;
         let mut systems = match self.epoch_bases.get(&epoch) {
             // An update is applied at most once per epoch.
-            _ if version.0 - epoch_start(epoch) > self.sent.len() as u64 => return vec![],
+            _ if version.0 - epoch_start(epoch) > update_count => return vec![],
             Some(durable_version) if epoch_of(durable_version.0) < epoch => {
                 self.systems_at(*durable_version)
             }
@@ -52,8 +68,9 @@ impl SystemHistory {
             Some(_) | None => return vec![],
         };
         for step_version in epoch_start(epoch) + 1..=version.0 {
-            match self.applied.get(&step_version) {
-                Some(index) => systems.retain_mut(|system| system.apply_sent(&self.sent[*index])),
+            let acknowledged = self.applied.get(&step_version).map(|index| &self.sent[*index]);
+            match acknowledged.or_else(|| self.from_storms.get(&step_version)) {
+                Some(update) => systems.retain_mut(|system| system.apply_sent(update)),
                 None => {
                     systems = systems.iter().flat_map(|system| self.successors(system)).collect()
                 }

@@ -15,9 +15,7 @@ use super::Client;
 use crate::checker::{ReferenceModel, SequenceChecker, corruption_claim, is_warning};
 use crate::findings::CheckFailure;
 use crate::machine::Process;
-
-/// Time that a node has to get back under its memory limit.
-const MEMORY_GRACE_PERIOD: Duration = Duration::from_secs(1);
+use crate::memory_checks::check_memory;
 
 impl Client {
     /// Checks that a received frame is in sequence and, if it holds a solution of the initial
@@ -81,19 +79,8 @@ impl Client {
     /// Checks that the node's memory usage is within its limit, or returns there within the grace
     /// period.
     pub(super) async fn check_memory(&self, process: &Process) {
-        for is_last in [false, true] {
-            let request = self.machines.call(process, process.node.health());
-            let Some(Ok(status)) = request.await else { return };
-            let (used, limit) = (status.memory_usage_mb, status.memory_limit_mb);
-            if used <= limit {
-                return self.record_check(&[Invariant::MemoryIsBounded], None);
-            }
-            if is_last {
-                let detail = format!("memory usage of {used} MB exceeds the limit of {limit} MB");
-                let failure = Some((Invariant::MemoryIsBounded, detail));
-                return self.record_check(&[Invariant::MemoryIsBounded], failure);
-            }
-            self.clock.sleep(MEMORY_GRACE_PERIOD).await;
+        if let Some(failure) = check_memory(&self.machines, &self.clock, process).await {
+            self.record_check(&[Invariant::MemoryIsBounded], failure);
         }
     }
 

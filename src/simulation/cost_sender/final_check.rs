@@ -52,6 +52,8 @@ impl CostSender {
                 }
             }
         }
+        self.confirm_storm_updates(process, epoch, &rollbacks).await?;
+
         let version = match self.epoch_and_version(process).await? {
             // The epoch changed, so the confirmations above no longer hold.
             Ok((current_epoch, _)) if current_epoch != epoch => return None,
@@ -79,6 +81,8 @@ impl CostSender {
                     self.record_check(&[Invariant::StatesAreNotStale], None);
                     let failure = if has_replacements {
                         self.check_replaced_system(process, &state).await?
+                    } else if let Some(target) = self.storm_target.clone() {
+                        self.check_system_after_storms(&target, process, &state, epoch).await?
                     } else {
                         self.check_final_state(&state, epoch)
                     };
@@ -107,7 +111,11 @@ impl CostSender {
 
     /// Checks a session's final solution against the client's own copy of `A` and `b`, in which
     /// every update with an idempotency key is applied exactly once.
-    fn check_final_state(&mut self, state: &SolutionState, epoch: u64) -> Option<CheckFailure> {
+    pub(super) fn check_final_state(
+        &mut self,
+        state: &SolutionState,
+        epoch: u64,
+    ) -> Option<CheckFailure> {
         let durable = self.unkeyed.acknowledgements().filter(|it| it.is_durable);
         durable.for_each(|it| _ = self.is_loss_excused(it));
         let (residual, rollbacks) =

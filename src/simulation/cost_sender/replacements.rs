@@ -51,39 +51,57 @@ impl CostSender {
         process: &Process,
         state: &SolutionState,
     ) -> Option<Option<CheckFailure>> {
-        let read =
-            self.machines.call(process, process.node.query(self.session, GetSystem)).await?.ok()?;
-        let SystemSnapshot { system_version, matrix, b, .. } = read;
-        if system_version != state.system_version {
-            return None;
-        }
-        let found = LinearSystem::new(matrix, b).map(|it| ReferenceModel::new(&it, 0.0).digests());
-        Some(match self.replay() {
-            Err(failure) => Some(failure),
-            Ok(model) if found == Ok(model.digests()) => model.check(state),
-            Ok(_) => {
-                let detail = format!(
-                    "version {} is not the result of the accepted updates",
-                    system_version.0
-                );
+        let found = self.read_system(process, state).await?;
+        Some(match (found, self.replay()) {
+            (Err(failure), _) | (_, Err(failure)) => Some(failure),
+            (Ok(found), Ok(model)) if found.digests() == model.digests() => model.check(state),
+            (Ok(_), Ok(_)) => {
+                let version = state.system_version.0;
+                let detail = format!("version {version} is not the result of the accepted updates");
                 Some((Invariant::UpdatesApplyOnce, detail))
+            }
+        })
+    }
+
+    /// Reads the session's system. Returns `None` unless it is that of `state`.
+    pub(super) async fn read_system(
+        &self,
+        process: &Process,
+        state: &SolutionState,
+    ) -> Option<Result<ReferenceModel, CheckFailure>> {
+        let read = self.machines.call(process, process.node.query(self.session, GetSystem));
+        let SystemSnapshot { system_version, matrix, b, .. } = read.await?.ok()?;
+        (system_version == state.system_version).then(|| match LinearSystem::new(matrix, b) {
+            Ok(system) => Ok(ReferenceModel::new(&system, 0.0)),
+            Err(errors) => {
+                Err((Invariant::UpdatesApplyOnce, format!("the system is invalid: {errors:?}")))
             }
         })
     }
 
     /// Applies the accepted updates to the initial system, in the order of their versions.
     fn replay(&self) -> Result<ReferenceModel, CheckFailure> {
-        let mut order: Vec<usize> = (0..self.sent.len()).collect();
-        order.sort_by_key(|&index| self.sent[index].version());
-        let mut model = self.initial.clone();
-        for index in order {
-            let (sent, number) = (&self.sent[index], index + 1);
-            if sent.version().is_none() && sent.update.is_replacement() {
-                let detail = format!("update {number}, a valid replacement, was rejected");
-                return Err((Invariant::ClientsAreServed, detail));
+        let mut accepted = vec![];
+        for (number, sent) in (1..).zip(&self.sent) {
+            match sent.version() {
+                Some(version) => accepted.push((version, sent.update.clone())),
+                None if sent.update.is_replacement() => {
+                    let detail = format!("update {number}, a valid replacement, was rejected");
+                    return Err((Invariant::ClientsAreServed, detail));
+                }
+                None => {}
             }
-            if sent.version().is_some() && !model.apply_sent(&sent.update) {
-                let detail = format!("update {number} was accepted with an index out of range");
+        }
+        let of_storms = self.storm_target.iter().flat_map(|target| target.accepted(self.session));
+        accepted
+            .extend(of_storms.map(|(version, update)| (version, SourcedUpdate::new(update, None))));
+        accepted.sort_by_key(|(version, _)| *version);
+
+        let mut model = self.initial.clone();
+        for (version, update) in accepted {
+            if !model.apply_sent(&update) {
+                let detail =
+                    format!("version {} was accepted with an index out of range", version.0);
                 return Err((Invariant::UpdatesApplyOnce, detail));
             }
         }

@@ -1,5 +1,6 @@
 //! The effect of each kind of fault on a machine, and the reboot that follows a crash or restart.
 
+use std::collections::BTreeSet;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,7 +11,9 @@ use weir_runtime::traced_message::Label;
 use super::{FaultStats, Inner, Machine};
 use crate::details::Activity;
 use crate::duration::ScenarioDuration;
-use crate::faults::{CLOCK_SKEW_MICROS, FaultKind, NodeFault, SLOW_COMMIT_DELAY};
+use crate::faults::{CLOCK_SKEW_MICROS, FaultKind, FaultPlan, SLOW_COMMIT_DELAY};
+use crate::frame_format::counted;
+use crate::phase::Phase;
 use crate::store::{Damage, Store};
 
 /// Delay before a rebooted simulated node tries again to restore its sessions from the store after
@@ -24,7 +27,7 @@ const RECOVERY_MARGIN: Duration = Duration::from_millis(500);
 impl Machine {
     /// Injects `faults` in order, each at its scheduled time. A crash, restart or power loss delays
     /// later faults until the node is running again.
-    pub async fn run_faults(&self, faults: Vec<NodeFault>) {
+    pub async fn run_faults(&self, faults: Vec<FaultPlan>) {
         for fault in faults {
             let now = self.clock().now().since(Default::default());
             self.clock().sleep(fault.at.0.saturating_sub(now)).await;
@@ -32,8 +35,8 @@ impl Machine {
         }
     }
 
-    async fn inject(&self, fault: NodeFault) {
-        let NodeFault { kind, peer, duration: planned, .. } = fault;
+    async fn inject(&self, fault: FaultPlan) {
+        let FaultPlan { kind, peer, duration: planned, .. } = fault;
         let peer = peer.map(NodeId);
         let (clock, duration) = (self.clock().clone(), planned.0);
         let node_suffix =
@@ -48,9 +51,9 @@ impl Machine {
         self.0.trace.log(clock.now(), "fault", message);
         let label = Label::new("fault").detail(format!("{}{peer_suffix}", kind.as_str()));
         let (node, label) = (self.0.environment.node, label.values(duration_suffix.trim()));
-        self.0.trace.log_activity(clock.now(), node, Activity::Fault(fault), label);
-        let Inner { link, network, injector, store, phases, .. } = &*self.0;
-        let current_phases = phases.lock().unwrap_or_else(PoisonError::into_inner).current();
+        self.0.trace.log_activity(clock.now(), node, Activity::Fault(Box::new(fault)), label);
+        let Inner { link, network, injector, store, .. } = &*self.0;
+        let current_phases = self.current_phases();
         self.mark_unhealthy_for(duration);
         match (kind, store) {
             (FaultKind::Crash, _) => self.crash(duration).await,
@@ -96,6 +99,16 @@ impl Machine {
             (kind, _) => unreachable!("the injector does not handle {}", kind.as_str()),
         }
         self.mark_unhealthy_for(duration);
+        self.count_fault(kind, current_phases);
+    }
+
+    /// Returns what the sessions of this machine are doing.
+    pub(crate) fn current_phases(&self) -> BTreeSet<Phase> {
+        self.0.phases.lock().unwrap_or_else(PoisonError::into_inner).current()
+    }
+
+    /// Adds a fault that has met sessions in `current_phases` to this machine's statistics.
+    pub(crate) fn count_fault(&self, kind: FaultKind, current_phases: BTreeSet<Phase>) {
         let mut stats = self.0.fault_stats.borrow_mut();
         let FaultStats { count, phases } = stats.entry(kind).or_default();
         *count += 1;
@@ -181,8 +194,8 @@ impl Machine {
             }
         };
         let message = format!(
-            "restarted with {} sessions, {} expired, {} unreadable",
-            restored.restored,
+            "restarted with {}, {} expired, {} unreadable",
+            counted(restored.restored as u64, "session", "sessions"),
             restored.expired,
             restored.failed.len()
         );

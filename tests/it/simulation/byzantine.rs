@@ -168,7 +168,7 @@ fn update_gets_reply_when_store_fails_after_session_ends() {
         .map(|at| format!("{{ at: {at} ms, kind: store_loses_all }}, "))
         .concat();
     let faults = losses
-        + "{ at: 255 ms, kind: store_down, duration: 248 ms }, { at: 742 ms, kind: worker_panic }";
+        + "{ at: 255 ms, kind: store_down, node: 0, duration: 248 ms }, { at: 742 ms, kind: worker_panic }";
     assert_eq!(run(&scenario_with(4, &[], &faults), 1).findings.violations, []);
 }
 

@@ -12,14 +12,15 @@ use crate::support::simulation::SCENARIOS;
 fn every_invariant_is_checked_in_a_shipped_scenario() {
     let mut checked = BTreeSet::new();
     let names = [
-        "byzantine",
-        "skewed_clocks",
-        "subscribers",
-        "false_reports",
-        "rolling_restart",
-        "networks",
-        "swarm_day",
-        "reused_names",
+        "randomized/byzantine",
+        "cluster/skewed_clocks",
+        "randomized/subscribers",
+        "randomized/false_reports",
+        "cluster/rolling_restart",
+        "randomized/networks",
+        "randomized/swarm_day",
+        "randomized/reused_names",
+        "randomized/storm_day",
     ];
     for name in names {
         let text = fs::read_to_string(format!("{SCENARIOS}/{name}.yaml")).unwrap();

@@ -15,9 +15,10 @@ use crate::support::simulation::{BYZANTINE, SCENARIOS, weir};
 use crate::support::sweep::sample_or_full;
 use crate::wire::reference::check_generated_page;
 
-const PROTOCOLS: [&str; 15] = [
+const PROTOCOLS: [&str; 16] = [
     "solve",
     "update",
+    "storm",
     "verification",
     "drift",
     "slow_subscriber",
@@ -79,7 +80,8 @@ fn traces_do_not_depend_on_delays_or_values() {
             let delays = [&mut link.latency_min, &mut link.between_nodes].into_iter();
             let delays = delays.chain(node.store.iter_mut().map(|store| &mut store.latency));
             delays.for_each(|delay| delay.0 = delay.0.mul_f64(factor));
-            for fault in faults.iter_mut() {
+            // A longer storm would have more updates.
+            for fault in faults.iter_mut().filter(|fault| fault.storm().is_none()) {
                 fault.duration.0 += Duration::from_millis(seed);
             }
             let seed = if name == "drift" { 1 } else { seed };

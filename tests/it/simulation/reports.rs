@@ -5,7 +5,7 @@ use weir_protocol::frame::FrameBody;
 
 use super::{frames_of, run};
 
-const FALSE_REPORTS: &str = include_str!("../../../scenarios/false_reports.yaml");
+const FALSE_REPORTS: &str = include_str!("../../../scenarios/randomized/false_reports.yaml");
 
 #[test]
 fn minority_of_false_reports_is_masked_across_takeovers() {

@@ -35,15 +35,28 @@ sessions:
     system: { kind: diagonally_dominant, unknowns: 40, nonzeros: 160 }
     method: jacobi
 ";
-const LOW_MEMORY: &str = include_str!("../../../scenarios/low_memory.yaml");
-const SLOW_READERS: &str = include_str!("../../../scenarios/slow_readers.yaml");
-const NO_FAULTS: &str = include_str!("../../../scenarios/no_faults.yaml");
-const LOST_LEASE: &str = include_str!("../../../scenarios/lost_lease.yaml");
-const LARGE_WRITE: &str = include_str!("../../../scenarios/large_write.yaml");
-const FULL_STORE: &str = include_str!("../../../scenarios/full_store.yaml");
-const REUSED_NAMES: &str = include_str!("../../../scenarios/reused_names.yaml");
-const ZONE_FAILURES: &str = include_str!("../../../scenarios/zone_failures.yaml");
-const LONE_NODE: &str = include_str!("../../../scenarios/lone_node.yaml");
+const LOW_MEMORY: &str = include_str!("../../../scenarios/sessions/low_memory.yaml");
+const SLOW_READERS: &str = include_str!("../../../scenarios/sessions/slow_readers.yaml");
+const NO_FAULTS: &str = include_str!("../../../scenarios/sessions/no_faults.yaml");
+const LOST_LEASE: &str = include_str!("../../../scenarios/store/lost_lease.yaml");
+const LARGE_WRITE: &str = include_str!("../../../scenarios/store/large_write.yaml");
+const FULL_STORE: &str = include_str!("../../../scenarios/store/full_store.yaml");
+const REUSED_NAMES: &str = include_str!("../../../scenarios/randomized/reused_names.yaml");
+const ZONE_FAILURES: &str = include_str!("../../../scenarios/randomized/zone_failures.yaml");
+const LONE_NODE: &str = include_str!("../../../scenarios/store/lone_node.yaml");
+const BACKPRESSURE: &str = include_str!("../../../scenarios/storms/backpressure.yaml");
+
+/// The outage is long enough for the session to give up the updates that wait for the store.
+const STORM_IN_OUTAGE: &str = "
+name: a storm during an outage of the store
+time_limit: 60 s
+nodes: 2
+node: { store: { durability: sync } }
+sessions: [{ name: grid, system: { kind: resistor_grid, side: 3 } }]
+faults:
+  - { at: 100 ms, kind: cost_storm, rate: 200, duration: 100 ms, node: 0 }
+  - { at: 150 ms, kind: store_down, duration: 5 s }
+";
 
 /// Defines one test per seeded bug, from the invariant that it violates, a scenario and a known
 /// seed.
@@ -104,6 +117,9 @@ seeded_bugs! {
     ends_restored_session: EndsRestoredSession breaks AcknowledgedUpdatesSurvive in REUSED_NAMES at 1;
     authority_ignores_replicas: AuthorityIgnoresReplicas breaks NamesAreStable in ZONE_FAILURES at 1;
     later_epoch_wins: LaterEpochWins breaks AcknowledgedUpdatesSurvive in SWARM_DAY at 75;
+    ignores_window: IgnoresWindow breaks QueuesAreBounded in BACKPRESSURE at 1;
+    forgets_queued_updates: ForgetsQueuedUpdates breaks StormsDrain in STORM_IN_OUTAGE at 1;
+    rejects_update_in_doubt: RejectsUpdateInDoubt breaks UpdatesApplyOnce in STORM_IN_OUTAGE at 1;
 }
 
 /// Tries `known_seed` first. If a change to the simulated code has moved the failure, searches for

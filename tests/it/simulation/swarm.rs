@@ -52,7 +52,8 @@ fn cluster_invariants_hold_for_requests_at_any_node() {
 #[test]
 fn no_run_is_excused_if_writes_wait_for_a_replica() {
     let scenario =
-        Scenario::from_yaml(include_str!("../../../scenarios/zone_failures.yaml")).unwrap();
+        Scenario::from_yaml(include_str!("../../../scenarios/randomized/zone_failures.yaml"))
+            .unwrap();
     assert!(scenario.promises_no_loss());
     for seed in 1..=sample_or_full(8, 200) {
         let findings = runner::run(&scenario, seed).unwrap().findings;
@@ -78,7 +79,7 @@ fn subscribers_are_exact_under_random_faults() {
 fn networks_are_watched_and_queried_correctly_during_evictions_and_failovers() {
     let (mut checked, mut states, mut evictions) = (BTreeSet::new(), BTreeSet::new(), 0);
     for seed in 1..=sample_or_full(3, 50) {
-        let outcome = run(include_str!("../../../scenarios/networks.yaml"), seed);
+        let outcome = run(include_str!("../../../scenarios/randomized/networks.yaml"), seed);
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
         checked.extend(outcome.findings.check_counts.into_keys());
         let events = events_of(&outcome.trace, "small");
@@ -96,7 +97,7 @@ fn networks_are_watched_and_queried_correctly_during_evictions_and_failovers() {
 
 #[test]
 fn cluster_invariants_hold_under_bulk_updates() {
-    let scenario = include_str!("../../../scenarios/bulk_updates.yaml");
+    let scenario = include_str!("../../../scenarios/randomized/bulk_updates.yaml");
     for text in [scenario, &scenario.replace("durability: sync", "durability: interval")] {
         for seed in 1..=sample_or_full(4, 100) {
             assert_eq!(run(text, seed).findings.violations, [], "seed {seed}");
@@ -106,7 +107,7 @@ fn cluster_invariants_hold_under_bulk_updates() {
 
 #[test]
 fn cluster_invariants_hold_while_systems_are_replaced() {
-    let scenario = include_str!("../../../scenarios/replacements.yaml");
+    let scenario = include_str!("../../../scenarios/randomized/replacements.yaml");
     // Under interval durability, a failover loses acknowledged replacements.
     for text in [scenario, &scenario.replace("durability: sync", "durability: interval")] {
         let (mut restores, mut sizes) = (0, BTreeSet::new());
@@ -129,7 +130,8 @@ fn cluster_invariants_hold_while_systems_are_replaced() {
 fn reused_name_stands_for_its_latest_session_under_random_faults() {
     let mut checked = BTreeSet::new();
     for seed in 1..=sample_or_full(12, 200) {
-        let findings = run(include_str!("../../../scenarios/reused_names.yaml"), seed).findings;
+        let findings =
+            run(include_str!("../../../scenarios/randomized/reused_names.yaml"), seed).findings;
         assert_eq!(findings.violations, [], "seed {seed}");
         checked.extend(findings.check_counts.into_keys());
     }
@@ -141,7 +143,7 @@ fn reused_name_stands_for_its_latest_session_under_random_faults() {
 fn growing_sessions_survive_faults_without_thrashing() {
     let mut total_evictions = 0;
     for seed in (1..=30).chain([196, 269, 389]) {
-        let outcome = run(include_str!("../../../scenarios/crowded_nodes.yaml"), seed);
+        let outcome = run(include_str!("../../../scenarios/randomized/crowded_nodes.yaml"), seed);
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
         let evictions = outcome.trace.matches("session_evicted").count();
         assert!(evictions < 10, "seed {seed}: {evictions}");

@@ -135,7 +135,10 @@ fn describe(field: &Value) -> String {
     parts.join(" ")
 }
 
-fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+pub(crate) fn table<const N: usize>(
+    head: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
     let line = |cells: [String; N]| cells.map(|cell| cell.replace('|', "\\|")).join(" | ");
     let body = String::from_iter(rows.into_iter().map(|row| format!("| {} |\n", line(row))));
     format!("\n| {} |\n|{}\n{body}", head.join(" | "), "---|".repeat(N))
@@ -151,7 +154,7 @@ fn resolve(value: &Value) -> &Value {
 }
 
 /// Returns a JSON string as one line.
-fn text(value: &Value) -> String {
+pub(crate) fn text(value: &Value) -> String {
     Vec::from_iter(value.as_str().unwrap().split_whitespace()).join(" ")
 }
 

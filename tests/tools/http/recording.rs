@@ -58,6 +58,7 @@ fn server_recording_renders_as_a_report() {
     let (code, text) = report(&[path, "--histograms", log.to_str().unwrap()]);
     assert_eq!(code, Some(0), "{text}");
     assert!(text.contains("1 node show 2 sessions") && !text.contains("warning"), "{text}");
+    assert!(text.contains("inside the servers only, in real time"), "{text}");
     let data = report_data(&page);
     assert_eq!(data["timeline"]["lanes"][0]["name"], "today");
     assert_eq!(data["timeline"]["lanes"][0]["spans"].as_array().unwrap().len(), 2);
@@ -65,17 +66,14 @@ fn server_recording_renders_as_a_report() {
 
     // The histograms have the samples that Prometheus has.
     let read = read_with_javascript(log.to_str().unwrap());
-    assert_eq!(read["update_settle"]["count"], 5);
-    for (operation, metric) in [
-        ("stream_open", "weir_stream_open_duration_seconds"),
-        ("iteration", "weir_iteration_duration_seconds"),
-        ("update_settle", "weir_update_settle_duration_seconds"),
-        ("verification", "weir_verification_duration_seconds"),
-    ] {
+    assert_eq!(read["server.cost_propagation"]["count"], 5);
+    for operation in
+        ["initial_connection", "iteration_update", "cost_propagation", "verification_probe"]
+    {
         // In relayed mode the owner records, but the relay node opens the streams.
-        let count = read[operation]["count"].as_u64().unwrap_or(0);
-        assert_eq!(count == 0, operation == "stream_open" && is_relayed(), "{operation}");
-        let line = format!("{metric}_count {count}\n");
+        let count = read[format!("server.{operation}")]["count"].as_u64().unwrap_or(0);
+        assert_eq!(count == 0, operation == "initial_connection" && is_relayed(), "{operation}");
+        let line = format!("weir_{operation}_duration_seconds_count {count}\n");
         assert!(metrics.contains(&line), "{line}{metrics}");
     }
 
@@ -85,7 +83,7 @@ fn server_recording_renders_as_a_report() {
     assert_eq!(report(&[path, other.to_str().unwrap()]).0, Some(0));
     let data = report_data(&page);
     assert_eq!(data["timeline"]["lanes"][1]["name"], "other");
-    assert_eq!(data["latencies"][2]["measured"]["count"], 10);
+    assert_eq!(data["latencies"]["judged"][2]["measured"]["count"], 10);
 
     // Any part of the recording gives an error, or a report that says that it is incomplete.
     let whole = std::fs::read(&file).unwrap();

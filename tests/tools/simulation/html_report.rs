@@ -54,8 +54,31 @@ fn byzantine_report_shows_nodes_votes_and_lies() {
 }
 
 #[test]
+fn report_shows_an_outage_in_its_headline_and_on_its_timeline() {
+    let text = fs::read_to_string(format!("{SCENARIOS}/store/outage.yaml")).unwrap();
+    let shown = report(&text, &[], 0);
+    for text in ["All invariants held", "50.2", "objectives missed", "longest recovery took 2."] {
+        assert!(contains(&shown["overview"], text), "{text}: {shown}");
+    }
+    for title in ["Updates per second", "Backlog", "Cost propagation"] {
+        assert!(contains(&shown["charts"], title), "{title}: {shown}");
+    }
+    assert_eq!(shown["latePeriods"], 1);
+}
+
+#[test]
+fn report_shows_a_storm_and_a_missed_objective() {
+    let text = fs::read_to_string(format!("{SCENARIOS}/storms/storm_and_crash.yaml")).unwrap();
+    let shown = report(&text.replace("recovery: 1 s", "recovery: 100 ms"), &[], 1);
+    assert_eq!(shown["lanes"], json!(["node-0", "node-1", "node-2", "clients"]));
+    for text in ["cost storm from clients", "3,000 updates offered", "expected at most 100 ms"] {
+        assert!(contains(&shown["overview"], text), "{text}: {shown}");
+    }
+}
+
+#[test]
 fn report_of_a_seeded_bug_names_the_node_and_shows_the_minimized_run() {
-    let text = fs::read_to_string(format!("{SCENARIOS}/mixed_faults.yaml")).unwrap();
+    let text = fs::read_to_string(format!("{SCENARIOS}/randomized/mixed_faults.yaml")).unwrap();
     let text = text.replace("durability: interval", "durability: sync");
     let scenario = Scenario::from_yaml(&text).unwrap();
     let bug = Some(weir_runtime::seeded_bug::SeededBug::AcknowledgesTooEarly);

@@ -20,7 +20,7 @@ fn independent_implementation_reads_logs_merged_across_seeds() {
     let directory = tempfile::tempdir().unwrap();
     let [first, rest, all] =
         ["first", "rest", "all"].map(|name| format!("{}/{name}.hlog", directory.path().display()));
-    let scenario = format!("{SCENARIOS}/byzantine.yaml");
+    let scenario = format!("{SCENARIOS}/randomized/byzantine.yaml");
     assert_eq!(weir(&["simulate", &scenario, "--histograms", &first]).0, Some(0));
     // Two seeds do not inject every kind of fault, so the exit code is 1.
     let (_, table) = weir(&["simulate", &scenario, "--seeds", "2..3", "--histograms", &rest]);
@@ -29,7 +29,8 @@ fn independent_implementation_reads_logs_merged_across_seeds() {
 
     let (read, samples) = (read_with_javascript(&all), [1, 2, 3].map(samples).concat());
     for operation in TimedOperation::ALL {
-        let (read, times) = (&read[operation.as_str()], sorted(&samples, operation));
+        let (read, times) =
+            (&read[format!("server.{}", operation.as_str())], sorted(&samples, operation));
         assert_eq!(read["count"], times.len(), "{operation:?}");
         for (percentile, found) in read["percentiles"].as_object().unwrap() {
             assert_percentile(&times, percentile.parse().unwrap(), found.as_f64().unwrap());

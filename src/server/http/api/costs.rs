@@ -35,6 +35,7 @@ pub use crate::api::costs::pending_updates::{
     PendingUpdates, apply_with_retry, count_outcomes, session_outcome,
 };
 use crate::api::costs::stream::handle_ndjson;
+pub(crate) use crate::api::costs::stream::serve_in_memory;
 use crate::api::download::{json_head, reserved_response};
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;

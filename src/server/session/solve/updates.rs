@@ -85,6 +85,11 @@ impl Solve {
                     self.changes.relabel(&nodes);
                     batch.nodes.extend(nodes);
                     let version = record.version;
+                    if let Some(((session, observer), source)) =
+                        self.observer.as_ref().zip(record.source.as_ref())
+                    {
+                        observer.observe_update(*session, version, source);
+                    }
                     batch.records.extend(recording.updates.then_some(record));
                     version
                 }),

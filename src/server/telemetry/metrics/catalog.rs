@@ -70,7 +70,7 @@ catalog! {
         "Updates rejected, by the error code that the client received. A request that fails before its body is read does not count.");
     updates_applied: IntCounter = counter("weir_updates_applied_total",
         "Updates applied to the sessions of this node, including relayed and feed updates, but not replacements.");
-    update_settle: Histogram = histogram("weir_update_settle_duration_seconds",
+    cost_propagation: Histogram = histogram("weir_cost_propagation_duration_seconds",
         "Time from the arrival of an update at its session to a settled solution that includes it.");
     feed_gaps: IntCounter = counter("weir_feed_gaps_total",
         "Places in a feed at which a session may have missed updates.");
@@ -96,7 +96,7 @@ catalog! {
         "Time from opening a session to the end of its solve from scratch.");
     iterations: IntCounterVec = counter_by(("weir_iterations_total", "method"), methods(),
         "Solver iterations.");
-    iteration_duration: Histogram = histogram("weir_iteration_duration_seconds",
+    iteration_update: Histogram = histogram("weir_iteration_update_duration_seconds",
         "Mean time per iteration, sampled when a state is published.");
     slow_iterations: IntCounter = counter("weir_slow_iterations_total",
         "Iterations that took over 10 ms and ten times their session's usual time.");
@@ -112,13 +112,13 @@ catalog! {
         "Panics of solver workers.");
     verifications: IntCounterVec = counter_by(("weir_verifications_total", "outcome"), VerificationOutcome::ALL.map(VerificationOutcome::as_str),
         "Verifications of solutions: passed, unconverged or faulty.");
-    verification_duration: Histogram = histogram("weir_verification_duration_seconds",
+    verification_probe: Histogram = histogram("weir_verification_probe_duration_seconds",
         "Time for one verification, including the wait for a worker.");
     drift: IntCounterVec = counter_by(("weir_drift_total", "kind"), DriftKind::ALL.map(DriftKind::as_str),
         "Drift detected in solves.");
     corrections: IntCounterVec = counter_by(("weir_corrections_total", "action"), Correction::ALL.map(Correction::as_str),
         "Corrections of drifting, stagnating or diverging solves.");
-    stream_open: Histogram = histogram("weir_stream_open_duration_seconds",
+    initial_connection: Histogram = histogram("weir_initial_connection_duration_seconds",
         "Time from the arrival of a request for a stream or WebSocket to the start of the response.");
     slow_subscribers: Gauge = gauge("weir_slow_subscribers",
         "Subscribers of this node's sessions that recently read nothing or had frames conflated.");
@@ -152,7 +152,7 @@ catalog! {
         "Connections with other nodes closed for an unknown key, version or message.");
     certificates: IntCounter = counter("weir_certificates_total",
         "Quorum certificates obtained for the sessions of this node.");
-    consensus_duration: Histogram = histogram("weir_consensus_duration_seconds",
+    swarm_consensus: Histogram = histogram("weir_swarm_consensus_duration_seconds",
         "Time from proposing a solution to the validators until a quorum has signed it.");
     quorums_missed: IntCounter = counter("weir_quorums_missed_total",
         "Periodic ballots that closed without a quorum.");

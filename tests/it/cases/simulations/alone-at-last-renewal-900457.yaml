@@ -25,6 +25,7 @@ sessions:
   costs:
     starts_at: 3 ms
     every: 50 ms
+    closed_loop: true
     updates: 18
     costs: 1
     entries: 0
@@ -35,7 +36,8 @@ faults:
   at: 620 ms
   kind: restart
   duration: 496.589 ms
-- at: 760 ms
+- node: 0
+  at: 760 ms
   kind: store_down
   duration: 460.07 ms
 - node: 2

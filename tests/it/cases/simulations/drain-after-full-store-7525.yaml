@@ -26,13 +26,15 @@ sessions:
   costs:
     starts_at: 7 ms
     every: 70 ms
+    closed_loop: true
     updates: 6
     costs: 1
     entries: 0
     magnitude: 0.1
     unkeyed_every: 3
 faults:
-- at: 394 ms
+- node: 0
+  at: 394 ms
   kind: store_down
   duration: 336.163 ms
 - node: 3

@@ -24,6 +24,7 @@ sessions:
   costs:
     starts_at: 1 ms
     every: 40 ms
+    closed_loop: true
     updates: 16
     costs: 1
     entries: 0
@@ -43,6 +44,7 @@ sessions:
   costs:
     starts_at: 3 ms
     every: 50 ms
+    closed_loop: true
     updates: 14
     costs: 1
     entries: 0
@@ -62,6 +64,7 @@ sessions:
   costs:
     starts_at: 5 ms
     every: 200 ms
+    closed_loop: true
     updates: 1
     costs: 1
     entries: 0

@@ -22,6 +22,7 @@ sessions:
   costs:
     starts_at: 1 ms
     every: 2 ms
+    closed_loop: true
     updates: 195
     costs: 1
     entries: 0

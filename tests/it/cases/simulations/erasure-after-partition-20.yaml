@@ -27,6 +27,7 @@ sessions:
   costs:
     starts_at: 1 ms
     every: 40 ms
+    closed_loop: true
     updates: 3
     costs: 1
     entries: 0

@@ -25,6 +25,7 @@ sessions:
   costs:
     starts_at: 1 ms
     every: 40 ms
+    closed_loop: true
     updates: 2
     costs: 1
     entries: 0
@@ -43,6 +44,7 @@ sessions:
   costs:
     starts_at: 3 ms
     every: 50 ms
+    closed_loop: true
     updates: 2
     costs: 1
     entries: 0
@@ -58,6 +60,7 @@ sessions:
   costs:
     starts_at: 5 ms
     every: 60 ms
+    closed_loop: true
     updates: 4
     costs: 1
     entries: 0

@@ -25,6 +25,7 @@ sessions:
   costs:
     starts_at: 1 ms
     every: 40 ms
+    closed_loop: true
     updates: 6
     costs: 1
     entries: 0
@@ -43,6 +44,7 @@ sessions:
   costs:
     starts_at: 3 ms
     every: 50 ms
+    closed_loop: true
     updates: 1
     costs: 1
     entries: 0
@@ -62,6 +64,7 @@ sessions:
   costs:
     starts_at: 7 ms
     every: 70 ms
+    closed_loop: true
     updates: 6
     costs: 1
     entries: 0

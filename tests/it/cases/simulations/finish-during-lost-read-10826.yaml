@@ -26,6 +26,7 @@ sessions:
   costs:
     starts_at: 1 ms
     every: 40 ms
+    closed_loop: true
     updates: 14
     costs: 1
     entries: 0

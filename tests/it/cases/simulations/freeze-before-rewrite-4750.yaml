@@ -24,6 +24,7 @@ sessions:
   costs:
     starts_at: 1 ms
     every: 40 ms
+    closed_loop: true
     updates: 9
     costs: 1
     entries: 0

@@ -6,7 +6,7 @@ node: { store: { durability: sync, lease: 300 ms } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 3 }
-    costs: { starts_at: 1 ms, every: 50 ms, updates: 20, costs: 1 }
+    costs: { starts_at: 1 ms, every: 50 ms, closed_loop: true, updates: 20, costs: 1 }
     client: { reconnects_after: 10 ms }
 faults:
   - { at: 480 ms, kind: primary_fails }

@@ -26,6 +26,7 @@ sessions:
   costs:
     starts_at: 1 ms
     every: 40 ms
+    closed_loop: true
     updates: 1
     costs: 1
     entries: 0
@@ -44,6 +45,7 @@ sessions:
   costs:
     starts_at: 3 ms
     every: 50 ms
+    closed_loop: true
     updates: 1
     costs: 1
     entries: 0
@@ -59,6 +61,7 @@ sessions:
   costs:
     starts_at: 5 ms
     every: 60 ms
+    closed_loop: true
     updates: 2
     costs: 1
     entries: 0
@@ -77,12 +80,14 @@ sessions:
   costs:
     starts_at: 7 ms
     every: 70 ms
+    closed_loop: true
     updates: 1
     costs: 1
     entries: 0
     magnitude: 0.1
     unkeyed_every: 3
 faults:
-- at: 2 ms
+- node: 0
+  at: 2 ms
   kind: store_down
   duration: 39 ms

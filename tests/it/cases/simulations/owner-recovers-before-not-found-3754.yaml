@@ -27,6 +27,7 @@ sessions:
   costs:
     starts_at: 5 ms
     every: 200 ms
+    closed_loop: true
     updates: 12
     costs: 1
     entries: 0

@@ -22,6 +22,7 @@ sessions:
   costs:
     starts_at: 10 ms
     every: 40 ms
+    closed_loop: true
     updates: 4
     costs: 1
     entries: 0

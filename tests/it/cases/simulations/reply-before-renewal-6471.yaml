@@ -26,6 +26,7 @@ sessions:
   costs:
     starts_at: 3 ms
     every: 50 ms
+    closed_loop: true
     updates: 7
     costs: 1
     entries: 0
@@ -43,13 +44,15 @@ sessions:
   costs:
     starts_at: 7 ms
     every: 70 ms
+    closed_loop: true
     updates: 3
     costs: 1
     entries: 0
     magnitude: 0.1
     unkeyed_every: 3
 faults:
-- at: 283 ms
+- node: 0
+  at: 283 ms
   kind: store_down
   duration: 426.843 ms
 - at: 363 ms

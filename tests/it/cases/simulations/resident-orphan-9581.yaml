@@ -10,18 +10,18 @@ node:
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 5 }
-    costs: { starts_at: 1 ms, every: 40 ms, updates: 16, costs: 2, entries: 1, unkeyed_every: 1 }
+    costs: { starts_at: 1 ms, every: 40 ms, closed_loop: true, updates: 16, costs: 2, entries: 1, unkeyed_every: 1 }
     client: { reconnects_after: 10 ms, subscriber_node: 1, sender_node: 2 }
   - name: dominant
     node: 1
     system: { kind: diagonally_dominant, unknowns: 30, nonzeros: 120 }
-    costs: { starts_at: 3 ms, every: 50 ms, updates: 18, costs: 3, unkeyed_every: 2 }
+    costs: { starts_at: 3 ms, every: 50 ms, closed_loop: true, updates: 18, costs: 3, unkeyed_every: 2 }
     client: { opens_at: 2 ms, reconnects_after: 20 ms, load_balanced: true }
   # The subscriber stays on the first owner and reads slowly.
   - name: wind
     node: 2
     system: { kind: convection_diffusion, side: 4, peclet: 10.0 }
-    costs: { starts_at: 5 ms, every: 200 ms, updates: 18, costs: 1, burst: 3 }
+    costs: { starts_at: 5 ms, every: 200 ms, closed_loop: true, updates: 18, costs: 1, burst: 3 }
     client: { reconnects_after: 5 ms, pause: 30 ms, sender_node: 0 }
 faults:
   - { node: 0, at: 15632 us, kind: lost_replies, peer: 1, duration: 870.695 ms }

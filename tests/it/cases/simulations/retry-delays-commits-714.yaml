@@ -20,6 +20,7 @@ sessions:
   costs:
     starts_at: 1 ms
     every: 2 ms
+    closed_loop: true
     updates: 1
     costs: 1
     entries: 0
@@ -37,6 +38,7 @@ sessions:
   costs:
     starts_at: 3 ms
     every: 5 ms
+    closed_loop: true
     updates: 10
     costs: 1
     entries: 0
@@ -53,6 +55,7 @@ sessions:
   costs:
     starts_at: 5 ms
     every: 1 ms
+    closed_loop: true
     updates: 16
     costs: 1
     entries: 0
@@ -62,7 +65,8 @@ faults:
 - at: 13 ms
   kind: slow_link
   duration: 300 us
-- at: 31 ms
+- node: 0
+  at: 31 ms
   kind: store_down
   duration: 49.416 ms
 - at: 60 ms

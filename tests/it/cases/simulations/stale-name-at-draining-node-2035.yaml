@@ -26,6 +26,7 @@ sessions:
   costs:
     starts_at: 1 ms
     every: 40 ms
+    closed_loop: true
     updates: 5
     costs: 1
     entries: 0
@@ -44,6 +45,7 @@ sessions:
   costs:
     starts_at: 3 ms
     every: 50 ms
+    closed_loop: true
     updates: 6
     costs: 1
     entries: 0
@@ -61,6 +63,7 @@ sessions:
   costs:
     starts_at: 5 ms
     every: 60 ms
+    closed_loop: true
     updates: 12
     costs: 1
     entries: 0
@@ -79,6 +82,7 @@ sessions:
   costs:
     starts_at: 7 ms
     every: 70 ms
+    closed_loop: true
     updates: 1
     costs: 1
     entries: 0

@@ -26,6 +26,7 @@ sessions:
   costs:
     starts_at: 3 ms
     every: 50 ms
+    closed_loop: true
     updates: 8
     costs: 1
     entries: 0

@@ -18,6 +18,7 @@ sessions:
   costs:
     starts_at: 1 ms
     every: 11 s
+    closed_loop: true
     updates: 3
     costs: 0
     entries: 0

@@ -25,13 +25,15 @@ sessions:
   costs:
     starts_at: 5 ms
     every: 200 ms
+    closed_loop: true
     updates: 9
     costs: 1
     entries: 0
     magnitude: 0.1
     burst: 3
 faults:
-- at: 345 ms
+- node: 0
+  at: 345 ms
   kind: store_down
   duration: 275.295 ms
 - node: 2

@@ -26,6 +26,7 @@ sessions:
   costs:
     starts_at: 5 ms
     every: 200 ms
+    closed_loop: true
     updates: 10
     costs: 1
     entries: 0

@@ -20,16 +20,19 @@ sessions:
   costs:
     starts_at: 1 ms
     every: 20 ms
+    closed_loop: true
     updates: 21
     costs: 1
     entries: 0
     magnitude: 0.1
 faults:
-- at: 128 ms
+- node: 0
+  at: 128 ms
   kind: store_down
   duration: 515.769 ms
 - at: 663 ms
   kind: store_loses_all
-- at: 702 ms
+- node: 0
+  at: 702 ms
   kind: store_down
   duration: 513.468 ms

@@ -24,6 +24,7 @@ sessions:
   costs:
     starts_at: 10 ms
     every: 40 ms
+    closed_loop: true
     updates: 8
     costs: 1
     entries: 0
@@ -33,7 +34,8 @@ faults:
   at: 283 ms
   kind: freeze
   duration: 794.775 ms
-- at: 702 ms
+- node: 0
+  at: 702 ms
   kind: store_down
   duration: 590.359 ms
 - node: 1

@@ -50,7 +50,7 @@ fn solves_are_counted_by_method_and_outcome() {
         ("weir_solves_total", 2.0),
         (r#"weir_iterations_total{method="cg"}"#, cg),
         (r#"weir_iterations_total{method="jacobi"}"#, jacobi),
-        ("weir_stream_open_duration_seconds_count", 2.0),
+        ("weir_initial_connection_duration_seconds_count", 2.0),
         ("weir_solve_duration_seconds_count", 2.0),
     ] {
         assert_eq!(scrape.sum(series), value, "{series}");

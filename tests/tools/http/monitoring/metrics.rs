@@ -52,7 +52,7 @@ fn counters_equal_the_acknowledgements_of_100_000_updates_over_every_transport()
         *expected.entry(series).or_default() += 1.0;
     }
     assert_eq!((replies.len(), expected["weir_updates_accepted_total"]), (100_000, 85_000.0));
-    await_metric(address, "weir_update_settle_duration_seconds_count", 85_000.0);
+    await_metric(address, "weir_cost_propagation_duration_seconds_count", 85_000.0);
     let scrape = Scrape::of(address);
     for (series, count) in expected.iter() {
         assert_eq!(scrape.sum(series), *count, "{series}");

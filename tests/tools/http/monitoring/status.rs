@@ -29,7 +29,7 @@ fn status_covers_every_node_and_reports_one_that_does_not_respond() {
     }
     let document: Value = serde_json::from_str(&status(&[&url, "--json"], "").1).unwrap();
     let settle = &document["latencies"][2];
-    assert_eq!(json!([settle["operation"], settle["count"]]), json!(["update_settle", 6]));
+    assert_eq!(json!([settle["operation"], settle["count"]]), json!(["cost_propagation", 6]));
 
     second.process.signal(Signal::STOP);
     let (code, text) = status(&[&url], "");

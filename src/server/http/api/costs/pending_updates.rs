@@ -26,6 +26,7 @@ use weir_protocol::costs::{
 };
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_runtime::measurement::Measurement;
+use weir_runtime::seeded_bug::SeededBug;
 use weir_session::error::NodeError;
 use weir_session::messages::UpdateVerdicts;
 use weir_session::solve::{SourcedUpdate, UpdateVerdict};
@@ -169,6 +170,11 @@ impl PendingUpdates {
             let verdicts = deliver(target.clone(), updates);
             self.in_flight.push(verdicts.map(|result| (target, numbers, result)).boxed_local());
         }
+    }
+
+    /// Causes [`SeededBug::ForgetsQueuedUpdates`].
+    pub(super) fn forget_ready(&mut self) {
+        self.ready.clear();
     }
 
     /// Waits until a session or feed has replied to at least one batch of updates. Never resolves
@@ -317,6 +323,9 @@ pub async fn apply_with_retry(
             }
             // The session was evicted while the batch was in flight. The retry restores it.
             Err(NodeError::Evicted) => {}
+            Err(NodeError::InDoubt) if node.has_seeded_bug(SeededBug::RejectsUpdateInDoubt) => {
+                return Err(NodeError::StoreUnavailable);
+            }
             verdicts => return verdicts,
         }
     }

@@ -8,11 +8,12 @@ use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
 
+use actix_web::dev::Payload;
 use actix_web::error::PayloadError;
-use actix_web::web::{Bytes, Payload};
+use actix_web::web::{self, Bytes};
 use actix_web::{HttpRequest, HttpResponse};
 use futures_util::future::{Either, LocalBoxFuture, select};
-use futures_util::{FutureExt, StreamExt, stream};
+use futures_util::{FutureExt, Stream, StreamExt, stream};
 use tokio::sync::mpsc;
 use weir_policy::request_memory::{Purpose, Reservation};
 use weir_protocol::costs::{
@@ -22,6 +23,7 @@ use weir_protocol::costs::{
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_runtime::clock::Sleep;
 use weir_runtime::moment::Moment;
+use weir_runtime::seeded_bug::SeededBug;
 
 use crate::access::{Access, StreamPermit};
 use crate::api::costs::params::{AckMode, CostParams};
@@ -51,12 +53,39 @@ const MAX_WARNINGS: usize = 64;
 /// acknowledgements.
 pub(crate) fn handle_ndjson(
     request: &HttpRequest,
-    payload: Payload,
+    payload: web::Payload,
     access: Access,
     params: CostParams,
     permit: Option<StreamPermit>,
 ) -> HttpResponse {
     let connection = request.conn_data::<Connection>().cloned();
+    let body = start(payload.into_inner(), access, params, permit, connection);
+    HttpResponse::Ok()
+        .content_type("application/x-ndjson")
+        .insert_header(("cache-control", "no-store, no-transform"))
+        .insert_header(("x-accel-buffering", "no"))
+        // The connection is not reused, whichever side ends the stream.
+        .force_close()
+        .streaming(body.map(Ok::<Bytes, Infallible>))
+}
+
+/// Serves a stream of updates to any sessions without a socket, and returns its acknowledgements.
+pub(crate) fn serve_in_memory(
+    lines: impl Stream<Item = Bytes> + 'static,
+    access: Access,
+) -> impl Stream<Item = Bytes> {
+    let payload = Payload::Stream { payload: Box::pin(lines.map(Ok::<_, PayloadError>)) as _ };
+    start(payload, access, CostParams::default(), None, None)
+}
+
+/// Spawns the task of a stream, which runs until the returned response is dropped.
+fn start(
+    payload: Payload,
+    access: Access,
+    params: CostParams,
+    permit: Option<StreamPermit>,
+    connection: Option<Connection>,
+) -> impl Stream<Item = Bytes> {
     let (acknowledgements, receiver) = mpsc::channel(1);
     let cost_stream = CostStream {
         access_revoked: access.clone().revoked().boxed_local(),
@@ -79,16 +108,9 @@ pub(crate) fn handle_ndjson(
         connection,
     };
     let task = AbortOnDrop(actix_web::rt::spawn(cost_stream.serve()));
-    let body = stream::unfold((receiver, task), |(mut receiver, task)| async move {
-        receiver.recv().await.map(|chunk| (Ok::<Bytes, Infallible>(chunk), (receiver, task)))
-    });
-    HttpResponse::Ok()
-        .content_type("application/x-ndjson")
-        .insert_header(("cache-control", "no-store, no-transform"))
-        .insert_header(("x-accel-buffering", "no"))
-        // The connection is not reused, whichever side ends the stream.
-        .force_close()
-        .streaming(body)
+    stream::unfold((receiver, task), |(mut receiver, task)| async move {
+        receiver.recv().await.map(|chunk| (chunk, (receiver, task)))
+    })
 }
 
 /// Serves one streaming request of NDJSON updates to `A` or `b`: parses its lines, sends them to
@@ -195,7 +217,11 @@ impl CostStream {
                 self.waited += self.access.clock.now().since(started);
             }
             match event {
-                Event::BatchCompleted => {}
+                Event::BatchCompleted => {
+                    if self.access.node.has_seeded_bug(SeededBug::ForgetsQueuedUpdates) {
+                        self.pending.forget_ready();
+                    }
+                }
                 Event::Chunk(chunk) => {
                     if let Err(problem) = self.read_chunks(chunk).await {
                         return self.drain_and_fail(problem).await;
@@ -237,7 +263,9 @@ impl CostStream {
     }
 
     fn can_read(&mut self) -> bool {
-        self.pending.reserve(&mut self.memory) && !self.is_body_finished
+        let has_room = self.pending.reserve(&mut self.memory)
+            || self.access.node.has_seeded_bug(SeededBug::IgnoresWindow);
+        has_room && !self.is_body_finished
     }
 
     /// Waits until a batch of updates completes, more of the request body arrives, the stream times

@@ -1,0 +1,34 @@
+# The store fails over, its replicas stall, and a zone with the primary and one node is cut off, among
+# other random faults. Writes wait for one replica, so no run may lose a durable update, a name or a
+# deletion. Run this over many seeds.
+name: a partition loses nothing
+time_limit: 120 s
+nodes: 3
+max_nodes: 5
+node:
+  workers: 1
+  picoseconds_per_nonzero: 100000
+  store: { durability: sync, latency: 500us, lease: 300 ms, replicas: 1 }
+sessions:
+  - name: grid
+    system: { kind: resistor_grid, side: 4 }
+    costs: { starts_at: 1 ms, every: 60 ms, closed_loop: true, updates: 20, costs: 2, entries: 1, unkeyed_every: 3 }
+    client: { reconnects_after: 10 ms, load_balanced: true }
+  - name: dominant
+    named: true
+    persistent: true
+    node: 1
+    system: { kind: diagonally_dominant, unknowns: 20, nonzeros: 80 }
+    costs: { starts_at: 3 ms, every: 70 ms, closed_loop: true, updates: 18, costs: 3 }
+    client: { opens_at: 2 ms, reconnects_after: 20 ms, subscriber_node: 0, sender_node: 2 }
+  - name: plate
+    persistent: true
+    system: { kind: resistor_grid, side: 3 }
+    reuse: { steps: 20, every: 70 ms }
+faults:
+  - { at: 500 ms, kind: zone_cut, node: 0, duration: 900 ms }
+random_faults:
+  max_count: 10
+  within: 2 s
+  duration: 900 ms
+  except: [store_loses_all, bit_flip, torn_record]

@@ -1,0 +1,152 @@
+//! Cost storms: their load, their account of every update, and what the checker and the minimizer make of
+//! them.
+
+use std::time::Duration;
+
+use weir_policy::invariants::Invariant;
+use weir_runtime::client_request::{ClientRequest, RequestOutcome};
+use weir_runtime::event::Event;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_simulation::faults::FaultKind;
+use weir_simulation::minimize::minimize;
+use weir_simulation::runner::RunOutcome;
+use weir_simulation::scenario::Scenario;
+
+use super::{events_of, run};
+use crate::support::simulation::BYZANTINE;
+use crate::support::sweep::sample_or_full;
+
+const STORM: &str = include_str!("../../../scenarios/storms/storm.yaml");
+const STORM_DAY: &str = include_str!("../../../scenarios/randomized/storm_day.yaml");
+
+/// Returns a cluster of three nodes with the sessions `grid-1` and `grid-2`, and with these `faults`.
+fn cluster(faults: &str) -> String {
+    format!(
+        "name: storms\ntime_limit: 60 s\nnodes: 3\n\
+         node: {{ store: {{ durability: sync, latency: 500us, lease: 300 ms }} }}\n\
+         sessions: [{{ name: grid, users: 2, system: {{ kind: resistor_grid, side: 3 }} }}]\n\
+         faults: [{faults}]"
+    )
+}
+
+fn updates(outcome: &RunOutcome) -> Vec<&ClientRequest> {
+    assert_eq!(outcome.findings.violations, []);
+    outcome.requests.iter().filter(|request| request.is_update()).collect()
+}
+
+fn count(updates: &[&ClientRequest], outcome: RequestOutcome) -> usize {
+    updates.iter().filter(|update| update.outcome == outcome).count()
+}
+
+/// Returns the number of updates that the nodes have applied to a session, by their own events.
+fn applied(outcome: &RunOutcome, session: &str) -> usize {
+    let counts = events_of(&outcome.trace, session).map(|record| match record.event {
+        Event::CostsAccepted { updates, .. } => updates as usize,
+        _ => 0,
+    });
+    counts.sum()
+}
+
+#[test]
+fn storm_offers_every_update_on_time_and_is_deterministic() {
+    let outcome = run(STORM, 1);
+    let updates = updates(&outcome);
+    assert_eq!(count(&updates, RequestOutcome::Completed), 10_000);
+    assert_eq!(applied(&outcome, "grid"), 10_000);
+
+    for (number, update) in (0..).zip(&updates) {
+        assert_eq!(update.due, Duration::from_secs(1) + number * Duration::from_micros(50));
+    }
+    assert!(outcome == run(STORM, 1));
+}
+
+#[test]
+fn frozen_owner_does_not_slow_the_offered_load() {
+    let outcome = run(
+        &cluster(
+            "{ at: 500 ms, kind: cost_storm, session: grid-1, node: 0, rate: 1000, duration: 200 ms }, \
+             { at: 549500us, kind: freeze, duration: 100 ms }",
+        ),
+        1,
+    );
+    let updates = updates(&outcome);
+    assert_eq!(count(&updates, RequestOutcome::Completed), 200);
+
+    // Each update that is due during the freeze waits for its end, and for one or two commits.
+    for update in &updates[50..149] {
+        let after_freeze = update.ended - Duration::from_micros(649_500);
+        assert!(after_freeze < Duration::from_millis(3), "{update:?}");
+    }
+}
+
+#[test]
+fn storm_without_a_session_updates_all_of_them_through_all_nodes() {
+    let storm =
+        "{ at: 500 ms, kind: cost_storm, rate: 1000, senders: 3, entries: 2, duration: 100 ms }";
+    let outcome = run(&cluster(storm), 1);
+    assert_eq!(updates(&outcome).len(), 100);
+    assert!(outcome.trace.contains("relayed") && outcome.trace.contains(": 0 costs, 2 entries"));
+
+    let applied = ["grid-1", "grid-2"].map(|session| applied(&outcome, session));
+    assert!(
+        applied[0] + applied[1] == 100 && applied.iter().all(|count| *count > 30),
+        "{applied:?}"
+    );
+}
+
+#[test]
+fn rejected_updates_are_counted_and_not_applied() {
+    let outcome = run(
+        &cluster(
+            "{ at: 100 ms, kind: store_down, duration: 900 ms }, \
+             { at: 600 ms, kind: cost_storm, session: grid-1, rate: 100, timeout: 0 s, duration: 1 s }",
+        ),
+        1,
+    );
+    let updates = updates(&outcome);
+    let rejected = count(&updates, RequestOutcome::Rejected);
+    assert!((30..=50).contains(&rejected), "{rejected}");
+    assert_eq!(count(&updates, RequestOutcome::Completed), 100 - rejected);
+    assert_eq!(applied(&outcome, "grid-1"), 100 - rejected);
+}
+
+#[test]
+fn backlog_that_outlasts_its_limit_is_a_violation() {
+    let text = include_str!("../../../scenarios/storms/backpressure.yaml");
+    let violations =
+        run(&text.replace("costs: 250", "costs: 250, drains_within: 50 ms"), 1).findings.violations;
+    assert_eq!(
+        Vec::from_iter(violations.iter().map(|violation| violation.invariant)),
+        [Invariant::StormsDrain]
+    );
+}
+
+#[test]
+fn invariants_hold_under_random_storms_and_faults() {
+    let sync = STORM_DAY.replace("durability: interval", "durability: sync");
+    let certified = format!(
+        "{BYZANTINE}random_storms: {{ max_count: 1, within: 800 ms, duration: 100 ms, rate: 200 }}"
+    );
+    for (text, seeds) in [(STORM_DAY, 8), (&sync, 8), (&certified, 2)] {
+        for seed in 1..=sample_or_full(seeds, 10 * seeds) {
+            let outcome = run(text, seed);
+            assert_eq!(outcome.findings.violations, [], "seed {seed}");
+            assert!(outcome.faults.contains_key(&FaultKind::CostStorm), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn minimizer_shrinks_a_storm_that_exposes_a_missing_deduplication() {
+    let text = cluster(
+        "{ at: 500 ms, kind: cost_storm, rate: 2000, ramp_to: 1000, burst: 4, senders: 4, duration: 20 ms }, \
+         { at: 500400us, kind: partition, duration: 50 ms }",
+    );
+    let scenario = Scenario::from_yaml(&text).unwrap();
+    let minimal = minimize(&scenario, 1, Some(SeededBug::SkipsDeduplication)).unwrap().unwrap();
+    assert_eq!(minimal.violation.invariant, Invariant::UpdatesApplyOnce);
+
+    let [storm] = &minimal.scenario.storms()[..] else { panic!("{}", minimal.summary()) };
+    assert_eq!((storm.count(), storm.senders, storm.burst), (1, 1, 1));
+    Scenario::from_yaml(&minimal.scenario.to_yaml()).unwrap();
+}
