@@ -1,7 +1,7 @@
 //! Reconstructs a session's system at each version from the updates that its client sent and the
 //! acknowledgements that it received.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use weir_policy::durability::{epoch_of, epoch_start};
 use weir_policy::ids::SystemVersion;
@@ -19,8 +19,9 @@ pub struct SystemHistory {
     /// The update of a storm that produced each version.
     from_storms: BTreeMap<u64, SourcedUpdate>,
     /// For each restore of the session after a restart or failover, the durable system version that
-    /// it resumed from, keyed by the epoch that the restore started.
-    epoch_bases: BTreeMap<u64, SystemVersion>,
+    /// it resumed from, keyed by the epoch that the restore started. With `replicas: 0`, two primaries
+    /// can each start the same epoch.
+    epoch_bases: BTreeMap<u64, BTreeSet<SystemVersion>>,
 }
 
 impl SystemHistory {
@@ -50,7 +51,7 @@ impl SystemHistory {
     }
 
     pub fn record_restore(&mut self, epoch: u64, durable_version: SystemVersion) {
-        self.epoch_bases.insert(epoch, durable_version);
+        self.epoch_bases.entry(epoch).or_default().insert(durable_version);
     }
 
     /// Returns the candidate systems at `version`, usually exactly one. If an acknowledgement was
@@ -61,11 +62,12 @@ impl SystemHistory {
         let mut systems = match self.epoch_bases.get(&epoch) {
             // An update is applied at most once per epoch.
             _ if version.0 - epoch_start(epoch) > update_count => return vec![],
-            Some(durable_version) if epoch_of(durable_version.0) < epoch => {
-                self.systems_at(*durable_version)
+            Some(bases) => {
+                let earlier = bases.iter().filter(|base| epoch_of(base.0) < epoch);
+                earlier.flat_map(|base| self.systems_at(*base)).collect()
             }
             None if epoch == 0 => vec![self.initial.clone()],
-            Some(_) | None => return vec![],
+            None => return vec![],
         };
         for step_version in epoch_start(epoch) + 1..=version.0 {
             let acknowledged = self.applied.get(&step_version).map(|index| &self.sent[*index]);

@@ -200,6 +200,7 @@ fn regression_scenarios_pass() {
         (2107, include_str!("../cases/simulations/contested-name-after-failover-2107.yaml")),
         (18035, include_str!("../cases/simulations/exit-without-releasing-lease-18035.yaml")),
         (2739, include_str!("../cases/simulations/write-with-expired-lease-2739.yaml")),
+        (3135, include_str!("../cases/simulations/epoch-of-two-primaries-3135.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
