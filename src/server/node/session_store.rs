@@ -215,6 +215,7 @@ impl SessionStore {
         });
         let acks: Vec<_> = acks.collect();
         self.fence_taken_over();
+        self.forget_failures_of_deleted();
 
         let is_failing = !self.failed.is_empty() || self.pending.iter().any(|it| !is_update(it));
         // A retried deletion has its error in `errors` only.
@@ -269,6 +270,13 @@ impl SessionStore {
         });
         self.measure(StoreOperation::Acquire, started, acquired.is_err());
         acquired
+    }
+
+    /// Forgets the failed writes of deleted sessions, which no later checkpoint will replace.
+    fn forget_failures_of_deleted(&mut self) {
+        let is_deleted =
+            |session| self.deleted.iter().any(|tombstone| tombstone.session == session);
+        self.failed.retain(|session, _| !is_deleted(*session));
     }
 
     /// Stops writing sessions that other nodes have taken over. The storage would reject their

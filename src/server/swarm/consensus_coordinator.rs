@@ -19,6 +19,7 @@ use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Recipient, SpawnHandle, WrapFuture,
 };
 use tokio::sync::oneshot;
+use weir_policy::durability::epoch_of;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_protocol::certificate::{
     Certificate, Statement, Vote, VoteKind, matrix_digest, vector_digest,
@@ -46,6 +47,16 @@ use crate::validator_message::{Proposal, UpdateBatch};
 /// Pause between the end of one routine ballot (a validator vote on a session's solution that no
 /// client has requested) and the start of the next.
 const BALLOT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the delay before a session whose `version` is superseded begins a new epoch.
+///
+/// It is short at first, because a lost takeover usually costs two epochs: validators have signed the
+/// next one for another system. It grows with the epoch, so that a session that stays superseded is not
+/// restored all the time.
+fn new_epoch_delay(version: SystemVersion) -> Duration {
+    const DELAY_PER_EPOCH_MS: u64 = 10;
+    Duration::from_millis(DELAY_PER_EPOCH_MS * (epoch_of(version.0) + 1)).min(BALLOT_INTERVAL)
+}
 /// Time without another ballot after which a session no longer counts as lacking a quorum.
 const MISSED_QUORUM_EXPIRY: Duration = Duration::from_secs(10);
 /// Maximum time for which a session's accepted updates are collected before they are sent to the
@@ -332,12 +343,15 @@ impl ConsensusCoordinator {
             (None, _) => {}
         }
         if outcome.is_superseded() {
-            // Delay the request, because the next epoch may be superseded too.
-            self.schedule(BALLOT_INTERVAL, ctx, |coordinator, _| {
-                if coordinator.decided.as_ref().is_some_and(|(_, latest)| !latest.certified) {
-                    coordinator.notify_session(FromCoordinator::WantsNewEpoch);
-                }
-            });
+            self.schedule(
+                new_epoch_delay(ballot.statement().system_version),
+                ctx,
+                |coordinator, _| {
+                    if coordinator.decided.as_ref().is_some_and(|(_, latest)| !latest.certified) {
+                        coordinator.notify_session(FromCoordinator::WantsNewEpoch);
+                    }
+                },
+            );
         }
         self.decide(id, outcome.clone(), ctx);
         if let Some(vote) = vote {

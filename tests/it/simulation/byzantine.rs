@@ -131,13 +131,14 @@ fn checker_reports_violations_with_two_byzantine_nodes_of_four() {
     );
 }
 
-/// Asserts that validators declined a version as superseded, and that each of the two sessions
+/// Asserts that a session missed its quorum and began a new epoch, and that each of the two sessions
 /// still got two certificates while idle.
 #[track_caller]
 fn assert_certified_in_new_epoch(outcome: &RunOutcome) {
     let RunOutcome { findings, trace, .. } = outcome;
     assert_eq!(findings.violations, []);
-    assert!(trace.contains("Superseded, Superseded"), "{trace}");
+    let (_, after_missed_quorum) = trace.split_once("quorum_missed").unwrap();
+    assert!(after_missed_quorum.contains("session_evicted grid"), "{trace}");
     assert_eq!(trace.matches("idle session certified").count(), 4, "{trace}");
 }
 

@@ -201,6 +201,8 @@ fn regression_scenarios_pass() {
         (18035, include_str!("../cases/simulations/exit-without-releasing-lease-18035.yaml")),
         (2739, include_str!("../cases/simulations/write-with-expired-lease-2739.yaml")),
         (3135, include_str!("../cases/simulations/epoch-of-two-primaries-3135.yaml")),
+        (2466, include_str!("../cases/simulations/superseded-in-two-epochs-2466.yaml")),
+        (1, include_str!("../cases/simulations/deletion-with-a-failed-write-1.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");

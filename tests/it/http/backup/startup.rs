@@ -61,6 +61,7 @@ fn assert_does_not_start(directory: &TempDir, backup: &str) {
     let output = serve(directory, "127.0.0.1:0", backup).output().unwrap();
     assert_eq!(output.status.code(), Some(2), "{output:?}");
     assert!(output.stdout.is_empty(), "{output:?}");
+    assert!(!String::from_utf8_lossy(&output.stderr).contains("Usage:"), "{output:?}");
 }
 
 #[test]

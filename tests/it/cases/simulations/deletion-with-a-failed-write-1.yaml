@@ -1,0 +1,17 @@
+# A session ends with a pending write while its node has no lease. The node used to report its store as
+# failing from then on.
+name: a session ends while its node has no lease
+time_limit: 20 s
+nodes: 2
+node:
+  max_session_duration: 695 ms
+  retention: 0 s
+  store: { durability: interval, lease: 300 ms }
+sessions:
+  - name: grid
+    system: { kind: resistor_grid, side: 3 }
+    costs: { starts_at: 680 ms, every: 10 ms, updates: 3, costs: 1 }
+faults:
+  - { at: 450 ms, kind: lease_down, duration: 400 ms }
+expect:
+  - { source: node-0, event: store_recovered, by: 2 s }
