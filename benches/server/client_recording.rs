@@ -14,11 +14,12 @@ use crate::open_loop::{Failure, Outcome};
 pub(crate) struct ClientRecording {
     start: Instant,
     requests: Vec<RecordedLine>,
+    last_end_ns: u64,
 }
 
 impl ClientRecording {
     pub(crate) fn new(start: Instant) -> Self {
-        Self { start, requests: vec![] }
+        Self { start, requests: vec![], last_end_ns: 0 }
     }
 
     /// Adds a request. `accepted` is the time at which an update was acknowledged.
@@ -41,6 +42,7 @@ impl ClientRecording {
                 Err(Failure::Unfinished) => RequestOutcome::Unfinished,
             },
         };
+        self.last_end_ns = self.last_end_ns.max(nanoseconds(outcome.ended));
         self.requests.push(RecordedLine { at_ns: nanoseconds(outcome.due), event });
     }
 
@@ -52,7 +54,7 @@ impl ClientRecording {
         let weir = env!("CARGO_PKG_VERSION").to_owned();
         let first =
             RecordedLine { at_ns: 0, event: RecordedEvent::RecordingStarted { weir, wall } };
-        let at_ns = self.requests.last().map_or(0, |line| line.at_ns);
+        let at_ns = self.last_end_ns;
         let last = RecordedLine { at_ns, event: RecordedEvent::RecordingStopped };
 
         let mut file = BufWriter::new(File::create(path).expect("the directory is writable"));

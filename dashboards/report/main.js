@@ -2,7 +2,7 @@
 
 /** Each verdict has a headline, a detail, and the class `ok`, `error` or `muted`. */
 function safetyVerdict() {
-  if (!simulation) return { headline: 'Not checked', detail: 'Only a simulation checks invariants.', style: 'muted' };
+  if (!simulation) return { headline: 'Not checked', detail: 'Only the report of a simulation lists invariants.', style: 'muted' };
 
   const violated = simulation.invariants.find(invariant => invariant.violations);
   if (violated) return { headline: 'Invariant violated', detail: failure?.invariant ?? violated.code, style: 'error' };
@@ -13,7 +13,7 @@ function safetyVerdict() {
 }
 
 function availabilityVerdict() {
-  if (!traffic) return { headline: 'Not measured', detail: 'No client’s requests were recorded.', style: 'muted' };
+  if (!traffic) return { headline: 'Not measured', detail: 'It needs the times of the single requests.', style: 'muted' };
 
   const detail = `of the requests completed within 1 s; ${traffic.recovery}`;
   return { headline: `${traffic.availability} %`, detail, style: traffic.availability >= 99.9 ? 'ok' : 'error' };
@@ -27,7 +27,7 @@ function latencyVerdict() {
   const verdicts = measured.flatMap(({ measured }) => [measured.target, measured.maximum, measured.sla]);
   const missed = verdicts.filter(verdict => verdict === 'missed').length;
   const met = verdicts.filter(verdict => verdict === 'met').length;
-  const headline = `${missed || met} of ${verdicts.length} objectives ${missed ? 'missed' : 'met'}`;
+  const headline = `${missed || met} of ${verdicts.length} limits ${missed ? 'missed' : 'met'}`;
 
   const shown = measured.find(summary => summary.operation === 'cost_propagation') ?? measured[0];
   const details = [

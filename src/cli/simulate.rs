@@ -138,13 +138,16 @@ fn simulate(arguments: &SimulateArguments, path: &PathBuf) -> Result<bool, Strin
             errln!("{warning}");
         }
     }
+    if let Some(warning) = loaded.fault_warning(outcome.elapsed) {
+        errln!("warning: {warning}");
+    }
     for failure in describe_failures(&outcome) {
         errln!("{failure}");
     }
     for cause in &outcome.findings.losses {
         errln!("A client missed durable data: {}.", cause.description());
     }
-    errln!("{}", summary(&loaded.scenario.name, *seed, &outcome));
+    errln!("{}", summary(&loaded.scenario, *seed, &outcome));
     Ok(outcome.has_passed())
 }
 
@@ -156,7 +159,7 @@ impl SimulateArguments {
 
 /// Summarizes a simulation run in one line: how many clients finished, the simulated time, the
 /// number of invariant violations, and a hash of the trace.
-fn summary(name: &str, seed: u64, outcome: &RunOutcome) -> String {
+fn summary(scenario: &Scenario, seed: u64, outcome: &RunOutcome) -> String {
     let clients =
         format!("{} of {} finished", outcome.clients_done, plural(outcome.clients, "client"));
     let invariants = match outcome.findings.violations.len() {
@@ -164,11 +167,13 @@ fn summary(name: &str, seed: u64, outcome: &RunOutcome) -> String {
         count => plural(count, "invariant violation"),
     };
     let verdict = match outcome.missed_objectives.len() {
-        0 => invariants,
+        0 if scenario.objectives.is_empty() => invariants,
+        0 => format!("{invariants}, all objectives met"),
         count => format!("{invariants}, {} missed", plural(count, "objective")),
     };
     format!(
-        "{name}, seed {seed}: {clients} in {} of simulated time; {verdict} (trace {}).",
+        "{}, seed {seed}: {clients} in {} of simulated time; {verdict} (trace {}).",
+        scenario.name,
         format_duration(outcome.elapsed),
         &blake3::hash(outcome.trace.as_bytes()).to_hex()[..16]
     )

@@ -163,7 +163,11 @@ impl Agents {
                         .machines
                         .call(&process, process.node.register_agent(&report.agent, key))
                         .await;
-                    log(if joined == Some(Ok(())) { "joined" } else { "failed to join" });
+                    if joined == Some(Ok(())) {
+                        log("joined");
+                        continue;
+                    }
+                    log("failed to join");
                 }
                 Some(
                     UpdateVerdict::OutcomeUnknown | UpdateVerdict::Report(ReportError::Unchecked),

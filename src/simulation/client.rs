@@ -18,6 +18,7 @@ use weir_protocol::cluster::TimedOperation;
 use weir_protocol::follow::Follow;
 use weir_protocol::frame::{EndReason, FrameBody};
 use weir_runtime::clock::Clock;
+use weir_runtime::moment::Moment;
 use weir_runtime::traced_message::Label;
 use weir_session::error::NodeError;
 use weir_session::prepared::PreparedSession;
@@ -73,6 +74,8 @@ pub(crate) struct Client {
     pub requests: RequestLog,
     /// The request for a stream, from the time at which the client needs one until it has one.
     pub connecting: Option<RequestId>,
+    /// When the client first asked for its current session.
+    pub requested_at: Moment,
     pub storms: StormActivity,
     /// Present if storms update the session.
     pub storm_target: Option<Rc<StormTarget>>,
@@ -96,6 +99,7 @@ impl Client {
     /// as planned.
     pub(crate) async fn run(mut self) -> bool {
         self.clock.sleep(self.plan.client.opens_at.0).await;
+        self.requested_at = self.clock.now();
         let mut used = vec![];
         loop {
             match self.open(&mut used).await {
@@ -174,7 +178,7 @@ impl Client {
                 used.push(session);
                 self.end_connecting();
                 if let Some(target) = &self.storm_target {
-                    target.set_session(session);
+                    target.set_session(Some(session));
                 }
                 self.trace.name_session(session, &self.plan.name);
                 self.machines
@@ -184,9 +188,11 @@ impl Client {
                 self.check_memory(&process).await;
                 let followers = self.followers(session);
                 let running = Box::pin(self.run_session(process, session, frames, model, order));
-                match select(running, pin!(followers)).await {
+                let outcome = match select(running, pin!(followers)).await {
                     Either::Left((outcome, _)) | Either::Right((outcome, _)) => outcome,
-                }
+                };
+                self.requested_at = self.clock.now();
+                outcome
             }
         }
     }
@@ -298,6 +304,8 @@ impl Client {
             session_name: self.plan.name.clone(),
             findings: self.findings.clone(),
             requests: self.requests.clone(),
+            requested_at: self.requested_at,
+            latency: self.link.sample(0.5),
             storms: self.storms.clone(),
             storm_target: self.storm_target.clone(),
         }
@@ -319,8 +327,14 @@ impl Client {
             finished.notify_one();
         };
         let reconnects = self.plan.client.reconnects_after.is_some();
-        let consuming =
-            self.consume_stream(process, session, frames, model, reconnects.then_some(&finished));
+        let consuming = async {
+            let finished = reconnects.then_some(&finished);
+            let outcome = self.consume_stream(process, session, frames, model, finished).await;
+            if let Some(target) = &self.storm_target {
+                target.set_session(None);
+            }
+            outcome
+        };
         join(consuming, sending).await.0
     }
 
@@ -441,6 +455,7 @@ impl Client {
                 }
                 Some(Err(NodeError::UnknownSession(_))) => {
                     self.log("session not found");
+                    self.check_storm_updates_survive(session);
                     return Err(ClientOutcome::SessionLost);
                 }
                 Some(Err(error)) => {

@@ -70,6 +70,10 @@ pub(crate) struct CostSender {
     /// The client that requests certificates, present if the nodes are validators.
     pub certificates: Option<CertificateClient>,
     pub requests: RequestLog,
+    /// The earliest time at which an update can be due: when the client first asked for this session.
+    pub requested_at: Moment,
+    /// Mean one-way latency of the link. It counts toward each update's latency.
+    pub latency: Duration,
     pub storms: StormActivity,
     /// Present if storms update the session too.
     pub storm_target: Option<Rc<StormTarget>>,
@@ -121,10 +125,10 @@ impl CostSender {
     /// reconnecting client then verifies that all of them were applied, and those of storms too.
     pub(crate) async fn run(mut self, plan: CostsPlan) {
         let plan = if plan.randomized { plan.randomize(&mut self.rng) } else { plan };
-        let now = self.clock.now().since(Default::default());
-        self.clock.sleep(plan.starts_at.0.saturating_sub(now)).await;
+        let start = Moment::default().after(plan.starts_at.0).max(self.requested_at);
+        self.clock.sleep(start.since(self.clock.now())).await;
 
-        let mut schedule = self.schedule(plan).into_iter();
+        let mut schedule = self.schedule(plan, start).into_iter();
         for index in 0..plan.updates as usize {
             let request = self.await_turn(schedule.next()).await;
             let is_nth = |every: u32| every > 0 && (index + 1).is_multiple_of(every as usize);
@@ -178,8 +182,10 @@ impl CostSender {
             }
         }
 
-        if let Some(target) = &self.storm_target {
-            target.await_calm().await;
+        if let Some(target) = &self.storm_target
+            && !target.await_calm().await
+        {
+            return;
         }
         if self.reconnects_after.is_some() {
             self.final_check().await;
@@ -190,21 +196,25 @@ impl CostSender {
     }
 
     /// Returns when each update is due, and its request. A closed loop has no schedule.
-    fn schedule(&self, plan: CostsPlan) -> Vec<(Moment, RequestId)> {
+    fn schedule(&self, plan: CostsPlan, start: Moment) -> Vec<(Moment, RequestId)> {
         if plan.closed_loop {
             return vec![];
         }
         let plan_update = |index: u64| {
-            let due = self.clock.now().after(plan.every.0 * (index as u32 / plan.burst));
+            let due = start.after(plan.every.0 * (index as u32 / plan.burst));
             (due, self.begin_request(due))
         };
         (0..plan.updates).map(plan_update).collect()
     }
 
-    /// Waits until the next update is due, and returns its request. Without a schedule, it is due now.
+    /// Waits until the next update reaches its node, and returns its request. Without a schedule, it does
+    /// so now.
     async fn await_turn(&self, scheduled: Option<(Moment, RequestId)>) -> RequestId {
-        let Some((due, request)) = scheduled else { return self.begin_request(self.clock.now()) };
-        self.clock.sleep(due.since(self.clock.now())).await;
+        let Some((due, request)) = scheduled else {
+            let now = self.clock.now().since(Moment::default());
+            return self.begin_request(Moment::default().after(now.saturating_sub(self.latency)));
+        };
+        self.clock.sleep(due.after(self.latency).since(self.clock.now())).await;
         request
     }
 
@@ -432,7 +442,8 @@ impl CostSender {
         let sent = &mut self.sent[index];
         (sent.sent_at, sent.acknowledgement) = (sent_at, acknowledgement);
         if let Some(version) = version {
-            self.requests.accept(sent.request, self.session, version, self.clock.now());
+            let received_at = self.clock.now().after(self.latency);
+            self.requests.accept(sent.request, self.session, version, received_at);
         }
         if let Some((client, system_version)) = self.certificates.as_ref().zip(version) {
             client.auditor.with_history(self.session, |history| {
@@ -462,7 +473,6 @@ impl CostSender {
             let detail = format!("the session is gone, so {}", self.describe_loss(index));
             (Invariant::AcknowledgedUpdatesSurvive, detail)
         });
-        let failure = failure.or_else(|| self.find_lost_storm_update());
         self.record_check(&[Invariant::AcknowledgedUpdatesSurvive], failure);
     }
 

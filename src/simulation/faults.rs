@@ -38,14 +38,15 @@ pub struct FaultPlan {
     )]
     #[schemars(with = "NodeName")]
     pub peer: Option<u16>,
-    /// Duration of the fault, or the downtime after a `crash`, `restart` or `power_loss`. Ignored
-    /// by instantaneous faults.
+    /// Duration of the fault, or the downtime after a `crash`, `restart` or `power_loss`. Defaults
+    /// to 0, so that a node restarts at once. A `cost_storm` requires it, and instantaneous faults
+    /// ignore it.
     #[serde(default, skip_serializing_if = "ScenarioDuration::is_zero")]
     pub duration: ScenarioDuration,
     /// For a `cost_storm`: the session that it updates. By default, each update goes to a random one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub session: Option<String>,
-    /// For a `cost_storm`, which requires it: updates per second, of all senders together.
+    /// For a `cost_storm`: updates per second, of all senders together. It requires this or `ramp_to`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate: Option<u32>,
     /// For a `cost_storm`: the rate at its end, to which `rate` changes linearly.
@@ -164,7 +165,7 @@ pub enum FaultKind {
     ReplicasStall,
     /// The node and the primary of the shared store are cut off from the replicas and all other
     /// nodes. A replica is promoted within 1.5 leases, while the former primary stays writable for
-    /// the node. With `replicas: 0`, nothing is promised to clients on that side, so they are cut
+    /// the node. With `replicas: 0`, clients on that side have no guarantee, so they are cut
     /// off from the node too.
     ZoneCut,
     /// The shared store loses all data, like Redis after a restart without persistence.
@@ -190,7 +191,7 @@ pub enum FaultKind {
     /// The node reads from other nodes at only 6 kB/s.
     SlowPeer,
     /// Open-loop load: `senders` concurrent clients offer `rate` updates per second for `duration`,
-    /// whatever becomes of the earlier ones.
+    /// regardless of whether earlier ones have completed.
     CostStorm,
     /// Byzantine validator: refutes true statements and confirms false ones.
     FalseVerdict,

@@ -17,34 +17,56 @@ pub struct Objective {
     /// The session whose requests count. Defaults to all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub session: Option<String>,
-    /// Least percentage of the requests that must complete within a second.
+    /// Minimum percentage of the requests that must complete within a second.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub availability: Option<f64>,
-    /// Greatest latency of `operation` at `percentile`.
+    /// Maximum latency of `operation` at `percentile`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latency: Option<ScenarioDuration>,
-    /// With `latency`: a number from 0 to 100. Defaults to the SLA of `operation`.
+    /// With `latency`: a percentage from 1 to 100, such as 99.9. Defaults to the SLA of `operation`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub percentile: Option<f64>,
     /// With `latency`: the kind of request. Defaults to `cost_propagation`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub operation: Option<TimedOperation>,
+    pub operation: Option<ClientOperation>,
     /// Longest period in which the updates of a session may miss their maximum latency of 10 ms.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery: Option<ScenarioDuration>,
 }
 
+/// A request that simulated clients time, from when it was due and through all retries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ClientOperation {
+    /// Until a stream is open, also after a broken connection.
+    InitialConnection,
+    /// Until an update is acknowledged, and the subscriber has a solution that includes it.
+    CostPropagation,
+    /// Until a fresh certificate has arrived. Requires `validators` and `costs`.
+    SwarmConsensus,
+}
+
+impl From<ClientOperation> for TimedOperation {
+    fn from(operation: ClientOperation) -> Self {
+        match operation {
+            ClientOperation::InitialConnection => Self::InitialConnection,
+            ClientOperation::CostPropagation => Self::CostPropagation,
+            ClientOperation::SwarmConsensus => Self::SwarmConsensus,
+        }
+    }
+}
+
 impl Objective {
     /// Returns what the objective lacks to be valid.
     pub(crate) fn unmet_requirement(&self) -> Option<&'static str> {
-        let is_percentage = |value: &f64| (0.0..=100.0).contains(value);
+        let is_percentage = |value: &f64| (1.0..=100.0).contains(value);
         if self.availability.is_none() && self.latency.is_none() && self.recovery.is_none() {
             Some("`availability`, `latency` or `recovery`; add one")
         } else if self.latency.is_none() && (self.percentile.is_some() || self.operation.is_some())
         {
             Some("a `latency` for its `percentile` and `operation`, such as `latency: 10 ms`")
         } else if !self.availability.iter().chain(&self.percentile).all(is_percentage) {
-            Some("an `availability` and a `percentile` from 0 to 100, such as 99.9")
+            Some("an `availability` and a `percentile` in percent, from 1 to 100, such as 99.9")
         } else {
             None
         }
@@ -71,7 +93,7 @@ impl Objective {
         requests: &[&ClientRequest],
         limit: ScenarioDuration,
     ) -> Option<String> {
-        let operation = self.operation.unwrap_or(TimedOperation::CostPropagation);
+        let operation = self.operation.map_or(TimedOperation::CostPropagation, Into::into);
         let percentile = self.percentile.unwrap_or(operation.sla_percent());
         let name = operation.title().to_lowercase();
 
@@ -80,7 +102,9 @@ impl Objective {
         latencies.sort_unstable();
 
         let Some(found) = client_request::percentile(&latencies, percentile) else {
-            return Some(format!("no client has measured {name}"));
+            return Some(format!(
+                "no client has measured {name}; add such requests, or remove the objective"
+            ));
         };
         (found > limit.0).then(|| {
             let found = ScenarioDuration(found).rounded_up();

@@ -391,6 +391,7 @@ impl Simulation {
             copy: SubscriberCopy::new(Selection::All),
             requests: self.requests.clone(),
             connecting: None,
+            requested_at: Moment::default(),
             storms: self.storms.clone(),
             storm_target,
             plan,
@@ -470,7 +471,7 @@ impl Simulation {
         // Trace the events that the last disconnect triggers.
         clock.sleep(GRACE_PERIOD).await;
         let log = trace.finish();
-        let requests = self.requests.finish(clock.now());
+        let requests = self.requests.finish(Moment::default().after(elapsed));
         check_hops(&log, &mut findings.borrow_mut());
         let mut faults: BTreeMap<FaultKind, FaultStats> = BTreeMap::new();
         if let Some(validators) = &self.validators {
@@ -481,8 +482,8 @@ impl Simulation {
                 faults.entry(kind).or_default().count = count;
             }
         }
-        for label in &labels {
-            let failure = (Invariant::ClientsAreServed, "the client did not finish".to_owned());
+        for (label, session) in labels.iter().zip(&scenario.sessions) {
+            let failure = (Invariant::ClientsAreServed, describe_unfinished(session));
             let failure = (!completed.contains(label)).then_some(failure);
             findings.record(&[Invariant::ClientsAreServed], label, failure);
         }
@@ -609,6 +610,16 @@ fn config(scenario: &Scenario) -> NodeConfig {
         durability,
         ..NodeConfig::for_cores(2)
     }
+}
+
+fn describe_unfinished(session: &SessionPlan) -> String {
+    let gives_up = session.client.reconnects_after.is_none()
+        && session.script.is_empty()
+        && session.reuse.is_none()
+        && !session.is_network();
+    let hint =
+        if gives_up { "; it retries nothing unless `client.reconnects_after` is set" } else { "" };
+    format!("the client did not finish{hint}")
 }
 
 /// Adds the updates of storms to the histories against which certificates are checked.

@@ -55,7 +55,8 @@ pub struct Scenario {
     /// omitted if `expect` is not empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sessions: Vec<SessionPlan>,
-    /// Faults to inject at fixed times.
+    /// Faults to inject at fixed times. A run ends when its clients have finished, and later faults
+    /// are not injected.
     #[serde(default, skip_serializing_if = "is_default")]
     pub faults: Vec<FaultPlan>,
     /// Additional faults generated from the seed.
@@ -167,7 +168,7 @@ pub struct StorePlan {
     /// Lease duration in a cluster. A node that does not renew its lease within this time is
     /// considered dead.
     pub lease: ScenarioDuration,
-    /// Number of the shared store's two replicas that must have a write before it counts, like
+    /// Number of the shared store's two replicas that must acknowledge a write, like
     /// `?replicas=N` in a Redis URL. With 1 or 2, no failover or partition may lose anything.
     pub replicas: u8,
     /// Time after which the replicas receive a write for which no client waits.
@@ -232,9 +233,9 @@ impl Default for NodePlan {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct LinkPlan {
-    /// Least one-way latency between a client and a node.
+    /// Minimum one-way latency between a client and a node.
     pub latency_min: ScenarioDuration,
-    /// Greatest one-way latency between a client and a node.
+    /// Maximum one-way latency between a client and a node.
     pub latency_max: ScenarioDuration,
     /// One-way latency between two nodes.
     pub between_nodes: ScenarioDuration,

@@ -24,7 +24,10 @@ impl From<serde_saphyr::Error> for InvalidScenario {
             }
             _ => {
                 let message = UserMessageFormatter.format_message(&error);
-                format!("{message}; see \"Scenario files\" in the manual")
+                let column = error.location().map_or(1, |location| location.column());
+                format!(
+                    "{message} at column {column}; check the indentation, and see \"Scenario files\" in the manual"
+                )
             }
         };
         let line = error.location().map_or(1, |location| location.line());
@@ -98,7 +101,7 @@ pub enum ScenarioError {
     )]
     StormSize { found: u64, limit: u64 },
     #[error(
-        "`random_storms` requires a session with `costs` or `agents` that is no `network`; add one"
+        "`random_storms` requires a session with `costs` or `agents` that is not a `network`; add one"
     )]
     RandomStorms,
     #[error("an objective requires {requirement}")]

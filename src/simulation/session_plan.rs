@@ -83,7 +83,8 @@ pub struct SessionPlan {
     /// one is solved.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub costs: Option<CostsPlan>,
-    /// Makes the session live, with agents that send cost reports. Cannot be combined with `costs`.
+    /// Makes the session live, with agents that send cost reports. Requires
+    /// `client.reconnects_after`, and cannot be combined with `costs`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agents: Option<AgentsPlan>,
     /// Makes the session live and named, with a client that deletes it and uses its name again.
@@ -125,7 +126,7 @@ pub struct ReusePlan {
     pub every: ScenarioDuration,
 }
 
-/// Corrupts one value in a session's memory, in the first quantum that starts after `at`.
+/// Corrupts one value in a session's memory, in the first time slice that starts after `at`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MemoryFaultPlan {
@@ -287,8 +288,9 @@ pub struct ClientPlan {
     pub pause: ScenarioDuration,
     /// Time at which the client closes the connection, even if the stream has not ended.
     pub disconnects_at: Option<ScenarioDuration>,
-    /// Delay before reconnecting after a broken connection. The client reconnects until it has
-    /// finished. If unset, it gives up, except that it waits 10 ms in a session with a storm.
+    /// Delay before the client reconnects after a broken connection, or retries an update after a
+    /// temporary error. If unset, it gives up, and so most faults fail the run. In a session with a
+    /// storm, the default is 10 ms.
     pub reconnects_after: Option<ScenarioDuration>,
     /// The node on which the client subscribes. Defaults to the node on which it opened the session.
     #[serde(

@@ -114,7 +114,7 @@ impl StormPlan {
 }
 
 /// Cost storms generated from the seed. Each has a random session among those with `costs` or
-/// `agents`, a random shape and up to four senders.
+/// `agents`, so the scenario needs one. Each has a random shape and up to four senders.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RandomStorms {

@@ -24,7 +24,7 @@ pub enum SystemPlan {
     DiagonallyDominant { unknowns: usize, nonzeros: usize },
     /// A nonsymmetric flow on a square grid, with `side²` unknowns.
     ConvectionDiffusion { side: usize, peclet: f64 },
-    /// A square grid of random resistors.
+    /// A square grid of random resistors, with `side² − 1` unknowns, because one node is grounded.
     ResistorGrid { side: usize },
     /// PageRank on a random graph.
     PageRank { scale: u32, links: usize },

@@ -128,6 +128,9 @@ impl Contents {
                         break unreadable("has a corrupt histogram");
                     }
                 }
+                RecordedEvent::Request { ended_ns, .. } if ended_ns < at_ns => {
+                    break unreadable("has a request that ends before it is due");
+                }
                 RecordedEvent::Request { operation, session, accepted_ns, ended_ns, outcome } => {
                     let accepted = accepted_ns.map(time);
                     let ended = time(ended_ns);

@@ -49,7 +49,7 @@ impl Latencies {
     /// Formats a table that compares the five operations with their objectives, and the breakdown.
     pub(crate) fn to_text(&self) -> String {
         let header =
-            ["", "count", "median", "p99", "slowest", "target", "maximum", "within it", "SLA"];
+            ["", "count", "median", "p99", "slowest", "target", "maximum", "within maximum", "SLA"];
         let mut judged = table(header);
         for summary in &self.judged {
             judged.add_row(times(summary).into_iter().chain(verdicts(summary)));

@@ -81,7 +81,7 @@ impl Account {
 
     pub(crate) fn to_text(&self) -> String {
         let Self { availability, updates, recovery } = self;
-        format!("{updates}. The availability was {availability} %, and {recovery}.")
+        format!("{updates}. The availability of all requests was {availability} %, and {recovery}.")
     }
 }
 

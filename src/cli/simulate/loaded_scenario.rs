@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use weir_protocol::spelling::closest;
 use weir_runtime::seeded_bug::SeededBug;
@@ -54,6 +55,18 @@ impl LoadedScenario {
         let warning = "Agents and closed-loop clients send nothing while they wait, so the \
                        availability and the percentiles understate an outage.";
         self.scenario.has_closed_loop().then(|| warning.to_owned())
+    }
+
+    /// Returns a warning if a run that took `elapsed` has ended before one of the scenario's faults.
+    pub(crate) fn fault_warning(&self, elapsed: Duration) -> Option<String> {
+        let missed = self.scenario.faults.iter().filter(|fault| fault.at.0 > elapsed);
+        let first = missed.min_by_key(|fault| fault.at)?;
+        Some(format!(
+            "The run ended before the `{}` at {}, so that was not tested. Move it to a time at which a \
+             client is active.",
+            first.kind.as_str(),
+            first.at
+        ))
     }
 
     /// Returns the command that runs `seed`.

@@ -67,6 +67,7 @@ pub(crate) fn page(
             .into_iter()
             .chain(account)
             .chain(warning)
+            .chain(loaded.fault_warning(*elapsed).filter(|_| minimal.is_none()))
             .chain(timeline.summary())
             .chain(losses)
             .collect(),

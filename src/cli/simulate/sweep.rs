@@ -65,6 +65,8 @@ struct SweepSummary {
     losses: BTreeMap<LossCause, BTreeSet<u64>>,
     /// The violations and missed objectives, as text, of each seed whose simulation failed.
     failures: BTreeMap<u64, String>,
+    /// The seeds that have violated an invariant.
+    violating: BTreeSet<u64>,
     latencies: LatencyLog,
 }
 
@@ -79,6 +81,7 @@ impl SweepSummary {
             checks: outcome.findings.check_counts.clone(),
             losses: outcome.findings.losses.iter().map(|cause| (*cause, [seed].into())).collect(),
             failures: failures.into_iter().collect(),
+            violating: outcome.findings.violations.iter().map(|_| seed).collect(),
             latencies: latency_log(outcome),
         }
     }
@@ -96,6 +99,7 @@ impl SweepSummary {
             self.losses.entry(cause).or_default().extend(seeds);
         }
         self.failures.extend(other.failures);
+        self.violating.extend(other.violating);
         self.latencies.merge(&other.latencies);
         self
     }
@@ -177,7 +181,7 @@ pub(crate) fn run(
     for (seed, violations) in summary.failures.iter().take(MAX_REPORTED_SEEDS) {
         outln!("\nseed {seed}: {}\n{violations}", loaded.command(*seed));
     }
-    let failing = summary.failures.keys().next().copied();
+    let failing = summary.violating.first().or(summary.failures.keys().next()).copied();
     let (seed, minimal) = (failing.unwrap_or(first), failing.map(|seed| loaded.minimize(seed)));
     let minimal = minimal.transpose()?.flatten();
     minimal.iter().try_for_each(|minimal| write_minimized(loaded, minimal, seed))?;
@@ -187,11 +191,10 @@ pub(crate) fn run(
         report::page(loaded, seed, &findings, minimal.as_ref())?.write(path)?;
         outln!("Report of seed {seed}: {}", path.display());
     }
-    let passed = summary.failures.is_empty() && missing.is_empty();
-    if passed {
+    if summary.violating.is_empty() {
         outln!("All invariants held in {}.", plural(summary.runs, "run"));
     }
-    Ok(passed)
+    Ok(summary.failures.is_empty() && missing.is_empty())
 }
 
 /// Writes a minimized scenario to the working directory.

@@ -84,6 +84,21 @@ impl Client {
         }
     }
 
+    /// Checks that a session that is gone had no durable update of a storm, unless the store has lost it.
+    pub(super) fn check_storm_updates_survive(&self, session: SessionId) {
+        if !self.storm_target.as_ref().is_some_and(|target| target.has_durable_update(session)) {
+            return;
+        }
+        let invariant = Invariant::AcknowledgedUpdatesSurvive;
+        match self.machines.absence_cause(session) {
+            Some(cause) => self.log(self.findings.record_loss(cause, "the session")),
+            None => {
+                let detail = "the session is gone, with durable updates of a storm".to_owned();
+                self.record_check(&[invariant], Some((invariant, detail)));
+            }
+        }
+    }
+
     /// Checks that a running cluster node had a valid reason to end a stream. `end` is `None` if
     /// there was no end frame.
     pub(super) fn check_stream_end(

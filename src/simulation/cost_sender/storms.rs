@@ -1,6 +1,5 @@
 //! The part of the final check that covers the updates of storms.
 
-use weir_policy::invariants::Invariant;
 use weir_session::query::SolutionState;
 use weir_session::solve::UpdateVerdict;
 use weir_solver::{Change, Update};
@@ -90,14 +89,5 @@ impl CostSender {
         // This also adds the unkeyed updates to the model.
         let failure = self.check_final_state(state, epoch);
         Some(find_miscounted_updates(&found, &self.model).or(failure))
-    }
-
-    /// Returns the failure of a session that is gone although a storm has durable updates in it.
-    pub(super) fn find_lost_storm_update(&self) -> Option<CheckFailure> {
-        let is_lost = self.storm_target.as_ref()?.has_durable_update(self.session)
-            && !self.is_absence_excused();
-        let detail =
-            "the session is gone, with updates of a storm that were acknowledged as durable";
-        is_lost.then(|| (Invariant::AcknowledgedUpdatesSurvive, detail.to_owned()))
     }
 }

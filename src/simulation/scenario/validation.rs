@@ -17,6 +17,9 @@ const MAX_SESSIONS: usize = 1_000;
 /// Maximum value of `max_count` for random faults.
 const MAX_RANDOM_FAULTS: u32 = 1_000;
 
+const RELAY_REQUIREMENT: &str =
+    "a store, through which several nodes find a session; set `node.store`";
+
 type Validation = Result<(), (Place, ScenarioError)>;
 
 fn invalid(field: &'static str, error: ScenarioError) -> Validation {
@@ -194,12 +197,20 @@ impl Scenario {
         if let Some(requirement) = storm.unmet_requirement() {
             return Err(ScenarioError::Storm { requirement });
         }
+        if self.has_unrelated_nodes() {
+            return Err(ScenarioError::Storm { requirement: RELAY_REQUIREMENT });
+        }
         if !self.user_sessions().iter().any(|session| storm.targets(session)) {
-            let requirement = "a session that is no `network`, and has no `script`, `reuse`, \
+            let requirement = "a session that is not a `network`, and has no `script`, `reuse`, \
                                `memory_faults` or `client.disconnects_at`";
             return Err(ScenarioError::Storm { requirement });
         }
         Ok(())
+    }
+
+    /// Returns whether there can be several nodes that know nothing of each other's sessions.
+    fn has_unrelated_nodes(&self) -> bool {
+        self.node_limit() > 1 && self.node.store.is_none()
     }
 
     fn validate_random_faults(&self) -> Validation {
@@ -218,6 +229,12 @@ impl Scenario {
             }
         }
 
+        if self.random_storms.is_some() && self.has_unrelated_nodes() {
+            return invalid(
+                "random_storms",
+                ScenarioError::Storm { requirement: RELAY_REQUIREMENT },
+            );
+        }
         if self.random_storms.is_some()
             && !self.sessions.iter().any(SessionPlan::accepts_random_storms)
         {

@@ -4,7 +4,7 @@
 //! Every edit adds the same amount to an entry of `b` or of the diagonal. A difference from the expected
 //! system therefore shows how many updates are missing or surplus.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::fmt;
 use std::ops::Range;
 
@@ -33,11 +33,16 @@ pub(crate) struct StormTarget {
     name: String,
     /// The rows that storms may change.
     rows: Range<usize>,
-    /// The session that the client has opened last.
-    session: Cell<Option<SessionId>>,
     updates: RefCell<Vec<StormUpdate>>,
+    progress: Watched<Progress>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Progress {
+    /// The session whose stream the client is following.
+    session: Option<SessionId>,
     /// Number of storms that have not ended.
-    storms: Watched<usize>,
+    storms: usize,
 }
 
 /// The position of an update among those of its target, which is also its idempotency key.
@@ -76,9 +81,8 @@ impl StormTarget {
             name: name.to_owned(),
             // If all rows are reserved, the updates are out of range, and are rejected.
             rows: reserved_rows..order.max(reserved_rows + 1),
-            session: Cell::default(),
             updates: RefCell::default(),
-            storms: Watched::default(),
+            progress: Watched::default(),
         }
     }
 
@@ -87,12 +91,13 @@ impl StormTarget {
     }
 
     pub(crate) fn session(&self) -> Option<SessionId> {
-        self.session.get()
+        self.progress.borrow().session
     }
 
-    /// Directs the updates that have not been sent yet to `session`.
-    pub(crate) fn set_session(&self, session: SessionId) {
-        self.session.set(Some(session));
+    /// Directs the updates that have not been sent yet to `session`. Without one, they wait.
+    pub(crate) fn set_session(&self, session: Option<SessionId>) {
+        let progress = *self.progress.borrow();
+        self.progress.replace(Progress { session, ..progress });
     }
 
     /// Returns the number of rows at the start of the system that storms leave alone.
@@ -101,18 +106,22 @@ impl StormTarget {
     }
 
     pub(crate) fn expect_storm(&self) {
-        let count = *self.storms.borrow();
-        self.storms.replace(count + 1);
+        let progress = *self.progress.borrow();
+        self.progress.replace(Progress { storms: progress.storms + 1, ..progress });
     }
 
     pub(super) fn end_storm(&self) {
-        let count = *self.storms.borrow();
-        self.storms.replace(count - 1);
+        let progress = *self.progress.borrow();
+        self.progress.replace(Progress { storms: progress.storms - 1, ..progress });
     }
 
-    /// Waits until all storms on this session have ended.
-    pub(crate) async fn await_calm(&self) {
-        self.storms.wait_for(|count| (*count == 0).then_some(())).await;
+    /// Waits until all storms on the session have ended. Returns `false` if the session ends or is lost
+    /// first.
+    pub(crate) async fn await_calm(&self) -> bool {
+        let is_over = |progress: &Progress| progress.storms == 0 || progress.session.is_none();
+        self.progress
+            .wait_for(|progress| is_over(progress).then_some(progress.session.is_some()))
+            .await
     }
 
     /// Returns the number of edits in an update of `storm`. No update changes an entry twice.
@@ -160,7 +169,7 @@ impl StormTarget {
 
     /// Puts an update in doubt, and returns its session and its line. Returns `None` if no session is open.
     pub(super) fn send(&self, index: UpdateIndex, now: Moment) -> Option<(SessionId, String)> {
-        let current = self.session.get()?;
+        let current = self.session()?;
         let (session, _) =
             *self.updates.borrow_mut()[index.0].first_attempt.get_or_insert((current, now));
         self.set_status(index, Status::InDoubt);

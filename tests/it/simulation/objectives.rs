@@ -43,6 +43,32 @@ fn updates_that_are_waiting_at_the_time_limit_are_unfinished() {
 }
 
 #[test]
+fn updates_are_due_while_their_session_cannot_be_opened() {
+    let outcome =
+        run(&OUTAGE.replace("at: 500 ms, kind: store_down", "at: 0 s, kind: store_down"), 1);
+    let updates = Vec::from_iter(outcome.requests.iter().filter(|request| request.is_update()));
+    assert_eq!(updates.len(), 200);
+    assert!(updates.iter().all(|update| update.latency() > Duration::from_secs(1)), "{updates:?}");
+}
+
+#[test]
+fn latency_includes_the_link_in_both_directions() {
+    let text =
+        OUTAGE.replace("nodes: 3", "nodes: 3\nlink: { latency_min: 6 ms, latency_max: 6 ms }");
+    for text in [text.replace("every:", "closed_loop: true, every:"), text] {
+        let outcome = run(&text, 1);
+        let first = outcome.requests.iter().find(|request| request.is_update()).unwrap();
+        assert_eq!(first.latency().as_millis(), 12, "{first:?}");
+    }
+}
+
+#[test]
+fn fault_after_the_end_of_the_run_is_reported() {
+    let (_, text) = simulate(&OUTAGE.replace("at: 500 ms", "at: 50 s"));
+    assert!(text.contains("warning: The run ended before the `store_down` at 50 s"), "{text}");
+}
+
+#[test]
 fn outage_misses_all_objectives_of_cost_propagation() {
     let (code, text) = simulate(&OUTAGE.replace("updates: 200", "updates: 300"));
     assert_eq!(code, Some(0), "{text}");

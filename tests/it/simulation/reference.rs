@@ -38,7 +38,7 @@ const SECTIONS: [(&str, &str); 22] = [
     ("RandomFaults", "Random faults"),
     ("RandomStorms", "Random storms"),
     ("Objective", "Objective"),
-    ("TimedOperation", "Operation"),
+    ("ClientOperation", "Operation"),
     ("Expectation", "Expectation"),
     ("ReplayPlan", "Replay"),
 ];

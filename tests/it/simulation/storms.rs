@@ -110,6 +110,28 @@ fn rejected_updates_are_counted_and_not_applied() {
     assert_eq!(applied(&outcome, "grid-1"), 100 - rejected);
 }
 
+/// Returns a node without a store, with a storm at 100 ms, this `fault`, and another storm at 1 s.
+fn volatile(fault: &str) -> RunOutcome {
+    let storm = "kind: cost_storm, rate: 100, timeout: 100 ms, duration: 200 ms";
+    let text = format!(
+        "name: no store\ntime_limit: 60 s\nsessions: [{{ name: grid, system: {{ kind: resistor_grid, side: 3 }} }}]\n\
+         faults: [{{ at: 100 ms, {storm} }}, {{ at: 195 ms, {fault} }}, {{ at: 1 s, {storm} }}]"
+    );
+    run(&text, 1)
+}
+
+#[test]
+fn storm_continues_in_the_session_that_replaces_a_lost_one() {
+    let outcome = volatile("kind: crash, duration: 10 ms");
+    assert_eq!(count(&updates(&outcome)[20..], RequestOutcome::Completed), 20);
+}
+
+#[test]
+fn storm_on_an_ended_session_is_rejected_without_a_violation() {
+    let outcome = volatile("kind: worker_panic");
+    assert_eq!(count(&updates(&outcome)[20..], RequestOutcome::Rejected), 20);
+}
+
 #[test]
 fn backlog_that_outlasts_its_limit_is_a_violation() {
     let text = include_str!("../../../scenarios/storms/backpressure.yaml");

@@ -57,7 +57,7 @@ fn byzantine_report_shows_nodes_votes_and_lies() {
 fn report_shows_an_outage_in_its_headline_and_on_its_timeline() {
     let text = fs::read_to_string(format!("{SCENARIOS}/store/outage.yaml")).unwrap();
     let shown = report(&text, &[], 0);
-    for text in ["All invariants held", "50.2", "objectives missed", "longest recovery took 2."] {
+    for text in ["All invariants held", "50.2", "limits missed", "longest recovery took 2."] {
         assert!(contains(&shown["overview"], text), "{text}: {shown}");
     }
     for title in ["Updates per second", "Backlog", "Cost propagation"] {
