@@ -2,7 +2,8 @@
 
 /** Each verdict has a headline, a detail, and the class `ok`, `error` or `muted`. */
 function safetyVerdict() {
-  if (!simulation) return { headline: 'Not checked', detail: 'Only the report of a simulation lists invariants.', style: 'muted' };
+  if (!simulation)
+    return { headline: 'Not checked', detail: 'Only the report of a simulation lists invariants.', style: 'muted' };
 
   const violated = simulation.invariants.find(invariant => invariant.violations);
   if (violated) return { headline: 'Invariant violated', detail: failure?.invariant ?? violated.code, style: 'error' };
@@ -13,7 +14,8 @@ function safetyVerdict() {
 }
 
 function availabilityVerdict() {
-  if (!traffic) return { headline: 'Not measured', detail: 'It needs the times of the single requests.', style: 'muted' };
+  if (!traffic)
+    return { headline: 'Not measured', detail: 'It needs the times of the single requests.', style: 'muted' };
 
   const detail = `of the requests completed within 1 s; ${traffic.recovery}`;
   return { headline: `${traffic.availability} %`, detail, style: traffic.availability >= 99.9 ? 'ok' : 'error' };
