@@ -23,9 +23,9 @@ fn commands_ignore_broken_pipe_and_report_full_disk() {
         &["completions", "bash"],
         &["demo"],
         &["generate", "poisson-2d", "--side", "9", "-o", "-"],
-        &["replay", "node_isolated.yaml", "--seed", "1"],
-        &["simulate", "node_isolated.yaml", "--seed", "1"],
-        &["simulate", "heartbeats.yaml", "--seeds", "1..3"],
+        &["replay", "cluster/node_isolated.yaml", "--seed", "1"],
+        &["simulate", "cluster/node_isolated.yaml", "--seed", "1"],
+        &["simulate", "cluster/heartbeats.yaml", "--seeds", "1..3"],
         &["solve", "systems/case300.mtx", "--json"],
         &["solve", "systems/case9241pegase.mtx"],
     ] {

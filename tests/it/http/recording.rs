@@ -11,7 +11,8 @@ fn foreign_file_is_rejected_and_damaged_recording_is_flagged() {
         br#"{"at_ns":0,"type":"recording_started","weir":"0.1.0","wall":"2026-01-01T00:00:00Z"}
 "#;
     let after_header = |line: &[u8]| [header, line].concat();
-    let corrupt = br#"{"at_ns":1,"type":"latencies","operation":"iteration","histogram":"AAAA"}"#;
+    let corrupt =
+        br#"{"at_ns":1,"type":"latencies","operation":"iteration_update","histogram":"AAAA"}"#;
     for (text, code, expected) in [
         (vec![], 2, "the file is empty"),
         (b"{\"a\":1}\n".to_vec(), 2, "not the header of a recording"),
