@@ -336,6 +336,7 @@ impl SessionStore {
                 }
                 // The session was not deleted, because another node owns it. It keeps its name.
                 Some(StorageError::Fenced) => {
+                    self.failed.entry(session).and_modify(|error| *error = StorageError::Fenced);
                     self.deleted.retain(|tombstone| tombstone.session != session);
                     self.names.upgrade().iter().for_each(|names| names.forget_release(session));
                 }

@@ -201,6 +201,7 @@ fn regression_scenarios_pass() {
         (18035, include_str!("../cases/simulations/exit-without-releasing-lease-18035.yaml")),
         (2739, include_str!("../cases/simulations/write-with-expired-lease-2739.yaml")),
         (3135, include_str!("../cases/simulations/epoch-of-two-primaries-3135.yaml")),
+        (135, include_str!("../cases/simulations/name-read-from-former-primary-135.yaml")),
         (2466, include_str!("../cases/simulations/superseded-in-two-epochs-2466.yaml")),
         (1, include_str!("../cases/simulations/deletion-with-a-failed-write-1.yaml")),
     ] {
@@ -363,20 +364,15 @@ sessions:
 fn relayed_update_p99_latency_is_within_2_ms() {
     let outcome = run(RELAYED_UPDATES, 1);
     assert_eq!(outcome.findings.violations, []);
-    let (mut sent_at, mut latencies) =
-        (Moment::default().after(Duration::from_millis(100)), vec![]);
-    for entry in outcome.trace.entries() {
-        if matches!(entry, TraceEntry::Note { message, .. } if message.contains("applied at")) {
-            latencies.push(entry.at().since(sent_at));
-            sent_at = entry.at().after(Duration::from_millis(1));
-        }
-    }
+
+    let updates = outcome.requests.iter().filter(|request| request.is_update());
+    let mut latencies = Vec::from_iter(updates.map(|update| update.latency()));
     latencies.sort();
     assert_eq!(latencies.len(), 300);
     println!("median {:?}, p99 {:?}, max {:?}", latencies[150], latencies[296], latencies[299]);
     assert!(
-        latencies[0] >= Duration::from_micros(400),
-        "each update needs a round trip between nodes: {latencies:?}"
+        latencies[0] >= Duration::from_micros(250 + 400),
+        "each update needs a round trip to a node, and one between nodes: {latencies:?}"
     );
     assert!(latencies[296] <= Duration::from_millis(2), "{latencies:?}");
 }

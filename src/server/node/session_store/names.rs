@@ -70,11 +70,12 @@ impl Handler<SyncName> for SessionStore {
         });
         let mut binding = self.apply_name(&key, change)?;
         // A binding that was found or repeated needs no renewal: an erasure would have removed it, and a
-        // failover changes the connection.
+        // failover changes the connection. A former primary that is cut off makes the renewals fail.
         let is_found = binding.is_some() && !matches!(change, Some(NameChange::Bind { .. }));
+        let is_renewing = self.health.renewal_error().is_none();
         let is_final = match () {
             () if is_unique => true,
-            () if is_found && !self.note_new_connection() => {
+            () if is_found && is_renewing && !self.note_new_connection() => {
                 before.is_some() && self.complete_period() == before
             }
             () => self.has_been_complete(before, ctx),
