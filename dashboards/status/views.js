@@ -136,7 +136,7 @@ function renderCluster(cluster) {
     ['Operation'],
     ['Target', 'Median', '99th percentile', 'Within target', 'Samples'],
     cluster.latencies
-      .filter(({ operation, count }) => operation !== 'consensus' || count || cluster.validators.length)
+      .filter(({ operation, count }) => operation !== 'swarm_consensus' || count || cluster.validators.length)
       .map(latencyRow),
   );
   renderValidators(cluster);
