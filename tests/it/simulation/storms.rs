@@ -133,7 +133,7 @@ fn storm_on_an_ended_session_is_rejected_without_a_violation() {
 }
 
 #[test]
-fn backlog_that_outlasts_its_limit_is_a_violation() {
+fn backlog_that_does_not_drain_in_time_is_a_violation() {
     let text = include_str!("../../../scenarios/storms/backpressure.yaml");
     let violations =
         run(&text.replace("costs: 250", "costs: 250, drains_within: 50 ms"), 1).findings.violations;
