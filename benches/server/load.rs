@@ -69,6 +69,9 @@ pub(crate) struct Arguments {
     /// Fraction of the 1,000 sessions to open
     #[arg(long, default_value_t = 1.0)]
     users: f64,
+    /// Heavy users among every 60 active ones
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u8).range(0..=60))]
+    heavy: u8,
     /// Entries of A per update
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=1_000))]
     entries: u64,
@@ -192,11 +195,13 @@ impl Cluster {
         let certified = request(LIGHT, true);
         let start = Instant::now();
         let end = start + Duration::from_secs(arguments.ramp_up);
-        // Of 100 arrivals, 10 are heavy, 50 are light (one of them certified) and 40 are idle.
+        // Of 100 arrivals, 60 are active (one of them certified) and 40 are idle.
+        let is_heavy =
+            |k: usize| k % 10 < 6 && k % 10 * 10 + k / 10 % 10 < usize::from(arguments.heavy);
         let arrivals = offer(&self.runtime, (start, end), (1e3 * arguments.users) as usize, |k| {
             let (order, body) = match k % 100 {
                 1 => certified.clone(),
-                _ if k.is_multiple_of(10) => heavy.clone(),
+                _ if is_heavy(k) => heavy.clone(),
                 _ => light.clone(),
             };
             let (node_index, node) = self.node(k % 10 + k / 10 + k / 100);

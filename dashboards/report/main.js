@@ -126,7 +126,7 @@ $('messages-section').hidden = $('invariants-section').hidden = !simulation;
 $('latency-hint').textContent =
   `${report.latencies.source} The median must be below the target. ` +
   'The SLA is the share of operations that must be within the maximum.' +
-  (simulation ? ' The network, the store and the solver take simulated time, and nothing else does.' : '');
+  (simulation ? ' The network, the store and the nodes’ CPU take simulated time, by a table of costs.' : '');
 renderBreakdown();
 startTimeline(at => simulation && showMessages({ at }));
 if (simulation) {

@@ -24,3 +24,4 @@ sessions:
     client: { opens_at: 2 ms, reconnects_after: 20 ms, load_balanced: true }
 random_faults: { max_count: 8, within: 1 s, duration: 600 ms }
 random_byzantine_faults: { max_count: 12, within: 800 ms, duration: 2 s }
+random_storms: { max_count: 1, within: 800 ms, duration: 200 ms, rate: 100 }

@@ -29,3 +29,4 @@ sessions:
     costs: { starts_at: 7 ms, every: 70 ms, closed_loop: true, updates: 12, costs: 1, entries: 1, unkeyed_every: 3 }
     client: { opens_at: 3 ms, reconnects_after: 5 ms, sender_node: 3 }
 random_faults: { max_count: 6, within: 1 s, duration: 600 ms }
+random_storms: { max_count: 1, within: 800 ms, duration: 200 ms, rate: 100 }

@@ -18,3 +18,4 @@ sessions:
     client: { reconnects_after: 10 ms, load_balanced: true }
 faults: [{ at: 400 ms, kind: crash, duration: 500 ms }]
 random_faults: { max_count: 5, within: 1 s, duration: 600 ms }
+random_storms: { max_count: 1, within: 500 ms, duration: 200 ms, rate: 200 }

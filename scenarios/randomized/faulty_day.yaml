@@ -17,3 +17,4 @@ sessions:
     costs: { starts_at: 30 s, every: 120 s, closed_loop: true, updates: 150, costs: 1, entries: 1 }
     client: { reconnects_after: 20 s }
 random_faults: { max_count: 200, within: 6 h, duration: 60 s }
+random_storms: { max_count: 1, within: 5 h, duration: 200 ms, rate: 200 }

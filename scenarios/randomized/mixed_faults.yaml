@@ -25,3 +25,4 @@ sessions:
     system: { kind: poisson_2d, side: 30 }
     client: { opens_at: 10 ms, reconnects_after: 2 ms }
 random_faults: { max_count: 8, within: 120 ms, duration: 60 ms }
+random_storms: { max_count: 1, within: 100 ms, duration: 20 ms, rate: 2000 }

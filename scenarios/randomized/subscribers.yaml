@@ -24,3 +24,4 @@ faults:
   - { at: 350 ms, kind: crash, node: 0, duration: 400 ms }
   - { at: 480 ms, kind: power_loss, node: 1, duration: 500 ms }
 random_faults: { max_count: 6, within: 2 s, duration: 900 ms }
+random_storms: { max_count: 1, within: 1500 ms, duration: 200 ms, rate: 200 }

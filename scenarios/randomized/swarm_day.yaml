@@ -29,3 +29,4 @@ sessions:
     costs: { starts_at: 5 ms, every: 200 ms, closed_loop: true, updates: 18, costs: 1, burst: 3 }
     client: { reconnects_after: 5 ms, pause: 30 ms, sender_node: 0 }
 random_faults: { max_count: 10, within: 1200 ms, duration: 900 ms }
+random_storms: { max_count: 1, within: 1 s, duration: 200 ms, rate: 200 }

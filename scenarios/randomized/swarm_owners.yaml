@@ -29,3 +29,4 @@ sessions:
     costs: { starts_at: 10 ms, every: 40 ms, closed_loop: true, updates: 25, costs: 1, entries: 3 }
     client: { opens_at: 5 ms, reconnects_after: 5 ms }
 random_faults: { max_count: 6, within: 1 s, duration: 900 ms }
+random_storms: { max_count: 1, within: 1 s, duration: 200 ms, rate: 200 }

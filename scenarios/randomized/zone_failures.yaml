@@ -32,3 +32,4 @@ random_faults:
   within: 2 s
   duration: 900 ms
   except: [store_loses_all, bit_flip, torn_record]
+random_storms: { max_count: 1, within: 1500 ms, duration: 200 ms, rate: 200 }

@@ -15,6 +15,6 @@ sessions:
       starts_at: 20 ms
       every: 10us
       closed_loop: true
-      updates: 400
+      updates: 800
       costs: 1
       magnitude: 0.5

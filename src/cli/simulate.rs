@@ -14,6 +14,7 @@ pub(super) use loaded_scenario::{LoadedScenario, parse_bug};
 use sweep::SeedRange;
 use weir_runtime::client_request::ClientRequest;
 use weir_runtime::seeded_bug::SeededBug;
+use weir_simulation::cpu::Utilization;
 use weir_simulation::details::Detail;
 use weir_simulation::findings::Violation;
 use weir_simulation::runner::RunOutcome;
@@ -23,7 +24,7 @@ use weir_telemetry::{LatencyClock, LatencyLog};
 use crate::cli::output::{check_distinct, write_file, write_output};
 use crate::cli::report::latencies::Latencies;
 use crate::cli::report::traffic::Account;
-use crate::cli::text::{format_duration, plural};
+use crate::cli::text::{format_count, format_duration, plural};
 
 const EXAMPLES: &str = "\
 Exit codes:
@@ -102,6 +103,22 @@ fn latency_log(outcome: &RunOutcome) -> LatencyLog {
     }
 }
 
+/// Describes how busy each resource was, which shows the one that saturates first.
+fn describe_utilization(scenario: &Scenario, utilization: Utilization) -> String {
+    let Utilization { cores, event_loops, store_thread, shared_store } = utilization;
+    let share = |name: &str, fraction: f64| format!("{name} {:.0} %", 100.0 * fraction);
+
+    let mut shares = vec![
+        share(&plural(scenario.node.cores.into(), "core"), cores),
+        share("event loops", event_loops),
+    ];
+    shares.extend(scenario.node.store.map(|_| share("store thread", store_thread)));
+    shares.extend(shared_store.map(|fraction| share("shared store", fraction)));
+
+    let scope = if shared_store.is_some() { ", at the busiest node" } else { "" };
+    format!("Utilization while updates were due{scope}: {}.", shares.join(", "))
+}
+
 /// Describes each invariant that a run has violated, and each objective that it has missed.
 fn describe_failures(outcome: &RunOutcome) -> Vec<String> {
     let violations = outcome.findings.violations.iter().map(describe_violation);
@@ -138,6 +155,9 @@ fn simulate(arguments: &SimulateArguments, path: &PathBuf) -> Result<bool, Strin
             errln!("{warning}");
         }
     }
+    if let Some(utilization) = outcome.utilization {
+        errln!("{}", describe_utilization(&loaded.scenario, utilization));
+    }
     if let Some(warning) = loaded.fault_warning(outcome.elapsed) {
         errln!("warning: {warning}");
     }
@@ -160,8 +180,8 @@ impl SimulateArguments {
 /// Summarizes a simulation run in one line: how many clients finished, the simulated time, the
 /// number of invariant violations, and a hash of the trace.
 fn summary(scenario: &Scenario, seed: u64, outcome: &RunOutcome) -> String {
-    let clients =
-        format!("{} of {} finished", outcome.clients_done, plural(outcome.clients, "client"));
+    let done = format_count(outcome.clients_done);
+    let clients = format!("{done} of {} finished", plural(outcome.clients, "client"));
     let invariants = match outcome.findings.violations.len() {
         0 => "all invariants held".to_owned(),
         count => plural(count, "invariant violation"),

@@ -7,6 +7,7 @@
 //! The invariants are listed in `policy::invariants`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use weir_policy::invariants::Invariant;
 use weir_protocol::certificate::Digest;
@@ -30,20 +31,20 @@ const RELATIVE_SLACK: f64 = 1e-6;
 /// The client's own copy of a session's system, used as an oracle.
 #[derive(Debug, Clone)]
 pub struct ReferenceModel {
-    /// Entries of `A`, keyed by (row, column).
-    entries: BTreeMap<(usize, usize), f64>,
+    /// Entries of `A`, keyed by (row, column). Clones share them until one changes.
+    entries: Arc<BTreeMap<(usize, usize), f64>>,
     b: Vec<f64>,
     tolerance: f64,
 }
 
 impl ReferenceModel {
     pub fn new(system: &LinearSystem, tolerance: f64) -> Self {
-        let mut entries = BTreeMap::new();
-        for row in 0..system.order() {
+        let entries_of = |row| {
             let (cols, values) = system.rows().row(row);
-            let positions = cols.iter().map(|&col| (row, col as usize));
-            entries.extend(positions.zip(values.iter().copied()));
-        }
+            let positions = cols.iter().map(move |&col| (row, col as usize));
+            positions.zip(values.iter().copied())
+        };
+        let entries = Arc::new((0..system.order()).flat_map(entries_of).collect());
         Self { entries, b: system.b().to_vec(), tolerance }
     }
 
@@ -94,7 +95,8 @@ impl ReferenceModel {
             *current = new_value(edit.change, *current);
         }
         for edit in update.entries().iter() {
-            let current = self.entries.entry((edit.position.row, edit.position.col)).or_default();
+            let entries = Arc::make_mut(&mut self.entries);
+            let current = entries.entry((edit.position.row, edit.position.col)).or_default();
             // The solver's rule decides whether a sum cancels to exactly 0.
             let edit = Edit { old_value: None, ..*edit };
             *current = edit.apply_to(*current).expect("the update was accepted");
@@ -111,7 +113,7 @@ impl ReferenceModel {
     /// Returns `‖b − A x‖₂` and an allowance for its rounding error.
     fn residual(&self, x: &[f64]) -> (f64, f64) {
         let mut terms = self.b.clone();
-        for (&(row, col), value) in &self.entries {
+        for (&(row, col), value) in self.entries.iter() {
             terms[row] = terms[row].abs() + (value * x[col]).abs();
         }
         (norm(&self.residual_rows(x)), 32.0 * f64::EPSILON * norm(&terms))
@@ -197,7 +199,7 @@ impl ReferenceModel {
     fn solve_dense(&self) -> Option<Vec<f64>> {
         let n = self.b.len();
         let mut rows = vec![vec![0.0; n + 1]; n];
-        for (&(row, col), &value) in &self.entries {
+        for (&(row, col), &value) in self.entries.iter() {
             rows[row][col] = value;
         }
         rows.iter_mut().zip(&self.b).for_each(|(row, &b)| row[n] = b);

@@ -570,6 +570,7 @@ impl Client {
         };
         let is_in_transit = Cell::new(false);
         let next_batch = frames.next().inspect(|_| is_in_transit.set(true));
+        let next_batch = next_batch.then(|batch| process.write_frames(batch));
         let next_batch = self.machines.call(process, next_batch);
         let received = match select(Box::pin(leaving), Box::pin(next_batch)).await {
             // Abandoning the read would skip frames on a connection that stays open.

@@ -68,6 +68,10 @@ pub struct FaultPlan {
     /// to 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub entries: Option<u32>,
+    /// For a `cost_storm`: verification requests per second beside its updates, each of 10 probes.
+    /// Defaults to 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verifications: Option<u32>,
     /// For a `cost_storm`: the time after an update was due for which its sender retries it after a
     /// temporary error. Defaults to 1 s.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -94,6 +98,7 @@ impl FaultPlan {
             senders: None,
             costs: None,
             entries: None,
+            verifications: None,
             timeout: None,
             drains_within: None,
         }

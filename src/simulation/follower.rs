@@ -58,7 +58,9 @@ impl Follower {
         let Some(Ok(mut frames)) = request.await else { return };
         let location = self.machines.location_suffix(&process);
         self.trace.log(self.clock.now(), &self.label, format!("subscribed{location}"));
-        while let Some(Some(batch)) = self.machines.call(&process, frames.next()).await {
+        while let Some(Some(batch)) =
+            self.machines.call(&process, process.next_frames(&mut frames)).await
+        {
             for frame in batch.frames() {
                 self.machines.trace_frame(&process, frame);
                 check_copy(copy, frame, &self.machines, &self.findings, &self.label);

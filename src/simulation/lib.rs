@@ -13,6 +13,8 @@ pub mod checker;
 mod client;
 mod client_link;
 mod cost_sender;
+pub mod cpu;
+pub mod cpu_costs;
 pub mod details;
 pub mod duration;
 mod edge_table;

@@ -30,8 +30,11 @@ use weir_runtime::recorder::{EventSink, Record, Recorder};
 use weir_runtime::storage::Storage;
 use weir_runtime::traced_message::{Party, Role, TracedMessage};
 use weir_runtime::watched::Watched;
+use weir_stream::frame_channel::FrameReceiver;
+use weir_stream::outbound_queue::FrameBatch;
 
 use crate::client_link::ClientLink;
+use crate::cpu::Cpu;
 use crate::faults::FaultKind;
 use crate::injector::PlannedInjector;
 use crate::network::{Network, Port};
@@ -48,6 +51,7 @@ pub struct Machine(Rc<Inner>);
 struct Inner {
     config: NodeConfig,
     environment: Environment,
+    cpu: Cpu,
     trace: Trace,
     store: Option<Store>,
     injector: Arc<PlannedInjector>,
@@ -86,6 +90,7 @@ impl FaultStats {
 pub struct MachineParts {
     pub config: NodeConfig,
     pub environment: Environment,
+    pub(crate) cpu: Cpu,
     pub trace: Trace,
     pub store: Option<Store>,
     pub network: Network,
@@ -103,6 +108,7 @@ pub struct Process {
     pub incarnation: u64,
     /// Index of the machine that runs this process.
     pub machine_index: usize,
+    pub(crate) cpu: Cpu,
     is_alive: Arc<AtomicBool>,
     is_draining: Rc<Cell<bool>>,
     /// The attachment to the network between nodes, present only in a cluster.
@@ -129,6 +135,17 @@ impl Process {
     /// Runs `task` among those of the node. Returns `None` if the node has drained and has none left.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) -> Option<JoinHandle<()>> {
         Some(self.tasks.upgrade()?.borrow().spawn_local(task))
+    }
+
+    /// Returns the next batch of a subscription, once the node has written it to the socket.
+    pub(crate) async fn next_frames(&self, frames: &mut FrameReceiver) -> Option<FrameBatch> {
+        self.write_frames(frames.next().await).await
+    }
+
+    /// Waits until the node has written `batch` to a socket, and returns it.
+    pub(crate) async fn write_frames(&self, batch: Option<FrameBatch>) -> Option<FrameBatch> {
+        self.cpu.write_frames(batch.as_ref()?.frames().count()).await;
+        batch
     }
 
     /// Starts accepting connections from other nodes.
@@ -186,6 +203,7 @@ impl Machine {
         let MachineParts {
             config,
             environment,
+            cpu,
             trace,
             store,
             network,
@@ -197,6 +215,7 @@ impl Machine {
         let machine = Self(Rc::new(Inner {
             config,
             environment,
+            cpu,
             trace,
             store,
             injector,
@@ -230,11 +249,13 @@ impl Machine {
         *phases.lock().unwrap_or_else(PoisonError::into_inner) = PhaseTracker::default();
         let (trace, phases) = (trace.clone(), Arc::clone(phases));
         let sink = Arc::new(ProcessSink { trace, phases, is_alive: Arc::clone(&is_alive) });
-        let mounted = store.as_ref().map(|store| store.mount(environment.node));
+        let cpu = self.0.cpu.for_process(&is_alive);
+        let mounted = store.as_ref().map(|store| store.mount(environment.node).on_cpu(cpu.clone()));
         let key = mounted.as_ref().filter(|_| !self.0.is_single_node).map(|mounted| mounted.key());
         let port = key.map(|key| self.0.network.attach(environment.node, key));
         let mut environment = Environment {
             links: port.clone().map(|port| Arc::new(port) as Arc<dyn Links>),
+            cpu: Some(Arc::new(cpu.clone())),
             entropy: environment.entropy.clone().for_restart(incarnation),
             recorder: Recorder::new(environment.node, environment.clock.clone(), sink),
             ..environment.clone()
@@ -253,7 +274,7 @@ impl Machine {
         };
         actix_rt::spawn(self.clone().run(Rc::clone(&tasks)));
         let (is_draining, tasks) = (Rc::default(), Rc::downgrade(&tasks));
-        Process { node, incarnation, machine_index, is_alive, is_draining, port, tasks }
+        Process { node, incarnation, machine_index, cpu, is_alive, is_draining, port, tasks }
     }
 
     /// Polls a node's tasks until none are left.
@@ -321,6 +342,10 @@ impl Machine {
     /// simulated machine.
     pub fn plan_memory_faults(&self, session: SessionId, faults: &[MemoryFaultPlan]) {
         self.0.injector.plan_memory_faults(session, faults);
+    }
+
+    pub(crate) fn cpu(&self) -> &Cpu {
+        &self.0.cpu
     }
 
     pub fn trace(&self) -> &Trace {

@@ -42,6 +42,8 @@ pub enum ClientOperation {
     InitialConnection,
     /// Until an update is acknowledged, and the subscriber has a solution that includes it.
     CostPropagation,
+    /// Until the result of one of a storm's `verifications` has arrived.
+    VerificationProbe,
     /// Until a fresh certificate has arrived. Requires `validators` and `costs`.
     SwarmConsensus,
 }
@@ -51,6 +53,7 @@ impl From<ClientOperation> for TimedOperation {
         match operation {
             ClientOperation::InitialConnection => Self::InitialConnection,
             ClientOperation::CostPropagation => Self::CostPropagation,
+            ClientOperation::VerificationProbe => Self::VerificationProbe,
             ClientOperation::SwarmConsensus => Self::SwarmConsensus,
         }
     }

@@ -140,8 +140,8 @@ impl MachinePool {
         reply
     }
 
-    /// Runs `request` like [`call`](Self::call), and adds it and its response to the protocol trace.
-    /// `label` describes the request, and the response to an update repeats its detail.
+    /// Runs `request` like [`call`](Self::call), charges the node for it, and adds it and its response to
+    /// the protocol trace. `label` describes the request, and the response to an update repeats its detail.
     pub(crate) async fn request<T: ClientResponse, E: Debug>(
         &self,
         process: &Process,
@@ -152,6 +152,7 @@ impl MachinePool {
         let served = async {
             self.trace_sent(process, session, &label);
             let started = self.clock.now();
+            process.cpu.serve_request().await;
             let response = request.await;
             if response.as_ref().is_ok_and(T::opens_stream) {
                 self.measure_stream_open(process, started);

@@ -35,6 +35,7 @@ use weir_solver::advanced::analysis::Analysis;
 use crate::agents::REPORTED_ROWS;
 use crate::audit::Auditor;
 use crate::client::Client;
+use crate::cpu::{Cpu, Period, Utilization};
 use crate::details::Detail;
 use crate::edge_table::EdgeTable;
 use crate::faults::FaultKind;
@@ -68,7 +69,7 @@ const GRACE_PERIOD: Duration = Duration::from_millis(5);
 
 /// The result of a simulation run: its trace, the simulated time that it took, how many clients
 /// finished, any invariant violations, and fault statistics.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct RunOutcome {
     /// Every event and everything that the clients saw. It is byte-identical for the same scenario
     /// and seed.
@@ -83,10 +84,13 @@ pub struct RunOutcome {
     pub findings: Findings,
     /// Statistics on the injected faults, by kind.
     pub faults: BTreeMap<FaultKind, FaultStats>,
-    /// The clients' requests for streams, updates and fresh certificates.
+    /// The clients' requests for streams, updates, verifications and fresh certificates.
     pub requests: Vec<ClientRequest>,
     /// A description of each of the scenario's `objectives` that the run has missed.
     pub missed_objectives: Vec<String>,
+    /// The use of the CPU from when the first update was due until the last one was. Absent if that
+    /// period is too short.
+    pub utilization: Option<Utilization>,
 }
 
 /// Why a simulation cannot start: the scenario is invalid, or a session's linear system cannot be
@@ -519,6 +523,7 @@ impl Simulation {
             clients,
             findings,
             faults,
+            utilization: utilization(&machines, &requests),
             requests,
             missed_objectives,
         }
@@ -551,6 +556,7 @@ impl Simulation {
                 Machine::start(MachineParts {
                     config: config(scenario),
                     environment,
+                    cpu: Cpu::new(self.clock(), scenario.node.cores, scenario.node.cpu_costs),
                     trace: trace.clone(),
                     store: store.clone(),
                     network: network.clone(),
@@ -584,6 +590,7 @@ impl Simulation {
             recorder: Recorder::new(node, clock.clone(), Arc::new(self.trace.clone())),
             clock,
             work_cost: WorkCost::Charged { picoseconds_per_nonzero },
+            cpu: None,
             keys: None,
             fault_injector: Some(Arc::clone(injector) as Arc<dyn FaultInjector>),
         }
@@ -599,7 +606,7 @@ fn config(scenario: &Scenario) -> NodeConfig {
     let durability =
         scenario.node.store.map_or(Durability::Sync, |store| Durability::from(store.durability));
     NodeConfig {
-        workers: scenario.node.workers,
+        workers: scenario.node.worker_count(),
         heavy_workers: scenario.node.heavy_workers,
         stall_timeout: scenario.node.stall_timeout.0,
         heartbeat_interval: scenario.node.heartbeat_interval.0,
@@ -607,9 +614,19 @@ fn config(scenario: &Scenario) -> NodeConfig {
         max_session_duration: scenario.node.max_session_duration.0,
         session_idle_timeout: scenario.node.idle_timeout.0,
         max_memory_bytes: scenario.node.memory_limit,
+        max_running_sessions: scenario.node.max_sessions,
+        max_streams: scenario.node.max_sessions,
         durability,
         ..NodeConfig::for_cores(2)
     }
+}
+
+fn utilization(machines: &[Machine], requests: &[ClientRequest]) -> Option<Utilization> {
+    let due = requests.iter().filter(|request| request.is_update()).map(|request| request.due);
+    let period = Period::between(due.clone().min()?, due.max()?)?;
+
+    let shared_store = machines[0].store().and_then(|store| store.utilization(&period));
+    Some(Utilization::new(machines.iter().map(Machine::cpu), shared_store, &period))
 }
 
 fn describe_unfinished(session: &SessionPlan) -> String {

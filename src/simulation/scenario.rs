@@ -15,6 +15,7 @@ use weir_policy::durability::Durability;
 use weir_policy::ids::NodeId;
 use weir_runtime::entropy::Entropy;
 
+use crate::cpu_costs::CpuCosts;
 use crate::duration::ScenarioDuration;
 use crate::faults::{FaultKind, FaultPlan, RandomFaults};
 use crate::objective::Objective;
@@ -45,7 +46,7 @@ pub struct Scenario {
     /// request certificates.
     #[serde(default, skip_serializing_if = "is_default")]
     pub validators: bool,
-    /// The workers, CPU speed, timeouts, memory limit and store of every simulated node.
+    /// The cores, CPU speed, timeouts, limits and store of every simulated node.
     #[serde(default, skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
     pub node: NodePlan,
     /// The latencies of the network.
@@ -125,12 +126,17 @@ fn is_one(count: &u16) -> bool {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct NodePlan {
-    /// Number of workers for short solves.
-    pub workers: u16,
+    /// Number of cores. As in a server, there is one event loop for every two cores, and at most 8.
+    pub cores: u16,
+    /// Number of workers for short solves. Defaults to `cores`.
+    pub workers: Option<u16>,
     /// Number of workers for large solves.
     pub heavy_workers: u16,
     /// Simulated CPU time per stored matrix entry that the solver processes, in picoseconds.
     pub picoseconds_per_nonzero: u64,
+    /// Simulated CPU time outside the solver.
+    #[serde(skip_serializing_if = "is_default", serialize_with = "serialize_non_default")]
+    pub cpu_costs: CpuCosts,
     /// Time after which a subscriber that does not read is disconnected.
     pub stall_timeout: ScenarioDuration,
     /// Time between two heartbeats of an idle stream.
@@ -143,6 +149,8 @@ pub struct NodePlan {
     pub idle_timeout: ScenarioDuration,
     /// Memory limit for all sessions of a node, in bytes.
     pub memory_limit: u64,
+    /// Maximum number of running sessions of a node, and of its streams.
+    pub max_sessions: usize,
     /// The store that persists live sessions. Without it, sessions end with their process.
     pub store: Option<StorePlan>,
 }
@@ -210,19 +218,28 @@ impl From<DurabilityPlan> for Durability {
     }
 }
 
+impl NodePlan {
+    pub(crate) fn worker_count(&self) -> u16 {
+        self.workers.unwrap_or(self.cores)
+    }
+}
+
 impl Default for NodePlan {
     fn default() -> Self {
         use std::time::Duration;
         Self {
-            workers: 2,
+            cores: 2,
+            workers: None,
             heavy_workers: 1,
-            picoseconds_per_nonzero: 1_500,
+            picoseconds_per_nonzero: 3_500,
+            cpu_costs: CpuCosts::default(),
             stall_timeout: ScenarioDuration(Duration::from_secs(30)),
             heartbeat_interval: ScenarioDuration(Duration::from_secs(15)),
             retention: ScenarioDuration(Duration::from_secs(600)),
             max_session_duration: ScenarioDuration(Duration::from_secs(3_600)),
             idle_timeout: ScenarioDuration(Duration::from_secs(3_600)),
             memory_limit: 8 << 30,
+            max_sessions: 1_000,
             store: None,
         }
     }
@@ -430,13 +447,16 @@ sessions:
         check(("opens_at", "open_at"), "open_at");
         check(("kind: poisson_2d", "kind: poisson_4d"), "poisson_4d");
         check(("sessions:", "node: { workers: 0 }\nsessions:"), "1 to 64");
+        check(("sessions:", "node: { cpu_costs: { factor: -1 } }\nsessions:"), "from 0 to 1,000");
+        check(("sessions:", "node: { cpu_costs: { frame: 2 s } }\nsessions:"), "at most 1 s");
         check(("sessions:", "max_nodes: 0\nsessions:"), "`max_nodes` must be 1 to 16");
         check(("sessions:", "faults: [{ at: 1 s, kind: cut }]\nsessions:"), "several nodes");
         check(("sessions:", "faults: [{ at: 1 s, kind: crash, peer: 0 }]\nsessions:"), "`peer`");
         check(("opens_at: 1 ms", "subscriber_node: 1"), "refers to node 1");
         check(("opens_at: 1 ms", "load_balanced: true"), "reconnects_after");
         check(("method: cg", "users: 0"), "`users`");
-        check(("method: cg", "users: 1001"), "found 1001");
+        check(("method: cg", "users: 20001"), "found 20001");
+        check(("sessions:", "node: { cores: 0 }\nsessions:"), "`node.cores` must be 1 to 64");
         check(("method: cg", "persistent: true"), "require a `script`");
         let script = |steps: &str, expected| {
             check(("client: { opens_at: 1 ms }", &format!("script: [{steps}]")), expected);

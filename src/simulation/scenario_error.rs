@@ -60,6 +60,8 @@ pub enum ScenarioError {
     DuplicateName { name: String },
     #[error("`node.{field}` must be 1 to 64, found {found}")]
     Workers { field: &'static str, found: u16 },
+    #[error("`node.cpu_costs.{field}` must be {expected}")]
+    CpuCost { field: &'static str, expected: &'static str },
     #[error("`node.store.replicas` must be 0 to {limit}, found {found}")]
     Replicas { found: u8, limit: u8 },
     #[error("session `{session}`: `costs.{field}` must be {expected}, found {found}")]

@@ -194,7 +194,9 @@ impl Request {
         let mut sequences = SequenceChecker::default();
         let Self { script, step, machines, process, client } = self;
         let reading = async {
-            while let Some(Some(batch)) = machines.call(process, frames.next()).await {
+            while let Some(Some(batch)) =
+                machines.call(process, process.next_frames(&mut frames)).await
+            {
                 script.clock.sleep(script.latency).await;
                 for frame in batch.frames() {
                     machines.trace_frame(process, frame);

@@ -46,6 +46,7 @@ use weir_runtime::storage::{
     StoredSession, WriteFailures, fail_all,
 };
 
+use crate::cpu::{Cpu, Period, Resource};
 use crate::findings::LossCause;
 use crate::scenario::StorePlan;
 
@@ -69,6 +70,8 @@ struct Contents {
     /// Commits that are in flight or not replicated yet, oldest first.
     commits: Vec<Commit>,
     plan: StorePlan,
+    /// The core of a shared store.
+    core: Option<Resource>,
     bug: Option<SeededBug>,
     /// Time until which other data takes all free space.
     full_until: Moment,
@@ -188,6 +191,8 @@ pub struct MountedStore {
     claims: Claims,
     run_seen: u64,
     commit_latency: Duration,
+    /// Without one, a commit costs no CPU time.
+    cpu: Option<Cpu>,
 }
 
 /// Returns the address of a simulated node.
@@ -226,6 +231,7 @@ impl Store {
             processes: BTreeMap::new(),
             commits: vec![],
             plan,
+            core: (nodes > 1).then(|| Resource::new(1)),
             bug: bug.filter(|_| cfg!(debug_assertions)),
             full_until: Moment::default(),
             outages: BTreeMap::new(),
@@ -266,6 +272,7 @@ impl Store {
             claims: Claims::new(writer),
             run_seen: contents.primary_of(node).run,
             commit_latency: Duration::ZERO,
+            cpu: None,
         }
     }
 
@@ -352,6 +359,11 @@ impl Store {
             .count()
     }
 
+    /// Returns the fraction of `period` during which the store's core was busy, if it is shared.
+    pub(crate) fn utilization(&self, period: &Period) -> Option<f64> {
+        self.contents().core.as_ref().map(|core| core.utilization(period))
+    }
+
     fn contents(&self) -> MutexGuard<'_, Contents> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -420,6 +432,16 @@ impl Contents {
         if self.bug == Some(bug) && self.is_full() { Err(StorageError::Full) } else { Ok(()) }
     }
 
+    /// Returns when the node with `cpu`, and then a shared store, have processed `count` records.
+    fn process_records(&mut self, cpu: &Cpu, count: usize) -> Moment {
+        let sent_at = cpu.send_commit(count);
+        let time = cpu.shared_store_time(count);
+        match &mut self.core {
+            Some(core) if !time.is_zero() => core.reserve(sent_at, time),
+            Some(_) | None => sent_at,
+        }
+    }
+
     /// Returns the time that `writes` take to reach the store.
     fn transfer_time(&self, writes: &[StorageWrite]) -> Duration {
         let bytes: u64 = writes.iter().map(|it| it.record().len() as u64).sum();
@@ -450,6 +472,11 @@ impl Contents {
 }
 
 impl MountedStore {
+    /// Makes commits take the CPU time of the process.
+    pub(crate) fn on_cpu(self, cpu: Cpu) -> Self {
+        Self { cpu: Some(cpu), ..self }
+    }
+
     /// Returns the public key that identifies this simulated process to other nodes, which read it
     /// from its lease in the store.
     pub fn key(&self) -> PublicKey {
@@ -486,9 +513,11 @@ impl Storage for MountedStore {
         }
         let node = self.writer.node;
         let latency = contents.plan.latency.0 + contents.outage(node).extra_latency(now);
+        let processed_at =
+            self.cpu.as_ref().map_or(now, |cpu| contents.process_records(cpu, writes.len()));
         // A node's commits complete in order.
         let own = contents.commits.iter().rfind(|commit| commit.node == node);
-        let start = own.map_or(now, |commit| commit.position.completes_at.max(now));
+        let start = own.map_or(now, |commit| commit.position.completes_at).max(processed_at);
         let completes_at = start.after(latency + contents.transfer_time(writes));
         let position = contents.replication.append(completes_at);
         contents.commits.push(Commit { node, position, undo, repaired });

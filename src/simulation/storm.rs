@@ -11,6 +11,7 @@
 mod connection;
 mod sender;
 mod target;
+mod verifications;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -89,7 +90,8 @@ impl Storm {
         let attempts = self.create_updates(&mut rng);
         let senders = self.create_senders(&attempts, &mut rng);
         let draining = async {
-            join_all(senders.into_iter().map(Sender::run)).await;
+            let sending = join_all(senders.into_iter().map(Sender::run));
+            join(sending, self.verify_all(&mut rng)).await;
             join_all(self.targets.iter().map(|target| self.await_settled(target))).await;
             true
         };
@@ -130,6 +132,11 @@ impl Storm {
         format!("client/{}/sender-{}", self.label, index + 1)
     }
 
+    /// Returns the node that the sender or verification request with this zero-based `index` tries first.
+    fn node_of(&self, index: u32) -> u16 {
+        self.plan.node.unwrap_or((index as usize % self.machines.len()) as u16)
+    }
+
     /// Creates all updates, each for a random target. They count as offered whether or not they are sent.
     fn create_updates(&self, rng: &mut ChaCha8Rng) -> Vec<Attempt> {
         let create = |number| {
@@ -146,8 +153,7 @@ impl Storm {
     fn create_senders(&self, attempts: &[Attempt], rng: &mut ChaCha8Rng) -> Vec<Sender<'_>> {
         let create = |index: u32| {
             let label = self.sender_label(index);
-            let node = self.plan.node.unwrap_or((index as usize % self.machines.len()) as u16);
-            let machines = self.machines.starting_at(node).for_client(&label);
+            let machines = self.machines.starting_at(self.node_of(index)).for_client(&label);
             let latency = self.link.sample(rng.random());
             let own = attempts.iter().skip(index as usize).step_by(self.plan.senders as usize);
             Sender::new(self, label, machines, latency, own.cloned())

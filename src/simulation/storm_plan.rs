@@ -35,6 +35,7 @@ pub struct StormPlan {
     pub senders: u32,
     pub costs: u32,
     pub entries: u32,
+    pub verifications: u32,
     pub timeout: Duration,
     pub drains_within: Duration,
 }
@@ -54,6 +55,7 @@ impl FaultPlan {
             senders: self.senders.unwrap_or(1),
             costs: self.costs.unwrap_or(u32::from(self.entries.is_none())),
             entries: self.entries.unwrap_or(0),
+            verifications: self.verifications.unwrap_or(0),
             timeout: self.timeout.map_or(DEFAULT_TIMEOUT, |timeout| timeout.0),
             drains_within: self.drains_within.map_or(DEFAULT_DRAIN_TIME, |limit| limit.0),
         })
@@ -71,6 +73,15 @@ impl StormPlan {
     pub fn count(&self) -> u64 {
         let mean_rate = (f64::from(self.rate) + f64::from(self.ramp_to)) / 2.0;
         (mean_rate * self.duration.as_secs_f64()).round() as u64
+    }
+
+    pub(crate) fn verification_count(&self) -> u64 {
+        (f64::from(self.verifications) * self.duration.as_secs_f64()).round() as u64
+    }
+
+    /// Returns the number of updates and verification requests.
+    pub(crate) fn request_count(&self) -> u64 {
+        self.count() + self.verification_count()
     }
 
     /// Returns the time from the start of the storm until the update with this zero-based `number` is

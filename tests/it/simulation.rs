@@ -2,6 +2,7 @@
 //! determinism.
 
 mod byzantine;
+mod capacity;
 mod html_report;
 mod latencies;
 mod objectives;
@@ -146,7 +147,7 @@ fn trace_is_identical_across_threads() {
 #[test]
 fn work_takes_simulated_time() {
     let slower =
-        CLIENT_DISCONNECT.replace("workers: 1", "workers: 1\n  picoseconds_per_nonzero: 15000");
+        CLIENT_DISCONNECT.replace("workers: 1", "workers: 1\n  picoseconds_per_nonzero: 35000");
     let ended = |text| session_end(&run(text, 1).trace, "patient").0.nanoseconds();
     let (fast, slow) = (ended(CLIENT_DISCONNECT), ended(&slower));
     assert!(slow > 3 * fast, "slow run: {slow} ns, fast run: {fast} ns");
@@ -337,6 +338,7 @@ fn concurrent_scenario(count: usize, huge_side: Option<usize>) -> String {
     let mut text = "
 name: concurrent sessions
 time_limit: 100 s
+node: { cores: 4, workers: 2 }
 sessions:
 "
     .to_owned();
@@ -567,7 +569,7 @@ fn growth_waits_only_for_memory_about_to_be_released() {
 const UPDATES_DURING_SETUP: &str = "
 name: cost updates during a background setup
 time_limit: 10 s
-node: { workers: 1 }
+node: { cores: 4, workers: 1, picoseconds_per_nonzero: 1500, cpu_costs: { factor: 0 } }
 sessions:
   - name: grid
     system: { kind: file, path: ../systems/case9241pegase.mtx }
@@ -706,8 +708,8 @@ fn constant_storm_reports_earlier_versions_as_settled() {
             FrameBody::ConvergenceSignal(_) => &mut signal_versions,
             _ => continue,
         };
-        // The storm ends with its 400th update.
-        if (1..400).contains(&frame.system_version.0) {
+        // The storm ends with its 800th update.
+        if (1..800).contains(&frame.system_version.0) {
             let settled = settled_version(frame).expect("an earlier version is settled");
             assert!(
                 settled < frame.system_version,
@@ -721,7 +723,7 @@ fn constant_storm_reports_earlier_versions_as_settled() {
         "{signal_versions:?}"
     );
     assert!(
-        signal_versions.len() >= 20 && signal_versions[signal_versions.len() - 1] > 350,
+        signal_versions.len() >= 20 && signal_versions[signal_versions.len() - 1] > 750,
         "{signal_versions:?}"
     );
 }
@@ -731,6 +733,8 @@ fn shipped_scenarios_pass_and_are_deterministic() {
     let mut files = shipped_scenarios();
     // These have tests of their own.
     files.retain(|path| !path.parent().unwrap().ends_with("protocols"));
+    // The full load takes minutes in a debug build. `storms/load.yaml` is its sample.
+    files.retain(|path| sample_or_full(!path.parent().unwrap().ends_with("capacity"), true));
     assert!(files.len() >= 15, "{files:?}");
     for (index, path) in files.into_iter().enumerate() {
         let text = std::fs::read_to_string(&path).unwrap();

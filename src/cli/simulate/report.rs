@@ -18,7 +18,7 @@ use crate::cli::report::latencies::Latencies;
 use crate::cli::report::page::{Failure, InvariantRow, MessageRow, Page, Simulation};
 use crate::cli::report::timeline::{CLIENTS_LANE, Timeline, microseconds};
 use crate::cli::report::traffic::Traffic;
-use crate::cli::simulate::{LoadedScenario, latency_log};
+use crate::cli::simulate::{LoadedScenario, describe_utilization, latency_log};
 use crate::cli::text::{format_duration, plural};
 
 const MAX_MESSAGES: usize = 10_000;
@@ -67,6 +67,7 @@ pub(crate) fn page(
             .into_iter()
             .chain(account)
             .chain(warning)
+            .chain(outcome.utilization.map(|shares| describe_utilization(&scenario, shares)))
             .chain(loaded.fault_warning(*elapsed).filter(|_| minimal.is_none()))
             .chain(timeline.summary())
             .chain(losses)

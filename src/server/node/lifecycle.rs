@@ -132,6 +132,7 @@ impl Node {
             recorder: Recorder::new(node, clock.clone(), telemetry.clone()),
             clock,
             work_cost: WorkCost::Measured,
+            cpu: None,
             links,
             keys,
             fault_injector,

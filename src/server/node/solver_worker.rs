@@ -85,21 +85,17 @@ impl SolverWorker {
         self.report_ready(ctx);
     }
 
-    /// Blocks the actor for the simulated time charged to `stopwatch`, then calls `callback`. With
-    /// a real clock, calls it immediately.
+    /// Blocks the actor until the simulated CPU has spent the time charged to `stopwatch`, then calls
+    /// `callback`. With a real clock, calls it immediately.
     fn after_simulated_time(
         &mut self,
         stopwatch: &Stopwatch,
         ctx: &mut Context<Self>,
         callback: impl FnOnce(&mut Self, &mut Context<Self>) + 'static,
     ) {
-        let remaining = stopwatch.charged_time();
-        if remaining.is_zero() {
-            callback(self, ctx);
-        } else {
-            let delay = wrap_future::<_, Self>(self.environment.clock.sleep(remaining));
-            ctx.wait(delay.map(|(), worker, ctx| callback(worker, ctx)));
-        }
+        let Some(cpu) = &self.environment.cpu else { return callback(self, ctx) };
+        let running = wrap_future::<_, Self>(cpu.run_on_worker(stopwatch.charged_time()));
+        ctx.wait(running.map(|(), worker, ctx| callback(worker, ctx)));
     }
 }
 
@@ -198,6 +194,7 @@ mod tests {
             recorder: Recorder::new(node, clock.clone(), std::sync::Arc::new(NullSink)),
             clock,
             work_cost: WorkCost::Measured,
+            cpu: None,
             links: None,
             keys: None,
             fault_injector: None,

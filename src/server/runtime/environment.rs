@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::task::JoinError;
 use weir_policy::ids::{NodeId, SessionId, SystemVersion, UpdateSource};
 use weir_solver::advanced::MemoryFault;
@@ -18,6 +19,15 @@ use crate::moment::Moment;
 use crate::recorder::Recorder;
 use crate::seeded_bug::SeededBug;
 use crate::stopwatch::{Stopwatch, WorkCost};
+
+/// The cores of a simulated node, for which all of its work competes.
+pub trait SimulatedCpu: fmt::Debug + Send + Sync {
+    /// Schedules `time` of solver work on an event loop, and returns the delay until it is done.
+    fn run_inline(&self, time: Duration) -> Duration;
+
+    /// Resolves when a worker has received a job and has spent `time` on it.
+    fn run_on_worker(&self, time: Duration) -> BoxFuture<'static, ()>;
+}
 
 /// A source of simulated faults inside a node. Each memory fault and worker failure is injected
 /// once.
@@ -73,6 +83,8 @@ pub struct Environment {
     pub entropy: Entropy,
     pub recorder: Recorder,
     pub work_cost: WorkCost,
+    /// Where charged work waits for a core, or `None` outside simulations.
+    pub cpu: Option<Arc<dyn SimulatedCpu>>,
     /// Connector to other nodes, or `None` for a standalone server.
     pub links: Option<Arc<dyn Links>>,
     /// The validators and this node's signing key, or `None` if no validators are configured.

@@ -17,7 +17,6 @@ use weir_runtime::cancellable::Cancellable;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::environment::Environment;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::stopwatch::WorkCost;
 use weir_stream::publisher::Publisher;
 
 use crate::effect::{Effect, Input, ResidualSamples, Timer};
@@ -274,12 +273,13 @@ impl Session {
         let finish = |Environment { recorder, .. }: &Environment| {
             Input::QuantumDone(run.finish(recorder, recorder.scope()).result)
         };
-        if let WorkCost::Measured = environment.work_cost {
-            return Some(finish(environment));
-        }
-        run_later(ctx, &environment.clock, stopwatch.charged_time(), |session, ctx| {
-            session.dispatch(finish(&session.environment), ctx)
-        });
+        let Some(cpu) = &environment.cpu else { return Some(finish(environment)) };
+        run_later(
+            ctx,
+            &environment.clock,
+            cpu.run_inline(stopwatch.charged_time()),
+            |session, ctx| session.dispatch(finish(&session.environment), ctx),
+        );
         None
     }
 }

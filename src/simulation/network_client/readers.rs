@@ -54,7 +54,9 @@ impl NetworkSession<'_> {
                 machines.request(&process, Some(session), || labels::subscribe(from), request);
             let Some(Ok(mut frames)) = request.await else { continue };
             reported.take();
-            while let Some(Some(batch)) = machines.call(&process, frames.next()).await {
+            while let Some(Some(batch)) =
+                machines.call(&process, process.next_frames(&mut frames)).await
+            {
                 for frame in batch.frames() {
                     machines.trace_frame(&process, frame);
                     checker.allow_restart(frame, machines.rollbacks(session).len());

@@ -13,7 +13,7 @@ use crate::storm_plan::{MAX_STORM_UPDATES, StormPlan};
 /// Maximum number of nodes in a run.
 const MAX_NODES: u16 = 16;
 /// Maximum number of sessions in a scenario.
-const MAX_SESSIONS: usize = 1_000;
+const MAX_SESSIONS: usize = 20_000;
 /// Maximum value of `max_count` for random faults.
 const MAX_RANDOM_FAULTS: u32 = 1_000;
 
@@ -71,11 +71,19 @@ impl Scenario {
     }
 
     fn validate_node(&self) -> Result<(), ScenarioError> {
-        let pools = [("workers", self.node.workers), ("heavy_workers", self.node.heavy_workers)];
-        for (field, found) in pools {
+        let counts = [
+            ("cores", self.node.cores),
+            ("workers", self.node.worker_count()),
+            ("heavy_workers", self.node.heavy_workers),
+        ];
+        for (field, found) in counts {
             if !(1..=64).contains(&found) {
                 return Err(ScenarioError::Workers { field, found });
             }
+        }
+
+        if let Some((field, expected)) = self.node.cpu_costs.invalid_field() {
+            return Err(ScenarioError::CpuCost { field, expected });
         }
 
         let lease = self.node.store.map(|store| ("store.lease", store.lease));
@@ -245,8 +253,9 @@ impl Scenario {
 
     fn validate_storm_size(&self) -> Validation {
         let scripted = self.faults.iter().enumerate();
-        let scripted = scripted
-            .filter_map(|(index, fault)| Some((Place::Fault(index), fault.storm()?.count())));
+        let scripted = scripted.filter_map(|(index, fault)| {
+            Some((Place::Fault(index), fault.storm()?.request_count()))
+        });
         let random = self.random_storms.iter().map(|random| {
             (
                 Place::Field("random_storms"),

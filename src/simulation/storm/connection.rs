@@ -2,6 +2,7 @@
 //! what the server does not read yet waits on the client's side.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::rc::Rc;
 
@@ -11,16 +12,19 @@ use serde::Deserialize;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 use weir_http::server::connect_update_stream;
-use weir_policy::ids::SystemVersion;
+use weir_policy::ids::{SessionId, SystemVersion};
 use weir_protocol::problem::ProblemKind;
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
 
 use crate::machine::Process;
 
+/// Number of lines that the server gets from one read of the socket.
+const MAX_LINES_PER_READ: usize = 256;
+
 /// Dropping it disconnects.
 pub(super) struct Connection {
-    lines: UnboundedSender<Bytes>,
+    lines: UnboundedSender<(SessionId, Bytes)>,
     window: Rc<RefCell<WindowGauge>>,
     server: JoinHandle<()>,
 }
@@ -80,14 +84,26 @@ impl Connection {
 
         let count_read = count.clone();
         let body = stream::poll_fn(move |context| unread.poll_recv(context));
+        let cpu = process.cpu.clone();
+        let read = move |lines: Vec<(SessionId, Bytes)>| {
+            let cpu = cpu.clone();
+            async move {
+                let (sessions, lines): (BTreeSet<_>, Vec<_>) = lines.into_iter().unzip();
+                cpu.read_updates(lines.len(), sessions.len()).await;
+                stream::iter(lines)
+            }
+        };
+        let body = body.ready_chunks(MAX_LINES_PER_READ).then(read).flatten();
         let body = body.inspect(move |_| count_read(1));
 
         let node = process.node.clone();
+        let cpu = process.cpu.clone();
         let clock = clock.clone();
         let server = process.spawn(async move {
             let mut response = pin!(connect_update_stream(node, clock, body));
             while let Some(chunk) = response.next().await {
                 count(-(parts(&chunk).count() as isize));
+                cpu.write_acknowledgements().await;
                 // The client may have disconnected.
                 let _ = responses.send(chunk);
             }
@@ -95,9 +111,9 @@ impl Connection {
         Some((Self { lines, window, server }, chunks))
     }
 
-    /// Writes one line. It is lost if the server has ended the stream.
-    pub(super) fn write(&self, line: String) {
-        let _ = self.lines.send(Bytes::from(line + "\n"));
+    /// Writes one line, which updates `session`. It is lost if the server has ended the stream.
+    pub(super) fn write(&self, session: SessionId, line: String) {
+        let _ = self.lines.send((session, Bytes::from(line + "\n")));
     }
 
     /// Returns the most updates that the server has held at one time.

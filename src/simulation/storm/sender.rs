@@ -166,7 +166,7 @@ impl<'s> Sender<'s> {
         };
         self.machines
             .trace_sent(process, Some(session), || Label::new("Update").detail(update.to_string()));
-        connection.write(line);
+        connection.write(session, line);
         self.in_flight.push_back(InFlight { attempt, session, sent_at: now, previous });
     }
 

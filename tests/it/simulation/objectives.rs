@@ -54,11 +54,11 @@ fn updates_are_due_while_their_session_cannot_be_opened() {
 #[test]
 fn latency_includes_the_link_in_both_directions() {
     let text =
-        OUTAGE.replace("nodes: 3", "nodes: 3\nlink: { latency_min: 6 ms, latency_max: 6 ms }");
+        OUTAGE.replace("nodes: 3", "nodes: 3\nlink: { latency_min: 50 ms, latency_max: 50 ms }");
     for text in [text.replace("every:", "closed_loop: true, every:"), text] {
         let outcome = run(&text, 1);
         let first = outcome.requests.iter().find(|request| request.is_update()).unwrap();
-        assert_eq!(first.latency().as_millis(), 12, "{first:?}");
+        assert!((100..102).contains(&first.latency().as_millis()), "{first:?}");
     }
 }
 

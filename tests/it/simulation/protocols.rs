@@ -77,6 +77,7 @@ fn traces_do_not_depend_on_delays_or_values() {
             let mut scenario = scenario(name);
             let Scenario { node, link, faults, .. } = &mut scenario;
             node.picoseconds_per_nonzero = (node.picoseconds_per_nonzero as f64 * factor) as u64;
+            node.cpu_costs.factor *= factor;
             let delays = [&mut link.latency_min, &mut link.between_nodes].into_iter();
             let delays = delays.chain(node.store.iter_mut().map(|store| &mut store.latency));
             delays.for_each(|delay| delay.0 = delay.0.mul_f64(factor));
@@ -185,7 +186,7 @@ fn valid_scripts_violate_nothing() {
 #[test]
 fn minimizer_does_not_blame_its_own_time_limit_for_an_interrupted_solve() {
     let steps = "{ at: 2 s, action: solve }";
-    let scenario = scripted(steps, "{ at: 2000.1 ms, kind: crash, duration: 1 ms }");
+    let scenario = scripted(steps, "{ at: 2000.5 ms, kind: crash, duration: 1 ms }");
     let minimal = weir_simulation::minimize::minimize(&scenario, 1, None).unwrap().unwrap();
     assert_eq!(minimal.scenario.faults.len(), 1, "{}", minimal.summary());
 }

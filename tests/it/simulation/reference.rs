@@ -18,8 +18,9 @@ static SCHEMA: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(&Scenario::schema()).unwrap());
 
 /// The heading of each definition in the schema, in the order of the page.
-const SECTIONS: [(&str, &str); 22] = [
+const SECTIONS: [(&str, &str); 23] = [
     ("NodePlan", "Node"),
+    ("CpuCosts", "CPU costs"),
     ("StorePlan", "Store"),
     ("DurabilityPlan", "Durability"),
     ("LinkPlan", "Link"),

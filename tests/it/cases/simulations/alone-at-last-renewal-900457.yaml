@@ -4,6 +4,8 @@ name: a node is alone at its last renewal
 time_limit: 10 s
 nodes: 3
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
   workers: 1
   picoseconds_per_nonzero: 100000
   store:

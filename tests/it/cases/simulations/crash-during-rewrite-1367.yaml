@@ -4,6 +4,8 @@ name: the owner crashes while rewriting lost data
 time_limit: 10 s
 nodes: 3
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
   picoseconds_per_nonzero: 100000
   store:
     durability: sync

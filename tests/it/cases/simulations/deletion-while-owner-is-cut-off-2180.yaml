@@ -3,6 +3,8 @@ name: any node serves any session
 time_limit: 10 s
 nodes: 5
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
   workers: 1
   picoseconds_per_nonzero: 100000
   store:

@@ -4,6 +4,10 @@ name: a session ends while its node has no lease
 time_limit: 20 s
 nodes: 2
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
+  workers: 2
+  picoseconds_per_nonzero: 1500
   max_session_duration: 695 ms
   retention: 0 s
   store: { durability: interval, lease: 300 ms }

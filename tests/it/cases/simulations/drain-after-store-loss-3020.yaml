@@ -5,6 +5,8 @@ name: a node drains after the store lost data
 time_limit: 10 s
 nodes: 4
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
   picoseconds_per_nonzero: 100000
   store:
     durability: sync

@@ -4,6 +4,9 @@ name: subscribers follow x exactly
 time_limit: 1 s
 nodes: 3
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
+  workers: 2
   picoseconds_per_nonzero: 100000
   store:
     durability: interval

@@ -2,7 +2,12 @@
 name: two versions are destroyed
 time_limit: 10 s
 nodes: 2
-node: { store: { durability: sync, lease: 300 ms } }
+node:
+  cores: 64
+  cpu_costs: { factor: 0 }
+  workers: 2
+  picoseconds_per_nonzero: 1500
+  store: { durability: sync, lease: 300 ms }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 3 }

@@ -3,6 +3,8 @@ name: any node serves any session
 time_limit: 120 s
 nodes: 7
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
   workers: 1
   picoseconds_per_nonzero: 100000
   store:

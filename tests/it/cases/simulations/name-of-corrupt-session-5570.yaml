@@ -4,6 +4,8 @@ name: any node serves any session
 time_limit: 60 s
 nodes: 5
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
   workers: 1
   picoseconds_per_nonzero: 100000
   store:

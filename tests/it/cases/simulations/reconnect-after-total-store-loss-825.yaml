@@ -4,6 +4,9 @@ name: the owner reconnects after the store lost all data
 time_limit: 1 s
 nodes: 3
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
+  workers: 2
   picoseconds_per_nonzero: 100000
   store:
     durability: sync

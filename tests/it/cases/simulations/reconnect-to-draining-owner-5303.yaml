@@ -5,6 +5,8 @@ name: a subscriber reconnects to a draining owner
 time_limit: 1 s
 nodes: 3
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
   picoseconds_per_nonzero: 100000
   store:
     durability: sync

@@ -4,6 +4,8 @@ name: a client reconnects to a former owner
 time_limit: 10 s
 nodes: 4
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
   picoseconds_per_nonzero: 100000
   store:
     durability: sync

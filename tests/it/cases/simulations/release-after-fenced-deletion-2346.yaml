@@ -3,6 +3,8 @@ name: names are reused during failovers
 time_limit: 10 s
 nodes: 3
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
   workers: 1
   picoseconds_per_nonzero: 100000
   store:

@@ -4,6 +4,8 @@ name: the owner returns to an erased store without a lease
 time_limit: 10 s
 nodes: 4
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
   workers: 1
   picoseconds_per_nonzero: 100000
   memory_limit: 54000

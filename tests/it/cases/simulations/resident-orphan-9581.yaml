@@ -4,6 +4,8 @@ name: the store lists a running session as an orphan
 time_limit: 60 s
 nodes: 3
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
   workers: 1
   picoseconds_per_nonzero: 100000
   store: { durability: sync, latency: 500us, bandwidth: 1000000, lease: 300 ms }

@@ -4,6 +4,9 @@
 name: a store retry delays other commits
 time_limit: 10 s
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
+  workers: 2
   picoseconds_per_nonzero: 50000
   store:
     durability: interval

@@ -3,6 +3,9 @@ name: networks are watched and queried during failovers
 time_limit: 1 s
 nodes: 3
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
+  workers: 2
   picoseconds_per_nonzero: 100000
   idle_timeout: 10 s
   store:

@@ -5,6 +5,9 @@ time_limit: 10 s
 nodes: 4
 validators: true
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
+  workers: 2
   picoseconds_per_nonzero: 100000
   store:
     durability: sync

@@ -4,6 +4,9 @@ name: sessions survive node failures
 time_limit: 10 s
 nodes: 3
 node:
+  cores: 64
+  cpu_costs: { factor: 0 }
+  workers: 2
   picoseconds_per_nonzero: 100000
   store:
     durability: sync
