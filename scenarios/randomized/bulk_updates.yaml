@@ -7,6 +7,7 @@ nodes: 4
 validators: true
 node:
   workers: 2
+  heavy_workers: 1
   picoseconds_per_nonzero: 100000
   store: { durability: sync, latency: 500us, lease: 300 ms }
 sessions:

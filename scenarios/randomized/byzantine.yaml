@@ -8,6 +8,7 @@ max_nodes: 7
 validators: true
 node:
   workers: 1
+  heavy_workers: 1
   picoseconds_per_nonzero: 100000
   store: { durability: sync, latency: 500us, lease: 300 ms }
 sessions:

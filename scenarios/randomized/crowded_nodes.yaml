@@ -5,6 +5,7 @@ time_limit: 60 s
 nodes: 4
 node:
   workers: 1
+  heavy_workers: 1
   memory_limit: 42000
   picoseconds_per_nonzero: 100000
   store: { durability: sync, latency: 500us, bandwidth: 1000000, lease: 300 ms }

@@ -5,6 +5,7 @@ time_limit: 60 s
 nodes: 3
 node:
   workers: 1
+  heavy_workers: 1
   store: { durability: sync, latency: 500us, lease: 300 ms }
 sessions:
   - name: grid

@@ -5,6 +5,7 @@ name: mixed faults
 time_limit: 600 s
 node:
   workers: 2
+  heavy_workers: 1
   picoseconds_per_nonzero: 50000
   store: { durability: interval, latency: 500us }
 sessions:

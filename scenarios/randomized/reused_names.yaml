@@ -7,6 +7,7 @@ nodes: 3
 max_nodes: 4
 node:
   workers: 1
+  heavy_workers: 1
   picoseconds_per_nonzero: 100000
   store: { durability: sync, latency: 500us, lease: 300 ms }
 sessions:

@@ -7,6 +7,7 @@ nodes: 2
 max_nodes: 4
 node:
   workers: 1
+  heavy_workers: 1
   picoseconds_per_nonzero: 100000
   store: { durability: interval, latency: 500us, lease: 300 ms }
 sessions:

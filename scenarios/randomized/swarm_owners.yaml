@@ -6,6 +6,7 @@ time_limit: 600 s
 nodes: 3
 node:
   workers: 2
+  heavy_workers: 1
   picoseconds_per_nonzero: 100000
   store: { durability: sync, latency: 500us, lease: 300 ms }
 sessions:

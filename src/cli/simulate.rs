@@ -14,7 +14,7 @@ pub(super) use loaded_scenario::{LoadedScenario, parse_bug};
 use sweep::SeedRange;
 use weir_runtime::client_request::ClientRequest;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_simulation::cpu::Utilization;
+use weir_simulation::cpu::{Load, Utilization};
 use weir_simulation::details::Detail;
 use weir_simulation::findings::Violation;
 use weir_simulation::runner::RunOutcome;
@@ -106,17 +106,16 @@ fn latency_log(outcome: &RunOutcome) -> LatencyLog {
 /// Describes how busy each resource was, which shows the one that saturates first.
 fn describe_utilization(scenario: &Scenario, utilization: Utilization) -> String {
     let Utilization { cores, event_loops, store_thread, shared_store } = utilization;
-    let share = |name: &str, fraction: f64| format!("{name} {:.0} %", 100.0 * fraction);
+    let share = |name: &str, Load { mean, peak }| {
+        format!("{name} {:.0} % ({:.0} %)", 100.0 * mean, 100.0 * peak)
+    };
 
-    let mut shares = vec![
-        share(&plural(scenario.node.cores.into(), "core"), cores),
-        share("event loops", event_loops),
-    ];
+    let mut shares = vec![share("cores", cores), share("event loops", event_loops)];
     shares.extend(scenario.node.store.map(|_| share("store thread", store_thread)));
-    shares.extend(shared_store.map(|fraction| share("shared store", fraction)));
+    shares.extend(shared_store.map(|load| share("shared store", load)));
 
-    let scope = if shared_store.is_some() { ", at the busiest node" } else { "" };
-    format!("Utilization while updates were due{scope}: {}.", shares.join(", "))
+    let scope = if shared_store.is_some() { " of the busiest node" } else { "" };
+    format!("Mean (and peak) utilization{scope} under load: {}.", shares.join(", "))
 }
 
 /// Describes each invariant that a run has violated, and each objective that it has missed.

@@ -207,7 +207,7 @@ impl Agents {
         };
         let honest: Vec<_> =
             honest.iter().map(|it| it.as_ref().filter(must_be_applied)).collect::<Option<_>>()?;
-        let failure = self.masking_failure(&state, &honest);
+        let failure = self.masking_failure(&state, version, &honest);
         self.findings.record(&[Invariant::FalseReportsAreMasked], &self.label, failure);
         Some(())
     }
@@ -215,9 +215,11 @@ impl Agents {
     fn masking_failure(
         &self,
         state: &SolutionState,
+        version: SystemVersion,
         honest: &[&AppliedReport],
     ) -> Option<CheckFailure> {
-        if !state.converged {
+        // A storm may have sent a later version, which is still being solved.
+        if !state.converged && state.system_version == version {
             let detail = format!("version {} did not converge", state.system_version.0);
             return Some((Invariant::FalseReportsAreMasked, detail));
         }

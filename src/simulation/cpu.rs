@@ -17,6 +17,7 @@ use weir_runtime::config::NodeConfig;
 use weir_runtime::environment::SimulatedCpu;
 use weir_runtime::moment::Moment;
 
+pub use self::resource::Load;
 pub(crate) use self::resource::{Period, Resource};
 use crate::cpu_costs::CpuCosts;
 use crate::duration::ScenarioDuration;
@@ -48,29 +49,29 @@ enum Thread {
     Worker,
 }
 
-/// The fraction of its capacity, from 0 to 1, that each resource has used during a period. For the
-/// resources of a node, it is that of the busiest node.
+/// The load of each resource during a period. For the resources of a node, it is that of the busiest
+/// node.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Utilization {
-    pub cores: f64,
-    pub event_loops: f64,
-    pub store_thread: f64,
+    pub cores: Load,
+    pub event_loops: Load,
+    pub store_thread: Load,
     /// Present if the nodes share a store.
-    pub shared_store: Option<f64>,
+    pub shared_store: Option<Load>,
 }
 
 impl Utilization {
     pub(crate) fn new<'c>(
         cpus: impl Iterator<Item = &'c Cpu>,
-        shared_store: Option<f64>,
+        shared_store: Option<Load>,
         period: &Period,
     ) -> Self {
         let mut highest = Self { shared_store, ..Self::default() };
         for cpu in cpus {
             let Resources { cores, event_loops, store_thread } = &*cpu.resources();
-            highest.cores = highest.cores.max(cores.utilization(period));
-            highest.event_loops = highest.event_loops.max(event_loops.utilization(period));
-            highest.store_thread = highest.store_thread.max(store_thread.utilization(period));
+            highest.cores = highest.cores.max(cores.load(period));
+            highest.event_loops = highest.event_loops.max(event_loops.load(period));
+            highest.store_thread = highest.store_thread.max(store_thread.load(period));
         }
         highest
     }
@@ -91,6 +92,14 @@ impl Cpu {
     /// Returns the same CPU for a process that exists while `is_alive` is set.
     pub(crate) fn for_process(&self, is_alive: &Arc<AtomicBool>) -> Self {
         Self { is_alive: Arc::clone(is_alive), ..self.clone() }
+    }
+
+    /// Drops the work that a crashed process has left.
+    pub(crate) fn cancel_work(&self) {
+        let Resources { cores, event_loops, store_thread } = &mut *self.resources();
+        for resource in [cores, event_loops, store_thread] {
+            resource.cancel(self.clock.now());
+        }
     }
 
     /// Returns the time that `count` steps of this `cost` take.
@@ -251,7 +260,12 @@ mod tests {
     #[test]
     fn crashed_process_takes_no_time_from_its_successor() {
         let elapsed = time_on(1, async |cpu| {
-            let crashed = cpu.for_process(&Arc::new(AtomicBool::new(false)));
+            let is_alive = Arc::new(AtomicBool::new(true));
+            let crashed = cpu.for_process(&is_alive);
+            crashed.run_inline(Duration::from_secs(1));
+
+            is_alive.store(false, Ordering::Relaxed);
+            crashed.cancel_work();
             join(crashed.serve_request(), cpu.serve_request()).await;
         });
         assert_eq!(elapsed, MILLISECOND);

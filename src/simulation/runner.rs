@@ -14,6 +14,7 @@ use weir_node::Node;
 use weir_policy::durability::Durability;
 use weir_policy::ids::{NodeId, SessionName};
 use weir_policy::invariants::Invariant;
+use weir_protocol::cluster::TimedOperation;
 use weir_protocol::stream_options::StreamOptions;
 use weir_protocol::timestamp::Timestamp;
 use weir_runtime::client_request::ClientRequest;
@@ -88,8 +89,8 @@ pub struct RunOutcome {
     pub requests: Vec<ClientRequest>,
     /// A description of each of the scenario's `objectives` that the run has missed.
     pub missed_objectives: Vec<String>,
-    /// The use of the CPU from when the first update was due until the last one was. Absent if that
-    /// period is too short.
+    /// The use of the CPU from when the first update or verification was due until the last one was.
+    /// Absent if that period is too short.
     pub utilization: Option<Utilization>,
 }
 
@@ -607,7 +608,7 @@ fn config(scenario: &Scenario) -> NodeConfig {
         scenario.node.store.map_or(Durability::Sync, |store| Durability::from(store.durability));
     NodeConfig {
         workers: scenario.node.worker_count(),
-        heavy_workers: scenario.node.heavy_workers,
+        heavy_workers: scenario.node.heavy_worker_count(),
         stall_timeout: scenario.node.stall_timeout.0,
         heartbeat_interval: scenario.node.heartbeat_interval.0,
         ended_session_retention: scenario.node.retention.0,
@@ -622,10 +623,13 @@ fn config(scenario: &Scenario) -> NodeConfig {
 }
 
 fn utilization(machines: &[Machine], requests: &[ClientRequest]) -> Option<Utilization> {
-    let due = requests.iter().filter(|request| request.is_update()).map(|request| request.due);
+    let is_load = |request: &&ClientRequest| {
+        request.is_update() || request.operation == TimedOperation::VerificationProbe
+    };
+    let due = requests.iter().filter(is_load).map(|request| request.due);
     let period = Period::between(due.clone().min()?, due.max()?)?;
 
-    let shared_store = machines[0].store().and_then(|store| store.utilization(&period));
+    let shared_store = machines[0].store().and_then(|store| store.load(&period));
     Some(Utilization::new(machines.iter().map(Machine::cpu), shared_store, &period))
 }
 

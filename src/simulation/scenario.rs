@@ -130,8 +130,8 @@ pub struct NodePlan {
     pub cores: u16,
     /// Number of workers for short solves. Defaults to `cores`.
     pub workers: Option<u16>,
-    /// Number of workers for large solves.
-    pub heavy_workers: u16,
+    /// Number of workers for large solves. Defaults to `cores`.
+    pub heavy_workers: Option<u16>,
     /// Simulated CPU time per stored matrix entry that the solver processes, in picoseconds.
     pub picoseconds_per_nonzero: u64,
     /// Simulated CPU time outside the solver.
@@ -222,6 +222,10 @@ impl NodePlan {
     pub(crate) fn worker_count(&self) -> u16 {
         self.workers.unwrap_or(self.cores)
     }
+
+    pub(crate) fn heavy_worker_count(&self) -> u16 {
+        self.heavy_workers.unwrap_or(self.cores)
+    }
 }
 
 impl Default for NodePlan {
@@ -230,7 +234,7 @@ impl Default for NodePlan {
         Self {
             cores: 2,
             workers: None,
-            heavy_workers: 1,
+            heavy_workers: None,
             picoseconds_per_nonzero: 3_500,
             cpu_costs: CpuCosts::default(),
             stall_timeout: ScenarioDuration(Duration::from_secs(30)),

@@ -98,8 +98,8 @@ pub enum ScenarioError {
     )]
     StormField { kind: &'static str },
     #[error(
-        "the storms offer up to {found} updates, but the limit is {limit}; lower a `rate` or a \
-         `duration`"
+        "the storms offer up to {found} requests, but the limit is {limit}; lower a `rate`, \
+         `verifications` or a `duration`"
     )]
     StormSize { found: u64, limit: u64 },
     #[error(

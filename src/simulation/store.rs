@@ -46,7 +46,7 @@ use weir_runtime::storage::{
     StoredSession, WriteFailures, fail_all,
 };
 
-use crate::cpu::{Cpu, Period, Resource};
+use crate::cpu::{Cpu, Load, Period, Resource};
 use crate::findings::LossCause;
 use crate::scenario::StorePlan;
 
@@ -359,9 +359,9 @@ impl Store {
             .count()
     }
 
-    /// Returns the fraction of `period` during which the store's core was busy, if it is shared.
-    pub(crate) fn utilization(&self, period: &Period) -> Option<f64> {
-        self.contents().core.as_ref().map(|core| core.utilization(period))
+    /// Returns the load of the store's core during `period`, if it is shared.
+    pub(crate) fn load(&self, period: &Period) -> Option<Load> {
+        self.contents().core.as_ref().map(|core| core.load(period))
     }
 
     fn contents(&self) -> MutexGuard<'_, Contents> {

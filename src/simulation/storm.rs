@@ -220,8 +220,12 @@ impl Storm {
 
         let failure = (!has_drained).then(|| {
             let limit = ScenarioDuration(self.plan.drains_within);
+            let backlog = match self.plan.verifications {
+                0 => "the backlog",
+                _ => "the backlog of updates and verifications",
+            };
             let detail = format!(
-                "the backlog had not drained and settled {limit} after the storm ({account}); if the \
+                "{backlog} had not drained and settled {limit} after the storm ({account}); if the \
                  nodes need longer for this load, raise `drains_within`"
             );
             (Invariant::StormsDrain, detail)

@@ -2,7 +2,8 @@
 //!
 //! The session is opened first, and its name is bound afterward. A bound name whose session cannot
 //! be found is therefore free, and never one that is still being created. If two nodes race, the
-//! one that fails to bind the name deletes its session, which no client has seen.
+//! one that fails to bind the name deletes its session, which no client has seen. If the outcome of the
+//! binding is unknown, a retry may have joined the session, so its owner decides.
 
 use tokio::sync::Mutex;
 use weir_policy::access::Permission;
@@ -124,8 +125,12 @@ impl Node {
             return Ok((opened, Creation::New));
         }
         drop(opened);
+        let cleanup = match bound {
+            Ok(_) | Err(NodeError::Name(_)) => SessionRequest::Delete,
+            Err(_) => SessionRequest::Abandon,
+        };
         // If the store is unavailable, its actor retries the deletion.
-        let _ = self.delete(session).await;
+        let _ = self.request(session, cleanup).await;
         // The request is used up, so the client must repeat it if the other session is gone too.
         let retry = || StorageError::new("the session of that name was lost meanwhile").into();
         let joined = Box::pin(async { join(bound?).await }).await;

@@ -43,6 +43,7 @@ impl WaitQueue {
             | SessionRequest::Residuals
             | SessionRequest::Update(_)
             | SessionRequest::BindName
+            | SessionRequest::Abandon
             | SessionRequest::ConfirmName(_)
             | SessionRequest::Delete => return None,
         })

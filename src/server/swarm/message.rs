@@ -144,6 +144,8 @@ pub enum SessionRequest {
     Delete,
     /// Binds the name of a new session. Its owner does that, because it must know the token.
     BindName,
+    /// Deletes a session after a failed `BindName`, unless it may have got its name all the same.
+    Abandon,
     /// Requests the session's binding, if its owner can vouch that it has this name.
     ConfirmName(SessionName),
 }
@@ -226,7 +228,7 @@ impl SessionRequest {
             Self::Certificate(_) => "certificate",
             Self::Picture => "picture",
             Self::Export => "export",
-            Self::Delete => "delete",
+            Self::Delete | Self::Abandon => "delete",
             Self::BindName | Self::ConfirmName(_) => "name",
         }
     }
@@ -235,7 +237,7 @@ impl SessionRequest {
     pub fn required_permission(&self) -> Permission {
         match self {
             Self::Update(_) => Permission::Change,
-            Self::Export | Self::Delete | Self::BindName => Permission::Solve,
+            Self::Export | Self::Delete | Self::BindName | Self::Abandon => Permission::Solve,
             Self::Query(_)
             | Self::CatchUp
             | Self::Residuals
@@ -258,6 +260,7 @@ impl SessionRequest {
             | Self::Update(_)
             | Self::Delete
             | Self::BindName
+            | Self::Abandon
             | Self::ConfirmName(_) => false,
         }
     }
@@ -268,6 +271,7 @@ impl SessionRequest {
             | Self::CatchUp
             | Self::Delete
             | Self::BindName
+            | Self::Abandon
             | Self::ConfirmName(_) => true,
             Self::Certificate(request) => !request.include_solution,
             Self::Update(updates) => {

@@ -165,6 +165,7 @@ impl Machine {
     async fn crash(&self, duration: Duration) {
         let Some(process) = self.0.running.replace(None) else { return };
         process.is_alive.store(false, Ordering::Relaxed);
+        process.cpu.cancel_work();
         self.0.store.iter().for_each(|store| store.unmount(self.0.environment.node));
         // Stop the crashed process, whose work no longer matters.
         actix_rt::spawn(async move { process.node.drain().await });

@@ -74,7 +74,7 @@ impl Scenario {
         let counts = [
             ("cores", self.node.cores),
             ("workers", self.node.worker_count()),
-            ("heavy_workers", self.node.heavy_workers),
+            ("heavy_workers", self.node.heavy_worker_count()),
         ];
         for (field, found) in counts {
             if !(1..=64).contains(&found) {

@@ -125,6 +125,7 @@ impl Contents {
         let route = self.route(writer.node);
         if outage.affects(connection, now) || route == Route::None {
             self.hinder_shutdown(writer);
+            self.record_failed_call(writer);
             return Err(StorageError::new("the store is unreachable"));
         }
 

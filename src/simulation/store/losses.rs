@@ -27,10 +27,20 @@ pub(super) struct Loss {
     versions: RangeInclusive<u64>,
     at: Moment,
     was_closed: bool,
-    /// Time of the store's first reply to the owner after the latest loss of data.
-    pub first_reply_at: Option<Moment>,
+    /// Time of the store's first reply to the owner after the latest loss of data or failed call.
+    first_reply_at: Option<Moment>,
+    /// How long the owner could reach the store between that loss and that call.
+    reachable_before: Duration,
     /// Whether the store had no room when the owner tried to rewrite the session.
     pub was_rejected: bool,
+}
+
+impl Loss {
+    /// Returns how long the owner could reach the store, given the time of its last reply.
+    fn reachable_for(&self, last_reply_at: Moment) -> Duration {
+        let current = self.first_reply_at.map(|first| last_reply_at.since(first));
+        self.reachable_before + current.unwrap_or_default()
+    }
 }
 
 /// Versions that an injected fault has destroyed for good. The range is empty if the store lost only
@@ -92,6 +102,7 @@ impl Contents {
         self.run += 1;
         for loss in &mut self.losses {
             loss.first_reply_at = None;
+            loss.reachable_before = Duration::ZERO;
         }
     }
 
@@ -123,6 +134,7 @@ impl Contents {
                 at: self.clock.now(),
                 was_closed,
                 first_reply_at: None,
+                reachable_before: Duration::ZERO,
                 was_rejected: false,
             });
         }
@@ -137,11 +149,21 @@ impl Contents {
         }
     }
 
+    /// Records that a call of a process has not reached the store. The time until the next reply does
+    /// not count toward [`REWRITE_TIME`].
+    pub(super) fn record_failed_call(&mut self, writer: Writer) {
+        let last_reply_at = self.last_reply_at.get(&writer).copied().unwrap_or_default();
+        for loss in self.losses.iter_mut().filter(|loss| loss.owner == writer) {
+            loss.reachable_before = loss.reachable_for(last_reply_at);
+            loss.first_reply_at = None;
+        }
+    }
+
     /// Returns why the owner cannot be expected to repair `loss`.
     fn excuse(&self, loss: &Loss) -> Option<LossCause> {
-        let Loss { session, owner, first_reply_at, was_rejected, was_closed, .. } = *loss;
+        let Loss { session, owner, was_rejected, was_closed, .. } = *loss;
         let last_reply_at = self.last_reply_at.get(&owner).copied().unwrap_or_default();
-        let had_time = first_reply_at.is_some_and(|it| last_reply_at >= it.after(REWRITE_TIME));
+        let had_time = loss.reachable_for(last_reply_at) >= REWRITE_TIME;
         if was_closed || self.dropped.contains(&(owner.node, session)) {
             return Some(LossCause::NotInMemory);
         }

@@ -167,11 +167,12 @@ impl StormTarget {
         self.updates.borrow()[index.0].first_attempt.expect("the update has been sent").1
     }
 
-    /// Puts an update in doubt, and returns its session and its line. Returns `None` if no session is open.
+    /// Puts an update in doubt, and returns its session and its line. A retry goes to the session of the
+    /// first attempt. Returns `None` if there is none, and no session is open.
     pub(super) fn send(&self, index: UpdateIndex, now: Moment) -> Option<(SessionId, String)> {
-        let current = self.session()?;
-        let (session, _) =
-            *self.updates.borrow_mut()[index.0].first_attempt.get_or_insert((current, now));
+        let earlier = self.updates.borrow()[index.0].first_attempt;
+        let (session, sent_at) = earlier.or(self.session().map(|current| (current, now)))?;
+        self.updates.borrow_mut()[index.0].first_attempt = Some((session, sent_at));
         self.set_status(index, Status::InDoubt);
         Some((session, self.line(index, session)))
     }

@@ -60,12 +60,12 @@ fn backlog_grows_by_the_load_beyond_the_capacity() {
     let overloaded = run_storm(1, 2, "streamed_update: 10 ms", storm);
     let last = overloaded.requests.iter().map(|request| request.ended).max().unwrap();
     assert_near(last.as_secs_f64() - 1.0, 2.0);
-    assert_near(overloaded.utilization.unwrap().event_loops, 1.0);
-    assert_near(overloaded.utilization.unwrap().cores, 0.5);
+    assert_near(overloaded.utilization.unwrap().event_loops.mean, 1.0);
+    assert_near(overloaded.utilization.unwrap().cores.mean, 0.5);
 
     let larger = run_storm(1, 8, "streamed_update: 10 ms", storm);
     assert_near(slowest_update(&larger).as_secs_f64(), 0.0103);
-    assert_near(larger.utilization.unwrap().event_loops, 0.5);
+    assert_near(larger.utilization.unwrap().event_loops.mean, 0.5);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn only_a_cluster_uses_the_core_of_the_shared_store() {
         let outcome = run_storm(nodes, 2, "shared_store_write: 5 ms", "rate: 100, node: 0");
         outcome.utilization.unwrap().shared_store
     };
-    assert_near(utilization(2).unwrap(), 0.5);
+    assert_near(utilization(2).unwrap().mean, 0.5);
     assert_eq!(utilization(1), None);
 }
 
@@ -101,4 +101,12 @@ fn verification_requests_of_a_storm_are_timed_and_charged() {
     for latency in latencies {
         assert_near(latency.as_secs_f64(), 0.0105);
     }
+}
+
+#[test]
+fn peak_shows_a_saturation_that_the_mean_hides() {
+    let outcome = run_storm(1, 2, "streamed_update: 20 ms", "rate: 20, burst: 10");
+    let load = outcome.utilization.unwrap().event_loops;
+    assert_near(load.mean, 0.4);
+    assert_near(load.peak, 1.0);
 }

@@ -13,7 +13,6 @@ use weir_simulation::runner::RunOutcome;
 use weir_simulation::scenario::Scenario;
 
 use super::{events_of, run};
-use crate::support::simulation::BYZANTINE;
 use crate::support::sweep::sample_or_full;
 
 const STORM: &str = include_str!("../../../scenarios/storms/storm.yaml");

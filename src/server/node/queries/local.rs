@@ -101,7 +101,16 @@ impl Node {
             }
             SessionRequest::BindName => {
                 Box::pin(self.status_local(session)).await?;
-                Response::Binding(Box::pin(self.bind_local(session)).await?)
+                let bound = Box::pin(self.bind_local(session)).await;
+                if bound.is_err() {
+                    // The store may have the binding, so a client could join before `Abandon` arrives.
+                    let _ = Box::pin(self.abandon_local(session)).await;
+                }
+                Response::Binding(bound?)
+            }
+            SessionRequest::Abandon => {
+                Box::pin(self.status_local(session)).await?;
+                Box::pin(self.abandon_local(session)).await.map(|()| Response::Deleted)?
             }
             SessionRequest::ConfirmName(name) => {
                 Box::pin(self.status_local(session)).await?;
@@ -289,6 +298,12 @@ impl Node {
             unknowns,
             picture: picture.map_err(|_| NodeError::Stopped)?,
         })
+    }
+
+    /// Deletes a session if it is still being created. One that has its name, or that got it in a
+    /// takeover, may have clients.
+    async fn abandon_local(&self, session: SessionId) -> Result<(), NodeError> {
+        if self.inner.names.is_new(session) { self.delete_local(session).await } else { Ok(()) }
     }
 
     async fn delete_local(&self, session: SessionId) -> Result<(), NodeError> {

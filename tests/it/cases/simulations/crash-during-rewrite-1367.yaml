@@ -12,6 +12,7 @@ node:
     latency: 500 us
     lease: 300 ms
   workers: 1
+  heavy_workers: 1
 sessions:
 - name: grid
   system:

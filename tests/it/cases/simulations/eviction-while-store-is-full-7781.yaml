@@ -6,6 +6,7 @@ node:
   cores: 64
   cpu_costs: { factor: 0 }
   workers: 1
+  heavy_workers: 1
   picoseconds_per_nonzero: 100000
   memory_limit: 42000
   store:

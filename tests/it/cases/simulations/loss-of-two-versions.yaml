@@ -6,6 +6,7 @@ node:
   cores: 64
   cpu_costs: { factor: 0 }
   workers: 2
+  heavy_workers: 1
   picoseconds_per_nonzero: 1500
   store: { durability: sync, lease: 300 ms }
 sessions:

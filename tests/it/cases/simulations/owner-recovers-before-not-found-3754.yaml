@@ -14,6 +14,7 @@ node:
     latency: 500 us
     lease: 300 ms
   workers: 1
+  heavy_workers: 1
 sessions:
 - name: wind
   node: 2

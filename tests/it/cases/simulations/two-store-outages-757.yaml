@@ -7,6 +7,7 @@ node:
   cores: 64
   cpu_costs: { factor: 0 }
   workers: 2
+  heavy_workers: 1
   picoseconds_per_nonzero: 100000
   store:
     durability: sync
