@@ -9,9 +9,10 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
+import yaml
+
 import common
 import load_profile
-import yaml
 
 SCENARIO = common.ROOT / "scenarios/capacity/full_load.yaml"
 UPDATES = "Cost propagation"
@@ -62,7 +63,12 @@ def scenario(nodes: int, cores: int, load: Load) -> dict:
             if factor > 0:
                 storms.append(storm | rates | {"session": f"{name}_{node}", "node": node})
 
-    return shipped | {"nodes": nodes, "node": shipped["node"] | {"cores": cores}, "sessions": sessions, "faults": storms}
+    return shipped | {
+        "nodes": nodes,
+        "node": shipped["node"] | {"cores": cores},
+        "sessions": sessions,
+        "faults": storms,
+    }
 
 
 def simulate(nodes: int, cores: int, load: Load) -> tuple[dict, dict[str, int]]:
