@@ -208,7 +208,12 @@ pub(crate) fn kill_under_load(args: &[&str]) {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
     let mut sequence = 0;
     let mut acknowledged = 0;
-    for kill in 0..kills {
+    // On a busy machine, many kills come before the first acknowledgement.
+    for kill in 0..10 * kills {
+        if kill >= kills && acknowledged > kills {
+            break;
+        }
+
         let address = server.address;
         let stop = AtomicBool::new(false);
         let (session, stop) = (session.as_str(), &stop);

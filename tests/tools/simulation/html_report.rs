@@ -80,6 +80,8 @@ fn report_shows_a_storm_and_a_missed_objective() {
 fn report_of_a_seeded_bug_names_the_node_and_shows_the_minimized_run() {
     let text = fs::read_to_string(format!("{SCENARIOS}/randomized/mixed_faults.yaml")).unwrap();
     let text = text.replace("durability: interval", "durability: sync");
+    // Sessions that compete for a core change each other's timing, so the minimizer would need them all.
+    let text = text.replace("node:\n", "node:\n  cores: 64\n  cpu_costs: { factor: 0 }\n");
     let scenario = Scenario::from_yaml(&text).unwrap();
     let bug = Some(weir_runtime::seeded_bug::SeededBug::AcknowledgesTooEarly);
     let fails = |seed: &u64| {
