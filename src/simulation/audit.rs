@@ -86,6 +86,10 @@ impl Auditor {
         self.state().histories.insert(session, (label.to_owned(), SystemHistory::new(initial)));
     }
 
+    pub(crate) fn is_registered(&self, session: SessionId) -> bool {
+        self.state().histories.contains_key(&session)
+    }
+
     /// Calls `write` on the record of a registered session's sent and applied updates, from which
     /// its system is rebuilt when certificates are checked.
     pub fn with_history(&self, session: SessionId, write: impl FnOnce(&mut SystemHistory)) {

@@ -646,7 +646,9 @@ fn describe_unfinished(session: &SessionPlan) -> String {
 /// Adds the updates of storms to the histories against which certificates are checked.
 fn record_storm_updates(auditor: &Auditor, machines: &[Machine], targets: &[Rc<StormTarget>]) {
     let applied = machines.iter().flat_map(|machine| machine.injector().take_updates());
-    for AppliedUpdate { session, version, id } in applied {
+    // A session that was lost before its client had subscribed has no history.
+    let audited = applied.filter(|update| auditor.is_registered(update.session));
+    for AppliedUpdate { session, version, id } in audited {
         if let Some(update) = targets.iter().find_map(|target| target.find(session, &id)) {
             auditor.with_history(session, |history| history.record_storm_update(version, update));
         }

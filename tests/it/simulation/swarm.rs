@@ -167,6 +167,7 @@ fn regression_scenarios_pass() {
         (2818, include_str!("../cases/simulations/session-ends-with-an-update-in-doubt-2818.yaml")),
         (4178, include_str!("../cases/simulations/store-hangs-before-rewrite-4178.yaml")),
         (2371, include_str!("../cases/simulations/failed-creation-was-joined-2371.yaml")),
+        (3770, include_str!("../cases/simulations/storm-before-subscription-3770.yaml")),
         (757, include_str!("../cases/simulations/two-store-outages-757.yaml")),
         (825, include_str!("../cases/simulations/reconnect-after-total-store-loss-825.yaml")),
         (1367, include_str!("../cases/simulations/crash-during-rewrite-1367.yaml")),
