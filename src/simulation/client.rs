@@ -19,6 +19,7 @@ use weir_protocol::follow::Follow;
 use weir_protocol::frame::{EndReason, FrameBody};
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
+use weir_runtime::storage::StorageError;
 use weir_runtime::traced_message::Label;
 use weir_session::error::NodeError;
 use weir_session::prepared::PreparedSession;
@@ -47,6 +48,8 @@ use crate::unkeyed::UnkeyedUpdates;
 /// A simulated client that opens one session, sends its updates, reads its stream and checks every
 /// frame against the invariants.
 pub(crate) struct Client {
+    /// Whether a session is acknowledged only once it is in the store.
+    pub is_creation_durable: bool,
     pub label: String,
     pub plan: SessionPlan,
     /// Builds a fresh solver and stream options for the simulated client's request to open a
@@ -156,9 +159,11 @@ impl Client {
                 self.await_failover(&process).await;
                 self.on_session_lost("node is shutting down").await
             }
-            Some(Err(error @ (NodeError::StoreFull | NodeError::LeaseExpired))) => {
-                self.on_session_lost(&format!("rejected: {error}")).await
-            }
+            Some(Err(
+                error @ (NodeError::StoreFull
+                | NodeError::LeaseExpired
+                | NodeError::Store(StorageError::Partitioned(_))),
+            )) => self.on_session_lost(&format!("rejected: {error}")).await,
             // A 503 with `Retry-After`. A full node cannot pass a session on while it has no peers.
             Some(Err(error @ NodeError::Overloaded(_))) => {
                 self.on_session_lost(&format!("rejected: {error}")).await
@@ -298,6 +303,7 @@ impl Client {
             model: model.clone(),
             sent: vec![],
             unkeyed: UnkeyedUpdates::new(model.order()),
+            is_creation_durable: self.is_creation_durable,
             latest_epoch: 0,
             rollbacks_seen: 0,
             name: self.plan.stream_options().name,

@@ -61,6 +61,8 @@ pub(crate) struct CostSender {
     pub model: ReferenceModel,
     pub sent: Vec<SentUpdate>,
     pub unkeyed: UnkeyedUpdates,
+    /// Whether the session was acknowledged only once it was in the store.
+    pub is_creation_durable: bool,
     /// The session's highest epoch (which increases with each restore or takeover) that the client
     /// has observed. No update may be accepted in an earlier one.
     pub latest_epoch: u64,
@@ -465,14 +467,21 @@ impl CostSender {
         cause.inspect(|cause| self.record_loss(*cause, "the session")).is_some()
     }
 
-    /// Handles a missing session, which is a violation if any of its updates was acknowledged as
-    /// durable.
+    /// Handles a missing session, which is a violation if its creation or any of its updates was
+    /// acknowledged as durable.
     fn on_session_gone(&self) {
         let durable = self.sent.iter().rposition(|sent| sent.durable().is_some());
-        let failure = durable.filter(|_| !self.is_absence_excused()).map(|index| {
-            let detail = format!("the session is gone, so {}", self.describe_loss(index));
-            (Invariant::AcknowledgedUpdatesSurvive, detail)
-        });
+        let detail = match durable {
+            Some(index) => Some(format!("the session is gone, so {}", self.describe_loss(index))),
+            None if self.is_creation_durable => {
+                Some("the session is gone, although its creation was acknowledged".to_owned())
+            }
+            None => None,
+        };
+
+        let failure = detail
+            .filter(|_| !self.is_absence_excused())
+            .map(|detail| (Invariant::AcknowledgedUpdatesSurvive, detail));
         self.record_check(&[Invariant::AcknowledgedUpdatesSurvive], failure);
     }
 

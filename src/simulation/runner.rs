@@ -49,7 +49,7 @@ use crate::network::Network;
 use crate::network_client::NetworkClient;
 use crate::pool::MachinePool;
 use crate::request_log::RequestLog;
-use crate::scenario::Scenario;
+use crate::scenario::{DurabilityPlan, Scenario};
 use crate::scenario_error::ScenarioError;
 use crate::script::Script;
 use crate::session_plan::SessionPlan;
@@ -380,7 +380,10 @@ impl Simulation {
             };
             return Box::pin(client.run(rng));
         }
+        let is_sync =
+            self.scenario.node.store.is_some_and(|store| store.durability == DurabilityPlan::Sync);
         let client = Client {
+            is_creation_durable: is_sync && machines.is_cluster() && plan.stream_options().live,
             label: label.to_owned(),
             rng: entropy.stream(&format!("link/{}", plan.name)),
             cost_rng: entropy.stream(&format!("costs/{}", plan.name)),

@@ -10,6 +10,7 @@ use weir_protocol::record::Checkpoint;
 use weir_protocol::stream_options::StreamOptions;
 use weir_protocol::warning::Warning;
 use weir_runtime::measurement::Measurement;
+use weir_runtime::storage::StorageError;
 use weir_session::error::NodeError;
 use weir_session::messages::ImportedState;
 use weir_solver::Solver;
@@ -17,7 +18,8 @@ use weir_stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame
 use weir_swarm::message::Subscription;
 
 use crate::Node;
-use crate::messages::{DeleteSession, FlushStore, OpenSession};
+use crate::messages::{ConfirmStored, DeleteSession, OpenSession};
+use crate::store_handle::StoreHandle;
 
 /// A request to open a session: the solver with its system `A x = b`, the stream options, warnings
 /// for the client and an optional first subscriber.
@@ -119,16 +121,28 @@ impl Node {
             .as_ref()
             .filter(|store| is_durable && (store.is_sync() || is_persistent))
         {
-            // Once the session replies, it has sent its first checkpoint to the store. Write
-            // failures are reported elsewhere.
-            let _ = self.status_local(session).await;
-            let _ = store.address.send(FlushStore { session, deletes: false }).await;
-            if store.health.oversized().contains(&session) {
-                self.inner.directory.send(DeleteSession(session)).await?;
-                return Err(NodeError::StoreFull);
-            }
+            Box::pin(self.persist_new(store, session)).await?;
         }
         Ok(OpenedSession { session, frames })
+    }
+
+    /// Writes the first checkpoint of a new session, and deletes the session if a shared store fails.
+    /// Other nodes would otherwise report it as missing once this node's lease has expired.
+    async fn persist_new(&self, store: &StoreHandle, session: SessionId) -> Result<(), NodeError> {
+        // Once the session replies, it has sent its first checkpoint to the store.
+        let _ = self.status_local(session).await;
+
+        let error = match store.address.send(ConfirmStored(session)).await? {
+            Err(StorageError::Full) => NodeError::StoreFull,
+            Err(error @ StorageError::Partitioned(_)) => NodeError::Store(error),
+            // The session reports these failures itself, and continues or ends.
+            Err(StorageError::Failed(_) | StorageError::DataLost | StorageError::Fenced)
+            | Ok(_) => {
+                return Ok(());
+            }
+        };
+        self.inner.directory.send(DeleteSession(session)).await?;
+        Err(error)
     }
 
     /// Creates a frame channel for a subscriber, subject to the stream limit. A subscriber counts

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use serde_json::{Value, json};
 
 use crate::http::swarm::certificates::ValidatorDir;
-use crate::http::swarm::node::{Node, SHORT_LEASE, idempotency_key};
+use crate::http::swarm::node::{LONG_LEASE, Node, SHORT_LEASE, idempotency_key};
 use crate::http::swarm::proxy::{PartitionMode, Proxy};
 use crate::support::http::client::{Response, get, post_json};
 use crate::support::http::systems::IDENTITY;
@@ -130,6 +130,25 @@ fn version_that_was_never_reached_is_not_served() {
         assert_eq!(response.status, 409, "{request}?{query}");
         assert_eq!(response.json()["type"], "/problems/version-not-reached");
     }
+}
+
+#[test]
+fn node_that_cannot_store_a_new_session_does_not_acknowledge_it() {
+    let redis = Redis::start();
+    let (node, proxy) = behind_proxy(&redis, LONG_LEASE);
+    node.open(IDENTITY);
+
+    // The node still holds its lease. Afterward, other nodes would not find the session.
+    proxy.partition(node.process.id(), PartitionMode::Blackhole);
+    let response = post_json(node.address, "/api/v1/sessions", IDENTITY);
+    assert_eq!(response.status, 503);
+
+    proxy.break_connections();
+    proxy.heal();
+    eventually("only the first session is left", || {
+        let listed = node.get("/api/v1/sessions").json();
+        (listed["sessions"].as_array()?.len() == 1).then_some(())
+    });
 }
 
 #[test]
