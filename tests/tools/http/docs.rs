@@ -27,6 +27,11 @@ const HEAVY_PAGES: [&str; 8] = [
     "docs/networks/power-grid.md",
 ];
 
+/// These pages and the chapter below run many simulations, so they have tests of their own.
+const SIMULATOR_TUTORIALS: [&str; 2] =
+    ["docs/server/cluster-failure.md", "docs/server/storm-and-crash.md"];
+const OPERATIONS: &str = "docs/operations/";
+
 /// Start of every script: stops at the first failing command, and replaces `cargo run --` with the
 /// binary under test.
 const SHELL_PRELUDE: &str = "set -e\n\
@@ -173,13 +178,32 @@ fn readme_commands_run_in_order() {
     check_commands("README.md", &Process::start(&[]));
 }
 
-#[test]
-fn manual_commands_run_in_order() {
+/// Checks the selected pages of the manual in order, except for the heavy ones, against one server.
+fn check_manual(is_selected: impl Fn(&str) -> bool) {
     let store = tempfile::tempdir().unwrap();
     let server = Process::start(&["--store", store.path().to_str().unwrap()]);
-    for page in pages(MANUAL_DIR).iter().filter(|page| !HEAVY_PAGES.contains(&page.as_str())) {
-        check_commands(page, &server);
+    let mut selected = pages(MANUAL_DIR);
+    selected.retain(|page| is_selected(page) && !HEAVY_PAGES.contains(&page.as_str()));
+
+    assert!(!selected.is_empty());
+    for page in selected {
+        check_commands(&page, &server);
     }
+}
+
+#[test]
+fn manual_commands_run_in_order() {
+    check_manual(|page| !SIMULATOR_TUTORIALS.contains(&page) && !page.starts_with(OPERATIONS));
+}
+
+#[test]
+fn commands_of_the_operations_chapter_run_in_order() {
+    check_manual(|page| page.starts_with(OPERATIONS));
+}
+
+#[test]
+fn commands_of_the_simulator_tutorials_run_in_order() {
+    check_manual(|page| SIMULATOR_TUTORIALS.contains(&page));
 }
 
 mod heavy {
