@@ -62,6 +62,9 @@ pub(crate) struct Arguments {
     /// Number of validator nodes to start [default: half of the cores, and at least 4]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=64))]
     nodes: Option<u32>,
+    /// Starts one node with the default store, a folder, instead of a cluster with Redis
+    #[arg(long, conflicts_with_all = ["nodes", "endpoints"])]
+    standalone: bool,
     /// A node or the load balancer of a running cluster, which is used instead. Repeat it for each
     /// node. WEIR_KEY is the API key, and SSL_CERT_FILE names private certificate authorities
     #[arg(long = "url", value_name = "URL", value_parser = Endpoint::from_url, conflicts_with = "nodes")]
@@ -100,6 +103,8 @@ struct Cluster {
 #[derive(Default)]
 struct UpdateOutcomes {
     sessions: Vec<String>,
+    /// The number of unknowns of each update's session.
+    orders: Vec<usize>,
     acknowledged: Vec<Outcome>,
     solved: Vec<Outcome>,
 }
@@ -120,16 +125,23 @@ pub(crate) fn run(arguments: &Arguments) {
 
 fn run_local(arguments: &Arguments) {
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
-    let count = arguments.nodes.unwrap_or((cores / 2).clamp(4, 64));
+    let default_count = if arguments.standalone { 1 } else { (cores / 2).clamp(4, 64) };
+    let count = arguments.nodes.unwrap_or(default_count);
     let scale = arguments.scale.unwrap_or((f64::from(cores) / TARGET_CORES).min(1.0));
     println!("{count} nodes on {cores} cores, at {scale} times the target rates");
-    let redis = Process::redis();
+    let redis = (!arguments.standalone).then(Process::redis);
     let origin = Instant::now();
     let limits = "--max-sessions 4000 --max-streams 4000 --drain-timeout 5s --log-level error";
-    let mut processes =
-        Process::validators(count, &redis, |node| format!("{limits} --record node-{node}.ndjson"));
+    let flags = |node| format!("{limits} --record node-{node}.ndjson");
+    let mut processes = match &redis {
+        Some(redis) => Process::validators(count, redis, flags),
+        None => {
+            let line = format!("--store store {}", flags(1));
+            vec![Process::weir(&Vec::from_iter(line.split_whitespace()))]
+        }
+    };
     let endpoints = processes.iter().map(|node| Endpoint::local(node.address)).collect();
-    processes.push(redis);
+    processes.extend(redis);
     let mut cluster = Cluster { runtime: start_runtime(), endpoints, processes };
     let (users, streams, _) = cluster.ramp_up(arguments);
     let (start, end) = cluster.steady_state(arguments, scale, &users, streams);
@@ -279,7 +291,8 @@ impl Cluster {
         let sessions =
             before.ok().zip(self.sessions().ok()).map(|(before, after)| before.min(after));
 
-        let UpdateOutcomes { sessions: updated_sessions, acknowledged, solved: updates } = updates;
+        let UpdateOutcomes { sessions: updated_sessions, orders, acknowledged, solved: updates } =
+            updates;
         print_outcomes("solves", &solves);
         print_outcomes("subscriptions", &subscriptions);
         print_outcomes("updates", &updates);
@@ -306,6 +319,7 @@ impl Cluster {
         for (event, outcomes) in [("acknowledged", &acknowledged), ("solved", &updates)] {
             let latencies = Vec::from_iter(outcomes.iter().map(Outcome::latency));
             println!("time until an update is {event}: {}", percentiles(&latencies));
+            print_latencies_by_class(outcomes, &orders);
         }
 
         // Work that completes after the steady state does not count toward its throughput.
@@ -380,6 +394,7 @@ impl Cluster {
             for thread in threads {
                 let outcomes = thread.join().expect("no sender panics");
                 all.sessions.extend(outcomes.sessions);
+                all.orders.extend(outcomes.orders);
                 all.acknowledged.extend(outcomes.acknowledged);
                 all.solved.extend(outcomes.solved);
             }
@@ -474,6 +489,7 @@ fn update(
                 _ => times.next().map_or(unfinished, |time| (time, Ok(()))),
             };
             outcomes.sessions.push(users[user].session.id.clone());
+            outcomes.orders.push(users[user].order);
             outcomes.acknowledged.push(outcome(acknowledged));
             outcomes.solved.push(outcome(solved));
         }
@@ -576,6 +592,17 @@ async fn read_stream(mut stream: Response, version: usize, deadline: Instant) ->
     };
     let _ = tokio::time::timeout_at(deadline.into(), read).await;
     solved
+}
+
+/// Prints the latencies of the light and the heavy sessions. `orders` has the order of each outcome's system.
+fn print_latencies_by_class(outcomes: &[Outcome], orders: &[usize]) {
+    for (class, class_order) in [("light", LIGHT), ("heavy", HEAVY)] {
+        let of_class = outcomes.iter().zip(orders).filter(|(_, order)| **order == class_order);
+        let latencies = Vec::from_iter(of_class.map(|(outcome, _)| outcome.latency()));
+        if !latencies.is_empty() {
+            println!("  {class} sessions: {}", percentiles(&latencies));
+        }
+    }
 }
 
 fn print_outcomes<T>(name: &str, outcomes: &[Outcome<T>]) {
