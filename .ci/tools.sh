@@ -142,7 +142,8 @@ setup_solver() {
 setup_default() {
   # One list, so that the user is asked once.
   need_packages gcc:cc nodejs:node npm shellcheck "chromium:${CHROMIUM:-chromium}" curl openssl pkg-config \
-    bsdutils:script procps:/bin/kill redis-server nginx:/usr/sbin/nginx prometheus:promtool prometheus-alertmanager
+    bsdutils:script procps:/bin/kill strace redis-server nginx:/usr/sbin/nginx prometheus:promtool \
+    prometheus-alertmanager
   setup_lint
   setup_solver
   setup_browser

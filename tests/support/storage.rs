@@ -3,11 +3,13 @@
 pub(crate) mod feeds;
 pub(crate) mod ownership;
 
+use std::path::Path;
 use std::time::Duration;
 
 use weir_policy::access::Tenant;
 use weir_policy::ids::{PublicKey, SessionId, SystemVersion};
 use weir_policy::roster::{Roster, RosterChange};
+use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::{AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession};
 
 pub(crate) fn checkpoint_write(session: SessionId, epoch: u64) -> StorageWrite {
@@ -96,6 +98,11 @@ pub(crate) fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<d
     storage.commit(&[StorageWrite::Delete(first)]).unwrap();
     let found = storage.acquire(first, true).unwrap();
     assert_eq!((storage.sessions().unwrap(), found), (vec![], AcquireOutcome::Missing));
+}
+
+/// Moves the journal of a store that no server is using to the sessions' files.
+pub(crate) fn compact_folder(folder: &Path) {
+    drop(FolderStorage::open(folder).unwrap());
 }
 
 pub(crate) const HOUR: Duration = Duration::from_secs(3_600);

@@ -107,7 +107,7 @@ pub enum RecordError {
 /// Version of everything that is stored. Increment it whenever the layout of a record or a store
 /// changes. The header of a record must stay as it is, so that any version of weir can tell
 /// an unknown format from corruption.
-pub const FORMAT_VERSION: u8 = 13;
+pub const FORMAT_VERSION: u8 = 14;
 const KIND_SESSION: u8 = b's';
 const KIND_UPDATES: u8 = b'u';
 const KIND_CLOSE: u8 = b'c';

@@ -249,9 +249,6 @@ fn removed_store_files_are_reported_and_rewritten() {
     let add = json!({"delta_costs": {"indices": [0], "values": [1]}});
     let durability = || post_update(server.address, &session, &add).1["durability"].clone();
     assert_eq!(durability(), "durable");
-    let file = store.join(session.rsplit('/').next().unwrap());
-    let older = std::fs::read(&file).unwrap();
-    assert_eq!(durability(), "durable");
     let (clock, limit) = (Clock::system(), Duration::from_secs(60));
     let await_durable = || {
         let start = clock.now();
@@ -259,19 +256,20 @@ fn removed_store_files_are_reported_and_rewritten() {
             assert!(clock.now().since(start) < limit, "durability did not recover");
         }
     };
-    std::fs::write(&file, older).unwrap();
-    assert_eq!(durability(), "not_durable", "after the file was replaced by an older copy");
-    await_durable();
-    std::fs::remove_file(&file).unwrap();
+    std::fs::remove_file(store.join("journal-0")).unwrap();
     assert_eq!(durability(), "not_durable");
     await_durable();
-    assert!(file.exists());
-    std::fs::remove_dir_all(&store).unwrap();
+
+    // Unlike a removal, this is atomic, and so cannot collide with a compaction.
+    std::fs::rename(&store, dir.path().join("moved")).unwrap();
     assert_eq!(durability(), "not_durable");
     assert_eq!(get(server.address, "/api/v1/health").json()["status"], "degraded");
     std::fs::create_dir(&store).unwrap();
     await_durable();
-    assert!(file.exists());
+
+    drop(server);
+    let server = Process::start(&["--store", store.to_str().unwrap()]);
+    assert_eq!(get(server.address, &session).status, 200);
 }
 
 #[test]

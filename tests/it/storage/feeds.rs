@@ -12,14 +12,17 @@ use crate::support::storage::HOUR;
 use crate::support::storage::feeds::{NO_LIMIT, check_feed_contract, check_limits, entry, feed};
 
 #[test]
-fn deleting_a_feed_frees_its_file() {
+fn compaction_frees_the_space_of_a_deleted_feed() {
     let (directory, prices) = (tempfile::tempdir().unwrap(), feed("a", "prices"));
     let storage = FolderStorage::open(directory.path()).unwrap();
     let mut log = storage.feeds(&Clock::system(), HOUR).unwrap();
     log.append(&prices, vec![entry(1, 1 << 20)], NO_LIMIT).unwrap();
     log.delete(&prices).unwrap();
+    drop((log, storage));
+
+    reopen_feeds(directory.path()).heads(&[prices]).unwrap();
     let files = std::fs::read_dir(directory.path().join("feeds")).unwrap();
-    assert!(files.map(|it| it.unwrap().metadata().unwrap().len()).sum::<u64>() < 1_000);
+    assert!(files.map(|it| it.unwrap().metadata().unwrap().len()).sum::<u64>() < 1 << 18);
 }
 
 #[test]
@@ -43,8 +46,7 @@ fn corrupted_feed_reads_as_a_gap() {
     let open = || reopen_feeds(directory.path());
     let start = open().append(&prices, vec![], NO_LIMIT).unwrap().head;
     open().append(&prices, vec![entry(1, 1_000)], NO_LIMIT).unwrap();
-    let files = std::fs::read_dir(directory.path().join("feeds")).unwrap();
-    let file = files.map(|it| it.unwrap().path()).find(|it| !it.ends_with("lock")).unwrap();
+    let file = directory.path().join("feeds/journal-1");
     let mut bytes = std::fs::read(&file).unwrap();
     bytes[500] ^= 1;
     std::fs::write(file, bytes).unwrap();

@@ -7,6 +7,7 @@ pub(crate) mod browser;
 mod connections;
 mod costs;
 mod curl;
+mod disk_faults;
 mod docs;
 mod entries;
 mod fuzzing;

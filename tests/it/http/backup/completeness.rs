@@ -14,6 +14,7 @@ use crate::support::http::client::{get, post_json, request};
 use crate::support::http::process::Process;
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::IDENTITY;
+use crate::support::storage::compact_folder;
 
 /// Returns the request for a live session whose `x` equals `b`, and takes over 100 kB to store.
 fn large_identity(name: &str) -> String {
@@ -36,7 +37,7 @@ fn restore_fails_and_leaves_no_session_if_the_disk_rejects_it() {
     for durability in ["sync", "interval"] {
         let store = dir.path().join(durability);
         let flags = ["--store", store.to_str().unwrap(), "--durability", durability];
-        let target = Process::start_with_shell_prelude("ulimit -f 32", &flags);
+        let target = Process::start_with_shell_prelude("ulimit -f 200", &flags);
         assert!(run("restore", &file, target.address, 1).contains("default/large"));
         assert_eq!(get(target.address, "/api/v1/sessions/large").status, 404);
         assert_eq!(session_count(target.address), 1);
@@ -86,6 +87,7 @@ fn only_an_administrator_deletes_an_unreadable_session_file() {
     let mut server = Process::start(&["--store", store.to_str().unwrap(), "--durability", "sync"]);
     let session = create(server.address, "", IDENTITY);
     server.kill();
+    compact_folder(&store);
     fs::write(store.join(&session), [1; 100]).unwrap();
     let flags = ["--store", store.to_str().unwrap(), "--access", access.to_str().unwrap()];
     let server = Process::start(&flags);

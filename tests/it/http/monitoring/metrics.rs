@@ -124,10 +124,11 @@ fn hanging_disk_is_a_failing_store_and_an_abandoned_request_is_counted() {
     let dir = tempfile::tempdir().unwrap();
     let server = start(&format!("--store {} --durability sync", dir.path().display()), &[]);
     let (address, session) = (server.address, open(server.address, "grid"));
-    let id = get(address, &session).json()["internal_id"].as_str().unwrap().to_owned();
-    // Opening a pipe that has no reader blocks.
-    let next_checkpoint = dir.path().join(format!("{id}.new"));
-    assert!(Command::new("mkfifo").arg(next_checkpoint).status().unwrap().success());
+    // Without its lock, the store reads its format again. Opening a pipe that has no writer blocks.
+    let format = dir.path().join("format");
+    std::fs::remove_file(&format).unwrap();
+    assert!(Command::new("mkfifo").arg(format).status().unwrap().success());
+    std::fs::remove_file(dir.path().join("lock")).unwrap();
     let body = r#"{"matrix": [[2]], "vector": [1]}"#;
     let mut socket = TcpStream::connect(address).unwrap();
     let head = format!("PUT {session}/system HTTP/1.1\r\ncontent-type: application/json");

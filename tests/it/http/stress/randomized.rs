@@ -18,6 +18,7 @@ use weir_runtime::clock::Clock;
 use crate::http::stress::limit_file_size;
 use crate::support::http::client::{get, post_json, request, try_post_json};
 use crate::support::http::process::Process;
+use crate::support::storage::compact_folder;
 use crate::support::sweep::sample_or_full;
 use crate::support::{Dense, TestRng, dense_solution};
 
@@ -334,6 +335,7 @@ impl StressTest {
     fn corrupt_file(&mut self, index: usize) {
         self.count("corrupted files");
         self.server.kill();
+        compact_folder(&self.store);
         let session = self.models.swap_remove(index).session;
         let file = self.store.join(session.rsplit('/').next().unwrap());
         let mut bytes = std::fs::read(&file).unwrap();

@@ -1,0 +1,128 @@
+//! Moves the entries of sealed journals to the sessions' files, on a thread of its own.
+//!
+//! A journal is removed only after all its entries are durable elsewhere. Until then, readers apply it
+//! on top of the files, which gives the same result however far the compaction has come.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::{self, JoinHandle};
+
+use weir_policy::ids::SessionId;
+
+use super::disk::Disk;
+use super::entry::Change;
+use super::journal::Journal;
+use super::session_files::SessionFiles;
+
+/// The journals that take no more entries, and the thread that compacts them.
+pub(super) struct Compaction {
+    disk: Disk,
+    files: Arc<SessionFiles>,
+    /// Oldest first.
+    sealed: Vec<Arc<SealedJournal>>,
+    thread: Option<JoinHandle<io::Result<()>>>,
+}
+
+struct SealedJournal {
+    journal: Journal,
+    /// Number of its sessions that have been moved, so that a retry does not append them again.
+    moved: AtomicUsize,
+}
+
+impl Compaction {
+    pub(super) fn new(disk: Disk, files: Arc<SessionFiles>) -> Self {
+        Self { disk, files, sealed: vec![], thread: None }
+    }
+
+    /// Returns the journals that have not been compacted, oldest first.
+    pub(super) fn journals(&self) -> impl DoubleEndedIterator<Item = &Journal> {
+        self.sealed.iter().map(|sealed| &sealed.journal)
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.thread.as_ref().is_some_and(|thread| !thread.is_finished())
+    }
+
+    /// Returns whether a journal waits for a compaction, or for the end of one.
+    pub(super) fn is_pending(&self) -> bool {
+        !self.sealed.is_empty()
+    }
+
+    /// Adds a journal for the next [`start`](Self::start).
+    pub(super) fn add(&mut self, journal: Journal) {
+        debug_assert!(self.thread.is_none());
+        self.sealed.push(Arc::new(SealedJournal { journal, moved: AtomicUsize::new(0) }));
+    }
+
+    /// Starts to compact the sealed journals, except for the sessions that `active` supersedes.
+    pub(super) fn start(&mut self, active: &Journal) -> io::Result<()> {
+        debug_assert!(self.thread.is_none());
+        if !self.is_pending() {
+            return Ok(());
+        }
+
+        let superseded: BTreeSet<_> = active
+            .sessions()
+            .filter_map(|(session, change)| change.supersedes().then_some(session))
+            .collect();
+        let journals = self.sealed.clone();
+        let disk = self.disk.clone();
+        let files = self.files.clone();
+
+        let compact_all = move || {
+            journals.iter().try_for_each(|sealed| sealed.compact(&disk, &files, &superseded))
+        };
+        self.thread = Some(thread::Builder::new().name("compaction".into()).spawn(compact_all)?);
+        Ok(())
+    }
+
+    /// Waits for the compaction that was started, if any. After a failure, its journals stay pending.
+    pub(super) fn wait(&mut self) -> io::Result<()> {
+        if let Some(thread) = self.thread.take() {
+            thread
+                .join()
+                .map_err(|_| io::Error::other("the compaction of the journal panicked"))??;
+            self.sealed.clear();
+        }
+        Ok(())
+    }
+}
+
+/// The folder must stay locked for as long as the thread writes to it.
+impl Drop for Compaction {
+    fn drop(&mut self) {
+        drop(self.wait());
+    }
+}
+
+impl SealedJournal {
+    fn compact(
+        &self,
+        disk: &Disk,
+        files: &SessionFiles,
+        superseded: &BTreeSet<SessionId>,
+    ) -> io::Result<()> {
+        for (session, change) in self.journal.sessions().skip(self.moved.load(Ordering::Relaxed)) {
+            let read_entries = |bytes: &mut Vec<u8>| self.journal.read(session, bytes);
+            let moved = match change {
+                _ if superseded.contains(&session) => Ok(()),
+                Change::Checkpoint { .. } => files.replace(session, read_entries),
+                Change::Updates { .. } | Change::Acquisition { .. } => {
+                    files.append(session, read_entries)
+                }
+                Change::Deletion => files.remove(session),
+            };
+
+            moved.map_err(|error| {
+                io::Error::other(format!(
+                    "cannot move the journal to the file `{session}`: {error}"
+                ))
+            })?;
+            self.moved.fetch_add(1, Ordering::Relaxed);
+        }
+
+        self.journal.remove(disk)
+    }
+}

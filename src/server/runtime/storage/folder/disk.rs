@@ -1,0 +1,174 @@
+//! The file operations of a folder store. Every change passes through [`Disk`], so that tests can
+//! interrupt, delay or fail each step.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+/// Extension of a temporary file that is still being written.
+const TEMP_EXTENSION: &str = "new";
+
+/// The folder of a store. Files are addressed by their names.
+#[derive(Clone)]
+pub(super) struct Disk {
+    folder: PathBuf,
+    #[cfg(test)]
+    pub(super) observer: Option<std::sync::Arc<Observer>>,
+}
+
+/// Runs before each step, which fails with its error.
+#[cfg(test)]
+pub(super) type Observer = dyn Fn(Step) -> io::Result<()> + Send + Sync;
+
+/// An operation that changes the disk.
+#[derive(Clone, Copy)]
+pub(super) enum Step<'f> {
+    Change,
+    SyncFile(#[cfg_attr(not(test), expect(dead_code, reason = "only tests observe it"))] &'f File),
+    SyncFolder,
+}
+
+impl Disk {
+    pub(super) fn new(folder: PathBuf) -> Self {
+        Self {
+            folder,
+            #[cfg(test)]
+            observer: None,
+        }
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
+    }
+
+    /// Returns the names of the files in the folder, in no particular order.
+    pub(super) fn names(&self) -> io::Result<Vec<String>> {
+        let mut names = vec![];
+        for entry in fs::read_dir(&self.folder)? {
+            names.extend(entry?.file_name().into_string());
+        }
+        Ok(names)
+    }
+
+    /// Returns the free space in bytes, which is unlimited if the file system does not state its size.
+    pub(super) fn available_bytes(&self) -> io::Result<u64> {
+        let statistics = rustix::fs::statvfs(&self.folder)?;
+        if statistics.f_blocks == 0 {
+            return Ok(u64::MAX);
+        }
+        Ok(statistics.f_bavail.saturating_mul(statistics.f_frsize))
+    }
+
+    /// Returns whether `name` still refers to the open `file`.
+    pub(super) fn is_named(&self, file: &File, name: &str) -> bool {
+        let identity = |metadata: fs::Metadata| (metadata.dev(), metadata.ino());
+        match (file.metadata(), fs::metadata(self.path(name))) {
+            (Ok(opened), Ok(named)) => identity(opened) == identity(named),
+            _ => false,
+        }
+    }
+
+    /// Opens a file for reading and writing. Returns `None` if it does not exist.
+    pub(super) fn open(&self, name: &str) -> io::Result<Option<File>> {
+        match OpenOptions::new().read(true).write(true).open(self.path(name)) {
+            Ok(file) => Ok(Some(file)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Opens a file for reading and writing, and creates it if it does not exist.
+    pub(super) fn open_or_create(&self, name: &str) -> io::Result<File> {
+        self.step(Step::Change)?;
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create(true).mode(0o600).open(self.path(name))
+    }
+
+    pub(super) fn write(&self, file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.step(Step::Change)?;
+        file.write_all_at(bytes, offset)
+    }
+
+    pub(super) fn truncate(&self, file: &File, length: u64) -> io::Result<()> {
+        self.step(Step::Change)?;
+        file.set_len(length)
+    }
+
+    /// Removes a file if it exists.
+    pub(super) fn remove(&self, name: &str) -> io::Result<()> {
+        self.step(Step::Change)?;
+        match fs::remove_file(self.path(name)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+
+    pub(super) fn sync(&self, file: &File) -> io::Result<()> {
+        self.step(Step::SyncFile(file))?;
+        file.sync_data()
+    }
+
+    /// Makes the creation, renaming and removal of files durable.
+    pub(super) fn sync_folder(&self) -> io::Result<()> {
+        self.step(Step::SyncFolder)?;
+        File::open(&self.folder)?.sync_all()
+    }
+
+    /// Writes and syncs the next contents of the file `name`, for [`Self::install`].
+    pub(super) fn stage(&self, name: &str, contents: &[u8]) -> io::Result<()> {
+        let staged_name = staged_name(name);
+        let file = self.open_or_create(&staged_name)?;
+        let written = self
+            .write(&file, 0, contents)
+            .and_then(|()| self.truncate(&file, contents.len() as u64))
+            .and_then(|()| self.sync(&file));
+
+        // A partial file would only take space.
+        written.inspect_err(|_| drop(self.remove(&staged_name)))
+    }
+
+    /// Replaces the file `name` atomically by its staged contents.
+    pub(super) fn install(&self, name: &str) -> io::Result<()> {
+        self.step(Step::Change)?;
+        fs::rename(self.path(&staged_name(name)), self.path(name))
+    }
+
+    /// Replaces the contents of a file atomically and durably.
+    pub(super) fn replace(&self, name: &str, contents: &[u8]) -> io::Result<()> {
+        self.stage(name, contents)?;
+        self.install(name)?;
+        self.sync_folder()
+    }
+
+    #[cfg(test)]
+    fn step(&self, step: Step) -> io::Result<()> {
+        self.observer.as_ref().map_or(Ok(()), |observer| observer(step))
+    }
+
+    #[cfg(not(test))]
+    fn step(&self, _: Step) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn staged_name(name: &str) -> String {
+    format!("{name}.{TEMP_EXTENSION}")
+}
+
+/// Returns the name of the file for which `name` holds staged contents, if it does.
+pub(super) fn staged_for(name: &str) -> Option<&str> {
+    name.strip_suffix(TEMP_EXTENSION)?.strip_suffix('.')
+}
+
+/// Fills `bytes` from `offset` on. Bytes beyond the end of the file keep their values.
+pub(super) fn read_available(file: &File, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+    match file.read_exact_at(bytes, offset) {
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
+        read => read,
+    }
+}

@@ -1,0 +1,189 @@
+//! An entry is one change of a stored session: a header of fixed size, followed by a record. The
+//! journal and the sessions' files both consist of entries.
+
+use std::collections::BTreeMap;
+
+use weir_policy::ids::SessionId;
+
+use crate::storage::{StorageWrite, StoredSession};
+
+pub(super) const CHECKSUM_BYTES: usize = 8;
+
+/// What an entry does to its session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Change {
+    Checkpoint { epoch: u64 },
+    Updates { number: u64 },
+    Acquisition { epoch: u64 },
+    Deletion,
+}
+
+impl Change {
+    /// Returns whether this change makes all earlier entries of its session obsolete.
+    pub(super) fn supersedes(self) -> bool {
+        matches!(self, Self::Checkpoint { .. } | Self::Deletion)
+    }
+}
+
+/// The description of an entry. It has its own checksum, so it stays usable if the record is damaged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Header {
+    pub(super) session: SessionId,
+    pub(super) change: Change,
+    pub(super) record_bytes: u64,
+    record_checksum: [u8; CHECKSUM_BYTES],
+}
+
+impl Header {
+    pub(super) const BYTES: usize = 16 + 1 + 8 + 8 + 2 * CHECKSUM_BYTES;
+
+    /// Returns the size of the whole entry in bytes.
+    pub(super) fn entry_bytes(&self) -> u64 {
+        self.record_bytes.saturating_add(Self::BYTES as u64)
+    }
+
+    /// Returns whether `record` is the one with which this header was written.
+    pub(super) fn matches(&self, record: &[u8]) -> bool {
+        checksum(record) == self.record_checksum
+    }
+
+    pub(super) fn encode(&self, bytes: &mut Vec<u8>) {
+        let (kind, number) = match self.change {
+            Change::Checkpoint { epoch } => (b'C', epoch),
+            Change::Updates { number } => (b'U', number),
+            Change::Acquisition { epoch } => (b'A', epoch),
+            Change::Deletion => (b'D', 0),
+        };
+
+        let start = bytes.len();
+        bytes.extend(self.session.bits().to_le_bytes());
+        bytes.push(kind);
+        bytes.extend(number.to_le_bytes());
+        bytes.extend(self.record_bytes.to_le_bytes());
+        bytes.extend(self.record_checksum);
+        bytes.extend(checksum(&bytes[start..]));
+    }
+
+    /// Returns `None` if the header is damaged, or has not been written.
+    pub(super) fn decode(bytes: &[u8; Self::BYTES]) -> Option<Self> {
+        let fields = verified(bytes)?;
+        let (session, fields) = fields.split_first_chunk()?;
+        let (kind, fields) = fields.split_first()?;
+        let (number, fields) = fields.split_first_chunk()?;
+        let (record_bytes, fields) = fields.split_first_chunk()?;
+
+        let number = u64::from_le_bytes(*number);
+        let change = match kind {
+            b'C' => Change::Checkpoint { epoch: number },
+            b'U' => Change::Updates { number },
+            b'A' => Change::Acquisition { epoch: number },
+            b'D' => Change::Deletion,
+            _ => return None,
+        };
+
+        Some(Self {
+            session: SessionId::from_bits(u128::from_le_bytes(*session)),
+            change,
+            record_bytes: u64::from_le_bytes(*record_bytes),
+            record_checksum: fields.try_into().ok()?,
+        })
+    }
+}
+
+/// An entry that is about to be written.
+pub(super) struct Entry<'r> {
+    pub(super) header: Header,
+    pub(super) record: &'r [u8],
+}
+
+impl<'r> Entry<'r> {
+    pub(super) fn new(session: SessionId, change: Change, record: &'r [u8]) -> Self {
+        let record_bytes = record.len() as u64;
+        let header = Header { session, change, record_bytes, record_checksum: checksum(record) };
+        Self { header, record }
+    }
+
+    pub(super) fn from_write(write: &'r StorageWrite) -> Self {
+        let change = match *write {
+            StorageWrite::Checkpoint { epoch, .. } => Change::Checkpoint { epoch },
+            StorageWrite::Updates { number, .. } => Change::Updates { number },
+            StorageWrite::Delete(_) | StorageWrite::DeleteAgain { .. } => Change::Deletion,
+        };
+        Self::new(write.session(), change, write.record())
+    }
+}
+
+/// The state of a session that results from its entries.
+///
+/// Repeating a run of entries does not change it, so an interrupted compaction can start again.
+#[derive(Default)]
+pub(super) struct Replay {
+    epoch: u64,
+    checkpoint: Vec<u8>,
+    updates: BTreeMap<u64, Vec<u8>>,
+    is_damaged: bool,
+}
+
+impl Replay {
+    /// Applies the encoded entries in `bytes`, in order.
+    pub(super) fn apply(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let Some((header, record, rest)) = split_entry(bytes) else {
+                return self.mark_damaged();
+            };
+            self.is_damaged |= !header.matches(record);
+            bytes = rest;
+
+            match header.change {
+                Change::Checkpoint { epoch } => {
+                    self.epoch = epoch;
+                    self.checkpoint = record.to_vec();
+                }
+                Change::Updates { number } => drop(self.updates.insert(number, record.to_vec())),
+                Change::Acquisition { epoch } => self.epoch = epoch,
+                Change::Deletion => {}
+            }
+        }
+    }
+
+    pub(super) fn mark_damaged(&mut self) {
+        self.is_damaged = true;
+    }
+
+    pub(super) fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    /// Returns the session's records. If it is damaged, an empty one follows, which no reader accepts.
+    pub(super) fn into_session(self) -> StoredSession {
+        let mut updates = Vec::from_iter(self.updates.into_values());
+        updates.extend(self.is_damaged.then(Vec::new));
+
+        StoredSession {
+            epoch: self.epoch,
+            checkpoint: self.checkpoint,
+            updates,
+            is_truncated: false,
+            is_takeover: false,
+        }
+    }
+}
+
+/// Returns the header and the record of the first entry in `bytes`, and the bytes that follow it.
+fn split_entry(bytes: &[u8]) -> Option<(Header, &[u8], &[u8])> {
+    let (header, rest) = bytes.split_first_chunk()?;
+    let header = Header::decode(header)?;
+    let (record, rest) = rest.split_at_checked(usize::try_from(header.record_bytes).ok()?)?;
+    Some((header, record, rest))
+}
+
+pub(super) fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
+    let digest = blake3::hash(bytes);
+    std::array::from_fn(|index| digest.as_bytes()[index])
+}
+
+/// Returns `bytes` without the checksum at their end, if that is correct.
+pub(super) fn verified(bytes: &[u8]) -> Option<&[u8]> {
+    let (contents, expected) = bytes.split_last_chunk()?;
+    (checksum(contents) == *expected).then_some(contents)
+}

@@ -1,0 +1,652 @@
+//! Tests of the folder store on a disk that loses power, fails, is slow or damages its files.
+//!
+//! The oracle is a map from each session to its records, to which the same writes are applied.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use tempfile::TempDir;
+use weir_policy::ids::{SessionId, SystemVersion};
+
+use super::FolderStorage;
+use super::disk::{Disk, Step};
+use super::entry::Header;
+use crate::storage::{Storage, StorageWrite, StoredSession};
+
+const SECTOR_BYTES: usize = 512;
+
+/// The contents of each file of a folder.
+type Image = BTreeMap<String, Vec<u8>>;
+
+/// The records of one session.
+#[derive(Debug, Clone, PartialEq)]
+struct Records {
+    epoch: u64,
+    /// The checkpoint, and then the updates.
+    records: Vec<Vec<u8>>,
+}
+
+type Model = BTreeMap<SessionId, Records>;
+
+fn id(number: u128) -> SessionId {
+    SessionId::from_random_bits(number)
+}
+
+/// Returns a record that spans several sectors, and differs from all others.
+fn record(session: SessionId, number: u64) -> Vec<u8> {
+    format!("<{session} {number:05}>").repeat(16).into_bytes()
+}
+
+fn checkpoint(session: SessionId, number: u64) -> StorageWrite {
+    StorageWrite::Checkpoint {
+        session,
+        epoch: number,
+        version: SystemVersion(0),
+        is_persistent: false,
+        record: record(session, number),
+    }
+}
+
+fn updates(session: SessionId, number: u64) -> StorageWrite {
+    StorageWrite::Updates { session, number, version: None, record: record(session, number) }
+}
+
+fn apply(model: &mut Model, write: &StorageWrite) {
+    match write {
+        StorageWrite::Checkpoint { session, epoch, record, .. } => {
+            model.insert(*session, Records { epoch: *epoch, records: vec![record.clone()] });
+        }
+        StorageWrite::Updates { session, record, .. } => {
+            model.get_mut(session).unwrap().records.push(record.clone());
+        }
+        StorageWrite::Delete(session) | StorageWrite::DeleteAgain { session, .. } => {
+            model.remove(session);
+        }
+    }
+}
+
+fn commit(storage: &mut FolderStorage, model: &mut Model, writes: &[StorageWrite]) {
+    storage.commit(writes).unwrap();
+    for write in writes {
+        apply(model, write);
+    }
+}
+
+fn compact(storage: &mut FolderStorage) -> io::Result<()> {
+    let sessions = storage.ensure_open().map_err(io::Error::other)?;
+    sessions.compact_in_background()?;
+    sessions.wait_for_compaction()
+}
+
+fn contents(storage: &mut FolderStorage) -> Model {
+    let mut model = Model::new();
+    for session in storage.sessions().unwrap() {
+        let StoredSession { epoch, checkpoint, updates, .. } =
+            storage.read(session).unwrap().unwrap();
+        model.insert(session, Records { epoch, records: [vec![checkpoint], updates].concat() });
+    }
+    model
+}
+
+fn is_reported_as_damaged(records: &Records) -> bool {
+    records.records.iter().any(Vec::is_empty)
+}
+
+fn observed(
+    folder: &Path,
+    observer: impl Fn(Step) -> io::Result<()> + Send + Sync + 'static,
+) -> FolderStorage {
+    let mut disk = Disk::new(folder.to_owned());
+    disk.observer = Some(Arc::new(observer));
+    FolderStorage::closed(disk)
+}
+
+fn image_of(folder: &Path) -> Image {
+    let names = Disk::new(folder.to_owned()).names().unwrap();
+    names.into_iter().map(|name| (name.clone(), fs::read(folder.join(name)).unwrap())).collect()
+}
+
+/// Returns a temporary folder, in memory if possible, because these tests sync thousands of times.
+fn scratch_folder() -> TempDir {
+    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
+}
+
+fn folder_with(image: &Image) -> TempDir {
+    let folder = scratch_folder();
+    for (name, contents) in image {
+        fs::write(folder.path().join(name), contents).unwrap();
+    }
+    folder
+}
+
+/// One call of the store in [`script`].
+enum Action {
+    Commit(Vec<StorageWrite>),
+    Acquire(SessionId),
+    Compact,
+    Restart,
+}
+
+/// Returns calls in which every kind of entry meets a session that is in the journal, and one that is
+/// in its file.
+fn script() -> Vec<Action> {
+    let [first, second, third, fourth] = [1, 2, 3, 4].map(id);
+    vec![
+        Action::Commit(vec![checkpoint(first, 0), checkpoint(second, 0), checkpoint(third, 0)]),
+        Action::Commit(vec![updates(first, 1), updates(second, 1), updates(first, 2)]),
+        Action::Acquire(third),
+        Action::Compact,
+        Action::Commit(vec![updates(first, 3), checkpoint(second, 4), checkpoint(fourth, 0)]),
+        Action::Commit(vec![updates(second, 5), StorageWrite::Delete(third), updates(first, 4)]),
+        Action::Acquire(first),
+        Action::Commit(vec![StorageWrite::Delete(fourth)]),
+        Action::Restart,
+        Action::Commit(vec![updates(second, 6), checkpoint(third, 9)]),
+        Action::Compact,
+    ]
+}
+
+impl Action {
+    /// Returns each state through which the action passes, from `before` to its result.
+    fn states(&self, before: &Model) -> Vec<Model> {
+        let mut model = before.clone();
+        let mut states = vec![model.clone()];
+        match self {
+            Self::Commit(writes) => {
+                for write in writes {
+                    apply(&mut model, write);
+                    states.push(model.clone());
+                }
+            }
+            Self::Acquire(session) => {
+                model.get_mut(session).unwrap().epoch += 1;
+                states.push(model);
+            }
+            Self::Compact | Self::Restart => {}
+        }
+        states
+    }
+
+    /// Returns whether the action succeeded. It also waits for any compaction, so that the steps have
+    /// one order.
+    fn run(&self, storage: &mut FolderStorage) -> bool {
+        let has_succeeded = match self {
+            Self::Commit(writes) => storage.commit(writes).is_ok(),
+            Self::Acquire(session) => storage.acquire(*session, false).is_ok(),
+            Self::Compact => compact(storage).is_ok(),
+            Self::Restart => {
+                storage.close();
+                storage.sessions().is_ok()
+            }
+        };
+
+        if let Some(sessions) = &mut storage.sessions {
+            drop(sessions.wait_for_compaction());
+        }
+        has_succeeded
+    }
+}
+
+/// Asserts that each session is as in one of the `allowed` states.
+fn assert_is_among(found: &Model, allowed: &[Model], context: &str) {
+    for session in (1..=4).map(id) {
+        let is_allowed = allowed.iter().any(|model| model.get(&session) == found.get(&session));
+        let shape = found.get(&session).map(|found| (found.epoch, found.records.len()));
+        assert!(is_allowed, "{context}: {session} has the epoch and record count {shape:?}");
+    }
+}
+
+/// What a disk has made durable, and the folders that a crash before each step could have left.
+struct CrashRecorder {
+    folder: PathBuf,
+    /// The inode of each name at the last sync of the folder.
+    synced_names: BTreeMap<String, u64>,
+    synced_contents: BTreeMap<u64, Vec<u8>>,
+    /// Every file stays open, so that it can be read after its removal and its inode is not reused.
+    files: BTreeMap<u64, File>,
+    rng: ChaCha8Rng,
+    images: Vec<Image>,
+}
+
+impl CrashRecorder {
+    fn new(folder: &Path) -> Self {
+        Self {
+            folder: folder.to_owned(),
+            synced_names: BTreeMap::new(),
+            synced_contents: BTreeMap::new(),
+            files: BTreeMap::new(),
+            rng: ChaCha8Rng::seed_from_u64(1),
+            images: vec![],
+        }
+    }
+
+    fn observe(&mut self, step: Step) {
+        self.crash();
+        match step {
+            Step::Change => {}
+            Step::SyncFile(file) => {
+                self.synced_contents.insert(file.metadata().unwrap().ino(), read_all(file));
+            }
+            Step::SyncFolder => self.synced_names = self.current_names(),
+        }
+    }
+
+    /// Records the folder after a kill, and after losses of power that keep none or some of the changes
+    /// that were not synced.
+    fn crash(&mut self) {
+        let names = self.current_names();
+        for survival in [1.0, 0.0, 0.5, 0.5] {
+            let image = self.image(&names, survival);
+            self.images.push(image);
+        }
+    }
+
+    fn current_names(&mut self) -> BTreeMap<String, u64> {
+        let mut names = BTreeMap::new();
+        for name in Disk::new(self.folder.clone()).names().unwrap() {
+            let file = File::open(self.folder.join(&name)).unwrap();
+            let inode = file.metadata().unwrap().ino();
+            self.files.insert(inode, file);
+            names.insert(name, inode);
+        }
+        names
+    }
+
+    /// Keeps each change of a name, a length or a sector with the probability `survival`.
+    fn image(&mut self, names: &BTreeMap<String, u64>, survival: f64) -> Image {
+        let mut all_names = self.synced_names.clone();
+        all_names.extend(names.clone());
+
+        let mut image = Image::new();
+        for name in all_names.into_keys() {
+            let names = if self.rng.random_bool(survival) { names } else { &self.synced_names };
+            let Some(inode) = names.get(&name) else { continue };
+            let current = read_all(&self.files[inode]);
+            let mut contents = self.synced_contents.get(inode).cloned().unwrap_or_default();
+
+            if self.rng.random_bool(survival) {
+                contents.resize(current.len(), 0);
+            }
+            for (old, new) in contents.chunks_mut(SECTOR_BYTES).zip(current.chunks(SECTOR_BYTES)) {
+                if self.rng.random_bool(survival) {
+                    let length = old.len().min(new.len());
+                    old[..length].copy_from_slice(&new[..length]);
+                }
+            }
+            image.insert(name, contents);
+        }
+        image
+    }
+}
+
+fn read_all(file: &File) -> Vec<u8> {
+    let mut contents = vec![0; file.metadata().unwrap().len() as usize];
+    file.read_exact_at(&mut contents, 0).unwrap();
+    contents
+}
+
+/// Opens `image`, checks its sessions, and checks that they take further writes and a compaction.
+fn check_recovery(image: &Image, allowed: &[Model], context: &str) {
+    let folder = folder_with(image);
+    let mut storage = FolderStorage::open(folder.path()).unwrap();
+    let mut model = contents(&mut storage);
+    assert_is_among(&model, allowed, context);
+
+    let writes = Vec::from_iter(model.keys().map(|session| updates(*session, 100)));
+    commit(&mut storage, &mut model, &writes);
+    storage.close();
+    compact(&mut storage).unwrap();
+    assert!(contents(&mut storage) == model, "{context}");
+}
+
+#[test]
+fn crash_at_any_step_loses_only_the_unfinished_call() {
+    let folder = scratch_folder();
+    let recorder = Arc::new(Mutex::new(CrashRecorder::new(folder.path())));
+    let observer = recorder.clone();
+    let mut storage = observed(folder.path(), move |step| {
+        observer.lock().unwrap().observe(step);
+        Ok(())
+    });
+    let take_images = || std::mem::take(&mut recorder.lock().unwrap().images);
+
+    let mut model = Model::new();
+    for (index, action) in script().iter().enumerate() {
+        let mut states = action.states(&model);
+        assert!(action.run(&mut storage));
+
+        let images = take_images();
+        assert!(!images.is_empty());
+        for (number, image) in images.iter().enumerate() {
+            check_recovery(image, &states, &format!("action {index}, image {number}"));
+        }
+
+        model = states.pop().unwrap();
+        recorder.lock().unwrap().crash();
+        for image in take_images() {
+            check_recovery(&image, std::slice::from_ref(&model), &format!("after action {index}"));
+        }
+    }
+}
+
+#[test]
+fn failure_of_any_step_loses_nothing_that_was_acknowledged() {
+    for failing_step in 0.. {
+        let folder = scratch_folder();
+        let steps = Arc::new(AtomicUsize::new(0));
+        let counter = steps.clone();
+        let mut storage = observed(folder.path(), move |_| {
+            let fails = counter.fetch_add(1, Ordering::Relaxed) == failing_step;
+            if fails { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+        });
+
+        let mut model = Model::new();
+        for (index, action) in script().iter().enumerate() {
+            let context = format!("step {failing_step}, action {index}");
+            let states = action.states(&model);
+            model = states.last().unwrap().clone();
+
+            if !action.run(&mut storage) {
+                check_recovery(&image_of(folder.path()), &states, &context);
+                rewrite(&mut storage, action, &model);
+            }
+            assert!(contents(&mut storage) == model, "{context}");
+        }
+        check_recovery(&image_of(folder.path()), &[model], &format!("step {failing_step}"));
+
+        if steps.load(Ordering::Relaxed) <= failing_step {
+            assert!(failing_step > 50);
+            break;
+        }
+    }
+}
+
+/// Brings the store to `model` after `action` has failed. Like the server, it writes checkpoints.
+fn rewrite(storage: &mut FolderStorage, action: &Action, model: &Model) {
+    let sessions = match action {
+        Action::Commit(writes) => writes.iter().map(StorageWrite::session).collect(),
+        Action::Acquire(session) => vec![*session],
+        Action::Compact | Action::Restart => vec![],
+    };
+
+    let mut writes = vec![];
+    for session in sessions {
+        let Some(Records { epoch, records }) = model.get(&session) else {
+            writes.push(StorageWrite::Delete(session));
+            continue;
+        };
+        writes.push(StorageWrite::Checkpoint {
+            session,
+            epoch: *epoch,
+            version: SystemVersion(0),
+            is_persistent: false,
+            record: records[0].clone(),
+        });
+        for (number, record) in (1..).zip(&records[1..]) {
+            let record = record.clone();
+            writes.push(StorageWrite::Updates { session, number, version: None, record });
+        }
+    }
+    assert!(Action::Commit(writes).run(storage));
+}
+
+#[test]
+fn commit_takes_one_sync_for_any_number_of_sessions() {
+    for count in [1, 1_000] {
+        let folder = tempfile::tempdir().unwrap();
+        let syncs = Arc::new(AtomicUsize::new(0));
+        let counter = syncs.clone();
+        let mut storage = observed(folder.path(), move |step| {
+            counter.fetch_add(usize::from(!matches!(step, Step::Change)), Ordering::Relaxed);
+            Ok(())
+        });
+        storage.sessions().unwrap();
+
+        let kinds: [fn(SessionId) -> StorageWrite; 3] =
+            [|session| checkpoint(session, 0), |session| updates(session, 1), StorageWrite::Delete];
+        for kind in kinds {
+            syncs.store(0, Ordering::Relaxed);
+            storage.commit(&Vec::from_iter((0..count).map(id).map(kind))).unwrap();
+            assert_eq!(syncs.load(Ordering::Relaxed), 1);
+        }
+    }
+}
+
+#[test]
+fn commits_and_reads_proceed_while_a_compaction_waits_for_the_disk() {
+    let folder = scratch_folder();
+    let (reached_sync, at_sync) = mpsc::channel();
+    let (resume, resumed) = mpsc::channel();
+    let resumed = Mutex::new(resumed);
+    let is_slow = Arc::new(AtomicBool::new(false));
+    let is_slow_now = is_slow.clone();
+    let mut storage = observed(folder.path(), move |step| {
+        let is_compaction = std::thread::current().name() == Some("compaction");
+        if is_compaction && is_slow_now.load(Ordering::Relaxed) && !matches!(step, Step::Change) {
+            reached_sync.send(matches!(step, Step::SyncFolder)).unwrap();
+            resumed.lock().unwrap().recv().unwrap()
+        }
+        Ok(())
+    });
+
+    let [appended, replaced, deleted] = [1, 2, 3].map(id);
+    let mut model = Model::new();
+    commit(&mut storage, &mut model, &[appended, replaced].map(|session| checkpoint(session, 0)));
+    compact(&mut storage).unwrap();
+    let writes = [updates(appended, 1), checkpoint(replaced, 1), checkpoint(deleted, 1)];
+    commit(&mut storage, &mut model, &writes);
+
+    is_slow.store(true, Ordering::Relaxed);
+    storage.ensure_open().unwrap().compact_in_background().unwrap();
+    for number in 2.. {
+        let is_last_sync = at_sync.recv().unwrap();
+        let writes =
+            [updates(appended, number), updates(replaced, number), StorageWrite::Delete(deleted)];
+        commit(&mut storage, &mut model, &writes);
+        let found = contents(&mut storage);
+
+        resume.send(()).unwrap();
+        assert!(found == model);
+        if is_last_sync {
+            break;
+        }
+    }
+
+    is_slow.store(false, Ordering::Relaxed);
+    compact(&mut storage).unwrap();
+    assert!(contents(&mut storage) == model);
+    assert!(!folder.path().join(deleted.to_string()).exists());
+}
+
+/// Returns a folder in which each of four sessions has records in its file and in `journal-1`.
+fn folder_to_damage() -> (Image, Model) {
+    let folder = scratch_folder();
+    let mut storage = FolderStorage::open(folder.path()).unwrap();
+    let sessions = [1, 2, 3, 4].map(id);
+
+    let mut model = Model::new();
+    commit(&mut storage, &mut model, &sessions.map(|session| checkpoint(session, 0)));
+    for number in 1..=3 {
+        commit(&mut storage, &mut model, &sessions.map(|session| updates(session, number)));
+        if number == 1 {
+            compact(&mut storage).unwrap();
+        }
+    }
+    (image_of(folder.path()), model)
+}
+
+/// Returns the sessions that have a record in `original` which is no longer the same in `damaged`.
+fn sessions_hit(model: &Model, original: &[u8], damaged: &[u8]) -> Vec<SessionId> {
+    let is_hit = |record: &Vec<u8>| {
+        let start = memchr::memmem::find(original, record);
+        start.is_some_and(|start| damaged.get(start..start + record.len()) != Some(record))
+    };
+    let hit = model.iter().filter(|(_, records)| records.records.iter().any(is_hit));
+    hit.map(|(session, _)| *session).collect()
+}
+
+#[test]
+fn damage_is_reported_for_exactly_the_sessions_that_it_hits() {
+    let (intact, model) = folder_to_damage();
+    let session_file = id(2).to_string();
+    let mut rng = ChaCha8Rng::seed_from_u64(3);
+
+    for name in ["journal-1", "journal-1.index", &session_file] {
+        let original = &intact[name];
+        let used_bytes = original.iter().rposition(|byte| *byte != 0).unwrap() + 1;
+        for round in 0..300 {
+            let offset = rng.random_range(0..used_bytes);
+            let mut damaged = original.clone();
+            match round % 3 {
+                0 => damaged[offset] ^= 1 << rng.random_range(0..8),
+                1 => damaged[offset..used_bytes.min(offset + 2 * SECTOR_BYTES)].fill(0),
+                _ => damaged.truncate(offset),
+            }
+
+            // Every byte of a session's file is needed. Headers of the journal have a copy.
+            let is_session_file = name == session_file;
+            let hit = if is_session_file {
+                vec![id(2)]
+            } else {
+                sessions_hit(&model, original, &damaged)
+            };
+            let mut image = intact.clone();
+            image.insert(name.to_owned(), damaged);
+            check_damage(&image, &model, &hit, &format!("{name}, round {round}"));
+        }
+    }
+}
+
+#[test]
+fn missing_journal_is_reported_and_missing_index_is_harmless() {
+    let (intact, model) = folder_to_damage();
+    for (name, hit) in
+        [("journal-1", Vec::from_iter(model.keys().copied())), ("journal-1.index", vec![])]
+    {
+        let mut image = intact.clone();
+        image.remove(name);
+        check_damage(&image, &model, &hit, name);
+    }
+}
+
+/// Asserts that exactly the `hit` sessions are damaged, and still are after a compaction.
+fn check_damage(image: &Image, model: &Model, hit: &[SessionId], context: &str) {
+    let folder = folder_with(image);
+    for _ in 0..2 {
+        let found = contents(&mut FolderStorage::open(folder.path()).unwrap());
+        assert!(found.keys().eq(model.keys()), "{context}");
+
+        for (session, records) in &found {
+            if hit.contains(session) {
+                assert!(is_reported_as_damaged(records), "{context}: {session}");
+            } else {
+                assert!(*records == model[session], "{context}: {session}");
+            }
+        }
+    }
+}
+
+#[test]
+fn damage_to_both_copies_of_a_header_is_refused() {
+    let (mut image, _) = folder_to_damage();
+    for name in ["journal-1", "journal-1.index"] {
+        image.get_mut(name).unwrap()[0] ^= 1;
+    }
+
+    let folder = folder_with(&image);
+    assert!(FolderStorage::open(folder.path()).is_err());
+    assert!(image_of(folder.path()) == image, "the files must be left as they are");
+}
+
+#[test]
+fn interrupted_write_is_reported_once_and_its_successors_never_reappear() {
+    let folder = scratch_folder();
+    let mut storage = FolderStorage::open(folder.path()).unwrap();
+    storage.commit(&[updates(id(1), 1)]).unwrap_err();
+    storage.commit(&[checkpoint(id(1), 0), updates(id(1), 1), updates(id(1), 2)]).unwrap();
+
+    // The checkpoint and the second update have reached the disk, but not the first.
+    let mut image = image_of(folder.path());
+    image.get_mut("journal-0.index").unwrap().fill(0);
+    let entry_bytes = Header::BYTES + record(id(1), 0).len();
+    image.get_mut("journal-0").unwrap()[2 * entry_bytes - 1] = 0;
+
+    // As on a full disk, no new journal can be created, so the old one is continued.
+    let folder = folder_with(&image);
+    let next_index = folder.path().join("journal-1.index");
+    let mut storage = observed(folder.path(), move |step| match step {
+        Step::Change if next_index.exists() => {
+            fs::remove_file(&next_index)?;
+            Err(io::ErrorKind::StorageFull.into())
+        }
+        _ => Ok(()),
+    });
+    let mut acquire = || storage.acquire(id(1), false).unwrap().acquired().unwrap();
+    assert!(acquire().is_truncated);
+    assert!(!acquire().is_truncated);
+
+    // This write ends where the second update began.
+    let record = vec![7; entry_bytes - 3 * Header::BYTES];
+    let write = StorageWrite::Updates { session: id(1), number: 1, version: None, record };
+    storage.commit(std::slice::from_ref(&write)).unwrap();
+
+    let folder = folder_with(&image_of(folder.path()));
+    let found = contents(&mut FolderStorage::open(folder.path()).unwrap());
+    assert_eq!(found[&id(1)].records[1..], [write.record()]);
+}
+
+#[test]
+fn file_that_is_changed_while_in_use_takes_no_updates_until_the_next_checkpoint() {
+    let folder = scratch_folder();
+    let mut storage = FolderStorage::open(folder.path()).unwrap();
+    let [rolled_back, removed, untouched] = [1, 2, 3].map(id);
+    let sessions = [rolled_back, removed, untouched];
+    let path = |session: SessionId| folder.path().join(session.to_string());
+
+    let mut model = Model::new();
+    commit(&mut storage, &mut model, &sessions.map(|session| checkpoint(session, 0)));
+    compact(&mut storage).unwrap();
+    let older = fs::read(path(rolled_back)).unwrap();
+    commit(&mut storage, &mut model, &sessions.map(|session| updates(session, 1)));
+    compact(&mut storage).unwrap();
+
+    fs::write(path(rolled_back), older).unwrap();
+    fs::remove_file(path(removed)).unwrap();
+    let failures = storage.commit(&sessions.map(|session| updates(session, 2))).unwrap_err();
+    assert!(failures.keys().eq(&[rolled_back, removed]));
+    assert!(is_reported_as_damaged(&contents(&mut storage)[&rolled_back]));
+
+    apply(&mut model, &updates(untouched, 2));
+    commit(&mut storage, &mut model, &[rolled_back, removed].map(|session| checkpoint(session, 3)));
+    assert!(contents(&mut storage) == model);
+}
+
+#[test]
+fn journal_stays_bounded() {
+    const MIB: u64 = 1 << 20;
+    let folder = tempfile::tempdir().unwrap();
+    let mut storage = FolderStorage::open(folder.path()).unwrap();
+    let write = [StorageWrite::Checkpoint {
+        session: id(1),
+        epoch: 0,
+        version: SystemVersion(0),
+        is_persistent: false,
+        record: vec![1; 6 * MIB as usize],
+    }];
+
+    for _ in 0..9 {
+        storage.commit(&write).unwrap();
+        storage.ensure_open().unwrap().wait_for_compaction().unwrap();
+
+        let files = fs::read_dir(folder.path()).unwrap();
+        let bytes: u64 = files.map(|file| file.unwrap().metadata().unwrap().len()).sum();
+        assert!(bytes < (6 + 16 + 1) * MIB, "{bytes}");
+    }
+}
