@@ -70,10 +70,16 @@ impl FolderStorage {
     /// Opens or creates the folder and locks it. Starts to compact the journal of an earlier process.
     ///
     /// # Errors
-    /// Fails if the folder cannot be accessed, has another format, or is in use by another process.
+    /// Fails if the folder cannot be accessed, has another format, or is in use by another process. Also
+    /// fails if the disk has no space to acquire the sessions, whose names would otherwise seem free.
     pub fn open(path: &Path) -> Result<Self, StorageError> {
         let mut storage = Self::closed(Disk::new(path.to_owned()));
-        storage.ensure_open()?;
+        storage.ensure_open()?.reserve_acquisitions().map_err(|error| {
+            StorageError::new(format!(
+                "cannot write to the store folder, which is needed to restore its sessions: {error}; \
+                 free some space"
+            ))
+        })?;
         Ok(storage)
     }
 

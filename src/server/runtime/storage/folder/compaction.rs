@@ -123,6 +123,6 @@ impl SealedJournal {
             self.moved.fetch_add(1, Ordering::Relaxed);
         }
 
-        self.journal.remove(disk)
+        self.journal.retire(disk)
     }
 }

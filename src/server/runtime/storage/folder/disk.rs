@@ -108,6 +108,15 @@ impl Disk {
         }
     }
 
+    /// Renames a file if it exists.
+    pub(super) fn rename(&self, name: &str, new_name: &str) -> io::Result<()> {
+        self.step(Step::Change)?;
+        match fs::rename(self.path(name), self.path(new_name)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            renamed => renamed,
+        }
+    }
+
     pub(super) fn sync(&self, file: &File) -> io::Result<()> {
         self.step(Step::SyncFile(file))?;
         file.sync_data()

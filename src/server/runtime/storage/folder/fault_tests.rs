@@ -445,8 +445,9 @@ fn commits_and_reads_proceed_while_a_compaction_waits_for_the_disk() {
 
     is_slow.store(true, Ordering::Relaxed);
     storage.ensure_open().unwrap().compact_in_background().unwrap();
+    let mut folder_syncs = 0;
     for number in 2.. {
-        let is_last_sync = at_sync.recv().unwrap();
+        folder_syncs += usize::from(at_sync.recv().unwrap());
         let writes =
             [updates(appended, number), updates(replaced, number), StorageWrite::Delete(deleted)];
         commit(&mut storage, &mut model, &writes);
@@ -454,7 +455,8 @@ fn commits_and_reads_proceed_while_a_compaction_waits_for_the_disk() {
 
         resume.send(()).unwrap();
         assert!(found == model);
-        if is_last_sync {
+        // A compaction ends with three syncs of the folder.
+        if folder_syncs == 3 {
             break;
         }
     }
@@ -525,15 +527,89 @@ fn damage_is_reported_for_exactly_the_sessions_that_it_hits() {
 }
 
 #[test]
-fn missing_journal_is_reported_and_missing_index_is_harmless() {
+fn missing_file_is_reported_for_the_sessions_that_need_it() {
     let (intact, model) = folder_to_damage();
-    for (name, hit) in
-        [("journal-1", Vec::from_iter(model.keys().copied())), ("journal-1.index", vec![])]
-    {
+    let session_file = id(2).to_string();
+    let cases = [
+        ("journal-1", Vec::from_iter(model.keys().copied())),
+        ("journal-1.index", vec![]),
+        (&session_file, vec![id(2)]),
+    ];
+
+    for (name, hit) in cases {
         let mut image = intact.clone();
         image.remove(name);
         check_damage(&image, &model, &hit, name);
     }
+}
+
+/// Returns the folders that a kill before each step of opening and compacting `image` leaves.
+fn images_during_compaction(image: &Image) -> Vec<Image> {
+    let folder = folder_with(image);
+    let path = folder.path().to_owned();
+    let (sender, images) = mpsc::channel();
+    let mut storage = observed(folder.path(), move |_| {
+        sender.send(image_of(&path)).unwrap();
+        Ok(())
+    });
+
+    storage.ensure_open().unwrap().wait_for_compaction().unwrap();
+    images.try_iter().collect()
+}
+
+#[test]
+fn damaged_header_after_a_kill_in_a_compaction_rolls_nothing_back() {
+    let (earlier, mut model) = folder_to_damage();
+    let folder = folder_with(&earlier);
+    let mut storage = FolderStorage::open(folder.path()).unwrap();
+    commit(&mut storage, &mut model, &[checkpoint(id(1), 5)]);
+    commit(&mut storage, &mut model, &[updates(id(1), 6), StorageWrite::Delete(id(2))]);
+    storage.close();
+    let intact = image_of(folder.path());
+
+    let second_header = Header::BYTES + record(id(1), 5).len();
+    for (step, mut image) in images_during_compaction(&intact).into_iter().enumerate() {
+        if let Some(journal) = image.get_mut("journal-2") {
+            journal[second_header] ^= 1;
+        }
+        check_damage(&image, &model, &[], &format!("step {step}"));
+    }
+}
+
+#[test]
+fn kill_while_a_journal_is_created_leaves_emergency_space() {
+    let (mut image, _) = folder_to_damage();
+    image.insert("journal-2".to_owned(), vec![]);
+    let folder = folder_with(&image);
+
+    // As on a full disk, the new journal cannot grow.
+    let new_journal = folder.path().join("journal-2");
+    let mut storage = observed(folder.path(), move |_| {
+        if fs::metadata(&new_journal).is_ok_and(|metadata| metadata.len() > 0) {
+            File::create(&new_journal)?;
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        Ok(())
+    });
+
+    assert!(storage.acquire(id(1), false).is_ok());
+}
+
+#[test]
+fn opening_allocates_the_space_to_acquire_every_session() {
+    let folder = scratch_folder();
+    let sessions = Vec::from_iter((0..2_000).map(id));
+    let writes = Vec::from_iter(sessions.iter().map(|session| checkpoint(*session, 0)));
+    FolderStorage::open(folder.path()).unwrap().commit(&writes).unwrap();
+
+    let mut storage = FolderStorage::open(folder.path()).unwrap();
+    let journal_bytes = || fs::metadata(folder.path().join("journal-1")).unwrap().len();
+    let before = journal_bytes();
+    for session in sessions {
+        storage.acquire(session, false).unwrap();
+    }
+
+    assert_eq!(journal_bytes(), before);
 }
 
 /// Asserts that exactly the `hit` sessions are damaged, and still are after a compaction.

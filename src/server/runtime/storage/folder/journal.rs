@@ -7,6 +7,9 @@
 //!   entry with a wrong checksum is a write that a crash interrupted, and ends the journal.
 //! - If one of the files is damaged, the other still says where each entry is and whose it is. The
 //!   damage therefore affects only the sessions whose records it hits.
+//!
+//! After a compaction, the index is renamed to `journal-N.retired`, and only then are the files removed.
+//! A crash therefore never leaves one of them to be replayed without the other.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -45,11 +48,16 @@ impl Journal {
         number.strip_suffix(".index").unwrap_or(number).parse().ok()
     }
 
+    /// Returns the number of the journal that the file `name` marks as retired, if any.
+    pub(super) fn retired_by(name: &str) -> Option<u64> {
+        name.strip_prefix("journal-")?.strip_suffix(".retired")?.parse().ok()
+    }
+
     /// Durably creates an empty journal.
     pub(super) fn create(disk: &Disk, number: u64) -> io::Result<Self> {
         let mut journal = Self::open(disk, number)?;
         if let Err(error) = journal.reserve(disk, 0, 0).and_then(|()| disk.sync_folder()) {
-            journal.remove(disk)?;
+            journal.remove_empty(disk)?;
             return Err(error);
         }
         Ok(journal)
@@ -129,6 +137,13 @@ impl Journal {
         self.index.reserve(disk, (count * Header::BYTES) as u64 + EMERGENCY_BYTES)
     }
 
+    /// Allocates space for `count` acquisitions or deletions, which may be the emergency space.
+    pub(super) fn reserve_headers(&mut self, disk: &Disk, count: usize) -> io::Result<()> {
+        let bytes = (count * Header::BYTES) as u64;
+        self.entries.reserve(disk, bytes)?;
+        self.index.reserve(disk, bytes)
+    }
+
     /// Appends `entries` durably. After a failure, they reappear only if the process ends before the
     /// next call.
     pub(super) fn append(&mut self, disk: &Disk, entries: &[Entry]) -> io::Result<()> {
@@ -159,19 +174,34 @@ impl Journal {
         Ok(())
     }
 
-    /// Removes both files, after the earlier changes of the folder have become durable.
-    pub(super) fn remove(&self, disk: &Disk) -> io::Result<()> {
-        // An index without its entries would mean that those are lost.
+    /// Removes a journal without entries. Its number may be used again.
+    pub(super) fn remove_empty(self, disk: &Disk) -> io::Result<()> {
         disk.remove(self.index.name())?;
-        disk.sync_folder()?;
         disk.remove(self.entries.name())
+    }
+
+    /// Removes a compacted journal, after the earlier changes of the folder have become durable.
+    pub(super) fn retire(&self, disk: &Disk) -> io::Result<()> {
+        disk.sync_folder()?;
+        disk.rename(self.index.name(), &retired_name(self.number))?;
+        Self::remove_retired(disk, self.number)
+    }
+
+    /// Removes the files of a retired journal. The one that marks it as retired goes last.
+    pub(super) fn remove_retired(disk: &Disk, number: u64) -> io::Result<()> {
+        disk.sync_folder()?;
+        disk.remove(&index_name(number))?;
+        disk.remove(&entries_name(number))?;
+
+        disk.sync_folder()?;
+        disk.remove(&retired_name(number))
     }
 
     fn open(disk: &Disk, number: u64) -> io::Result<Self> {
         Ok(Self {
             number,
-            entries: ReservedFile::open(disk, format!("journal-{number}"))?,
-            index: ReservedFile::open(disk, format!("journal-{number}.index"))?,
+            entries: ReservedFile::open(disk, entries_name(number))?,
+            index: ReservedFile::open(disk, index_name(number))?,
             sessions: BTreeMap::new(),
             has_tail: false,
             interrupted: None,
@@ -236,4 +266,16 @@ impl Journal {
             self.index.name(),
         ))
     }
+}
+
+fn entries_name(number: u64) -> String {
+    format!("journal-{number}")
+}
+
+fn index_name(number: u64) -> String {
+    format!("journal-{number}.index")
+}
+
+fn retired_name(number: u64) -> String {
+    format!("journal-{number}.retired")
 }

@@ -86,14 +86,15 @@ impl SessionFiles {
         Ok(())
     }
 
-    /// Durably appends the entries that `read_entries` provides. A file that is missing or has no
-    /// valid length stays as it is, because no entry could make its session readable.
+    /// Durably appends the entries that `read_entries` provides. A file without a valid length stays
+    /// as it is, because no entry could make its session readable. A missing one is created empty, so
+    /// that its session is still reported as damaged.
     pub(super) fn append(
         &self,
         session: SessionId,
         read_entries: impl FnOnce(&mut Vec<u8>) -> io::Result<()>,
     ) -> io::Result<()> {
-        let Some(file) = self.disk.open(&session.to_string())? else { return Ok(()) };
+        let file = self.disk.open_or_create(&session.to_string())?;
         let Some(old_length) = read_valid_length(&file)? else { return Ok(()) };
 
         let mut entries = vec![];

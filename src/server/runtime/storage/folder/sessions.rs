@@ -42,18 +42,19 @@ struct Group<'r> {
 impl Sessions {
     /// Recovers the journals of a locked folder, and starts to compact them.
     pub(super) fn open(disk: Disk, files: Arc<SessionFiles>) -> io::Result<Self> {
-        let names = disk.names()?;
-        for name in &names {
-            if staged_for(name).is_some_and(|stem| stem.parse::<SessionId>().is_ok()) {
-                disk.remove(name)?;
-            }
-        }
+        remove_leftovers(&disk)?;
 
         let numbers: BTreeSet<_> =
-            names.iter().filter_map(|name| Journal::number_of(name)).collect();
+            disk.names()?.iter().filter_map(|name| Journal::number_of(name)).collect();
         let journals = numbers.into_iter().map(|number| Journal::recover(&disk, number));
         let mut journals: Vec<_> = journals.collect::<io::Result<_>>()?;
         let interrupted = journals.iter().filter_map(Journal::interrupted).collect();
+
+        // If the creation of the last journal was interrupted, only its predecessor has emergency space.
+        let has_predecessor = journals.len() > 1;
+        if let Some(empty) = journals.pop_if(|last| has_predecessor && last.bytes() == 0) {
+            empty.remove_empty(&disk)?;
+        }
 
         let active = journals.pop().map_or_else(|| Journal::create(&disk, 0), Ok)?;
         let mut compaction = Compaction::new(disk.clone(), files.clone());
@@ -66,6 +67,12 @@ impl Sessions {
         // The sessions must be readable on a full disk. A commit reports the failure if it matters.
         drop(sessions.start_compaction());
         Ok(sessions)
+    }
+
+    /// Allocates space to acquire every session, and then to delete one.
+    pub(super) fn reserve_acquisitions(&mut self) -> io::Result<()> {
+        let count = self.list()?.len();
+        self.active.reserve_headers(&self.disk, count + 1)
     }
 
     /// Opens the folder again if another process has removed, replaced or shortened the active journal.
@@ -89,10 +96,11 @@ impl Sessions {
         let mut sessions = BTreeSet::from_iter(self.files.list()?);
         for (session, change) in self.journals().flat_map(Journal::sessions) {
             match change {
-                Change::Checkpoint { .. } => drop(sessions.insert(session)),
-                Change::Deletion => drop(sessions.remove(&session)),
-                Change::Updates { .. } | Change::Acquisition { .. } => {}
-            }
+                Change::Deletion => sessions.remove(&session),
+                Change::Checkpoint { .. } | Change::Updates { .. } | Change::Acquisition { .. } => {
+                    sessions.insert(session)
+                }
+            };
         }
         Ok(sessions.into_iter().collect())
     }
@@ -102,7 +110,7 @@ impl Sessions {
         let (replay, first_journal) = match self.last_superseding(session) {
             Some((Change::Deletion, _)) => (None, 0),
             Some((_, number)) => (Some(Replay::default()), number),
-            None => (self.files.read(session)?, 0),
+            None => (self.read_file(session)?, 0),
         };
         let Some(mut replay) = replay else { return Ok(None) };
         if self.lost.contains(&session) {
@@ -162,6 +170,12 @@ impl Sessions {
     /// Returns all journals, oldest first.
     fn journals(&self) -> impl DoubleEndedIterator<Item = &Journal> {
         self.compaction.journals().chain([&self.active])
+    }
+
+    /// Replays the file of `session`. If that is missing although a journal continues it, it is damaged.
+    fn read_file(&self, session: SessionId) -> io::Result<Option<Replay>> {
+        let is_continued = self.journals().any(|journal| journal.first_change(session).is_some());
+        Ok(self.files.read(session)?.or_else(|| is_continued.then(Replay::damaged)))
     }
 
     /// Returns the last checkpoint or deletion of `session` in the journals, and its journal's number.
@@ -243,9 +257,9 @@ impl Sessions {
         for Entry { header, .. } in entries.iter().filter(|entry| entry.header.change.supersedes())
         {
             self.lost.remove(&header.session);
-            // The space of a deleted session may be needed for the next compaction.
+            // The next compaction may need the file's space. It repeats the removal, and reports a failure.
             if header.change == Change::Deletion {
-                self.files.remove(header.session)?;
+                drop(self.files.remove(header.session));
             }
         }
         Ok(())
@@ -259,6 +273,18 @@ impl Sessions {
         }
         self.compaction.start(&self.active)
     }
+}
+
+/// Removes the files that an interrupted compaction no longer needed, or had not completed.
+fn remove_leftovers(disk: &Disk) -> io::Result<()> {
+    for name in disk.names()? {
+        if let Some(number) = Journal::retired_by(&name) {
+            Journal::remove_retired(disk, number)?;
+        } else if staged_for(&name).is_some_and(|stem| stem.parse::<SessionId>().is_ok()) {
+            disk.remove(&name)?;
+        }
+    }
+    Ok(())
 }
 
 /// Groups `writes` by session, without those that a later checkpoint or deletion makes obsolete.
