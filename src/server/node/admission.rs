@@ -137,7 +137,7 @@ impl Node {
             Err(error @ StorageError::Partitioned(_)) => NodeError::Store(error),
             // The session reports these failures itself, and continues or ends.
             Err(StorageError::Failed(_) | StorageError::DataLost | StorageError::Fenced)
-            | Ok(_) => {
+            | Ok(()) => {
                 return Ok(());
             }
         };

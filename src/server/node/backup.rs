@@ -135,14 +135,10 @@ impl Node {
         let Some(store) = &self.inner.store else { return Ok(()) };
         // Once the session replies, it has sent its first checkpoint to the store.
         let _ = self.status_local(session).await;
-        match store.address.send(ConfirmStored(session)).await? {
-            Ok(latency) if latency.is_zero() => {}
-            Ok(latency) => self.inner.environment.clock.sleep(latency).await,
-            Err(error) => {
-                // If the store is unavailable, its actor retries the deletion.
-                let _ = self.request_local(session, SessionRequest::Delete).await;
-                return Err(NodeError::ImportFailed(error));
-            }
+        if let Err(error) = store.address.send(ConfirmStored(session)).await? {
+            // If the store is unavailable, its actor retries the deletion.
+            let _ = self.request_local(session, SessionRequest::Delete).await;
+            return Err(NodeError::ImportFailed(error));
         }
         Ok(())
     }

@@ -368,9 +368,9 @@ pub struct ReadStored(pub SessionId);
 pub struct DeleteLost(pub SessionId);
 
 /// Node → SessionStore: commits the pending writes, and checks that none of this session's has
-/// failed or is held back. The reply is the simulated time until they are durable.
+/// failed or is held back. The reply is sent once the commit has completed.
 #[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "Result<Duration, StorageError>")]
+#[rtype(result = "Result<(), StorageError>")]
 pub struct ConfirmStored(pub SessionId);
 
 /// FailoverSupervisor → SessionStore: lists sessions without a live owner, up to the given limit.

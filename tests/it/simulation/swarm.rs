@@ -404,3 +404,31 @@ fn unused_routes_expire_and_are_found_again() {
         nodes[1].status(unused.session).await.unwrap();
     });
 }
+
+#[test]
+fn acknowledged_creation_survives_a_power_loss_at_any_time() {
+    for microseconds in (2_000..4_000).step_by(100) {
+        let text = format!(
+            "
+name: power loss during a creation
+time_limit: 10 s
+nodes: 2
+node:
+  store: {{ durability: sync, latency: 500 us, lease: 300 ms }}
+sessions:
+  - name: grid
+    system: {{ kind: resistor_grid, side: 5 }}
+    client: {{ opens_at: 2 ms, reconnects_after: 5 ms }}
+    costs: {{ starts_at: 5 ms, every: 60 ms, closed_loop: true, updates: 1, costs: 1 }}
+faults:
+  - {{ at: {microseconds} us, kind: power_loss }}
+"
+        );
+
+        let scenario = Scenario::from_yaml(&text).unwrap();
+        for seed in 1..=3 {
+            let findings = runner::run(&scenario, seed).unwrap().findings;
+            assert_eq!(findings.violations, [], "{microseconds} µs, seed {seed}");
+        }
+    }
+}

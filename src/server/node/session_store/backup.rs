@@ -1,8 +1,7 @@
 //! The store actor's part in exports and imports.
 
-use std::time::Duration;
-
-use actix::Handler;
+use actix::{Handler, ResponseFuture};
+use weir_policy::ids::SessionId;
 use weir_runtime::storage::{StorageError, StoredSession};
 
 use super::SessionStore;
@@ -32,16 +31,31 @@ impl Handler<DeleteLost> for SessionStore {
 }
 
 impl Handler<ConfirmStored> for SessionStore {
-    type Result = Result<Duration, StorageError>;
+    type Result = ResponseFuture<Result<(), StorageError>>;
 
     fn handle(&mut self, message: ConfirmStored, ctx: &mut Self::Context) -> Self::Result {
         let ConfirmStored(session) = message;
         self.commit(ctx);
+        let result = self.check_stored(session);
+
+        let latency = self.storage.commit_latency();
+        let completion = (!latency.is_zero()).then(|| self.environment.clock.sleep(latency));
+        Box::pin(async move {
+            if let Some(completion) = completion {
+                completion.await;
+            }
+            result
+        })
+    }
+}
+
+impl SessionStore {
+    fn check_stored(&self, session: SessionId) -> Result<(), StorageError> {
         if let Some(error) = self.failed.get(&session) {
             return Err(error.clone());
         }
         if self.owned.contains_key(&session) && !self.pending_acks.contains_key(&session) {
-            Ok(self.storage.commit_latency())
+            Ok(())
         } else {
             Err(StorageError::new("the session has ended, or this node lost its lease"))
         }
