@@ -4,18 +4,27 @@
 use actix::Handler;
 use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::StorageError;
+use weir_runtime::storage::{StorageError, WriteFailures};
 
 use super::SessionStore;
 use crate::messages::{NameLookup, SyncName};
 use crate::name_registry::MaintainNames;
 
 impl SessionStore {
-    /// Repeats this node's recent releases, and binds the names of its sessions again.
-    pub(super) fn rebind_names(&mut self) -> Result<(), StorageError> {
+    /// Repeats this node's recent releases, and binds the names of its sessions again. That
+    /// excludes those that `changed` reports as taken over, because their new owner may have deleted them.
+    pub(super) fn rebind_names(&mut self, changed: &WriteFailures) -> Result<(), StorageError> {
         let Some(names) = self.names.upgrade() else { return Ok(()) };
         let resets = self.health.resets();
-        let changes = names.to_changes();
+
+        let is_taken_over = |session| {
+            changed.get(&session) == Some(&StorageError::Fenced) || self.fenced.contains(&session)
+        };
+        let mut changes = names.to_changes();
+        changes.retain(|(_, change)| {
+            !matches!(change, Some(NameChange::Rebind(binding)) if is_taken_over(binding.session))
+        });
+
         let bindings = self.apply_names(changes.clone())?;
         for ((key, change), binding) in changes.iter().zip(bindings) {
             names.observe(key, *change, NameLookup { binding, is_final: false });

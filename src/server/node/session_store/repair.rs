@@ -37,7 +37,7 @@ impl SessionStore {
         // This precedes the rewrites, so that no session is stored without its name.
         let repeated = self.repeat_deletions();
         let repeated = repeated.and_then(|()| self.confirm_deletions(ownership));
-        let repeated = repeated.and_then(|()| self.rebind_names());
+        let repeated = repeated.and_then(|()| self.rebind_names(&changed));
         self.report_changes(changed);
         repeated.map_err(|error| self.classify_error(error))?;
         self.is_verify_due = false;

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::http::swarm::node::Node;
 use crate::support::http::names::{add, create, delete, first_entry, list_names, persistent};
+use crate::support::http::systems::IDENTITY;
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;
 
@@ -128,6 +129,25 @@ fn paused_node_learns_that_its_name_has_been_taken() {
     paused.process.signal(Signal::CONT);
     other.await_nodes(2);
     assert_eq!(paused.solution("/api/v1/sessions/grid")[0], 7.0);
+}
+
+#[test]
+fn former_owner_does_not_bind_the_name_of_a_deleted_session() {
+    let redis = Redis::start();
+    let [paused, other] = cluster(&redis, "--durability sync");
+    assert_eq!(create(paused.address, "grid", 5, persistent()).status, 201);
+
+    paused.process.signal(Signal::STOP);
+    other.await_nodes(1);
+    eventually("the session is deleted", || (delete(other.address, "grid") == 204).then_some(()));
+    let is_free = || redis.command(&["KEYS", "weir:names:*"]).trim().is_empty();
+    eventually("the name is free", || is_free().then_some(()));
+
+    // A node opens a session only after its repair.
+    paused.process.signal(Signal::CONT);
+    other.await_nodes(2);
+    paused.open(IDENTITY);
+    assert!(is_free());
 }
 
 #[test]
