@@ -103,6 +103,10 @@ impl Lease {
         }
     }
 
+    pub(crate) fn is_released(&self) -> bool {
+        self.connection().store.is_none()
+    }
+
     fn connection(&self) -> MutexGuard<'_, Connection> {
         self.connection.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -139,7 +143,7 @@ impl LeaseRenewer {
 
     fn schedule_renewal(&self, delay: Duration, ctx: &mut Context<Self>) {
         run_later(ctx, &self.lease.environment.clock, delay, |renewer: &mut Self, ctx| {
-            if renewer.lease.connection().store.is_some() {
+            if !renewer.lease.is_released() {
                 let delay = renewer.renew();
                 renewer.schedule_renewal(delay, ctx);
             }

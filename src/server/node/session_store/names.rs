@@ -7,6 +7,7 @@ use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::storage::{StorageError, WriteFailures};
 
 use super::SessionStore;
+use crate::lease::Lease;
 use crate::messages::{NameLookup, SyncName};
 use crate::name_registry::MaintainNames;
 
@@ -69,10 +70,12 @@ impl Handler<SyncName> for SessionStore {
         let before = self.complete_period();
         // No other session can have an internal ID as its name.
         let is_unique = key.name.as_internal_id().is_some();
+        // A node that has handed its sessions over would undo the binding of their new owner.
+        let has_lease = || before.is_some() && !self.lease.as_ref().is_some_and(Lease::is_released);
         let mut change = change.filter(|change| match change {
             // The name of a session that has left must not be bound after its release.
             NameChange::Bind { binding, .. } => {
-                names.is_owned(binding.session) && (is_unique || before.is_some())
+                names.is_owned(binding.session) && (is_unique || has_lease())
             }
             NameChange::Rebind(binding) => names.is_owned(binding.session),
             NameChange::Release(_) => true,
