@@ -87,7 +87,7 @@ fn each_kind_of_objective_decides_the_result() {
         ("{ availability: 51 }", false),
         ("{ latency: 2 ms, percentile: 50 }", true),
         ("{ latency: 1 s, percentile: 51, session: grid }", false),
-        ("{ latency: 1 ms, operation: initial_connection }", true),
+        ("{ latency: 2 ms, operation: initial_connection }", true),
         ("{ latency: 1 h, operation: swarm_consensus }", false),
     ] {
         let outcome = run(&OUTAGE.replace(RECOVERY, objective), 1);

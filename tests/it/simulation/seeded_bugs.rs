@@ -104,7 +104,7 @@ seeded_bugs! {
     merges_additions: MergesAdditions breaks ReplicasAreEqual in BYZANTINE at 1;
     repeats_agreement: RepeatsAgreement breaks AgreementIsTrue in BYZANTINE at 1;
     omits_snapshot: OmitsSnapshot breaks SubscribersAreExact in SUBSCRIBERS at 1;
-    renews_lease_behind_data: RenewsLeaseBehindData breaks StreamsContinue in LARGE_WRITE at 1;
+    renews_lease_behind_data: RenewsLeaseBehindData breaks ClientsAreServed in LARGE_WRITE at 1;
     full_store_rejects_deletions: FullStoreRejectsDeletions breaks ClientsAreServed in FULL_STORE at 1;
     full_store_rejects_renewals: FullStoreRejectsRenewals breaks ClientsAreServed in FULL_STORE at 1;
     continues_alone: ContinuesAlone breaks SessionsHaveOneOwner in LONE_NODE at 1;

@@ -232,9 +232,12 @@ fn live_session_that_ends_with_its_first_solution_has_exact_subscribers() {
 #[test]
 fn session_is_evicted_instead_of_ended_while_its_first_checkpoint_is_retried() {
     let text = include_str!("../cases/simulations/memory-limit-during-first-retry-13551.yaml");
-    let outcome = run(text, 13551);
+    let slower = text.replace("nonzero: 40000", "nonzero: 500000");
+    let outcome = run(&slower.replace("durability: sync", "durability: interval"), 13551);
     assert_eq!(outcome.findings.violations, []);
-    assert!(outcome.trace.contains("session_evicted third"), "{}", outcome.trace);
+
+    let after_failure = outcome.trace.split_once("durability_lost third").unwrap().1;
+    assert!(after_failure.contains("session_evicted third"), "{}", outcome.trace);
 }
 
 #[test]

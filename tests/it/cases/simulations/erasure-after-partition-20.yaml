@@ -1,4 +1,4 @@
-# After store full on node-2 at 45 ms for 9.5 ms, then zone cut at 310 ms for 537.922 ms, then store loses all on node-1 at 892 ms, frames-are-numbered was violated for client/first: frame 1 arrived after frame 10600790972, in the stream of node-1. A subscriber receives every frame once and in order, or a frame that states that it was replaced. Reproduced with 3 of 6 faults and 1 of 4 clients (first).
+# After store full on node-2 at 48 ms for 9.5 ms, then zone cut at 310 ms for 537.922 ms, then store loses all on node-1 at 892 ms, frames-are-numbered was violated for client/first: frame 1 arrived after frame 10600790972, in the stream of node-1. A subscriber receives every frame once and in order, or a frame that states that it was replaced. Reproduced with 3 of 6 faults and 1 of 4 clients (first).
 name: sessions outgrow their node's memory
 time_limit: 10 s
 nodes: 4
@@ -38,7 +38,7 @@ sessions:
     unkeyed_every: 2
 faults:
 - node: 2
-  at: 45 ms
+  at: 48 ms
   kind: store_full
   duration: 9.5 ms
 - at: 310 ms

@@ -2,7 +2,6 @@
 # memory limit during the retry. The session used to end, and still acknowledge its update as durable.
 name: sessions outgrow their node's memory
 time_limit: 60 s
-nodes: 4
 node:
   cores: 64
   cpu_costs: { factor: 0 }
@@ -14,7 +13,6 @@ node:
     durability: sync
     latency: 500 us
     bandwidth: 1000000
-    lease: 300 ms
 sessions:
 - name: first
   system:
@@ -24,8 +22,6 @@ sessions:
   method: hybrid
   client:
     reconnects_after: 10 ms
-    subscriber_node: 1
-    sender_node: 2
   costs:
     starts_at: 1 ms
     every: 40 ms
@@ -44,7 +40,6 @@ sessions:
   client:
     opens_at: 1 ms
     reconnects_after: 20 ms
-    load_balanced: true
   costs:
     starts_at: 3 ms
     every: 50 ms
@@ -79,7 +74,6 @@ sessions:
   client:
     opens_at: 3 ms
     reconnects_after: 5 ms
-    sender_node: 3
   costs:
     starts_at: 7 ms
     every: 70 ms

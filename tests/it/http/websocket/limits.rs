@@ -144,8 +144,12 @@ fn unresponsive_client_is_disconnected() {
 #[test]
 fn stalled_client_is_disconnected_without_blocking_others() {
     let server = TestServer::with_config(|_, node| node.stall_timeout = Duration::from_millis(500));
+    // On a busy machine, the stalled client can be disconnected before the others have subscribed.
+    let mut system: Value = serde_json::from_str(&long_running(20)).unwrap();
+    system["options"]["linger_ms"] = json!(30_000);
+
     let mut stalled = Socket::open(server.address);
-    stalled.send_json(&solve_request(&long_running(20), Value::Null));
+    stalled.send_json(&solve_request(&system.to_string(), Value::Null));
     let session = stalled.json()["session_id"].as_str().unwrap().to_owned();
     // The stalled client stops reading, while other subscribers of the same session continue.
     let mut lines = get(server.address, &format!("/api/v1/sessions/{session}/stream")).frames();
