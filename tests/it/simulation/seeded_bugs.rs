@@ -93,7 +93,7 @@ seeded_bugs! {
     takes_over_from_live_owner: TakesOverFromLiveOwner breaks AcknowledgedUpdatesSurvive in LOST_LEASE at 1;
     continues_without_lease: ContinuesWithoutLease breaks SessionsHaveOneOwner in SWARM_OWNERS at 2;
     ignores_store_data_loss: IgnoresStoreDataLoss breaks AcknowledgedUpdatesSurvive in SWARM_DAY at 14;
-    retries_unkeyed_updates: RetriesUnkeyedUpdates breaks UpdatesApplyOnce in SWARM_DAY at 38;
+    retries_unkeyed_updates: RetriesUnkeyedUpdates breaks UpdatesApplyOnce in SWARM_DAY at 105;
     relays_one_too_late: RelaysOneTooLate breaks FramesAreNumbered in SWARM_DAY at 22;
     relays_twice: RelaysTwice breaks RequestsTakeOneHop in SWARM_DAY at 57;
     propagates_drain: PropagatesDrain breaks StreamsContinue in SWARM_DAY at 13;
