@@ -168,7 +168,7 @@ fn regression_scenarios_pass() {
         (4178, include_str!("../cases/simulations/store-hangs-before-rewrite-4178.yaml")),
         (2371, include_str!("../cases/simulations/failed-creation-was-joined-2371.yaml")),
         (3770, include_str!("../cases/simulations/storm-before-subscription-3770.yaml")),
-        (1642, include_str!("../cases/simulations/creation-outlasts-a-drain-1642.yaml")),
+        (1642, include_str!("../cases/simulations/creation-during-a-drain-1642.yaml")),
         (757, include_str!("../cases/simulations/two-store-outages-757.yaml")),
         (825, include_str!("../cases/simulations/reconnect-after-total-store-loss-825.yaml")),
         (1367, include_str!("../cases/simulations/crash-during-rewrite-1367.yaml")),

@@ -144,8 +144,8 @@ impl Journal {
         self.index.reserve(disk, bytes)
     }
 
-    /// Appends `entries` durably. After a failure, they reappear only if the process ends before the
-    /// next call.
+    /// Appends `entries` durably. After a failure, a recovery may still find them, unless a later call
+    /// has erased them.
     pub(super) fn append(&mut self, disk: &Disk, entries: &[Entry]) -> io::Result<()> {
         if self.has_tail {
             // The index goes first, or a crash could leave it with entries that look damaged.

@@ -13,7 +13,7 @@ use super::journal::Journal;
 use super::session_files::SessionFiles;
 use crate::storage::{StorageError, StorageWrite, StoredSession, WriteFailures};
 
-/// Size at which a journal is compacted. That takes up to two syncs per session, whatever the size.
+/// Size at which a journal is compacted. A compaction takes up to two syncs per session.
 const COMPACTION_BYTES: u64 = 16 << 20;
 
 /// Size of the active journal at which a commit waits for the compaction of the previous one.
