@@ -102,6 +102,28 @@ fn deletion_leaves_only_a_small_marker_that_expires() {
 }
 
 #[test]
+fn hints_that_a_failover_has_brought_back_are_removed() {
+    const HINTS: &str = "weir:owned:127.0.0.1:1";
+    let redis = Redis::start();
+    let mut storage = open_storage(&redis, 1, 1);
+    let mut other = open_storage(&redis, 2, 1);
+    let [held, deleted, moved] = [1, 2, 3].map(SessionId::from_random_bits);
+    storage.commit(&[checkpoint_write(held, 0), checkpoint_write(deleted, 0)]).unwrap();
+    storage.commit(&[StorageWrite::Delete(deleted)]).unwrap();
+    other.commit(&[checkpoint_write(moved, 0)]).unwrap();
+    let add_stale_hints =
+        || redis.command(&["SADD", HINTS, &deleted.to_string(), &moved.to_string()]);
+
+    add_stale_hints();
+    assert!(storage.verify_owned(Ownership::Confirmed).unwrap().is_empty());
+    assert_eq!(redis.command(&["SMEMBERS", HINTS]).trim(), held.to_string());
+
+    add_stale_hints();
+    assert_eq!(open_storage(&redis, 1, 2).sessions().unwrap(), [held]);
+    assert_eq!(redis.command(&["SMEMBERS", HINTS]).trim(), held.to_string());
+}
+
+#[test]
 fn large_write_is_invisible_until_it_is_complete() {
     let redis = Redis::start();
     let (mut storage, session) = (open_storage(&redis, 1, 1), SessionId::from_random_bits(1));

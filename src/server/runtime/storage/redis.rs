@@ -324,9 +324,32 @@ impl RedisStorage {
         }
         let commands: Vec<Cmd> =
             sessions.iter().map(|it| unregister(self.identity.address, *it)).collect();
-        // A stale hint is removed when it is next used.
+        // After a failure, `prune_own` removes them.
         let _ = self.connection.query_all(&commands);
         self.publish_count();
+    }
+
+    /// Removes the sessions that have ended or have another owner from this node's set, and returns
+    /// the rest. Removals do not wait for replicas, so a failover can undo them.
+    fn prune_own(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        let address = self.identity.address;
+        let listed = self.connection.query(cmd("SMEMBERS").arg(sessions_key(address)));
+        let (mut own, unheld): (Vec<_>, Vec<_>) =
+            parse_sessions(listed?)?.into_iter().partition(|it| self.owned.contains_key(it));
+
+        let is_gone = |state: StoredState| {
+            state.has_ended || state.owner.is_some_and(|owner| owner.address != address)
+        };
+        let mut removals = vec![];
+        for (state, session) in self.states(&unheld)?.into_iter().zip(unheld) {
+            if state.is_some_and(is_gone) {
+                removals.push(unregister(address, session));
+            } else {
+                own.push(session);
+            }
+        }
+        self.connection.query_all(&removals)?;
+        Ok(own)
     }
 
     fn publish_count(&self) {
@@ -435,8 +458,7 @@ impl Storage for RedisStorage {
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
         // Shutdowns fill the set of released sessions, so each startup prunes it.
         self.prune_released()?;
-        let own = self.connection.query(cmd("SMEMBERS").arg(sessions_key(self.identity.address)));
-        let mut own = parse_sessions(own?)?;
+        let mut own = self.prune_own()?;
         own.sort_unstable();
         Ok(own)
     }
@@ -642,6 +664,8 @@ impl Storage for RedisStorage {
             failures.extend(error.map(|error| (session, error)));
         }
         self.disown(&fenced);
+        // A failure breaks the connection, which leads to another verification.
+        let _ = self.prune_own();
         Ok(failures)
     }
 
