@@ -7,7 +7,9 @@
 
 use std::ops::Deref;
 
+use crate::sparse::kernel::simd::{Quad, Simd, array};
 use crate::sparse::kernel::{self, larger};
+use crate::sparse::row_order::BATCH_ROWS;
 
 /// A backward stable solve leaves residuals of at most this many times the rounding error of
 /// computing them.
@@ -48,23 +50,18 @@ pub(crate) struct RowData<'a> {
 
 impl Sums {
     #[inline(always)]
-    pub(crate) fn of(rows: RowData) -> Self {
+    pub(crate) fn of(simd: Simd, rows: RowData) -> Self {
         let RowData { r, slacks, b, x, inverse_norms, row_margins, column_margins } = rows;
         let add = |sum: f64, term: f64| sum + term;
-        let mut sums = Self {
-            r_square: reduce([r], add, |[r]| r * r),
-            b_square: reduce([b], add, |[b]| b * b),
-            slack_square: reduce([slacks], add, |[s]| s * s),
-            r_max: reduce([r], larger, |[r]| r.abs()),
-            x_max: reduce([x], larger, |[x]| x.abs()),
-            scaled_max: reduce([r, inverse_norms], larger, |[r, inverse]| r.abs() * inverse),
-            excess: reduce([r, slacks], larger, |[r, s]| r.abs() - s),
-            instability: reduce([r, slacks], larger, |[r, s]| r.abs() - STABILITY_FACTOR * s),
-            ..Self::default()
-        };
-        if !row_margins.is_empty() {
-            sums.quotient = reduce([r, slacks, row_margins], larger, |[r, s, w]| (r.abs() + s) / w);
+
+        // Without a proof by rows, the quotient is computed from other numbers, and discarded.
+        let has_row_margins = !row_margins.is_empty();
+        let divisors = if has_row_margins { row_margins } else { inverse_norms };
+        let mut sums = LaneSums::of(simd, [r, slacks, b, x, inverse_norms, divisors]).total();
+        if !has_row_margins {
+            sums.quotient = 0.0;
         }
+
         if !column_margins.is_empty() {
             sums.r_sum = reduce([r, slacks], add, |[r, s]| r.abs() + s);
             sums.inverse_margin =
@@ -87,6 +84,79 @@ impl Sums {
             quotient: larger(self.quotient, other.quotient),
             r_sum: self.r_sum + other.r_sum,
             inverse_margin: larger(self.inverse_margin, other.inverse_margin),
+        }
+    }
+}
+
+/// The [`Sums`] that every system has, for four interleaved sets of rows.
+#[derive(Clone, Copy, Default)]
+struct LaneSums {
+    r_square: Quad,
+    b_square: Quad,
+    slack_square: Quad,
+    r_max: Quad,
+    x_max: Quad,
+    scaled_max: Quad,
+    excess: Quad,
+    instability: Quad,
+    quotient: Quad,
+}
+
+impl LaneSums {
+    /// Reduces the `vectors` of [`including`](Self::including), which have equal lengths, in one pass.
+    #[inline(always)]
+    fn of(simd: Simd, vectors: [&[f64]; 6]) -> Self {
+        let len = vectors[0].len();
+        let quads = vectors.map(|vector| &vector.as_chunks::<4>().0[..len / 4]);
+
+        let mut sums = Self::default();
+        #[expect(clippy::needless_range_loop, reason = "it indexes each of the vectors")]
+        for index in 0..len / 4 {
+            sums = sums.including(simd, array!(k < 6 => quads[k][index]));
+        }
+
+        if !len.is_multiple_of(4) {
+            // Rows of zeros change no result, because a maximum ignores the quotient `0 / 0`.
+            let first = len / 4 * 4;
+            let padded = |k: usize, lane: usize| *vectors[k].get(first + lane).unwrap_or(&0.0);
+            sums = sums.including(simd, array!(k < 6 => array!(lane < 4 => padded(k, lane))));
+        }
+        sums
+    }
+
+    /// Adds four rows. A maximum ignores a term that is NaN.
+    #[inline(always)]
+    fn including(self, simd: Simd, [r, slack, b, x, inverse_norm, margin]: [Quad; 6]) -> Self {
+        let size = simd.abs(r);
+        let stable_size = simd.mul([STABILITY_FACTOR; 4], slack);
+        Self {
+            r_square: simd.add(self.r_square, simd.mul(r, r)),
+            b_square: simd.add(self.b_square, simd.mul(b, b)),
+            slack_square: simd.add(self.slack_square, simd.mul(slack, slack)),
+            r_max: simd.max(size, self.r_max),
+            x_max: simd.max(simd.abs(x), self.x_max),
+            scaled_max: simd.max(simd.mul(size, inverse_norm), self.scaled_max),
+            excess: simd.max(simd.sub(size, slack), self.excess),
+            instability: simd.max(simd.sub(size, stable_size), self.instability),
+            quotient: simd.max(simd.div(simd.add(size, slack), margin), self.quotient),
+        }
+    }
+
+    #[inline(always)]
+    fn total(self) -> Sums {
+        let sum = |[a, b, c, d]: Quad| (a + c) + (b + d);
+        let max = |[a, b, c, d]: Quad| larger(larger(a, c), larger(b, d));
+        Sums {
+            r_square: sum(self.r_square),
+            b_square: sum(self.b_square),
+            slack_square: sum(self.slack_square),
+            r_max: max(self.r_max),
+            x_max: max(self.x_max),
+            scaled_max: max(self.scaled_max),
+            excess: max(self.excess),
+            instability: max(self.instability),
+            quotient: max(self.quotient),
+            ..Sums::default()
         }
     }
 }
@@ -125,13 +195,32 @@ pub(crate) struct Measurement {
 }
 
 impl Measurement {
-    /// Returns only the norms and the largest entries of `r`, `b` and `x`.
-    pub(crate) fn of_vectors(r: &[f64], b: &[f64], x: &[f64]) -> Self {
-        let r_square = kernel::dot(r, r);
-        let b_square = kernel::dot(b, b);
-        let r_max = kernel::max_abs(r);
-        let x_max = kernel::max_abs(x);
-        Self::new(Sums { r_square, b_square, r_max, x_max, ..Sums::default() }, r, b)
+    /// Returns only the norms of `r` and `b`, and the largest entry of `r`. Reads each once.
+    pub(crate) fn of_vectors(r: &[f64], b: &[f64]) -> Self {
+        let sums = kernel::vectorized(
+            #[inline(always)]
+            || {
+                let add = |sum: f64, term: f64| sum + term;
+                let mut sums = Sums::default();
+                for first in (0..r.len()).step_by(BATCH_ROWS) {
+                    let rows = first..r.len().min(first + BATCH_ROWS);
+                    for vector in [r, b] {
+                        kernel::prefetch_range(vector, rows.end..rows.end + BATCH_ROWS);
+                    }
+
+                    let r = &r[rows.clone()];
+                    let b = &b[rows];
+                    sums = sums.merge(&Sums {
+                        r_square: reduce([r], add, |[r]| r * r),
+                        b_square: reduce([b], add, |[b]| b * b),
+                        r_max: reduce([r], larger, |[r]| r.abs()),
+                        ..Sums::default()
+                    });
+                }
+                sums
+            },
+        );
+        Self::new(sums, r, b)
     }
 
     /// Reads `r` or `b` only if its squares have underflowed or overflowed.

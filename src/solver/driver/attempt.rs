@@ -100,6 +100,12 @@ impl Demand {
     pub(crate) fn new(goal: Goal) -> Self {
         Self { goal, is_first: false, edited_entries: 0 }
     }
+
+    /// Returns whether the version is one of a sequence that leaves most of a matrix of this `order` as
+    /// it is, so that a copy of the matrix pays.
+    pub(crate) fn is_routine(&self, order: usize) -> bool {
+        !self.is_first && self.edited_entries < order
+    }
 }
 
 impl Setbacks {

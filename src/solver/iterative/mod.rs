@@ -224,7 +224,7 @@ impl Method {
             }
             Kind::Single(method) => {
                 let mut x = iterate.x.clone();
-                method.add_correction(&mut x);
+                method.correction().add_to(&mut x);
                 Some(x)
             }
             _ => None,

@@ -5,6 +5,7 @@ use super::{Stale, Storage, System};
 use crate::accuracy::rounding::slack_of;
 use crate::accuracy::{Goal, Measurement, MeasurementTree, Residual, RowData, Sums, reduce};
 use crate::sparse::convergence::COMPONENT_SPREAD;
+use crate::sparse::kernel::simd::Simd;
 use crate::sparse::kernel::{self, CHUNK};
 use crate::sparse::parallel;
 use crate::sparse::row_order::BATCH_ROWS;
@@ -79,14 +80,18 @@ impl Inputs<'_> {
         mut emit: impl FnMut(Sums),
     ) {
         let mut slacks = [0.0; BATCH];
-        kernel::vectorized(
+        Simd::run(
             #[inline(always)]
-            || {
+            |simd| {
                 for (first, r) in (start..).step_by(BATCH).zip(r.chunks_mut(BATCH)) {
+                    // These arrive while the residuals are computed.
+                    for vector in [self.inverse_norms, self.row_margins] {
+                        kernel::prefetch_range(vector, first..first + BATCH);
+                    }
                     self.residuals::<BATCH>(first, r, &mut slacks[..r.len()]);
                     for (offset, r) in (0..).step_by(STEP).zip(r.chunks(STEP)) {
                         let range = first + offset..first + offset + r.len();
-                        emit(Sums::of(RowData {
+                        let rows = RowData {
                             r,
                             slacks: &slacks[offset..][..r.len()],
                             b: &self.storage.b()[range.clone()],
@@ -94,7 +99,8 @@ impl Inputs<'_> {
                             inverse_norms: &self.inverse_norms[range.clone()],
                             row_margins: self.row_margins.get(range.clone()).unwrap_or_default(),
                             column_margins: self.column_margins.get(range).unwrap_or_default(),
-                        }));
+                        };
+                        emit(Sums::of(simd, rows));
                     }
                 }
             },
@@ -108,12 +114,12 @@ impl Inputs<'_> {
         assert!(self.x.len() == rows.count());
         let pointers = &rows.pointers()[first..=first + r.len()];
         assert!(slacks.len() == r.len());
-        match self.slices.filter(|_| r.len() == BATCH_ROWS) {
+        match self.slices.filter(|_| BATCH == BATCH_ROWS) {
             _ if self.is_x_zero => (0..r.len()).for_each(|i| {
                 r[i] = b[i];
                 slacks[i] = b[i].abs();
             }),
-            // SAFETY: `x` has length n.
+            // SAFETY: `x` has length n, and the rows are one batch.
             Some(slices) => unsafe { slices.residuals(first, b, self.x, r, slacks) },
             // SAFETY: each row is in this batch, and every column is less than n.
             None => rows.for_each_row(first..first + r.len(), |row, cols, values| unsafe {
@@ -266,7 +272,7 @@ impl System {
     /// after edits and pushes, which maintain `r`.
     pub(crate) fn norms(&mut self) -> Measurement {
         if self.has_residual() && self.stale != Stale::Leaves(vec![]) {
-            Measurement::of_vectors(&self.r, self.storage.b(), &self.x)
+            Measurement::of_vectors(&self.r, self.storage.b())
         } else {
             self.measure()
         }
@@ -277,20 +283,44 @@ impl System {
     fn passes_locally(&self, goal: &Goal) -> bool {
         let factor = goal.tolerance * COMPONENT_SPREAD;
         let mut nearest = vec![];
-        let rows = self.r.iter().zip(&self.inverse_norms).zip(&self.x);
-        rows.enumerate().all(|(row, ((r, inverse_norm), x))| {
-            let passes = |x: f64| r.abs() * inverse_norm <= factor * x.abs();
-            passes(*x) || {
-                nearest.splice(.., [row]);
-                (0..MAX_NEAREST).any(|index| {
-                    let Some(&next) = nearest.get(index) else { return false };
-                    let room = MAX_NEAREST - nearest.len();
-                    let nonzero = self.storage.row(next).filter(|&(_, value)| value != 0.0);
-                    let cols = nonzero.map(|(col, _)| col as usize);
-                    nearest.extend(cols.filter(|col| *col != next).take(room));
-                    passes(self.x[next])
-                })
-            }
+        let mut row_passes = |row: usize| {
+            let scaled = self.r[row].abs() * self.inverse_norms[row];
+            let passes = |unknown: usize| scaled <= factor * self.x[unknown].abs();
+            passes(row) || self.any_nearest(row, &mut nearest, passes)
+        };
+
+        (0..self.order()).step_by(BATCH_ROWS).all(|first| {
+            let mut rows = first..self.order().min(first + BATCH_ROWS);
+            let inputs = [&self.r, &self.inverse_norms, &self.x].map(|all| &all[rows.clone()]);
+            let excess = kernel::vectorized(
+                #[inline(always)]
+                || {
+                    reduce(inputs, kernel::larger, |[r, inverse_norm, x]| {
+                        r.abs() * inverse_norm - factor * x.abs()
+                    })
+                },
+            );
+            // Nearly every row passes with its own unknown.
+            excess == 0.0 || rows.all(&mut row_passes)
+        })
+    }
+
+    /// Returns whether one of the [`MAX_NEAREST`] nearest unknowns that `row` depends on `passes`.
+    /// `nearest` is a scratch buffer.
+    fn any_nearest(
+        &self,
+        row: usize,
+        nearest: &mut Vec<usize>,
+        passes: impl Fn(usize) -> bool,
+    ) -> bool {
+        nearest.splice(.., [row]);
+        (0..MAX_NEAREST).any(|index| {
+            let Some(&next) = nearest.get(index) else { return false };
+            let room = MAX_NEAREST - nearest.len();
+            let nonzero = self.storage.row(next).filter(|&(_, value)| value != 0.0);
+            let cols = nonzero.map(|(col, _)| col as usize);
+            nearest.extend(cols.filter(|col| *col != next).take(room));
+            passes(next)
         })
     }
 

@@ -214,8 +214,11 @@ impl System {
                 self.digests[position.row].update_entry(position.col, *current, *value);
             }
         }
-        let pointers = self.storage.compressed().rows().pointers();
-        edits.rows().for_each(|row| self.storage.prefetch(pointers[row] as usize));
+        for row in edits.rows() {
+            self.storage.prefetch_line(row);
+            kernel::prefetch(&self.r, row);
+            kernel::prefetch(self.scaling.as_ref().map_or(&[], ScalingVector::w), row);
+        }
         for edit in &edits.b {
             self.storage.b_mut()[edit.position.row] = edit.value;
             self.refresh_residual(edit.position.row);

@@ -1,21 +1,24 @@
 //! A copy of `A` in slices of four rows of similar length (SELL-C-σ), from which a residual takes
-//! half the time and has the same bits. It serves sequences of direct solves, where the residual
-//! otherwise costs as much as the substitutions.
+//! half the time and has the same bits. It serves sequences of solves, where the residual otherwise
+//! costs as much as the substitutions, or as four sweeps in single precision.
 //!
 //! Source: Kreutzer, Hager, Wellein, Fehske and Bishop, SIAM J. Sci. Comput. 36 (2014).
 
 use crate::sparse::csr::Rows;
-use crate::sparse::kernel::simd::{Quad, Simd, array};
-use crate::sparse::kernel::{PREFETCH_DISTANCE, prefetch_address};
+use crate::sparse::kernel::simd::{Quad, Simd, array, paired};
+use crate::sparse::kernel::{self, PREFETCH_DISTANCE, prefetch_address};
 use crate::sparse::row_order::{BATCH_ROWS, RowOrder};
 
 const BATCH_SLICES: usize = BATCH_ROWS / 4;
 
-/// The whole batches of the rows of a matrix.
+/// The rows of a matrix, sorted by length within each batch.
 #[derive(Debug, Clone)]
 pub(super) struct Slices {
-    /// The offsets in their batch of the rows of each slice.
-    order: RowOrder,
+    /// The offsets in their batch of the rows of each slice. The last slice repeats a row if it has
+    /// fewer than four.
+    offsets: Vec<[u8; 4]>,
+    /// The place of each row in the sorted order of its batch.
+    places: Vec<u8>,
     /// Where each slice starts in `entries`.
     starts: Vec<u32>,
     /// One column and one value for each row of a slice. Short rows are padded with zeros.
@@ -24,11 +27,19 @@ pub(super) struct Slices {
 
 impl Slices {
     pub(crate) fn new(rows: Rows) -> Self {
-        let order =
-            RowOrder::by_length(&rows.pointers()[..=rows.count() / BATCH_ROWS * BATCH_ROWS]);
+        let order = RowOrder::by_length(rows.pointers());
+        let mut places = vec![0; rows.count()];
+        for (index, &offset) in order.offsets().iter().enumerate() {
+            let place = index % BATCH_ROWS;
+            places[index - place + usize::from(offset)] = place as u8;
+        }
+
+        let fill = |offsets: &[u8]| std::array::from_fn(|i| offsets[i.min(offsets.len() - 1)]);
+        let offsets: Vec<[u8; 4]> = order.offsets().chunks(4).map(fill).collect();
+
         let mut starts = vec![0];
         let mut entries = Vec::with_capacity(rows.values().len() / 3);
-        for (slice, offsets) in order.offsets().as_chunks::<4>().0.iter().enumerate() {
+        for (slice, offsets) in offsets.iter().enumerate() {
             let first = slice / BATCH_SLICES * BATCH_ROWS;
             let own = offsets.map(|offset| rows.row(first + usize::from(offset)));
             let longest = own.iter().fold(0, |len, (cols, _)| cols.len().max(len));
@@ -40,23 +51,35 @@ impl Slices {
             starts.push(entries.len() as u32);
         }
         entries.shrink_to_fit();
-        Self { order, starts, entries }
+        Self { offsets, places, starts, entries }
+    }
+
+    fn slice_of(&self, row: usize) -> usize {
+        (row / BATCH_ROWS * BATCH_ROWS + usize::from(self.places[row])) / 4
+    }
+
+    /// Prefetches the start of `row`.
+    pub(crate) fn prefetch(&self, row: usize) {
+        let slice = self.slice_of(row);
+        kernel::prefetch(&self.offsets, slice);
+        kernel::prefetch(&self.entries, self.starts[slice] as usize);
     }
 
     /// Sets entry number `index` of `row`.
     pub(crate) fn set(&mut self, row: usize, index: usize, value: f64) {
-        let first = row / BATCH_ROWS * BATCH_ROWS;
-        let offsets = &self.order.offsets()[first..];
-        if let Some(at) = offsets.iter().position(|&offset| usize::from(offset) == row - first) {
-            let (_, values) = &mut self.entries[self.starts[(first + at) / 4] as usize + index];
-            values[at % 4] = value;
+        let slice = self.slice_of(row);
+        let (_, values) = &mut self.entries[self.starts[slice] as usize + index];
+        for (stored, own) in values.iter_mut().zip(self.offsets[slice]) {
+            if usize::from(own) == row % BATCH_ROWS {
+                *stored = value;
+            }
         }
     }
 
     /// Computes `b − A x` and `|b| + |A| |x|` for the batch that starts at row `first`.
     ///
     /// # Safety
-    /// `x` must have length n.
+    /// `x` must have length n, and `first` must be a multiple of [`BATCH_ROWS`].
     pub(crate) unsafe fn residuals(
         &self,
         first: usize,
@@ -65,39 +88,39 @@ impl Slices {
         r: &mut [f64],
         magnitudes: &mut [f64],
     ) {
+        let len = BATCH_ROWS.min(self.places.len() - first);
+        assert!(b.len() == len && r.len() == len && magnitudes.len() == len);
+        let slices = &self.offsets[first / 4..][..len.div_ceil(4)];
+        let starts = &self.starts[first / 4..];
+        let entries = &self.entries[..];
+
+        // SAFETY: every offset is within its batch, and every start within the entries. Every column,
+        // including the 0 that pads a short row, is less than n.
         Simd::run(
             #[inline(always)]
-            move |simd| {
-                let b = &b[..BATCH_ROWS];
-                let r = &mut r[..BATCH_ROWS];
-                let magnitudes = &mut magnitudes[..BATCH_ROWS];
-                let slices = self.order.offsets()[first..][..BATCH_ROWS].as_chunks::<4>().0;
-                let entries = &self.entries[..];
-                for (offsets, ends) in slices.iter().zip(self.starts[first / 4..].windows(2)) {
+            move |simd| unsafe {
+                for (offsets, ends) in slices.iter().zip(starts.windows(2)) {
                     let rows = array!(i < 4 => usize::from(offsets[i]));
-                    let mut sum = array!(i < 4 => b[rows[i]]);
+                    let mut sum = array!(i < 4 => *b.get_unchecked(rows[i]));
                     let mut magnitude = simd.abs(sum);
-                    for (cols, values) in &entries[ends[0] as usize..ends[1] as usize] {
+                    for (cols, values) in entries.get_unchecked(ends[0] as usize..ends[1] as usize)
+                    {
                         prefetch_address(values.as_ptr().wrapping_add(PREFETCH_DISTANCE));
-                        let term = simd.mul(
-                            *values,
-                            // SAFETY: every column, including the 0 that pads a short row, is less
-                            // than n, and the caller guarantees that `x` has length n.
-                            array!(i < 4 => unsafe { *x.get_unchecked(cols[i] as usize) }),
-                        );
+                        let read = array!(i < 4 => *x.get_unchecked(paired(cols, i)));
+                        let term = simd.mul(*values, read);
                         sum = simd.sub(sum, term);
                         magnitude = simd.add(magnitude, simd.abs(term));
                     }
-                    (0..4).for_each(|i| {
-                        r[rows[i]] = sum[i];
-                        magnitudes[rows[i]] = magnitude[i];
-                    });
+                    for i in 0..4 {
+                        *r.get_unchecked_mut(rows[i]) = sum[i];
+                        *magnitudes.get_unchecked_mut(rows[i]) = magnitude[i];
+                    }
                 }
             },
         );
     }
 
     pub(crate) fn memory_bytes(&self) -> u64 {
-        (2 * self.order.offsets().len() + size_of_val(&self.entries[..])) as u64
+        (3 * self.places.len() + size_of_val(&self.entries[..])) as u64
     }
 }

@@ -112,6 +112,18 @@ impl Storage {
         kernel::prefetch(self.compressed.matrix().data(), slot);
     }
 
+    /// Prefetches the start of row `index` in every copy, and of that column.
+    pub(crate) fn prefetch_line(&self, index: usize) {
+        self.prefetch(self.compressed.rows().pointers()[index] as usize);
+        if let Some(columns) = &self.columns {
+            let entries = columns.entries();
+            kernel::prefetch(entries.indices(), entries.pointers()[index] as usize);
+        }
+        if let Some(slices) = &self.slices {
+            slices.prefetch(index);
+        }
+    }
+
     /// Sets an entry, and returns its index in the compressed row, or where it would be inserted.
     pub(crate) fn set(&mut self, row: usize, col: usize, value: f64) -> usize {
         let rows = self.compressed.rows();

@@ -99,6 +99,47 @@ fn rings(rng: &mut TestRng, n: usize, parts: usize) -> Vec<[usize; 2]> {
         .collect()
 }
 
+/// Applies small updates that spread over all rows, with and without new entries. The true residual
+/// comes from the client's own copy of the system.
+#[test]
+fn routine_updates_meet_their_limit_without_allocating_a_vector() {
+    // The last batch of rows, and its last slice, are incomplete.
+    const ORDER: usize = 5_003;
+    const CHANGE: f64 = 1e-4;
+    let rng = &mut TestRng::seeded(1);
+    let system = gallery::diagonally_dominant(ORDER, 5 * ORDER, 1).unwrap();
+    let mut solver = live_solver(&system, Options::default());
+    assert_eq!(method(&solver), SWEEPS);
+
+    let mut rows = Vec::from_iter((0..ORDER).map(|row| Vec::from_iter(system.rows().entries(row))));
+    let mut b = system.b().to_vec();
+    let mut allocated = vec![];
+    for step in 0..60 {
+        let mut update = Update::new();
+        for row in (step..ORDER).step_by(97).chain([ORDER - 1]) {
+            let col = if step % 10 == 9 { rng.below(ORDER) } else { row };
+            update.add_entry(row, col, CHANGE).add_b(row, CHANGE);
+            rows[row].push((col as u32, CHANGE));
+            b[row] += CHANGE;
+        }
+        solver.apply(&update).unwrap();
+        allocated.push(allocation_counter::measure(|| solver.settle().unwrap()).bytes_total);
+
+        let x = solver.iterate();
+        let residuals = rows.iter().zip(&b).map(|(entries, b)| {
+            b - entries.iter().map(|&(col, a)| a * x[col as usize]).sum::<f64>()
+        });
+        let residuals = Vec::from_iter(residuals);
+        let norm = residuals.iter().map(|r| r * r).sum::<f64>().sqrt();
+        assert!(max_abs(&residuals) <= 2e-4 * CHANGE, "step {step}");
+        assert!((solver.residual_norm() - norm).abs() <= 1e-12, "step {step}");
+        assert_eq!(solver.error_bound().kind, BoundKind::Proven);
+    }
+
+    allocated.sort_unstable();
+    assert!(allocated[allocated.len() / 2] < ORDER as u64, "{allocated:?}");
+}
+
 /// Inserts and removes links and edges. The copy must follow exactly, or iterations would be lost.
 pub(super) fn check_edits(n: usize, steps: usize) {
     let rng = &mut TestRng::seeded(1);

@@ -276,7 +276,7 @@ impl DirectEngine {
     ) -> u64 {
         let demand = attempt.demand;
         let order = system.order();
-        if !demand.is_first && demand.edited_entries < order {
+        if demand.is_routine(order) {
             system.build_slices();
         }
         let needs_full_precision = demand.is_first || demand.goal.aim < 1.0;

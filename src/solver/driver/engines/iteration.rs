@@ -302,6 +302,9 @@ impl IterativeEngine {
         let candidate = selector.iterative().expect("the rung has a method");
         let goal = attempt.demand.goal;
         let is_first_round = self.rounds.finished == 0;
+        if attempt.demand.is_routine(system.order()) && candidate.is_single {
+            system.build_slices();
+        }
         let mut measured = system.norms();
         let is_useful = measured.norm * f64::EPSILON <= measured.b_norm;
         if is_first_round && !is_useful {
@@ -309,7 +312,7 @@ impl IterativeEngine {
             system.x_mut().fill(0.0);
             measured = system.measure();
         }
-        self.rounds.is_from_zero = is_first_round && measured.x_max == 0.0;
+        self.rounds.is_from_zero = is_first_round && system.x().iter().all(|x| *x == 0.0);
         self.rounds.work = 0;
 
         let is_only_version = settings.mode != Mode::Live && attempt.demand.is_first;
@@ -352,13 +355,20 @@ impl IterativeEngine {
             method.refresh_diagonal(system.storage().compressed().rows());
         }
         let r = own_residual.as_deref().unwrap_or(system.r());
-        self.run = Some(Run::new(method, candidate.method, r, target, attempt.iterations.total()));
+        // Without a proof, the estimate of the error needs the checkpoint of a whole run.
+        let may_be_short = settings.is_live && system.has_proof();
+        let iterations = attempt.iterations.total();
+        let short_run = may_be_short.then(|| Run::of_one_cycle(method, r, start_norm, target));
+        let run = short_run.flatten().unwrap_or_else(|| {
+            Run::new(method, candidate.method, r, start_norm, target, iterations)
+        });
+        self.run = Some(run);
         None
     }
 
     /// Returns the largest unexplained gap between the tracked and the true residual since the last call.
     pub(crate) fn take_residual_gap(&mut self) -> f64 {
-        self.run.as_mut().map_or(0.0, |run| std::mem::take(&mut run.gap))
+        self.run.as_mut().map_or(0.0, Run::take_gap)
     }
 
     /// Ends the run and adds its result to `x`. Returns whether there was one.

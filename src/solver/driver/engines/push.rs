@@ -12,9 +12,11 @@ const PUSH_WEIGHT: u64 = 3;
 /// Each failure in a row halves the budget, at most this many times.
 const MAX_HALVINGS: u32 = 4;
 
-/// After this many failures in a row, only one version in [`RETRY_INTERVAL`] tries a push.
+/// After this many failures in a row, only one version in [`RETRY_INTERVAL`] tries a push. Each further
+/// failure doubles the interval, at most [`MAX_DOUBLINGS`] times.
 const MAX_FAILURES: u32 = 6;
 const RETRY_INTERVAL: u64 = 16;
+const MAX_DOUBLINGS: u32 = 2;
 
 /// The passes over `A` that the first push takes to build its columns.
 const TRANSPOSE_PASSES: u64 = 3;
@@ -49,7 +51,9 @@ impl PushEngine {
 
     /// Returns whether a push is worth trying for this `version` of a system with `order` unknowns.
     pub(crate) fn is_promising(&self, version: u64, order: usize) -> bool {
-        let is_due = self.failures < MAX_FAILURES || version.is_multiple_of(RETRY_INTERVAL);
+        let is_due = self.failures.checked_sub(MAX_FAILURES).is_none_or(|further_failures| {
+            version.is_multiple_of(RETRY_INTERVAL << further_failures.min(MAX_DOUBLINGS))
+        });
         is_due && !self.queue.is_dense(order)
     }
 

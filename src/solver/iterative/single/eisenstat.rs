@@ -8,7 +8,7 @@
 //! Source: Eisenstat, SIAM J. Sci. Stat. Comput. 2 (1981); Nicolaides, SIAM J. Numer. Anal. 24
 //! (1987); for the replaced residual, van der Vorst and Ye, SIAM J. Sci. Comput. 22 (2000).
 
-use super::matrix::{GROUP_KEYS, LANES, Layout, SlicedMatrix};
+use super::matrix::{CycleCorrection, GROUP_KEYS, LANES, Layout, SlicedMatrix};
 use super::{EntryEdit, Estimate, SetupError, Squares, total};
 use crate::sparse::csr::Rows;
 use crate::sparse::floating;
@@ -197,8 +197,8 @@ impl Eisenstat {
         self.rho = growth.map_or(f64::INFINITY, |growth| growth * self.rho);
     }
 
-    pub(crate) fn unload(&self, norm: f64, x: &mut [f64]) {
-        self.matrix.layout.unload(&self.vectors.d, norm, x);
+    pub(crate) fn correction(&self, norm: f64) -> CycleCorrection<'_> {
+        self.matrix.layout.correction(&self.vectors.d, norm)
     }
 
     pub(crate) fn step(&mut self) -> Estimate {

@@ -9,7 +9,8 @@ use std::ops::Range;
 
 use super::{EntryEdit, SetupError};
 use crate::sparse::iterate::Problem;
-use crate::sparse::kernel::simd::{Lanes, Simd, array};
+use crate::sparse::kernel::simd::{Lanes, Simd, array, paired};
+use crate::sparse::row_order::BATCH_ROWS;
 use crate::sparse::{huge_pages, kernel};
 
 pub(super) const LANES: usize = 8;
@@ -41,6 +42,9 @@ const CAPACITY_SLACK_DIVISOR: usize = 4;
 
 /// Number of slices, from an entry's index in `A` on, that are scanned before a binary search.
 const NEARBY_SLICES: usize = 8;
+
+/// Number of slices by which prefetching runs ahead of a product.
+const PREFETCH_SLICES: usize = 48;
 
 /// One entry from each row of a block.
 #[derive(Debug, Clone, Copy, Default)]
@@ -114,16 +118,69 @@ impl Layout {
     /// Sets `target` to `r / norm`.
     pub(crate) fn load(&self, r: &[f64], norm: f64, target: &mut [Lanes]) {
         let target = target.as_flattened_mut();
+        assert!(target.len() == self.rows.len());
+
         let factor = norm.recip();
-        self.positions.iter().zip(r).for_each(|(&at, r)| target[at as usize] = (r * factor) as f32);
+        let batches = self.positions.chunks(BATCH_ROWS).zip(r.chunks(BATCH_ROWS));
+        kernel::vectorized(
+            #[inline(always)]
+            move || {
+                // The conversion is vectorized only if it has a loop of its own.
+                let mut rounded = [0.0; BATCH_ROWS];
+                for (positions, r) in batches {
+                    for (rounded, r) in rounded.iter_mut().zip(r) {
+                        *rounded = (r * factor) as f32;
+                    }
+                    for (&position, &value) in positions.iter().zip(&rounded) {
+                        // SAFETY: `target` has every position.
+                        unsafe { *target.get_unchecked_mut(position as usize) = value };
+                    }
+                }
+            },
+        );
     }
 
-    /// Adds the solution `d` for a loaded residual of this `norm` to `x`.
-    pub(crate) fn unload(&self, d: &[Lanes], norm: f64, x: &mut [f64]) {
-        let d = d.as_flattened();
-        let factor = norm / self.scale;
-        let pairs = self.positions.iter().zip(x);
-        pairs.for_each(|(&at, x)| *x += factor * f64::from(d[at as usize]));
+    /// Returns the solution `d` for a loaded residual of this `norm`, as a correction of `x`.
+    pub(crate) fn correction<'a>(&'a self, d: &'a [Lanes], norm: f64) -> CycleCorrection<'a> {
+        assert!(d.len() * LANES == self.rows.len());
+        CycleCorrection {
+            positions: &self.positions,
+            d: d.as_flattened(),
+            factor: norm / self.scale,
+        }
+    }
+}
+
+/// The result of a cycle: `factor · d[positions[row]]` for each row. The default is 0.
+#[derive(Default)]
+pub(crate) struct CycleCorrection<'a> {
+    positions: &'a [u32],
+    d: &'a [f32],
+    factor: f64,
+}
+
+impl CycleCorrection<'_> {
+    pub(crate) fn add_to(&self, x: &mut [f64]) {
+        let Self { positions, d, factor } = *self;
+        kernel::vectorized(
+            #[inline(always)]
+            move || {
+                for (&position, x) in positions.iter().zip(x) {
+                    // SAFETY: `d` has every position.
+                    *x += factor * f64::from(unsafe { *d.get_unchecked(position as usize) });
+                }
+            },
+        );
+    }
+
+    /// Returns the largest magnitude of an entry, or NaN if any entry is NaN.
+    pub(crate) fn max_abs(&self) -> f64 {
+        // Bit patterns of magnitudes are ordered like them, with NaN above infinity.
+        let largest = kernel::vectorized(
+            #[inline(always)]
+            || self.d.iter().map(|value| value.abs().to_bits()).fold(0, u32::max),
+        );
+        self.factor * f64::from(f32::from_bits(largest))
     }
 }
 
@@ -248,28 +305,88 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
     pub(crate) fn subtract_product(
         &self,
         simd: Simd,
-        mut from: Lanes,
+        from: Lanes,
         block: usize,
         part: usize,
         x: &[Lanes],
     ) -> Lanes {
-        assert!(x.len() == self.ranges.len());
         let range = &self.ranges[block][part];
-        let x = x.as_flattened();
-        for slices in self.slices[range.start as usize..range.end as usize].chunks(PARTIAL_SUM_LEN)
-        {
-            let mut sum = [0.0; LANES];
-            for Slice { values, positions } in slices {
-                // SAFETY: every stored position is in one of the blocks, and `x` has them all.
-                let x = array!(i < LANES => unsafe { *x.get_unchecked(positions[i] as usize) });
-                sum = simd.add_product8(sum, *values, x);
-            }
-            from = simd.sub8(from, sum);
-        }
-        from
+        let slices = &self.slices[range.start as usize..range.end as usize];
+        BlockEntries { slices, blocks: self.ranges.len() }.subtract_product(simd, from, x)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
         64 * self.slices.capacity() + (3 * 32 + 8 * PARTS) * self.ranges.len()
+    }
+}
+
+impl SlicedMatrix<1> {
+    /// Groups those of the ascending `blocks` that have entries. The result is valid until the next
+    /// insertion.
+    pub(crate) fn stretches(&self, blocks: &[u32]) -> Vec<Stretch> {
+        let range = |block: u32| &self.ranges[block as usize][0];
+        let is_continued = |&block: &u32, &next: &u32| {
+            next == block + 1
+                && range(next).start == range(block).end
+                && range(next).len() == range(block).len()
+        };
+        let stretch = |blocks: &[u32]| Stretch {
+            blocks: blocks[0] as usize..blocks[0] as usize + blocks.len(),
+            first_slice: range(blocks[0]).start as usize,
+            width: range(blocks[0]).len(),
+        };
+        blocks.chunk_by(is_continued).map(stretch).filter(|stretch| stretch.width > 0).collect()
+    }
+
+    /// Iterates over the entries of each block of `stretch`.
+    #[inline(always)]
+    pub(crate) fn entries(&self, stretch: &Stretch) -> impl Iterator<Item = BlockEntries<'_>> {
+        let blocks = self.ranges.len();
+        let slices = &self.slices[stretch.first_slice..][..stretch.width * stretch.blocks.len()];
+        slices.chunks_exact(stretch.width).map(move |slices| BlockEntries { slices, blocks })
+    }
+}
+
+/// Consecutive blocks that have equally many, consecutive slices. A loop over them reads no ranges.
+#[derive(Debug, Clone)]
+pub(super) struct Stretch {
+    pub blocks: Range<usize>,
+    first_slice: usize,
+    width: usize,
+}
+
+/// Off-diagonal entries of one block of a matrix.
+#[derive(Clone, Copy)]
+pub(super) struct BlockEntries<'a> {
+    slices: &'a [Slice],
+    /// The number of blocks of the matrix.
+    blocks: usize,
+}
+
+impl BlockEntries<'_> {
+    /// Returns `from` less the product of these entries with `x`.
+    #[inline(always)]
+    pub(crate) fn subtract_product(self, simd: Simd, mut from: Lanes, x: &[Lanes]) -> Lanes {
+        if self.slices.len() <= PARTIAL_SUM_LEN {
+            return self.subtract_in_sequence(simd, from, x);
+        }
+        for slices in self.slices.chunks(PARTIAL_SUM_LEN) {
+            let part = Self { slices, ..self }.subtract_in_sequence(simd, [0.0; LANES], x);
+            from = simd.add8(from, part);
+        }
+        from
+    }
+
+    #[inline(always)]
+    fn subtract_in_sequence(self, simd: Simd, mut from: Lanes, x: &[Lanes]) -> Lanes {
+        assert!(x.len() == self.blocks);
+        let x = x.as_flattened();
+        for slice @ Slice { values, positions } in self.slices {
+            kernel::prefetch_address(std::ptr::from_ref(slice).wrapping_add(PREFETCH_SLICES));
+            // SAFETY: every stored position is in one of the blocks, and `x` has them all.
+            let read = array!(i < LANES => unsafe { *x.get_unchecked(paired(positions, i)) });
+            from = simd.sub8(from, simd.mul8(*values, read));
+        }
+        from
     }
 }

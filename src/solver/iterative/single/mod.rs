@@ -16,6 +16,7 @@ use crate::types::options::MethodName;
 use crate::types::outcome::Work;
 
 use eisenstat::Eisenstat;
+use matrix::CycleCorrection;
 use sweeps::Sweeps;
 
 /// A method is too slow if it needs more iterations for each digit, after twice as many to get
@@ -80,8 +81,8 @@ pub(crate) struct SinglePrecision {
 
 #[derive(Debug, Clone)]
 enum Kernel {
-    Sweeps(Sweeps),
-    Eisenstat(Eisenstat),
+    Sweeps(Box<Sweeps>),
+    Eisenstat(Box<Eisenstat>),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -108,9 +109,9 @@ impl SinglePrecision {
     /// Sets up `cg` or `gauss_seidel`. Every diagonal entry of `A` must be stored.
     pub(crate) fn new(name: MethodName, problem: &Problem) -> Result<Self, SetupError> {
         let kernel = if name == MethodName::Cg {
-            Kernel::Eisenstat(Eisenstat::new(problem)?)
+            Kernel::Eisenstat(Box::new(Eisenstat::new(problem)?))
         } else {
-            Kernel::Sweeps(Sweeps::new(problem)?)
+            Kernel::Sweeps(Box::new(Sweeps::new(problem)?))
         };
         Ok(Self { kernel, cycle: None, iterations: 0, start_norm: 0.0 })
     }
@@ -133,79 +134,110 @@ impl SinglePrecision {
     pub(crate) fn restart(&mut self) {
         self.cycle = None;
         self.iterations = 0;
+        if let Kernel::Sweeps(kernel) = &mut self.kernel {
+            kernel.restart();
+        }
     }
 
-    /// Runs one iteration. `iterate.x` lags behind; see [`add_correction`](Self::add_correction).
+    /// Runs one iteration, in the next cycle if the last is finished. `iterate.x` lags behind by the
+    /// [`correction`](Self::correction).
     pub(crate) fn step(&mut self, problem: &Problem, iterate: &mut Iterate) -> Result<(), Halt> {
-        let mut cycle = match self.cycle {
-            Some(cycle) if !cycle.is_finished => cycle,
-            Some(_) | None => self.next_cycle(problem, iterate)?,
-        };
-        if cycle.norm == 0.0 {
-            return Ok(());
+        if let Some(cycle) = self.cycle.filter(|cycle| cycle.is_finished) {
+            self.correction().add_to(&mut iterate.x);
+            iterate.measure(problem);
+            if iterate.norm > MAX_CYCLE_RATIO * cycle.norm {
+                self.cycle = None;
+                return Err(Halt::breakdown(
+                    MethodName::Hybrid,
+                    problem,
+                    "the progress of a cycle",
+                ));
+            }
         }
-        let estimate = match &mut self.kernel {
-            Kernel::Sweeps(kernel) => kernel.step(),
-            Kernel::Eisenstat(kernel) => kernel.step(),
-        };
-        let is_exhausted =
-            estimate.norm < EXHAUSTION_THRESHOLD && estimate.norm > cycle.estimate.norm;
-        cycle.estimate = estimate;
-        cycle.is_finished = estimate.norm <= cycle.goal || is_exhausted;
-        self.cycle = Some(cycle);
-        self.iterations += 1;
-        // The estimate does not see the rounding errors of the copy.
-        iterate.track(cycle.norm * (estimate.norm + f64::from(f32::EPSILON)));
-        let digits = (self.start_norm / iterate.norm).log10().max(0.0);
-        if self.iterations as f64 <= MAX_ITERATIONS_PER_DIGIT * (STARTUP_DIGITS + digits) {
-            Ok(())
-        } else {
-            Err(Halt::TooExpensive(format!(
-                "convergence is too slow: {digits:.1} digits in {} iterations",
-                self.iterations
-            )))
+        if self.cycle.is_none_or(|cycle| cycle.is_finished) {
+            if iterate.norm == 0.0 {
+                self.cycle = None;
+                return Ok(());
+            }
+            self.begin_cycle(&iterate.r, iterate.norm, problem.threshold);
+        }
+
+        iterate.track(self.iterate());
+        self.check_rate(iterate.norm)
+    }
+
+    /// Returns the smallest relative residual that one cycle aims for. The rounding errors of a cycle
+    /// grow with the condition number.
+    pub(crate) fn precision(&self) -> f64 {
+        match self.kernel {
+            Kernel::Sweeps(_) => SWEEPS_PRECISION,
+            Kernel::Eisenstat(_) => EISENSTAT_PRECISION,
         }
     }
 
-    fn next_cycle(&mut self, problem: &Problem, iterate: &mut Iterate) -> Result<Cycle, Halt> {
-        self.add_correction(&mut iterate.x);
-        let last_norm = self.cycle.take().map(|cycle| cycle.norm);
-        match last_norm {
-            Some(_) => iterate.measure(problem),
-            None => self.start_norm = iterate.norm,
+    /// Starts a cycle on the residual `r`, whose `norm` is positive and has to fall to `threshold`.
+    pub(crate) fn begin_cycle(&mut self, r: &[f64], norm: f64, threshold: f64) {
+        let last_norm = self.cycle.map(|cycle| cycle.norm);
+        if last_norm.is_none() {
+            self.start_norm = norm;
         }
-        let norm = iterate.norm;
-        let needed = problem.threshold / iterate.norm;
-        if last_norm.is_some_and(|last| norm > MAX_CYCLE_RATIO * last) {
-            return Err(Halt::breakdown(MethodName::Hybrid, problem, "the progress of a cycle"));
+        match &mut self.kernel {
+            Kernel::Sweeps(kernel) => kernel.load(r, norm),
+            Kernel::Eisenstat(kernel) => kernel.load(r, norm, last_norm),
         }
-        // The rounding errors of a cycle grow with the condition number.
-        let precision = match &mut self.kernel {
-            Kernel::Sweeps(kernel) => {
-                kernel.load(&iterate.r, norm);
-                SWEEPS_PRECISION
-            }
-            Kernel::Eisenstat(kernel) => {
-                kernel.load(&iterate.r, norm, last_norm);
-                EISENSTAT_PRECISION
-            }
-        };
+
         // Two cycles share the digits. The threshold is pessimistic if it limits single rows.
+        let needed = threshold / norm;
+        let precision = self.precision();
         let goal = if needed < SPLIT_FRACTION * precision {
             needed.sqrt().max(precision)
         } else {
             precision
         };
         let estimate = Estimate { norm: 1.0, peak_ratio: 1.0 };
-        Ok(Cycle { norm, goal, estimate, is_finished: false })
+        self.cycle = Some(Cycle { norm, goal, estimate, is_finished: false });
     }
 
-    /// Adds the result of the current cycle so far to `x`.
-    pub(crate) fn add_correction(&mut self, x: &mut [f64]) {
+    /// Runs one iteration of the cycle that has begun, and returns the estimated residual norm.
+    pub(crate) fn iterate(&mut self) -> f64 {
+        let cycle = self.cycle.as_mut().expect("a cycle has begun");
+        let estimate = match &mut self.kernel {
+            Kernel::Sweeps(kernel) => kernel.step(),
+            Kernel::Eisenstat(kernel) => kernel.step(),
+        };
+        self.iterations += 1;
+
+        let is_exhausted =
+            estimate.norm < EXHAUSTION_THRESHOLD && estimate.norm > cycle.estimate.norm;
+        cycle.estimate = estimate;
+        cycle.is_finished = estimate.norm <= cycle.goal || is_exhausted;
+
+        // The estimate does not see the rounding errors of the copy.
+        cycle.norm * (estimate.norm + f64::from(f32::EPSILON))
+    }
+
+    pub(crate) fn is_cycle_finished(&self) -> bool {
+        self.cycle.is_some_and(|cycle| cycle.is_finished)
+    }
+
+    /// Halts if the iterations since the last restart were too many for reaching `norm`.
+    pub(crate) fn check_rate(&self, norm: f64) -> Result<(), Halt> {
+        let digits = (self.start_norm / norm).log10().max(0.0);
+        if self.iterations as f64 <= MAX_ITERATIONS_PER_DIGIT * (STARTUP_DIGITS + digits) {
+            return Ok(());
+        }
+        Err(Halt::TooExpensive(format!(
+            "convergence is too slow: {digits:.1} digits in {} iterations",
+            self.iterations
+        )))
+    }
+
+    /// Returns the result of the current cycle so far, which is 0 if there is none.
+    pub(crate) fn correction(&mut self) -> CycleCorrection<'_> {
         match (&mut self.kernel, self.cycle) {
-            (Kernel::Sweeps(kernel), Some(cycle)) => kernel.unload(cycle.norm, x),
-            (Kernel::Eisenstat(kernel), Some(cycle)) => kernel.unload(cycle.norm, x),
-            (_, None) => {}
+            (Kernel::Sweeps(kernel), Some(cycle)) => kernel.correction(cycle.norm),
+            (Kernel::Eisenstat(kernel), Some(cycle)) => kernel.correction(cycle.norm),
+            (_, None) => CycleCorrection::default(),
         }
     }
 

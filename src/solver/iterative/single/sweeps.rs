@@ -6,7 +6,7 @@
 //! Source: Walker and Ni, *Anderson acceleration for fixed-point iterations*, SIAM J. Numer. Anal.
 //! 49 (2011).
 
-use super::matrix::{GROUP_KEYS, LANES, Layout, SlicedMatrix};
+use super::matrix::{CycleCorrection, GROUP_KEYS, LANES, Layout, SlicedMatrix, Stretch};
 use super::{EntryEdit, Estimate, SetupError, Squares, dot};
 use crate::sparse::iterate::Problem;
 use crate::sparse::kernel::simd::{Lanes, Simd};
@@ -41,15 +41,24 @@ pub(super) struct Sweeps {
     /// The blocks that every sweep relaxes, in ascending order, and those that no row reads.
     coupled: Vec<u32>,
     unread: Vec<u32>,
+    /// The same blocks, grouped for the loops. `None` from an insertion to the next cycle.
+    schedule: Option<Schedule>,
     b: Vec<Lanes>,
     d: Vec<Lanes>,
     /// The last sweeps, oldest first, and the dot products of their residuals. Only the last `used`
-    /// belong to this cycle.
-    history: Vec<Sweep>,
+    /// belong to this cycle. Their vectors are empty until acceleration first starts.
+    history: [Sweep; HISTORY],
     gram: [[f64; HISTORY]; HISTORY],
     used: usize,
+    is_accelerated: bool,
     count: u32,
     last_norm: f64,
+}
+
+#[derive(Debug, Clone)]
+struct Schedule {
+    coupled: Vec<Stretch>,
+    unread: Vec<Stretch>,
 }
 
 /// The residual that each coupled row had just before it was relaxed, and its new value.
@@ -88,18 +97,38 @@ impl Sweeps {
         let matrix = SlicedMatrix::new(problem, layout, |row| [length(row)], Self::VECTORS)?;
         let b = matrix.layout.zeros();
         let d = matrix.layout.zeros();
-        let history = vec![Sweep::default()];
-        let gram = Default::default();
-        Ok(Self { matrix, coupled, unread, b, d, history, gram, used: 0, count: 0, last_norm: 0.0 })
+        Ok(Self {
+            matrix,
+            coupled,
+            unread,
+            schedule: None,
+            b,
+            d,
+            history: Default::default(),
+            gram: Default::default(),
+            used: 0,
+            is_accelerated: false,
+            count: 0,
+            last_norm: 0.0,
+        })
+    }
+
+    /// Turns acceleration off. A slow mode that one update has excited rarely matters to the next.
+    pub(crate) fn restart(&mut self) {
+        self.is_accelerated = false;
     }
 
     /// Sets an entry. One that was 0 may couple its row and its column to the others.
     pub(crate) fn set(&mut self, edit: EntryEdit) -> bool {
         let EntryEdit { row, col, old, .. } = edit;
         if old == 0.0 {
+            self.schedule = None;
             for block in [row, col].map(|unknown| self.matrix.layout.block(unknown) as u32) {
                 if let Err(index) = self.coupled.binary_search(&block) {
                     self.coupled.insert(index, block);
+                }
+                if let Ok(index) = self.unread.binary_search(&block) {
+                    self.unread.remove(index);
                 }
             }
         }
@@ -108,47 +137,73 @@ impl Sweeps {
 
     /// Starts a cycle with one Jacobi step, which solves the rows that read no other unknown.
     pub(crate) fn load(&mut self, r: &[f64], norm: f64) {
+        self.schedule.get_or_insert_with(|| Schedule {
+            coupled: self.matrix.stretches(&self.coupled),
+            unread: self.matrix.stretches(&self.unread),
+        });
+
         self.matrix.layout.load(r, norm, &mut self.b);
-        let quotients = self.b.as_flattened().iter().zip(self.matrix.diagonal.as_flattened());
-        self.d
-            .as_flattened_mut()
-            .iter_mut()
-            .zip(quotients)
-            .for_each(|(d, (b, diagonal))| *d = b / diagonal);
+        let blocks = self.d.iter_mut().zip(&self.b).zip(&self.matrix.diagonal);
+        Simd::run(
+            #[inline(always)]
+            move |simd| {
+                for ((d, b), diagonal) in blocks {
+                    *d = simd.div8(*b, *diagonal);
+                }
+            },
+        );
+
         self.used = 0;
         self.count = 0;
         self.last_norm = 0.0;
     }
 
-    pub(crate) fn unload(&mut self, norm: f64, x: &mut [f64]) {
-        let unread = self.unread.iter().filter(|block| self.coupled.binary_search(block).is_err());
-        let blocks = Vec::from_iter(unread.copied());
-        relax(&self.matrix, &blocks, &self.b, &mut self.d, &mut Sweep::default());
-        self.matrix.layout.unload(&self.d, norm, x);
+    /// Relaxes the rows that no other reads, and returns the result for a residual of this `norm`.
+    pub(crate) fn correction(&mut self, norm: f64) -> CycleCorrection<'_> {
+        let unread = &loaded(&self.schedule).unread;
+        relax(&self.matrix, unread, &self.b, &mut self.d, |_, _, _| {});
+        self.matrix.layout.correction(&self.d, norm)
     }
 
     pub(crate) fn step(&mut self) -> Estimate {
-        self.history.rotate_left(1);
-        let sweep = self.history.last_mut().expect("there is room for one sweep");
-        let seen = relax(&self.matrix, &self.coupled, &self.b, &mut self.d, sweep);
+        let seen = if self.is_accelerated {
+            self.accelerated_sweep()
+        } else {
+            let coupled = &loaded(&self.schedule).coupled;
+            relax(&self.matrix, coupled, &self.b, &mut self.d, |_, _, _| {})
+        };
         let rate = (seen.norm / self.last_norm).min(1.0);
         self.last_norm = seen.norm;
         self.count += 1;
-        if self.history.len() == 1 && self.count > WARMUP_SWEEPS && rate > SLOW_RATE {
-            self.history.splice(..0, vec![Sweep::default(); HISTORY - 1]);
-        }
-        if self.history.len() > 1 {
-            self.accelerate();
-        }
+        self.is_accelerated |= self.count > WARMUP_SWEEPS && rate > SLOW_RATE;
+
         // A sweep sees the residuals from before it, and reduces them as much as the last one did.
         Estimate { norm: seen.norm * rate, ..seen }
+    }
+
+    fn accelerated_sweep(&mut self) -> Estimate {
+        self.history.rotate_left(1);
+        let Sweep { residuals, values } = &mut self.history[HISTORY - 1];
+        residuals.resize(self.coupled.len(), [0.0; LANES]);
+        values.resize(self.coupled.len(), [0.0; LANES]);
+
+        let residuals = &mut residuals[..];
+        let values = &mut values[..];
+        let record = move |index: usize, residual, value| {
+            residuals[index] = residual;
+            values[index] = value;
+        };
+        let coupled = &loaded(&self.schedule).coupled;
+        let seen = relax(&self.matrix, coupled, &self.b, &mut self.d, record);
+        self.accelerate();
+        seen
     }
 
     /// Sets `d` to the affine combination of the last sweeps whose residuals have the least norm.
     fn accelerate(&mut self) {
         const LAST: usize = HISTORY - 1;
         self.used = HISTORY.min(self.used + 1);
-        let Self { history, gram, coupled, d, .. } = self;
+        let Self { history, gram, coupled, schedule, d, .. } = self;
         let first = HISTORY - self.used;
         gram.rotate_left(1);
         for row in gram.iter_mut() {
@@ -165,29 +220,32 @@ impl Sweeps {
         }
         let values: [_; HISTORY] =
             std::array::from_fn(|k| &history[k.max(first)].values[..coupled.len()]);
-        let coupled = &coupled[..];
+        let blocks = loaded(schedule).coupled.iter().flat_map(|stretch| stretch.blocks.clone());
         let d = &mut d[..];
         Simd::run(
             #[inline(always)]
             move |simd| {
-                for (index, &block) in coupled.iter().enumerate() {
+                for (index, block) in blocks.enumerate() {
                     let last = values[LAST][index];
                     let mut sum = [0.0; LANES];
                     for k in 0..LAST {
                         let difference = simd.sub8(values[k][index], last);
                         sum = simd.add_product8(sum, [weights[k]; LANES], difference);
                     }
-                    d[block as usize] = simd.add8(last, sum);
+                    d[block] = simd.add8(last, sum);
                 }
             },
         );
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.matrix.memory_bytes()
-            + 68 * self.d.len()
-            + 64 * self.history.len() * self.coupled.len()
+        let recorded: usize = self.history.iter().map(|sweep| sweep.values.len()).sum();
+        self.matrix.memory_bytes() + 68 * self.d.len() + 64 * recorded
     }
+}
+
+fn loaded(schedule: &Option<Schedule>) -> &Schedule {
+    schedule.as_ref().expect("entries are inserted only between runs")
 }
 
 /// Deals rows to different blocks. Neighbors in the input are often coupled, and converge faster in
@@ -200,33 +258,32 @@ fn separate_neighbors(rows: &mut [u32]) {
     }
 }
 
-/// Relaxes `blocks` in order, and returns the size of the residuals that it records in `sweep`.
+/// Relaxes the blocks of `stretches` in order, and returns the size of the residuals that they had just
+/// before. `record` receives the index in that order, those residuals and the new values of each.
 fn relax(
     matrix: &SlicedMatrix<1>,
-    blocks: &[u32],
+    stretches: &[Stretch],
     b: &[Lanes],
     d: &mut [Lanes],
-    sweep: &mut Sweep,
+    mut record: impl FnMut(usize, Lanes, Lanes),
 ) -> Estimate {
-    sweep.residuals.resize(blocks.len(), [0.0; LANES]);
-    sweep.values.resize(blocks.len(), [0.0; LANES]);
-    let records = sweep.residuals.iter_mut().zip(&mut sweep.values);
-    let diagonal = &matrix.diagonal[..];
     Simd::run(
         #[inline(always)]
         move |simd| {
             let mut squares = Squares::default();
-            for (block, (residual, value)) in
-                blocks.iter().map(|&block| block as usize).zip(records)
-            {
-                let sum = matrix.subtract_product(simd, b[block], block, 0, d);
-                let own = diagonal[block];
-                let new = simd.div8(sum, own);
-                let seen = simd.mul8(own, simd.sub8(new, d[block]));
-                d[block] = new;
-                *value = new;
-                *residual = seen;
-                squares = squares.including(simd, seen);
+            let mut index = 0;
+            for stretch in stretches {
+                // With equal lengths, one check of the block serves all vectors.
+                let diagonal = &matrix.diagonal[..d.len()];
+                let b = &b[..d.len()];
+                for (block, entries) in (stretch.blocks.start..).zip(matrix.entries(stretch)) {
+                    let sum = entries.subtract_product(simd, b[block], d);
+                    let residual = simd.sub8(sum, simd.mul8(diagonal[block], d[block]));
+                    d[block] = simd.div8(sum, diagonal[block]);
+                    squares = squares.including(simd, residual);
+                    record(index, residual, d[block]);
+                    index += 1;
+                }
             }
             Estimate::from_squares(squares)
         },

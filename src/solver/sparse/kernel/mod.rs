@@ -41,8 +41,10 @@ pub(crate) const PREFETCH_DISTANCE: usize = 256;
 /// 1.14 (512) and 1.05 (2,048); prefetching into L1 never gave less than 1.20.
 const RUN_PREFETCH_DISTANCE: usize = 1_024;
 
+const CACHE_LINE_BYTES: usize = 64;
+
 /// Number of `f64` values in a cache line.
-const VALUES_PER_CACHE_LINE: usize = 8;
+const VALUES_PER_CACHE_LINE: usize = CACHE_LINE_BYTES / size_of::<f64>();
 
 /// Runs `kernel` compiled for the widest vector instructions of this CPU. That applies only to code
 /// that is inlined, so the closure needs `#[inline(always)]`. The compiler neither reorders nor
@@ -71,6 +73,14 @@ pub(crate) fn prefetch<T>(slice: &[T], index: usize) {
 #[inline(always)]
 pub(crate) fn prefetch_address<T>(address: *const T) {
     prefetch_line::<L1, T>(address);
+}
+
+/// Prefetches the cache lines of `slice[range]` into L2. `range` may be out of bounds.
+#[inline(always)]
+pub(crate) fn prefetch_range<T>(slice: &[T], range: Range<usize>) {
+    for index in range.step_by(CACHE_LINE_BYTES / size_of::<T>()) {
+        prefetch_into::<L2, T>(slice, index);
+    }
 }
 
 /// The cache levels of [`prefetch_into`], as x86 encodes them. L2 allows enough outstanding requests
