@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use weir_policy::correction::Cause;
 use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Correction, Strategy};
+use weir_solver::advanced::{Correction, DenseChange, Strategy};
 use weir_solver::{ErrorBound, MethodName, PreconditionerName};
 
 use crate::accuracy::{AccuracyFields, ErrorBoundDef};
@@ -432,22 +432,43 @@ pub struct XPartial {
     /// entries qualify.
     #[serde(skip)]
     pub largest: Option<Vec<u32>>,
+    /// Takes the place of `indices` and `values` after a change of most entries. Each subscriber gets a
+    /// [selection](Self::select) or the [list](Self::listed) instead.
+    #[serde(skip)]
+    pub dense: Option<DenseChange>,
 }
 
 impl XPartial {
     /// Returns the number of entries, with labels counted as entries of the same memory.
     pub fn size(&self) -> usize {
-        self.indices.len() + self.labels.iter().map(|it| 4 + it.1.len() / 12).sum::<usize>()
+        let entries = self.dense.as_ref().map_or(self.indices.len(), |dense| dense.x().len());
+        entries + self.labels.iter().map(|it| 4 + it.1.len() / 12).sum::<usize>()
     }
 
     /// Returns the entries at `indices`, which must be ascending. O(k log n) for k indices.
     pub fn select(&self, indices: &[u32]) -> Self {
-        let find =
-            |index: &u32| Some((*index, self.values[self.indices.binary_search(index).ok()?]));
+        let find = |index: &u32| match &self.dense {
+            Some(dense) => Some((*index, dense.get(*index)?)),
+            None => Some((*index, self.values[self.indices.binary_search(index).ok()?])),
+        };
         let place = |index| self.labels.binary_search_by_key(index, |it| it.0).ok();
         let labels = indices.iter().filter_map(place).map(|it| self.labels[it].clone()).collect();
         let (indices, values) = indices.iter().filter_map(find).unzip();
-        Self { indices, values, labels, largest: None, ..*self }
+        Self { indices, values, labels, largest: None, dense: None, ..*self }
+    }
+
+    /// Returns the same changes as a list, or `None` if they are one already. O(n).
+    pub fn listed(&self) -> Option<Self> {
+        let dense = self.dense.as_ref()?;
+        let order = dense.x().len();
+        let mut listed = Self {
+            indices: Vec::with_capacity(order),
+            values: Vec::with_capacity(order),
+            dense: None,
+            ..self.clone()
+        };
+        listed.extend((0..order as u32).filter_map(|index| Some((index, dense.get(index)?))));
+        Some(listed)
     }
 
     /// Combines these changes with the ones that follow them, in linear time. Truncated changes

@@ -74,9 +74,11 @@ impl PublishedFrames {
     pub fn memory_bytes(&self) -> usize {
         let body_bytes = |frame: &Arc<Frame>| match &frame.body {
             FrameBody::IterationUpdate(update) => {
-                let XPartial { largest, .. } = &update.x_partial;
+                let XPartial { largest, dense, .. } = &update.x_partial;
                 size_of::<IterationUpdate>()
                     + 12 * update.x_partial.size()
+                    // Its two states take 16 bytes per entry, unless other frames share them.
+                    + 4 * dense.as_ref().map_or(0, |dense| dense.x().len())
                     + 4 * largest.as_ref().map_or(0, Vec::len)
             }
             FrameBody::VerificationResult(result) => {

@@ -31,6 +31,7 @@ impl LatestState {
                 (self.update, self.solution) = (Some(Arc::clone(frame)), None);
                 self.apply_changes(&update.x_partial);
                 self.is_signal_current &= update.x_partial.indices.is_empty()
+                    && update.x_partial.dense.is_none()
                     && self
                         .signal
                         .as_ref()
@@ -67,6 +68,10 @@ impl LatestState {
                 .labels
                 .iter()
                 .for_each(|(index, label)| labels[*index as usize].clone_from(label));
+        }
+        if let Some(dense) = &changes.dense {
+            self.x = Some(Arc::clone(dense.x()));
+            return;
         }
         match &mut self.x {
             _ if changes.truncated => self.x = None,

@@ -312,9 +312,6 @@ fn is_end(frame: &Arc<Frame>) -> bool {
 
 /// Returns `batch` as a subscriber with `follow` receives it. Unchanged groups stay shared.
 fn select(batch: &[Arc<PublishedFrames>], follow: &Follow) -> Vec<Arc<PublishedFrames>> {
-    if *follow == Follow::All {
-        return batch.to_vec();
-    }
     let select_group = |published: &Arc<PublishedFrames>| {
         let frames: Vec<_> =
             published.frames().iter().filter_map(|it| select_frame(it, follow)).collect();

@@ -37,12 +37,16 @@ pub(crate) fn select_frame(frame: &Arc<Frame>, follow: &Follow) -> Option<Arc<Fr
 fn select_changes(update: &IterationUpdate, follow: &Follow) -> Option<FrameBody> {
     let changes = &update.x_partial;
     let x_partial = match follow {
-        Follow::All => return None,
+        Follow::All => changes.listed()?,
         Follow::Entries(indices) | Follow::Labeled { indices, .. } => changes.select(indices),
-        Follow::Largest { .. } => {
-            let largest = changes.select(changes.largest.as_ref()?);
-            XPartial { truncated: true, labels: changes.labels.clone(), ..largest }
-        }
+        Follow::Largest { .. } => match &changes.largest {
+            Some(largest) => XPartial {
+                truncated: true,
+                labels: changes.labels.clone(),
+                ..changes.select(largest)
+            },
+            None => changes.listed()?,
+        },
         Follow::Progress => XPartial::default(),
     };
     Some(FrameBody::IterationUpdate(Box::new(IterationUpdate { x_partial, ..*update })))

@@ -1,10 +1,20 @@
 //! Tracks which entries of `x` changed between published states.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::accuracy::reduce;
+use crate::sparse::kernel;
 
 /// Number of candidates, beyond twice the requested count, at which the smallest changes are
 /// dropped.
 const SPARE_CANDIDATES: usize = 32;
+
+/// A change of `x` is dense if at least this fraction of the entries differ.
+const DENSE_FRACTION: f64 = 0.75;
+
+/// Number of entries that are compared at once.
+const CHUNK_ENTRIES: usize = 128;
 
 /// The maximum number of entries of `x` in a preview, which holds only the largest changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +42,30 @@ pub struct ChangedEntries {
     pub is_whole: bool,
     /// Those of `indices` whose node has changed.
     pub relabeled: BTreeSet<u32>,
+    /// Takes the place of `indices` and `values`, which are then empty, if most entries changed.
+    pub dense: Option<DenseChange>,
+}
+
+/// Two states of `x` that differ in most entries. The changes are listed only on demand, and clones
+/// share the states.
+#[derive(Debug, Clone, PartialEq)]
+pub struct DenseChange {
+    before: Arc<Vec<f64>>,
+    after: Arc<Vec<f64>>,
+}
+
+impl DenseChange {
+    /// Returns the later state, of length n.
+    pub fn x(&self) -> &Arc<Vec<f64>> {
+        &self.after
+    }
+
+    /// Returns the new value of the entry at `index`, or `None` if it is unchanged or out of range.
+    pub fn get(&self, index: u32) -> Option<f64> {
+        let before = self.before.get(index as usize)?;
+        let after = self.after[index as usize];
+        (after.to_bits() != before.to_bits()).then_some(after)
+    }
 }
 
 /// Finds the entries of `x` that changed since the previous state. Stores a copy of that state.
@@ -41,7 +75,7 @@ pub struct ChangedEntries {
 #[derive(Debug, Clone)]
 pub struct ChangeTracker {
     /// The previous state. Empty until it is needed if previews have no entries.
-    previous: Vec<f64>,
+    previous: Arc<Vec<f64>>,
     order: usize,
     limit: PartialXLimit,
     /// Whether subscribers have every entry of `previous`.
@@ -54,7 +88,13 @@ impl ChangeTracker {
     pub fn new(x: Vec<f64>, limit: PartialXLimit) -> Self {
         let order = x.len();
         let previous = if limit == PartialXLimit::AtMost(0) { Vec::new() } else { x };
-        Self { previous, order, limit, is_in_sync: false, relabeled: BTreeSet::new() }
+        Self {
+            previous: Arc::new(previous),
+            order,
+            limit,
+            is_in_sync: false,
+            relabeled: BTreeSet::new(),
+        }
     }
 
     /// Includes `positions`, whose nodes have changed, in the next complete result.
@@ -72,7 +112,7 @@ impl ChangeTracker {
         self.order = order;
         self.is_in_sync = false;
         if !self.previous.is_empty() {
-            self.previous.resize(order, 0.0);
+            Arc::make_mut(&mut self.previous).resize(order, 0.0);
         }
     }
 
@@ -83,7 +123,7 @@ impl ChangeTracker {
 
     /// Records that subscribers have received all of `x` by other means. O(n).
     pub fn mark_published(&mut self, x: &[f64]) {
-        self.previous = x.to_vec();
+        self.previous = Arc::new(x.to_vec());
         self.is_in_sync = true;
         self.relabeled.clear();
     }
@@ -100,7 +140,7 @@ impl ChangeTracker {
     pub fn take_largest(&mut self, x: impl Iterator<Item = f64>) -> ChangedEntries {
         let Some(count) = self.preview_size() else { return self.take_all(x) };
         let mut largest = LargestChanges::new(count);
-        for (index, (current, previous)) in x.zip(&mut self.previous).enumerate() {
+        for (index, (current, previous)) in x.zip(Arc::make_mut(&mut self.previous)).enumerate() {
             largest.offer(index as u32, current - std::mem::replace(previous, current));
         }
         self.is_in_sync = false;
@@ -118,6 +158,28 @@ impl ChangeTracker {
     /// Returns every entry of `x` (length n) that subscribers do not have. O(n).
     pub fn take_all(&mut self, x: impl Iterator<Item = f64>) -> ChangedEntries {
         self.compare(x.enumerate())
+    }
+
+    /// Like [`take_all`](Self::take_all), but lists no entry if most have changed.
+    pub(crate) fn take_after_global_solve(&mut self, x: &[f64]) -> ChangedEntries {
+        if !self.is_in_sync || !self.relabeled.is_empty() {
+            return self.take_all(x.iter().copied());
+        }
+
+        let preview_size = self.preview_size();
+        let mut largest = LargestChanges::new(preview_size.unwrap_or(0));
+        if largest.offer_all(&self.previous, x) < DENSE_FRACTION * x.len() as f64 {
+            return self.take_all(x.iter().copied());
+        }
+
+        let after = Arc::new(x.to_vec());
+        let before = std::mem::replace(&mut self.previous, Arc::clone(&after));
+        ChangedEntries {
+            largest: preview_size.map(|_| largest.into_indices()),
+            examined: x.len(),
+            dense: Some(DenseChange { before, after }),
+            ..ChangedEntries::default()
+        }
     }
 
     /// Like [`take_all`](Self::take_all), if `x` has changed at most in `rows`. O(k log k) for k
@@ -144,14 +206,15 @@ impl ChangeTracker {
         let mut indices = Vec::new();
         let mut values = Vec::new();
         let was_in_sync = std::mem::replace(&mut self.is_in_sync, true);
-        self.previous.resize(self.order, 0.0);
+        let state = Arc::make_mut(&mut self.previous);
+        state.resize(self.order, 0.0);
         let mut relabeled = std::mem::take(&mut self.relabeled);
         relabeled.split_off(&(self.order as u32));
         for &position in &relabeled {
-            self.previous[position as usize] = f64::NAN;
+            state[position as usize] = f64::NAN;
         }
         for (index, current) in entries {
-            let previous = &mut self.previous[index];
+            let previous = &mut state[index];
             examined += 1;
             if current.to_bits() != previous.to_bits() || !was_in_sync {
                 largest.offer(index as u32, current - std::mem::replace(previous, current));
@@ -168,6 +231,7 @@ impl ChangeTracker {
             examined,
             is_whole: !was_in_sync,
             relabeled,
+            dense: None,
         }
     }
 }
@@ -197,6 +261,29 @@ impl LargestChanges {
                 self.drop_smallest();
             }
         }
+    }
+
+    /// Offers the changes from `before` to `after`, and returns their number.
+    fn offer_all(&mut self, before: &[f64], after: &[f64]) -> f64 {
+        let chunks = before.chunks(CHUNK_ENTRIES).zip(after.chunks(CHUNK_ENTRIES));
+        kernel::vectorized(
+            #[inline(always)]
+            || {
+                let mut count = 0.0;
+                for (first, (before, after)) in (0..).step_by(CHUNK_ENTRIES).zip(chunks) {
+                    let differs = |[old, new]: [f64; 2]| if old == new { 0.0 } else { 1.0 };
+                    count += reduce([before, after], |sum, term| sum + term, differs);
+
+                    let size = |[old, new]: [f64; 2]| (new - old).abs();
+                    if reduce([before, after], kernel::larger, size) > self.threshold {
+                        for (index, (old, new)) in (first..).zip(before.iter().zip(after)) {
+                            self.offer(index, new - old);
+                        }
+                    }
+                }
+                count
+            },
+        )
     }
 
     /// Retains the `count` largest candidates. Ties go to the lower index, for determinism.
@@ -265,6 +352,32 @@ mod tests {
                 let expected = largest_by_sorting(&before, &x, count as usize);
                 prop_assert_eq!(largest.unwrap_or(indices), expected);
                 before = x;
+            }
+        }
+
+        #[test]
+        fn dense_changes_give_the_entries_that_a_list_would_have(
+            states in prop::collection::vec((prop::collection::vec(-9i32..9, 300), 0..300usize), 1..6),
+            count in 0u32..20,
+        ) {
+            let mut x = vec![0.0; 300];
+            let mut listing = ChangeTracker::new(x.clone(), PartialXLimit::AtMost(count));
+            listing.mark_published(&x);
+            let mut sharing = listing.clone();
+
+            for (state, unchanged) in states {
+                for (entry, value) in x.iter_mut().zip(state).skip(unchanged) {
+                    *entry = f64::from(value);
+                }
+                let expected = listing.take_all(x.iter().copied());
+                let mut found = sharing.take_after_global_solve(&x);
+                prop_assert_eq!(found.dense.is_some(), expected.indices.len() >= 225);
+
+                if let Some(dense) = found.dense.take() {
+                    let entries = (0..301).filter_map(|index| Some((index, dense.get(index)?)));
+                    (found.indices, found.values) = entries.unzip();
+                }
+                prop_assert_eq!(found, expected);
             }
         }
     }

@@ -16,7 +16,7 @@ mod claim;
 mod solver_ext;
 mod state;
 
-pub use change_tracker::{ChangeTracker, ChangedEntries, PartialXLimit};
+pub use change_tracker::{ChangeTracker, ChangedEntries, DenseChange, PartialXLimit};
 pub use claim::Claim;
 pub use solver_ext::SolverExt;
 pub use state::{SolverState, StepReport};

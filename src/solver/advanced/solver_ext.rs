@@ -276,7 +276,7 @@ impl SolverExt for Solver {
         let x = self.driver.x();
         match moved {
             Some(rows) => tracker.take_among(rows, |row| x[row]),
-            None => tracker.take_all(x.iter().copied()),
+            None => tracker.take_after_global_solve(x),
         }
     }
 

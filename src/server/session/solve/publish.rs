@@ -160,8 +160,9 @@ impl Solve {
 
 /// Adds the labels that subscribers lack to `changes`.
 fn x_partial(changes: ChangedEntries, network: Option<&Network>) -> XPartial {
-    let ChangedEntries { indices, values, is_truncated, largest, is_whole, relabeled, .. } =
-        changes;
+    let ChangedEntries {
+        indices, values, is_truncated, largest, is_whole, relabeled, dense, ..
+    } = changes;
     let all = network.and_then(Network::labels).unwrap_or_default();
     let labels: Vec<_> = if is_whole {
         (0..).zip(all.iter().cloned()).collect()
@@ -169,5 +170,5 @@ fn x_partial(changes: ChangedEntries, network: Option<&Network>) -> XPartial {
         relabeled.into_iter().map(|it| (it, all[it as usize].clone())).collect()
     };
     let unknowns = (!labels.is_empty()).then_some(all.len() as u32);
-    XPartial { indices, values, unknowns, labels, truncated: is_truncated, largest }
+    XPartial { indices, values, unknowns, labels, truncated: is_truncated, largest, dense }
 }
