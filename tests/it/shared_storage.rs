@@ -1,4 +1,4 @@
-//! A store that can fill up.
+//! A store that can fill up or stall.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +24,11 @@ impl SharedStorage {
     pub(crate) fn in_folder(folder: &Path) -> Self {
         let inner = FolderStorage::open(&folder.join("sessions")).unwrap();
         Self { inner: Arc::new(Mutex::new(inner)), is_full: Arc::default() }
+    }
+
+    /// Blocks every operation until the result is dropped.
+    pub(crate) fn stall(&self) -> impl Drop {
+        self.inner.lock().unwrap()
     }
 }
 

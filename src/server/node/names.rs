@@ -50,17 +50,27 @@ impl Node {
     /// Returns whether this node has the caller's session `name`, or knows its owner without asking
     /// the store.
     pub async fn can_locate(&self, name: SessionName) -> bool {
-        let key = || NameKey { tenant: self.caller.tenant.clone(), name };
-        let cached = || self.inner.names.cached(&key()).map(|binding| binding.session);
-        let Some(session) = name.as_internal_id().or_else(cached) else { return false };
-        if let Some(handle) = self.inner.index.get(session) {
-            return self.caller.can_access(session, &handle.tenant);
-        }
-        if self.inner.relay.as_ref().is_some_and(|relay| relay.has_route(session)) {
+        if self.has_route_to(name) {
             return true;
         }
+        let Some(session) = self.cached_id(name) else { return false };
         let evicted = self.inner.directory.send(GetEvictedStatus(session)).await;
         evicted.ok().flatten().is_some_and(|status| self.caller.can_access(session, &status.tenant))
+    }
+
+    /// Returns whether the caller's session `name` is in this node's memory, or its owner is known.
+    pub fn has_route_to(&self, name: SessionName) -> bool {
+        let Some(session) = self.cached_id(name) else { return false };
+        match self.inner.index.get(session) {
+            Some(handle) => self.caller.can_access(session, &handle.tenant),
+            None => self.inner.relay.as_ref().is_some_and(|relay| relay.has_route(session)),
+        }
+    }
+
+    fn cached_id(&self, name: SessionName) -> Option<SessionId> {
+        let key = || NameKey { tenant: self.caller.tenant.clone(), name };
+        let cached = || self.inner.names.cached(&key()).map(|binding| binding.session);
+        name.as_internal_id().or_else(cached)
     }
 
     pub(crate) fn maintain_names(&self) {

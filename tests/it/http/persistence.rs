@@ -1,26 +1,76 @@
 //! Tests that sessions survive kills under load and graceful restarts, and that corrupt records are
 //! detected.
 
-use std::io::BufRead;
-use std::net::SocketAddr;
+use std::io::{BufRead, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
+use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use weir_policy::durability::Durability;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_protocol::request_encoder::json_request;
 use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::{Storage, StorageWrite};
 use weir_solver::gallery;
 
+use crate::http::subscribers::await_status;
+use crate::shared_storage::SharedStorage;
 use crate::support::http::client::{get, post_json, request};
 use crate::support::http::persistence::{
     ORDER, ReferenceSystem, Sender, TOLERANCE, check_solution, kill_under_load, open_request,
 };
 use crate::support::http::process::Process;
+use crate::support::http::server::TestServer;
+use crate::support::http::websocket::client::Socket;
+use crate::support::http::websocket::live_session;
 
 fn path_str(path: &Path) -> &str {
     path.to_str().unwrap()
+}
+
+/// The store is stalled, so every session that gets an update is slow to acknowledge it.
+#[test]
+fn slow_sessions_do_not_delay_the_updates_of_others_on_their_stream_or_socket() {
+    const SESSIONS_PER_CONNECTION: usize = 70;
+    let directory = tempfile::tempdir().unwrap();
+    let storage = SharedStorage::in_folder(directory.path());
+    let server = TestServer::with_storage(Some(Box::new(storage.clone())), |_, node| {
+        node.durability = Durability::Sync;
+    });
+    let sessions = Vec::from_iter((0..2 * SESSIONS_PER_CONNECTION).map(|_| live_session(&server)));
+    let (on_socket, on_stream) = sessions.split_at(SESSIONS_PER_CONNECTION);
+
+    let mut socket = Socket::open(server.address);
+    let mut stream = TcpStream::connect(server.address).unwrap();
+    let head = "POST /api/v1/swarm/costs HTTP/1.1\r\nhost: localhost\r\n\
+                content-type: application/x-ndjson\r\ntransfer-encoding: chunked\r\n\r\n";
+    stream.write_all(head.as_bytes()).unwrap();
+
+    let update = |session: &str| {
+        let edits = json!([{"index": 0, "new_value": 2}]);
+        json!({"type": "cost_update", "session_id": session, "b_updates": edits})
+    };
+    let await_solution = |session: &str| {
+        let is_solved = |status: &Value| status["settled_version"] == 1;
+        await_status(server.address, session, Duration::from_secs(30), is_solved);
+    };
+
+    let stall = storage.stall();
+    for (socket_session, stream_session) in on_socket.iter().zip(on_stream) {
+        socket.send_json(&update(socket_session));
+        await_solution(socket_session);
+
+        let line = format!("{}\n", update(stream_session));
+        write!(stream, "{:x}\r\n{line}\r\n", line.len()).unwrap();
+        await_solution(stream_session);
+    }
+
+    drop(stall);
+    for _ in on_socket {
+        assert_eq!(socket.json()["status"], "accepted");
+    }
 }
 
 #[test]

@@ -10,6 +10,7 @@ use weir_http::server::{HttpConfig, bind, serve_on_socket};
 use weir_node::{Node, NodeParts};
 use weir_runtime::config::NodeConfig;
 use weir_runtime::links::tls::TlsLinks;
+use weir_runtime::storage::Storage;
 
 use crate::support::http::owner::{Owner, is_relayed};
 use crate::support::system::TestSystem;
@@ -38,8 +39,16 @@ impl TestServer {
     }
 
     /// Starts a server after `configure` has modified the default configuration.
-    #[allow(clippy::disallowed_methods, reason = "the test server needs its own thread")]
     pub(crate) fn with_config(configure: impl FnOnce(&mut HttpConfig, &mut NodeConfig)) -> Self {
+        Self::with_storage(None, configure)
+    }
+
+    /// Works like [`with_config`](Self::with_config). In relayed mode, `storage` is not used.
+    #[allow(clippy::disallowed_methods, reason = "the test server needs its own thread")]
+    pub(crate) fn with_storage(
+        storage: Option<Box<dyn Storage>>,
+        configure: impl FnOnce(&mut HttpConfig, &mut NodeConfig),
+    ) -> Self {
         let mut http = HttpConfig::new("127.0.0.1:0".parse().unwrap(), 2);
         http.extra_routes = weir_mcp::register;
         let mut node = NodeConfig { event_loops: 2, ..NodeConfig::for_cores(2) };
@@ -47,11 +56,12 @@ impl TestServer {
         let socket = bind(http.bind).unwrap();
         let address = socket.local_addr().unwrap().as_socket().unwrap();
         let owner = is_relayed().then(|| Owner::with_config(&node));
-        let storage = owner.as_ref().map(|owner| {
+        let shared_storage = owner.as_ref().map(|owner| {
             node.max_running_sessions = 0;
             let links = http.links.insert(Arc::new(TlsLinks::generate()));
             owner.storage(address, http.tls.is_some(), links.key())
         });
+        let storage = shared_storage.or(storage);
         let (started_tx, started_rx) = mpsc::channel();
         let (stop, mut stopped) = unbounded_channel();
         let scheme = if http.tls.is_some() { "https" } else { "http" };

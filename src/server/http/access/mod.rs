@@ -241,6 +241,12 @@ impl Access {
         }
     }
 
+    /// Waits until the request may send another batch of updates that needs the store. Without a limit,
+    /// one stream of unknown or evicted sessions would delay the lookups of all other clients.
+    pub async fn lookup_permit(&self) -> tokio::sync::SemaphorePermit<'_> {
+        self.request.lookups.0.acquire().await.expect("the semaphore is never closed")
+    }
+
     /// Logs and counts `problem` if it denies a message. The response to a request is counted anyway.
     pub fn record_denial(&self, problem: ProblemKind) {
         if matches!(problem.status(), 401 | 403 | 429) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use actix_web::HttpRequest;
 use actix_web::http::header::HeaderName;
+use tokio::sync::Semaphore;
 use weir_policy::access::{Caller, Permission};
 use weir_policy::ids::SessionName;
 use weir_runtime::event::Requester;
@@ -28,6 +29,19 @@ pub struct RequestContext {
     routed: OnceCell<RoutedRequest>,
     caller: OnceCell<Arc<Caller>>,
     update_batches: Cell<u32>,
+    pub(super) lookups: LookupPermits,
+}
+
+/// Maximum number of batches of updates for which one request asks the store at a time.
+const MAX_CONCURRENT_LOOKUPS: usize = 64;
+
+/// Limits the sessions and feeds that one request makes the node find, restore or write to at once.
+pub(super) struct LookupPermits(pub Semaphore);
+
+impl Default for LookupPermits {
+    fn default() -> Self {
+        Self(Semaphore::new(MAX_CONCURRENT_LOOKUPS))
+    }
 }
 
 /// What is known about a request once it has been routed.

@@ -30,7 +30,7 @@ use weir_session::query::Unknowns;
 
 use crate::access::{Access, AccessRule};
 use crate::api::costs::params::{CostParams, SessionParams, SwarmParams};
-use crate::api::costs::pending_updates::CompletedUpdate;
+pub(crate) use crate::api::costs::pending_updates::{CompletedUpdate, deliver};
 pub use crate::api::costs::pending_updates::{
     PendingUpdates, apply_with_retry, count_outcomes, session_outcome,
 };
@@ -316,6 +316,11 @@ fn max_outcome_bytes(update: &ParsedUpdate) -> u64 {
         Ok(update) => update.delta.len().clamp(1, MAX_ERRORS) + update.receipt.warnings.len(),
         Err(invalid) => invalid.problem.errors.len() + invalid.receipt.warnings.len(),
     };
+    outcome_bytes(messages)
+}
+
+/// Returns the memory for an outcome and its text, with this number of errors and warnings.
+fn outcome_bytes(messages: usize) -> u64 {
     BYTES_PER_OUTCOME + BYTES_PER_ERROR * messages as u64
 }
 
@@ -328,7 +333,8 @@ async fn handle_array(
     mut memory: Reservation,
 ) -> Result<HttpResponse, HttpProblem> {
     // The request must not fail once an update is applied, so assume that every edit is rejected.
-    memory.grow(updates.iter().map(max_outcome_bytes).sum())?;
+    let outcome_bytes: u64 = updates.iter().map(max_outcome_bytes).sum();
+    memory.grow(outcome_bytes + PendingUpdates::batch_bytes(&updates))?;
     let mut outcomes = Vec::with_capacity(updates.len());
     let mut updates = updates.into_iter().peekable();
     while updates.peek().is_some() {

@@ -1,6 +1,6 @@
 //! The reader task of a WebSocket, which dispatches the client's messages in order and replies to
 //! them. Reading pauses while a request is handled, which applies backpressure. Solves and
-//! verifications run concurrently, up to a limit.
+//! verifications run concurrently, up to a limit. So do consecutive updates, as in an NDJSON stream.
 //!
 //! The reader is a separate task from the response body. `WebsocketContext` in actix-web-actors
 //! combines the two, so a client that stops reading would freeze its timers and all its sessions.
@@ -9,6 +9,7 @@
 //! deadlock it by holding permits that it was waiting for.
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
@@ -42,7 +43,7 @@ use weir_runtime::moment::Moment;
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::access::{Access, StreamPermit};
-use crate::api::costs::PendingUpdates;
+use crate::api::costs::{CompletedUpdate, PendingUpdates, count_outcomes, deliver};
 use crate::api::solve_stream;
 use crate::api::verify;
 use crate::error::HttpProblem;
@@ -108,10 +109,12 @@ impl From<Disconnected> for Exit {
     }
 }
 
-/// What wakes the task that reads a WebSocket: incoming bytes, a finished solve or verification, a
-/// due ping, server shutdown, loss of access, or a timeout on incomplete JSON.
+/// What wakes the task that reads a WebSocket: incoming bytes, the outcomes of updates, a finished
+/// solve or verification, a due ping, server shutdown, loss of access, or a timeout on incomplete JSON.
 enum Event {
     Chunk(Option<Result<Bytes, PayloadError>>),
+    /// A session or feed has replied to a batch of updates.
+    BatchCompleted,
     /// A solve or verification task has finished.
     TaskDone(Result<(), Disconnected>),
     PingDue,
@@ -133,7 +136,7 @@ pub(crate) struct SocketReader {
     cost_memory: Reservation,
     /// The WebSocket message fields, such as the request ID, that are needed to reply to each
     /// update queued in `costs`, in the same order.
-    cost_envelopes: Vec<RequestEnvelope>,
+    cost_envelopes: VecDeque<RequestEnvelope>,
     partial_json: PartialJson,
     partial_json_timer: Option<Pin<Box<Sleep>>>,
     /// Running solves and verifications. As tasks, they make progress while the reader waits for a
@@ -157,7 +160,7 @@ impl SocketReader {
             inbound: MessageDecoder::new(ctx.access().decoder),
             costs: PendingUpdates::default(),
             cost_memory: ctx.access().node.reservation(Purpose::Input),
-            cost_envelopes: vec![],
+            cost_envelopes: VecDeque::new(),
             partial_json: PartialJson::default(),
             partial_json_timer: None,
             tasks: JoinSet::new(),
@@ -174,7 +177,10 @@ impl SocketReader {
     /// Handles messages until either side closes. The socket closes when the last sender of its
     /// output queue is dropped.
     pub(crate) async fn run(mut self) {
-        match self.read_loop().await {
+        let exit = self.read_loop().await;
+        // The updates that were read are applied, even if their sender is gone.
+        let exit = self.finish_costs().await.map_or_else(Exit::from, |()| exit);
+        match exit {
             Exit::Disconnected => {}
             Exit::ClientClosed(reason) => {
                 // Finish replying to earlier requests first.
@@ -225,6 +231,7 @@ impl SocketReader {
             self.inbound.record_wait(self.ctx.state.clock.now().since(started));
             let handled = match event {
                 Event::Chunk(chunk) => self.read_chunks(chunk),
+                Event::BatchCompleted => Ok(()),
                 Event::TaskDone(result) => result.map_err(Exit::from),
                 Event::PingDue => self.check_keepalive(),
                 Event::Draining => Err(Exit::ServerClosed(
@@ -234,10 +241,7 @@ impl SocketReader {
                     )
                         .into(),
                 )),
-                Event::AccessRevoked(problem) => Err(Exit::ServerClosed(CloseReason {
-                    code: CloseCode::Other(UNAUTHORIZED),
-                    description: Some(problem.detail),
-                })),
+                Event::AccessRevoked(problem) => Err(self.revoke(*problem).await),
                 Event::PartialJsonTimeout => self.reject_partial_json().await,
             };
             if let Err(exit) = handled {
@@ -246,13 +250,26 @@ impl SocketReader {
         }
     }
 
+    /// Returns the exit for a client that has lost access. Its subscriptions continue until then, so it
+    /// gets only a short time to read the replies to its updates.
+    async fn revoke(&mut self, problem: Problem) -> Exit {
+        let timeout = self.ctx.state.clock.sleep(CLOSE_TIMEOUT);
+        select(pin!(self.finish_costs()), pin!(timeout)).await;
+        let code = CloseCode::Other(UNAUTHORIZED);
+        Exit::ServerClosed(CloseReason { code, description: Some(problem.detail) })
+    }
+
     async fn next_event(&mut self) -> Event {
         let Self { payload, tasks, draining, ping, partial_json_timer, access_revoked, .. } = self;
+        let mut completed = pin!(self.costs.wait_for_batch());
         let mut drained = pin!(draining.wait_for(|draining| *draining));
         poll_fn(|context| {
             // Check revocation first, or a client that never pauses would starve it.
             if let Poll::Ready(problem) = access_revoked.poll_unpin(context) {
                 return Poll::Ready(Event::AccessRevoked(Box::new(problem)));
+            }
+            if completed.as_mut().poll(context).is_ready() {
+                return Poll::Ready(Event::BatchCompleted);
             }
             if let Poll::Ready(chunk) = payload.poll_next_unpin(context) {
                 return Poll::Ready(Event::Chunk(chunk));
@@ -312,13 +329,10 @@ impl SocketReader {
                 Some(Incoming::Text(text)) => self.handle_text(text).await?,
                 Some(Incoming::Ping(payload)) => self.ctx.control_frames.pong(payload),
                 Some(Incoming::Pong) => {}
-                Some(Incoming::Close(reason)) => {
-                    self.apply_costs().await?;
-                    return Err(Exit::ClientClosed(reason));
-                }
+                Some(Incoming::Close(reason)) => return Err(Exit::ClientClosed(reason)),
             }
         }
-        Ok(self.apply_costs().await?)
+        Ok(self.flush_costs().await?)
     }
 
     async fn handle_text(
@@ -327,7 +341,7 @@ impl SocketReader {
     ) -> Result<(), Disconnected> {
         let (parsed, text) = match self.ctx.parse_envelope(text).await {
             Ok(parsed) => parsed,
-            Err(problem) => return self.ctx.reject(&RequestEnvelope::default(), problem).await,
+            Err(problem) => return self.reject(&RequestEnvelope::default(), problem).await,
         };
         let error = match parsed {
             Ok((kind, envelope)) => {
@@ -342,7 +356,7 @@ impl SocketReader {
             error.1.kind == ProblemKind::MalformedBody || !self.partial_json.is_empty();
         if !is_partial || self.partial_json.len() + text.len() > MAX_PARTIAL_JSON_BYTES {
             let (envelope, problem) = error;
-            return self.ctx.reject(&envelope, *problem).await;
+            return self.reject(&envelope, *problem).await;
         }
         if self.partial_json.push(&text) {
             let timeout = self.ctx.state.clock.sleep(PARTIAL_JSON_TIMEOUT);
@@ -353,8 +367,18 @@ impl SocketReader {
         let complete = self.partial_json.take();
         match RequestEnvelope::read(&complete) {
             Ok((kind, envelope)) => self.dispatch(kind, envelope, complete, None).await,
-            Err((envelope, problem)) => self.ctx.reject(&envelope, *problem).await,
+            Err((envelope, problem)) => self.reject(&envelope, *problem).await,
         }
+    }
+
+    /// Rejects a message, after the replies to the updates before it.
+    async fn reject(
+        &mut self,
+        envelope: &RequestEnvelope,
+        problem: Problem,
+    ) -> Result<(), Disconnected> {
+        self.finish_costs().await?;
+        self.ctx.reject(envelope, problem).await
     }
 
     /// Rejects the buffered, incomplete JSON text with its parse error.
@@ -362,7 +386,7 @@ impl SocketReader {
         self.partial_json_timer = None;
         let text = self.partial_json.take();
         if let Err((envelope, problem)) = RequestEnvelope::read(&text) {
-            self.ctx.reject(&envelope, *problem).await?;
+            self.reject(&envelope, *problem).await?;
         }
         Ok(())
     }
@@ -380,7 +404,7 @@ impl SocketReader {
             return self.queue_update(envelope, text, memory_permit).await;
         }
         // Apply queued updates first, to preserve the order of requests.
-        self.apply_costs().await?;
+        self.finish_costs().await?;
         let ctx = Rc::clone(&self.ctx);
         match kind {
             MessageKind::SolveRequest => {
@@ -470,38 +494,77 @@ impl SocketReader {
             let decoder = self.ctx.access().decoder;
             match decoder.decode_message(text.into_bytes(), estimate_update_bytes, decode).await {
                 Ok(parsed) => parsed,
-                Err(problem) => return self.ctx.reject(&envelope, problem).await,
+                Err(problem) => return self.reject(&envelope, problem).await,
             }
         };
-        // All updates in a batch share one `at_least` precondition.
-        if self.cost_envelopes.last().is_some_and(|last| last.at_least != envelope.at_least) {
-            self.apply_costs().await?;
+        // All pending updates share one `at_least` precondition.
+        if self.cost_envelopes.back().is_some_and(|last| last.at_least != envelope.at_least) {
+            self.finish_costs().await?;
         }
         self.costs.push(None, parsed);
-        self.cost_envelopes.push(envelope);
-        if self.costs.reserve(&mut self.cost_memory) { Ok(()) } else { self.apply_costs().await }
+        self.cost_envelopes.push_back(envelope);
+
+        while !self.costs.reserve(&mut self.cost_memory) && !self.costs.is_empty() {
+            self.send_costs();
+            self.costs.wait_for_outcome().await;
+            self.flush_costs().await?;
+        }
+        Ok(())
     }
 
-    /// Sends the updates to `A` or `b` that are queued on this WebSocket to their sessions or
-    /// feeds, and replies to each with its outcome.
-    async fn apply_costs(&mut self) -> Result<(), Disconnected> {
+    /// Returns the access with which the pending updates are applied.
+    fn cost_access(&self) -> Access {
+        self.ctx.access().at_least(self.cost_envelopes.front().and_then(|first| first.at_least))
+    }
+
+    /// Sends the queued updates of each session or feed that has replied to its last batch.
+    fn send_costs(&mut self) {
+        let access = self.cost_access();
+        self.costs
+            .send(|target, updates| deliver(access.clone(), target, updates, BACKPRESSURE_TIMEOUT));
+    }
+
+    /// Sends the queued updates, and replies to those that are complete. Waits for no session.
+    async fn flush_costs(&mut self) -> Result<(), Disconnected> {
+        while !self.costs.is_empty() {
+            self.send_costs();
+            let completed = self.costs.take_completed();
+            if completed.is_empty() {
+                break;
+            }
+            count_outcomes(&self.ctx.access(), completed.iter().map(|(_, _, outcome)| outcome));
+            self.reply_to_costs(completed).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies all pending updates, and replies to them.
+    async fn finish_costs(&mut self) -> Result<(), Disconnected> {
         if self.costs.is_empty() {
             return Ok(());
         }
-        let (costs, envelopes) =
-            (std::mem::take(&mut self.costs), std::mem::take(&mut self.cost_envelopes));
-        let access = self.ctx.access().at_least(envelopes.first().and_then(|first| first.at_least));
-        let completed = costs.apply_all(&access, BACKPRESSURE_TIMEOUT).await;
-        for (envelope, (_, receipt, outcome)) in envelopes.into_iter().zip(completed) {
+        let access = self.cost_access();
+        let costs = std::mem::take(&mut self.costs);
+        self.reply_to_costs(costs.apply_all(&access, BACKPRESSURE_TIMEOUT).await).await
+    }
+
+    /// Replies to the oldest pending updates, which have the outcomes in `completed`.
+    async fn reply_to_costs(
+        &mut self,
+        completed: Vec<CompletedUpdate>,
+    ) -> Result<(), Disconnected> {
+        let access = self.ctx.access();
+        let envelopes = self.cost_envelopes.drain(..completed.len());
+        for (envelope, (_, receipt, outcome)) in envelopes.zip(completed) {
             if let CostOutcome::Rejected(problem) = &outcome {
                 access.record_denial(problem.kind);
             }
             let mut text = Vec::with_capacity(160);
             write_acknowledgement(&mut text, None, &receipt, &outcome);
             append_envelope(&mut text, &envelope);
-            self.ctx.send(Outgoing::Message(text)).await?;
+            self.costs.poll_during(self.ctx.send(Outgoing::Message(text))).await?;
         }
-        self.cost_memory.shrink_to(0);
+        self.costs.reserve(&mut self.cost_memory);
         Ok(())
     }
 }

@@ -1,20 +1,21 @@
 //! Batches updates per session and returns their outcomes in arrival order.
 //!
 //! Each session has at most one batch in flight, and gets all its queued updates as soon as that
-//! batch completes. A slow session therefore blocks the others only when the limit on pending
-//! updates is reached.
+//! batch completes. A slow session therefore delays only the acknowledgements of the others, until
+//! its own backlog reaches the limit on pending edits, or the acknowledgements reach theirs.
 //!
 //! Serving the sessions in lockstep let one slow session delay all others: at twice the rate at
 //! which two cores can apply updates one by one, the backlog grew without bound. With independent
 //! batches, the lag stays at tens of milliseconds.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
+use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{Either, LocalBoxFuture, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use weir_node::FeedReceipt;
 use weir_policy::access::Permission;
@@ -32,23 +33,22 @@ use weir_session::messages::UpdateVerdicts;
 use weir_session::solve::{SourcedUpdate, UpdateVerdict};
 
 use crate::access::Access;
-use crate::api::costs::{feeds, max_outcome_bytes};
+use crate::api::costs::{feeds, max_outcome_bytes, outcome_bytes};
 
 /// Maximum number of unacknowledged updates before backpressure applies.
 const MAX_PENDING_UPDATES: usize = 4_096;
 /// The same for a stream, while half of the memory for requests is free. It covers the updates of a
 /// storm during a few steps of a large solve.
 const MAX_STREAMED_UPDATES: usize = 32_768;
-/// Approximate limit on the total weight of unacknowledged updates. Each edit of an entry of `A` or
-/// `b` has weight 1.
+/// Approximate limit on the total weight of the updates that are not yet applied, and of unsent
+/// errors. Each edit of an entry of `A` or `b` has weight 1.
 const MAX_PENDING_WEIGHT: usize = 1 << 16;
 /// Memory for one pending edit of an entry of `A` or `b`.
 const BYTES_PER_EDIT: u64 = 64;
 /// Weight that one validation error counts toward `MAX_PENDING_WEIGHT`, where an edit counts 1.
 const ERROR_WEIGHT: usize = 8;
-/// Maximum number of sessions and feeds from which one request or WebSocket may be awaiting the
-/// reply to a batch of updates at the same time.
-const MAX_BATCHES_IN_FLIGHT: usize = 64;
+/// Memory for the queue of one session or feed, and for its batch in flight.
+const BYTES_PER_TARGET: u64 = 8 << 10;
 /// Delay before a batch is resent to a session whose queue is full: a few solver time slices.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -119,16 +119,29 @@ impl PendingUpdates {
     pub fn reserve(&self, memory: &mut Reservation) -> bool {
         let is_within_window =
             self.slots.len() < MAX_STREAMED_UPDATES && self.weight < MAX_PENDING_WEIGHT;
+        let bytes = self.bytes + BYTES_PER_TARGET * self.queues.len() as u64;
         // With rounding, few updates need the budget's lock.
-        memory.resize(self.bytes.next_multiple_of(UNCHARGED_BYTES)).is_ok()
+        memory.resize(bytes.next_multiple_of(UNCHARGED_BYTES)).is_ok()
             && (self.has_capacity() || is_within_window && memory.is_half_free())
+    }
+
+    /// Returns the memory for the batches of `updates`, if they are pushed while there
+    /// [is capacity](Self::has_capacity).
+    pub fn batch_bytes(updates: &[ParsedUpdate]) -> u64 {
+        let mut targets = BTreeSet::new();
+        for update in updates.iter().flatten() {
+            if targets.len() < MAX_PENDING_UPDATES {
+                targets.insert(&update.target);
+            }
+        }
+        BYTES_PER_TARGET * targets.len() as u64
     }
 
     /// Queues a client's update for the next batch to its session or feed. An update that failed to
     /// parse is recorded as a rejection at the same position.
     pub fn push(&mut self, line: Option<u64>, parsed: ParsedUpdate) {
         let number = self.first_number + self.slots.len() as u64;
-        let outcome_bytes = max_outcome_bytes(&parsed);
+        let max_outcome_bytes = max_outcome_bytes(&parsed);
         let (receipt, weight, outcome) = match parsed {
             Ok(CostUpdate { target, delta, report, source, propagation, receipt }) => {
                 let update =
@@ -148,26 +161,25 @@ impl PendingUpdates {
                 (receipt, weight, Some(CostOutcome::Rejected(Box::new(problem))))
             }
         };
-        let bytes = outcome_bytes + BYTES_PER_EDIT * weight as u64;
+        let bytes = max_outcome_bytes + BYTES_PER_EDIT * weight as u64;
         self.weight += weight;
         self.bytes += bytes;
         self.slots.push_back(Slot { line, receipt, weight, bytes, outcome });
     }
 
     /// Calls `deliver` with the queued updates of each session or feed that is not still processing
-    /// an earlier batch, up to the limit on batches in flight.
+    /// an earlier batch.
     pub fn send(
         &mut self,
         mut deliver: impl FnMut(Target, Vec<SourcedUpdate>) -> LocalBoxFuture<'static, BatchResult>,
     ) {
-        while self.in_flight.len() < MAX_BATCHES_IN_FLIGHT
-            && let Some(target) = self.ready.pop_front()
-        {
+        while let Some(target) = self.ready.pop_front() {
             let queue = self.queues.entry(target.clone()).or_default();
             queue.is_in_flight = true;
             let updates = std::mem::take(&mut queue.updates);
             let numbers = std::mem::take(&mut queue.numbers);
             let verdicts = deliver(target.clone(), updates);
+            debug_assert!(size_of_val(&*verdicts) as u64 <= BYTES_PER_TARGET * 3 / 4);
             self.in_flight.push(verdicts.map(|result| (target, numbers, result)).boxed_local());
         }
     }
@@ -193,6 +205,26 @@ impl PendingUpdates {
         .await;
     }
 
+    /// Works like [`wait_for_batch`](Self::wait_for_batch), but resolves at once if the oldest update
+    /// is complete.
+    pub async fn wait_for_outcome(&mut self) {
+        if self.slots.front().is_some_and(|oldest| oldest.outcome.is_none()) {
+            self.wait_for_batch().await;
+        }
+    }
+
+    /// Awaits `work`, and polls the batches in flight meanwhile. Other requests may be waiting for a
+    /// session that one of them is restoring.
+    pub async fn poll_during<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        loop {
+            if let Either::Left((output, _)) = select(&mut work, pin!(self.wait_for_batch())).await
+            {
+                return output;
+            }
+        }
+    }
+
     fn complete_batch(&mut self, target: Target, numbers: &[u64], result: BatchResult) {
         if let Some(queue) = self.queues.get_mut(&target) {
             queue.is_in_flight = false;
@@ -213,6 +245,22 @@ impl PendingUpdates {
                 }
             }
         }
+        for &number in numbers {
+            self.release_edits(number);
+        }
+    }
+
+    /// Frees the share of the window that the edits of an update had, unless it was rejected. Its
+    /// acknowledgement may still have to wait for that of an earlier update to a slow session.
+    fn release_edits(&mut self, number: u64) {
+        let slot = &mut self.slots[(number - self.first_number) as usize];
+        if matches!(slot.outcome, Some(CostOutcome::Rejected(_))) {
+            return;
+        }
+
+        let bytes = outcome_bytes(slot.receipt.warnings.len());
+        self.weight -= std::mem::take(&mut slot.weight);
+        self.bytes -= std::mem::replace(&mut slot.bytes, bytes) - bytes;
     }
 
     fn record_verdicts(&mut self, numbers: &[u64], verdicts: Verdicts, values: CurrentValues) {
@@ -300,9 +348,11 @@ pub(crate) fn deliver(
                 .map(move |verdicts| BatchResult::Session(verdicts, values))
                 .boxed_local()
         }
-        Target::Feed(feed) => {
-            async move { BatchResult::Feed(access.node.publish(feed, updates).await) }.boxed_local()
+        Target::Feed(feed) => async move {
+            let _permit = access.lookup_permit().await;
+            BatchResult::Feed(access.node.publish(feed, updates).await)
         }
+        .boxed_local(),
     }
 }
 
@@ -314,6 +364,8 @@ pub async fn apply_with_retry(
     timeout: Duration,
 ) -> Verdicts {
     let (node, clock) = (&access.node, &access.clock);
+    let _permit =
+        if node.has_route_to(session) { None } else { Some(access.lookup_permit().await) };
     let session = node.resolve(Permission::Change, session).await?;
     let started = clock.now();
     while clock.now().since(started) < timeout {
@@ -508,6 +560,31 @@ mod tests {
         pending.wait_for_batch().await;
         assert_eq!(lines(&pending.take_completed()), [3, 4, 5]);
         assert!(pending.is_empty());
+    }
+
+    #[tokio::test]
+    async fn backlogs_of_other_sessions_do_not_hold_back_an_update() {
+        const FAST_SESSION: u128 = 0;
+        let mut pending = PendingUpdates::default();
+        let mut sessions = FakeSessions::default();
+        let budget = RequestMemory::new(1 << 30, Default::default());
+        let mut memory = budget.reservation(Caller::anonymous(), Purpose::Input);
+        for slow_session in 1..=500 {
+            push(&mut pending, 1, slow_session);
+        }
+
+        // Together, these have many times the edits that may be pending.
+        let indices = Vec::from_iter(0..1_000);
+        let text = format!(r#"{{"delta_costs":{{"indices":{indices:?},"values":{indices:?}}}}}"#);
+        let name = SessionName::new(&FAST_SESSION.to_string());
+        for _ in 0..200 {
+            assert!(pending.reserve(&mut memory));
+            pending.push(None, read_line(text.as_bytes(), name));
+            pending.send(|session, updates| sessions.deliver(session, &updates));
+            sessions.respond(FAST_SESSION);
+            pending.wait_for_batch().await;
+        }
+        assert!(memory.bytes() >= 500 * BYTES_PER_TARGET);
     }
 
     #[tokio::test]

@@ -414,15 +414,9 @@ impl CostStream {
         let Self { acknowledgements, pending, access, .. } = self;
         let stalled = pin!(access.clock.sleep(STALL_TIMEOUT));
         let sending = pin!(acknowledgements.send(Bytes::from(text)));
-        let mut sending = select(sending, stalled);
-        let sent = loop {
-            // Keep polling the batches in flight: other requests may be waiting for a session that
-            // one of them is restoring.
-            match select(&mut sending, pin!(pending.wait_for_batch())).await {
-                Either::Left((Either::Left((sent, _)), _)) => break Some(sent),
-                Either::Left((Either::Right(_), _)) => break None,
-                Either::Right(_) => {}
-            }
+        let sent = match pending.poll_during(select(sending, stalled)).await {
+            Either::Left((sent, _)) => Some(sent),
+            Either::Right(_) => None,
         };
         match sent {
             Some(sent) => sent.map_err(|_| Disconnected),
