@@ -57,6 +57,20 @@ groups:
           description: New sessions have been rejected for ten minutes, at the limit on sessions or memory.
           runbook: docs/operations/runbook.md#weirsessionsrejected
 
+      # Jobs in the other lanes are long by nature, and so are their waits.
+      - alert: WeirWorkersOverloaded
+        expr: |
+          histogram_quantile(
+            0.9,
+            sum by (job, instance, le) (rate(weir_worker_queue_duration_seconds_bucket{lane=~"brief|short"}[5m]))
+          ) > 0.01
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Updates wait for a worker
+          description: On {{ $labels.instance }}, a tenth of the time slices wait more than {{ $value | humanizeDuration }} for a worker.
+          runbook: docs/operations/runbook.md#weirworkersoverloaded
+
       - alert: WeirNodeDown
         expr: up{job="weir"} == 0 or absent(up{job="weir"})
         for: 5m

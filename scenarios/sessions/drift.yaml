@@ -1,10 +1,10 @@
 # Solves whose residual drifts, and the correction for each. A slightly too long Jacobi step is
 # damped, and a longer one is replaced by ILU. A method that diverges or stagnates is replaced by
 # another. Conjugate gradients with a corrupted x restart from the recomputed residual. Seed 43
-# shows all of these.
+# shows all of these. A correction depends on how far a solve gets in one time slice.
 name: drift detection and correction at every severity
 time_limit: 20 s
-node: { workers: 1 }
+node: { workers: 1, picoseconds_per_nonzero: 3500 }
 sessions:
   - name: little
     system: { kind: poisson_2d, side: 30 }

@@ -331,6 +331,12 @@ fn apply_workflow(
 /// Serves until SIGTERM or SIGINT. Exits with code 0 after a graceful shutdown, 1 on a runtime
 /// failure, and 2 if the configuration is invalid or the address cannot be bound.
 pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
+    // Only long steps are parallel, so their threads yield like the workers that run them.
+    rayon::ThreadPoolBuilder::new()
+        .start_handler(|_| weir_node::lower_thread_priority())
+        .build_global()
+        .expect("nothing has used the thread pool yet");
+
     let (arguments, assignment) = match apply_workflow(arguments) {
         Ok(applied) => applied,
         Err(error) => return fail(OutputFormat::Text, &error),

@@ -2,7 +2,8 @@
 //!
 //! Work is served in the order of its arrival. It needs a core and, unless it is a worker's, a thread
 //! of its kind. A worker gives up its core after each [`TIME_SLICE`], so a long job delays others but
-//! does not block them.
+//! does not block them. Work of normal priority preempts workers of low priority: it does not wait for
+//! them, and delays their next slices.
 
 mod resource;
 
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use weir_policy::scheduling::Priority;
 use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::environment::SimulatedCpu;
@@ -37,6 +39,8 @@ pub(crate) struct Cpu {
 #[derive(Debug)]
 struct Resources {
     cores: Resource,
+    /// The same cores, without the work of low priority.
+    preempting: Resource,
     event_loops: Resource,
     store_thread: Resource,
 }
@@ -46,7 +50,7 @@ enum Thread {
     EventLoop,
     Store,
     /// The node's own queue limits the number of workers.
-    Worker,
+    Worker(Priority),
 }
 
 /// The load of each resource during a period. For the resources of a node, it is that of the busiest
@@ -68,7 +72,7 @@ impl Utilization {
     ) -> Self {
         let mut highest = Self { shared_store, ..Self::default() };
         for cpu in cpus {
-            let Resources { cores, event_loops, store_thread } = &*cpu.resources();
+            let Resources { cores, event_loops, store_thread, .. } = &*cpu.resources();
             highest.cores = highest.cores.max(cores.load(period));
             highest.event_loops = highest.event_loops.max(event_loops.load(period));
             highest.store_thread = highest.store_thread.max(store_thread.load(period));
@@ -82,6 +86,7 @@ impl Cpu {
     pub(crate) fn new(clock: Clock, cores: u16, costs: CpuCosts) -> Self {
         let resources = Resources {
             cores: Resource::new(cores),
+            preempting: Resource::new(cores),
             event_loops: Resource::new(NodeConfig::for_cores(cores.into()).event_loops),
             store_thread: Resource::new(1),
         };
@@ -96,8 +101,8 @@ impl Cpu {
 
     /// Drops the work that a crashed process has left.
     pub(crate) fn cancel_work(&self) {
-        let Resources { cores, event_loops, store_thread } = &mut *self.resources();
-        for resource in [cores, event_loops, store_thread] {
+        let Resources { cores, preempting, event_loops, store_thread } = &mut *self.resources();
+        for resource in [cores, preempting, event_loops, store_thread] {
             resource.cancel(self.clock.now());
         }
     }
@@ -155,15 +160,21 @@ impl Cpu {
             return now.after(time);
         }
 
-        let Resources { cores, event_loops, store_thread } = &mut *self.resources();
+        let Resources { cores, preempting, event_loops, store_thread } = &mut *self.resources();
         let threads = match thread {
-            Thread::EventLoop => event_loops,
-            Thread::Store => store_thread,
-            Thread::Worker => return cores.reserve(now, time),
+            Thread::EventLoop => Some(event_loops),
+            Thread::Store => Some(store_thread),
+            Thread::Worker(Priority::Normal) => None,
+            Thread::Worker(Priority::Low) => return cores.reserve(now, time),
         };
-        let start = cores.first_free(threads.first_free(now));
-        threads.reserve(start, time);
-        cores.reserve(start, time)
+
+        let ready = threads.as_ref().map_or(now, |threads| threads.first_free(now));
+        let start = preempting.first_free(ready);
+        if let Some(threads) = threads {
+            threads.reserve(start, time);
+        }
+        cores.reserve(start, time);
+        preempting.reserve(start, time)
     }
 
     fn resources(&self) -> MutexGuard<'_, Resources> {
@@ -176,7 +187,7 @@ impl SimulatedCpu for Cpu {
         self.reserve(Thread::EventLoop, time).since(self.clock.now())
     }
 
-    fn run_on_worker(&self, time: Duration) -> BoxFuture<'static, ()> {
+    fn run_on_worker(&self, priority: Priority, time: Duration) -> BoxFuture<'static, ()> {
         let cpu = self.clone();
         let running = async move {
             cpu.run(Thread::EventLoop, cpu.time_of(1, cpu.costs.handoff)).await;
@@ -184,7 +195,7 @@ impl SimulatedCpu for Cpu {
             let mut remaining = cpu.time_of(1, cpu.costs.worker_job) + time;
             while !remaining.is_zero() {
                 let slice = remaining.min(TIME_SLICE);
-                cpu.run(Thread::Worker, slice).await;
+                cpu.run(Thread::Worker(priority), slice).await;
                 remaining -= slice;
             }
         };
@@ -221,7 +232,7 @@ mod tests {
     fn workers_share_the_cores() {
         for (cores, expected) in [(1, 80), (2, 40), (8, 10), (16, 10)] {
             let elapsed = time_on(cores, async |cpu| {
-                join_all((0..8).map(|_| cpu.run_on_worker(10 * MILLISECOND))).await;
+                join_all((0..8).map(|_| cpu.run_on_worker(Priority::Low, 10 * MILLISECOND))).await;
             });
             assert_eq!(elapsed, expected * MILLISECOND, "{cores} cores");
         }
@@ -238,21 +249,24 @@ mod tests {
     }
 
     #[test]
-    fn long_job_delays_a_request_by_one_time_slice() {
-        time_on(1, async |cpu| {
-            let request = async {
-                cpu.serve_request().await;
-                assert_eq!(cpu.clock.now().since(Moment::default()), TIME_SLICE + MILLISECOND);
-            };
-            join(cpu.run_on_worker(Duration::from_secs(1)), request).await;
-        });
+    fn long_job_delays_a_request_by_one_time_slice_unless_it_is_preempted() {
+        for (priority, delay) in [(Priority::Normal, TIME_SLICE), (Priority::Low, Duration::ZERO)] {
+            let elapsed = time_on(1, async |cpu| {
+                let request = async {
+                    cpu.serve_request().await;
+                    assert_eq!(cpu.clock.now().since(Moment::default()), delay + MILLISECOND);
+                };
+                join(cpu.run_on_worker(priority, 100 * MILLISECOND), request).await;
+            });
+            assert_eq!(elapsed, 101 * MILLISECOND);
+        }
     }
 
     #[test]
     fn backlog_of_an_event_loop_leaves_the_other_core_to_workers() {
         let elapsed = time_on(2, async |cpu| {
             let requests = join_all((0..10).map(|_| cpu.serve_request()));
-            join(requests, cpu.run_on_worker(10 * MILLISECOND)).await;
+            join(requests, cpu.run_on_worker(Priority::Low, 10 * MILLISECOND)).await;
         });
         assert_eq!(elapsed, 10 * MILLISECOND);
     }

@@ -66,11 +66,11 @@ impl Default for CpuCosts {
             streamed_update: microseconds(13),
             update_batch: microseconds(37),
             frame: microseconds(15),
-            socket_call: microseconds(50),
-            handoff: microseconds(120),
-            worker_job: microseconds(130),
-            store_write: microseconds(25),
-            shared_store_write: microseconds(85),
+            socket_call: microseconds(40),
+            handoff: microseconds(80),
+            worker_job: microseconds(100),
+            store_write: microseconds(15),
+            shared_store_write: microseconds(60),
         }
     }
 }

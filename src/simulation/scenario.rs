@@ -235,7 +235,7 @@ impl Default for NodePlan {
             cores: 2,
             workers: None,
             heavy_workers: None,
-            picoseconds_per_nonzero: 3_500,
+            picoseconds_per_nonzero: 1_700,
             cpu_costs: CpuCosts::default(),
             stall_timeout: ScenarioDuration(Duration::from_secs(30)),
             heartbeat_interval: ScenarioDuration(Duration::from_secs(15)),

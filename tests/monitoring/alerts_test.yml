@@ -170,6 +170,32 @@ tests:
         eval_time: 30m
         exp_samples: []
 
+  - name: WeirWorkersOverloaded fires when half of the time slices wait long
+    interval: 1m
+    input_series:
+      - {series: 'weir_worker_queue_duration_seconds_bucket{job="weir", instance="a", lane="short", le="0.01"}', values: 0+3000x30}
+      - {series: 'weir_worker_queue_duration_seconds_bucket{job="weir", instance="a", lane="short", le="0.25"}', values: 0+6000x30}
+      - {series: 'weir_worker_queue_duration_seconds_bucket{job="weir", instance="a", lane="short", le="+Inf"}', values: 0+6000x30}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing", alertname="WeirWorkersOverloaded"}
+        eval_time: 15m
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertstate="firing", alertname="WeirWorkersOverloaded", job="weir", instance="a", severity="warning"}'}
+
+  - name: WeirWorkersOverloaded does not fire for occasional waits, or for waiting setups
+    interval: 1m
+    input_series:
+      - {series: 'weir_worker_queue_duration_seconds_bucket{job="weir", instance="a", lane="short", le="0.01"}', values: 0+570x30}
+      - {series: 'weir_worker_queue_duration_seconds_bucket{job="weir", instance="a", lane="short", le="0.25"}', values: 0+600x30}
+      - {series: 'weir_worker_queue_duration_seconds_bucket{job="weir", instance="a", lane="short", le="+Inf"}', values: 0+600x30}
+      - {series: 'weir_worker_queue_duration_seconds_bucket{job="weir", instance="a", lane="setup", le="0.01"}', values: 0+0x30}
+      - {series: 'weir_worker_queue_duration_seconds_bucket{job="weir", instance="a", lane="setup", le="0.25"}', values: 0+600x30}
+      - {series: 'weir_worker_queue_duration_seconds_bucket{job="weir", instance="a", lane="setup", le="+Inf"}', values: 0+600x30}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing", alertname="WeirWorkersOverloaded"}[1h])
+        eval_time: 30m
+        exp_samples: []
+
   - name: WeirNodeDown fires for the node that is down
     interval: 1m
     input_series:

@@ -65,7 +65,7 @@ pub use crate::feeds::FeedReceipt;
 use crate::feeds::hub::FeedHub;
 pub use crate::lifecycle::NodeParts;
 use crate::name_registry::Names;
-pub use crate::placement::Placement;
+pub use crate::placement::{Placement, lower_thread_priority};
 use crate::relay::Relay;
 pub use crate::relay::SessionList;
 pub use crate::restore::RestoreSummary;

@@ -285,10 +285,14 @@ impl Threads {
         let lanes = lanes.map(|(lane, count)| vec![(lane, queue.length(lane)); count.into()]);
         let queue = shared.start(|_| queue);
         let mut worker_ids = (0..).map(WorkerId);
-        for (lane, id) in lanes.concat().into_iter().zip(&mut worker_ids) {
-            let worker =
-                SolverWorker::new(id, lane, environment.clone(), queue.clone().recipient());
-            placement.executor().start(|_| worker);
+        for ((lane, length), id) in lanes.concat().into_iter().zip(&mut worker_ids) {
+            let worker = SolverWorker::new(
+                id,
+                (lane, length),
+                environment.clone(),
+                queue.clone().recipient(),
+            );
+            placement.worker_executor(lane.priority()).start(|_| worker);
         }
         let sessions = executors.into_iter().zip(worker_ids);
         let sessions = sessions.map(|(executor, id)| SessionThread::start(executor, id)).collect();

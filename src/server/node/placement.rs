@@ -1,6 +1,12 @@
 //! The threads on which a node's actors run.
 
 use actix::{Actor, Addr, Arbiter, ArbiterHandle, Context};
+use weir_policy::scheduling::Priority;
+
+/// The amount by which the nice value of a thread with a low priority is raised. The scheduler then
+/// gives it a tenth of a core that it shares with a busy event loop.
+#[cfg(target_os = "linux")]
+const NICE_INCREMENT: i32 = 10;
 
 /// Whether a node's actors run on dedicated threads, as in the server, or all on one thread, as in
 /// a simulation.
@@ -19,6 +25,22 @@ impl Placement {
             Self::OneThread => Executor::Current,
         }
     }
+
+    pub(crate) fn worker_executor(self, priority: Priority) -> Executor {
+        let executor = self.executor();
+        if let (Executor::Thread(thread), Priority::Low) = (&executor, priority) {
+            thread.spawn_fn(lower_thread_priority);
+        }
+        executor
+    }
+}
+
+/// Lets the event loops preempt the calling thread. Has an effect only on Linux, where each thread has
+/// its own nice value.
+pub fn lower_thread_priority() {
+    // A sandbox may forbid the call, which affects only the latency in an overload.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::process::nice(NICE_INCREMENT);
 }
 
 /// The thread on which an actor is started.

@@ -5,6 +5,7 @@ use std::thread::ThreadId;
 
 use actix::{Addr, AsyncContext, Context};
 use weir_policy::ids::WorkerId;
+use weir_policy::scheduling::InlineBudget;
 use weir_policy::scheduling::place_session;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::environment::Environment;
@@ -30,6 +31,7 @@ pub(crate) struct SessionThread {
     executor: Executor,
     /// The ID under which quanta on this thread are recorded.
     inline: WorkerId,
+    inline_budget: InlineBudget,
     detector: Addr<DriftDetector>,
 }
 
@@ -41,7 +43,7 @@ impl SessionThread {
             own_id.get_or_init(|| std::thread::current().id());
             DriftDetector::default()
         });
-        Self { executor, id, inline, detector }
+        Self { executor, id, inline, inline_budget: InlineBudget::default(), detector }
     }
 }
 
@@ -108,6 +110,7 @@ impl SessionFactory {
             coordinator: None,
             has_departed: Arc::default(),
             inline: thread.inline,
+            inline_budget: thread.inline_budget.clone(),
             queue: self.queue.clone().recipient(),
             expedite: self.queue.clone().recipient(),
             setups: self.queue.clone().recipient(),

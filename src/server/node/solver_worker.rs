@@ -94,7 +94,8 @@ impl SolverWorker {
         callback: impl FnOnce(&mut Self, &mut Context<Self>) + 'static,
     ) {
         let Some(cpu) = &self.environment.cpu else { return callback(self, ctx) };
-        let running = wrap_future::<_, Self>(cpu.run_on_worker(stopwatch.charged_time()));
+        let running = cpu.run_on_worker(self.lane.priority(), stopwatch.charged_time());
+        let running = wrap_future::<_, Self>(running);
         ctx.wait(running.map(|(), worker, ctx| callback(worker, ctx)));
     }
 }

@@ -2,7 +2,7 @@
 //! switch. Work is scheduled in quanta: a quantum is one time slice of a solve on a worker.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use weir_solver::advanced::Work;
@@ -11,11 +11,11 @@ use weir_solver::advanced::Work;
 /// worker for short time slices, or on a worker for heavy jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
-    /// Runs that take less time than waking another thread. They execute at once, on the session's
-    /// thread.
+    /// Runs that take about as long as a round trip to another thread. They execute at once, on the
+    /// session's thread.
     Inline,
-    /// Probes and cheap updates of a solved system that is too large for the session's thread. They have
-    /// their own workers, so that they never wait behind a solve.
+    /// Probes and cheap updates of a solved system, if it is too large for the session's thread or that
+    /// thread is behind. They have their own workers, so that they never wait behind a solve.
     Brief,
     /// The worker lane for solver time slices (quanta) of about 0.5 ms.
     Short,
@@ -26,6 +26,35 @@ pub enum Lane {
     /// Long setups, which can take minutes, and are shared in the same way. Only other long setups
     /// wait for their workers.
     Setup,
+}
+
+/// The priority of a thread in the operating system.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Priority {
+    Normal,
+    /// Yields to normal threads, but keeps a share of the core.
+    Low,
+}
+
+impl Lane {
+    /// Returns the priority of the lane's threads. In an overload, the sessions that cause it wait, and
+    /// requests and cheap updates do not.
+    pub fn priority(self) -> Priority {
+        match self {
+            Self::Inline | Self::Brief => Priority::Normal,
+            Self::Short | Self::Heavy | Self::Setup => Priority::Low,
+        }
+    }
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Inline => "inline",
+            Self::Brief => "brief",
+            Self::Short => "short",
+            Self::Heavy => "heavy",
+            Self::Setup => "setup",
+        }
+    }
 }
 
 /// Number of sessions by which an event loop may be ahead of the others.
@@ -51,19 +80,64 @@ pub fn lane_for_step(next_step: Work) -> Lane {
 }
 
 /// Maximum mean flops per run at which a session's updates still run inline, on its own thread:
-/// about 0.1 ms, the cost of a round trip to another thread.
+/// about 0.3 ms, the cost of a round trip to another thread on both sides.
 ///
 /// The limit is in flops rather than time, because every run is slow when all cores are busy, and
 /// more threads would make it slower. With a time limit, a node that fell behind never caught up.
-const MAX_INLINE_FLOPS: u64 = 100_000;
+const MAX_INLINE_FLOPS: u64 = 400_000;
 
-/// Time limit for solver work that runs on the session's own thread (inline), in case it takes
-/// longer than predicted.
-pub const INLINE_QUANTUM: Duration = Duration::from_micros(200);
+/// Time limit for a run that is predicted to be cheap, in multiples of the node's quantum.
+const INLINE_QUANTA: u32 = 2;
+
+/// The same for a quantum that begins with the requests for a solved system. Most updates are then
+/// solved in one turn, instead of waiting in the queue several times.
+const REQUEST_QUANTA: u32 = 10;
+
+/// Returns the fair share of time of a quantum in `lane`, given the node's `quantum` of about 0.5 ms.
+pub fn fair_share(quantum: Duration, lane: Lane, workload: Workload) -> Duration {
+    match (lane, workload) {
+        (Lane::Inline | Lane::Brief, _) => INLINE_QUANTA * quantum,
+        (Lane::Short, Workload::Requests { .. }) => REQUEST_QUANTA * quantum,
+        (Lane::Short | Lane::Heavy | Lane::Setup, _) => quantum,
+    }
+}
+
+/// Inline runs may take one part in this many of the time of an event loop.
+const INLINE_SHARE_DIVISOR: u32 = 2;
+
+/// The time by which inline runs may be ahead of that share, so that a burst stays inline.
+const INLINE_BURST: Duration = Duration::from_millis(5);
+
+/// Limits the share of an event loop's time that its sessions spend on inline runs. Clones share state.
+///
+/// Source: the generic cell rate algorithm, ITU-T I.371.
+#[derive(Debug, Clone, Default)]
+pub struct InlineBudget {
+    /// The time on the node's clock, in nanoseconds, at which the runs so far are within their share.
+    paid_at: Arc<AtomicU64>,
+}
+
+impl InlineBudget {
+    /// Returns whether a run may start at the time `now`. Otherwise it belongs in the brief lane.
+    pub fn allows(&self, now: Duration) -> bool {
+        self.paid_at() <= now + INLINE_BURST
+    }
+
+    /// Records a run that began at the time `started`. Only the event loop calls this.
+    pub fn charge(&self, started: Duration, elapsed: Duration) {
+        let paid_at = self.paid_at().max(started) + INLINE_SHARE_DIVISOR * elapsed;
+        self.paid_at.store(paid_at.as_nanos() as u64, Ordering::Relaxed);
+    }
+
+    fn paid_at(&self) -> Duration {
+        Duration::from_nanos(self.paid_at.load(Ordering::Relaxed))
+    }
+}
 
 /// Maximum predicted number of matrix and vector entries that one solver step on the session's own
-/// thread may touch between two clock checks: about 130 µs of work.
-const MAX_INLINE_ENTRIES: u64 = 1 << 16;
+/// thread may touch between two clock checks: about 0.3 ms of work. A step of a live solve fits,
+/// unless one iteration is longer.
+const MAX_INLINE_ENTRIES: u64 = 1 << 17;
 
 /// Maximum predicted entries for the requests of a quantum in the brief lane: about 0.5 ms.
 const MAX_BRIEF_ENTRIES: u64 = 1 << 18;
@@ -115,9 +189,10 @@ impl RunCostEstimator {
     }
 
     /// Records the flops of a completed quantum, if it only served requests with edits. An
-    /// unfinished run is counted as too expensive to run inline.
+    /// unfinished run is counted as too expensive to run inline. One alone changes no cheap session's
+    /// lane, because its thread may only have been preempted.
     pub fn record(&mut self, flops: u64, is_finished: bool) {
-        let flops = if is_finished { flops } else { flops.max(4 * MAX_INLINE_FLOPS) };
+        let flops = if is_finished { flops } else { flops.max(2 * MAX_INLINE_FLOPS) };
         if self.in_flight {
             self.mean_flops =
                 Some(self.mean_flops.map_or(flops, |mean_flops| (3 * mean_flops + flops) / 4));
@@ -235,14 +310,31 @@ mod tests {
             Lane::Inline,
             "other workloads must not affect the estimate"
         );
-        estimator.record(1_000_000, true);
+        estimator.record(4_000_000, true);
         assert_eq!(estimator.lane(Lane::Short, small), Lane::Short);
         for _ in 0..12 {
             estimator.record(40_000, true);
         }
         assert_eq!(estimator.lane(Lane::Short, small), Lane::Inline);
         estimator.record(50_000, false);
-        assert_eq!(estimator.lane(Lane::Short, small), Lane::Short, "the last run did not finish");
+        assert_eq!(estimator.lane(Lane::Short, small), Lane::Inline, "one run did not finish");
+        estimator.record(50_000, false);
+        estimator.record(50_000, false);
+        assert_eq!(estimator.lane(Lane::Short, small), Lane::Short, "three runs did not finish");
+    }
+
+    #[test]
+    fn inline_runs_take_at_most_half_of_an_event_loop() {
+        const RUN: Duration = Duration::from_micros(250);
+        let count_inline = |interval: Duration| {
+            let budget = InlineBudget::default();
+            let times = (0..4_000).map(|index| index * interval);
+            let allowed = times.filter(|now| budget.allows(*now));
+            allowed.inspect(|now| budget.charge(*now, RUN)).count()
+        };
+
+        assert_eq!(count_inline(2 * RUN), 4_000);
+        assert!((2_000..2_020).contains(&count_inline(RUN)));
     }
 
     #[test]

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::task::JoinError;
 use weir_policy::ids::{NodeId, SessionId, SystemVersion, UpdateSource};
+use weir_policy::scheduling::Priority;
 use weir_solver::advanced::MemoryFault;
 
 use crate::clock::Clock;
@@ -25,8 +26,8 @@ pub trait SimulatedCpu: fmt::Debug + Send + Sync {
     /// Schedules `time` of solver work on an event loop, and returns the delay until it is done.
     fn run_inline(&self, time: Duration) -> Duration;
 
-    /// Resolves when a worker has received a job and has spent `time` on it.
-    fn run_on_worker(&self, time: Duration) -> BoxFuture<'static, ()>;
+    /// Resolves when a worker with this `priority` has received a job and has spent `time` on it.
+    fn run_on_worker(&self, priority: Priority, time: Duration) -> BoxFuture<'static, ()>;
 }
 
 /// A source of simulated faults inside a node. Each memory fault and worker failure is injected

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use weir_policy::correction::DriftKind;
 use weir_policy::history::VersionRange;
 use weir_policy::ids::{FeedName, SessionId, SessionName, SubscriptionId, SystemVersion, WorkerId};
+use weir_policy::scheduling::Lane;
 use weir_protocol::frame::EndReason;
 use weir_protocol::problem::ProblemKind;
 use weir_protocol::timestamp::Timestamp;
@@ -51,6 +52,7 @@ pub enum Event {
     QuantumStarted {
         session: SessionId,
         worker: WorkerId,
+        lane: Lane,
         waited: Duration,
     },
     QuantumDone {
@@ -424,7 +426,7 @@ impl fmt::Display for Event {
             Self::SubscriberLeft { session, subscription, cause } => {
                 write!(f, "subscriber_left {session} #{} {cause:?}", subscription.0)
             }
-            Self::QuantumStarted { session, worker, waited } => {
+            Self::QuantumStarted { session, worker, waited, .. } => {
                 write!(f, "quantum_started {session} {worker} waited {waited:?}")
             }
             Self::QuantumDone { session, worker, iteration, updates, elapsed, .. } => write!(

@@ -12,10 +12,11 @@ use actix::{
 use tokio::sync::oneshot;
 use weir_policy::durability::{Durability, StoreActivity};
 use weir_policy::ids::{SessionId, WorkerId};
-use weir_policy::scheduling::{Lane, QueueLength};
+use weir_policy::scheduling::{InlineBudget, Lane, QueueLength};
 use weir_runtime::cancellable::Cancellable;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::environment::Environment;
+use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_stream::publisher::Publisher;
 
@@ -42,6 +43,8 @@ use crate::write_queue::WriteQueue;
 pub struct SessionLinks {
     /// The ID under which quanta on the session's own thread are recorded.
     pub inline: WorkerId,
+    /// Shared by all sessions of that thread.
+    pub inline_budget: InlineBudget,
     pub queue: Recipient<RunQuantum>,
     pub expedite: Recipient<Expedite>,
     pub setups: Recipient<RunSetup>,
@@ -171,7 +174,10 @@ impl Session {
             Effect::RunQuantum(mut quantum) => {
                 quantum.solve.follow(self.publisher.followed_entries());
                 if quantum.lane == Lane::Inline {
-                    return self.run_inline(*quantum, ctx);
+                    if self.links.inline_budget.allows(self.uptime()) {
+                        return self.run_inline(*quantum, ctx);
+                    }
+                    quantum.lane = Lane::Brief;
                 }
                 let scope = Arc::clone(self.environment.recorder.scope());
                 let run = RunQuantum { quantum, scope, reply_to: ctx.address().recipient() };
@@ -265,11 +271,19 @@ impl Session {
         None
     }
 
+    /// Returns the time on the node's clock.
+    fn uptime(&self) -> Duration {
+        self.environment.clock.now().since(Moment::default())
+    }
+
     /// Runs a quantum at once. In a simulation, its result arrives after the charged time instead.
     fn run_inline(&self, quantum: Quantum, ctx: &mut Context<Self>) -> Option<Input> {
         let environment = &self.environment;
+        let started = self.uptime();
         let (run, stopwatch) =
             QuantumRun::new(quantum, self.links.inline, QueueLength::default(), environment);
+        self.links.inline_budget.charge(started, stopwatch.elapsed());
+
         let finish = |Environment { recorder, .. }: &Environment| {
             Input::QuantumDone(run.finish(recorder, recorder.scope()).result)
         };

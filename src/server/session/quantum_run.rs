@@ -42,7 +42,7 @@ impl QuantumRun {
             cancel,
         } = quantum;
         let waited = environment.clock.now().since(requested_at);
-        environment.recorder.record(Event::QuantumStarted { session, worker, waited });
+        environment.recorder.record(Event::QuantumStarted { session, worker, lane, waited });
         let budget = QuantumBudget { fair_share: budget, queue, edits: pending_edits, lane };
         let mut stopwatch = environment.stopwatch();
         if let Some(injector) = &environment.fault_injector {

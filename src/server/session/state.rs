@@ -42,7 +42,7 @@ use weir_policy::convergence::ConvergenceTracker;
 use weir_policy::durability::{self, Durability, StoreActivity};
 use weir_policy::epochs::EpochHistory;
 use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
-use weir_policy::scheduling::{self, INLINE_QUANTUM, Lane, RunCostEstimator, Workload};
+use weir_policy::scheduling::{self, Lane, RunCostEstimator, Workload};
 use weir_protocol::frame::{EndReason, FrameBody};
 use weir_protocol::record::Checkpoint;
 use weir_protocol::stream_options::StreamOptions;
@@ -408,7 +408,7 @@ impl State {
             }
         };
         if let Some(lane) = solve.unfinished_lane() {
-            return self.run_quantum(solve, QuantumInput::default(), lane);
+            return self.run_quantum(solve, QuantumInput::default(), lane, Workload::Other);
         }
         let (outcome, elapsed) = (report.outcome.take(), report.elapsed);
         self.apply_quantum_report(solve, report, end_reason.is_some());
@@ -551,7 +551,7 @@ impl State {
         let (now, aggregation) = (self.now, self.stream.cost_aggregation);
         let input =
             QuantumInput { now, updates, aggregation, queries, setup, correction, recording };
-        self.run_quantum(solve, input, lane);
+        self.run_quantum(solve, input, lane, workload);
         if is_awaited {
             self.expedite();
         }
@@ -564,7 +564,13 @@ impl State {
         }
     }
 
-    fn run_quantum(&mut self, solve: Box<Solve>, input: QuantumInput, lane: Lane) {
+    fn run_quantum(
+        &mut self,
+        solve: Box<Solve>,
+        input: QuantumInput,
+        lane: Lane,
+        workload: Workload,
+    ) {
         self.can_expedite = matches!(lane, Lane::Short | Lane::Heavy);
         // The queue stays bounded: each session has at most one quantum in flight.
         self.effects.push(Effect::RunQuantum(Box::new(Quantum {
@@ -572,10 +578,7 @@ impl State {
             solve,
             input,
             lane,
-            budget: match lane {
-                Lane::Inline => self.limits.quantum.min(INLINE_QUANTUM),
-                Lane::Brief | Lane::Short | Lane::Heavy | Lane::Setup => self.limits.quantum,
-            },
+            budget: scheduling::fair_share(self.limits.quantum, lane, workload),
             pending_edits: self.log.pending_edits_gauge(),
             requested_at: self.now,
             cancel: self.cancel.clone(),

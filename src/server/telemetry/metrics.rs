@@ -14,6 +14,7 @@ use prometheus::core::{Collector, Metric};
 use prometheus::{Histogram, IntCounter, IntCounterVec, TextEncoder};
 pub use registrar::MetricInfo;
 use registrar::Registrar;
+use weir_policy::scheduling::Lane;
 use weir_protocol::cluster::TimedOperation;
 use weir_protocol::problem::ProblemKind;
 use weir_protocol::status::NodeTotals;
@@ -43,6 +44,9 @@ impl Metrics {
         for method in catalog::methods().chain(strategies).chain([NO_STRATEGY]) {
             catalog.solves.with_label_values(&[method, "converged"]);
         }
+        for lane in [Lane::Brief, Lane::Short, Lane::Heavy, Lane::Setup] {
+            catalog.queue_duration.with_label_values(&[lane.as_str()]);
+        }
         for operation in StoreOperation::ALL {
             catalog.store_duration.with_label_values(&[operation.as_str()]);
         }
@@ -55,9 +59,8 @@ impl Metrics {
             Event::Measured(measurement) => self.measure(*measurement),
             Event::RequestServed(request) => self.count_request(request),
             Event::MessageDenied(problem, _) => self.count_denial(*problem),
-            Event::QuantumStarted { waited, .. } | Event::SetupStarted { waited, .. } => {
-                time(&metrics.queue_duration, *waited);
-            }
+            Event::QuantumStarted { lane, waited, .. } => self.time_wait(*lane, *waited),
+            Event::SetupStarted { waited, .. } => self.time_wait(Lane::Setup, *waited),
             Event::QuantumDone { elapsed, .. } => {
                 metrics.quanta.inc();
                 metrics.busy_seconds.inc_by(elapsed.as_secs_f64());
@@ -206,6 +209,13 @@ impl Metrics {
 
     pub(crate) fn latency_counts(&self) -> LatencyCounts {
         LatencyCounts(TimedOperation::ALL.map(|it| cumulative_counts(self.histogram(it))))
+    }
+
+    /// Records the queueing delay of a job. An inline run has no queue.
+    fn time_wait(&self, lane: Lane, waited: Duration) {
+        if lane != Lane::Inline {
+            time(&self.catalog.queue_duration.with_label_values(&[lane.as_str()]), waited);
+        }
     }
 
     fn histogram(&self, operation: TimedOperation) -> &Histogram {

@@ -16,6 +16,7 @@ use super::{events_of, run};
 use crate::support::sweep::sample_or_full;
 
 const STORM: &str = include_str!("../../../scenarios/storms/storm.yaml");
+const NOISY_NEIGHBOR: &str = include_str!("../../../scenarios/storms/noisy_neighbor.yaml");
 const STORM_DAY: &str = include_str!("../../../scenarios/randomized/storm_day.yaml");
 
 /// Returns a cluster of three nodes with the sessions `grid-1` and `grid-2`, and with these `faults`.
@@ -44,6 +45,20 @@ fn applied(outcome: &RunOutcome, session: &str) -> usize {
         _ => 0,
     });
     counts.sum()
+}
+
+#[test]
+fn overload_delays_only_the_sessions_that_cause_it() {
+    let outcome = run(NOISY_NEIGHBOR, 1);
+    assert_eq!(outcome.missed_objectives, Vec::<String>::new());
+
+    let updates = updates(&outcome);
+    assert_eq!(count(&updates, RequestOutcome::Completed), updates.len());
+
+    let heavy = updates.iter().filter(|update| update.session.starts_with("heavy"));
+    let mut latencies = Vec::from_iter(heavy.map(|update| update.latency()));
+    latencies.sort_unstable();
+    assert!(latencies[latencies.len() / 2] > Duration::from_millis(30), "no overload");
 }
 
 #[test]

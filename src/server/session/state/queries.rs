@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 
 use tokio::sync::oneshot;
+use weir_policy::scheduling::Workload;
 use weir_protocol::frame::EndReason;
 
 use crate::effect::Effect;
@@ -134,7 +135,7 @@ impl State {
         match result {
             Ok((solve, mut report)) if solve.is_retired() => {
                 if let Some(lane) = solve.unfinished_lane() {
-                    return self.run_quantum(solve, QuantumInput::default(), lane);
+                    return self.run_quantum(solve, QuantumInput::default(), lane, Workload::Other);
                 }
                 self.complete_queries(&mut report, true);
                 self.set_ended_solve(EndedSolve::Retired(solve));

@@ -106,8 +106,8 @@ catalog! {
         "Time slices that solver workers have run.");
     busy_seconds: Counter = seconds_counter("weir_worker_busy_seconds_total",
         "Time that solver workers have spent on time slices and setups.");
-    queue_duration: Histogram = histogram("weir_worker_queue_duration_seconds",
-        "Time that a time slice or setup waited for a worker.");
+    queue_duration: HistogramVec = histogram_by(("weir_worker_queue_duration_seconds", "lane"),
+        "Queueing delay: the time that a time slice or setup waited for a worker of its lane.");
     worker_panics: IntCounter = counter("weir_worker_panics_total",
         "Panics of solver workers.");
     verifications: IntCounterVec = counter_by(("weir_verifications_total", "outcome"), VerificationOutcome::ALL.map(VerificationOutcome::as_str),
