@@ -1,4 +1,4 @@
-"""Compares the simulator's predictions with the server's load test, and predicts larger clusters."""
+"""Measures the capacity of one node, compares the simulator's predictions with it, and predicts larger clusters."""
 
 import argparse
 import copy
@@ -18,6 +18,10 @@ SCENARIO = common.ROOT / "scenarios/capacity/full_load.yaml"
 UPDATES = "Cost propagation"
 # The active users among every 100.
 ACTIVE = 60
+# The updates per second of the full load.
+FULL_RATE = 5_000
+# The simulator's default.
+PICOSECONDS_PER_NONZERO = 1_700
 
 
 @dataclass(frozen=True)
@@ -32,16 +36,18 @@ class Load:
     users: float = 1
 
 
-COMPARISONS = [Load(scale) for scale in (0.1, 0.15, 0.2, 0.3, 0.4)]
-COMPARISONS += [Load(scale, heavy=30) for scale in (0.05, 0.075, 0.1, 0.15, 0.2)]
+STANDALONE_SCALES = 0.25, 0.5, 0.75, 1, 1.25, 1.5
+
+COMPARISONS = [Load(scale) for scale in (0.4, 0.6, 0.8, 1, 1.25)]
+COMPARISONS += [Load(scale, heavy=30) for scale in (0.3, 0.45, 0.6, 0.75, 0.9)]
 
 # The nodes, the cores of each, and the load of each.
-PREDICTIONS = [(1, 8, Load(scale)) for scale in (0.75, 1, 1.25, 1.5)]
-PREDICTIONS += [(4, 2, Load(scale / 4, users=1 / 4)) for scale in (0.5, 0.75, 1)]
-PREDICTIONS += [(10, 8, Load(scale)) for scale in (0.1, 0.2, 0.3)]
+PREDICTIONS = [(1, 8, Load(scale)) for scale in (1, 1.5, 2)]
+PREDICTIONS += [(4, 2, Load(scale / 4, users=1 / 4)) for scale in (1, 1.5, 2)]
+PREDICTIONS += [(10, 8, Load(scale)) for scale in (0.1, 0.3, 0.4)]
 
 
-def scenario(nodes: int, cores: int, load: Load) -> dict:
+def scenario(nodes: int, cores: int, load: Load, cost_factor: float = 1) -> dict:
     """Returns the shipped scenario with other rates and users, and with one copy of them for each node."""
     shipped = yaml.safe_load(SCENARIO.read_text())
     shares = {"heavy": load.heavy / 10, "light": (ACTIVE - load.heavy) / (ACTIVE - 10), "idle": 1}
@@ -63,18 +69,22 @@ def scenario(nodes: int, cores: int, load: Load) -> dict:
             if factor > 0:
                 storms.append(storm | rates | {"session": f"{name}_{node}", "node": node})
 
+    costs = {
+        "picoseconds_per_nonzero": round(cost_factor * PICOSECONDS_PER_NONZERO),
+        "cpu_costs": {"factor": cost_factor},
+    }
     return shipped | {
         "nodes": nodes,
-        "node": shipped["node"] | {"cores": cores},
+        "node": shipped["node"] | {"cores": cores} | costs,
         "sessions": sessions,
         "faults": storms,
     }
 
 
-def simulate(nodes: int, cores: int, load: Load) -> tuple[dict, dict[str, int]]:
+def simulate(nodes: int, cores: int, load: Load, cost_factor: float = 1) -> tuple[dict, dict[str, int]]:
     """Returns the clients' latency of updates, and the utilization of each resource in percent."""
     with tempfile.TemporaryDirectory() as folder:
-        (Path(folder) / "load.yaml").write_text(yaml.safe_dump(scenario(nodes, cores, load)))
+        (Path(folder) / "load.yaml").write_text(yaml.safe_dump(scenario(nodes, cores, load, cost_factor)))
         command = [common.SERVER, "simulate", "load.yaml", "--trace", "trace.txt", "--histograms", "load.hlog"]
         run = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     if run.returncode != 0:
@@ -85,17 +95,36 @@ def simulate(nodes: int, cores: int, load: Load) -> tuple[dict, dict[str, int]]:
     return load_profile.parse_latencies(client_table)[UPDATES], {name: int(share) for name, share in shares}
 
 
-def measure(command: str, load: Load) -> dict:
-    arguments = f"load --nodes 1 --ramp-up 8 --seconds 20 --heavy {load.heavy} --scale {load.scale}"
+def measure(command: str, load: Load, flags: str) -> dict:
+    arguments = f"load {flags} --ramp-up 8 --heavy {load.heavy} --scale {load.scale}"
     output = subprocess.check_output(shlex.split(f"{command} {arguments}"), env=common.ORIGINAL_ENVIRONMENT, text=True)
     return load_profile.parse(output)
 
 
-def compare(command: str) -> str:
+def percentiles_cell(percentiles: str) -> str:
+    """Formats the load test's `401.44µs, p99 1.33ms` as `401 µs / 1.33 ms`."""
+    return " / ".join(f"{float(number):.3g} {unit}" for number, unit in re.findall(r"([\d.]+)([µm]?s)", percentiles))
+
+
+def standalone(command: str) -> str:
+    rows = []
+    for scale in STANDALONE_SCALES:
+        real = measure(command, Load(scale), "--standalone --seconds 30")
+        latency = load_profile.latency_cell(real["client"][UPDATES])
+        by_class = (percentiles_cell(real["solved"][name]) for name in ("light", "heavy"))
+        rate = FULL_RATE * scale
+        cores = f"{real['cores']:.2f}", f"{round(rate / real['cores'], -2):,.0f}"
+        rows.append([f"{scale}", f"{rate:,.0f}", latency, *by_class, f"{real['failed']:,}", *cores])
+
+    columns = ["load", "updates/s", "all sessions", "light", "heavy", "failed", "cores used", "updates/s per core used"]
+    return common.table(columns, rows)
+
+
+def compare(command: str, cost_factor: float) -> str:
     rows = []
     for load in COMPARISONS:
-        real = measure(command, load)
-        latency, shares = simulate(1, 2, load)
+        real = measure(command, load, "--nodes 1 --seconds 20")
+        latency, shares = simulate(1, 2, load, cost_factor)
         latencies = map(load_profile.latency_cell, (real["client"][UPDATES], latency))
         cores = f"{real['cores']:.2f}", f"{2 * shares['cores'] / 100:.2f}"
         rows.append([f"{10 * load.heavy}", f"{load.scale}", *latencies, *cores])
@@ -118,7 +147,17 @@ def predict() -> str:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("part", choices=["compare", "predict"])
+    parser.add_argument("part", choices=["standalone", "compare", "predict"])
     parser.add_argument("--server-bench", default=load_profile.COMMAND, metavar="COMMAND", help="default: %(default)s")
+    parser.add_argument(
+        "--cost-factor", type=float, default=1, help="for `compare`: this machine's CPU time over the default costs"
+    )
     arguments = parser.parse_args()
-    print(compare(arguments.server_bench) if arguments.part == "compare" else predict())
+
+    match arguments.part:
+        case "standalone":
+            print(standalone(arguments.server_bench))
+        case "compare":
+            print(compare(arguments.server_bench, arguments.cost_factor))
+        case "predict":
+            print(predict())

@@ -34,6 +34,7 @@ def parse(output: str) -> dict:
         "cores": float(re.search(r"Redis: ([\d.]+) cores", totals)[1]),
         "cpu": {name: int(time) for name, time in re.findall(r"  (.+): (\d+) µs each", totals)},
         "updates": dict(re.findall(r"time until an update is (\w+): (.+), max", totals)),
+        "solved": dict(re.findall(r"(\w+) sessions: median (.+), max", totals.split("is solved")[1])),
         "servers": parse_latencies(servers),
         "client": parse_latencies(client),
     }
@@ -84,7 +85,9 @@ def markdown(server: dict) -> str:
     for load, run in results.items():
         rows = []
         for name, row in full["servers"].items():
-            target = re.sub(r" (met|MISSED)| (?=%)", "", f"{row['target']} / {row['maximum']}, {row['sla']}")
+            target = re.sub(
+                r" (met|MISSED|not enough samples)| (?=%)", "", f"{row['target']} / {row['maximum']}, {row['sla']}"
+            )
             cells = (latency_cell(run[side].get(name)) for side in ("servers", "client"))
             rows.append([name.lower(), target, *cells, f"{run['cpu'][name]:,}" if name in run["cpu"] else "–"])
         parts.append(table([f"latency at {load}", "target / maximum, SLA", "servers", "client", "CPU (µs)"], rows))
