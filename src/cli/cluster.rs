@@ -117,6 +117,9 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<ChildProcess>, String> {
     for (pid, address) in &addresses {
         outln!("  {address}   process {pid}");
     }
+    if let Some((_, last)) = addresses.last() {
+        outln!("\nOpen {last}/status in a browser to watch the nodes and their sessions.");
+    }
     if arguments.validators {
         print_certificate_example(&addresses)
     } else {
@@ -149,15 +152,25 @@ fn ensure_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
     Ok(keys)
 }
 
-/// Starts Redis without persistence on a free local port, and returns the process and its URL.
+/// Starts Redis on a free local port with a temporary folder, and returns the process and its URL.
 fn start_redis() -> Result<(ChildProcess, String), String> {
     let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr());
     let port = free.map_err(|error| error.to_string())?.port();
     // The shell kills Redis when its standard input closes, which happens however this process
     // exits.
-    let script = "redis-server \"$@\" & exec >/dev/null; cat; kill $!";
+    let script = r#"
+        folder=$(mktemp -d) || exit
+        trap '' INT
+        redis-server "$@" --dir "$folder" &
+        exec >/dev/null
+        cat
+        kill $!
+        wait
+        rm -r "$folder"
+    "#;
     let mut command = Command::new("sh");
-    command.args(["-c", script, "sh", "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]);
+    command.args(["-c", script, "sh", "--bind", "127.0.0.1", "--save", ""]);
+    command.args(["--appendonly", "yes", "--appendfsync", "always"]);
     command.args(["--port", &port.to_string()]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.spawn().map_err(|error| {
         format!(

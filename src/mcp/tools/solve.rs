@@ -79,7 +79,8 @@ async fn run(mut call: Call) -> Outcome {
         (Selection::new(arguments.entries.take())?, arguments.stream_options);
     if options.swarm_coordination && call.access.node.validators().is_empty() {
         let detail = "`swarm_coordination` needs validators, and this server has none";
-        return Err(Problem::new(ProblemKind::NotCertified, detail).into());
+        let problem = Problem::new(ProblemKind::InvalidRequest, detail);
+        return Err(problem.with_hint("omit `stream_options.swarm_coordination`, or connect to a cluster with `--validators`").into());
     }
     let _permit = call.access.acquire_stream_permit()?;
     let target = arguments.target(&call, &selection).await?;

@@ -53,9 +53,7 @@ pub fn displaced_name(session: SessionId) -> SessionName {
 /// Why a name could not be resolved, or a named or persistent session could not be created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum NameError {
-    #[error(
-        "session `{0}` not found; check the name, or list the sessions with `GET /api/v1/sessions`"
-    )]
+    #[error("session `{0}` not found; check the name, or list the sessions")]
     Unknown(SessionName),
     #[error("session `{0}` exists, and was created with a different system or different options")]
     Taken(SessionName),

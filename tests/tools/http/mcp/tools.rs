@@ -167,7 +167,7 @@ fn bad_arguments_and_unsolvable_systems_are_results_that_explain() {
         (small_system(json!({ "session_id": "a b" })), &["session_id"]),
         (
             small_system(json!({ "stream_options": { "swarm_coordination": true } })),
-            &["--validators"],
+            &["Hint: omit", "--validators"],
         ),
         (small_system(json!({ "options": { "tolerance": 2 } })), &["tolerance"]),
         (small_system(json!({ "x".repeat(100_000): 1 })), &["Invalid request"]),
