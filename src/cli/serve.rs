@@ -26,6 +26,7 @@ use weir_http::standby;
 use weir_http::transport::tls::TlsAcceptor;
 use weir_node::{Node, NodeParts, RestoreSummary};
 use weir_policy::ids::NodeId;
+use weir_policy::reports::membership::{DEFAULT_MAX_AGENTS, MAX_AGENTS};
 use weir_protocol::byte_size::parse_bytes;
 use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
@@ -142,6 +143,10 @@ struct LimitArguments {
     /// Maximum number of persistent sessions per tenant, in the whole cluster
     #[arg(long, value_name = "COUNT", default_value_t = 100, env = "WEIR_MAX_PERSISTENT_SESSIONS")]
     max_persistent_sessions: usize,
+    /// Maximum number of active agents per session, up to 4096
+    #[arg(long, value_name = "COUNT", default_value_t = DEFAULT_MAX_AGENTS as u16, env = "WEIR_MAX_AGENTS")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=MAX_AGENTS as i64))]
+    max_agents: u16,
     /// Maximum number of concurrent streams, over all transports [default: 1000, or one per 2MiB of
     /// --memory-limit if that is fewer]
     #[arg(long, value_name = "COUNT", env = "WEIR_MAX_STREAMS")]
@@ -234,6 +239,7 @@ impl ServeArguments {
             max_running_sessions: limits.max_sessions,
             max_streams: limits.max_streams.unwrap_or(memory.streams()),
             max_persistent_sessions: limits.max_persistent_sessions,
+            max_agents: limits.max_agents.into(),
             session_idle_timeout: limits.max_idle,
             evictable_after: limits.evictable_after,
             max_memory_bytes: limits.max_memory.unwrap_or(session_bytes),
@@ -551,6 +557,7 @@ fn report_restore(result: Result<RestoreSummary, NodeError>) -> Result<(), ExitC
 fn print_banner(server: &RunningServer, http: &HttpConfig) {
     let (address, scheme) = (server.address, if http.tls.is_some() { "https" } else { "http" });
     outln!("weir is listening on {scheme}://{address}");
+    outln!("open that URL in a browser for the start page, or /status for the server's status");
     if http.authenticator.is_none() {
         outln!(
             "try: curl -N {scheme}://{address}/api/v1/solve-stream -H 'content-type: application/json' \

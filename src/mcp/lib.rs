@@ -5,6 +5,7 @@
 
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
+mod agents;
 mod executor;
 mod files;
 mod handler;

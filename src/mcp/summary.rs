@@ -17,6 +17,7 @@ use weir_session::query::{OutputsResult, ReadResult, SolutionState};
 use weir_solver::advanced::Decimal;
 use weir_solver::{ErrorBound, LimitState, MethodName, OutputSelection, OutputValue};
 
+use crate::agents::Agent;
 use crate::output::{describe_value, shorten};
 use crate::ranking::main_outputs;
 use crate::selection::Selection;
@@ -56,6 +57,9 @@ pub(crate) struct Summary {
     /// With the main outputs, how many of all outputs violate a limit.
     #[serde(skip_serializing_if = "is_default")]
     pub violated: usize,
+    /// The most deviating and the expired agents.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub agents: Vec<Agent>,
     /// The URI of the resource that has all of `x`.
     pub resource: String,
     pub warnings: Vec<String>,
@@ -132,6 +136,7 @@ impl Summary {
             outputs: vec![],
             output_count: status.output_count(),
             violated: 0,
+            agents: vec![],
             resource: resource_uri(status.session_id),
             warnings: notes.iter().map(|note| shorten(note)).collect(),
             heading: match selection.unknowns.ids {
@@ -250,6 +255,7 @@ impl fmt::Display for Summary {
         if self.violated > 0 {
             write!(f, "\nViolations of limits: {}.", self.violated)?;
         }
+        self.agents.iter().try_for_each(|agent| write!(f, "\nAgent {agent}"))?;
         self.warnings.iter().try_for_each(|warning| write!(f, "\nWarning: {warning}"))
     }
 }

@@ -1,9 +1,13 @@
 //! The `agents` section of a scenario's session. The `agents` module runs it.
 
+use std::time::Duration;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_policy::cost_merge::CostAggregation;
-use weir_policy::reports::MAX_AGENTS;
+use weir_policy::reports::membership::is_valid_time_to_live;
+
+use weir_protocol::json::is_default;
 
 use crate::duration::ScenarioDuration;
 
@@ -25,24 +29,42 @@ pub struct AgentsPlan {
     /// Simulated delay between the session's response to one agent's report and the next agent's
     /// report.
     pub every: ScenarioDuration,
+    /// The session's `agent_time_to_live_ms`. With it, the agents join before they report, the
+    /// checker follows the membership, and the client waits until all of them have expired.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_to_live: Option<ScenarioDuration>,
+    /// Probability that an agent stays silent in a round. If it misses enough rounds, it expires,
+    /// and returns with its next report.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub silence: f64,
 }
 
 impl AgentsPlan {
     /// Describes, for an error message, the first requirement that a scenario's `agents` section
-    /// does not meet: an honest agent and a round, at most 64 agents, and a known `aggregation`.
+    /// does not meet: an honest agent and a round, values in range, and a known `aggregation`.
     pub(crate) fn unmet_requirement(&self) -> Option<&'static str> {
         match () {
             () if self.honest == 0 || self.rounds == 0 => {
                 Some("`honest` and `rounds` to be at least 1")
             }
-            () if usize::from(self.honest.saturating_add(self.byzantine)) > MAX_AGENTS => {
-                Some("`honest` and `byzantine` to add up to at most 64")
+            () if self.honest.checked_add(self.byzantine).is_none() => {
+                Some("`honest` and `byzantine` to add up to at most 255")
+            }
+            () if !self.time_to_live().is_none_or(is_valid_time_to_live) => {
+                Some("`time_to_live` to be between 100 ms and one day")
+            }
+            () if !(0.0..1.0).contains(&self.silence) => {
+                Some("`silence` to be at least 0 and below 1")
             }
             () if self.aggregation().is_none() => {
                 Some("`aggregation` to be one of weighted_average, sum, median, trimmed_mean, last")
             }
             () => None,
         }
+    }
+
+    pub(crate) fn time_to_live(&self) -> Option<Duration> {
+        self.time_to_live.map(|time_to_live| time_to_live.0)
     }
 
     pub(crate) fn aggregation(&self) -> Option<CostAggregation> {

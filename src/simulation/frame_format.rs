@@ -48,6 +48,9 @@ pub(crate) fn describe(frame: &Frame) -> String {
             "version {}: {} unknowns, {} nonzeros",
             frame.system_version.0, replaced.unknowns, replaced.nonzeros
         ),
+        FrameBody::AgentChanged(changed) => {
+            format!("{} {}", changed.node_id, changed.state.as_str())
+        }
         FrameBody::MethodChanged(changed) => format!("{} to {}", changed.from, changed.to),
         FrameBody::Restored(restored) => {
             format!("version {} epoch {}", restored.durable_version.0, restored.epoch)

@@ -555,6 +555,7 @@ impl SessionPlan {
                 .as_ref()
                 .and_then(AgentsPlan::aggregation)
                 .unwrap_or_default(),
+            agent_time_to_live: self.agents.as_ref().and_then(AgentsPlan::time_to_live),
             // The session must outlive a disconnect if the client reconnects.
             linger: self.client.reconnects_after.map(|_| LINGER),
             ..defaults

@@ -15,7 +15,7 @@ import numpy as np
 import pytest
 
 import weir
-from helpers import find_binary, start_server
+from helpers import find_binary, start_server, wait_until
 from weir import aio
 
 pytestmark = pytest.mark.server
@@ -121,6 +121,28 @@ def test_reports_are_aggregated_until_they_are_withdrawn(server: weir.server.Ser
     np.testing.assert_allclose(system.x, [7, 2])
 
 
+def test_agents_join_expire_and_are_removed(server: weir.server.Server) -> None:
+    system = server.live(np.eye(2), b, aggregation="median", agent_time_to_live=3600)
+    system.join("mortal", time_to_live=0.2)
+    system.report("mortal", 0, 5)
+    system.report("liar/1", 0, 100, confidence=0.5, network_latency=0.25)
+    system.report("north", 0, 4)
+    system.report("south", 0, 3)
+    wait_until(lambda: system.agents()[1].state == "expired")
+
+    liar = system.agents()[0]
+    assert (liar.name, liar.reports, liar.deviation) == ("liar/1", 1, 96)
+    assert (liar.confidence, liar.network_latency, liar.time_to_live) == (0.5, 0.25, 3600)
+
+    system.remove_agent("liar/1")
+    system.withdraw("south")
+    assert [agent.state for agent in system.agents()] == ["removed", "expired", "active", "left"]
+    np.testing.assert_allclose(system.x, [4, 2])
+    with pytest.raises(weir.WeirError) as error:
+        system.report("liar/1", 0, 100)
+    assert error.value.reason == "agent_removed"
+
+
 def test_signed_reports_are_verified_and_weighted(server: weir.server.Server) -> None:
     from nacl.signing import SigningKey  # Not installed where only the in-process tests run.
 
@@ -129,6 +151,7 @@ def test_signed_reports_are_verified_and_weighted(server: weir.server.Server) ->
     system.report("south", [0, 1], 0)
     for step in range(20):
         system.report("north", ["é" if step % 2 else 1, 0], [step, 5], confidence=0.25, sign=signer(key))
+    system.report("north", 0, 5, confidence=0.25, time_to_live=600, sign=signer(key))
     with pytest.raises(weir.WeirError, match="signature"):
         system.report("north", 0, 100, sign=signer(SigningKey.generate()))
     np.testing.assert_allclose(system.x, [1, 3.8])

@@ -6,8 +6,10 @@ use serde::Deserialize;
 use weir_http::api::solution::read_current;
 use weir_http::request::params::DEFAULT_WAIT;
 use weir_policy::access::Permission;
+use weir_session::query::GetAgents;
 use weir_solver::Id;
 
+use crate::agents::notable_agents;
 use crate::output::Output;
 use crate::schema;
 use crate::selection::{MAX_ENTRIES, MAX_OUTPUTS, Selection};
@@ -18,7 +20,8 @@ pub(crate) const TOOL: Tool = Tool {
     name: "read_entries",
     title: "Read entries and flows",
     description: "Returns entries of a session's current solution x, and flows of edges or other \
-        outputs, with their error bounds. By default, the largest entries and the main flows.",
+        outputs, with their error bounds. By default, the largest entries, the main flows \
+        and any agents.",
     permission: Permission::Read,
     is_rate_limited: false,
     effect: Effect::ReadOnly,
@@ -52,10 +55,17 @@ async fn read(call: &Call, name: &str, selection: &Selection) -> Outcome {
     let selection = selection.resolve(node, session).await?;
     let read = read_current(&call.access, session, None, DEFAULT_WAIT, &selection.unknowns).await?;
     let mut summary = Summary::new(&read, &selection, &[])?;
+    let has_agents = read.0.status.membership.is_some();
     drop(read);
     summary.add_selected_outputs(node, session, &selection).await?;
     if selection.unknowns.ids.is_none() {
         summary.add_main_outputs(node, session).await;
+        if has_agents {
+            match node.query(session, GetAgents).await {
+                Ok(agents) => summary.agents = notable_agents(agents),
+                Err(error) => summary.warnings.push(format!("the agents are not listed: {error}")),
+            }
+        }
     }
     Ok(Output::new(summary.to_string(), &summary))
 }

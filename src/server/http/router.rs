@@ -51,6 +51,7 @@ static LISTED: &[Endpoint] = &[
     feeds::LIST_FEEDS,
     feeds::DELETE_FEED,
     agents::JOIN_SWARM,
+    agents::REMOVE_MEMBER,
     agents::LIST_AGENTS,
     agents::REMOVE_AGENT,
     entries::GET_ENTRIES,

@@ -15,13 +15,15 @@ use std::time::Duration;
 
 use weir_policy::access::{Permission, Tenant};
 use weir_policy::ids::{PublicKey, SessionId};
-use weir_policy::reports::{Author, CostReport, MAX_CLOCK_SKEW};
+use weir_policy::reports::{Action, Author, CostReport, MAX_CLOCK_SKEW};
 use weir_policy::roster::{Roster, RosterChange, RosterError};
+use weir_protocol::agents::JoinedSession;
 use weir_protocol::costs::signed_bytes;
 use weir_protocol::keys::{Hex, VerifyingKey};
 use weir_protocol::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 use weir_session::error::NodeError;
+use weir_session::query::GetStatus;
 use weir_session::solve::SourcedUpdate;
 
 use crate::Node;
@@ -122,6 +124,25 @@ impl Node {
         self.change_roster(RosterChange::Remove(name.to_owned())).await.map(drop)
     }
 
+    /// Describes one of this node's sessions to an agent that has joined it.
+    pub(crate) async fn describe_to_agent(
+        &self,
+        session: SessionId,
+    ) -> Result<JoinedSession, NodeError> {
+        let handle = self.find_consistent(Permission::Change, session).await?;
+        let status = handle.query(GetStatus).await?;
+        // A failover can have lost the join.
+        let membership = status.membership.ok_or(NodeError::InDoubt)?;
+        Ok(JoinedSession {
+            session_id: status.session_id,
+            internal_id: status.internal_id,
+            system_version: status.system_version,
+            unknowns: status.unknowns,
+            cost_aggregation: membership.cost_aggregation,
+            time_to_live_ms: membership.agent_time_to_live_ms,
+        })
+    }
+
     /// Sets the `author` of each agent's cost report in `updates`: the registered agent that sent
     /// it, or why it is not authenticated, such as an unknown agent, a bad signature or clock skew.
     pub(crate) async fn authenticate_reports(
@@ -131,6 +152,18 @@ impl Node {
     ) -> Result<Vec<SourcedUpdate>, NodeError> {
         let tenant = self.find(Permission::Change, session).await?.tenant.clone();
         let signature_required = self.has_static_roster();
+        let is_administrator = self.caller.has_permission(Permission::Admin);
+        for report in reports(&updates) {
+            match report.action {
+                // Anyone can read a public key, so it does not authorize a time to live.
+                Action::Join if signature_required && report.time_to_live.is_some() => {
+                    self.require(Permission::Admin)?;
+                }
+                Action::Report | Action::Join => {}
+                Action::Remove | Action::Expire { .. } => self.require(Permission::Admin)?,
+            }
+        }
+
         let has_signatures = reports(&updates).any(|report| report.signature.is_some());
         let (roster, unknown_author) = if signature_required || has_signatures {
             self.roster_for(&tenant, &updates).await
@@ -143,8 +176,13 @@ impl Node {
                 let clock_skew = report.sent_at.map_or(Duration::ZERO, |unix_microseconds| {
                     Timestamp { unix_microseconds }.duration_since(now)
                 });
+                let is_join = report.action == Action::Join;
                 report.author = match (roster.0.get(&report.agent), report.signature) {
                     _ if clock_skew > MAX_CLOCK_SKEW => Author::ClockSkew(clock_skew),
+                    _ if report.action == Action::Remove => Author::Administrator,
+                    (None, _) if is_join && signature_required => unknown_author,
+                    _ if is_join && is_administrator => Author::Administrator,
+                    _ if is_join && signature_required => Author::Listed,
                     (_, None) if !signature_required => Author::Unsigned,
                     (None, _) => unknown_author,
                     (Some(&key), _) if is_signed_by(key, session, report) => Author::Agent(key),

@@ -44,6 +44,7 @@ impl WaitQueue {
             | SessionRequest::Update(_)
             | SessionRequest::BindName
             | SessionRequest::Abandon
+            | SessionRequest::DescribeToAgent
             | SessionRequest::ConfirmName(_)
             | SessionRequest::Delete => return None,
         })

@@ -9,18 +9,23 @@ use std::time::Duration;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::names::Binding;
 use weir_policy::residuals::ResidualHistory;
+use weir_protocol::agents::JoinedSession;
 use weir_protocol::certification::{CertificateRequest, Certification};
-use weir_protocol::status::SessionStatus;
+use weir_protocol::status::{SessionState, SessionStatus};
 use weir_session::error::NodeError;
 use weir_session::messages::{Challenge, UpdateVerdicts, Verification};
 use weir_session::query::{
-    GetStatus, ReadResult, ReadSolution, SessionPicture, SolutionState, TypedQuery, Unknowns,
+    GetAgents, GetStatus, ReadResult, ReadSolution, SessionPicture, SolutionState, TypedQuery,
+    Unknowns,
 };
 use weir_session::solve::SourcedUpdate;
 use weir_solver::Id;
 use weir_swarm::message::{Response, SessionRequest};
 
 use crate::Node;
+
+/// How long a status waits for the list of agents, which needs the session's solve.
+const AGENT_LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends a request and extracts the payload of the expected `Response` variant. Returns from the
 /// enclosing function on an error.
@@ -54,6 +59,33 @@ impl Node {
     /// [`NodeError::UnknownSession`].
     pub async fn status(&self, session: SessionId) -> Result<SessionStatus, NodeError> {
         self.query(session, GetStatus).await
+    }
+
+    /// Returns a session's status with the list of its agents. An evicted session that has agents
+    /// is restored for that. O(reported values).
+    ///
+    /// # Errors
+    /// [`NodeError::UnknownSession`]. If only the list cannot be read, the status says so.
+    pub async fn status_with_agents(&self, session: SessionId) -> Result<SessionStatus, NodeError> {
+        let mut status = self.status(session).await?;
+        if status.membership.is_none() || status.state == SessionState::Ended {
+            return Ok(status);
+        }
+
+        let list = self.query(session, GetAgents);
+        match self.inner.environment.clock.timeout(AGENT_LIST_TIMEOUT, list).await {
+            Some(Ok(agents)) => status.agents = agents,
+            Some(Err(_)) | None => status.agents_unavailable = true,
+        }
+        Ok(status)
+    }
+
+    /// Returns what an agent that has joined a session needs to know.
+    ///
+    /// # Errors
+    /// [`NodeError::UnknownSession`].
+    pub async fn joined_session(&self, session: SessionId) -> Result<JoinedSession, NodeError> {
+        Ok(*response!(self, session, SessionRequest::DescribeToAgent => Joined))
     }
 
     /// Waits until a session has processed every update currently in its feeds, and returns its

@@ -84,7 +84,13 @@ impl StoreHandle {
 
     /// Returns a new session's connection to the store.
     pub(crate) fn link(&self) -> StoreLink {
+        let health = Arc::clone(&self.health);
+        let admits_updates = move |session, now: Moment| {
+            let has_lease = health.outdated_for(now.since(Moment::default())).is_none();
+            has_lease && !health.is_full(Some(session))
+        };
         StoreLink {
+            admits_updates: Box::new(admits_updates),
             writes: self.writes.clone(),
             queued: self.address.clone().recipient(),
             delete: self.address.clone().recipient(),

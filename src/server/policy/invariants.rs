@@ -36,6 +36,7 @@ pub enum Invariant {
     DeletionsAreFinal,
     RequestsTakeOneHop,
     FalseReportsAreMasked,
+    OnlySilentAgentsExpire,
     OutputsAreCorrect,
     WhatIfsAreCorrect,
     WatchesAreCurrent,
@@ -43,7 +44,7 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::AcknowledgedUpdatesSurvive,
         Self::UpdatesApplyOnce,
         Self::QuorumsAreValid,
@@ -73,6 +74,7 @@ impl Invariant {
         Self::DeletionsAreFinal,
         Self::RequestsTakeOneHop,
         Self::FalseReportsAreMasked,
+        Self::OnlySilentAgentsExpire,
         Self::OutputsAreCorrect,
         Self::WhatIfsAreCorrect,
         Self::WatchesAreCurrent,
@@ -112,6 +114,7 @@ impl Invariant {
             Self::DeletionsAreFinal => "deletions-are-final",
             Self::RequestsTakeOneHop => "requests-take-one-hop",
             Self::FalseReportsAreMasked => "false-reports-are-masked",
+            Self::OnlySilentAgentsExpire => "only-silent-agents-expire",
             Self::OutputsAreCorrect => "outputs-are-correct",
             Self::WhatIfsAreCorrect => "what-ifs-are-correct",
             Self::WatchesAreCurrent => "watches-are-current",
@@ -217,6 +220,10 @@ impl Invariant {
             Self::FalseReportsAreMasked => {
                 "A minority of agents cannot move an aggregated cost outside the range of the \
                  honest reports."
+            }
+            Self::OnlySilentAgentsExpire => {
+                "An agent that has reported within its time to live is an active member with its \
+                 values, and one that stays silent expires."
             }
             Self::OutputsAreCorrect => {
                 "Outputs are within their error bounds for the version that they name, which \

@@ -1,7 +1,9 @@
 //! Validation and storage of the cost reports that agents send to a session.
 //!
-//! The session's owner authenticates each report (`node/agents.rs`), and `cost_merge` aggregates
-//! the values for each entry.
+//! The session's owner authenticates each report (`node/agents.rs`), `membership` follows the agents,
+//! and `cost_merge` aggregates the values for each entry.
+
+pub mod membership;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,28 +15,23 @@ use weir_solver::{Change, Id, Update};
 
 use crate::cost_merge::{AgentValue, CostAggregation};
 use crate::ids::{PublicKey, SystemVersion};
-use crate::roster::MAX_ROSTER_SIZE;
+use crate::reports::membership::{AgentState, MAX_AGENTS, MAX_TRACKED_AGENTS, Membership};
 
-/// Maximum number of agents that may have reported values for entries of `b` in one session at a
-/// time.
-pub const MAX_AGENTS: usize = 64;
 /// Maximum magnitude of a reported value. The sum over all agents is still a valid entry of `b`, so
 /// aggregation cannot fail.
-pub const MAX_REPORTED_VALUE: f64 = 1e98;
+pub const MAX_REPORTED_VALUE: f64 = 1e96;
 const _: () = assert!(MAX_AGENTS as f64 * MAX_REPORTED_VALUE < MAX_VALUE);
-/// Maximum number of agents whose latest report timestamp is remembered. It exceeds the roster
-/// size, so no agent is dropped on a server that requires signatures.
-const MAX_TRACKED_AGENTS: usize = 2 * MAX_ROSTER_SIZE;
 /// Maximum time by which an agent's clock may be ahead. A report from the future would make all
 /// later reports look outdated.
 pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
-/// Maximum number of invalid or conflicting entries listed in one [`ReportError`].
+/// Maximum number of entries listed in one [`ReportError`], and of agents for each.
 const MAX_LISTED_ERRORS: usize = 8;
 
-/// An agent's current values for some entries of `b`.
+/// An agent's current values for some entries of `b`, or a change of its membership.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct CostReport {
     pub agent: String,
+    pub action: Action,
     /// Send time by the agent's clock, in microseconds.
     pub sent_at: Option<i64>,
     /// Weight of this agent's values, from 0 to 1, when they are averaged with other agents' values
@@ -48,10 +45,31 @@ pub struct CostReport {
     /// The labels of the entries that were given by label, by their place in `costs`. The session
     /// fills in their rows.
     pub labels: BTreeMap<usize, String>,
+    /// The agent's own time to live from now on.
+    pub time_to_live: Option<Duration>,
+    /// The agent's measurement, in milliseconds. It is only displayed, and is not signed.
+    pub network_latency: Option<f64>,
     pub signature: Option<ByteArray<64>>,
+    /// Time at which the session applied the report, in microseconds since the Unix epoch. The
+    /// session sets it.
+    pub received_at: i64,
     /// The result of authenticating the report. The session's owner always overwrites it, so a
     /// relaying node cannot forge it.
     pub author: Author,
+}
+
+/// What a [`CostReport`] does. Only `Report` has values.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Action {
+    /// Sets or withdraws values. An agent that withdraws and sets none leaves the session.
+    #[default]
+    Report,
+    Join,
+    Remove,
+    /// Withdraws the values of a silent agent, unless it has been heard since `last_heard`.
+    Expire {
+        last_heard: i64,
+    },
 }
 
 /// The result of authenticating an agent's report of entries of `b`: the agent's public key, or the
@@ -72,6 +90,12 @@ pub enum Author {
     ClockSkew(Duration),
     /// The report has no signature and needs none, so its agent need not be registered.
     Unsigned,
+    /// A join for an agent of the static roster. It is not signed, so anyone may have sent it.
+    Listed,
+    /// A join or a removal by a caller with the `admin` permission.
+    Administrator,
+    /// An expiry, which only the session itself can queue.
+    Session,
 }
 
 /// Why an agent's report of entries of `b`, or an update that edits such entries, was rejected. No
@@ -85,9 +109,17 @@ pub enum ReportError {
     BadSignature {
         is_signed: bool,
     },
-    /// The session already has values from [`MAX_AGENTS`] other agents, which `agents` names.
+    /// The session already has `limit` active agents.
     TooManyAgents {
-        agents: Vec<String>,
+        limit: usize,
+    },
+    /// The agent that is to be removed has never joined the session.
+    NotMember {
+        agent: String,
+    },
+    /// An administrator has removed the agent from the session.
+    Removed {
+        agent: String,
     },
     /// The agent's public key already has values in the session under another name.
     KeyInUse {
@@ -138,16 +170,18 @@ pub struct Reports {
     /// Each agent's latest timestamped report. It survives a withdrawal, so that a replayed report
     /// cannot restore a value.
     pub latest: BTreeMap<String, LatestReport>,
+    /// Every agent in `slots` is an active member.
+    pub members: Membership,
 }
 
 /// One agent's value for one entry of `b`, as the agent's index, the value and its confidence. The
 /// fields are unnamed to keep stored records small.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct StoredValue(pub u8, pub f64, pub f64);
+pub struct StoredValue(pub u16, pub f64, pub f64);
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct AgentSlot {
-    pub index: u8,
+    pub index: u16,
     /// The key that signed the agent's latest values, if they were signed.
     pub key: Option<PublicKey>,
     pub values: usize,
@@ -162,7 +196,36 @@ pub struct LatestReport {
     pub version: SystemVersion,
 }
 
+/// How far the values of one agent are from the aggregates of their entries.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct Deviation {
+    /// The largest absolute difference.
+    pub largest: f64,
+    /// The largest magnitude of those aggregates.
+    pub scale: f64,
+}
+
 impl CostReport {
+    /// Creates a message without values, which has yet to be authenticated.
+    pub fn for_action(agent: String, action: Action) -> Self {
+        let withdraws = matches!(action, Action::Remove | Action::Expire { .. });
+        Self { agent, action, withdraws, confidence: 1.0, ..Self::default() }
+    }
+
+    pub fn has_values(&self) -> bool {
+        !self.costs.is_empty()
+    }
+
+    /// Returns the state of the agent after this report.
+    pub fn next_state(&self) -> AgentState {
+        match self.action {
+            Action::Report if self.withdraws && !self.has_values() => AgentState::Left,
+            Action::Report | Action::Join => AgentState::Active,
+            Action::Remove => AgentState::Removed,
+            Action::Expire { .. } => AgentState::Expired,
+        }
+    }
+
     /// Adds the value of one entry.
     pub fn push(&mut self, id: Id, value: f64) {
         if let Id::Index(row) = id {
@@ -175,12 +238,14 @@ impl CostReport {
     /// Returns the bytes that the report's signature covers. The manual documents the layout.
     /// O(costs).
     pub fn signed_bytes(&self) -> Vec<u8> {
-        let Self { agent, sent_at, confidence, withdraws, costs, labels, signature: _, author: _ } =
-            self;
-        let mut bytes = Vec::with_capacity(21 + 12 * costs.len() + agent.len());
+        let Self { agent, sent_at, confidence, withdraws, costs, labels, time_to_live, .. } = self;
+        let mut bytes = Vec::with_capacity(29 + 12 * costs.len() + agent.len());
         bytes.extend(sent_at.unwrap_or(i64::MIN).to_le_bytes());
         bytes.extend(confidence.to_le_bytes());
-        bytes.push(u8::from(*withdraws));
+        bytes.push(u8::from(*withdraws) | u8::from(time_to_live.is_some()) << 1);
+        if let Some(time_to_live) = time_to_live {
+            bytes.extend((time_to_live.as_millis() as u64).to_le_bytes());
+        }
         bytes.extend((costs.len() as u32).to_le_bytes());
         let row = |place| if labels.contains_key(&place) { u32::MAX } else { costs[place].0 };
         bytes.extend((0..costs.len()).flat_map(|place| row(place).to_le_bytes()));
@@ -213,8 +278,8 @@ impl CostReport {
 }
 
 impl Reports {
-    /// Validates `report` for a system with `order` unknowns. If it is a duplicate, returns the
-    /// version at which it was applied. O(costs log costs).
+    /// Validates `report` for a system with `order` unknowns and at most `max_agents` active agents.
+    /// If it is a duplicate, returns the version at which it was applied. O(costs log costs).
     ///
     /// # Errors
     /// See [`ReportError`].
@@ -222,14 +287,16 @@ impl Reports {
         &self,
         report: &CostReport,
         order: usize,
+        max_agents: usize,
     ) -> Result<Option<SystemVersion>, ReportError> {
-        let CostReport { agent, withdraws, costs, signature, .. } = report;
+        let CostReport { agent, signature, .. } = report;
         let key = match report.author {
             Author::Agent(key) => Some(key),
-            Author::Unsigned => None,
+            Author::Unsigned | Author::Listed | Author::Administrator | Author::Session => None,
             // Any caller may withdraw the values of an agent that has left the roster.
             Author::UnknownAgent
-                if *withdraws && costs.is_empty() && self.slots.contains_key(agent) =>
+                if report.next_state() == AgentState::Left
+                    && self.members.state(agent) == Some(AgentState::Active) =>
             {
                 return Ok(None);
             }
@@ -250,25 +317,17 @@ impl Reports {
                 return Err(ReportError::Outdated { latest: latest.sent_at, found });
             }
         }
-        if !costs.is_empty() {
-            self.check_slot(agent, key)?;
+        self.members.check(report, max_agents)?;
+        if let Some(key) = key.filter(|_| report.has_values()) {
+            self.check_key(agent, key)?;
         }
         Ok(None)
     }
 
-    fn check_slot(&self, agent: &str, key: Option<PublicKey>) -> Result<(), ReportError> {
-        if let Some((other, _)) = self
-            .slots
-            .iter()
-            .find(|(name, slot)| key.is_some() && slot.key == key && *name != agent)
-        {
-            return Err(ReportError::KeyInUse { other: other.clone() });
-        }
-        if self.slots.len() < MAX_AGENTS || self.slots.contains_key(agent) {
-            Ok(())
-        } else {
-            Err(ReportError::TooManyAgents { agents: self.slots.keys().cloned().collect() })
-        }
+    /// Checks that `key` has no values under another name than `agent`.
+    fn check_key(&self, agent: &str, key: PublicKey) -> Result<(), ReportError> {
+        let other = self.slots.iter().find(|(name, slot)| slot.key == Some(key) && *name != agent);
+        other.map_or(Ok(()), |(other, _)| Err(ReportError::KeyInUse { other: other.clone() }))
     }
 
     /// Returns whether any agent reports any entry.
@@ -300,7 +359,7 @@ impl Reports {
                 Some(ReportedEntry {
                     edit,
                     row,
-                    agents: agents.map(|(name, _)| name.clone()).collect(),
+                    agents: agents.take(MAX_LISTED_ERRORS).map(|(name, _)| name.clone()).collect(),
                 })
             });
         let reported: Vec<_> = reported.take(MAX_LISTED_ERRORS).collect();
@@ -318,9 +377,10 @@ impl Reports {
         if report.author != Author::UnknownAgent {
             self.record_latest(report, version);
         }
-        if !report.costs.is_empty() {
+        if report.has_values() {
             self.store_values(report);
         }
+        self.members.record(report);
         changed.extend(report.costs.iter().map(|(row, _)| *row as usize));
         changed
     }
@@ -343,11 +403,13 @@ impl Reports {
         are_rows_valid
             && self.slots.values().all(|slot| counts.remove(&slot.index) == Some(slot.values))
             && counts.is_empty()
+            && self.slots.keys().all(|name| self.members.state(name) == Some(AgentState::Active))
+            && self.members.is_valid(max_name_bytes)
             && self.latest.len() <= MAX_TRACKED_AGENTS
             && self.slots.keys().chain(self.latest.keys()).all(|name| name.len() <= max_name_bytes)
     }
 
-    /// Discards all reported values. Each agent's latest timestamp is retained, so that a replayed
+    /// Discards all reported values. The agents remain members. Each agent's latest timestamp is retained, so that a replayed
     /// report cannot restore its values.
     pub fn clear_values(&mut self) {
         self.rows.clear();
@@ -359,14 +421,37 @@ impl Reports {
     pub fn merged(&self, rows: BTreeSet<usize>, aggregation: CostAggregation) -> Update {
         let mut update = Update::default();
         for row in rows {
-            let stored = self.rows.get(&row).into_iter().flatten();
-            let values =
-                stored.map(|&StoredValue(_, value, confidence)| AgentValue { value, confidence });
-            if let Some(value) = aggregation.merge(values.collect()) {
+            if let Some(value) =
+                self.rows.get(&row).and_then(|stored| aggregate(stored, aggregation))
+            {
                 update.edit_b(row, Change::Set(value), None);
             }
         }
         update
+    }
+
+    /// Returns the deviation of each agent that has values, by the index of its slot. The parts of
+    /// a sum have none. O(values · log agents).
+    pub fn deviations(&self, aggregation: CostAggregation) -> BTreeMap<u16, Deviation> {
+        let mut deviations = BTreeMap::<u16, Deviation>::new();
+        if aggregation == CostAggregation::Sum {
+            return deviations;
+        }
+
+        for stored in self.rows.values() {
+            let aggregate = aggregate(stored, aggregation).expect("no list is empty");
+            for &StoredValue(index, value, _) in stored {
+                let deviation = deviations.entry(index).or_default();
+                deviation.largest = deviation.largest.max((value - aggregate).abs());
+                deviation.scale = deviation.scale.max(aggregate.abs());
+            }
+        }
+        deviations
+    }
+
+    /// Returns the number of values of all agents. O(agents).
+    pub fn value_count(&self) -> usize {
+        self.slots.values().map(|slot| slot.values).sum()
     }
 
     /// Returns the approximate memory used by the values that agents have reported, in bytes.
@@ -374,8 +459,9 @@ impl Reports {
     pub fn memory_bytes(&self) -> u64 {
         const ROW_BYTES: usize = 80;
         const AGENT_BYTES: usize = 256;
-        let values: usize = self.slots.values().map(|slot| slot.values).sum();
-        let agents = self.slots.len() + self.latest.len();
+        let values = self.value_count();
+        let members = self.members.active() + self.members.departed();
+        let agents = self.slots.len() + self.latest.len() + members;
         (size_of::<StoredValue>() * values + ROW_BYTES * self.rows.len() + AGENT_BYTES * agents)
             as u64
     }
@@ -393,9 +479,10 @@ impl Reports {
 
     fn store_values(&mut self, report: &CostReport) {
         let key = if let Author::Agent(key) = report.author { Some(key) } else { None };
-        let used = self.slots.values().fold(0_u64, |bits, slot| bits | 1 << slot.index);
-        let free = AgentSlot { index: used.trailing_ones() as u8, key, values: 0 };
-        let slot = self.slots.entry(report.agent.clone()).or_insert(free);
+        let index =
+            self.slots.get(&report.agent).map_or_else(|| self.free_index(), |slot| slot.index);
+        let empty = AgentSlot { index, key, values: 0 };
+        let slot = self.slots.entry(report.agent.clone()).or_insert(empty);
         slot.key = key;
         for &(row, value) in &report.costs {
             let stored = self.rows.entry(row as usize).or_default();
@@ -403,6 +490,16 @@ impl Reports {
             stored.reserve_exact(1);
             stored.push(StoredValue(slot.index, value, report.confidence));
         }
+    }
+
+    /// Returns the lowest index that no slot has. O(agents).
+    fn free_index(&self) -> u16 {
+        let mut is_used = [false; MAX_AGENTS];
+        for slot in self.slots.values() {
+            is_used[usize::from(slot.index)] = true;
+        }
+        let index = is_used.iter().position(|is_used| !is_used);
+        index.expect("only active agents have slots, and their number was checked") as u16
     }
 
     fn record_latest(&mut self, report: &CostReport, version: SystemVersion) {
@@ -419,12 +516,20 @@ impl Reports {
     }
 }
 
+fn aggregate(stored: &[StoredValue], aggregation: CostAggregation) -> Option<f64> {
+    let values =
+        stored.iter().map(|&StoredValue(_, value, confidence)| AgentValue { value, confidence });
+    aggregation.merge(values.collect())
+}
+
 #[cfg(test)]
 mod tests {
     use rand::{RngExt, SeedableRng};
     use rand_chacha::ChaCha8Rng;
 
     use super::*;
+
+    const LIMIT: usize = 64;
 
     fn report(agent: usize, costs: Vec<(u32, f64)>, withdraws: bool) -> CostReport {
         let author = Author::Agent(PublicKey(blake3::hash(&agent.to_le_bytes()).into()));
@@ -439,11 +544,11 @@ mod tests {
             let (agent, row, value) =
                 (rng.random_range(0..90), rng.random_range(0..3), step as f64);
             let costs = if rng.random_bool(0.7) { vec![(row, value)] } else { vec![] };
-            let report = report(agent, costs.clone(), rng.random());
+            let report = report(agent, costs.clone(), costs.is_empty() || rng.random());
             let others: BTreeSet<_> =
                 list.iter().map(|it| it.0).filter(|it| *it != agent).collect();
-            let is_full = others.len() == MAX_AGENTS && !costs.is_empty();
-            assert_eq!(reports.check(&report, 3).is_err(), is_full);
+            let is_full = others.len() == LIMIT && !costs.is_empty();
+            assert_eq!(reports.check(&report, 3, LIMIT).is_err(), is_full);
             if is_full {
                 rejected += 1;
                 continue;
@@ -467,7 +572,8 @@ mod tests {
         assert!(reports.memory_bytes() > 24 * list.len() as u64);
         (0..90)
             .for_each(|agent| drop(reports.record(&report(agent, vec![], true), SystemVersion(0))));
-        assert_eq!(reports, Reports::default());
+        assert_eq!(reports.members.active(), 0);
+        assert_eq!(Reports { members: Membership::default(), ..reports }, Reports::default());
     }
 
     #[test]
@@ -478,7 +584,8 @@ mod tests {
             let costs = if agent == 0 { vec![(0, 1.0)] } else { vec![] };
             reports.record(&at(5, report(agent, costs, true)), SystemVersion(agent as u64));
         }
-        let is_known = |agent| reports.check(&at(4, report(agent, vec![], true)), 1).is_err();
+        let is_known =
+            |agent| reports.check(&at(4, report(agent, vec![], true)), 1, LIMIT).is_err();
         assert_eq!([0, 1, 2].map(is_known), [true, false, true]);
     }
 }

@@ -1,10 +1,14 @@
 //! JSON documents for agents: join requests and agent lists. Admission is decided in
-//! `policy::roster`.
+//! `policy::roster` and `policy::membership`.
+
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use weir_policy::ids::PublicKey;
+use weir_policy::cost_merge::CostAggregation;
+use weir_policy::ids::{PublicKey, SessionId, SessionName, SystemVersion};
+use weir_policy::reports::membership::{MAX_TIME_TO_LIVE, MIN_TIME_TO_LIVE};
 use weir_policy::roster::{MAX_ROSTER_SIZE, Roster, RosterChange, RosterError};
 
 use crate::json::FieldError;
@@ -12,18 +16,43 @@ use crate::keys::{Hex, KeyError, VerifyingKey};
 use crate::limits::MAX_NAME_BYTES;
 use crate::parse::{Findings, Json};
 use crate::problem::{Problem, ProblemKind};
+use crate::status::whole_milliseconds;
 use crate::warning::Warning;
 
-/// A request to register an agent by name and public key, so that it may sign its reports of
-/// entries of `b`.
+/// A time of silence after which an agent expires, in milliseconds.
+#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct TimeToLive(
+    #[schemars(range(
+        min = whole_milliseconds(MIN_TIME_TO_LIVE),
+        max = whole_milliseconds(MAX_TIME_TO_LIVE)
+    ))]
+    u64,
+);
+
+impl From<TimeToLive> for Duration {
+    fn from(TimeToLive(milliseconds): TimeToLive) -> Self {
+        Self::from_millis(milliseconds)
+    }
+}
+
+/// A request to make an agent a member of a session, to register the key with which it signs its
+/// reports, or both.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[schemars(example = Self::example())]
+#[schemars(extend("anyOf" = [{ "required": ["session_id"] }, { "required": ["public_key"] }]))]
 pub struct JoinRequest {
+    /// The session to join. Without it, only the key is registered.
+    pub session_id: Option<SessionName>,
+    /// The agent's name.
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub node_id: String,
-    /// Ed25519 public key, in hexadecimal.
-    #[schemars(with = "Hex<32>")]
-    pub public_key: String,
+    /// Ed25519 public key, in hexadecimal. It is registered for all sessions of the tenant.
+    /// Required if the server has a fixed list of agents.
+    #[schemars(with = "Option<Hex<32>>")]
+    pub public_key: Option<String>,
+    /// The agent's time to live, in milliseconds. It overrides that of the session.
+    pub time_to_live_ms: Option<TimeToLive>,
     /// The agent's roles. Accepted for compatibility, but has no effect.
     #[schemars(length(max = 64))]
     pub roles: Option<Vec<String>>,
@@ -38,37 +67,62 @@ impl JoinRequest {
         let key = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a";
         json!({ "node_id": "meter-7", "public_key": key })
     }
+}
 
-    /// Parses the public key of the object at `pointer`. Errors echo at most one invalid character,
-    /// because the input may be a secret key that was sent by mistake.
-    fn key(&self, pointer: &str, findings: &mut Findings) -> Option<PublicKey> {
-        let found = match self.public_key.parse::<Hex<32>>().and_then(VerifyingKey::try_from) {
-            Ok(key) => return Some(PublicKey(Hex::from(key).0)),
-            Err(KeyError::Length { found, .. }) => format!("{found} digits"),
-            Err(KeyError::InvalidDigit(c)) => format!("{c:?}"),
-            Err(KeyError::NotOnCurve) => "a value that is not a curve point".to_owned(),
-            Err(KeyError::Weak) => "a weak (small-order) key".to_owned(),
-        };
-        let expected = "an Ed25519 public key (64 hexadecimal digits)";
-        findings.reject(&format!("{pointer}/public_key"), expected, found);
-        None
-    }
+/// Parses the public key of the object at `pointer`. Errors echo at most one invalid character,
+/// because the input may be a secret key that was sent by mistake.
+fn parse_key(text: &str, pointer: &str, findings: &mut Findings) -> Option<PublicKey> {
+    let found = match text.parse::<Hex<32>>().and_then(VerifyingKey::try_from) {
+        Ok(key) => return Some(PublicKey(Hex::from(key).0)),
+        Err(KeyError::Length { found, .. }) => format!("{found} digits"),
+        Err(KeyError::InvalidDigit(c)) => format!("{c:?}"),
+        Err(KeyError::NotOnCurve) => "a value that is not a curve point".to_owned(),
+        Err(KeyError::Weak) => "a weak (small-order) key".to_owned(),
+    };
+    let expected = "an Ed25519 public key (64 hexadecimal digits)";
+    findings.reject(&format!("{pointer}/public_key"), expected, found);
+    None
 }
 
 /// The file that is passed to `--agents`.
 #[derive(Deserialize, JsonSchema)]
 struct RosterFile {
     #[schemars(length(min = 1))]
-    agents: Vec<JoinRequest>,
+    agents: Vec<RosterEntry>,
 }
 
-/// A parsed request to register an agent (a client that reports values for entries of `b`) with its
-/// name and public key.
+#[derive(Deserialize, JsonSchema)]
+struct RosterEntry {
+    #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
+    node_id: String,
+    #[schemars(with = "Hex<32>")]
+    public_key: String,
+}
+
+/// A parsed [`JoinRequest`]. It has a session, a key or both.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AgentRegistration {
     pub name: String,
-    pub key: PublicKey,
+    pub session: Option<SessionName>,
+    pub key: Option<PublicKey>,
+    pub time_to_live: Option<Duration>,
     pub warnings: Vec<Warning>,
+}
+
+/// What an agent needs to know about a session before it reports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JoinedSession {
+    pub session_id: SessionName,
+    /// The ID that signed reports cover.
+    pub internal_id: SessionId,
+    pub system_version: SystemVersion,
+    /// Number of entries of `b`.
+    pub unknowns: usize,
+    pub cost_aggregation: CostAggregation,
+    /// The time to live in the request, or else that of the session, in milliseconds. Report at
+    /// least three times within it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_to_live_ms: Option<u64>,
 }
 
 /// The name and public key of an agent, a client that is registered to report values for entries of
@@ -81,12 +135,16 @@ struct Agent<'a> {
     public_key: Hex<32>,
 }
 
-/// The response to an agent's registration: its name and public key, and whether it must sign its
-/// cost reports.
+/// The response to a join. The fields of the session are absent if the request named none.
 #[derive(Serialize, JsonSchema)]
 pub struct JoinResponse<'a> {
+    #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
+    node_id: &'a str,
+    /// The key in the request, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    public_key: Option<Hex<32>>,
     #[serde(flatten)]
-    agent: Agent<'a>,
+    session: Option<JoinedSession>,
     /// Whether cost reports must be signed. True if the server has a fixed list of agents
     /// (`--agents`).
     signature_required: bool,
@@ -103,7 +161,7 @@ pub struct AgentList<'a> {
 }
 
 impl AgentRegistration {
-    /// Parses an agent's request to register its name and public key, in time linear in its size.
+    /// Parses a [`JoinRequest`], in time linear in its size.
     ///
     /// # Errors
     /// Returns a problem that lists the invalid fields by JSON pointer.
@@ -111,16 +169,38 @@ impl AgentRegistration {
         Json::new(body).read(|request: JoinRequest, findings| {
             findings.warn_if_present("/roles", &request.roles);
             findings.warn_if_present("/capacity", &request.capacity);
-            let key = request.key("", findings)?;
-            Some(Self { name: request.node_id, key, warnings: findings.take_warnings() })
+
+            let needs_session = request.public_key.is_none() || request.time_to_live_ms.is_some();
+            if needs_session && request.session_id.is_none() {
+                findings.reject("/session_id", "the session to join", "nothing");
+            }
+
+            Some(Self {
+                name: request.node_id,
+                session: request.session_id,
+                key: request.public_key.and_then(|text| parse_key(&text, "", findings)),
+                time_to_live: request.time_to_live_ms.map(Duration::from),
+                warnings: findings.take_warnings(),
+            })
         })
     }
 
-    /// Returns the response that confirms an agent's registration by echoing its name and public
-    /// key.
-    pub fn to_response(&self, signature_required: bool) -> JoinResponse<'_> {
-        let agent = Agent { node_id: &self.name, public_key: Hex(self.key.0) };
-        JoinResponse { agent, signature_required, warnings: &self.warnings }
+    pub fn to_response(
+        &self,
+        session: Option<JoinedSession>,
+        signature_required: bool,
+    ) -> JoinResponse<'_> {
+        let session = session.map(|session| JoinedSession {
+            time_to_live_ms: self.time_to_live.map(whole_milliseconds).or(session.time_to_live_ms),
+            ..session
+        });
+        JoinResponse {
+            node_id: &self.name,
+            public_key: self.key.map(|key| Hex(key.0)),
+            session,
+            signature_required,
+            warnings: &self.warnings,
+        }
     }
 }
 
@@ -135,7 +215,7 @@ pub fn roster_from_json(text: &[u8]) -> Result<Roster, Problem> {
         let mut roster = Roster::default();
         for (index, agent) in agents.into_iter().enumerate() {
             let pointer = format!("/agents/{index}");
-            let Some(key) = agent.key(&pointer, findings) else { continue };
+            let Some(key) = parse_key(&agent.public_key, &pointer, findings) else { continue };
             let name = agent.node_id;
             match roster.admit(&name, key) {
                 Ok(()) if roster.0.contains_key(&name) => {

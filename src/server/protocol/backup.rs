@@ -7,6 +7,7 @@
 mod error;
 mod file;
 mod history;
+mod members;
 mod network;
 mod options;
 mod session;

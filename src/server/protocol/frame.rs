@@ -13,6 +13,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_policy::correction::Cause;
 use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
+use weir_policy::reports::membership::AgentState;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Correction, DenseChange, Strategy};
 use weir_solver::{ErrorBound, MethodName, PreconditionerName};
@@ -82,6 +83,10 @@ pub enum FrameBody {
     /// `A` and `b` were replaced. A subscriber truncates its copy of `x` to `unknowns` entries, or
     /// pads it with zeros. The next complete iteration update has every entry.
     SystemReplaced(SystemReplaced),
+    /// An agent has joined the session or departed from it. The frame is not sent to a subscriber
+    /// that joins later, so read the session's status after subscribing, and after a `gap`. The
+    /// holder of a signed link gets an empty `costs_accepted` frame instead.
+    AgentChanged(AgentChanged),
     MethodChanged(MethodChanged),
     /// A correction was applied after drift or corruption was detected.
     Correction(Box<CorrectionApplied>),
@@ -133,6 +138,7 @@ impl FrameBody {
             Self::IterationUpdate(_) => "iteration_update",
             Self::CostsAccepted(_) => "costs_accepted",
             Self::SystemReplaced(_) => "system_replaced",
+            Self::AgentChanged(_) => "agent_changed",
             Self::MethodChanged(_) => "method_changed",
             Self::Correction(_) => "correction",
             Self::ConvergenceSignal(_) => "convergence_signal",
@@ -170,6 +176,15 @@ impl FromIterator<(u32, f64, f64)> for Estimates {
         let (indices, values, error_bounds) = entries.into_iter().collect();
         Self { indices, values, error_bounds }
     }
+}
+
+/// The new state of one agent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AgentChanged {
+    /// The agent's name.
+    pub node_id: String,
+    /// `active` if the agent has joined, and otherwise the reason for its departure.
+    pub state: AgentState,
 }
 
 /// The size of the system that has replaced a session's previous one.

@@ -90,6 +90,7 @@ impl FrameEncoder {
             | FrameBody::IterationUpdate(_)
             | FrameBody::CostsAccepted(_)
             | FrameBody::SystemReplaced(_)
+            | FrameBody::AgentChanged(_)
             | FrameBody::MethodChanged(_)
             | FrameBody::Correction(_)
             | FrameBody::ConvergenceSignal(_)

@@ -29,6 +29,7 @@ pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
         FrameBody::Prepared(prepared) => object.fields(prepared),
         FrameBody::IterationUpdate(update) => write_update(&mut object, update),
         FrameBody::CostsAccepted(accepted) => object.fields(accepted),
+        FrameBody::AgentChanged(change) => object.fields(change),
         FrameBody::MethodChanged(change) => object.fields(change),
         FrameBody::Correction(correction) => object.fields(correction),
         FrameBody::ConvergenceSignal(signal) => object.fields(signal),

@@ -12,6 +12,7 @@ use weir_policy::verification::DEFAULT_INTERVAL;
 use weir_solver::advanced::PartialXLimit;
 use weir_solver::{MethodName, PreconditionerName, Sweep};
 
+use crate::agents::TimeToLive;
 use crate::feeds::{FeedCursor, MAX_FEEDS_PER_SESSION};
 use crate::follow::{Follow, FollowField};
 use crate::parse::{Findings, Json, Query};
@@ -99,6 +100,9 @@ pub struct Options {
     /// How a live session merges the values that agents report for an entry of `b`.
     #[schemars(extend("default" = defaults().stream.cost_aggregation.as_str()))]
     pub cost_aggregation: Option<CostAggregation>,
+    /// Time of silence after which an agent expires and its values are withdrawn, in milliseconds.
+    /// An agent can set its own. By default, agents do not expire.
+    pub agent_time_to_live_ms: Option<TimeToLive>,
     /// Whether the session stays open after it is solved, and accepts updates.
     #[schemars(extend("default" = defaults().stream.live))]
     pub live: Option<bool>,
@@ -182,6 +186,10 @@ impl Options {
         set(&mut stream.update_every, self.update_every.map(UpdateEvery::from));
         set(&mut stream.feeds, self.feeds.map(initial_cursors));
         set(&mut stream.cost_aggregation, self.cost_aggregation);
+        set(
+            &mut stream.agent_time_to_live,
+            self.agent_time_to_live_ms.map(Duration::from).map(Some),
+        );
         set(&mut stream.swarm_enabled, self.swarm_enabled);
         set(&mut stream.swarm_agreement, self.swarm_agreement.map(Some));
         set(&mut stream.verification_enabled, self.verification_enabled);

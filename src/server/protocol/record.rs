@@ -107,7 +107,7 @@ pub enum RecordError {
 /// Version of everything that is stored. Increment it whenever the layout of a record or a store
 /// changes. The header of a record must stay as it is, so that any version of weir can tell
 /// an unknown format from corruption.
-pub const FORMAT_VERSION: u8 = 14;
+pub const FORMAT_VERSION: u8 = 15;
 const KIND_SESSION: u8 = b's';
 const KIND_UPDATES: u8 = b'u';
 const KIND_CLOSE: u8 = b'c';
@@ -136,6 +136,8 @@ struct EncodedSession<'a> {
     ids: Cow<'a, RecentIds>,
     reports: Cow<'a, Reports>,
     epochs: Cow<'a, EpochHistory>,
+    /// Not in `stream`, whose layout is part of [`request_digest`].
+    agent_time_to_live: Option<Duration>,
 }
 
 /// The fields of an [`EncodedSession`] up to its name.
@@ -266,6 +268,7 @@ impl SessionRecord {
             ids: Cow::Borrowed(accepted.ids()),
             reports: Cow::Borrowed(reports),
             epochs: Cow::Borrowed(epochs),
+            agent_time_to_live: stream.agent_time_to_live,
         };
         encode_record(KIND_SESSION, &encoded, 16 * matrix.nnz() + 24 * b.len() + 1_024)
     }
@@ -330,7 +333,7 @@ impl SessionRecord {
             last_activity: Timestamp { unix_microseconds: encoded.last_activity },
             is_attached: encoded.is_attached,
             options: encoded.options.decode()?,
-            stream: encoded.stream.decode(),
+            stream: encoded.stream.decode(encoded.agent_time_to_live),
             epochs: encoded.epochs.into_owned(),
             checkpoint,
         })
@@ -347,8 +350,11 @@ pub fn request_digest(solver: &Solver, stream: &StreamOptions) -> u128 {
     let (follow, include_solution, flush_interval) = Default::default();
     let stream = StreamOptions { follow, include_solution, flush_interval, ..stream.clone() };
     let request = (system, solver.network(), options, EncodedStreamOptions::encode(&stream));
-    let digest =
-        blake3::hash(&postcard::to_stdvec(&request).expect("writing to a Vec cannot fail"));
+    let mut bytes = postcard::to_stdvec(&request).expect("writing to a Vec cannot fail");
+    if let Some(time_to_live) = stream.agent_time_to_live {
+        bytes.extend(time_to_live.as_millis().to_le_bytes());
+    }
+    let digest = blake3::hash(&bytes);
     u128::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte]))
 }
 
@@ -525,6 +531,7 @@ impl EncodedStreamOptions {
             live,
             ref feeds,
             cost_aggregation,
+            agent_time_to_live: _,
             swarm_enabled,
             swarm_agreement,
             verification_enabled,
@@ -557,7 +564,7 @@ impl EncodedStreamOptions {
         }
     }
 
-    fn decode(self) -> StreamOptions {
+    fn decode(self, agent_time_to_live: Option<Duration>) -> StreamOptions {
         StreamOptions {
             name: self.name,
             persistent: self.persistent,
@@ -574,6 +581,7 @@ impl EncodedStreamOptions {
             live: self.live,
             feeds: self.feeds,
             cost_aggregation: self.cost_aggregation,
+            agent_time_to_live,
             swarm_enabled: self.swarm_enabled,
             swarm_agreement: self.swarm_agreement,
             verification_enabled: self.verification_enabled,
@@ -638,6 +646,7 @@ mod tests {
                 time_budget: Some(Duration::from_millis(1_500)),
                 linger: Some(Duration::from_secs(9)),
                 swarm_agreement: Some(0.95),
+                agent_time_to_live: Some(Duration::from_secs(5)),
                 ..StreamOptions::default()
             },
             epochs: EpochHistory::default(),

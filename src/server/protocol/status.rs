@@ -1,8 +1,10 @@
 //! Status and health responses for sessions, servers and the cluster.
 
+mod agents;
 mod session_node;
 mod verification;
 
+pub use agents::{AgentStatus, MembershipStatus, whole_milliseconds};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 pub use session_node::{LastVote, SessionNode};
@@ -43,6 +45,16 @@ pub struct SessionStatus {
     /// earlier version of weir.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub swarm_nodes: Vec<SessionNode>,
+    /// Absent if no agent has joined, and for the holder of a signed link.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub membership: Option<MembershipStatus>,
+    /// The active and the departed agents, ordered by name. They are listed only in the response of
+    /// `GET /api/v1/sessions/{id}`, and not after the session has ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub agents: Vec<AgentStatus>,
+    /// Present if `agents` is missing because the session is too busy or cannot be restored.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub agents_unavailable: bool,
     pub state: SessionState,
     /// The reason why the session ended, if it has.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -47,6 +47,8 @@ pub struct StreamOptions {
     pub feeds: Vec<FeedCursor>,
     /// How a session merges the values that several agents report for the same entry of `b`.
     pub cost_aggregation: CostAggregation,
+    /// Time of silence after which an agent expires, unless it has its own. `None` means never.
+    pub agent_time_to_live: Option<Duration>,
     /// Whether validators certify the session's solutions. Implies `live`.
     pub swarm_enabled: bool,
     /// Fraction of validators that must confirm a solution for it to be signaled as converged, in
@@ -75,6 +77,7 @@ impl Default for StreamOptions {
             live: false,
             feeds: vec![],
             cost_aggregation: CostAggregation::default(),
+            agent_time_to_live: None,
             swarm_enabled: false,
             swarm_agreement: None,
             verification_enabled: true,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weir_policy::durability::Durability;
+use weir_policy::reports::membership::DEFAULT_MAX_AGENTS;
 use weir_policy::roster::Roster;
 use weir_policy::tenant_quota::SharedQuotas;
 
@@ -22,6 +23,8 @@ pub struct NodeConfig {
     pub max_running_sessions: usize,
     /// Maximum number of persistent sessions per tenant, in the whole cluster.
     pub max_persistent_sessions: usize,
+    /// Maximum number of active agents per session.
+    pub max_agents: usize,
     /// Maximum number of subscriber streams of session output that may be open on a node at once,
     /// across all connections.
     pub max_streams: usize,
@@ -81,6 +84,7 @@ impl NodeConfig {
             event_loops: cores.div_ceil(2).min(8),
             max_running_sessions: 1_000,
             max_persistent_sessions: 100,
+            max_agents: DEFAULT_MAX_AGENTS,
             max_streams: 1_000,
             max_ended_sessions: 1_000,
             max_memory_bytes: 8 << 30,

@@ -20,7 +20,7 @@ use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_stream::publisher::Publisher;
 
-use crate::effect::{Effect, Input, ResidualSamples, Timer};
+use crate::effect::{Effect, Input, Reachability, ResidualSamples, Timer};
 use crate::error::NodeError;
 use crate::labels;
 use crate::messages::{
@@ -74,7 +74,11 @@ pub struct StoreLink {
     pub delete: Recipient<DeleteStored>,
     pub durability: Durability,
     pub store_activity: StoreActivity,
+    pub admits_updates: Box<AdmitsUpdates>,
 }
+
+/// Returns whether the state of the store lets a session receive updates at the given time.
+pub type AdmitsUpdates = dyn Fn(SessionId, Moment) -> bool + Send;
 
 /// The actor that owns one session's state, timers and frame stream.
 pub struct Session {
@@ -164,11 +168,11 @@ impl Session {
                 self.publisher.publish(system_version, bodies);
             }
             Effect::Subscribe { subscription, subscribe } => {
-                let Subscribe { subscriber, follow, from } = subscribe;
+                let Subscribe { subscriber, audience, follow, from } = subscribe;
                 let (monitor, gone) = (subscriber.monitor(), ctx.address().recipient());
                 let watchdog = SubscriberWatchdog { session, subscription, monitor, gone };
                 actix_rt::spawn(watchdog.run(self.environment.clone(), self.stall_timeout));
-                self.publisher.subscribe(subscription, subscriber, follow, from);
+                self.publisher.subscribe(subscription, subscriber, audience, follow, from);
             }
             Effect::Unsubscribe(subscription) => self.publisher.unsubscribe(subscription),
             Effect::RunQuantum(mut quantum) => {
@@ -247,7 +251,7 @@ impl Session {
             Effect::SetTimer(timer, after) => {
                 let handle = run_later(ctx, &self.environment.clock, after, move |session, ctx| {
                     session.timers.remove(&timer);
-                    session.dispatch(Input::TimerFired(timer), ctx);
+                    session.dispatch(session.timer_input(timer), ctx);
                 });
                 if let Some(previous) = self.timers.insert(timer, handle) {
                     ctx.cancel_future(previous);
@@ -269,6 +273,20 @@ impl Session {
             Effect::Enqueue(input) => return Some(*input),
         }
         None
+    }
+
+    fn timer_input(&self, timer: Timer) -> Input {
+        if timer != Timer::AgentExpiry {
+            return Input::TimerFired(timer);
+        }
+
+        let now = self.environment.clock.now();
+        let store = self.links.store.as_ref();
+        Input::ExpiryCheck(if store.is_none_or(|store| (store.admits_updates)(self.id, now)) {
+            Reachability::Reachable
+        } else {
+            Reachability::Unreachable
+        })
     }
 
     /// Returns the time on the node's clock.

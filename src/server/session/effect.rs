@@ -82,6 +82,16 @@ pub enum Input {
     /// One of the session's timers expired: its deadline, heartbeat, idle check, wait for a
     /// subscriber, or store retry.
     TimerFired(Timer),
+    /// [`Timer::AgentExpiry`] has fired.
+    ExpiryCheck(Reachability),
+}
+
+/// Whether the node lets updates through to a session. It does not without a lease, or while the
+/// store is full.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reachability {
+    Reachable,
+    Unreachable,
 }
 
 /// An action that a session's I/O-free state machine asks its actor to perform, such as publishing
@@ -154,7 +164,7 @@ pub enum Effect {
 pub(crate) type UpdateReply = Result<UpdateVerdicts, NodeError>;
 
 /// What a session's timer is for: its deadline, a heartbeat, an idle check, the wait for a
-/// subscriber, or a store retry. At most one of each kind is pending.
+/// subscriber, a store retry, or the expiry of agents. At most one of each kind is pending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
     /// The session's time budget or maximum duration has elapsed.
@@ -165,6 +175,8 @@ pub enum Timer {
     Linger,
     /// The backoff after a store failure has elapsed.
     StoreRetry,
+    /// The check for silent agents is due. It arrives as [`Input::ExpiryCheck`].
+    AgentExpiry,
 }
 
 /// Residual norms of published states, for drift detection.

@@ -9,6 +9,7 @@ use weir_solver::advanced::{LinearSystem, NoSuggestions};
 use crate::messages::FeedStep;
 use crate::prepared::PreparedSession;
 use crate::restore::RecoveryError;
+use crate::solve::AgentRules;
 use crate::solve::Solve;
 
 /// An export must not omit an update because of its memory. The caller has reserved that.
@@ -41,7 +42,8 @@ pub fn apply_backlog(
             if let Some(mut update) = update {
                 update.allowance = UNLIMITED;
                 // As in a running session, a rejected update is skipped.
-                let _ = solve.apply_update(update, stream.cost_aggregation, now);
+                // A feed carries no reports of agents.
+                let _ = solve.apply_update(update, AgentRules::default(), now);
             }
         }
     }

@@ -171,7 +171,10 @@ pub(crate) fn of_input(input: &Input) -> Option<(Role, Role, Label)> {
         Input::OverQuota(_) => (Role::Directory, new("OverQuota")),
         Input::Stop { reason, .. } => (Role::Directory, new("StopSession").detail(reason.as_str())),
         Input::Evict => (Role::Directory, new("Evict")),
-        Input::Outdated(_) | Input::QuantumPublished { .. } | Input::TimerFired(_) => return None,
+        Input::Outdated(_)
+        | Input::ExpiryCheck(_)
+        | Input::QuantumPublished { .. }
+        | Input::TimerFired(_) => return None,
     };
     Some((from, Role::Session, label))
 }

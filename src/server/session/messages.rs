@@ -40,6 +40,7 @@ use weir_runtime::storage::StorageError;
 use weir_solver::advanced::{Replica, SetupJob};
 use weir_solver::{CancelToken, Solver, Update};
 use weir_stream::frame_channel::FrameSender;
+use weir_stream::publisher::Audience;
 
 use crate::error::NodeError;
 use crate::query::{ProbeResult, Query, QueryReply, TypedQuery};
@@ -137,6 +138,7 @@ impl SessionSeed {
 #[rtype(result = "()")]
 pub struct Subscribe {
     pub subscriber: FrameSender,
+    pub audience: Audience,
     pub follow: Follow,
     /// Sequence number from which a reconnecting subscriber resumes.
     pub from: Option<FrameSequence>,

@@ -15,7 +15,7 @@ use weir_policy::verification::Verdict;
 use weir_protocol::entries::EntriesOptions;
 use weir_protocol::json::is_default;
 use weir_protocol::record::{Checkpoint, SessionRecord};
-use weir_protocol::status::SessionStatus;
+use weir_protocol::status::{AgentStatus, SessionStatus};
 use weir_protocol::system::SystemSnapshot;
 use weir_runtime::measurement::VerificationOutcome;
 use weir_solver::advanced::Claim;
@@ -95,6 +95,8 @@ queries! {
     "entries" Entries(EntriesQuery) -> EntriesResult;
     /// The values of outputs for the current `x`.
     "outputs" Outputs(OutputSelection) -> OutputsResult;
+    /// The agents of a live session, ordered by name.
+    "agents" Agents(GetAgents) -> Vec<AgentStatus>;
     /// A copy of `A` and `b`.
     "system" System(GetSystem) -> SystemSnapshot;
     /// A check of `x` against the recomputed residuals of some rows. Not sent between nodes.
@@ -137,6 +139,10 @@ impl TypedQuery for Query {
 /// The argument of [`Query::Status`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetStatus;
+
+/// The argument of [`Query::Agents`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetAgents;
 
 /// The argument of [`Query::System`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -21,7 +21,7 @@ use std::time::Duration;
 use estimates::Estimator;
 use growth::InitialSize;
 pub use quantum::{
-    FinishedSetup, Quantum, QuantumInput, RecordOptions, SourcedUpdate, UpdateVerdict,
+    AgentRules, FinishedSetup, Quantum, QuantumInput, RecordOptions, SourcedUpdate, UpdateVerdict,
     WorkerFailure,
 };
 use queries::QueryBatch;
@@ -33,6 +33,7 @@ use weir_policy::idempotency::IdempotencyTable;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::publish_interval::{MeasurementBudget, SincePublished, UpdateEvery};
 use weir_policy::reports::Reports;
+use weir_policy::reports::membership::Membership;
 use weir_policy::scheduling::{self, Lane, QuantumBudget};
 use weir_policy::stored_bytes::StoredBytes;
 use weir_protocol::frame::SystemReplaced;
@@ -178,6 +179,10 @@ impl Solve {
         &self.solver
     }
 
+    pub fn members(&self) -> &Membership {
+        &self.reports.members
+    }
+
     pub fn solver_mut(&mut self) -> &mut Solver {
         &mut self.solver
     }
@@ -285,7 +290,8 @@ impl Solve {
             }
             None if self.is_retired => {
                 let lanes = (budget.lane, budget.lane);
-                let batch = QueryBatch::new(input.queries, lanes, QuantumReport::default());
+                let batch =
+                    QueryBatch::new(input.queries, input.agents, lanes, QuantumReport::default());
                 return self.query_and_step(batch, budget, stopwatch, cancel);
             }
             None => UpdateBatch::new(input, (self.lane(), budget.lane)),
@@ -309,7 +315,7 @@ impl Solve {
             has_grown,
             ..
         } = batch;
-        let QuantumInput { queries, setup, correction, recording, .. } = input;
+        let QuantumInput { queries, agents, setup, correction, recording, .. } = input;
         let needs_checkpoint =
             recording.checkpoint || (is_replaced || has_grown) && recording.updates;
         let checkpoint = needs_checkpoint.then(|| Box::new(self.checkpoint()));
@@ -345,7 +351,12 @@ impl Solve {
             outcome,
             ..Default::default()
         };
-        self.query_and_step(QueryBatch::new(queries, lanes, report), budget, stopwatch, cancel)
+        self.query_and_step(
+            QueryBatch::new(queries, agents, lanes, report),
+            budget,
+            stopwatch,
+            cancel,
+        )
     }
 
     /// Runs the rest of a quantum, from its queries on.

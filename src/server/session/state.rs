@@ -6,6 +6,7 @@
 //! `Lifecycle` records whether the solve is local, on a worker, or ended. `update_log` describes
 //! how an update is processed.
 
+mod agents;
 mod certification;
 mod corrections;
 mod eviction;
@@ -25,6 +26,7 @@ mod verification;
 
 use std::time::Duration;
 
+use agents::ExpiryCheck;
 use certification::CertificationState;
 use corrections::Corrections;
 use eviction::EvictionState;
@@ -53,6 +55,7 @@ use weir_runtime::event::Event;
 use weir_runtime::moment::Moment;
 use weir_solver::CancelToken;
 use weir_solver::advanced::{Outcome, SolverExt};
+use weir_stream::publisher::Audience;
 
 use crate::effect::{Effect, Input, Timer};
 use crate::messages::{RestoredState, SessionSeed, Subscribe, ToCoordinator};
@@ -114,6 +117,8 @@ pub struct State {
     corrections: Corrections,
     latencies: Latencies,
     eviction: EvictionState,
+    /// Present while an agent has a time to live.
+    expiry_check: Option<ExpiryCheck>,
     readers: Vec<PendingRead>,
 
     x_cache: XCache,
@@ -133,6 +138,7 @@ struct Limits {
     heartbeat_interval: Duration,
     quantum: Duration,
     max_duration: Duration,
+    max_agents: usize,
     /// How long a session that was opened for a subscriber waits for a new one after the last one
     /// leaves. After a restore or a broken connection, it waits at least `restart_linger`.
     linger: Duration,
@@ -229,7 +235,7 @@ impl State {
         // the next owner nor to a replacement.
         solve.solver_mut().limit_memory(max_solver_bytes);
         solve.account_in(stored);
-        let summary = Summary::new(solve.solver());
+        let mut summary = Summary::new(solve.solver());
         let cancel = CancelToken::new();
         solve.solver_mut().set_cancel_token(cancel.clone());
         let solve = if stream.persistent || was_live { solve.outliving_failures() } else { solve };
@@ -255,8 +261,10 @@ impl State {
             );
             *restored
         });
+        summary.count_agents(solve.members());
         let subscriber = subscriber.map(|subscriber| Subscribe {
             subscriber,
+            audience: Audience::Tenant,
             follow: stream.follow(),
             from: None,
         });
@@ -270,6 +278,7 @@ impl State {
                 heartbeat_interval: config.heartbeat_interval,
                 quantum: config.quantum,
                 max_duration: config.max_session_duration,
+                max_agents: config.max_agents,
                 linger: stream.linger.unwrap_or_default(),
                 restart_linger: config.linger,
             },
@@ -299,6 +308,7 @@ impl State {
             corrections: Corrections::default(),
             latencies: Latencies::default(),
             eviction: EvictionState::new(now, config),
+            expiry_check: None,
             readers: vec![],
 
             x_cache: XCache::default(),
@@ -348,6 +358,8 @@ impl State {
             Input::TimerFired(Timer::IdleCheck) => self.on_idle_check(),
             Input::TimerFired(Timer::Linger) => self.request_end(EndReason::SubscriberDisconnected),
             Input::TimerFired(Timer::StoreRetry) => self.retry_store(),
+            Input::TimerFired(Timer::AgentExpiry) => unreachable!("it arrives as `ExpiryCheck`"),
+            Input::ExpiryCheck(node) => self.on_expiry_check(node),
         }
         std::mem::take(&mut self.effects)
     }
@@ -387,6 +399,7 @@ impl State {
         }
         self.effects.push(Effect::SetTimer(Timer::Heartbeat, self.limits.heartbeat_interval));
         self.schedule_idle_check();
+        self.schedule_expiry_check();
         self.request_quantum();
     }
 
@@ -478,6 +491,9 @@ impl State {
         self.has_solved |= solve.solver().is_settled();
         let growth_means_divergence = solve.solver().state().growth_means_divergence;
         self.lifecycle = Lifecycle::Local(solve);
+        if report.accepted.updates > 0 {
+            self.schedule_expiry_check();
+        }
         self.observe(&report, growth_means_divergence);
         self.complete_queries(&mut report, is_ending);
         self.measure_quantum(iterations, report.accepted.updates, &report.reports);
@@ -548,9 +564,9 @@ impl State {
         };
         self.lifecycle.mark_on_worker(task);
         let is_awaited = workload != Workload::Other || !queries.is_empty();
-        let (now, aggregation) = (self.now, self.stream.cost_aggregation);
-        let input =
-            QuantumInput { now, updates, aggregation, queries, setup, correction, recording };
+        let now = self.now;
+        let agents = self.agent_rules();
+        let input = QuantumInput { now, updates, agents, queries, setup, correction, recording };
         self.run_quantum(solve, input, lane, workload);
         if is_awaited {
             self.expedite();
@@ -590,6 +606,7 @@ impl State {
     fn advance(&mut self) {
         self.serve_readers();
         self.advance_certification();
+        self.queue_expiries();
         let Lifecycle::Local(solve) = &self.lifecycle else { return };
         let has_requests = !self.log.is_empty() || !self.queries.is_empty();
         let is_due =

@@ -387,6 +387,11 @@ impl UpdateLog {
         self.is_stored() && self.store.failures == 0
     }
 
+    /// Returns whether the session is persisted, and a write has failed or takes longer than `within`.
+    pub(crate) fn is_store_behind(&self, within: Duration, now: Moment) -> bool {
+        self.store.durability.is_some() && !self.store.is_keeping_up(within, now)
+    }
+
     /// Returns the estimated size of the checkpoints in flight, in bytes.
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.store.bytes_in_flight

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use weir_policy::ids::{FrameSequence, SessionId, SessionName, SubscriptionId, SystemVersion};
 use weir_protocol::follow::Follow;
-use weir_protocol::frame::{Frame, FrameBody, Gap};
+use weir_protocol::frame::{CostsAccepted, Frame, FrameBody, Gap};
 use weir_protocol::published_frames::PublishedFrames;
 use weir_protocol::timestamp::Timestamp;
 use weir_runtime::environment::Environment;
@@ -58,8 +58,17 @@ pub struct Publisher {
     followed: Option<Arc<[u32]>>,
 }
 
+/// Who receives a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Audience {
+    Tenant,
+    /// The holder of a signed link, who may be outside the tenant and learns nothing about agents.
+    LinkHolder,
+}
+
 struct Subscriber {
     frames: FrameSender,
+    audience: Audience,
     requested: Follow,
     /// `requested`, with the current positions in place of labels.
     follow: Follow,
@@ -110,6 +119,7 @@ impl Publisher {
         &mut self,
         subscription: SubscriptionId,
         frames: FrameSender,
+        audience: Audience,
         requested: Follow,
         from: Option<FrameSequence>,
     ) {
@@ -126,8 +136,9 @@ impl Publisher {
             };
             PublishedFrames::batches(&backlog).collect()
         });
-        frames.replay(select(&missed, &follow));
-        let subscriber = Subscriber { frames, requested, follow, is_starved: Cell::new(false) };
+        frames.replay(select(&missed, &follow, audience));
+        let subscriber =
+            Subscriber { frames, audience, requested, follow, is_starved: Cell::new(false) };
         self.subscribers.insert(subscription, subscriber);
         self.followed = None;
     }
@@ -253,7 +264,10 @@ impl Publisher {
         let estimates = estimates.map(|body| Arc::new(self.frame(body, timestamp)));
         for subscriber in self.subscribers.values() {
             let follow = &subscriber.follow;
-            let batch = selections.entry(follow).or_insert_with(|| select(&full, follow));
+            let audience = subscriber.audience;
+            let batch = selections
+                .entry((follow, audience))
+                .or_insert_with(|| select(&full, follow, audience));
             let estimates = estimates.as_ref().filter(|_| !subscriber.frames.is_lagging());
             subscriber.send(batch, &self.environment);
             if let Some(own) = estimates.and_then(|all| select_frame(all, follow)) {
@@ -311,10 +325,21 @@ fn is_end(frame: &Arc<Frame>) -> bool {
 }
 
 /// Returns `batch` as a subscriber with `follow` receives it. Unchanged groups stay shared.
-fn select(batch: &[Arc<PublishedFrames>], follow: &Follow) -> Vec<Arc<PublishedFrames>> {
+fn select(
+    batch: &[Arc<PublishedFrames>],
+    follow: &Follow,
+    audience: Audience,
+) -> Vec<Arc<PublishedFrames>> {
+    let select_one = |frame: &Arc<Frame>| match (&frame.body, audience) {
+        // Omitting the frame would leave a gap in the sequence numbers.
+        (FrameBody::AgentChanged(_), Audience::LinkHolder) => {
+            let body = FrameBody::CostsAccepted(CostsAccepted::default());
+            Some(Arc::new(Frame { body, ..**frame }))
+        }
+        _ => select_frame(frame, follow),
+    };
     let select_group = |published: &Arc<PublishedFrames>| {
-        let frames: Vec<_> =
-            published.frames().iter().filter_map(|it| select_frame(it, follow)).collect();
+        let frames: Vec<_> = published.frames().iter().filter_map(select_one).collect();
         if frames.iter().map(Arc::as_ptr).eq(published.frames().iter().map(Arc::as_ptr)) {
             vec![Arc::clone(published)]
         } else {
@@ -368,6 +393,7 @@ fn is_retained(body: &FrameBody) -> bool {
         | FrameBody::Gap(_)
         | FrameBody::IterationUpdate(_)
         | FrameBody::CostsAccepted(_)
+        | FrameBody::AgentChanged(_)
         | FrameBody::ConvergenceSignal(_)
         | FrameBody::VerificationResult(_)
         | FrameBody::Heartbeat(_) => false,

@@ -58,6 +58,7 @@ impl Labeled for Response {
             | Self::Export(_)
             | Self::Deleted
             | Self::Binding(_)
+            | Self::Joined(_)
             | Self::Sessions(_)
             | Self::FreeCapacity(_)
             | Self::Report(_)

@@ -16,6 +16,7 @@ use weir_policy::admission::FreeCapacity;
 use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use weir_policy::names::Binding;
 use weir_policy::residuals::ResidualHistory;
+use weir_protocol::agents::JoinedSession;
 use weir_protocol::certificate::ValidatorSignature;
 use weir_protocol::certification::{CertificateRequest, Certification};
 use weir_protocol::cluster::NodeReport;
@@ -35,7 +36,7 @@ use crate::chunk::{MAX_CHUNK_BYTES, MessageError};
 use crate::validator_message::{ValidatorReply, ValidatorRequest};
 
 /// The cluster protocol version. Two nodes are compatible if their versions differ by at most one.
-pub const VERSION: u32 = 10;
+pub const VERSION: u32 = 11;
 /// Maximum nesting depth accepted when decoding a MessagePack message from another node. It is
 /// above the depth of any valid message.
 const MAX_DEPTH: usize = 32;
@@ -148,6 +149,8 @@ pub enum SessionRequest {
     Abandon,
     /// Requests the session's binding, if its owner can vouch that it has this name.
     ConfirmName(SessionName),
+    /// What an agent that has joined needs to know. It does not require the `read` permission.
+    DescribeToAgent,
 }
 
 pub type Reply = Result<Response, NodeError>;
@@ -165,6 +168,7 @@ pub enum Response {
     Export(ByteBuf),
     Deleted,
     Binding(Option<Binding>),
+    Joined(Box<JoinedSession>),
     /// Confirms that the responding node has this session.
     Session(SessionId),
     Frames(Vec<Arc<Frame>>),
@@ -221,7 +225,7 @@ impl SessionRequest {
     fn name(&self) -> &'static str {
         match self {
             Self::Query(query) => query.name(),
-            Self::CatchUp => "status",
+            Self::CatchUp | Self::DescribeToAgent => "status",
             Self::Residuals => "residuals",
             Self::Update(_) => "update",
             Self::Verify(_) => "verify",
@@ -236,7 +240,7 @@ impl SessionRequest {
     /// Returns the permission that the caller needs for this request.
     pub fn required_permission(&self) -> Permission {
         match self {
-            Self::Update(_) => Permission::Change,
+            Self::Update(_) | Self::DescribeToAgent => Permission::Change,
             Self::Export | Self::Delete | Self::BindName | Self::Abandon => Permission::Solve,
             Self::Query(_)
             | Self::CatchUp
@@ -261,6 +265,7 @@ impl SessionRequest {
             | Self::Delete
             | Self::BindName
             | Self::Abandon
+            | Self::DescribeToAgent
             | Self::ConfirmName(_) => false,
         }
     }
@@ -272,6 +277,7 @@ impl SessionRequest {
             | Self::Delete
             | Self::BindName
             | Self::Abandon
+            | Self::DescribeToAgent
             | Self::ConfirmName(_) => true,
             Self::Certificate(request) => !request.include_solution,
             Self::Update(updates) => {

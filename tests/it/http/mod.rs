@@ -1,6 +1,7 @@
 //! End-to-end tests of the HTTP API, with a real server on a free port and real clients.
 
 mod access;
+mod agents;
 mod backup;
 mod block_solves;
 mod browser;

@@ -5,6 +5,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::support::http::client::{get, post_json};
+use crate::support::http::process::Process;
 use crate::support::http::reports::{
     Session, agent, join, problem_summary, report, with_field, withdrawal, write_agent_list,
 };
@@ -92,7 +93,7 @@ fn invalid_report_is_rejected_by_field_and_changes_nothing() {
 
 #[test]
 fn withdrawal_frees_the_agent_slot_and_its_entries() {
-    let server = TestServer::start();
+    let server = Process::start(&["--store", "none", "--max-agents", "64"]);
     let session = Session::open(server.address, Some("sum"));
     let names = Vec::from_iter((0..=64).map(|agent| format!("meter-{agent}")));
     session.send(&names[..64].iter().map(|name| report(name, 1, 1.0)).collect());

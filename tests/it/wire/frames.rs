@@ -6,14 +6,15 @@ use std::sync::Arc;
 use weir_http::router::OPENAPI_DOCUMENT;
 use weir_policy::correction::{Cause, DriftKind};
 use weir_policy::ids::{FrameSequence, ProbeId, SessionId, SystemVersion};
+use weir_policy::reports::membership::AgentState;
 use weir_policy::verification::Verdict;
 use weir_protocol::certification::SwarmConsensus;
 use weir_protocol::frame::{
-    ConvergenceCriteria, ConvergenceSignal, ConvergenceState, CorrectionApplied, CorrectionCause,
-    CorrectionEffect, CostsAccepted, DurabilityChanged, End, EndReason, Frame, FrameBody, Gap,
-    Heartbeat, IterationUpdate, LastVerification, LiveStatus, MethodChanged, Performance, Prepared,
-    Restored, SessionOpened, SettledVersion, Solution, StrategyStats, StreamError, SystemReplaced,
-    XPartial,
+    AgentChanged, ConvergenceCriteria, ConvergenceSignal, ConvergenceState, CorrectionApplied,
+    CorrectionCause, CorrectionEffect, CostsAccepted, DurabilityChanged, End, EndReason, Frame,
+    FrameBody, Gap, Heartbeat, IterationUpdate, LastVerification, LiveStatus, MethodChanged,
+    Performance, Prepared, Restored, SessionOpened, SettledVersion, Solution, StrategyStats,
+    StreamError, SystemReplaced, XPartial,
 };
 use weir_protocol::frame_encoder::{FrameEncoder, shared_text};
 use weir_protocol::ndjson;
@@ -246,6 +247,10 @@ fn bodies() -> Vec<FrameBody> {
         FrameBody::Restored(Restored { durable_version: SystemVersion(41), epoch: 1 }),
         FrameBody::Durability(DurabilityChanged { durable: true, detail: None }),
         FrameBody::SystemReplaced(SystemReplaced { unknowns: 4, nonzeros: 10 }),
+        FrameBody::AgentChanged(AgentChanged {
+            node_id: "meter-7".to_owned(),
+            state: AgentState::Expired,
+        }),
         FrameBody::Estimates(Box::new([(3, 0.25, 1e-6)].into_iter().collect())),
         FrameBody::Outputs(WatchedOutputs {
             memory: None,

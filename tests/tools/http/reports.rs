@@ -131,6 +131,7 @@ fn agent_list_prevents_forged_altered_and_replayed_reports() {
         with_field(first.clone(), "node_id", "b"),
         with_field(first.clone(), "timestamp", 8),
         with_field(first.clone(), "withdraw", true),
+        with_field(first.clone(), "time_to_live_ms", 100),
         with_field(first.clone(), "computation_confidence", 0.5),
         with_field(first.clone(), "local_costs", costs([0, 1], 3.0)),
         with_field(first.clone(), "local_costs", costs([1, 0], 9.0)),
@@ -146,6 +147,8 @@ fn agent_list_prevents_forged_altered_and_replayed_reports() {
         problem_summary(&session.send(&signed(&session, report("é", 7, 9.0), 1))),
         "409 update-too-old /timestamp"
     );
+    let renewal = with_field(report("é", 0, 3.0), "time_to_live_ms", 60_000);
+    session.assert_accepted(&signed(&session, with_field(renewal, "timestamp", 7.25), 1));
     session.assert_accepted(&signed(&session, with_field(withdrawal("é"), "timestamp", 7.5), 1));
     assert_eq!(problem_summary(&session.send(&first)), "409 update-too-old /timestamp");
     session.assert_first_cost(3.0);

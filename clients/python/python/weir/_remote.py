@@ -20,7 +20,7 @@ from weir._live import INACCURATE, Entries, Live, Snapshot, Verification, warn_a
 from weir._names import name_list
 from weir._npy import NPZ, npz
 from weir._remote_network import RemoteNetwork
-from weir._reports import Signer, send_report
+from weir._reports import Agent, Signer, join_session, list_agents, remove_agent, send_report
 from weir._session import WAIT_MS, Session, raise_if_ended
 from weir._solve import Undetermined, as_finite_float, parse_undetermined, solution_warnings
 from weir._states import MAX_INDEX_LIST_LENGTH, Subscription, latest_problem
@@ -84,8 +84,43 @@ class RemoteLive(Live):
         self._require_real("be shared")
         return self._session.share()
 
+    def join(self, agent: str, *, public_key: bytes | None = None, time_to_live: float | None = None) -> None:
+        """Make `agent` a member of the system before its first report, which would join too.
+
+        Parameters
+        ----------
+        agent : str
+            The name of the agent.
+        public_key : bytes, optional
+            The 32-byte Ed25519 key that verifies its signed reports. Required if the server has an agent list.
+        time_to_live : float, optional
+            Seconds of silence after which the agent expires and its values are withdrawn, from 0.1 to 86,400. By
+            default, the system's `agent_time_to_live` applies. With an agent list, pass it to :meth:`report` instead.
+        """
+        self._require_real("have agent reports")
+        join_session(self._session, agent, public_key, time_to_live)
+
+    def agents(self) -> list[Agent]:
+        """List the active and the departed agents, ordered by name."""
+        return list_agents(self._session)
+
+    def remove_agent(self, agent: str) -> None:
+        """Withdraw the values of `agent`, and reject its reports until an administrator calls :meth:`join` for it.
+
+        This requires the ``admin`` permission.
+        """
+        remove_agent(self._session, agent)
+
     def report(
-        self, agent: str, index: Any, value: Any, *, confidence: float = 1.0, sign: Signer | None = None
+        self,
+        agent: str,
+        index: Any,
+        value: Any,
+        *,
+        confidence: float = 1.0,
+        sign: Signer | None = None,
+        network_latency: float | None = None,
+        time_to_live: float | None = None,
     ) -> None:
         """Report an agent's values for entries of ``b``. The server sets each entry to the aggregate of all agents.
 
@@ -99,7 +134,11 @@ class RemoteLive(Live):
             The weight of the values in the ``"weighted_average"``, in [0, 1]. Default is 1.
         sign : callable, optional
             A function that returns the 64-byte Ed25519 signature of a message. The server must know the agent's public
-            key, from its agent list or from :meth:`Server.register_agent`.
+            key, from its agent list, from :meth:`join` or from :meth:`Server.register_agent`.
+        network_latency : float, optional
+            The agent's own measurement in seconds, which :meth:`agents` shows.
+        time_to_live : float, optional
+            The agent's time to live from now on, as in :meth:`join`.
 
         Notes
         -----
@@ -111,10 +150,19 @@ class RemoteLive(Live):
         self._require_real("have agent reports")
         coords, values = self._resolve_entries(index, value)
         costs = dict(zip(coords[0].tolist(), values.tolist()))
-        send_report(self._session, agent, costs, as_finite_float("confidence", confidence), sign=sign)
+        confidence = as_finite_float("confidence", confidence)
+        send_report(
+            self._session,
+            agent,
+            costs,
+            confidence,
+            sign=sign,
+            network_latency=network_latency,
+            time_to_live=time_to_live,
+        )
 
     def withdraw(self, agent: str, *, sign: Signer | None = None) -> None:
-        """Remove all values that `agent` has reported. An entry that is no longer reported keeps its value."""
+        """Remove all values of `agent`, which thereby leaves. An entry that is no longer reported keeps its value."""
         self._require_real("have agent reports")
         send_report(self._session, agent, {}, 1.0, sign=sign, withdraw=True)
 

@@ -1,4 +1,4 @@
-"""Agent reports: values for entries of `b` that the server aggregates."""
+"""Agents: their membership, and their values for entries of `b`, which the server aggregates."""
 
 from __future__ import annotations
 
@@ -6,15 +6,106 @@ import struct
 import time
 import uuid
 from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, Literal
+from urllib.parse import quote
 
-from weir._errors import PermissionDenied
+from weir._errors import PermissionDenied, ServerError
 from weir._names import Id
 from weir._session import Session
+from weir._solve import as_finite_float
 
 Aggregation = Literal["weighted_average", "sum", "median", "trimmed_mean", "last"]
 Signer = Callable[[bytes], bytes]
 """A function that returns the 64-byte Ed25519 signature of a message."""
+
+
+@dataclass(frozen=True)
+class Agent:
+    """An agent that is or was a member of a live system, as returned by :meth:`RemoteLive.agents`.
+
+    Attributes
+    ----------
+    name : str
+        The name under which it reports.
+    state : {"active", "left", "expired", "removed"}
+        Only an active agent has values.
+    last_heard : datetime
+        The time of its latest join or accepted report, by the server's clock.
+    reports : int
+        The number of its accepted reports.
+    confidence : float
+        That of its latest report.
+    network_latency : float or None
+        The latest latency that it has reported, in seconds.
+    time_to_live : float or None
+        The time of silence after which it expires, in seconds.
+    deviation : float or None
+        The largest absolute difference between one of its values and the aggregate. None without values, and for
+        the aggregation ``"sum"``.
+    """
+
+    name: str
+    state: Literal["active", "left", "expired", "removed"]
+    last_heard: datetime
+    reports: int
+    confidence: float
+    network_latency: float | None
+    time_to_live: float | None
+    deviation: float | None
+
+
+def to_milliseconds(name: str, seconds: float | None) -> int | None:
+    return None if seconds is None else round(1_000 * as_finite_float(name, seconds))
+
+
+def _to_seconds(milliseconds: float | None) -> float | None:
+    return None if milliseconds is None else milliseconds / 1_000
+
+
+def list_agents(session: Session) -> list[Agent]:
+    def fetch(internal_id: str, version: int) -> Any:
+        return session.server.request_json("GET", f"sessions/{internal_id}?at_least={version}")
+
+    status = session.execute(fetch)
+    if status.get("agents_unavailable"):
+        raise ServerError("the session is too busy to list its agents", "busy", "try again later")
+
+    return [
+        Agent(
+            name=agent["node_id"],
+            state=agent["state"],
+            last_heard=datetime.fromisoformat(agent["last_heard"].replace("Z", "+00:00")),
+            reports=agent["reports"],
+            confidence=agent["confidence"],
+            network_latency=_to_seconds(agent.get("network_latency")),
+            time_to_live=_to_seconds(agent.get("time_to_live_ms")),
+            deviation=agent.get("deviation"),
+        )
+        for agent in status.get("agents", [])
+    ]
+
+
+def join_session(session: Session, agent: str, public_key: bytes | None, time_to_live: float | None) -> None:
+    request = {
+        "node_id": agent,
+        "public_key": None if public_key is None else bytes(public_key).hex(),
+        "time_to_live_ms": to_milliseconds("time_to_live", time_to_live),
+    }
+
+    def send(internal_id: str, _version: int) -> None:
+        session.server.request_json("POST", "swarm/join", request | {"session_id": internal_id})
+
+    session.share()
+    session.execute(send)
+
+
+def remove_agent(session: Session, agent: str) -> None:
+    def send(internal_id: str, _version: int) -> None:
+        session.server.request("DELETE", f"sessions/{internal_id}/agents/{quote(agent, safe='')}").read()
+
+    session.execute(send)
 
 
 def send_report(
@@ -25,8 +116,14 @@ def send_report(
     *,
     sign: Signer | None,
     withdraw: bool = False,
+    network_latency: float | None = None,
+    time_to_live: float | None = None,
 ) -> None:
     """Send a report after all pending updates. Its timestamp makes a retry idempotent."""
+    time_to_live_ms = to_milliseconds("time_to_live", time_to_live)
+    if network_latency is not None:
+        network_latency = 1_000 * as_finite_float("network_latency", network_latency)
+
     with session.lock:
         # Reports are not part of the local copy, so the session can no longer be reopened from it.
         session.share()
@@ -37,12 +134,18 @@ def send_report(
             "timestamp": microseconds / 1e3,
             "computation_confidence": confidence,
             "withdraw": withdraw,
+            "network_latency": network_latency,
+            "time_to_live_ms": time_to_live_ms,
             "local_costs": {"indices": list(costs), "values": list(costs.values())},
         }
 
         def send(internal_id: str, version: int) -> None:
             if sign is not None:
-                head = struct.pack("<qd?I", microseconds, confidence, withdraw, len(costs))
+                flags = withdraw | (time_to_live_ms is not None) << 1
+                head = struct.pack("<qdB", microseconds, confidence, flags)
+                if time_to_live_ms is not None:
+                    head += struct.pack("<q", time_to_live_ms)
+                head += struct.pack("<I", len(costs))
                 message = b"weir cost report 1" + _id_bytes(internal_id) + head + _signed_costs(costs) + agent.encode()
                 report["signature"] = sign(message).hex()
             session.server.request_json("POST", f"sessions/{internal_id}/costs?at_least={version}", report)

@@ -15,7 +15,7 @@ from weir._feeds import Feed, FeedInfo, list_feeds
 from weir._http import ConnectionLost
 from weir._outputs import Output
 from weir._remote import RemoteLive
-from weir._reports import Aggregation
+from weir._reports import Aggregation, to_milliseconds
 from weir._solve import (
     Method,
     Preconditioner,
@@ -77,6 +77,7 @@ class Server(Client):
         name: str | None = None,
         feeds: str | Iterable[str] = (),
         aggregation: Aggregation | None = None,
+        agent_time_to_live: float | None = None,
         certified: bool = False,
         method: Method = "hybrid",
         preconditioner: Preconditioner | None = None,
@@ -102,6 +103,8 @@ class Server(Client):
             Names of up to 8 feeds whose later updates the system applies; see :meth:`feed`. The system is then shared.
         aggregation : {"weighted_average", "sum", "median", "trimmed_mean", "last"}, optional
             How the values of :meth:`RemoteLive.report` are combined. Default is ``"weighted_average"``.
+        agent_time_to_live : float, optional
+            Seconds of silence after which an agent expires and its values are withdrawn. By default, none expires.
         certified : bool, optional
             Whether the server's validators follow the system, which :meth:`RemoteLive.certificate` requires.
 
@@ -115,7 +118,7 @@ class Server(Client):
         reject_unknown_options(self.live, unknown_options)
         options = build_options(method, preconditioner, tolerance, max_iterations, None, restart, damping, max_memory)
         options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
-        shared = _sharing_options(feeds, aggregation, certified)
+        shared = _sharing_options(feeds, aggregation, agent_time_to_live, certified)
         if (name is not None or shared) and (is_complex(A) or is_complex(b)):
             detail = "a complex system cannot be shared or certified, because the server stores only its real form"
             raise InvalidOption(detail, "invalid_request", "omit name, feeds, aggregation and certified")
@@ -141,6 +144,7 @@ class Server(Client):
         name: str | None = None,
         feeds: str | Iterable[str] = (),
         aggregation: Aggregation | None = None,
+        agent_time_to_live: float | None = None,
         certified: bool = False,
         method: Method = "hybrid",
         preconditioner: Preconditioner | None = None,
@@ -157,7 +161,15 @@ class Server(Client):
         definition, b = edge_definition(
             (from_, to), weight, b, ground, (shift, offset), (limit, min, max), edge_names, labels, outputs
         )
-        return create(self, name, None, b, None, options | _sharing_options(feeds, aggregation, certified), definition)
+        return create(
+            self,
+            name,
+            None,
+            b,
+            None,
+            options | _sharing_options(feeds, aggregation, agent_time_to_live, certified),
+            definition,
+        )
 
     def feed(self, name: str) -> Feed:
         """Return a publisher for the feed `name`, whose updates reach every system that has it in its `feeds`.
@@ -220,10 +232,15 @@ class Server(Client):
         delete_session(self, name)
 
 
-def _sharing_options(feeds: str | Iterable[str], aggregation: Aggregation | None, certified: bool) -> dict[str, Any]:
+def _sharing_options(
+    feeds: str | Iterable[str], aggregation: Aggregation | None, agent_time_to_live: float | None, certified: bool
+) -> dict[str, Any]:
     followed = [feeds] if isinstance(feeds, str) else list(feeds)
-    options = {"feeds": followed, "cost_aggregation": aggregation, "swarm_enabled": bool(certified)}
-    return {option: value for option, value in options.items() if value}
+    options: dict[str, Any] = {"feeds": followed, "cost_aggregation": aggregation, "swarm_enabled": bool(certified)}
+    options = {option: value for option, value in options.items() if value}
+    if agent_time_to_live is not None:
+        options["agent_time_to_live_ms"] = to_milliseconds("agent_time_to_live", agent_time_to_live)
+    return options
 
 
 def connect(

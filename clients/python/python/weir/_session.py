@@ -300,7 +300,9 @@ class Session:
 
     def fetch_status(self, session: str, version: int) -> dict[str, Any]:
         """Return the status, or raise :class:`SessionGone` if the session has ended. An action for `execute`."""
-        status: dict[str, Any] = self.server.request_json("GET", f"sessions/{session}?at_least={version}")
+        status: dict[str, Any] = self.server.request_json(
+            "GET", f"sessions/{session}?at_least={version}&include_agents=false"
+        )
         raise_if_ended(status.get("end_reason"))
         self.record_version(session, status["system_version"])
         self.size, self.has_network = status["unknowns"], "network" in status

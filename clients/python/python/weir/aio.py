@@ -209,11 +209,41 @@ class RemoteLive(Live):
         """See :attr:`weir.server.RemoteLive.session_id`."""
         return await _threads.run(self._server, lambda: self._system.session_id)
 
+    async def join(self, agent: str, *, public_key: bytes | None = None, time_to_live: float | None = None) -> None:
+        """See :meth:`weir.server.RemoteLive.join`."""
+        join = partial(self._system.join, agent, public_key=public_key, time_to_live=time_to_live)
+        await _threads.run(self._server, join)
+
+    async def agents(self) -> list[weir.server.Agent]:
+        """See :meth:`weir.server.RemoteLive.agents`."""
+        return await _threads.run(self._server, self._system.agents)
+
+    async def remove_agent(self, agent: str) -> None:
+        """See :meth:`weir.server.RemoteLive.remove_agent`."""
+        await _threads.run(self._server, partial(self._system.remove_agent, agent))
+
     async def report(
-        self, agent: str, index: Any, value: Any, *, confidence: float = 1.0, sign: Signer | None = None
+        self,
+        agent: str,
+        index: Any,
+        value: Any,
+        *,
+        confidence: float = 1.0,
+        sign: Signer | None = None,
+        network_latency: float | None = None,
+        time_to_live: float | None = None,
     ) -> None:
         """See :meth:`weir.server.RemoteLive.report`."""
-        report = partial(self._system.report, agent, index, value, confidence=confidence, sign=sign)
+        report = partial(
+            self._system.report,
+            agent,
+            index,
+            value,
+            confidence=confidence,
+            sign=sign,
+            network_latency=network_latency,
+            time_to_live=time_to_live,
+        )
         await _threads.run(self._server, report)
 
     async def withdraw(self, agent: str, *, sign: Signer | None = None) -> None:

@@ -1,24 +1,35 @@
-//! Endpoints that register, list and remove agents. Agents send their reports to the endpoints in
-//! `costs`.
+//! Endpoints for the agents of a session, and for the keys of a tenant's agents. Agents send their
+//! reports to the endpoints in `costs`.
+
+use std::time::Duration;
 
 use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use weir_node::AgentError;
 use weir_policy::access::Permission;
+use weir_policy::ids::SessionName;
+use weir_policy::reports::{Action, CostReport};
 use weir_protocol::agents::{
     AgentList, AgentRegistration, JoinRequest, JoinResponse, roster_problem, roster_to_json,
 };
+use weir_protocol::costs::{CostOutcome, Receipt};
 use weir_protocol::parse::decoded_bytes;
-use weir_protocol::problem::ProblemKind;
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_session::solve::SourcedUpdate;
 
 use crate::access::{Access, AccessRule};
+use crate::api::costs::{apply_with_retry, session_outcome};
 use crate::api::download::reserved_json;
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
 use crate::openapi::Tag;
 use crate::request::body::{BodyKind, content_format};
 use crate::request::negotiation::negotiate;
+use crate::request::params::{TenantParams, parse_session_name};
+
+/// How long a join or a removal waits for capacity in its session's queue.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) const JOIN_SWARM: Endpoint = Endpoint {
     method: Method::POST,
@@ -28,17 +39,29 @@ pub(crate) const JOIN_SWARM: Endpoint = Endpoint {
     operation: |operation| {
         use ProblemKind::*;
         operation
-            .named("joinSwarm", Tag::Updates, "Register an agent")
+            .named("joinSwarm", Tag::Updates, "Join a session as an agent")
             .description(
-                "Registers the key that verifies an agent's signed cost reports on every node. \
-                 Unsigned reports need no registration. Registering again with the same key is \
-                 idempotent.",
+                "Makes an agent a member of a live session, and returns what it needs to report. A \
+                 first report joins too. With `public_key`, it also registers the key that \
+                 verifies the agent's signed reports on every node. Joining again is harmless.",
             )
             .typed_body::<JoinRequest>("application/json")
-            .json::<JoinResponse>(200, "The agent is registered")
-            .problems(&[AgentConflict, TooManyAgents, AgentListReadOnly, InsufficientMemory])
+            .json::<JoinResponse>(200, "The agent has joined")
+            .problems(&[AgentConflict, TooManyAgents, AgentListReadOnly, AgentRemoved])
+            .problems(SESSION_PROBLEMS)
     },
 };
+
+/// The problems of a change of a session's membership, apart from those that concern the agent.
+const SESSION_PROBLEMS: &[ProblemKind] = &[
+    ProblemKind::UnknownSession,
+    ProblemKind::NotLive,
+    ProblemKind::SessionEnded,
+    ProblemKind::TooManyUpdates,
+    ProblemKind::TooManySessions,
+    ProblemKind::InsufficientMemory,
+    ProblemKind::OutcomeUnknown,
+];
 
 async fn join(
     request: HttpRequest,
@@ -54,12 +77,86 @@ async fn join(
         .read_and_decode(&request, payload, encoding, estimate_bytes, AgentRegistration::from_json)
         .await?;
     access.revalidate().await?;
-    access
-        .node
-        .register_agent(&agent.name, agent.key)
-        .await
-        .map_err(|error| agent_problem(&agent.name, error))?;
-    Ok(HttpResponse::Ok().json(agent.to_response(access.node.has_static_roster())))
+
+    let signature_required = access.node.has_static_roster();
+    if signature_required && agent.key.is_none() {
+        let expected = "the agent's key in the server's agent list";
+        return Err(
+            Problem::at(ProblemKind::InvalidRequest, "/public_key", expected, "nothing").into()
+        );
+    }
+
+    // No key is registered for a session that does not exist.
+    let session = match agent.session {
+        Some(name) => Some(access.node.resolve(Permission::Change, name).await?),
+        None => None,
+    };
+    if let Some(session) = session {
+        access.node.apply_updates(session, vec![]).await?;
+    }
+    if let Some(key) = agent.key {
+        let registered = access.node.register_agent(&agent.name, key).await;
+        registered.map_err(|error| agent_problem(&agent.name, error))?;
+    }
+
+    let mut joined = None;
+    if let Some(session) = session {
+        let join = CostReport::for_action(agent.name.clone(), Action::Join);
+        let join = CostReport { time_to_live: agent.time_to_live, ..join };
+        change_membership(&access, session.into(), join).await?;
+        joined = Some(access.node.joined_session(session).await?);
+    }
+    Ok(HttpResponse::Ok().json(agent.to_response(joined, signature_required)))
+}
+
+/// Applies a join or a removal like any other update.
+async fn change_membership(
+    access: &Access,
+    session: SessionName,
+    report: CostReport,
+) -> Result<(), HttpProblem> {
+    let updates = vec![SourcedUpdate::from_report(report)];
+    let mut reply = apply_with_retry(access.clone(), session, updates, QUEUE_TIMEOUT).await?;
+
+    let verdict = reply.verdicts.pop();
+    match session_outcome(&Receipt::default(), verdict, reply.persistence, access.current_values())
+    {
+        CostOutcome::Rejected(problem) => Err(HttpProblem(problem)),
+        _ => Ok(()),
+    }
+}
+
+pub(crate) const REMOVE_MEMBER: Endpoint = Endpoint {
+    method: Method::DELETE,
+    path: "/api/v1/sessions/{id}/agents/{node_id}",
+    access: AccessRule::requires(Permission::Admin),
+    handler: |route| route.to(remove_member),
+    operation: |operation| {
+        operation
+            .named("removeSessionAgent", Tag::Updates, "Remove an agent from a session")
+            .description(
+                "Withdraws the agent's values, and rejects its reports until an administrator \
+                 joins it again.",
+            )
+            .query::<TenantParams>()
+            .response(204, "The agent is removed")
+            .problems(&[ProblemKind::NotFound, ProblemKind::InvalidQuery])
+            .problems(SESSION_PROBLEMS)
+    },
+};
+
+async fn remove_member(
+    request: HttpRequest,
+    path: Path<(String, String)>,
+    access: Access,
+) -> Result<HttpResponse, HttpProblem> {
+    let (session, agent) = path.into_inner();
+    let session = parse_session_name(&session)?;
+    access.authorize()?;
+
+    let access = access.in_requested_tenant(&request)?;
+    change_membership(&access, session, CostReport::for_action(agent, Action::Remove)).await?;
+    Ok(HttpResponse::NoContent().finish())
 }
 
 pub(crate) const LIST_AGENTS: Endpoint = Endpoint {
@@ -69,10 +166,10 @@ pub(crate) const LIST_AGENTS: Endpoint = Endpoint {
     handler: |route| route.to(list),
     operation: |operation| {
         operation
-            .named("listAgents", Tag::Updates, "List agents")
+            .named("listAgents", Tag::Updates, "List the registered keys of agents")
             .description(
-                "Returns the agents of the caller's tenant, or the server's static roster if it \
-                 has one.",
+                "Returns the keys of the caller's tenant, or the server's static roster if it has \
+                 one. A session's status lists the agents that have joined it.",
             )
             .json::<AgentList>(200, "The names and public keys of the agents")
             .problems(&[ProblemKind::NotAcceptable, ProblemKind::InsufficientMemory])
@@ -94,7 +191,7 @@ pub(crate) const REMOVE_AGENT: Endpoint = Endpoint {
     handler: |route| route.to(remove),
     operation: |operation| {
         operation
-            .named("removeAgent", Tag::Updates, "Remove an agent")
+            .named("removeAgent", Tag::Updates, "Remove the key of an agent")
             .description(
                 "The values that the agent reported stay in their sessions until they are \
                  withdrawn.",

@@ -113,7 +113,7 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
             UnknownAgent,
             InvalidSignature,
         ])
-        .problems(&[AgentConflict, TooManyAgents])
+        .problems(&[AgentConflict, TooManyAgents, AgentRemoved])
 }
 
 async fn update_swarm_costs(

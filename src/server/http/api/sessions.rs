@@ -125,8 +125,8 @@ pub const GET_SESSION: Endpoint = Endpoint {
     handler: |route| route.to(status),
     operation: |operation| {
         describe_status(operation).named("getSession", Tag::Sessions, "Get a session").description(
-            "Returns the session's state, method and latest residual. `GET /api/v1/status/{id}` \
-             is an alias.",
+            "Returns the session's state, method, latest residual and agents. `GET \
+             /api/v1/status/{id}` is an alias.",
         )
     },
 };
@@ -134,12 +134,23 @@ pub const GET_SESSION: Endpoint = Endpoint {
 pub const GET_STATUS: Endpoint =
     Endpoint { path: "/api/v1/status/{id}", operation: describe_status, ..GET_SESSION };
 
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("additionalProperties" = true))]
+struct StatusParams {
+    /// Whether to list the session's agents. That takes time in proportion to their values, and
+    /// restores an evicted session.
+    #[schemars(extend("default" = true))]
+    include_agents: Option<bool>,
+}
+
 fn describe_status(operation: Operation<'_>) -> Operation<'_> {
     operation
         .query::<TenantParams>()
         .query::<VersionParams>()
+        .query::<StatusParams>()
         .json::<SessionStatus>(200, "The session status")
         .problems(&[ProblemKind::UnknownSession, ProblemKind::NotAcceptable])
+        .problems(&[ProblemKind::InsufficientMemory])
 }
 
 async fn status(
@@ -150,8 +161,11 @@ async fn status(
     negotiate(&request, &["application/json"])?;
     let access = access.at_least(at_least_param(&request)?).in_requested_tenant(&request)?;
     let session = access.authorize_session(parse_session_name(&path)?).await?;
-    let status = access.node.status(session).await?;
-    Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(status))
+    let status = match params::<StatusParams>(&request)?.include_agents {
+        Some(false) => access.node.status(session).await?,
+        Some(true) | None => access.node.status_with_agents(session).await?,
+    };
+    Ok(reserved_json(&access, &status)?)
 }
 
 pub const GET_RESIDUALS: Endpoint = Endpoint {

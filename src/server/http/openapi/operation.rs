@@ -89,14 +89,17 @@ impl<'c> Operation<'c> {
                 .problems(&[AuthenticationRequired, InvalidCredentials, InsufficientPermissions])
                 .problems(&[QuotaExceeded, TenantOverQuota, IssuerUnavailable]);
         }
-        let (name, description, schema) = match path.split(['{', '}']).nth(1) {
-            Some("id") => ("id", "The session's name or internal ID.", json!({ "type": "string" })),
-            Some(name) => (name, "The name of the resource.", json!({ "type": "string" })),
-            None => return operation,
-        };
-        operation.parameter(json!({
-            "in": "path", "name": name, "description": description, "schema": schema, "required": true,
-        }))
+        for name in path.split(['{', '}']).skip(1).step_by(2) {
+            let description = match name {
+                "id" => "The session's name or internal ID.",
+                _ => "The name of the resource.",
+            };
+            let schema = json!({ "type": "string" });
+            operation = operation.parameter(json!({
+                "in": "path", "name": name, "description": description, "schema": schema, "required": true,
+            }));
+        }
+        operation
     }
 
     /// Sets the `operationId` (the method name in generated clients), the tag and the summary.

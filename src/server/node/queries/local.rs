@@ -112,6 +112,9 @@ impl Node {
                 Box::pin(self.status_local(session)).await?;
                 Box::pin(self.abandon_local(session)).await.map(|()| Response::Deleted)?
             }
+            SessionRequest::DescribeToAgent => {
+                Response::Joined(Box::new(Box::pin(self.describe_to_agent(session)).await?))
+            }
             SessionRequest::ConfirmName(name) => {
                 Box::pin(self.status_local(session)).await?;
                 Response::Binding(self.confirm_local(session, name))
@@ -123,6 +126,9 @@ impl Node {
         let mut result = match query {
             Query::Status(_) => {
                 return Ok(QueryResult::Status(Box::new(self.status_local(session).await?)));
+            }
+            Query::Agents(_) if self.caller.session_scope.is_some() => {
+                return Ok(QueryResult::Agents(Box::default()));
             }
             // These wait for a version or have a time budget.
             Query::Solution(_) | Query::Entries(_) => self.ask(session, query).await?,
@@ -179,6 +185,7 @@ impl Node {
         status.outdated_ms = self.outdated_ms();
         // The holder of a signed link may be outside the operator's organization.
         if self.caller.session_scope.is_some() {
+            status.membership = None;
             return;
         }
         let owner = self.inner.store.as_ref().and_then(|store| store.health.own_address());

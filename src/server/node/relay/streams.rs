@@ -28,6 +28,7 @@ use weir_session::watchdog::wait_for_disconnect;
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender};
 use weir_stream::outbound_queue::FrameBatch;
 use weir_stream::position::StreamPosition;
+use weir_stream::publisher::Audience;
 use weir_swarm::connection::LinkError;
 use weir_swarm::message::{Operation, Response, Subscription};
 use weir_swarm::peers::Call;
@@ -131,7 +132,11 @@ impl Node {
         let Subscription { session, follow, from } = subscription;
         match source {
             FrameSource::Local(handle) => {
-                handle.address.send(Subscribe { subscriber, follow, from }).await?
+                let audience = match self.caller.session_scope {
+                    Some(_) => Audience::LinkHolder,
+                    None => Audience::Tenant,
+                };
+                handle.address.send(Subscribe { subscriber, audience, follow, from }).await?
             }
             FrameSource::Peer(call) => {
                 let relay = self.inner.relay.as_ref().expect("a call to a peer implies a relay");

@@ -8,7 +8,8 @@ use weir_policy::idempotency::{
     AppliedUpdate, IdGeneration, IdempotencyTable, RecentIds, Watermark,
 };
 use weir_policy::ids::{PublicKey, SystemVersion};
-use weir_policy::reports::{AgentSlot, LatestReport, MAX_AGENTS, Reports, StoredValue};
+use weir_policy::reports::membership::MAX_AGENTS;
+use weir_policy::reports::{AgentSlot, LatestReport, Reports, StoredValue};
 
 use super::error::BackupError;
 use crate::keys::Hex;
@@ -72,7 +73,7 @@ struct BackupAgent {
 struct BackupValue {
     row: usize,
     /// An index into `agents`.
-    agent: u8,
+    agent: u16,
     value: f64,
     confidence: f64,
 }
@@ -140,8 +141,8 @@ fn to_applied(Hex(digest): Hex<8>) -> AppliedUpdate {
 }
 
 impl BackupReports {
-    pub(crate) fn new(Reports { rows, slots, latest }: &Reports) -> Self {
-        let places: BTreeMap<u8, u8> = slots.values().map(|slot| slot.index).zip(0..).collect();
+    pub(crate) fn new(Reports { rows, slots, latest, members: _ }: &Reports) -> Self {
+        let places: BTreeMap<u16, u16> = slots.values().map(|slot| slot.index).zip(0..).collect();
         let mut values = vec![];
         for (&row, stored) in rows {
             values.extend(stored.iter().map(|&StoredValue(slot, value, confidence)| BackupValue {
@@ -163,15 +164,16 @@ impl BackupReports {
         Self { agents: agents.collect(), values, latest: latest.collect() }
     }
 
-    /// Returns reports that have yet to pass [`Reports::is_valid`].
+    /// Returns reports without members, which have yet to pass [`Reports::is_valid`].
     pub(crate) fn decode(self) -> Result<Reports, BackupError> {
         if self.agents.len() > MAX_AGENTS {
             return Err(BackupError::invalid(format!("more than {MAX_AGENTS} agents")));
         }
         let mut reports = Reports::default();
-        let mut counts = [0; 1 << u8::BITS];
+        let mut counts = vec![0; self.agents.len()];
         for BackupValue { row, agent, value, confidence } in self.values {
-            counts[usize::from(agent)] += 1;
+            let count = counts.get_mut(usize::from(agent));
+            *count.ok_or_else(|| BackupError::invalid("`reports` is out of range"))? += 1;
             let stored = reports.rows.entry(row).or_insert_with(|| Vec::with_capacity(1));
             stored.push(StoredValue(agent, value, confidence));
         }

@@ -11,6 +11,7 @@ use weir_solver::Options;
 use weir_solver::advanced::PartialXLimit;
 
 use super::error::BackupError;
+use crate::status::whole_milliseconds;
 use crate::stream_options::StreamOptions;
 
 #[derive(Serialize, Deserialize)]
@@ -33,6 +34,8 @@ pub(crate) struct BackupOptions {
     update_every: Option<NonZeroU64>,
     include_solution: bool,
     cost_aggregation: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    agent_time_to_live_ms: Option<u64>,
     swarm_enabled: bool,
     swarm_agreement: Option<f64>,
     verification_enabled: bool,
@@ -63,6 +66,7 @@ impl BackupOptions {
             },
             include_solution: stream.include_solution,
             cost_aggregation: stream.cost_aggregation.as_str().to_owned(),
+            agent_time_to_live_ms: stream.agent_time_to_live.map(whole_milliseconds),
             swarm_enabled: stream.swarm_enabled,
             swarm_agreement: stream.swarm_agreement,
             verification_enabled: stream.verification_enabled,
@@ -104,6 +108,7 @@ impl BackupOptions {
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
             include_solution: self.include_solution,
             cost_aggregation: parse_name(&self.cost_aggregation)?,
+            agent_time_to_live: self.agent_time_to_live_ms.map(Duration::from_millis),
             swarm_enabled: self.swarm_enabled,
             swarm_agreement: self.swarm_agreement,
             verification_enabled: self.verification_enabled,

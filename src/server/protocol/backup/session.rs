@@ -7,12 +7,14 @@ use serde::{Deserialize, Serialize};
 use weir_policy::access::Tenant;
 use weir_policy::epochs::EpochHistory;
 use weir_policy::ids::{FeedName, FeedPosition, SessionName, SystemVersion};
+use weir_policy::reports::membership::is_valid_time_to_live;
 use weir_policy::request_memory::{MemoryError, Reservation};
 use weir_policy::stored_bytes::network_bytes;
 use weir_solver::CsrMatrix;
 
 use super::error::BackupError;
 use super::history::{BackupKeys, BackupReports};
+use super::members::{BackupMember, decode_members, encode_members};
 use super::network::BackupNetwork;
 use super::options::BackupOptions;
 use crate::costs::MAX_NAME_BYTES;
@@ -42,6 +44,8 @@ struct BackupSession {
     network: Option<BackupNetwork>,
     idempotency_keys: BackupKeys,
     reports: BackupReports,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    members: Vec<BackupMember>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -114,6 +118,7 @@ impl BackupSession {
             network: network.as_ref().map(BackupNetwork::new),
             idempotency_keys: BackupKeys::new(&accepted),
             reports: BackupReports::new(&reports),
+            members: encode_members(&reports.members),
         }
     }
 
@@ -127,6 +132,9 @@ impl BackupSession {
             feeds: self.feeds.iter().map(BackupFeed::decode).collect::<Result<_, _>>()?,
             ..self.options.stream_options()?
         };
+        let last_activity = parse_time(&self.last_activity)?;
+        let mut reports = self.reports.decode()?;
+        reports.members = decode_members(self.members, &reports, last_activity);
         let checkpoint = Checkpoint {
             matrix: self.matrix.decode(order)?,
             b: self.b,
@@ -134,13 +142,13 @@ impl BackupSession {
             x: self.x,
             version: SystemVersion(self.system_version),
             accepted: self.idempotency_keys.decode(),
-            reports: self.reports.decode()?,
+            reports,
         };
         Ok(SessionRecord {
             session: self.internal_id.parse().map_err(BackupError::invalid)?,
             tenant: Tenant::new(&self.tenant),
             opened_at: parse_time(&self.opened_at)?,
-            last_activity: parse_time(&self.last_activity)?,
+            last_activity,
             is_attached: false,
             options: self.options.solver_options()?,
             stream,
@@ -187,6 +195,7 @@ fn invalid_field(record: &SessionRecord) -> Option<&'static str> {
         ("options", options.errors().is_empty() && stream.check(b.len()).is_ok()),
         ("name", stream.name.is_none_or(|name| name.as_internal_id().is_none())),
         ("time_budget_ms", stream.time_budget <= Some(MAX_TIME_BUDGET)),
+        ("agent_time_to_live_ms", stream.agent_time_to_live.is_none_or(is_valid_time_to_live)),
         ("swarm_agreement", stream.swarm_agreement.is_none_or(is_fraction)),
         ("feeds", feeds.len() == stream.feeds.len()),
         ("x", x.len() == b.len()),

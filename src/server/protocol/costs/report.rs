@@ -7,12 +7,12 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::reports::{
-    CostError, CostReport, MAX_AGENTS, MAX_CLOCK_SKEW, MAX_REPORTED_VALUE, ReportError,
-    ReportedEntry,
+    CostError, CostReport, MAX_CLOCK_SKEW, MAX_REPORTED_VALUE, ReportError, ReportedEntry,
 };
 use weir_solver::Update;
 use weir_solver::advanced::UpdateField;
 
+use crate::agents::TimeToLive;
 use crate::costs::edits::SparseVector;
 use crate::costs::update::{Time, parse_timestamp_micros, target_session};
 use crate::costs::{CostUpdate, Propagation, Receipt, Target};
@@ -52,14 +52,19 @@ pub struct ReportBody {
     pub timestamp: Option<Time>,
     /// Distinct entries of `b`, and the agent's values for them.
     pub local_costs: Option<SparseVector>,
-    /// Whether to withdraw all values that the agent has reported earlier.
+    /// Whether to withdraw all values that the agent has reported earlier. Without new values, the
+    /// agent leaves the session.
     pub withdraw: Option<bool>,
     /// The weight of this agent's report when several agents' values for an entry of `b` are
     /// merged; 1 by default.
     #[schemars(range(min = 0, max = 1))]
     pub computation_confidence: Option<f64>,
-    /// The agent's network latency. Accepted for compatibility, but has no effect.
+    /// The agent's own measurement of its network latency, in milliseconds. The session's status
+    /// shows it.
+    #[schemars(range(min = 0))]
     pub network_latency: Option<f64>,
+    /// The agent's time to live from now on, in milliseconds. It overrides that of the session.
+    pub time_to_live_ms: Option<TimeToLive>,
     /// Ed25519 signature of the report, in hexadecimal. Required if the server has a fixed list of
     /// agents.
     #[schemars(with = "Option<Signature>")]
@@ -99,6 +104,8 @@ impl ReportBody {
             sent_at: self.timestamp.and_then(|time| to_microseconds(time, findings)),
             withdraws: self.withdraw == Some(true),
             confidence: self.computation_confidence.unwrap_or(1.0),
+            network_latency: self.network_latency,
+            time_to_live: self.time_to_live_ms.map(Duration::from),
             ..CostReport::default()
         };
         if let Some(text) = self.signature {
@@ -173,17 +180,27 @@ impl Receipt {
                 )
                 .with_hint("sign the report as described under \"Signed reports\" in the manual")
             }
-            ReportError::TooManyAgents { agents } => {
-                let expected =
-                    format!("one of the session's {MAX_AGENTS} agents ({})", quote_names(&agents));
-                field_problem(
-                    ProblemKind::TooManyAgents,
-                    "node_id",
-                    &expected,
-                    "an additional agent".to_owned(),
-                )
-                .with_hint("have one of these agents send a report with `\"withdraw\": true`")
+            ReportError::TooManyAgents { limit } => field_problem(
+                ProblemKind::TooManyAgents,
+                "node_id",
+                &format!("one of the session's {limit} active agents"),
+                "an additional agent".to_owned(),
+            )
+            .with_hint(
+                "have an agent leave with `\"withdraw\": true`, or start the server with a larger \
+                 `--max-agents`",
+            ),
+            ReportError::NotMember { agent } => {
+                Problem::new(ProblemKind::NotFound, format!("the session has no agent `{agent}`"))
+                    .with_hint("the session's status lists its agents")
             }
+            ReportError::Removed { agent } => field_problem(
+                ProblemKind::AgentRemoved,
+                "node_id",
+                "an agent that has not been removed",
+                format!("`{agent}`"),
+            )
+            .with_hint("ask an administrator to readmit it with `POST /api/v1/swarm/join`"),
             ReportError::KeyInUse { other } => {
                 let found = format!("an agent whose key has already reported as `{other}`");
                 field_problem(ProblemKind::AgentConflict, "node_id", "one name per key", found)

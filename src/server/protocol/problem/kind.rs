@@ -136,8 +136,8 @@ problem_kinds! {
          not applied. Send a `cost_report` instead, or have the agents listed in `errors` withdraw \
          their values.";
     UnknownAgent, "unknown-agent", 403, "Unknown agent":
-        "The report is signed by an agent that has not joined or was removed, or its agent is not \
-         in the server's fixed agent list. The report was not applied. Register with `POST \
+        "The report is signed by an agent whose key is not registered, or its agent is not in the \
+         server's fixed agent list. The report was not applied. Register the key with `POST \
          /api/v1/swarm/join`, or ask the operator to add the agent to `--agents`.";
     InvalidSignature, "invalid-signature", 403, "Invalid signature":
         "The signature is missing, was made with a different key, or covers a different report or \
@@ -146,8 +146,11 @@ problem_kinds! {
         "Each agent must have a unique name and a unique key. Choose a name and key that are not \
          listed by `GET /api/v1/swarm/agents`.";
     TooManyAgents, "too-many-agents", 409, "Agent limit reached":
-        "A session accepts reports from at most 64 agents, and a tenant can register at most \
-         1,024. Withdraw or remove an agent, as described in `hint`.";
+        "The session has as many active agents as `--max-agents` allows, or the tenant has \
+         registered 1,024 keys. Withdraw or remove an agent, as described in `hint`.";
+    AgentRemoved, "agent-removed", 403, "Agent removed":
+        "An administrator has removed the agent from this session, so nothing was applied. An \
+         administrator can readmit it with `POST /api/v1/swarm/join`.";
     AgentListReadOnly, "agent-list-read-only", 403, "Read-only agent list":
         "The server was started with `--agents`, so agents cannot be added or removed through the \
          API. Ask the operator to edit that file.";

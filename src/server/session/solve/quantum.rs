@@ -9,11 +9,13 @@ use weir_policy::admission::{MemoryAllowance, Overload};
 use weir_policy::cost_merge::CostAggregation;
 use weir_policy::idempotency::Watermark;
 use weir_policy::ids::{SessionId, SystemVersion, UpdateSource};
+use weir_policy::reports::membership::DEFAULT_MAX_AGENTS;
 use weir_policy::reports::{CostReport, ReportError};
 use weir_policy::scheduling::{Lane, QueueLength};
 use weir_policy::stored_bytes::network_edit_bytes;
 use weir_policy::tenant_quota::QuotaError;
 use weir_protocol::costs::Propagation;
+use weir_protocol::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 use weir_runtime::storage::NodeAddress;
 use weir_solver::advanced::{Correction, LinearSystem, SetupResult, UpdateError};
@@ -49,9 +51,7 @@ pub struct QuantumInput {
     pub now: Moment,
     /// Updates to `A` or `b` that the worker applies in order, at the start of its time slice.
     pub updates: Vec<SourcedUpdate>,
-    /// The rule, such as mean or median, that combines several agents' values for one entry of `b`
-    /// when `updates` contains their reports.
-    pub aggregation: CostAggregation,
+    pub agents: AgentRules,
     /// Client requests for entries of `x`, row checks or a copy of `A`, to run after the updates,
     /// the setup and the correction.
     pub queries: Vec<Query>,
@@ -62,6 +62,28 @@ pub struct QuantumInput {
     /// finished setup is installed.
     pub correction: Option<Correction>,
     pub recording: RecordOptions,
+}
+
+/// What a worker needs to apply agents' reports and to list the agents.
+#[derive(Debug, Clone, Copy)]
+pub struct AgentRules {
+    pub aggregation: CostAggregation,
+    /// That of the agents that have none of their own.
+    pub time_to_live: Option<Duration>,
+    pub max_agents: usize,
+    /// The time at which the reports count as received.
+    pub now: Timestamp,
+}
+
+impl Default for AgentRules {
+    fn default() -> Self {
+        Self {
+            aggregation: CostAggregation::default(),
+            time_to_live: None,
+            max_agents: DEFAULT_MAX_AGENTS,
+            now: Timestamp::default(),
+        }
+    }
 }
 
 /// An update, an agent's report or a replacement, with its sender and idempotency key.

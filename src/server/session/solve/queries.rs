@@ -11,6 +11,7 @@ use rand::seq::index;
 use rand_chacha::ChaCha8Rng;
 use weir_policy::scheduling::{Lane, QuantumBudget};
 use weir_policy::verification::{PROBE_ROWS, Verdict};
+use weir_protocol::status::AgentStatus;
 use weir_protocol::system::SystemSnapshot;
 use weir_runtime::moment::Moment;
 use weir_runtime::stopwatch::Stopwatch;
@@ -24,7 +25,7 @@ use crate::query::{
     RowSample,
 };
 use crate::solve::replacement::ANALYSIS_PASSES;
-use crate::solve::{QuantumReport, Solve};
+use crate::solve::{AgentRules, QuantumReport, Solve};
 
 /// Number of matrix and factor entries after which a query for entries of `x` yields: about 10 ms.
 /// Each slice has its own budget for pushes, so a limit in time would make results irreproducible.
@@ -36,6 +37,7 @@ const MIN_FACTOR_BYTES: u64 = 8 << 20;
 /// The progress of a quantum's queries. The system does not change until all have run.
 pub(super) struct QueryBatch {
     remaining: VecDeque<Query>,
+    agents: AgentRules,
     /// The deadline and the results so far of an interrupted query for entries.
     entries: Option<(Moment, EntriesResult)>,
     /// The lane of the solve before the updates, and that of the worker.
@@ -44,8 +46,13 @@ pub(super) struct QueryBatch {
 }
 
 impl QueryBatch {
-    pub(crate) fn new(queries: Vec<Query>, lanes: (Lane, Lane), report: QuantumReport) -> Self {
-        Self { remaining: queries.into(), entries: None, lanes, report }
+    pub(crate) fn new(
+        queries: Vec<Query>,
+        agents: AgentRules,
+        lanes: (Lane, Lane),
+        report: QuantumReport,
+    ) -> Self {
+        Self { remaining: queries.into(), agents, entries: None, lanes, report }
     }
 }
 
@@ -66,6 +73,7 @@ impl Solve {
             Query::Probes(RowSample::Rows(rows)) => probe_work(rows.len(), self.size()),
             // The outputs of a system that is not solved may need a factorization.
             Query::Outputs(_) if !self.solver.is_settled() => ANALYSIS_PASSES * self.copy_work(),
+            Query::Agents(_) => self.agent_list_work(),
             _ => self.copy_work(),
         });
         let nonzeros = reads.sum();
@@ -83,7 +91,8 @@ impl Solve {
         cancel: &CancelToken,
     ) -> bool {
         while let Some(query) = batch.remaining.front()
-            && let Some(result) = self.run_query(query, &mut batch.entries, stopwatch, cancel)
+            && let Some(result) =
+                self.run_query(query, batch.agents, &mut batch.entries, stopwatch, cancel)
         {
             batch.remaining.pop_front();
             batch.report.query_results.push(result);
@@ -98,6 +107,7 @@ impl Solve {
     fn run_query(
         &mut self,
         query: &Query,
+        agents: AgentRules,
         entries: &mut Option<(Moment, EntriesResult)>,
         stopwatch: &mut Stopwatch,
         cancel: &CancelToken,
@@ -131,8 +141,21 @@ impl Solve {
                 stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
                 Ok(QueryResult::Checkpoint(checkpoint))
             }
+            Query::Agents(_) => {
+                let list =
+                    AgentStatus::list(&self.reports, agents.aggregation, agents.time_to_live);
+                stopwatch.lap(Work { nonzeros: self.agent_list_work(), flops: 0 });
+                Ok(QueryResult::Agents(Box::new(list)))
+            }
             Query::System(_) => Ok(QueryResult::System(Box::new(self.copy_system(stopwatch)))),
         })
+    }
+
+    /// Predicts the work of listing the agents, in matrix entries. Each value is sorted and looked up.
+    fn agent_list_work(&self) -> u64 {
+        const ENTRIES_PER_VALUE: usize = 32;
+        let agents = self.members().active() + self.members().departed();
+        (ENTRIES_PER_VALUE * (self.reports.value_count() + agents)) as u64
     }
 
     /// Returns n and the number of stored entries of `A`.

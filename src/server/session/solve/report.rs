@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use weir_protocol::frame::{Estimates, SystemReplaced, XPartial};
+use weir_protocol::frame::{AgentChanged, Estimates, SystemReplaced, XPartial};
 use weir_protocol::record::{Checkpoint, UpdateRecord};
 use weir_solver::advanced::{
     Correction, CorrectionReport, MethodSwitch, Outcome, Settlement, UpdateStats, WorkStats,
@@ -31,6 +31,7 @@ pub enum Report {
     },
     State(StateReport),
     Estimates(Estimates),
+    Agent(AgentChanged),
     /// The system was replaced. Later states have the new size.
     Replaced(SystemReplaced),
     Switched {

@@ -3,11 +3,12 @@
 
 use std::borrow::Cow;
 
-use weir_policy::cost_merge::CostAggregation;
 use weir_policy::idempotency::{AppliedUpdate, Content, KeyStatus};
 use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::reports::CostReport;
+use weir_policy::reports::membership::AgentState;
 use weir_policy::scheduling::{Lane, QuantumBudget};
+use weir_protocol::frame::AgentChanged;
 use weir_protocol::record::UpdateRecord;
 use weir_runtime::moment::Moment;
 use weir_runtime::stopwatch::Stopwatch;
@@ -15,7 +16,7 @@ use weir_solver::advanced::{Applied, Diagnosis, NoSuggestions, SolverExt, Update
 use weir_solver::{Id, NetworkError, NetworkField, Update};
 
 use crate::solve::replacement::ANALYSIS_PASSES;
-use crate::solve::{QuantumInput, Report, Solve, SourcedUpdate, UpdateVerdict};
+use crate::solve::{AgentRules, QuantumInput, Report, Solve, SourcedUpdate, UpdateVerdict};
 
 /// The progress of a quantum's updates. If they take longer than its time slice, the solve returns to
 /// the queue of the workers with them. To the session, all slices are one quantum, so that a batch
@@ -65,18 +66,20 @@ impl Solve {
         budget: &QuantumBudget,
         stopwatch: &mut Stopwatch,
     ) -> bool {
-        let QuantumInput { now, aggregation, recording, .. } = batch.input;
+        let QuantumInput { now, agents, recording, .. } = batch.input;
         while let Some(mut update) = batch.remaining.next() {
             let _guard = batch.has_suggested.then(NoSuggestions::begin);
             let (edits, order) = (update.edits() as u64, self.solver.order());
             let mut work = Work { nonzeros: edits, flops: 2 * edits };
+            let agent_state =
+                update.report.as_ref().and_then(|report| self.members().state(&report.agent));
             let result = match update.replacement.take() {
                 Some(replacement) => {
                     work += replacement.work();
                     self.replace(*replacement, update.source, update.allowance, now)
                         .inspect(|_| batch.is_replaced = true)
                 }
-                None => self.apply_update(update, aggregation, now).map(|(record, nodes)| {
+                None => self.apply_update(update, agents, now).map(|(record, nodes)| {
                     if self.solver.order() > order {
                         self.changes.resize(self.solver.order());
                         work += self.rebuild_work();
@@ -84,6 +87,9 @@ impl Solve {
                     }
                     self.changes.relabel(&nodes);
                     batch.nodes.extend(nodes);
+                    if let Some(report) = &record.report {
+                        batch.reports.extend(self.agent_change(&report.agent, agent_state));
+                    }
                     let version = record.version;
                     if let Some(((session, observer), source)) =
                         self.observer.as_ref().zip(record.source.as_ref())
@@ -113,6 +119,12 @@ impl Solve {
         true
     }
 
+    /// Returns the event for subscribers if the state of `agent` is no longer `previous`.
+    fn agent_change(&self, agent: &str, previous: Option<AgentState>) -> Option<Report> {
+        let state = self.members().state(agent).filter(|state| Some(*state) != previous)?;
+        Some(Report::Agent(AgentChanged { node_id: agent.to_owned(), state }))
+    }
+
     /// Predicts the work of making room for the nodes that `updates` add, if there is too little.
     pub fn growth_work(&self, updates: &[SourcedUpdate]) -> Option<Work> {
         let edits = updates.iter().filter_map(|it| it.update.network_edits());
@@ -129,7 +141,7 @@ impl Solve {
     pub(crate) fn apply_update(
         &mut self,
         sourced: SourcedUpdate,
-        aggregation: CostAggregation,
+        agents: AgentRules,
         now: Moment,
     ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
         self.go_live();
@@ -139,7 +151,7 @@ impl Solve {
         let has_edges = self.solver.network().is_some_and(|network| network.has_edges());
         let earlier_reports = (report.is_some() && has_edges).then(|| self.reports.clone());
         let update = match &mut report {
-            Some(report) => self.merge_report(report, aggregation)?,
+            Some(report) => self.merge_report(report, agents)?,
             None => {
                 self.check_key(&update, source.as_ref(), now)?;
                 self.check_unreported(&update)?;
@@ -241,16 +253,22 @@ impl Solve {
     fn merge_report(
         &mut self,
         report: &mut CostReport,
-        aggregation: CostAggregation,
+        rules: AgentRules,
     ) -> Result<Update, UpdateVerdict> {
         self.locate_report(report).map_err(|error| UpdateVerdict::Network(error.into()))?;
-        let applied_version =
-            self.reports.check(report, self.solver.order()).map_err(UpdateVerdict::Report)?;
+        let applied_version = self
+            .reports
+            .check(report, self.solver.order(), rules.max_agents)
+            .map_err(UpdateVerdict::Report)?;
         if let Some(system_version) = applied_version {
             return Err(UpdateVerdict::Duplicate { system_version });
         }
-        self.reserve_for_history()?;
+        // A departure frees space, so it must succeed over the quota too.
+        if report.next_state() == AgentState::Active {
+            self.reserve_for_history()?;
+        }
+        report.received_at = rules.now.unix_microseconds;
         let rows = self.reports.record(report, SystemVersion(self.solver.version() + 1));
-        Ok(self.reports.merged(rows, aggregation))
+        Ok(self.reports.merged(rows, rules.aggregation))
     }
 }

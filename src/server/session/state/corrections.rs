@@ -78,6 +78,7 @@ impl State {
                     residual_norm: state.residual_norm,
                 }),
                 Report::Prepared { .. }
+                | Report::Agent(_)
                 | Report::Replaced(_)
                 | Report::Switched { .. }
                 | Report::Verified(_)

@@ -129,7 +129,7 @@ impl State {
 
     /// Returns whether the session has no work, subscribers or readers and is fully persisted. A
     /// session that was opened for a subscriber is never evictable, because it waits for that
-    /// subscriber.
+    /// subscriber. Neither is one whose agents can expire.
     fn is_evictable(&self) -> bool {
         self.is_quiescent()
             && self.published.subscribers == 0
@@ -137,6 +137,7 @@ impl State {
             && self.queries.is_empty()
             && !self.has_readers()
             && !self.is_attached
+            && self.expiry_check.is_none()
             && !self.setup.is_running()
             && !self.setup.is_finished()
             && self.log.is_fully_persisted()

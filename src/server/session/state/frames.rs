@@ -116,6 +116,7 @@ impl State {
                 })
             }
             Report::Estimates(estimates) => FrameBody::Estimates(Box::new(estimates)),
+            Report::Agent(change) => FrameBody::AgentChanged(change),
             Report::Replaced(replaced) => FrameBody::SystemReplaced(replaced),
             Report::Verified(state) => self.verification_frame(state),
             Report::Corrected { correction, corrected, iteration } => {

@@ -89,6 +89,7 @@ impl State {
                     self.latencies.iteration_times.clear()
                 }
                 Report::Prepared { .. }
+                | Report::Agent(_)
                 | Report::Estimates(_)
                 | Report::Verified(_)
                 | Report::Stuck(_) => {}

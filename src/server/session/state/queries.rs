@@ -174,8 +174,9 @@ impl State {
         if let Some(error) = self.query_rejection(&query) {
             return self.effects.push(Effect::ReplyToQuery(reply_to, Err(error)));
         }
-        // Regular backups must not keep an abandoned session alive.
-        let is_passive = matches!(query, Query::Record(_)) && !self.eviction.is_in_progress();
+        // Regular backups and status requests must not keep an abandoned session alive.
+        let is_passive =
+            matches!(query, Query::Record(_) | Query::Agents(_)) && !self.eviction.is_in_progress();
         if !self.verification.is_in_flight() && !is_passive {
             self.record_activity();
         }
@@ -187,7 +188,7 @@ impl State {
 
     fn query_rejection(&self, query: &Query) -> Option<NodeError> {
         let error = match (query, &self.lifecycle) {
-            (Query::Entries(_) | Query::Record(_), _) => self.update_rejection(),
+            (Query::Entries(_) | Query::Record(_) | Query::Agents(_), _) => self.update_rejection(),
             (Query::Probes(_) | Query::Outputs(_), Lifecycle::Ended { reason, .. })
                 if self.stream.live && reason.is_expiry() =>
             {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use weir_policy::ids::{SessionId, SystemVersion};
+use weir_policy::reports::membership::Membership;
 use weir_protocol::frame::{
     IterationUpdate, LiveStatus, Performance, SessionOpened, SettledVersion, Solution,
     StrategyStats,
@@ -33,6 +34,8 @@ pub(crate) struct Summary {
     pub method: MethodName,
     pub preconditioner: PreconditionerName,
     pub reasons: Vec<String>,
+    pub active_agents: usize,
+    pub departed_agents: usize,
 }
 
 impl Summary {
@@ -51,6 +54,8 @@ impl Summary {
             method: solver.selection().method,
             preconditioner: solver.selection().preconditioner,
             reasons: solver.selection().reasons.clone(),
+            active_agents: 0,
+            departed_agents: 0,
         }
     }
 
@@ -64,6 +69,12 @@ impl Summary {
         self.nonzeros = solve.solver().nonzeros();
         self.unknowns = solve.solver().order();
         self.network = solve.solver().network().map(Into::into);
+        self.count_agents(solve.members());
+    }
+
+    pub(crate) fn count_agents(&mut self, members: &Membership) {
+        self.active_agents = members.active();
+        self.departed_agents = members.departed();
     }
 
     /// Returns `residual_norm / ‖b‖₂`, or `residual_norm` itself if `b = 0`.

@@ -45,6 +45,7 @@ const WITHOUT_AMPLIFICATION: &[&str] = &[
     "GET /api/v1/sessions/{id}",
     "GET /api/v1/sessions/{id}/residuals",
     "POST /api/v1/sessions/{id}/link",
+    "DELETE /api/v1/sessions/{id}/agents/{node_id}",
     "DELETE /api/v1/sessions/{id}",
 ];
 

@@ -1,8 +1,10 @@
 //! Tests that agents and their reports survive failovers, restarts and store outages.
 
+use serde_json::json;
+
 use crate::http::reports::signed;
 use crate::http::swarm::node::{Node, SHORT_LEASE};
-use crate::support::http::client::request;
+use crate::support::http::client::{get, post_json, request};
 use crate::support::http::reports::{Session, join, problem_summary, report, withdrawal};
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;
@@ -34,6 +36,9 @@ fn agents_are_shared_by_all_nodes_and_reports_survive_two_failovers() {
     );
     send(&session, report("a", 6, 8.0));
     session.assert_first_cost(12.0);
+    let agents = get(third.address, &session.path()).json()["agents"].take();
+    let states = Vec::from_iter(agents.as_array().unwrap().iter().map(|agent| &agent["state"]));
+    assert_eq!(states, ["active", "left", "active"]);
 
     first.restart();
     request(first.address, "DELETE /api/v1/swarm/agents/a", &[], b"");
@@ -56,4 +61,23 @@ fn redis_outage_gives_503_only_to_signed_reports_of_unknown_agents() {
     let response = session.send(&[known, unknown, report("c", 1, 5.0)].into());
     assert_eq!(response["results"][1]["problem"]["status"], 503, "{response}");
     session.assert_first_cost(4.0);
+}
+
+#[test]
+fn agent_joins_through_any_node_and_expires_on_the_next_owner() {
+    let redis = Redis::start();
+    let [mut owner, other] = [SHORT_LEASE; 2].map(|flags| Node::start(&redis, flags));
+    let session = Session { server: other.address, ..Session::open(owner.address, Some("sum")) };
+    let joining = json!({"session_id": session.id, "node_id": "mortal", "time_to_live_ms": 2_000});
+    let joined = post_json(other.address, "/api/v1/swarm/join", &joining.to_string()).json();
+    assert_eq!(joined["unknowns"], 2, "{joined}");
+    session.send(&json!([report("mortal", 1, 4.0), report("steady", 1, 3.0)]));
+
+    owner.kill();
+
+    eventually("the agent expires", || {
+        let status = get(other.address, &session.path()).json();
+        (status["agents"][0]["state"] == "expired").then_some(())
+    });
+    session.assert_first_cost(3.0);
 }

@@ -1,0 +1,331 @@
+//! The agents of one session, and the rule by which a silent one expires.
+//!
+//! Every change is a [`CostReport`] in the session's log, so a replay reproduces the membership.
+//!
+//! ```text
+//!   join or report                 withdrawal            report or join
+//!   ──────────────> active ──────> left ───────────────> active
+//!                          ──────> expired (silence) ──> active
+//!                          ──────> removed ────────────> active, only if an administrator joins it
+//! ```
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::reports::{Action, Author, CostReport, ReportError};
+use crate::roster::MAX_ROSTER_SIZE;
+
+/// The highest limit on the active agents of a session that a server can set.
+pub const MAX_AGENTS: usize = 4_096;
+pub const DEFAULT_MAX_AGENTS: usize = 1_024;
+/// Maximum number of agents that a session remembers. Every agent of a roster fits beside the
+/// active ones, so a server that requires signatures forgets none.
+pub const MAX_TRACKED_AGENTS: usize = MAX_AGENTS + MAX_ROSTER_SIZE;
+pub const MIN_TIME_TO_LIVE: Duration = Duration::from_millis(100);
+pub const MAX_TIME_TO_LIVE: Duration = Duration::from_secs(86_400);
+
+/// Whether an agent is a member of a session, or why it no longer is. Only an active agent has
+/// values.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum AgentState {
+    Active,
+    /// The agent has withdrawn its values.
+    Left,
+    /// The agent was silent for its time to live.
+    Expired,
+    /// An administrator has removed the agent. Its reports are rejected.
+    Removed,
+}
+
+impl AgentState {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Active => "active",
+            Self::Left => "left",
+            Self::Expired => "expired",
+            Self::Removed => "removed",
+        }
+    }
+}
+
+/// What a session knows about one agent. Times are in microseconds since the Unix epoch, by the
+/// clock of the session's owner.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Member {
+    pub state: AgentState,
+    /// When the agent entered `state`.
+    pub since: i64,
+    pub last_heard: i64,
+    /// Number of accepted reports.
+    pub reports: u64,
+    /// That of the latest report with values.
+    pub confidence: f64,
+    /// The latest that the agent has reported, in milliseconds.
+    pub network_latency: Option<f64>,
+    /// The agent's own, which overrides that of the session.
+    pub time_to_live: Option<Duration>,
+}
+
+impl Member {
+    /// Creates an agent that has entered `state` at the time `now`, and has not reported.
+    pub fn new(state: AgentState, now: i64) -> Self {
+        Self {
+            state,
+            since: now,
+            last_heard: now,
+            reports: 0,
+            confidence: 1.0,
+            network_latency: None,
+            time_to_live: None,
+        }
+    }
+
+    /// Returns the time to live that applies, given the session's. A departed agent has none.
+    fn running_time_to_live(&self, default: Option<Duration>) -> Option<Duration> {
+        self.time_to_live.or(default).filter(|_| self.state == AgentState::Active)
+    }
+
+    fn is_valid(&self) -> bool {
+        (0.0..=1.0).contains(&self.confidence)
+            && self.network_latency.is_none_or(|latency| latency >= 0.0)
+            && self.time_to_live.is_none_or(is_valid_time_to_live)
+    }
+}
+
+pub fn is_valid_time_to_live(time_to_live: Duration) -> bool {
+    (MIN_TIME_TO_LIVE..=MAX_TIME_TO_LIVE).contains(&time_to_live)
+}
+
+/// An interval in which agents could reach the session, in microseconds since the Unix epoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReachableInterval {
+    pub start: i64,
+    pub end: i64,
+}
+
+/// The active and the departed agents of a session, by name.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Membership {
+    members: BTreeMap<String, Member>,
+    active: usize,
+}
+
+impl FromIterator<(String, Member)> for Membership {
+    fn from_iter<T: IntoIterator<Item = (String, Member)>>(members: T) -> Self {
+        let members = BTreeMap::from_iter(members);
+        let active = members.values().filter(|member| member.state == AgentState::Active).count();
+        Self { members, active }
+    }
+}
+
+impl Membership {
+    /// Returns the agents, ordered by name.
+    pub fn iter(&self) -> impl Iterator<Item = (&String, &Member)> {
+        self.members.iter()
+    }
+
+    pub fn state(&self, agent: &str) -> Option<AgentState> {
+        self.members.get(agent).map(|member| member.state)
+    }
+
+    pub fn active(&self) -> usize {
+        self.active
+    }
+
+    pub fn departed(&self) -> usize {
+        self.members.len() - self.active
+    }
+
+    /// Checks that the state of its agent permits an authenticated `report`. O(log agents).
+    ///
+    /// # Errors
+    /// [`ReportError::NotMember`], [`ReportError::Removed`] or [`ReportError::TooManyAgents`].
+    pub fn check(&self, report: &CostReport, max_agents: usize) -> Result<(), ReportError> {
+        let member = self.members.get(&report.agent);
+        let state = member.map(|member| member.state);
+        let agent = || report.agent.clone();
+
+        match report.action {
+            // A report that was queued before the expiry has made it void.
+            Action::Expire { last_heard } => {
+                let is_silent = member.is_some_and(|member| member.last_heard == last_heard);
+                if !is_silent || state != Some(AgentState::Active) {
+                    return Err(ReportError::NotMember { agent: agent() });
+                }
+            }
+            Action::Remove if member.is_none() => {
+                return Err(ReportError::NotMember { agent: agent() });
+            }
+            Action::Remove => {}
+            Action::Join if report.author == Author::Administrator => {}
+            Action::Join | Action::Report if state == Some(AgentState::Removed) => {
+                return Err(ReportError::Removed { agent: agent() });
+            }
+            Action::Join | Action::Report => {}
+        }
+
+        let joins = report.next_state() == AgentState::Active && state != Some(AgentState::Active);
+        if joins && self.active >= max_agents {
+            return Err(ReportError::TooManyAgents { limit: max_agents });
+        }
+        Ok(())
+    }
+
+    /// Applies a report that has passed [`check`](Self::check). O(log agents), or O(agents) if a
+    /// departed agent must be forgotten.
+    pub fn record(&mut self, report: &CostReport) {
+        let now = report.received_at;
+        let previous = self.state(&report.agent);
+        let next = report.next_state();
+
+        // Anyone can read a public key, so presenting one must not keep a silent agent alive.
+        let is_unproven = report.author == Author::Listed && previous == Some(AgentState::Active);
+        if is_unproven || previous.is_none() && next != AgentState::Active {
+            return;
+        }
+
+        self.active += usize::from(next == AgentState::Active);
+        self.active -= usize::from(previous == Some(AgentState::Active));
+        let member = self.members.entry(report.agent.clone()).or_insert(Member::new(next, now));
+        if member.state != next {
+            member.state = next;
+            member.since = now;
+        }
+
+        match report.action {
+            Action::Report | Action::Join => {
+                member.last_heard = now;
+                member.reports = member.reports.saturating_add(u64::from(report.has_values()));
+                member.network_latency = report.network_latency.or(member.network_latency);
+                member.time_to_live = report.time_to_live.or(member.time_to_live);
+                if report.has_values() {
+                    member.confidence = report.confidence;
+                }
+            }
+            Action::Remove | Action::Expire { .. } => {}
+        }
+
+        if self.members.len() > MAX_TRACKED_AGENTS {
+            self.forget_one();
+        }
+    }
+
+    /// Forgets the agent that departed first. Removed agents go last, because that readmits them.
+    fn forget_one(&mut self) {
+        let departed = self.iter().filter(|(_, member)| member.state != AgentState::Active);
+        let oldest =
+            departed.min_by_key(|(_, member)| (member.state == AgentState::Removed, member.since));
+        if let Some(name) = oldest.map(|(name, _)| name.clone()) {
+            self.members.remove(&name);
+        }
+    }
+
+    /// Returns the shortest time to live of an active agent, given the session's. O(agents).
+    pub fn shortest_time_to_live(&self, default: Option<Duration>) -> Option<Duration> {
+        self.members.values().filter_map(|member| member.running_time_to_live(default)).min()
+    }
+
+    /// Returns the expiry of each agent that was silent for its time to live within `reachable`.
+    /// O(agents).
+    pub fn expiries(
+        &self,
+        default: Option<Duration>,
+        reachable: ReachableInterval,
+    ) -> impl Iterator<Item = CostReport> {
+        self.iter().filter_map(move |(agent, member)| {
+            let time_to_live = member.running_time_to_live(default)?;
+            let silence = reachable.end.saturating_sub(member.last_heard.max(reachable.start));
+            let action = Action::Expire { last_heard: member.last_heard };
+            let has_expired = i128::from(silence) >= time_to_live.as_micros() as i128;
+            has_expired.then(|| CostReport {
+                author: Author::Session,
+                ..CostReport::for_action(agent.clone(), action)
+            })
+        })
+    }
+
+    /// Returns whether valid reports can produce this membership. O(agents).
+    pub fn is_valid(&self, max_name_bytes: usize) -> bool {
+        self.active <= MAX_AGENTS
+            && self.members.len() <= MAX_TRACKED_AGENTS
+            && self.iter().all(|(name, member)| name.len() <= max_name_bytes && member.is_valid())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: i64 = 1_000_000;
+    const TIME_TO_LIVE: Option<Duration> = Some(Duration::from_secs(10));
+
+    fn message(agent: &str, action: Action, author: Author, seconds: i64) -> CostReport {
+        let received_at = seconds * SECOND;
+        CostReport { author, received_at, ..CostReport::for_action(agent.to_owned(), action) }
+    }
+
+    fn apply(membership: &mut Membership, report: &CostReport) -> Result<(), ReportError> {
+        membership.check(report, MAX_AGENTS)?;
+        membership.record(report);
+        Ok(())
+    }
+
+    fn expiries(membership: &Membership, start: i64, end: i64) -> Vec<CostReport> {
+        let reachable = ReachableInterval { start: start * SECOND, end: end * SECOND };
+        membership.expiries(TIME_TO_LIVE, reachable).collect()
+    }
+
+    #[test]
+    fn silence_counts_only_while_the_session_is_reachable() {
+        let mut membership = Membership::default();
+        membership.record(&message("a", Action::Join, Author::Unsigned, 5));
+
+        assert_eq!(expiries(&membership, 0, 14).len(), 0);
+        assert_eq!(expiries(&membership, 0, 15).len(), 1);
+        assert_eq!(expiries(&membership, 100, 109).len(), 0);
+        assert_eq!(expiries(&membership, 100, 110).len(), 1);
+    }
+
+    #[test]
+    fn report_that_precedes_an_expiry_makes_it_void() {
+        let mut membership = Membership::default();
+        membership.record(&message("a", Action::Join, Author::Unsigned, 0));
+        let expiry = expiries(&membership, 0, 10).remove(0);
+
+        membership.record(&message("a", Action::Report, Author::Unsigned, 10));
+
+        assert!(apply(&mut membership, &expiry).is_err());
+        assert_eq!(membership.state("a"), Some(AgentState::Active));
+    }
+
+    #[test]
+    fn public_key_alone_does_not_keep_an_agent_alive() {
+        let mut membership = Membership::default();
+        for seconds in [0, 9] {
+            apply(&mut membership, &message("a", Action::Join, Author::Listed, seconds)).unwrap();
+        }
+
+        assert_eq!(expiries(&membership, 0, 10).len(), 1);
+    }
+
+    #[test]
+    fn flood_of_names_is_bounded_and_readmits_no_removed_agent() {
+        let mut membership = Membership::default();
+        membership.record(&message("liar", Action::Join, Author::Unsigned, 0));
+        membership.record(&message("liar", Action::Remove, Author::Administrator, 0));
+
+        for number in 0..MAX_TRACKED_AGENTS + 10 {
+            let join = message(&number.to_string(), Action::Join, Author::Unsigned, 1);
+            let leave = CostReport { action: Action::Report, withdraws: true, ..join.clone() };
+            apply(&mut membership, &join).unwrap();
+            apply(&mut membership, &leave).unwrap();
+        }
+
+        assert_eq!((membership.active(), membership.departed()), (0, MAX_TRACKED_AGENTS));
+        assert_eq!(membership.state("liar"), Some(AgentState::Removed));
+    }
+}

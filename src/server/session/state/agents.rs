@@ -1,0 +1,123 @@
+//! The expiry of silent agents.
+//!
+//! While an agent has a time to live, the session checks periodically whether agents can reach it.
+//! Silence counts only since the last check at which they could not, or since the session was
+//! restored, so an outage gives every agent its whole time to live again. An expiry is queued like
+//! any other update.
+
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use weir_policy::reports::membership::ReachableInterval;
+use weir_protocol::status::{MembershipStatus, whole_milliseconds};
+use weir_runtime::moment::Moment;
+
+use crate::effect::{Effect, Reachability, Timer};
+use crate::solve::{AgentRules, SourcedUpdate};
+use crate::state::State;
+use crate::state::lifecycle::Lifecycle;
+
+/// Number of checks within the shortest time to live. An agent expires at most one period late,
+/// and a pause of the process is noticed if it lasts for two.
+const CHECKS_PER_TIME_TO_LIVE: u32 = 8;
+
+/// The periodic check for silent agents.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ExpiryCheck {
+    period: Duration,
+    due_at: Moment,
+    reachable: ReachableInterval,
+    /// Whether `reachable` has grown since the agents were last examined. That must wait while a
+    /// worker holds the solve.
+    is_pending: bool,
+}
+
+impl State {
+    pub(super) fn agent_rules(&self) -> AgentRules {
+        AgentRules {
+            aggregation: self.stream.cost_aggregation,
+            time_to_live: self.stream.agent_time_to_live,
+            max_agents: self.limits.max_agents,
+            now: self.wall_time(),
+        }
+    }
+
+    pub(super) fn membership_status(&self) -> Option<MembershipStatus> {
+        let status = MembershipStatus {
+            active: self.summary.active_agents,
+            departed: self.summary.departed_agents,
+            cost_aggregation: self.stream.cost_aggregation,
+            agent_time_to_live_ms: self.stream.agent_time_to_live.map(whole_milliseconds),
+        };
+        (status.active + status.departed > 0).then_some(status)
+    }
+
+    /// Starts, stops or retimes the check after the agents have changed. O(agents).
+    pub(super) fn schedule_expiry_check(&mut self) {
+        let Lifecycle::Local(solve) = &self.lifecycle else { return };
+        let shortest = solve.members().shortest_time_to_live(self.stream.agent_time_to_live);
+        let period = shortest.map(|shortest| shortest / CHECKS_PER_TIME_TO_LIVE);
+        if period == self.expiry_check.map(|check| check.period) {
+            return;
+        }
+        let Some(period) = period else {
+            self.expiry_check = None;
+            return self.effects.push(Effect::CancelTimer(Timer::AgentExpiry));
+        };
+
+        let now = self.wall_time().unix_microseconds;
+        let first = ExpiryCheck {
+            period,
+            due_at: self.now.after(period),
+            reachable: ReachableInterval { start: now, end: now },
+            is_pending: false,
+        };
+        let check = self.expiry_check.get_or_insert(first);
+        check.period = period;
+        // Agents that come and go must not postpone the check.
+        check.due_at = check.due_at.min(first.due_at);
+        self.effects.push(Effect::SetTimer(Timer::AgentExpiry, check.due_at.since(self.now)));
+    }
+
+    pub(super) fn on_expiry_check(&mut self, node: Reachability) {
+        let now = self.wall_time().unix_microseconds;
+        let is_running = self.is_running();
+        let Some(check) = self.expiry_check.as_mut().filter(|_| is_running) else { return };
+
+        let was_paused = self.now.since(check.due_at) > check.period;
+        // An agent that waits for an acknowledgement sends nothing meanwhile.
+        let is_store_behind = self.log.is_store_behind(check.period, self.now);
+        if node == Reachability::Unreachable || was_paused || is_store_behind {
+            check.reachable.start = now;
+        }
+
+        check.reachable.end = now;
+        check.is_pending = true;
+        check.due_at = self.now.after(check.period);
+        self.effects.push(Effect::SetTimer(Timer::AgentExpiry, check.period));
+
+        if self.queue_expiries() {
+            self.request_quantum();
+        }
+    }
+
+    /// Queues the expiries of a pending check, if the session holds the solve. Returns whether
+    /// there are any.
+    pub(super) fn queue_expiries(&mut self) -> bool {
+        let Lifecycle::Local(solve) = &self.lifecycle else { return false };
+        let Some(check) = self.expiry_check.as_mut().filter(|check| check.is_pending) else {
+            return false;
+        };
+        check.is_pending = false;
+
+        let expiries = solve.members().expiries(self.stream.agent_time_to_live, check.reachable);
+        let updates = Vec::from_iter(expiries.map(SourcedUpdate::from_report));
+        if updates.is_empty() {
+            return false;
+        }
+
+        // The verdicts are not needed: if an expiry is rejected, the next check repeats it.
+        let (reply_to, _) = oneshot::channel();
+        self.log.enqueue(updates, reply_to, self.now, &mut self.effects)
+    }
+}
