@@ -3,7 +3,7 @@
 
 use super::error_bounds::exact;
 use super::support::*;
-use crate::advanced::{LinearSystem, Strategy};
+use crate::advanced::{LinearSystem, Mode, SolverExt, Strategy};
 use crate::direct::{Factor, FactorError, FactorOptions};
 use crate::sparse::csr::Rows;
 use crate::system::{Edits, System};
@@ -294,6 +294,37 @@ fn pushes_use_most_of_the_tolerance_and_stay_local_after_covering_the_system() {
     let norm = |x: &[f64]| residual_norm(&system, x);
     let used = norm(&solver.iterate()) / norm(&[0.0; 10_000]) / Options::default().tolerance;
     assert!((0.6..=1.0).contains(&used), "{used}");
+}
+
+#[test]
+fn estimate_covers_small_residuals_that_add_up_at_a_single_ground() {
+    let mut a = to_dense(&gallery::poisson_2d(27, 1).unwrap());
+    for (index, row) in a.iter_mut().enumerate() {
+        row[index] -= row.iter().sum::<f64>();
+    }
+    a[0][0] += 1.0;
+
+    // A current between two neighbors gives a small `x`, which reveals little about `A⁻¹`.
+    let mut b = vec![0.0; a.len()];
+    b[364] = 1.0;
+    b[365] = -1.0;
+    let exact = dense_solution(&a, &b).unwrap();
+    let drift = dense_solution(&a, &vec![1.0; a.len()]).unwrap();
+    let system = system_from_dense(&a, b);
+
+    for method in [MethodName::Cg, MethodName::Gmres] {
+        for residual in [1e-9, 1e-10, 1e-11, 1e-12] {
+            let guess = exact.iter().zip(&drift).map(|(x, drift)| x + residual * drift).collect();
+            let options = options_for(method);
+            let mut solver =
+                Solver::open(system.clone(), None, Some(guess), options, Mode::Once).unwrap();
+            finish(&mut solver);
+
+            let error = max_difference(&solver.iterate(), &exact);
+            let bound = solver.error_bound();
+            assert!(error <= bound.absolute, "{method}, {residual:e}: {error:e} > {bound}");
+        }
+    }
 }
 
 #[test]

@@ -215,7 +215,9 @@ impl Driver {
     /// Estimates the part of the error that the history of an iteration cannot reveal. It is infinite if
     /// a region is held so weakly that no residual shows its error.
     fn hidden_error(&mut self) -> f64 {
-        Links::new(self.system.rows()).displacement(self.system.r())
+        let links = Links::new(self.system.rows());
+        let r = self.system.r();
+        links.displacement(r).max(links.joint_displacement(r))
     }
 }
 
@@ -262,5 +264,14 @@ impl Links {
         }
         let displacement = |[r, margin]: [f64; 2]| r.abs() / larger(self.weakest, margin);
         GROUP_FACTOR * reduce([r, &self.margins], larger, displacement)
+    }
+
+    /// Returns how far the residuals `r` displace all unknowns together. Their sum can leave only
+    /// through the margins, as the injections of a network leave through its ground. In a grounded
+    /// Laplacian, the error is therefore at least the ratio of the two sums.
+    fn joint_displacement(&self, r: &[f64]) -> f64 {
+        let net_residual: f64 = r.iter().sum();
+        let total_margin: f64 = self.margins.iter().map(|margin| margin.abs()).sum();
+        GROUP_FACTOR * net_residual.abs() / larger(self.weakest, total_margin)
     }
 }
