@@ -385,6 +385,40 @@ impl Reports {
         changed
     }
 
+    /// Works like [`record`](Self::record), and returns the rows to aggregate again.
+    /// `time_to_live` is that of the session.
+    ///
+    /// Agents that fail together expire one by one, and the last would decide their entries alone.
+    /// An expiry therefore leaves an entry as it is if all of its other agents are overdue. Each of
+    /// them either expires too, or returns, which aggregates all of its entries.
+    pub fn apply(
+        &mut self,
+        report: &CostReport,
+        version: SystemVersion,
+        time_to_live: Option<Duration>,
+    ) -> BTreeSet<usize> {
+        let now = report.received_at;
+        let was_overdue = self.members.is_overdue(&report.agent, time_to_live, now);
+        let mut rows = self.record(report, version);
+
+        if let Action::Expire { .. } = report.action {
+            let slots = self.slots.iter();
+            let punctual =
+                slots.filter(|(name, _)| !self.members.is_overdue(name, time_to_live, now));
+            let punctual = BTreeSet::from_iter(punctual.map(|(_, slot)| slot.index));
+            rows.retain(|row| self.agents_of(*row).any(|index| punctual.contains(&index)));
+        } else if let Some(slot) = self.slots.get(&report.agent).filter(|_| was_overdue) {
+            let is_own = |row: &usize| self.agents_of(*row).any(|index| index == slot.index);
+            rows.extend(self.rows.keys().copied().filter(is_own));
+        }
+        rows
+    }
+
+    /// Returns the slot index of each agent that has a value for `row`.
+    fn agents_of(&self, row: usize) -> impl Iterator<Item = u16> {
+        self.rows.get(&row).into_iter().flatten().map(|&StoredValue(index, ..)| index)
+    }
+
     /// Returns whether valid reports for a system with `order` unknowns can produce this state.
     /// O(values).
     pub fn is_valid(&self, order: usize, max_name_bytes: usize) -> bool {
@@ -524,10 +558,13 @@ fn aggregate(stored: &[StoredValue], aggregation: CostAggregation) -> Option<f64
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Range;
+
     use rand::{RngExt, SeedableRng};
     use rand_chacha::ChaCha8Rng;
 
     use super::*;
+    use crate::reports::membership::Interruptions;
 
     const LIMIT: usize = 64;
 
@@ -574,6 +611,62 @@ mod tests {
             .for_each(|agent| drop(reports.record(&report(agent, vec![], true), SystemVersion(0))));
         assert_eq!(reports.members.active(), 0);
         assert_eq!(Reports { members: Membership::default(), ..reports }, Reports::default());
+    }
+
+    /// Sends the value of each agent for row 0 at its time, and checks for
+    /// expiries every second. The time to live is 10 s. Returns the last median that was set.
+    fn median_after(
+        reports: &mut Reports,
+        values: &[(usize, f64, i64)],
+        seconds: Range<i64>,
+    ) -> Option<f64> {
+        let time_to_live = Some(Duration::from_secs(10));
+        let mut median = None;
+        for second in seconds {
+            let now = second * 1_000_000;
+            let due = values.iter().filter(|(_, _, at)| *at == second);
+            let mut log = Vec::from_iter(
+                due.map(|&(agent, value, _)| report(agent, vec![(0, value)], false)),
+            );
+            log.extend(reports.members.expiries(time_to_live, &Interruptions::starting_at(0), now));
+
+            for entry in log {
+                let entry = CostReport { received_at: now, ..entry };
+                let rows = reports.apply(&entry, SystemVersion(0), time_to_live);
+                if let Some(edit) = reports.merged(rows, CostAggregation::Median).b().first() {
+                    let Change::Set(value) = edit.change else { unreachable!() };
+                    median = Some(value);
+                }
+            }
+        }
+        median
+    }
+
+    #[test]
+    fn agents_that_fail_together_leave_their_aggregate() {
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
+        for _ in 0..200 {
+            let mut values = [4.2, 4.3, 1_000.0];
+            values.rotate_left(rng.random_range(0..3));
+            let last_reports =
+                [0, 1, 2].map(|agent| (agent, values[agent], rng.random_range(0..=4)));
+            let mut reports = Reports::default();
+
+            assert_eq!(median_after(&mut reports, &last_reports, 0..20), Some(4.3));
+            assert!(!reports.has_values());
+        }
+    }
+
+    #[test]
+    fn overdue_agent_that_returns_drops_the_expired_values_from_its_entries() {
+        let mut reports = Reports::default();
+        assert_eq!(median_after(&mut reports, &[(0, 2.0, 0), (1, 4.0, 3)], 0..12), Some(3.0));
+
+        let other_entry =
+            CostReport { received_at: 12_000_000, ..report(1, vec![(1, 7.0)], false) };
+        let rows = reports.apply(&other_entry, SystemVersion(0), Some(Duration::from_secs(10)));
+
+        assert_eq!(rows, [0, 1].into());
     }
 
     #[test]

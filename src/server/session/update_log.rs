@@ -387,9 +387,21 @@ impl UpdateLog {
         self.is_stored() && self.store.failures == 0
     }
 
-    /// Returns whether the session is persisted, and a write has failed or takes longer than `within`.
-    pub(crate) fn is_store_behind(&self, within: Duration, now: Moment) -> bool {
-        self.store.durability.is_some() && !self.store.is_keeping_up(within, now)
+    /// Returns how long an update has been waiting for a worker, or a write has been overdue. It is
+    /// unlimited while the store fails.
+    pub(crate) fn acknowledgement_delay(&self, now: Moment) -> Duration {
+        if self.store.failures > 0 {
+            return Duration::MAX;
+        }
+
+        let planned = match self.store.durability {
+            Some(Durability::Interval(interval)) => interval,
+            Some(Durability::Sync) | None => Duration::ZERO,
+        };
+        let oldest_write = self.store.in_flight.front();
+        let in_store = oldest_write.map(|write| now.since(write.since).saturating_sub(planned));
+        let in_queue = self.oldest_arrival().map(|arrival| now.since(arrival));
+        in_store.max(in_queue).unwrap_or_default()
     }
 
     /// Returns the estimated size of the checkpoints in flight, in bytes.

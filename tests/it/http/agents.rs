@@ -134,6 +134,22 @@ fn silent_agent_expires_and_returns_with_its_next_report() {
 }
 
 #[test]
+fn agent_expires_while_writes_wait_for_their_interval() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = dir.path().to_str().unwrap();
+    let server = Process::start(&["--store", store, "--durability-interval", "1s"]);
+    let session = open_with(server.address, json!({"agent_time_to_live_ms": 2_000}));
+    session.assert_accepted(&report("dead", 1, 3.0));
+
+    let mut timestamps = 1..;
+    eventually("the silent agent expires", || {
+        let busy = report("live", timestamps.next().unwrap(), 4.0);
+        session.assert_accepted(&with_field(busy, "time_to_live_ms", 100));
+        (agents(&session)[0]["state"] == "expired").then_some(())
+    });
+}
+
+#[test]
 fn expired_agent_no_longer_blocks_updates() {
     let server = TestServer::start();
     let session = open_with(server.address, json!({"agent_time_to_live_ms": 500}));
@@ -246,7 +262,10 @@ fn only_administrators_remove_and_readmit_agents() {
 fn holder_of_a_link_learns_nothing_about_agents() {
     let user = ApiKey::new("user", "grid", "solve, change");
     let server = AuthServer::start(&[&user], UNLIMITED);
-    let path = format!("/api/v1/sessions/{}", server.open(&user));
+    let system =
+        json!({"matrix": [[1]], "vector": [1], "options": {"session_id": "s", "feeds": ["f"]}});
+    server.request("POST /api/v1/sessions", Some(&user.header()), &system.to_string());
+    let path = "/api/v1/sessions/s";
     let post = |resource: &str, body: &str| {
         server.request(&format!("POST {path}/{resource}"), Some(&user.header()), body).json()
     };
@@ -260,9 +279,15 @@ fn holder_of_a_link_learns_nothing_about_agents() {
 
     let status = read("").json();
     assert_eq!((status.get("membership"), status.get("agents")), (None, None));
-    server.request(&format!("DELETE {path}"), Some(&user.header()), "");
-    let frames = stream.text();
-    assert!(frames.contains("costs_accepted") && !frames.contains("agent"), "{frames}");
+
+    // The rejection of this update is an `error` frame.
+    let conflict = json!({"feed": "f", "delta_costs": {"indices": [0], "values": [1]}});
+    server.request("POST /api/v1/swarm/costs", Some(&user.header()), &conflict.to_string());
+    let is_private =
+        |line: &String| line.contains("secret-meter") || line.contains("agent_changed");
+    let line =
+        stream.lines().find(|line| is_private(line) || line.contains("feed-update-rejected"));
+    assert!(!is_private(line.as_ref().unwrap()), "{line:?}");
 }
 
 #[test]

@@ -15,6 +15,7 @@ from weir._errors import PermissionDenied, ServerError
 from weir._names import Id
 from weir._session import Session
 from weir._solve import as_finite_float
+from weir._states import parse_time
 
 Aggregation = Literal["weighted_average", "sum", "median", "trimmed_mean", "last"]
 Signer = Callable[[bytes], bytes]
@@ -31,6 +32,8 @@ class Agent:
         The name under which it reports.
     state : {"active", "left", "expired", "removed"}
         Only an active agent has values.
+    since : datetime
+        The time at which it entered that state.
     last_heard : datetime
         The time of its latest join or accepted report, by the server's clock.
     reports : int
@@ -41,19 +44,26 @@ class Agent:
         The latest latency that it has reported, in seconds.
     time_to_live : float or None
         The time of silence after which it expires, in seconds.
+    entries : int
+        The number of entries of ``b`` for which it has a value.
     deviation : float or None
         The largest absolute difference between one of its values and the aggregate. None without values, and for
         the aggregation ``"sum"``.
+    relative_deviation : float or None
+        `deviation`, divided by the largest magnitude of those aggregates.
     """
 
     name: str
     state: Literal["active", "left", "expired", "removed"]
+    since: datetime
     last_heard: datetime
     reports: int
     confidence: float
     network_latency: float | None
     time_to_live: float | None
+    entries: int
     deviation: float | None
+    relative_deviation: float | None
 
 
 def to_milliseconds(name: str, seconds: float | None) -> int | None:
@@ -76,12 +86,15 @@ def list_agents(session: Session) -> list[Agent]:
         Agent(
             name=agent["node_id"],
             state=agent["state"],
-            last_heard=datetime.fromisoformat(agent["last_heard"].replace("Z", "+00:00")),
+            since=parse_time(agent["since"]),
+            last_heard=parse_time(agent["last_heard"]),
             reports=agent["reports"],
             confidence=agent["confidence"],
             network_latency=_to_seconds(agent.get("network_latency")),
             time_to_live=_to_seconds(agent.get("time_to_live_ms")),
+            entries=agent["entries"],
             deviation=agent.get("deviation"),
+            relative_deviation=agent.get("relative_deviation"),
         )
         for agent in status.get("agents", [])
     ]

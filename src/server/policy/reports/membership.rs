@@ -100,11 +100,35 @@ pub fn is_valid_time_to_live(time_to_live: Duration) -> bool {
     (MIN_TIME_TO_LIVE..=MAX_TIME_TO_LIVE).contains(&time_to_live)
 }
 
-/// An interval in which agents could reach the session, in microseconds since the Unix epoch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ReachableInterval {
-    pub start: i64,
-    pub end: i64,
+/// The times at which agents could not get through to a session, in microseconds since the Unix
+/// epoch. An interruption gives an agent its whole time to live again if it is long for that agent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Interruptions {
+    /// When an interruption of each length last ended. The key is the binary logarithm of the
+    /// length in microseconds.
+    ends: BTreeMap<u32, i64>,
+}
+
+impl Interruptions {
+    /// Starts the record at the time `now`, as if a long outage had just ended.
+    pub fn starting_at(now: i64) -> Self {
+        Self { ends: BTreeMap::from([(u32::MAX, now)]) }
+    }
+
+    /// Records that agents have been kept waiting for `length` until `now`.
+    pub fn record(&mut self, length: Duration, now: i64) {
+        if let Some(magnitude) = length.as_micros().checked_ilog2() {
+            self.ends.insert(magnitude, now);
+        }
+    }
+
+    /// Returns the end of the latest interruption that counts for `time_to_live`. One of a quarter
+    /// of it always does, and one of less than an eighth never.
+    fn reachable_since(&self, time_to_live: Duration) -> i64 {
+        let shortest = (time_to_live / 4).as_micros().ilog2();
+        let ends = self.ends.range(shortest..).map(|(_, end)| *end);
+        ends.max().expect("the start of the record counts for every agent")
+    }
 }
 
 /// The active and the departed agents of a session, by name.
@@ -201,7 +225,12 @@ impl Membership {
                 member.last_heard = now;
                 member.reports = member.reports.saturating_add(u64::from(report.has_values()));
                 member.network_latency = report.network_latency.or(member.network_latency);
-                member.time_to_live = report.time_to_live.or(member.time_to_live);
+                // An agent that joins again expects the time to live that the join returns.
+                let is_proven_join =
+                    report.action == Action::Join && report.author != Author::Listed;
+                if is_proven_join || report.time_to_live.is_some() {
+                    member.time_to_live = report.time_to_live;
+                }
                 if report.has_values() {
                     member.confidence = report.confidence;
                 }
@@ -229,18 +258,30 @@ impl Membership {
         self.members.values().filter_map(|member| member.running_time_to_live(default)).min()
     }
 
-    /// Returns the expiry of each agent that was silent for its time to live within `reachable`.
-    /// O(agents).
+    /// Returns whether `agent` is active, and has been silent for more than half of its time to
+    /// live at the time `now`. `default` is that of the session.
+    pub fn is_overdue(&self, agent: &str, default: Option<Duration>, now: i64) -> bool {
+        let Some(member) = self.members.get(agent) else { return false };
+        let silence = now.saturating_sub(member.last_heard);
+        let time_to_live = member.running_time_to_live(default);
+        time_to_live.is_some_and(|time_to_live| silence > time_to_live.as_micros() as i64 / 2)
+    }
+
+    /// Returns the expiry of each agent that has been silent for its time to live at the time
+    /// `now`, without an interruption. O(agents).
     pub fn expiries(
         &self,
         default: Option<Duration>,
-        reachable: ReachableInterval,
+        interruptions: &Interruptions,
+        now: i64,
     ) -> impl Iterator<Item = CostReport> {
         self.iter().filter_map(move |(agent, member)| {
             let time_to_live = member.running_time_to_live(default)?;
-            let silence = reachable.end.saturating_sub(member.last_heard.max(reachable.start));
+            // A time in the future is from the faster clock of an earlier owner.
+            let last_heard = if member.last_heard <= now { member.last_heard } else { i64::MIN };
+            let silence = now - last_heard.max(interruptions.reachable_since(time_to_live));
             let action = Action::Expire { last_heard: member.last_heard };
-            let has_expired = i128::from(silence) >= time_to_live.as_micros() as i128;
+            let has_expired = silence >= time_to_live.as_micros() as i64;
             has_expired.then(|| CostReport {
                 author: Author::Session,
                 ..CostReport::for_action(agent.clone(), action)
@@ -252,7 +293,9 @@ impl Membership {
     pub fn is_valid(&self, max_name_bytes: usize) -> bool {
         self.active <= MAX_AGENTS
             && self.members.len() <= MAX_TRACKED_AGENTS
-            && self.iter().all(|(name, member)| name.len() <= max_name_bytes && member.is_valid())
+            && self.iter().all(|(name, member)| {
+                (1..=max_name_bytes).contains(&name.len()) && member.is_valid()
+            })
     }
 }
 
@@ -275,8 +318,8 @@ mod tests {
     }
 
     fn expiries(membership: &Membership, start: i64, end: i64) -> Vec<CostReport> {
-        let reachable = ReachableInterval { start: start * SECOND, end: end * SECOND };
-        membership.expiries(TIME_TO_LIVE, reachable).collect()
+        let interruptions = Interruptions::starting_at(start * SECOND);
+        membership.expiries(TIME_TO_LIVE, &interruptions, end * SECOND).collect()
     }
 
     #[test]
@@ -288,6 +331,29 @@ mod tests {
         assert_eq!(expiries(&membership, 0, 15).len(), 1);
         assert_eq!(expiries(&membership, 100, 109).len(), 0);
         assert_eq!(expiries(&membership, 100, 110).len(), 1);
+    }
+
+    #[test]
+    fn interruption_counts_only_for_the_agents_for_which_it_is_long() {
+        let mut membership = Membership::default();
+        let join = |agent| message(agent, Action::Join, Author::Unsigned, 0);
+        membership.record(&join("patient"));
+        membership
+            .record(&CostReport { time_to_live: Some(Duration::from_secs(1)), ..join("hasty") });
+        let mut interruptions = Interruptions::starting_at(0);
+
+        interruptions.record(Duration::from_millis(250), 10 * SECOND);
+
+        let expiries = membership.expiries(TIME_TO_LIVE, &interruptions, 10 * SECOND);
+        assert_eq!(Vec::from_iter(expiries.map(|expiry| expiry.agent)), ["patient"]);
+    }
+
+    #[test]
+    fn agent_expires_although_an_earlier_owner_had_a_faster_clock() {
+        let mut membership = Membership::default();
+        membership.record(&message("a", Action::Join, Author::Unsigned, 3_600));
+
+        assert_eq!(expiries(&membership, 0, 10).len(), 1);
     }
 
     #[test]

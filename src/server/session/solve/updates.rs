@@ -268,7 +268,8 @@ impl Solve {
             self.reserve_for_history()?;
         }
         report.received_at = rules.now.unix_microseconds;
-        let rows = self.reports.record(report, SystemVersion(self.solver.version() + 1));
+        let version = SystemVersion(self.solver.version() + 1);
+        let rows = self.reports.apply(report, version, rules.time_to_live);
         Ok(self.reports.merged(rows, rules.aggregation))
     }
 }

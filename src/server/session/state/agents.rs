@@ -1,15 +1,14 @@
 //! The expiry of silent agents.
 //!
-//! While an agent has a time to live, the session checks periodically whether agents can reach it.
-//! Silence counts only since the last check at which they could not, or since the session was
-//! restored, so an outage gives every agent its whole time to live again. An expiry is queued like
-//! any other update.
+//! While an agent has a time to live, the session checks periodically whether agents get through to
+//! it, and records the interruptions. An expiry is queued like any other update.
 
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use weir_policy::reports::membership::ReachableInterval;
+use weir_policy::reports::membership::Interruptions;
 use weir_protocol::status::{MembershipStatus, whole_milliseconds};
+use weir_protocol::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 
 use crate::effect::{Effect, Reachability, Timer};
@@ -17,19 +16,18 @@ use crate::solve::{AgentRules, SourcedUpdate};
 use crate::state::State;
 use crate::state::lifecycle::Lifecycle;
 
-/// Number of checks within the shortest time to live. An agent expires at most one period late,
-/// and a pause of the process is noticed if it lasts for two.
+/// Number of checks within the shortest time to live. An agent expires at most one period late.
 const CHECKS_PER_TIME_TO_LIVE: u32 = 8;
 
 /// The periodic check for silent agents.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(crate) struct ExpiryCheck {
     period: Duration,
     due_at: Moment,
-    reachable: ReachableInterval,
-    /// Whether `reachable` has grown since the agents were last examined. That must wait while a
-    /// worker holds the solve.
-    is_pending: bool,
+    interruptions: Interruptions,
+    /// The time of the latest check, if the agents have not been examined since. That must wait
+    /// while a worker holds the solve.
+    pending: Option<Timestamp>,
 }
 
 impl State {
@@ -57,7 +55,7 @@ impl State {
         let Lifecycle::Local(solve) = &self.lifecycle else { return };
         let shortest = solve.members().shortest_time_to_live(self.stream.agent_time_to_live);
         let period = shortest.map(|shortest| shortest / CHECKS_PER_TIME_TO_LIVE);
-        if period == self.expiry_check.map(|check| check.period) {
+        if period == self.expiry_check.as_ref().map(|check| check.period) {
             return;
         }
         let Some(period) = period else {
@@ -66,33 +64,33 @@ impl State {
         };
 
         let now = self.wall_time().unix_microseconds;
-        let first = ExpiryCheck {
+        let due_at = self.now.after(period);
+        let check = self.expiry_check.get_or_insert_with(|| ExpiryCheck {
             period,
-            due_at: self.now.after(period),
-            reachable: ReachableInterval { start: now, end: now },
-            is_pending: false,
-        };
-        let check = self.expiry_check.get_or_insert(first);
+            due_at,
+            interruptions: Interruptions::starting_at(now),
+            pending: None,
+        });
         check.period = period;
         // Agents that come and go must not postpone the check.
-        check.due_at = check.due_at.min(first.due_at);
+        check.due_at = check.due_at.min(due_at);
         self.effects.push(Effect::SetTimer(Timer::AgentExpiry, check.due_at.since(self.now)));
     }
 
     pub(super) fn on_expiry_check(&mut self, node: Reachability) {
-        let now = self.wall_time().unix_microseconds;
+        let now = self.wall_time();
         let is_running = self.is_running();
         let Some(check) = self.expiry_check.as_mut().filter(|_| is_running) else { return };
 
-        let was_paused = self.now.since(check.due_at) > check.period;
-        // An agent that waits for an acknowledgement sends nothing meanwhile.
-        let is_store_behind = self.log.is_store_behind(check.period, self.now);
-        if node == Reachability::Unreachable || was_paused || is_store_behind {
-            check.reachable.start = now;
-        }
+        let pause = self.now.since(check.due_at);
+        let interruption = match node {
+            // An agent that waits for an acknowledgement sends nothing meanwhile.
+            Reachability::Reachable => pause.max(self.log.acknowledgement_delay(self.now)),
+            Reachability::Unreachable => Duration::MAX,
+        };
+        check.interruptions.record(interruption, now.unix_microseconds);
 
-        check.reachable.end = now;
-        check.is_pending = true;
+        check.pending = Some(now);
         check.due_at = self.now.after(check.period);
         self.effects.push(Effect::SetTimer(Timer::AgentExpiry, check.period));
 
@@ -105,12 +103,15 @@ impl State {
     /// there are any.
     pub(super) fn queue_expiries(&mut self) -> bool {
         let Lifecycle::Local(solve) = &self.lifecycle else { return false };
-        let Some(check) = self.expiry_check.as_mut().filter(|check| check.is_pending) else {
-            return false;
-        };
-        check.is_pending = false;
+        let Some(check) = &mut self.expiry_check else { return false };
+        let Some(checked_at) = check.pending.take() else { return false };
 
-        let expiries = solve.members().expiries(self.stream.agent_time_to_live, check.reachable);
+        let time_to_live = self.stream.agent_time_to_live;
+        let expiries = solve.members().expiries(
+            time_to_live,
+            &check.interruptions,
+            checked_at.unix_microseconds,
+        );
         let updates = Vec::from_iter(expiries.map(SourcedUpdate::from_report));
         if updates.is_empty() {
             return false;

@@ -4,7 +4,6 @@
 //! as that quantum's updates. The next owner therefore neither repeats nor skips an update.
 
 use weir_policy::ids::{FeedName, FeedPosition};
-use weir_protocol::costs::Receipt;
 use weir_protocol::feeds::FeedCursor;
 use weir_protocol::frame::{FrameBody, StreamError};
 use weir_protocol::problem::ProblemKind;
@@ -133,10 +132,8 @@ fn rejection_reason(verdict: &UpdateVerdict) -> Option<String> {
             "a different update already used this idempotency key".to_owned()
         }
         UpdateVerdict::TooOld(_) => "the update is too old to check for duplicates".to_owned(),
-        UpdateVerdict::Report(error) => {
-            let problem = Receipt::default().report_problem(error.clone());
-            problem.errors.into_iter().next().map_or(problem.detail, |first| first.detail)
-        }
+        // A feed carries no reports. The holders of links must not learn the names of the agents.
+        UpdateVerdict::Report(_) => "it edits an entry of `b` that agents report".to_owned(),
         UpdateVerdict::Replacement(_) => {
             unreachable!("a feed carries no replacements, and may grow a system up to the limit")
         }
