@@ -41,6 +41,8 @@ def first_order_bound(A, inverse):
 def test_textbook_matrix_has_the_entries_of_the_dense_inverse(family):
     A = FAMILIES[family](350, np.random.default_rng(0))
     inverse = np.linalg.inv(A.toarray())
+    # Without a step of refinement, LAPACK's inverse of a badly scaled matrix can miss the bound.
+    inverse += inverse @ (np.eye(A.shape[0]) - A @ inverse)
     check_selections(weir.splu(A), A, inverse, first_order_bound(A, inverse))
 
 
