@@ -206,6 +206,11 @@ fn every_operation_enforces_the_credential_table() {
             let line = format!("PUT /api/v1/sessions/{session}/outputs");
             assert_eq!(server.request(&line, Some(&owner.header()), outputs).status, 200);
         }
+        if operation.path.ends_with("/{id}/agents/{node_id}") {
+            let join = json!({ "session_id": session, "node_id": "meter-7" }).to_string();
+            let joined = server.request("POST /api/v1/swarm/join", Some(&owner.header()), &join);
+            assert_eq!(joined.status, 200);
+        }
         let mut check = |name: &str, authorization: Option<&str>, expected: (u16, &str)| {
             let found = operation.send(&server, &session, authorization);
             let is_as_expected = match expected {
@@ -246,7 +251,9 @@ fn every_operation_enforces_the_credential_table() {
                 (403, "insufficient-permissions"),
             );
         }
-        let other = if operation.targets_session() { (404, "unknown-session") } else { (200, "") };
+        // An administrator can access the sessions of all tenants.
+        let is_hidden = operation.targets_session() && required != "admin";
+        let other = if is_hidden { (404, "unknown-session") } else { (200, "") };
         check("another tenant's key", Some(&header_for(&heat, permission)), other);
         // This request may delete the session, in which case the token cannot be checked.
         check("a key", Some(&header_for(&grid, permission)), (200, ""));
