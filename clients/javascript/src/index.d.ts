@@ -1,6 +1,6 @@
 /** An incremental sparse linear solver, in WebAssembly or on a server. Indices start at 0. */
 
-import type { Frame, Problem, SessionPage } from './wire.js';
+import type { AgentStatus, Frame, JoinResponse, Problem, SessionPage, VerifyResponse } from './wire.js';
 
 export type Numbers = ArrayLike<number>;
 
@@ -410,9 +410,9 @@ export interface Server {
    * running. One without is deleted by `close`. Repeating the call that created a named session
    * opens it, with all its updates.
    */
-  live(A: Matrix, b: Numbers, options?: LiveOptions & Annotations & { name?: string }): Promise<RemoteLive>;
+  live(A: Matrix, b: Numbers, options?: LiveOptions & Annotations & SessionOptions): Promise<RemoteLive>;
   /** Like {@link network}, on this server. `name` is as for `live`. */
-  network(definition: Network, options?: LiveOptions & { name?: string }): Promise<RemoteLive>;
+  network(definition: Network, options?: LiveOptions & SessionOptions): Promise<RemoteLive>;
   /**
    * Opens an existing session by its name or internal ID. `close` leaves it running.
    * @throws {SessionNotFound}
@@ -422,6 +422,36 @@ export interface Server {
   sessions(options?: Abortable): Promise<SessionPage['sessions']>;
   /** Deletes a session, if it exists. */
   delete(name: string, options?: Abortable): Promise<void>;
+}
+
+export interface SessionOptions {
+  /** Makes the session persistent, and lets other clients open it. */
+  name?: string;
+  /** How the values that agents report for an entry of `b` are combined. The default is `weighted_average`. */
+  aggregation?: 'weighted_average' | 'sum' | 'median' | 'trimmed_mean' | 'last';
+  /** The time of silence after which an agent expires and its values are withdrawn. By default, none expires. */
+  agentTimeToLiveMs?: number;
+}
+
+/** Returns the 64-byte Ed25519 signature of a message. */
+export type Signer = (message: Uint8Array) => Uint8Array | ArrayBuffer | Promise<Uint8Array | ArrayBuffer>;
+
+export interface JoinOptions extends Abortable {
+  /** The Ed25519 key that verifies the agent's signed reports: 32 bytes, or hexadecimal text. */
+  publicKey?: Uint8Array | ArrayBuffer | string;
+  /** The agent's own time to live. If the server has an agent list, pass it to `report` instead. */
+  timeToLiveMs?: number;
+}
+
+export interface ReportOptions {
+  /** The weight of the values in a `weighted_average`, from 0 to 1. The default is 1. */
+  confidence?: number;
+  /** The agent's own measurement, which `agents` shows. */
+  networkLatencyMs?: number;
+  /** The agent's own time to live from now on. */
+  timeToLiveMs?: number;
+  /** Required if the server has an agent list. */
+  sign?: Signer;
 }
 
 export interface RemoteFollowOptions extends FollowOptions {
@@ -440,6 +470,21 @@ export interface RemoteLive extends Live {
    * @throws {SessionEnded} when the session is deleted or expires.
    */
   states(options?: RemoteFollowOptions): AsyncGenerator<State, void, undefined>;
+  /** Makes an agent a member of the session before its first report, which would join too. */
+  join(agent: string, options?: JoinOptions): Promise<JoinResponse>;
+  /**
+   * Reports an agent's values for entries of `b`. The server sets each entry to the aggregate of all
+   * agents. A report that is lost in a failover is not replayed, so report periodically.
+   */
+  report(agent: string, index: Id | Ids, value: number | Numbers, options?: ReportOptions): Promise<void>;
+  /** Removes all values of an agent, which thereby leaves. An entry that nobody reports keeps its value. */
+  withdraw(agent: string, options?: Pick<ReportOptions, 'sign'>): Promise<void>;
+  /** Lists the active and the departed agents, ordered by name. */
+  agents(options?: Abortable): Promise<AgentStatus[]>;
+  /** Withdraws an agent's values, and rejects its reports until an administrator calls `join` for it. */
+  removeAgent(agent: string, options?: Abortable): Promise<void>;
+  /** Waits for the solution, and has the server recompute every row of `b − A x`. */
+  verify(options?: Abortable): Promise<VerifyResponse>;
 }
 
 // ---- Errors ----

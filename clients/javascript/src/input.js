@@ -157,7 +157,7 @@ export function toOptions(given, moreNames = []) {
       throw invalid(code, 'options', `one of x0, signal, ${names.join(', ')}`, `the unknown option ${name}`);
     }
     if (value === undefined) continue;
-    const isText = ['method', 'preconditioner', 'name'].includes(name);
+    const isText = ['method', 'preconditioner', 'name', 'aggregation'].includes(name);
     const isValid = isText ? typeof value === 'string' && /^[ -~]*$/.test(value) : Number.isFinite(value);
     if (!isValid) throw invalid(code, name, isText ? 'a name' : 'a finite number', describe(value));
     options[toSnakeCase(name)] = value;

@@ -49,13 +49,13 @@ class Server {
 
   async #live(system, given) {
     const {
-      options: { name, ...options },
+      options: { name, aggregation, ...options },
       x0,
       signal,
-    } = toOptions(given, ['update_tolerance', 'name']);
+    } = toOptions(given, ['update_tolerance', 'name', 'aggregation', 'agent_time_to_live_ms']);
     const persistent = name !== undefined;
     // A name makes the request idempotent, so every session gets one.
-    Object.assign(options, { live: true, persistent, session_id: name ?? randomId() });
+    Object.assign(options, { live: true, persistent, session_id: name ?? randomId(), cost_aggregation: aggregation });
     const body = { ...encodeSystem(system, x0), options };
     try {
       const session = await this.#create(body, signal);
@@ -72,7 +72,8 @@ class Server {
    */
   async open(name, { signal } = {}) {
     const path = sessionPath(name);
-    const status = await this.#http.request('GET', path, { signal }).catch(async error => {
+    const query = { include_agents: 'false' };
+    const status = await this.#http.request('GET', path, { query, signal }).catch(async error => {
       if (!(error instanceof PermissionDenied)) throw error;
       // A key with only the permission `change` cannot read the status. An empty batch shows that the session exists.
       await this.#http.request('POST', `${path}/costs`, { body: [], signal });

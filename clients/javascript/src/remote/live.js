@@ -15,6 +15,7 @@ import {
   toWatch,
   toWhatIf,
 } from '../network.js';
+import { join, listAgents, removeAgent, sendReport, toReport, toWithdrawal } from './agents.js';
 import { decodeSystem, readNetworkFields } from './encoding.js';
 import { readOutputs, startWhatIf, watchOutputs } from './queries.js';
 import { abortable, onAbort } from '../signals.js';
@@ -98,6 +99,47 @@ export class RemoteLive {
     const system = toSystem(A, b);
     this.#checkOpen();
     await this.#queue.replace(system);
+  }
+
+  /**
+   * @param {string} agent
+   * @param {api.JoinOptions} [options]
+   */
+  async join(agent, options = {}) {
+    const joined = await this.#inOrder(() => join(this.#session, agent, options), options.signal);
+    // A key that may not read learns these only here.
+    this.#session.id = joined.internal_id;
+    this.#session.size = joined.unknowns;
+    return joined;
+  }
+
+  /** @type {api.RemoteLive['report']} */
+  async report(agent, index, value, options = {}) {
+    const report = toReport(agent, index, value, options);
+    await this.#inOrder(() => sendReport(this.#session, report, options.sign));
+  }
+
+  /** @type {api.RemoteLive['withdraw']} */
+  async withdraw(agent, options = {}) {
+    const withdrawal = toWithdrawal(agent, options);
+    await this.#inOrder(() => sendReport(this.#session, withdrawal, options.sign));
+  }
+
+  /** @param {api.Abortable} [options] */
+  async agents({ signal } = {}) {
+    return this.#inOrder(() => listAgents(this.#session, signal), signal);
+  }
+
+  /** @type {api.RemoteLive['removeAgent']} */
+  async removeAgent(agent, { signal } = {}) {
+    await this.#inOrder(() => removeAgent(this.#session, agent, signal), signal);
+  }
+
+  /** @param {api.Abortable} [options] */
+  async verify({ signal } = {}) {
+    await this.read({ signal });
+    const body = { session_id: this.id, exhaustive: true };
+    return this.#session.http.request('POST', 'verify', { body, signal });
   }
 
   /** @param {api.Abortable} [options] */

@@ -78,6 +78,7 @@ const CLIENT_MODULES: &[(&str, &str)] = &[
     module!("local.js"),
     module!("network.js"),
     module!("remote.js"),
+    module!("remote/agents.js"),
     module!("remote/encoding.js"),
     module!("remote/http.js"),
     module!("remote/live.js"),

@@ -1,0 +1,87 @@
+// Agents of a session on a real server. The matrix is the identity, so `x` equals `b`.
+
+import assert from 'node:assert/strict';
+import { generateKeyPairSync, sign } from 'node:crypto';
+import { after, test } from 'node:test';
+
+import * as weir from '../src/index.js';
+import { startServer } from './server.js';
+
+const IDENTITY = [
+  [1, 0],
+  [0, 1],
+];
+
+const started = await startServer(['--store', 'none']);
+const server = weir.connect(started.url);
+after(() => started.stop());
+
+async function assertCosts(system, expected) {
+  const { x } = await system.read();
+  expected.forEach((value, row) => assert.ok(Math.abs(x[row] - value) < 1e-6, `${x} instead of ${expected}`));
+}
+
+function newAgent() {
+  const { publicKey, privateKey } = generateKeyPairSync('ed25519');
+  return {
+    publicKey: Buffer.from(publicKey.export({ format: 'jwk' }).x, 'base64url'),
+    sign: message => sign(null, message, privateKey),
+  };
+}
+
+test('a median masks a liar, which the list of agents shows and an administrator removes', async () => {
+  const system = await server.live(IDENTITY, [1, 2], { aggregation: 'median' });
+  await system.report('liar/1', 0, 100, { confidence: 0.5, networkLatencyMs: 12 });
+  await Promise.all([system.report('north', 0, 1), system.report('north', 0, 4), system.report('south', 0, 3)]);
+  await assertCosts(system, [4, 2]);
+
+  const [liar] = await system.agents();
+  assert.deepEqual([liar.node_id, liar.deviation, liar.confidence, liar.network_latency], ['liar/1', 96, 0.5, 12]);
+
+  await system.removeAgent('liar/1');
+  await system.withdraw('north');
+  await assertCosts(system, [3, 2]);
+  await assert.rejects(system.report('liar/1', 0, 100), { code: 'agent-removed' });
+  assert.equal((await system.verify()).verified, true);
+});
+
+test('a subscriber sees a silent agent expire', async () => {
+  const system = await server.live(IDENTITY, [1, 2], { aggregation: 'sum', agentTimeToLiveMs: 600_000 });
+  assert.equal((await system.join('steady')).time_to_live_ms, 600_000);
+  await system.report('steady', 0, 3);
+
+  const changes = [];
+  const onFrame = frame => frame.type === 'agent_changed' && changes.push([frame.node_id, frame.state]);
+  const states = system.states({ onFrame });
+  await states.next();
+  await system.report('mortal', 0, 4, { timeToLiveMs: 200 });
+  while (changes.length < 2) await states.next();
+
+  assert.deepEqual(changes.flat(), ['mortal', 'active', 'mortal', 'expired']);
+  await assertCosts(system, [3, 2]);
+  await system.close();
+});
+
+test('the server verifies signed reports and withdrawals', async () => {
+  const system = await server.live(IDENTITY, [1, 2], { labels: ['a', 'é'] });
+  const { publicKey, sign } = newAgent();
+  await system.join('süd', { publicKey });
+
+  await system.report('süd', [0, 'é'], [-0, 7], { sign, confidence: 0.25 });
+  await system.report('süd', 'a', 5, { sign: async message => sign(message), timeToLiveMs: 60_000 });
+  await assert.rejects(system.report('süd', 0, 9, { sign: newAgent().sign }), { code: 'invalid-signature' });
+  await assertCosts(system, [5, 7]);
+
+  await system.withdraw('süd', { sign });
+  assert.equal((await system.agents())[0].state, 'left');
+});
+
+test('an invalid report is rejected, and joins no agent', async () => {
+  const system = await server.live(IDENTITY, [1, 2]);
+
+  await assert.rejects(system.report('a', { row: 0, col: 0 }, 1), weir.InvalidSystem);
+  await assert.rejects(system.report('a', 0, 1, { confidence: NaN }), weir.InvalidOption);
+  await assert.rejects(system.report('a', 0, 1, { ttl: 500 }), weir.InvalidOption);
+  await assert.rejects(system.report('', 0, 1), weir.InvalidOption);
+  assert.deepEqual(await system.agents(), []);
+});
