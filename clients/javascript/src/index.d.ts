@@ -477,7 +477,7 @@ export interface RemoteLive extends Live {
    * agents. A report that is lost in a failover is not replayed, so report periodically.
    */
   report(agent: string, index: Id | Ids, value: number | Numbers, options?: ReportOptions): Promise<void>;
-  /** Removes all values of an agent, which thereby leaves. An entry that nobody reports keeps its value. */
+  /** Removes all values of an agent, which thereby leaves. An entry that no agent reports keeps its value. */
   withdraw(agent: string, options?: Pick<ReportOptions, 'sign'>): Promise<void>;
   /** Lists the active and the departed agents, ordered by name. */
   agents(options?: Abortable): Promise<AgentStatus[]>;

@@ -29,19 +29,22 @@ function newAgent() {
   };
 }
 
-test('a median masks a liar, which the list of agents shows and an administrator removes', async () => {
+test('a median masks a faulty agent, which the list of agents shows and an administrator removes', async () => {
   const system = await server.live(IDENTITY, [1, 2], { aggregation: 'median' });
-  await system.report('liar/1', 0, 100, { confidence: 0.5, networkLatencyMs: 12 });
+  await system.report('faulty/1', 0, 100, { confidence: 0.5, networkLatencyMs: 12 });
   await Promise.all([system.report('north', 0, 1), system.report('north', 0, 4), system.report('south', 0, 3)]);
   await assertCosts(system, [4, 2]);
 
-  const [liar] = await system.agents();
-  assert.deepEqual([liar.node_id, liar.deviation, liar.confidence, liar.network_latency], ['liar/1', 96, 0.5, 12]);
+  const [faulty] = await system.agents();
+  assert.deepEqual(
+    [faulty.node_id, faulty.deviation, faulty.confidence, faulty.network_latency],
+    ['faulty/1', 96, 0.5, 12],
+  );
 
-  await system.removeAgent('liar/1');
+  await system.removeAgent('faulty/1');
   await system.withdraw('north');
   await assertCosts(system, [3, 2]);
-  await assert.rejects(system.report('liar/1', 0, 100), { code: 'agent-removed' });
+  await assert.rejects(system.report('faulty/1', 0, 100), { code: 'agent-removed' });
   assert.equal((await system.verify()).verified, true);
 });
 

@@ -125,21 +125,21 @@ def test_agents_join_expire_and_are_removed(server: weir.server.Server) -> None:
     system = server.live(np.eye(2), b, aggregation="median", agent_time_to_live=3600)
     system.join("mortal", time_to_live=0.2)
     system.report("mortal", 0, 5)
-    system.report("liar/1", 0, 100, confidence=0.5, network_latency=0.25)
+    system.report("faulty/1", 0, 100, confidence=0.5, network_latency=0.25)
     system.report("north", 0, 4)
     system.report("south", 0, 3)
     wait_until(lambda: system.agents()[1].state == "expired")
 
-    liar = system.agents()[0]
-    assert (liar.name, liar.reports, liar.deviation) == ("liar/1", 1, 96)
-    assert (liar.confidence, liar.network_latency, liar.time_to_live) == (0.5, 0.25, 3600)
+    faulty = system.agents()[0]
+    assert (faulty.name, faulty.reports, faulty.deviation) == ("faulty/1", 1, 96)
+    assert (faulty.confidence, faulty.network_latency, faulty.time_to_live) == (0.5, 0.25, 3600)
 
-    system.remove_agent("liar/1")
+    system.remove_agent("faulty/1")
     system.withdraw("south")
     assert [agent.state for agent in system.agents()] == ["removed", "expired", "active", "left"]
     np.testing.assert_allclose(system.x, [4, 2])
     with pytest.raises(weir.WeirError) as error:
-        system.report("liar/1", 0, 100)
+        system.report("faulty/1", 0, 100)
     assert error.value.reason == "agent_removed"
 
 

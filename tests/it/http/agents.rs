@@ -94,15 +94,15 @@ fn status_shows_how_far_each_agent_is_from_the_current_aggregate() {
     let server = TestServer::start();
     let session = Session::open(server.address, Some("median"));
 
-    // The liar reports first, when it agrees with the aggregate.
-    session.assert_accepted(&report("liar", 1, 100.0));
+    // The faulty agent reports first, when it agrees with the aggregate.
+    session.assert_accepted(&report("faulty", 1, 100.0));
     session.assert_accepted(&report("north", 1, 3.0));
     session.assert_accepted(&with_field(report("north", 2, 3.0), "network_latency", 12.5));
     session.assert_accepted(&with_field(report("south", 1, 4.0), "computation_confidence", 0.5));
 
     let fields = ["node_id", "reports", "confidence", "network_latency"];
     let expected =
-        json!([["liar", 1, 1.0, null], ["north", 2, 1.0, 12.5], ["south", 1, 0.5, null]]);
+        json!([["faulty", 1, 1.0, null], ["north", 2, 1.0, 12.5], ["south", 1, 0.5, null]]);
     assert_eq!(columns(&session, &fields), expected);
     let deviations = columns(&session, &["deviation", "relative_deviation"]);
     assert_eq!(deviations, json!([[96.0, 24.0], [1.0, 0.25], [0.0, 0.0]]));
@@ -166,17 +166,17 @@ fn expired_agent_no_longer_blocks_updates() {
 fn removed_agent_is_rejected_until_it_is_readmitted() {
     let server = TestServer::start();
     let session = Session::open(server.address, Some("sum"));
-    session.send(&json!([report("liar", 1, 100.0), report("north", 1, 3.0)]));
+    session.send(&json!([report("faulty", 1, 100.0), report("north", 1, 3.0)]));
 
-    assert_eq!((remove(&session, "liar"), remove(&session, "stranger")), (204, 404));
+    assert_eq!((remove(&session, "faulty"), remove(&session, "stranger")), (204, 404));
 
-    let rejected = session.send(&report("liar", 2, 100.0));
+    let rejected = session.send(&report("faulty", 2, 100.0));
     assert_eq!(problem_summary(&rejected), "403 agent-removed /node_id");
     assert_eq!(columns(&session, &["state", "entries"]), json!([["removed", 0], ["active", 1]]));
     session.assert_first_cost(3.0);
 
-    join(&session, json!({"node_id": "liar"}));
-    session.assert_accepted(&report("liar", 2, 4.0));
+    join(&session, json!({"node_id": "faulty"}));
+    session.assert_accepted(&report("faulty", 2, 4.0));
     session.assert_first_cost(7.0);
 }
 
@@ -208,12 +208,12 @@ fn membership_survives_a_crash_an_eviction_and_a_backup() {
     let north = with_field(report("north", 1, 3.0), "network_latency", 2.5);
     session.send(&json!([
         north,
-        report("liar", 1, 9.0),
+        report("faulty", 1, 9.0),
         report("gone", 1, 5.0),
         withdrawal("gone")
     ]));
     join(&session, json!({"node_id": "idle", "time_to_live_ms": 600_000}));
-    remove(&session, "liar");
+    remove(&session, "faulty");
     let expected = agents(&session);
     assert_eq!(expected.as_array().map(Vec::len), Some(4));
 

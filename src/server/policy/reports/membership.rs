@@ -381,8 +381,8 @@ mod tests {
     #[test]
     fn flood_of_names_is_bounded_and_readmits_no_removed_agent() {
         let mut membership = Membership::default();
-        membership.record(&message("liar", Action::Join, Author::Unsigned, 0));
-        membership.record(&message("liar", Action::Remove, Author::Administrator, 0));
+        membership.record(&message("faulty", Action::Join, Author::Unsigned, 0));
+        membership.record(&message("faulty", Action::Remove, Author::Administrator, 0));
 
         for number in 0..MAX_TRACKED_AGENTS + 10 {
             let join = message(&number.to_string(), Action::Join, Author::Unsigned, 1);
@@ -392,6 +392,6 @@ mod tests {
         }
 
         assert_eq!((membership.active(), membership.departed()), (0, MAX_TRACKED_AGENTS));
-        assert_eq!(membership.state("liar"), Some(AgentState::Removed));
+        assert_eq!(membership.state("faulty"), Some(AgentState::Removed));
     }
 }
