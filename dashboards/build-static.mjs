@@ -12,6 +12,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { connect } from '../clients/javascript/src/index.js';
+import { examples } from './start/examples.js';
 
 const source = path => fileURLToPath(new URL(path, import.meta.url));
 const PACKAGE = source('../clients/javascript/src');
@@ -62,19 +63,16 @@ async function build(directory, binary = process.env.WEIR ?? 'weir') {
   if (!existsSync(join(PACKAGE, 'weir.wasm')))
     throw new Error('weir.wasm is missing; run clients/javascript/scripts/build-wasm');
   await withServer(binary, async (apiFetch, server) => {
-    // The page's own script defines the examples.
-    const examples = new Function('apiFetch', `${readFileSync(source('start/examples.js'))}; return examples;`)(
-      apiFetch,
-    );
     mkdirSync(join(directory, 'examples'), { recursive: true });
     for (const [name, { loadFiles }] of Object.entries(examples)) {
       writeFileSync(
         join(directory, 'examples', `${name}.json`),
-        toJson(await prepareExample(apiFetch, server, await loadFiles())),
+        toJson(await prepareExample(apiFetch, server, await loadFiles(apiFetch))),
       );
     }
   });
-  cpSync(source('start'), join(directory, 'start'), { recursive: true });
+  for (const folder of ['common', 'start'])
+    cpSync(source(folder), join(directory, 'pages', folder), { recursive: true });
   cpSync(PACKAGE, join(directory, 'client'), { recursive: true, filter: path => !path.endsWith('.d.ts') });
   const page = readFileSync(source('start.html'), 'utf8');
   writeFileSync(join(directory, 'index.html'), page.replace('data-backend="server"', 'data-backend="wasm"'));

@@ -1,12 +1,16 @@
-'use strict';
 // Where systems are solved: on the server that serves this page, or in WebAssembly. `data-backend` of the body selects
 // the backend, and `data-only` marks the elements that belong to one of them.
 
-/** The `weir-solver` package. The URL is relative to the page, whether or not this script is inlined in it. */
-const client = import(new URL('client/index.js', location));
+import * as weir from '../../client/index.js';
+import { apiFetch, fetchWithCredentials } from '../common/access.js';
+import { examples } from './examples.js';
 
 /** The URL of the server that serves this page, without a final slash. Behind a proxy, it may have a path. */
 const SERVER_URL = new URL('.', location).href.replace(/\/$/, '');
+
+/** Returns whether a session is over for good. It outlives a server shutdown, an eviction and a failover. */
+export const isFinal = endReason =>
+  Boolean(endReason) && !['draining', 'evicted', 'moved', 'access_ended'].includes(endReason);
 
 /** How long the server retains a session without subscribers, so that it survives a reload or a hidden tab. */
 const LINGER_MS = 120_000;
@@ -20,7 +24,7 @@ const serverBackend = {
 
   /** Creates a live session from the named example, or from files or a JSON request. Returns its internal ID. */
   async create(example, files, options) {
-    const { json, ...parts } = files ?? (await examples[example].loadFiles());
+    const { json, ...parts } = files ?? (await examples[example].loadFiles(apiFetch));
     const query = new URLSearchParams({ ...options, live: true, linger_ms: LINGER_MS, follow: 'progress' });
     if (example) query.set('session_id', `${example}-${Math.random().toString(36).slice(2, 8)}`);
     const form = new FormData();
@@ -40,7 +44,7 @@ const serverBackend = {
 
   /** Returns the status of the session with this name or internal ID, if it exists. */
   status: name =>
-    apiFetch(`api/v1/sessions/${name}`).then(
+    apiFetch(`api/v1/sessions/${name}?include_agents=false`).then(
       response => response.json(),
       error => {
         if (error.status !== 404) throw error;
@@ -48,7 +52,7 @@ const serverBackend = {
     ),
 
   /** Returns the session as a `Live` of the package. Its requests use the credentials that are current at the time. */
-  open: async id => (await client).connect(SERVER_URL, { fetch: fetchWithCredentials }).open(id),
+  open: async id => weir.connect(SERVER_URL, { fetch: fetchWithCredentials }).open(id),
 
   /** Returns the layout, if it is ready. A session that has converged and ended has none, so its x is drawn as a profile. */
   async layout(id) {
@@ -73,8 +77,7 @@ const wasmBackend = {
   async create(example) {
     const response = await fetch(`examples/${example}.json`);
     if (!response.ok) throw new Error(`cannot load ${response.url}: HTTP status ${response.status}`);
-    const { A, b, network, layout } = await response.json(),
-      weir = await client;
+    const { A, b, network, layout } = await response.json();
     const system = await (network ? weir.network(network) : weir.live(A, b));
     this.sessions.get(example)?.system.close();
     this.sessions.set(example, { system, layout, edges: network?.edges.length });
@@ -96,4 +99,4 @@ const wasmBackend = {
   },
 };
 
-const backend = { server: serverBackend, wasm: wasmBackend }[document.body.dataset.backend];
+export const backend = { server: serverBackend, wasm: wasmBackend }[document.body.dataset.backend];

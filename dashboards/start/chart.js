@@ -1,5 +1,7 @@
-'use strict';
 // Plots the residual norm and the error bound: by iteration during the initial solve, then over the last minute.
+
+import { prefersReducedMotion } from '../common/dom.js';
+import { formatCount, formatDuration, superscript } from '../common/format.js';
 
 /** Maximum length of the time axis. */
 const MAX_WINDOW_MS = 60_000;
@@ -9,7 +11,7 @@ const MAX_CHART_POINTS = 4000;
 
 const isPlottable = value => value > 0 && value < Infinity;
 
-class Chart {
+export class Chart {
   constructor(canvas) {
     this.canvas = canvas;
     this.reset();
@@ -88,6 +90,12 @@ class Chart {
       context.lineTo(right, y);
       context.stroke();
     }
+    context.strokeStyle = context.fillStyle;
+    context.beginPath();
+    context.moveTo(left + 0.5, top);
+    context.lineTo(left + 0.5, bottom + 0.5);
+    context.lineTo(right, bottom + 0.5);
+    context.stroke();
     context.fillText(byIteration ? `${formatCount(lastIteration)} iterations` : 'now', right, height - 4);
     context.textAlign = 'left';
     context.fillText(byIteration ? '0' : `${formatDuration(windowMs)} ago`, left, height - 4);

@@ -1,5 +1,7 @@
-'use strict';
 // Interactive editing: dragging a node updates b, and clicking an edge updates A, or the edge if the system is a network.
+
+import { $, createElement } from '../common/dom.js';
+import { formatNumber } from '../common/format.js';
 
 /** Maximum number of buttons for the edges of the selected node. */
 const MAX_EDGE_BUTTONS = 12;
@@ -7,7 +9,7 @@ const MAX_EDGE_BUTTONS = 12;
 const MOUSE_RADIUS_PX = 14,
   TOUCH_RADIUS_PX = 26;
 
-class Editor {
+export class Editor {
   /**
    * `onEdit` is called with `{ index, delta }` after an update of b, `{ entries }` after an update of A,
    * `{ edge, name, weight }` after an update of an edge, `{}` after an undo, and `{ error }` after a failure.

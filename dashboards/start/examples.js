@@ -1,8 +1,7 @@
-'use strict';
 // Example systems. Each is uploaded as files, in the same way as a user's own system.
 
 /** Returns a loader for an example that is bundled with the server. */
-const bundledExample = name => async () => ({ json: await (await apiFetch(`examples/${name}.json`)).blob() });
+const bundledExample = name => async fetchFile => ({ json: await (await fetchFile(`examples/${name}.json`)).blob() });
 
 /** Generates the steady-state heat equation (five-point stencil) on a square with a cold boundary and two heat sources. */
 async function generatePlate() {
@@ -23,8 +22,11 @@ async function generatePlate() {
   return { matrix: new Blob([header + entries.join('\n')]), vector: new Blob([heat.join('\n')]) };
 }
 
-/** `unit` is that of b and of flows, and `xUnit` that of x. `swing` is the amplitude of the demo, in units of x. */
-const examples = {
+/**
+ * `unit` is that of b and of flows, and `xUnit` that of x. `swing` is the amplitude of the demo, in units of x.
+ * `loadFiles` takes a `fetch` for the server.
+ */
+export const examples = {
   ieee118: {
     intro: 'A live power grid, re-solved whenever a load changes.',
     caption:

@@ -1,10 +1,34 @@
-'use strict';
 // Entry point: routes the URL to a session, connects the session to the views, and shows its status.
 
-const picture = new Picture($('picture')),
-  chart = new Chart($('chart')),
-  snippets = new Snippets();
-const screening = new Screening(picture);
+import { access, accessEvents, apiFetch, createLink, isPermitted, pollDelayMs, setKey } from '../common/access.js';
+import { $, copyToClipboard, prefersReducedMotion, showError, showStatus, showUnreachable } from '../common/dom.js';
+import { createFacts } from '../common/elements.js';
+import {
+  countOf,
+  formatBound,
+  formatCount,
+  formatDuration,
+  formatName,
+  formatNumber,
+  toSentence,
+} from '../common/format.js';
+import { backend, isFinal } from './backend.js';
+import { Chart } from './chart.js';
+import { Editor } from './editor.js';
+import { examples } from './examples.js';
+import { Network } from './network.js';
+import { Picture } from './picture.js';
+import { Screening } from './screening.js';
+import { Session, isPreview, toPageError } from './session.js';
+import { initSessionList, refreshSessionList } from './session_list.js';
+import { Snippets } from './snippets.js';
+import { SwarmPanel } from './swarm.js';
+import { initUpload } from './upload.js';
+
+const picture = new Picture($('picture'));
+const chart = new Chart($('chart'));
+const snippets = new Snippets(picture);
+const swarm = new SwarmPanel(status => snippets.setHasAgents(status.membership?.active > 0));
 const editor = new Editor(picture, edit => {
   if (!editor.session) return;
   if (edit.error) {
@@ -20,6 +44,7 @@ const editor = new Editor(picture, edit => {
   owned.editedVersion = session.settledVersion;
   saveOwnedSession();
 });
+const screening = new Screening(picture, editor);
 
 /** The displayed session. */
 let session;
@@ -82,11 +107,7 @@ function renderStats() {
     'updates/s': formatNumber(rate, 2),
     strategy: sessionInfo.strategy ?? sessionInfo.method ?? '–',
   };
-  $('stats').replaceChildren(
-    ...Object.entries(stats).map(([name, value]) =>
-      createElement('div', {}, createElement('dt', {}, name), createElement('dd', {}, value)),
-    ),
-  );
+  $('stats').replaceChildren(...createFacts(stats));
 }
 
 let pendingBoundRefresh;
@@ -114,6 +135,7 @@ function refreshErrorBound() {
 function showEnd(detail, headline = 'Session ended.') {
   session?.end();
   sessionInfo = null;
+  swarm.stop();
   editor.reset();
   screening.reset();
   picture.clear();
@@ -190,8 +212,7 @@ const frameHandlers = {
   },
   error({ problem }) {
     // The other errors are part of the state.
-    if (problem.type.startsWith('/problems/feed-'))
-      setSessionStatus('Solve failed.', toSentence(problem.detail), 'error');
+    if (problem.category === 'feed') setSessionStatus('Solve failed.', toSentence(problem.detail), 'error');
   },
   end({ reason, detail }) {
     if (!isFinal(reason) || reason === 'converged') return;
@@ -296,7 +317,7 @@ function showLayout(layout, network) {
   screening.reset(network && session);
   session.select(layout.unknowns, picture.indices);
   const node = picture.positions[selected] ? selected : (picture.positions.length + (picture.columns ?? 0)) >> 1;
-  if (node !== selected) snippets.show(session.name, { index: picture.indexOf(node), delta: 0.5 });
+  if (node !== selected) snippets.propose(session.name, picture.indexOf(node));
   $('editor').hidden = false;
   editor.select(node);
   updateEditor();
@@ -367,6 +388,8 @@ function clearSession(name) {
   layoutVersions = { shown: -1, required: -1 };
   recentUpdates.length = 0;
   $('stats').replaceChildren();
+  swarm.stop();
+  snippets.setHasAgents(false);
   chart.reset();
   editor.reset();
   screening.reset();
@@ -388,6 +411,7 @@ function describeExample(name) {
   $('caption').textContent = example?.caption ?? '';
   $('quantity').textContent = example?.quantity ?? 'Solution';
   editor.unit = example?.xUnit;
+  picture.quantity = example ? `${example.quantity} (${example.xUnit})` : 'x';
 }
 
 /** Replaces the displayed session with a message, which stays until the example has a layout. */
@@ -401,7 +425,7 @@ function showLoading(example) {
 function showName(name) {
   describeExample(owned?.example);
   $('session-name').textContent = owned?.example ? '' : formatName(name);
-  snippets.show(name, { index: 0, delta: 0.5 });
+  snippets.propose(name, 0);
 }
 
 /** Displays the session with this name or internal ID. One that another client opened is read-only by default. */
@@ -418,9 +442,13 @@ async function showSession(name) {
     return frameHandlers.end(describeEnd(status.end_reason));
   sessionInfo = {};
   setSessionStatus('Solving…');
+  if (backend.url && !owned?.example) swarm.follow(status);
   session = new Session(status, {
     onState: showState,
-    onFrame: frame => reportErrors(async () => frameHandlers[frame.type]?.(frame)),
+    onFrame: frame => {
+      swarm.addFrame(frame);
+      reportErrors(async () => frameHandlers[frame.type]?.(frame));
+    },
     onConnect: () => {
       restoreSessionStatus();
       // Repeats a request for the layout that has failed.
@@ -434,8 +462,8 @@ async function showSession(name) {
 }
 
 /** Shows why the stream is being reconnected. */
-function showRetry({ code, detail }) {
-  if (/quota-exceeded$/.test(code)) showError('Rate limited. Waiting to retry.', toSentence(detail));
+function showRetry({ category, detail }) {
+  if (category === 'rate_limited') showError('Rate limited. Waiting to retry.', toSentence(detail));
   else showUnreachable();
 }
 
@@ -543,7 +571,7 @@ function initServerControls() {
     if (location.hash !== `#session=${name}`) history.pushState(null, '', `#session=${name}`);
     scrollTo({ top: 0 });
     reportErrors(route);
-  });
+  }, reportErrors);
   let lastListRefresh = 0;
   setInterval(() => {
     const isDue = performance.now() - lastListRefresh > 4 * pollDelayMs();
@@ -555,6 +583,8 @@ function initServerControls() {
   reportErrors(refreshSessionList);
 }
 
+accessEvents.addEventListener('change', updateControls);
+accessEvents.addEventListener('resume', restoreSessionStatus);
 $('reopen').addEventListener('click', () => reportErrors(reopenSession));
 $('enable-editing').addEventListener('click', () => {
   owned = { id: session.id };
@@ -589,3 +619,6 @@ document.addEventListener('visibilitychange', () => (document.hidden ? session?.
 setInterval(() => sessionInfo && !document.hidden && renderStats(), 2000);
 reportErrors(route);
 if (backend.url) initServerControls();
+
+// The browser tests inspect these.
+export { editor, isDemoEnabled, picture, refreshErrorBound, reportErrors, session };

@@ -1,12 +1,11 @@
-'use strict';
 // The edges of a system that is defined by them, with their flows and loadings.
 
+import { countOf, formatNumber, formatPercent } from '../common/format.js';
+
 /** The lowest loading of each class of lines. The style sheet has a color for each, in `--loading-scale`. */
-const LOADING_CLASSES = [0, 0.5, 0.8, 1];
+export const LOADING_CLASSES = [0, 0.5, 0.8, 1];
 
-const countOf = (count, noun) => `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
-
-class Network {
+export class Network {
   /** Takes the result of the package's `readNetwork`, and the unit of flows and of b if it is known. */
   constructor({ labels, edges, b }, unit) {
     Object.assign(this, { labels, edges, unit, size: b.length });

@@ -1,6 +1,9 @@
-'use strict';
 // Draws the solution as a height field: each node is raised above its position in the plane by its entry of x.
 // A "node" is a point of the picture and an "index" is an unknown. They differ when only some unknowns are drawn.
+
+import { $, createElement, prefersReducedMotion } from '../common/dom.js';
+import { AXIS_HEIGHT_PX, AXIS_WIDTH_PX, paintIndexAxis, paintValueAxis } from './axes.js';
+import { LOADING_CLASSES } from './network.js';
 
 /** Fraction of the canvas's shorter side that is used for heights. Large heights would make a graph's edges cross. */
 const HEIGHT_FRACTIONS = { grid: 0.3, graph: 0.12 };
@@ -17,7 +20,10 @@ const LARGE_EDGE_COUNT = 3000;
 const GROUND_EDGE_PX = 20,
   PARALLEL_GAP_PX = 5;
 
-class Picture {
+/** Returns the range of an axis on which all values are equal. */
+const rangeOfConstant = value => (value < 0 ? [value, 0] : [0, value || 1]);
+
+export class Picture {
   constructor(canvas) {
     this.canvas = canvas;
     this.context = canvas.getContext('2d');
@@ -135,7 +141,7 @@ class Picture {
   setSolution(x) {
     this.values = Float64Array.from(this.positions, (_, node) => x[this.indexOf(node)]);
     const [low, high] = this.valueRange();
-    if (!this.range || !this.isDragging) this.targetRange = [low, high > low ? high : low + 1];
+    if (!this.range || !this.isDragging) this.targetRange = high > low ? [low, high] : rangeOfConstant(low);
     if (!this.heights || prefersReducedMotion())
       Object.assign(this, { heights: this.values.slice(), range: this.targetRange });
     this.requestPaint();
@@ -155,22 +161,33 @@ class Picture {
     this.canvas.width = width * scale;
     this.canvas.height = height * scale;
     if (!this.positions) return;
-    const isProfile = this.kind === 'profile',
-      tilt = isProfile ? 0 : TILT;
-    this.maxHeightPx = isProfile ? height - 2 * MARGIN_PX : HEIGHT_FRACTIONS[this.kind] * Math.min(width, height);
+    if (this.kind === 'profile') return this.layOutProfile(width, height);
+
+    this.maxHeightPx = HEIGHT_FRACTIONS[this.kind] * Math.min(width, height);
     const extent = axis => this.positions.reduce((max, position) => Math.max(max, position[axis]), 0) || 1;
-    const available = [width - 2 * MARGIN_PX, height - this.maxHeightPx - 2 * MARGIN_PX];
-    const swapAxes = !isProfile && (extent(0) - extent(1)) * (available[0] - available[1] / tilt) < 0;
+    const available = [width - AXIS_WIDTH_PX - 2 * MARGIN_PX, height - this.maxHeightPx - 2 * MARGIN_PX];
+    const swapAxes = (extent(0) - extent(1)) * (available[0] - available[1] / TILT) < 0;
     const [xAxis, yAxis] = swapAxes ? [1, 0] : [0, 1];
-    const zoom = isProfile
-      ? available[0] / extent(0)
-      : Math.min(available[0] / extent(xAxis), available[1] / (tilt * extent(yAxis)));
-    const left = (width - zoom * extent(xAxis)) / 2;
-    const top = isProfile ? height - MARGIN_PX : (height + this.maxHeightPx - zoom * tilt * extent(yAxis)) / 2;
+    const zoom = Math.min(available[0] / extent(xAxis), available[1] / (TILT * extent(yAxis)));
+    const left = (width + AXIS_WIDTH_PX - zoom * extent(xAxis)) / 2;
+    const top = (height + this.maxHeightPx - zoom * TILT * extent(yAxis)) / 2;
     this.groundPoints = this.positions.map(position => [
       left + zoom * position[xAxis],
-      top + zoom * tilt * position[yAxis],
+      top + zoom * TILT * position[yAxis],
     ]);
+    // The axis stands beside the leftmost node, whose height it therefore shows directly.
+    const leftmost = this.groundPoints.reduce((best, point) => (point[0] < best[0] ? point : best));
+    this.axisOrigin = [leftmost[0] - MARGIN_PX, leftmost[1]];
+  }
+
+  layOutProfile(width, height) {
+    const left = AXIS_WIDTH_PX + MARGIN_PX;
+    const bottom = height - AXIS_HEIGHT_PX - MARGIN_PX / 2;
+    const spacing = (width - MARGIN_PX - left) / (this.positions.length - 1 || 1);
+
+    this.maxHeightPx = bottom - MARGIN_PX;
+    this.groundPoints = this.positions.map((_, node) => [left + spacing * node, bottom]);
+    this.axisOrigin = [AXIS_WIDTH_PX, bottom];
   }
 
   /** Maps the displayed range of values to [0, 1]. */
@@ -271,6 +288,7 @@ class Picture {
     });
     context.lineCap = context.lineJoin = 'round';
     this.points = this.positions.map((_, node) => this.project(node));
+    this.paintAxes();
     if (this.kind === 'profile' && this.points.length <= 400) this.paintStems();
     if (this.kind === 'grid') this.paintSurface();
     this.paintEdges();
@@ -290,6 +308,23 @@ class Picture {
       context.lineTo(...to);
     }
     context.stroke();
+  }
+
+  /** Draws the scale of the heights. Only a profile has a horizontal scale. */
+  paintAxes() {
+    const { context, range, groundPoints } = this;
+    const color = this.themeColor('--muted');
+    const title = this.kind === 'profile' ? this.quantity : `Height: ${this.quantity}`;
+    paintValueAxis(context, color, { title, range, origin: this.axisOrigin, height: this.maxHeightPx });
+    if (this.kind !== 'profile') return;
+
+    const [left, bottom] = groundPoints[0];
+    const last = this.indexOf(groundPoints.length - 1);
+    paintIndexAxis(context, color, {
+      last,
+      origin: [left, bottom + MARGIN_PX / 2],
+      width: groundPoints.at(-1)[0] - left,
+    });
   }
 
   paintStems() {

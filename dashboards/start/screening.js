@@ -1,5 +1,8 @@
-'use strict';
 // N-1 screening: evaluates the outage of each line, lists the worst, and shows one of them. The system never changes.
+
+import { $, createElement } from '../common/dom.js';
+import { countOf, formatCount, formatPercent, toSentence } from '../common/format.js';
+import { toPageError } from './session.js';
 
 /** How many outages are listed that only overload lines, and how many that create an island. */
 const LISTED_OVERLOADS = 5,
@@ -10,9 +13,10 @@ const highest = (items, score, count) => items.toSorted((a, b) => score(b) - sco
 
 const largestImbalance = ({ islands }) => Math.max(...islands.map(({ imbalance }) => Math.abs(imbalance)));
 
-class Screening {
-  constructor(picture) {
+export class Screening {
+  constructor(picture, editor) {
     this.picture = picture;
+    this.editor = editor;
     $('screen').addEventListener('click', () => this.run(signal => this.screen(signal)));
     $('back').addEventListener('click', () => {
       $('outages').querySelector('[aria-pressed=true]')?.focus({ preventScroll: true });
@@ -53,7 +57,7 @@ class Screening {
     this.showLive();
     $('screening-summary').textContent = 'Screening…';
     // The demo's updates must be undone first, or the results would be stale.
-    await editor.finishMove();
+    await this.editor.finishMove();
     const system = await this.session.open(),
       overloading = [],
       islanding = [];

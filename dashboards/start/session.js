@@ -1,21 +1,19 @@
-'use strict';
 // The displayed session: a live system of the `weir-solver` package, and its latest state.
+
+import { handleProblem } from '../common/access.js';
+import { backend } from './backend.js';
 
 /** Maximum number of entries of x that the page follows. Of a larger system, it follows only those that it draws. */
 const MAX_FOLLOWED_ENTRIES = 10_000;
 
-/** Returns whether a session is over for good. It outlives a server shutdown, an eviction and a failover. */
-const isFinal = endReason =>
-  Boolean(endReason) && !['draining', 'evicted', 'moved', 'access_ended'].includes(endReason);
-
 /** Returns whether a state is from a solve from scratch, whose x is incomplete. Only those have no error bound. */
-const isPreview = state => !state.converged && !state.error && state.errorBoundKind === 'none';
+export const isPreview = state => !state.converged && !state.error && state.errorBoundKind === 'none';
 
 /** Converts an error of the package to the form that `apiFetch` throws. */
-const toPageError = error =>
+export const toPageError = error =>
   error.problem ? handleProblem(error.problem) : Object.assign(error, { detail: error.message });
 
-class Session {
+export class Session {
   /**
    * Takes the session's status. `handlers` has the callbacks `onState`, `onFrame`, `onConnect`, `onRetry` and `onFailure`.
    * After `onRetry` the package reconnects by itself. After `onFailure` it takes a call of `connect`.

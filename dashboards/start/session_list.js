@@ -1,5 +1,8 @@
-'use strict';
-// The list of the server's sessions, ordered by name, one page at a time.
+// The list of the server's sessions, one page at a time. Those that have ended come last.
+
+import { access, apiFetch, isPermitted } from '../common/access.js';
+import { $, createElement } from '../common/dom.js';
+import { countOf, formatName, formatTime } from '../common/format.js';
 
 const SESSIONS_PER_PAGE = 8;
 
@@ -12,9 +15,9 @@ const sessionList = {
   text: '',
 };
 
-/** Calls `open(name)` when the user selects a session or enters its name. */
-function initSessionList(open) {
-  sessionList.open = open;
+/** Calls `open(name)` when the user selects a session or enters its name. `reportErrors` runs the list's requests. */
+export function initSessionList(open, reportErrors) {
+  Object.assign(sessionList, { open, reportErrors });
   $('open-form').addEventListener('submit', event => {
     event.preventDefault();
     open($('open-name').value.trim());
@@ -27,7 +30,7 @@ function initSessionList(open) {
   $('next-page').addEventListener('click', () => turnPage([...new Set([...sessionList.cursors, sessionList.next])]));
 }
 
-async function refreshSessionList() {
+export async function refreshSessionList() {
   if (access.link || !isPermitted('read')) return;
   const { cursors } = sessionList,
     query = new URLSearchParams({ limit: SESSIONS_PER_PAGE });
@@ -50,11 +53,12 @@ async function refreshSessionList() {
 }
 
 /** Summarizes a list item. A session that no node has loaded has no size and no last activity. */
-const describeSession = ({ state, end_reason, persistent, unknowns, last_activity }) =>
+const describeSession = ({ state, end_reason, persistent, unknowns, membership, last_activity }) =>
   [
     state === 'ended' ? `ended (${end_reason.replaceAll('_', ' ')})` : state,
     persistent && 'persistent',
-    unknowns && `${formatCount(unknowns)} unknown${unknowns === 1 ? '' : 's'}`,
+    unknowns && countOf(unknowns, 'unknown'),
+    membership && countOf(membership.active, 'agent'),
     last_activity && `last active ${formatTime(last_activity)}`,
   ]
     .filter(Boolean)
@@ -69,7 +73,7 @@ function createSessionItem(status) {
     sessionList.open(name);
   };
   const remove = () =>
-    reportErrors(async () => {
+    sessionList.reportErrors(async () => {
       if (!confirm(`Delete the session ${label} for all of its clients? This cannot be undone.`)) return;
       await apiFetch(`api/v1/sessions/${id}`, { method: 'DELETE' });
       await refreshSessionList();

@@ -1,5 +1,6 @@
-'use strict';
 // The form for uploading a system.
+
+import { $ } from '../common/dom.js';
 
 const isEdgeTable = file => /\.csv$/i.test(file?.name);
 
@@ -35,7 +36,7 @@ function showUploadFields() {
 }
 
 /** Calls `solve(files, options)` when the form is submitted or files are dropped on the page. */
-function initUpload(solve) {
+export function initUpload(solve) {
   const submit = async event => {
     event?.preventDefault();
     $('upload-message').textContent = '';

@@ -1,14 +1,22 @@
-'use strict';
 // Entry point of the status page: polls the server, and handles missing permissions and outages.
+
+import { access, accessEvents, fetchWithCredentials, handleProblem, setKey } from '../common/access.js';
+import { $, showStatus, showUnreachable } from '../common/dom.js';
+import { formatTime, toSentence } from '../common/format.js';
+import { renderNodes } from './nodes.js';
+import { renderCluster, renderSessions, summarizeCluster } from './views.js';
 
 const CLUSTER_INTERVAL_MS = 2000;
 /** With a key, listing sessions is rate limited. This uses 120 of the default 1,000 requests per hour. */
-const SESSIONS_INTERVAL_MS = access.key ? 30_000 : 4000;
+const SESSIONS_INTERVAL_MS = access.key ? 30_000 : 2000;
 const REQUEST_TIMEOUT_MS = 10_000;
 const MAX_SESSIONS = 20;
 
 /** The time at which the displayed cluster status was received. */
 let receivedAt;
+
+/** The latest responses. The picture of the nodes needs both. */
+const latest = { cluster: undefined, sessions: [] };
 
 function updateControls() {
   $('sign-out').hidden = !access.key;
@@ -46,7 +54,9 @@ poll(
   'api/v1/cluster',
   CLUSTER_INTERVAL_MS,
   cluster => {
+    latest.cluster = cluster;
     renderCluster(cluster);
+    renderNodes(cluster, latest.sessions);
     showStatus(...summarizeCluster(cluster));
     receivedAt = Date.now();
     $('cluster').hidden = false;
@@ -66,7 +76,9 @@ poll(
   `api/v1/sessions?limit=${MAX_SESSIONS}`,
   SESSIONS_INTERVAL_MS,
   page => {
+    latest.sessions = page.sessions;
     renderSessions(page);
+    if (latest.cluster) renderNodes(latest.cluster, latest.sessions);
     $('sessions').hidden = false;
   },
   error => {
@@ -87,5 +99,6 @@ $('sign-out').addEventListener('click', () => {
   setKey(null);
   location.reload();
 });
+accessEvents.addEventListener('change', updateControls);
 showStatus('Loading…');
 updateControls();

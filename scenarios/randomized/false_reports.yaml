@@ -16,6 +16,7 @@ sessions:
     node: 1
     system: { kind: diagonally_dominant, unknowns: 20, nonzeros: 80 }
     agents: { honest: 5, byzantine: 2, aggregation: trimmed_mean, rounds: 5, every: 25 ms }
+    verification_interval: 2
     client: { reconnects_after: 10 ms, load_balanced: true }
   # These agents also join, fall silent, expire and return.
   - name: expiring

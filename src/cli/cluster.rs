@@ -108,14 +108,20 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<ChildProcess>, String> {
                 .checked_add(number)
                 .ok_or("the node ports would exceed 65535; choose a lower --port")?,
         };
-        let (node, address) =
-            start_node(&weir, port, &store, arguments.lease, keys.get(usize::from(number)))?;
+        let (node, address) = start_node(
+            &weir,
+            number,
+            port,
+            &store,
+            arguments.lease,
+            keys.get(usize::from(number)),
+        )?;
         addresses.push((node.child.id(), address));
         children.push(node);
     }
     outln!("Started a cluster on a shared Redis store (nodes: {}):\n", addresses.len());
-    for (pid, address) in &addresses {
-        outln!("  {address}   process {pid}");
+    for (number, (pid, address)) in (0..).zip(&addresses) {
+        outln!("  {}   {address}   process {pid}", node_name(number));
     }
     if let Some((_, last)) = addresses.last() {
         outln!("\nOpen {last}/status in a browser to watch the nodes and their sessions.");
@@ -128,12 +134,18 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<ChildProcess>, String> {
     Ok(children)
 }
 
+/// Returns the name of a node. They count from 0, as in the simulator.
+fn node_name(number: u16) -> String {
+    format!("node-{number}")
+}
+
 /// Creates the validator list and signing keys if there is no list yet, and returns the key paths.
 ///
 /// An existing list is never replaced, because certificates may depend on it.
 fn ensure_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
     let (list, dir) = (Path::new(VALIDATORS_FILE), Path::new(KEY_DIR));
-    let keys: Vec<_> = (1..=nodes).map(|number| dir.join(format!("node-{number}.key"))).collect();
+    let keys: Vec<_> =
+        (0..nodes).map(|number| dir.join(format!("{}.key", node_name(number)))).collect();
     let validators =
         || keys.iter().map(|key| load_or_create_validator(key)).collect::<Result<Vec<_>, _>>();
     if !list.exists() {
@@ -192,6 +204,7 @@ fn start_redis() -> Result<(ChildProcess, String), String> {
 
 fn start_node(
     weir: &PathBuf,
+    number: u16,
     port: u16,
     store: &str,
     lease: Duration,
@@ -207,9 +220,11 @@ fn start_node(
         "--lease",
         &format!("{}ms", lease.as_millis()),
     ]);
-    if let Some(key) = key {
-        command.args(["--validators", VALIDATORS_FILE, "--key"]).arg(key);
-    }
+    let name = node_name(number);
+    match key {
+        Some(key) => command.args(["--validators", VALIDATORS_FILE, "--key"]).arg(key),
+        None => command.args(["--node-name", &name]),
+    };
     // The nodes share this terminal with the instructions.
     if std::env::var_os("WEIR_LOG_LEVEL").is_none() {
         command.args(["--log-level", "warn"]);
@@ -223,7 +238,6 @@ fn start_node(
     // A node that exits before printing its startup line has already reported the reason.
     let read = output.as_mut().map(|output| output.read_line(&mut line));
     let address = line.trim().strip_prefix("weir is listening on ").map(str::to_owned);
-    let name = address.clone().unwrap_or_default();
     let node = ChildProcess { name, child, _output: output };
     match address.filter(|_| read.is_some_and(|read| read.is_ok())) {
         Some(address) => Ok((node, address)),

@@ -397,8 +397,12 @@ pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
         let bound = socket.local_addr().ok().and_then(|bound| bound.as_socket());
         let (port, bound) = (http.bind.port(), bound.unwrap_or(http.bind));
         let links = Arc::new(TlsLinks::generate());
+        let signer = keys.as_ref().and_then(|keys| keys.signer.as_ref());
+        let validator_name = signer.map(|signer| signer.name.clone());
+        let node_name = validator_name.or_else(|| arguments.persistence.node_name.clone());
         let mut storage = loop {
             let opened = arguments.persistence.open_storage(
+                node_name.as_deref(),
                 port,
                 bound,
                 http.tls.is_some(),
@@ -443,10 +447,9 @@ pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
             Ok(recording) => telemetry.recording = recording,
             Err(code) => return code,
         }
-        telemetry.instance = monitoring::instance_name(
-            storage.as_ref().and_then(|it| it.advertised_address()),
-            bound,
-        );
+        let advertised = storage.as_ref().and_then(|storage| storage.advertised_address());
+        telemetry.instance =
+            node_name.unwrap_or_else(|| monitoring::instance_name(advertised, bound));
         telemetry.alert_interval = test_hooks::alert_interval().unwrap_or(telemetry.alert_interval);
         let links = http.links.clone().map(|links| links as _);
         let is_met = |requirement| match requirement {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use comfy_table::{CellAlignment, Table};
 use serde_json::{Value, json};
-use weir_protocol::cluster::{ClusterNode, ClusterStatus, DepartedNode, NodeReport, Severity};
+use weir_protocol::cluster::{ClusterStatus, DepartedNode, NodeReport, Severity, Takeover};
 use weir_protocol::status::HealthStatus;
 use weir_solver::advanced::ByteSize;
 
@@ -72,7 +72,7 @@ fn to_json(cluster: &ClusterStatus, page: Page) -> Value {
 fn problems(cluster: &ClusterStatus) -> Vec<String> {
     let mut problems = vec![];
     for node in &cluster.nodes {
-        let name = node_name(node);
+        let name = &node.name;
         let Some(NodeReport { status, alerts, .. }) = &node.report else {
             problems.push(format!("{name} is unreachable"));
             continue;
@@ -95,18 +95,15 @@ fn reachable_validators(cluster: &ClusterStatus) -> usize {
     cluster.validators.iter().filter(|validator| validator.address.is_some()).count()
 }
 
-fn node_name(node: &ClusterNode) -> &str {
-    node.address.as_deref().unwrap_or(&node.host)
-}
-
 fn print(cluster: &ClusterStatus, page: &Page) {
     match problems(cluster).as_slice() {
         [] => outln!("Healthy"),
         problems => outln!("Needs attention: {}", problems.join("; ")),
     }
-    for DepartedNode { address, host, ago_ms } in &cluster.departed_nodes {
-        outln!("Node {address} on {host} left the cluster {} ago.", format_uptime(ago_ms / 1_000));
+    for DepartedNode { name, address, ago_ms, .. } in &cluster.departed_nodes {
+        outln!("Node {name} ({address}) has been down for {}.", format_uptime(ago_ms / 1_000));
     }
+    print_takeovers(cluster);
     let warnings = cluster.nodes.iter().flat_map(|it| &it.report).flat_map(|it| &it.warnings);
     for warning in std::collections::BTreeSet::from_iter(warnings) {
         outln!("warning: {warning}");
@@ -143,12 +140,23 @@ fn section(title: &str, table: Table) {
     outln!("\n{title}\n{}", table.trim_fmt());
 }
 
+fn print_takeovers(cluster: &ClusterStatus) {
+    for node in &cluster.nodes {
+        let takeovers = node.report.iter().flat_map(|report| &report.takeovers);
+        for Takeover { from, sessions, timestamp } in takeovers {
+            let noun = if *sessions == 1 { "session" } else { "sessions" };
+            let source = from.as_ref().map(|from| format!(" from {from}")).unwrap_or_default();
+            outln!("Node {} took over {sessions} {noun}{source} at {timestamp}.", node.name);
+        }
+    }
+}
+
 fn print_alerts(cluster: &ClusterStatus) {
     for node in &cluster.nodes {
         for alert in node.report.iter().flat_map(|report| &report.alerts) {
             let (severity, name) = (text(&json!(alert.severity)), &alert.name);
             let (count, since) = (format_count(alert.occurrences as usize), alert.since);
-            outln!("\n{severity}: {name} on {}, {count} × since {since}", node_name(node));
+            outln!("\n{severity}: {name} on {}, {count} × since {since}", node.name);
             outln!("  {}\n  hint: {}", alert.description, alert.hint);
         }
     }
@@ -157,26 +165,33 @@ fn print_alerts(cluster: &ClusterStatus) {
 fn nodes_table(cluster: &ClusterStatus) -> Table {
     let mut table = table([
         "node",
+        "address",
         "status",
         "version",
         "uptime",
         "sessions",
+        "agents",
         "subscribers",
         "memory",
         "staleness",
     ]);
-    for node in &cluster.nodes {
+    let mut nodes = Vec::from_iter(&cluster.nodes);
+    nodes.sort_by_key(|node| &node.name);
+    for node in nodes {
+        let address = node.address.as_deref().unwrap_or("-");
         let Some(report) = &node.report else {
-            table.add_row([node_name(node), "unreachable"]);
+            table.add_row([&node.name, address, "unreachable"]);
             continue;
         };
         let (used, limit) = (ByteSize(report.memory_bytes), ByteSize(report.memory_limit_bytes));
         table.add_row([
-            node_name(node).to_owned(),
+            node.name.clone(),
+            address.to_owned(),
             text(&json!(report.status)),
             report.version.clone(),
             format_uptime(report.uptime_ms / 1_000),
             format_count(report.sessions.active + report.sessions.idle),
+            format_count(report.agents),
             format_count(report.subscribers),
             format!("{used} of {limit}"),
             format_ms(Some(report.staleness_ms).filter(|ms| *ms > 0.0)),
@@ -189,7 +204,7 @@ fn latencies_table(cluster: &ClusterStatus) -> Table {
     let mut table = table(["operation", "count", "p50", "p99", "target", "within target"]);
     for latency in &cluster.latencies {
         table.add_row([
-            text(&json!(latency.operation)).replace('_', " "),
+            latency.operation.title().to_owned(),
             format_count(latency.count as usize),
             format_ms(latency.p50_ms),
             format_ms(latency.p99_ms),
@@ -203,24 +218,27 @@ fn latencies_table(cluster: &ClusterStatus) -> Table {
 fn sessions_table(page: &Value) -> Table {
     let sessions = page["sessions"].as_array().map_or(&[][..], Vec::as_slice);
     let mut columns = vec![
-        ("session", "session_id"),
-        ("state", "state"),
-        ("reason", "end_reason"),
-        ("tenant", "tenant"),
-        ("unknowns", "unknowns"),
-        ("version", "system_version"),
-        ("last activity", "last_activity"),
-        ("owner", "owner"),
+        ("session", "/session_id"),
+        ("state", "/state"),
+        ("reason", "/end_reason"),
+        ("tenant", "/tenant"),
+        ("unknowns", "/unknowns"),
+        ("agents", "/membership/active"),
+        ("version", "/system_version"),
+        ("last activity", "/last_activity"),
+        ("owner", "/swarm_nodes/0/name"),
     ];
     // An administrator needs it for a named session of another tenant.
     if sessions.iter().any(|session| session["session_id"] != session["internal_id"]) {
-        columns.push(("internal ID", "internal_id"));
+        columns.push(("internal ID", "/internal_id"));
     }
-    columns.retain(|(_, field)| sessions.iter().any(|session| !session[field].is_null()));
+    columns.retain(|(_, field)| sessions.iter().any(|session| session.pointer(field).is_some()));
     let mut table = table(columns.iter().map(|(heading, _)| *heading));
     table.column_iter_mut().take(2).for_each(|it| it.set_cell_alignment(CellAlignment::Left));
     for session in sessions {
-        table.add_row(columns.iter().map(|(_, field)| text(&session[field])));
+        table.add_row(
+            columns.iter().map(|(_, field)| text(session.pointer(field).unwrap_or(&Value::Null))),
+        );
     }
     table
 }

@@ -132,7 +132,7 @@ impl ServerHandler for Handler {
         };
         let page = self.run(&context, list).await??;
         let resources = page.sessions.iter().map(|session| {
-            let name = session.position().0;
+            let name = session.position().name;
             Resource::new(resource_uri(name), format!("x of {name}"))
                 .with_mime_type("application/json")
         });

@@ -64,7 +64,8 @@ pub struct SessionPlan {
     /// Time after which a solve ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_budget: Option<ScenarioDuration>,
-    /// Initial number of iterations between verifications; 0 disables verification.
+    /// Initial number of iterations between verifications; 0 disables verification. By default, it
+    /// is about 100, and verification takes at most 2% of the session's work.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub verification_interval: Option<u64>,
     /// How the client connects and reads.
@@ -542,7 +543,7 @@ impl SessionPlan {
         let cursor = |feed| FeedCursor { feed, position: FeedPosition(0), rejected: 0, gaps: 0 };
         StreamOptions {
             verification_enabled: interval != Some(None),
-            verification_interval: interval.flatten().unwrap_or(defaults.verification_interval),
+            verification_interval: interval.flatten(),
             time_budget: self.time_budget.map(|budget| budget.0),
             max_x_partial_entries: PartialXLimit::AtMost(4),
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),

@@ -580,6 +580,7 @@ impl Storage for MountedStore {
             updates: entry.updates.values().map(|record| record.to_vec()).collect(),
             is_truncated: false,
             is_takeover: owner.node != node,
+            previous_owner: (owner.node != node).then(|| owner.node.to_string()),
         }))
     }
 
@@ -600,6 +601,7 @@ impl Storage for MountedStore {
             updates: entry.updates.values().map(|record| record.to_vec()).collect(),
             is_truncated: false,
             is_takeover: false,
+            previous_owner: None,
         }))
     }
 

@@ -2,7 +2,7 @@
 // with limited permissions. Also revokes the first key while its page and a page opened by its link are connected.
 // With a seventh argument, it saves screenshots under that prefix.
 import { readFileSync, writeFileSync } from 'node:fs';
-import { require, withPage } from './chromium.mjs';
+import { exposeStartPage, require, withPage } from './chromium.mjs';
 
 const [url, accessFile, firstKey, nextKey, readerKey, meterKey, screenshots] = process.argv.slice(2);
 await withPage(async page => {
@@ -49,6 +49,7 @@ await withPage(async page => {
   };
   const openInNewContext = async (url, key) => {
     const page = await (await browser.newContext()).newPage();
+    await exposeStartPage(page.context());
     collectErrors(page);
     if (key) await page.addInitScript(key => sessionStorage.setItem('key', key), key);
     await page.goto(url);

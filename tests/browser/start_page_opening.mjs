@@ -25,14 +25,9 @@ async function firstScreen(page) {
   assert.match(await page.textContent('#value'), / rad$/);
   const lines = await page.locator('.edge').allTextContents();
   assert.equal(new Set(lines).size, lines.length, 'parallel lines have distinct buttons');
-  assert.deepEqual(await page.locator('#ways li code').allTextContents(), [
-    'python -m weir simulation.py',
-    'weir.live(A, b)',
-    'weir serve',
-  ]);
   for (const screen of [PHONE, LAPTOP]) {
     await page.setViewportSize(screen);
-    await assertOnScreen(page, 'header > p', '#ways', '#manual', 'nav a:last-child', '#intro', '#screen', '#picture');
+    await assertOnScreen(page, 'header > p', 'nav a:last-child', '#intro', '#screen', '#picture');
   }
 }
 

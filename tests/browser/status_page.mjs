@@ -7,8 +7,8 @@ const [url, operatorKey, monitorKey, readerKey] = process.argv.slice(2);
 const headers = { authorization: `Bearer ${operatorKey}`, 'content-type': 'application/json' };
 const body = '{"matrix": [[2, 0], [0, 2]], "vector": [2, 4]}';
 await fetch(`${url}api/v1/sessions?session_id=grid&live=true`, { method: 'POST', headers, body });
-// Streaming a solve gives the first operation a latency. Sessions are listed by name, so this one is last.
-await (await fetch(`${url}api/v1/solve-stream?session_id=streamed`, { method: 'POST', headers, body })).text();
+// Streaming a solve gives the first operation a latency. It has ended, so it is listed last despite its name.
+await (await fetch(`${url}api/v1/solve-stream?session_id=a-solve`, { method: 'POST', headers, body })).text();
 
 await withPage(async page => {
   const errors = [],
@@ -72,8 +72,15 @@ await withPage(async page => {
   await waitForText('#session-table', 'grid');
   await waitForText('#status', 'Server healthy');
   visible.operator = await visibleParts();
-  const nodes = await readTable('#node-table'),
-    latencies = await readTable('#latency-table');
+  const nodes = await page.$$eval('.node', cards =>
+    cards.map(card => ({
+      Status: card.querySelector('.state').textContent,
+      ...Object.fromEntries(
+        [...card.querySelectorAll('dt')].map(term => [term.textContent, term.nextSibling.textContent]),
+      ),
+    })),
+  );
+  const latencies = await readTable('#latency-table');
   const sessions = await readTable('#session-table');
   await checkLayout('healthy');
 
@@ -87,7 +94,7 @@ await withPage(async page => {
   const cluster = await (await fetch(`${url}api/v1/cluster`, { headers })).json();
   const hostile = `<img src=x>${'W'.repeat(200)}`,
     [self] = cluster.nodes;
-  Object.assign(self, { address: '10.0.0.1:3000', host: hostile });
+  Object.assign(self, { address: '10.0.0.1:3000', name: hostile });
   self.report.alerts.push({
     name: 'store_failing',
     severity: 'critical',
@@ -97,10 +104,10 @@ await withPage(async page => {
     occurrences: 7,
     since: '2026-01-01T00:00:00Z',
   });
-  cluster.nodes.push({ address: '10.0.0.2:3000', host: 'weir-2', is_self: false });
+  cluster.nodes.push({ address: '10.0.0.2:3000', name: 'weir-2', is_self: false });
   Object.assign(cluster, { validators: [{ name: hostile, public_key: 'ab'.repeat(32) }], quorum: 1 });
   await page.route('**/api/v1/cluster', route => route.fulfill({ json: cluster }));
-  await waitForText('#node-table', 'Unreachable');
+  await waitForText('#node-list', 'Unreachable');
   const troubled = { verdict: await page.textContent('#status'), injected_elements: await page.locator('img').count() };
   await checkLayout('troubled');
 

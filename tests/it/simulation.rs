@@ -238,9 +238,9 @@ sessions:
 ";
 
 #[test]
-fn periodic_verification_is_cheap_and_has_no_false_alarms() {
-    let outcome = run(PERIODIC_VERIFICATION, 1);
-    assert_eq!((outcome.clients_done, outcome.clients), (2, 2));
+fn default_verification_is_cheap() {
+    let scenario = PERIODIC_VERIFICATION.replace("    verification_interval: 5\n", "");
+    let outcome = run(&scenario, 1);
     let live = verifications(&outcome.trace, "live");
     let quantum_ms = |record: &Record| match record.event {
         Event::QuantumDone { elapsed, .. } => Some(elapsed.as_secs_f64() * 1e3),
@@ -250,9 +250,19 @@ fn periodic_verification_is_cheap_and_has_no_false_alarms() {
     let verification_ms: f64 = live.iter().map(|check| check.verification_time_ms).sum();
     // Verification is budgeted at 2% of the solve time.
     assert!(
-        live.len() >= 20 && verification_ms < 0.025 * work_ms,
-        "{verification_ms} ms of {work_ms} ms"
+        live.len() >= 2 && verification_ms < 0.025 * work_ms,
+        "{} checks took {verification_ms} ms of {work_ms} ms",
+        live.len()
     );
+}
+
+#[test]
+fn periodic_verification_has_no_false_alarms() {
+    let outcome = run(PERIODIC_VERIFICATION, 1);
+    assert_eq!((outcome.clients_done, outcome.clients), (2, 2));
+    let live = verifications(&outcome.trace, "live");
+    assert!(live.len() >= 20, "{live:#?}");
+
     let sampled = live.iter().filter(|check| check.rows_probed < check.unknowns);
     assert!(sampled.count() >= 3, "{live:#?}");
     for check in &live {

@@ -93,6 +93,7 @@ pub(crate) fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<d
         updates: vec![],
         is_truncated: false,
         is_takeover: false,
+        previous_owner: None,
     };
     assert_eq!(stored, expected);
     storage.commit(&[StorageWrite::Delete(first)]).unwrap();

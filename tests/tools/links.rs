@@ -52,6 +52,7 @@ impl Fixture {
         let node = Process::start(&Vec::from_iter(flags.split(' ')));
         let (address, host) = (([127, 0, 0, 1], 1).into(), "test".to_owned());
         let identity = NodeIdentity {
+            name: host.clone(),
             address,
             is_encrypted: false,
             host,

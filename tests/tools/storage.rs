@@ -27,8 +27,17 @@ const LEASE: Duration = Duration::from_millis(300);
 
 /// Returns the identity of a node on `port`. `run` distinguishes restarts of the same node.
 fn identity(port: u16, run: u64) -> NodeIdentity {
-    let (address, key) = (([127, 0, 0, 1], port).into(), PublicKey([run as u8; 32]));
-    NodeIdentity { address, key, is_encrypted: false, host: "test".to_owned(), run, lease: LEASE }
+    let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
+    let key = PublicKey([run as u8; 32]);
+    NodeIdentity {
+        name: address.to_string(),
+        address,
+        key,
+        is_encrypted: false,
+        host: "test".to_owned(),
+        run,
+        lease: LEASE,
+    }
 }
 
 fn open_storage(redis: &Redis, port: u16, run: u64) -> RedisStorage {

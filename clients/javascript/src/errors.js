@@ -26,6 +26,9 @@ export class InvalidOption extends WeirError {
 export class SolveError extends WeirError {
   name = 'SolveError';
 }
+export class InvalidCertificate extends WeirError {
+  name = 'InvalidCertificate';
+}
 export class Closed extends WeirError {
   name = 'Closed';
 }
@@ -55,7 +58,7 @@ export class SessionEnded extends WeirError {
 }
 
 /**
- * The codes that both the local solver and a server report.
+ * The codes of the local solver. A server sends the category of each of its errors.
  * @type {[typeof WeirError, string[]][]}
  */
 const SOLVER_CODES = [
@@ -79,7 +82,7 @@ const SOLVER_CODES = [
 ];
 
 /**
- * Returns the error for a code of the HTTP API. A code that is not the solver's gets the class `Other`.
+ * Returns the error for a code of the local solver. A code that is not the solver's gets the class `Other`.
  * @param {string} code
  * @param {string} message
  * @param {object} [details]

@@ -1,6 +1,6 @@
 /** An incremental sparse linear solver, in WebAssembly or on a server. Indices start at 0. */
 
-import type { AgentStatus, Frame, JoinResponse, Problem, SessionPage, VerifyResponse } from './wire.js';
+import type { AgentStatus, Certificate, Frame, JoinResponse, Problem, SessionPage, VerifyResponse } from './wire.js';
 
 export type Numbers = ArrayLike<number>;
 
@@ -46,6 +46,8 @@ export interface SolveOptions extends Abortable {
   tolerance?: number;
   /** Default: 10,000. */
   maxIterations?: number;
+  /** For how many consecutive iterations an iterative method must meet `tolerance`. Default: 1. */
+  consecutiveIterations?: number;
   /** The restart length of `gmres`. Default: 50. */
   restart?: number;
   /** The damping factor of `jacobi` and `gauss_seidel`. Default: 1. */
@@ -399,8 +401,11 @@ export interface ConnectOptions {
   fetch?: typeof fetch;
 }
 
-/** Returns a client for the server, or the load balancer, at `url`. It sends no request yet. */
-export function connect(url: string | URL, options?: ConnectOptions): Server;
+/**
+ * Returns a client for the server, or the load balancer, at `url`. It sends no request yet. Given the nodes of one
+ * cluster, it uses the first, and moves on to the next whenever one is unreachable or busy.
+ */
+export function connect(url: string | URL | readonly (string | URL)[], options?: ConnectOptions): Server;
 
 export interface Server {
   /** Like {@link solve}, on this server. */
@@ -418,7 +423,7 @@ export interface Server {
    * @throws {SessionNotFound}
    */
   open(name: string, options?: Abortable): Promise<RemoteLive>;
-  /** Lists the sessions of the caller's tenant, ordered by name. */
+  /** Lists the sessions of the caller's tenant, ordered by name, with those that have ended last. */
   sessions(options?: Abortable): Promise<SessionPage['sessions']>;
   /** Deletes a session, if it exists. */
   delete(name: string, options?: Abortable): Promise<void>;
@@ -431,14 +436,18 @@ export interface SessionOptions {
   aggregation?: 'weighted_average' | 'sum' | 'median' | 'trimmed_mean' | 'last';
   /** The time of silence after which an agent expires and its values are withdrawn. By default, none expires. */
   agentTimeToLiveMs?: number;
+  /** Whether the server's validators certify the solutions; see `certificate`. */
+  certified?: boolean;
+  /** Initial number of iterations or states between automatic verifications. By default, those take 2% of the work. */
+  verificationInterval?: number;
 }
 
 /** Returns the 64-byte Ed25519 signature of a message. */
 export type Signer = (message: Uint8Array) => Uint8Array | ArrayBuffer | Promise<Uint8Array | ArrayBuffer>;
 
 export interface JoinOptions extends Abortable {
-  /** The Ed25519 key that verifies the agent's signed reports: 32 bytes, or hexadecimal text. */
-  publicKey?: Uint8Array | ArrayBuffer | string;
+  /** The Ed25519 key that verifies the agent's signed reports: a Web Crypto key, 32 bytes, or hexadecimal text. */
+  publicKey?: CryptoKey | Uint8Array | ArrayBuffer | string;
   /** The agent's own time to live. If the server has an agent list, pass it to `report` instead. */
   timeToLiveMs?: number;
 }
@@ -485,7 +494,40 @@ export interface RemoteLive extends Live {
   removeAgent(agent: string, options?: Abortable): Promise<void>;
   /** Waits for the solution, and has the server recompute every row of `b − A x`. */
   verify(options?: Abortable): Promise<VerifyResponse>;
+  /**
+   * Waits for the solution, and has the validators verify and sign it, together with `nonce`, which is random by
+   * default. The result includes `x`, and is the JSON that {@link verifyCertificate} and `weir verify-certificate` check.
+   * @throws {ServerError} unless the session is `certified` and a quorum signs.
+   */
+  certificate(options?: Abortable & { nonce?: string }): Promise<Certificate>;
 }
+
+/** What a quorum of validators has signed. */
+export interface CertifiedSolution {
+  /** Absent if the certificate does not include it. */
+  x?: Float64Array;
+  /** The version of the system that `x` solves. */
+  version: number;
+  /** Upper bound on ‖b − A x‖₂, including rounding errors. */
+  residualNormBound: number;
+  /** Upper bound on ‖b − A x‖₂ / ‖b‖₂. */
+  relativeResidualBound: number;
+  /** The names of the validators that signed. */
+  validators: string[];
+}
+
+/**
+ * Checks offline that more than two thirds of the validators have signed a certificate and its `x`. `list` is the parsed
+ * `validators.json`, from a source that you trust. `expected` rules out the certificate of another request or session.
+ * Its `sessionId` is the `id` of the system, not its name.
+ * It does not compare `A` and `b` with your own; `weir verify-certificate` can. In a browser, it needs HTTPS or localhost.
+ * @throws {InvalidCertificate}
+ */
+export function verifyCertificate(
+  certificate: Certificate,
+  list: { validators: readonly { name: string; public_key: string }[] },
+  expected?: { nonce?: string; sessionId?: string },
+): Promise<CertifiedSolution>;
 
 // ---- Errors ----
 
@@ -509,13 +551,15 @@ export class SolveError extends WeirError {
   /** For a singular system, the unknowns at fault. */
   undetermined?: Undetermined[];
 }
+/** A certificate is malformed, forged, or not the one that was requested. */
+export class InvalidCertificate extends WeirError {}
 /** The live system has been closed. */
 export class Closed extends WeirError {}
 /** The server is unreachable, or has rejected the request. */
 export class ServerError extends WeirError {}
 /** The API key or token is missing or invalid. */
 export class AuthenticationError extends ServerError {}
-/** The API key or token lacks a permission that the operation requires. */
+/** The API key or token lacks a permission that the operation requires, or the agent may not report. */
 export class PermissionDenied extends ServerError {}
 /** The server is overloaded, or a rate limit or quota is exhausted. */
 export class ServerBusy extends ServerError {}

@@ -3,6 +3,7 @@
 export {
   AuthenticationError,
   Closed,
+  InvalidCertificate,
   InvalidOption,
   InvalidSystem,
   PermissionDenied,
@@ -17,3 +18,4 @@ export {
 } from './errors.js';
 export { SublinearSolver, live, network, solve } from './local.js';
 export { connect } from './remote.js';
+export { verifyCertificate } from './remote/certificates.js';

@@ -16,10 +16,22 @@ const SOLVE_OPTIONS = [
   'preconditioner',
   'tolerance',
   'max_iterations',
+  'consecutive_iterations',
   'restart',
   'damping',
   'max_memory_bytes',
 ];
+
+const NAME_TYPE = [value => typeof value === 'string' && /^[ -~]*$/.test(value), 'a name'];
+
+/** The check and the description of each option that is not a number. */
+const OPTION_TYPES = {
+  method: NAME_TYPE,
+  preconditioner: NAME_TYPE,
+  name: NAME_TYPE,
+  aggregation: NAME_TYPE,
+  certified: [value => typeof value === 'boolean', 'true or false'],
+};
 
 export const toSnakeCase = name => name.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`);
 
@@ -157,9 +169,8 @@ export function toOptions(given, moreNames = []) {
       throw invalid(code, 'options', `one of x0, signal, ${names.join(', ')}`, `the unknown option ${name}`);
     }
     if (value === undefined) continue;
-    const isText = ['method', 'preconditioner', 'name', 'aggregation'].includes(name);
-    const isValid = isText ? typeof value === 'string' && /^[ -~]*$/.test(value) : Number.isFinite(value);
-    if (!isValid) throw invalid(code, name, isText ? 'a name' : 'a finite number', describe(value));
+    const [isValid, expected] = OPTION_TYPES[name] ?? [Number.isFinite, 'a finite number'];
+    if (!isValid(value)) throw invalid(code, name, expected, describe(value));
     options[toSnakeCase(name)] = value;
   }
   if (signal !== undefined && !signal?.throwIfAborted)
@@ -188,4 +199,14 @@ export function checkConnectOptions(options) {
     const [isValid, expected] = CONNECT_OPTIONS[name];
     if (value != null && !isValid(value)) throw invalid(code, name, expected, `another ${typeof value}`);
   }
+}
+
+/** Rejects an option that would otherwise be ignored. */
+export function checkOptionNames(options, known) {
+  if (typeof options !== 'object' || !options)
+    throw invalid('invalid-request', 'options', 'an object', describe(options));
+
+  const unknown = Object.keys(options).find(name => !known.includes(name));
+  if (unknown)
+    throw invalid('invalid-request', 'options', `one of ${known.join(', ')}`, `the unknown option ${unknown}`);
 }

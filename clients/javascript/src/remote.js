@@ -11,6 +11,15 @@ import { solveOnce } from './remote/solution.js';
 
 /** @import * as api from './index.js' */
 
+const SESSION_OPTIONS = [
+  'update_tolerance',
+  'name',
+  'aggregation',
+  'agent_time_to_live_ms',
+  'certified',
+  'verification_interval',
+];
+
 /** @type {typeof api.connect} */
 export const connect = (url, options) => new Server(new Http(url, options));
 
@@ -49,13 +58,19 @@ class Server {
 
   async #live(system, given) {
     const {
-      options: { name, aggregation, ...options },
+      options: { name, aggregation, certified, ...options },
       x0,
       signal,
-    } = toOptions(given, ['update_tolerance', 'name', 'aggregation', 'agent_time_to_live_ms']);
+    } = toOptions(given, SESSION_OPTIONS);
     const persistent = name !== undefined;
     // A name makes the request idempotent, so every session gets one.
-    Object.assign(options, { live: true, persistent, session_id: name ?? randomId(), cost_aggregation: aggregation });
+    Object.assign(options, {
+      live: true,
+      persistent,
+      session_id: name ?? randomId(),
+      cost_aggregation: aggregation,
+      swarm_enabled: certified,
+    });
     const body = { ...encodeSystem(system, x0), options };
     try {
       const session = await this.#create(body, signal);
@@ -84,13 +99,15 @@ class Server {
 
   /** @param {api.Abortable} [options] */
   async sessions({ signal } = {}) {
-    let sessions = [],
-      after;
+    // A session that ends meanwhile can be on two pages.
+    const sessions = new Map();
+    let after;
     do {
       const page = await this.#http.request('GET', 'sessions', { query: { limit: 1000, after }, signal });
-      [sessions, after] = [sessions.concat(page.sessions), page.next];
+      page.sessions.forEach(session => sessions.set(session.internal_id, session));
+      after = page.next;
     } while (after);
-    return sessions;
+    return [...sessions.values()];
   }
 
   /**

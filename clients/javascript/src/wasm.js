@@ -15,6 +15,21 @@ async function compile() {
   return WebAssembly.compile(await response.arrayBuffer());
 }
 
+function loadError(cause) {
+  if (cause.code === 'ENOENT') {
+    const hint =
+      'install Rust, run clients/javascript/scripts/build-wasm in your clone of weir, and install the package again; ' +
+      'or solve on a server, with connect(url)';
+    const message = `a local solve needs weir.wasm, and the package was installed without it; ${hint}`;
+    return new WeirError('wasm-unavailable', message, { cause, hint });
+  }
+
+  const hint =
+    'bundle as ES modules, and serve weir.wasm next to them; with Vite 7, add weir-solver to ' +
+    'optimizeDeps.exclude; in a clone, run clients/javascript/scripts/build-wasm';
+  return new WeirError('wasm-unavailable', `cannot load weir.wasm: ${cause.message}`, { cause, hint });
+}
+
 /**
  * Returns the instance that all systems share. After a panic, that is a new one.
  * @returns {Promise<Instance>}
@@ -22,10 +37,7 @@ async function compile() {
 export function instance() {
   compiled ??= compile().catch(cause => {
     compiled = current = undefined;
-    const hint =
-      'bundle as ES modules, and serve weir.wasm next to them; with Vite 7, add weir-solver to ' +
-      'optimizeDeps.exclude; in a checkout, run scripts/build-wasm';
-    throw new WeirError('wasm-unavailable', `cannot load weir.wasm: ${cause.message}`, { cause, hint });
+    throw loadError(cause);
   });
   return (current ??= compiled.then(module => new Instance().start(module)));
 }

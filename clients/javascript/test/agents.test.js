@@ -65,6 +65,18 @@ test('a subscriber sees a silent agent expire', async () => {
   await system.close();
 });
 
+test('an agent can join with a Web Crypto key', async () => {
+  const system = await server.live([[2]], [0]);
+  const { publicKey, privateKey } = await crypto.subtle.generateKey('Ed25519', false, ['sign', 'verify']);
+  await system.join('web', { publicKey });
+  await system.report('web', 0, 6, { sign: message => crypto.subtle.sign('Ed25519', privateKey, message) });
+  await assert.rejects(system.report('web', 0, 9, { sign: newAgent().sign }), { code: 'invalid-signature' });
+
+  const keyObject = generateKeyPairSync('ed25519').publicKey;
+  await assert.rejects(system.join('other', { publicKey: keyObject }), { code: 'invalid-request' });
+  await system.close();
+});
+
 test('the server verifies signed reports and withdrawals', async () => {
   const system = await server.live(IDENTITY, [1, 2], { labels: ['a', 'é'] });
   const { publicKey, sign } = newAgent();
@@ -87,4 +99,13 @@ test('an invalid report is rejected, and joins no agent', async () => {
   await assert.rejects(system.report('a', 0, 1, { ttl: 500 }), weir.InvalidOption);
   await assert.rejects(system.report('', 0, 1), weir.InvalidOption);
   assert.deepEqual(await system.agents(), []);
+});
+
+test('an agent tries every node before its retry timeout applies', async () => {
+  const nodes = weir.connect(['http://127.0.0.1:1', started.url], { retryTimeoutMs: 0 });
+  const system = await nodes.live(IDENTITY, [0, 0]);
+  await system.report('north', 0, 3);
+
+  await assertCosts(system, [3, 0]);
+  await system.close();
 });

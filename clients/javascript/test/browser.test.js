@@ -6,7 +6,7 @@ import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { after, test } from 'node:test';
 
-import { launchChromium } from '../../../tests/browser/chromium.mjs';
+import { exposeStartPage, launchChromium } from '../../../tests/browser/chromium.mjs';
 import { connect } from '../src/index.js';
 import { startServer } from './server.js';
 
@@ -66,6 +66,7 @@ test('the start page follows a network that gains and loses nodes', async t => {
     page = await browser.newPage(),
     errors = [];
   t.after(() => stop());
+  await exposeStartPage(page.context());
   const edge = from => ({ from, to: 'a', weight: 1, shift: 2 }),
     edges = [edge(null), edge('b'), edge('c')];
   const grid = await connect(url).network({ labels: [...'abc'], b: [0, 1, 1], edges });

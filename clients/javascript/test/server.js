@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve as resolvePath } from 'node:path';
 
 const running = new Set();
 process.on('exit', () => running.forEach(child => child.kill('SIGKILL')));
@@ -13,7 +13,7 @@ process.on('exit', () => running.forEach(child => child.kill('SIGKILL')));
 /** Returns the path of the `weir` binary. */
 export function serverBinary() {
   if (!process.env.TEST_SERVER) throw new Error('set TEST_SERVER to the path of the weir binary');
-  return process.env.TEST_SERVER;
+  return resolvePath(process.env.TEST_SERVER);
 }
 
 /** Starts a program, and resolves when its output matches `ready`. */
@@ -23,7 +23,7 @@ async function start(program, flags, variables, ready) {
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('WEIR_'));
   const env = { ...Object.fromEntries(inherited), XDG_STATE_HOME: directory, ...variables };
   const logFile = openSync(log, 'w');
-  const child = spawn(program, flags, { env, stdio: ['ignore', 'pipe', logFile] });
+  const child = spawn(program, flags, { env, cwd: directory, stdio: ['ignore', 'pipe', logFile] });
   closeSync(logFile);
   running.add(child);
   const exited = once(child, 'close').finally(() => running.delete(child));
@@ -37,7 +37,7 @@ async function start(program, flags, variables, ready) {
     await exited;
     rmSync(directory, { recursive: true, force: true });
   };
-  return { match, process: child, stop };
+  return { match, directory, process: child, stop };
 }
 
 /** Starts `weir serve` on a free port, unless `flags` has `--bind`. `stop('SIGTERM')` drains it; `stop()` kills it. */
@@ -57,4 +57,15 @@ export async function startRedis() {
   const flags = ['--bind', '127.0.0.1', '--port', String(port), '--save', ''];
   const { match, ...redis } = await start('redis-server', flags, {}, /Ready to accept connections/);
   return { url: `redis://127.0.0.1:${port}`, ...redis };
+}
+
+/** Starts `weir cluster --validators`. Returns its `nodes`, each with `name`, `url` and `pid`, and its validator list. */
+export async function startCluster() {
+  const flags = ['cluster', '--validators', '--port', '0'];
+  const { match, directory, stop } = await start(serverBinary(), flags, {}, /^[^]*Press Ctrl-C/);
+
+  const lines = [...match[0].matchAll(/(node-\d+) +(\S+) +process (\d+)/g)];
+  const nodes = lines.map(([, name, url, pid]) => ({ name, url, pid: Number(pid) }));
+  const validators = JSON.parse(readFileSync(join(directory, 'validators.json')));
+  return { nodes, validators, directory, stop: () => stop('SIGTERM') };
 }

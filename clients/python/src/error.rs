@@ -8,10 +8,15 @@ use weir_solver::{Error, ErrorKind};
 
 /// Returns the exception for a solver error, with its code as `reason` and its `hint`.
 pub(crate) fn exception(py: Python<'_>, error: &Error) -> PyErr {
-    let is_unknown_name =
-        matches!(error.diagnosis(), Diagnosis::Network(error) if error.is_unknown_name);
+    if let Diagnosis::Network(cause) = error.diagnosis()
+        && cause.is_unknown_name
+    {
+        let exception = new(py, "UnknownName", &error.to_string(), "unknown_name", error.hint());
+        let failure = exception.value(py).setattr("closest", cause.closest.as_deref()).err();
+        return failure.unwrap_or(exception);
+    }
+
     let (class, reason) = match error.kind() {
-        _ if is_unknown_name => ("UnknownName", "unknown_name"),
         kind if error.failed_row().is_some() => ("NotPositiveDefinite", kind.code()),
         // The reasons of invalid input are those that the server reports.
         ErrorKind::InvalidSystem => ("InvalidSystem", "invalid_system"),

@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 
 use clap::{ArgAction, Args, ValueEnum, value_parser};
 use weir_http::server::RequestDefaults;
-use weir_policy::verification::{DEFAULT_INTERVAL, DEFAULT_PROBES, MAX_PROBES};
+use weir_policy::verification::{DEFAULT_PROBES, MAX_PROBES};
 use weir_protocol::options::RequestOptions;
 use weir_protocol::parse::Query;
 use weir_protocol::stream_format::StreamFormat;
@@ -24,9 +24,10 @@ pub(crate) struct DefaultArguments {
     /// Default of the option `verification_enabled`
     #[arg(long, value_name = "BOOL", default_value_t = true, env = "WEIR_VERIFICATION", action = ArgAction::Set)]
     verification: bool,
-    /// Default of the option `verification_interval`
-    #[arg(long, value_name = "ITERATIONS", default_value_t = DEFAULT_INTERVAL, env = "WEIR_VERIFICATION_INTERVAL", value_parser = |text: &str| text.parse::<NonZeroU64>().or(Err("expected a positive integer")))]
-    verification_interval: NonZeroU64,
+    /// Default of the option `verification_interval`. Without it, checks run about every 100
+    /// iterations, within 2% of a session's work
+    #[arg(long, value_name = "ITERATIONS", env = "WEIR_VERIFICATION_INTERVAL", value_parser = |text: &str| text.parse::<NonZeroU64>().or(Err("expected a positive integer")))]
+    verification_interval: Option<NonZeroU64>,
     /// Default of `probe_count` in a request for a verification
     #[arg(long, value_name = "COUNT", default_value_t = DEFAULT_PROBES as u8, env = "WEIR_PROBE_COUNT", value_parser = value_parser!(u8).range(1..=MAX_PROBES as i64))]
     probe_count: u8,

@@ -124,7 +124,7 @@ impl MonitoringArguments {
     }
 }
 
-/// Returns the name by which logs, alerts and spans identify the server. Where it can, this is the
+/// Returns the default name of the server. Where it can, this is the
 /// address at which Prometheus would scrape it.
 pub(crate) fn instance_name(advertised: Option<SocketAddr>, bound: SocketAddr) -> String {
     match advertised.unwrap_or(bound) {

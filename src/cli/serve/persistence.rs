@@ -40,6 +40,10 @@ pub(crate) struct PersistenceArguments {
     /// wildcard, the local address used to reach Redis]
     #[arg(long, value_name = "ADDRESS", env = "WEIR_ADVERTISE", value_parser = parse_reachable)]
     advertise: Option<SocketAddr>,
+    /// Name of this node in statuses, logs, alerts and spans. A validator has its name in the
+    /// validator list [default: HOST:PORT]
+    #[arg(long, value_name = "NAME", env = "WEIR_NODE_NAME", value_parser = parse_node_name, conflicts_with = "validator_key")]
+    pub node_name: Option<String>,
     /// Lease duration: if a node does not renew its lease within this time, other nodes take over
     /// its sessions
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = parse_lease, env = "WEIR_LEASE")]
@@ -62,6 +66,15 @@ enum DurabilityMode {
     Interval,
 }
 
+fn parse_node_name(text: &str) -> Result<String, &'static str> {
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "_-.:".contains(letter);
+    if (1..=64).contains(&text.len()) && text.chars().all(is_allowed) {
+        Ok(text.to_owned())
+    } else {
+        Err("expected 1 to 64 letters, digits, `_`, `-`, `.` or `:`")
+    }
+}
+
 impl PersistenceArguments {
     pub(crate) fn durability(&self) -> Durability {
         match self.durability {
@@ -74,13 +87,14 @@ impl PersistenceArguments {
     /// Returns `None` if persistence is off.
     ///
     /// In Redis, sessions expire shortly after `max_duration`. Other nodes learn this node's
-    /// address (derived from `bound`, unless `--advertise` is set), whether it uses HTTPS
+    /// `name`, its address (derived from `bound`, unless `--advertise` is set), whether it uses HTTPS
     /// (`is_encrypted`), and the public `key` of its node-to-node TLS connections.
     ///
     /// # Errors
     /// Prints the error if `--store` is invalid or cannot be opened, unless Redis may become available.
     pub(crate) fn open_storage(
         &self,
+        name: Option<&str>,
         port: u16,
         bound: SocketAddr,
         is_encrypted: bool,
@@ -101,10 +115,12 @@ impl PersistenceArguments {
                 return Err(OpenError::Fatal);
             }
             Some(address) if RedisUrl::is_supported(address) => {
+                let advertised = self
+                    .advertise
+                    .unwrap_or_else(|| NodeIdentity::advertised_address(address, bound));
                 let identity = NodeIdentity {
-                    address: self
-                        .advertise
-                        .unwrap_or_else(|| NodeIdentity::advertised_address(address, bound)),
+                    name: name.map_or_else(|| advertised.to_string(), str::to_owned),
+                    address: advertised,
                     is_encrypted,
                     host: uname().nodename().to_string_lossy().into_owned(),
                     run: Entropy::system(NodeId(0)).stream("run").random(),

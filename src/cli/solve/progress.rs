@@ -5,7 +5,8 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use weir_policy::convergence::{ConvergenceTracker, Measurement};
+use weir_policy::convergence::ConvergenceTracker;
+use weir_policy::residuals::Observation;
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
 use weir_solver::Solver;
@@ -55,8 +56,8 @@ impl ProgressDisplay {
     pub(crate) fn start(solver: &mut Solver, clock: &Clock) -> Self {
         let residual_norm = solver.residual_norm();
         let threshold = solver.state().residual_threshold;
-        let mut convergence = ConvergenceTracker::new(threshold);
-        convergence.observe(Measurement::new(0, residual_norm));
+        let mut convergence = ConvergenceTracker::default();
+        convergence.observe(Observation { iteration: 0, residual_norm });
         let bar = if std::io::stderr().is_terminal() {
             ProgressBar::with_draw_target(Some(TICKS), ProgressDrawTarget::stderr())
         } else {
@@ -92,10 +93,8 @@ impl Observer for ProgressDisplay {
             return;
         }
         self.last_drawn = now;
-        let rate = self
-            .convergence
-            .observe(Measurement::new(progress.iteration, progress.residual_norm))
-            .rate;
+        let Progress { iteration, residual_norm, .. } = progress;
+        let rate = self.convergence.observe(Observation { iteration, residual_norm });
         let rate = rate.map_or(String::new(), |rate| format!(", ×{rate:.3}"));
         let relative = progress.residual_norm / self.b_norm;
         self.bar

@@ -6,11 +6,10 @@ use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_http::access::Access;
-use weir_http::api::sessions::parse_position;
 use weir_http::error::HttpProblem;
 use weir_policy::access::Permission;
 use weir_policy::ids::{SessionName, SystemVersion};
-use weir_protocol::status::{ListedSession, SessionPage, SessionState};
+use weir_protocol::status::{ListPosition, ListedSession, SessionPage, SessionState};
 
 use crate::output::Output;
 use crate::schema;
@@ -21,7 +20,7 @@ const PAGE_SIZE: usize = 40;
 pub(crate) const TOOL: Tool = Tool {
     name: "list_sessions",
     title: "List sessions",
-    description: "Lists the systems on the server, ordered by name.",
+    description: "Lists the systems on the server, ordered by name, ended ones last.",
     permission: Permission::Read,
     is_rate_limited: true,
     effect: Effect::ReadOnly,
@@ -62,7 +61,7 @@ pub(crate) async fn list_page(
     after: Option<&str>,
 ) -> Result<SessionPage, HttpProblem> {
     let invalid = || invalid_arguments("expected the cursor that the previous page returned");
-    let after = after.map(|text| parse_position(text).ok_or_else(invalid)).transpose()?;
+    let after = after.map(|text| ListPosition::parse(text).ok_or_else(invalid)).transpose()?;
     Ok(access.node.list_page(after, PAGE_SIZE).await?)
 }
 
@@ -83,7 +82,7 @@ fn to_row(session: &ListedSession) -> Row {
         ListedSession::Stored(it) => (it.state, None),
     };
     let (unknowns, system_version) = loaded.unzip();
-    Row { session_id: session.position().0, state, unknowns, system_version }
+    Row { session_id: session.position().name, state, unknowns, system_version }
 }
 
 fn describe(Listing { sessions, next, incomplete }: &Listing) -> String {

@@ -77,6 +77,7 @@ static UNLISTED: &[Endpoint] = &[
     pages::HEAD_START_PAGE,
     pages::GET_STATUS_PAGE,
     pages::GET_CLIENT_MODULE,
+    pages::GET_PAGE_ASSET,
     examples::GET_EXAMPLE,
     pages::GET_PROBLEM,
     resource_metadata::GET_METADATA,

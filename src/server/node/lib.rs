@@ -33,6 +33,7 @@ mod slots;
 mod solver_worker;
 mod store_handle;
 mod store_health;
+mod takeovers;
 mod uploads;
 mod verifier;
 mod watch;

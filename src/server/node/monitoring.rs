@@ -24,8 +24,8 @@ use crate::messages::GetNodeStatus;
 const STORE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Duration of one call to the store beyond which the store counts as failing.
 const STALL_LIMIT: Duration = Duration::from_secs(5);
-/// How long the status lists a node that has left the cluster.
-const DEPARTED_RETENTION: Duration = Duration::from_secs(3_600);
+/// How long the status lists a takeover, or a node that has left the cluster.
+const HISTORY_RETENTION: Duration = Duration::from_secs(3_600);
 
 impl Node {
     /// Reports what the store's thread cannot: that it is blocked, or that the lease has expired.
@@ -97,8 +97,11 @@ impl Node {
     /// [`NodeError::Forbidden`], [`NodeError::Stopped`].
     pub async fn cluster_status(&self) -> Result<ClusterStatus, NodeError> {
         let (report, mut latencies) = self.report().await?;
+        let own = self.membership().map(|membership| membership.own);
+        let standalone_name = || self.telemetry().map_or("", Telemetry::instance).to_owned();
         let mut nodes = vec![ClusterNode {
-            address: self.membership().map(|membership| membership.own.address.to_string()),
+            address: own.as_ref().map(|own| own.address.to_string()),
+            name: own.map_or_else(standalone_name, |own| own.name),
             host: uname().nodename().to_string_lossy().into_owned(),
             is_self: true,
             report: Some(report),
@@ -107,9 +110,15 @@ impl Node {
             let (report, counts) = reply.unzip();
             latencies = latencies.merge(counts.unwrap_or_default());
             let address = Some(peer.address.to_string());
-            nodes.push(ClusterNode { address, host: peer.host, is_self: false, report });
+            nodes.push(ClusterNode {
+                name: peer.name,
+                address,
+                host: peer.host,
+                is_self: false,
+                report,
+            });
         }
-        nodes[1..].sort_by(|a, b| a.address.cmp(&b.address));
+        nodes[1..].sort_by(|a, b| a.name.cmp(&b.name));
         let validators = self.validators();
         Ok(ClusterStatus {
             nodes,
@@ -124,9 +133,10 @@ impl Node {
     fn departed_nodes(&self) -> Vec<DepartedNode> {
         let Some(store) = &self.inner.store else { return vec![] };
         let (departed, now) = (store.health.departed(), self.inner.environment.clock.now());
-        let recent = departed.iter().filter(|(_, at)| now.since(*at) < DEPARTED_RETENTION);
+        let recent = departed.iter().filter(|(_, at)| now.since(*at) < HISTORY_RETENTION);
         recent
             .map(|(peer, at)| DepartedNode {
+                name: peer.name.clone(),
                 address: peer.address.to_string(),
                 host: peer.host.clone(),
                 ago_ms: now.since(*at).as_millis() as u64,
@@ -143,7 +153,13 @@ impl Node {
         let (inner, bytes) = (&self.inner, |megabytes: f64| (megabytes * 1e6).round() as u64);
         let now = inner.environment.clock.now();
         let staleness = inner.index.stale_since().map_or(Duration::ZERO, |since| now.since(since));
+        let takeovers = inner
+            .store
+            .as_ref()
+            .map(|store| store.health.takeovers().within(HISTORY_RETENTION, now));
         NodeReport {
+            takeovers: takeovers.unwrap_or_default(),
+            agents: inner.index.active_agents(),
             warnings: self.store_warnings(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_ms: status.uptime_ms,

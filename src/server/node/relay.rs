@@ -242,7 +242,7 @@ impl Node {
         self.inner.relay.as_ref().map(|relay| relay.link_context.rejected())
     }
 
-    /// Lists the first `limit` sessions that the nodes of the cluster hold, ordered by name.
+    /// Lists the first `limit` sessions that the nodes of the cluster hold, by [`ListPosition`].
     ///
     /// # Errors
     /// [`NodeError::Forbidden`].
@@ -265,7 +265,14 @@ impl Node {
         let (bound, loaded) = join(self.list_bound(), self.list_after(after, limit + 1)).await;
         let SessionList { sessions, unreachable_nodes } = loaded?;
         let store_unavailable = bound.is_err();
-        let stored = bound.unwrap_or_default().into_iter().map(ListedSession::Stored);
+
+        // An ended session still has its name, but is listed further down.
+        let mut held = self.ended_sessions().await?;
+        held.extend(sessions.iter().map(|status| status.internal_id));
+        let stored = bound.unwrap_or_default().into_iter();
+        let stored = stored.filter(|status| !held.contains(&status.internal_id));
+
+        let stored = stored.map(ListedSession::Stored);
         let loaded = sessions.into_iter().map(|status| ListedSession::Loaded(Box::new(status)));
         let by_position: BTreeMap<_, _> =
             stored.chain(loaded).map(|it| (it.position(), it)).collect();
@@ -274,7 +281,7 @@ impl Node {
         let next = rest.next().and(sessions.last()).map(ListedSession::position);
         Ok(SessionPage {
             sessions,
-            next: next.map(|(name, id)| format!("{name}:{id}")),
+            next: next.map(|position| position.to_string()),
             unreachable_nodes: unreachable_nodes.iter().map(ToString::to_string).collect(),
             store_unavailable,
         })

@@ -189,6 +189,7 @@ impl Node {
         let RestoredSession { prepared, restored, checkpoint } = ready;
         let PreparedSession { solver, mut stream, warnings } = prepared;
         let tenant = restored.tenant.clone();
+        let takeover = restored.is_takeover.then(|| restored.previous_owner.clone());
         let needed_bytes = solver.memory_bytes();
         self.restore_name(session, &tenant, &mut stream).await;
         let open = OpenSession {
@@ -213,6 +214,10 @@ impl Node {
             Err(error) => return Err(RestoreError::Rejected(error)),
         }
         store.restored.fetch_add(1, Ordering::Relaxed);
+        if let Some(previous_owner) = takeover {
+            let clock = &self.inner.environment.clock;
+            store.health.takeovers().record(previous_owner, clock.now(), clock.wall());
+        }
         Ok(is_truncated)
     }
 

@@ -99,6 +99,7 @@ impl SessionFactory {
             feeds,
             has_departed: Arc::clone(&links.has_departed),
             stale_since: links.stale_since.clone(),
+            gauges: Arc::clone(&links.gauges),
             address: self.start_actors(seed, links, follower, thread, Arc::clone(&scope)),
             scope,
         }
@@ -107,6 +108,7 @@ impl SessionFactory {
     fn links(&self, thread: &SessionThread) -> SessionLinks {
         SessionLinks {
             stale_since: StaleSince::default(),
+            gauges: Arc::default(),
             coordinator: None,
             has_departed: Arc::default(),
             inline: thread.inline,

@@ -16,6 +16,8 @@ use weir_runtime::recorder::Recorder;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::storage::{Contact, LeaseRenewal, NodeAddress, Peer, StorageError};
 
+use crate::takeovers::RecentTakeovers;
+
 const MAX_DEPARTED: usize = 32;
 
 /// The store's failure state and the cluster membership. The store actor and the lease
@@ -25,6 +27,7 @@ pub(crate) struct StoreHealth {
     failures: Mutex<Failures>,
     /// The nodes that have recently lost their leases, with the time at which that was noticed.
     departed: Mutex<VecDeque<(Peer, Moment)>>,
+    takeovers: Mutex<RecentTakeovers>,
     resets: AtomicU64,
     membership: Mutex<Option<Membership>>,
     /// Whether the last lease renewal found the store full.
@@ -89,6 +92,10 @@ impl StoreHealth {
         self.departed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn takeovers(&self) -> MutexGuard<'_, RecentTakeovers> {
+        self.takeovers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Returns the number of lease renewals that found that the store may have lost data.
     pub(crate) fn resets(&self) -> u64 {
         self.resets.load(Ordering::Relaxed)
@@ -102,6 +109,11 @@ impl StoreHealth {
     /// Returns this node's advertised address, if it is in a cluster.
     pub(crate) fn own_address(&self) -> Option<NodeAddress> {
         self.lock().as_ref().map(|membership| membership.own.address)
+    }
+
+    /// Returns this node's entry in the cluster's node list, if it is in a cluster.
+    pub(crate) fn own_peer(&self) -> Option<Peer> {
+        self.lock().as_ref().map(|membership| membership.own.clone())
     }
 
     /// Returns the first peer that matches `predicate`, if it holds a lease and supports links.
@@ -192,8 +204,10 @@ impl StoreHealth {
         let found = peers.iter().filter(|peer| is_new(peer, previous));
         let lost = previous.iter().filter(|peer| is_new(peer, peers));
         let mut departed = self.departed();
-        departed.retain(|(peer, _)| is_new(peer, peers));
         lost.clone().for_each(|peer| departed.push_front((peer.clone(), now)));
+        // A node can return under its name at another address.
+        let has_returned = |peer: &Peer| peers.iter().any(|current| current.name == peer.name);
+        departed.retain(|(peer, _)| is_new(peer, peers) && !has_returned(peer));
         departed.truncate(MAX_DEPARTED);
         let found = found.map(|peer| Event::PeerFound { peer: peer.address.socket });
         let lost = lost.map(|peer| Event::PeerLost { peer: peer.address.socket });

@@ -17,7 +17,7 @@ use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use weir_policy::request_memory::Purpose;
 use weir_protocol::follow::Follow;
 use weir_protocol::frame::{Frame, FrameBody, StreamError};
-use weir_protocol::problem::ProblemKind;
+use weir_protocol::problem::{ProblemCategory, ProblemKind};
 use weir_protocol::published_frames::PublishedFrames;
 use weir_protocol::watch::{Watch, WatchedOutputs};
 use weir_runtime::seeded_bug::SeededBug;
@@ -144,7 +144,7 @@ impl Watcher {
                     || self.is_unsolvable.get()
             }
             FrameBody::ConvergenceSignal(signal) => announce(signal.settled_version),
-            FrameBody::Error { .. } => {
+            FrameBody::Error { problem } if problem.kind.category() != ProblemCategory::Feed => {
                 let is_due = !environment.has_seeded_bug(SeededBug::WatchIgnoresErrors);
                 self.is_unsolvable.set(is_due);
                 is_due

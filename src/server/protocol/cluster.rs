@@ -28,6 +28,8 @@ pub struct ClusterStatus {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterNode {
+    /// The name by which statuses, logs and alerts refer to the node. See `--node-name`.
+    pub name: String,
     /// The address at which other nodes reach this one. Absent for a standalone server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
@@ -42,6 +44,7 @@ pub struct ClusterNode {
 /// A node that no longer holds a lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DepartedNode {
+    pub name: String,
     pub address: String,
     pub host: String,
     /// Time since the responding node noticed its departure.
@@ -57,16 +60,33 @@ pub struct NodeReport {
     pub sessions: SessionCounts,
     /// Number of streams that clients have open on this node.
     pub subscribers: usize,
+    /// Number of active agents of the sessions in memory.
+    #[serde(default)]
+    pub agents: usize,
     /// Memory used by sessions.
     pub memory_bytes: u64,
     pub memory_limit_bytes: u64,
     /// Age of the oldest update whose solution is not settled, or 0 if there is none.
     pub staleness_ms: f64,
+    /// The node's takeovers within the last hour, most recent first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub takeovers: Vec<Takeover>,
     /// The node's unresolved error reports.
     pub alerts: Vec<AlertStatus>,
     /// Warnings about store settings that could cause sessions to be lost.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+/// Sessions that a node has taken over from another at about the same time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Takeover {
+    /// The name of the previous owner. Absent if that has released the sessions, as in a shutdown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    pub sessions: usize,
+    /// Time at which the first of them was taken over.
+    pub timestamp: Timestamp,
 }
 
 /// Number of a node's sessions in each state.

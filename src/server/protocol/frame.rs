@@ -257,7 +257,7 @@ pub struct SessionOpened {
     /// The session's internal ID, which is never reused. Address the session by this ID to resume
     /// its stream, because its name may since have been given to another session.
     pub internal_id: SessionId,
-    /// The solver method that the client asked for in the `method` option, which may be `auto`.
+    /// The solver method that the client asked for in the `method` option, which may be `hybrid`.
     pub method_requested: MethodName,
     /// The method with which the solve starts.
     pub method: MethodName,
@@ -640,6 +640,7 @@ pub struct ConvergenceSignal {
 pub struct ConvergenceCriteria {
     #[serde(serialize_with = "finite")]
     pub residual_threshold: f64,
+    /// The option of this name if an iterative method has solved the system, and otherwise 1.
     pub consecutive_iterations: u64,
     /// In a certified session, the fraction of validators that must confirm the solution.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -652,6 +653,9 @@ pub struct ConvergenceCriteria {
 pub struct ConvergenceState {
     #[serde(serialize_with = "finite")]
     pub residual_norm: f64,
+    /// Number of consecutive iterations, up to the last, whose residual norm has met the threshold.
+    /// It is 1 after a direct solve or a local relaxation, and 0 if the system is not solved. It is
+    /// below `consecutive_iterations` only if no iteration can improve `x`, as when it is exact.
     pub iterations_below_threshold: u64,
     /// Fraction of validators that confirmed the solution of the version that this signal
     /// describes. Absent without validators, or if the session ended before their vote was over.

@@ -8,7 +8,6 @@ use serde::Deserialize;
 use weir_policy::cost_merge::CostAggregation;
 use weir_policy::ids::{FeedName, FeedPosition, SessionName};
 use weir_policy::publish_interval::UpdateEvery;
-use weir_policy::verification::DEFAULT_INTERVAL;
 use weir_solver::advanced::PartialXLimit;
 use weir_solver::{MethodName, PreconditionerName, Sweep};
 
@@ -32,10 +31,10 @@ pub struct Options {
     /// deleted. Implies `live`, and requires a server with a store.
     #[schemars(extend("default" = defaults().stream.persistent))]
     pub persistent: Option<bool>,
-    /// The part of `x` that this subscriber receives: `all`, a list of indices, the `largest`
-    /// changes of each frame, or only `progress`. With the first two, its copy is exact whenever a
-    /// frame says that `x` is settled. The default is `all`, or `largest` if the request sets
-    /// `max_x_partial_entries` to a number or `include_solution` to false.
+    /// Which entries of `x` the stream contains. `all` sends every entry, and a list of indices sends
+    /// those entries; either is exact once `x` is settled. `largest` sends only the largest changes,
+    /// and `progress` sends no entries. The default is `all`. It becomes `largest` if
+    /// `max_x_partial_entries` is a number, or if `include_solution` is false.
     pub follow: Option<FollowField>,
     pub method: Option<MethodName>,
     /// The preconditioner, chosen automatically by default. `ilu` is ILU(0), or IC(0) with `cg`.
@@ -58,6 +57,11 @@ pub struct Options {
     /// Maximum total number of iterations, over all methods used.
     #[schemars(range(min = 1), extend("default" = defaults().solve.max_iterations))]
     pub max_iterations: Option<u64>,
+    /// Number of consecutive iterations for which an iterative method must meet `tolerance`, at
+    /// most `max_iterations`. It does not apply to a direct solve, which `hybrid` may choose, or to
+    /// a local relaxation. A solve ends earlier if its residual is exactly zero.
+    #[schemars(range(min = 1), extend("default" = defaults().solve.consecutive_iterations))]
+    pub consecutive_iterations: Option<u64>,
     /// The damping factor of `jacobi` or `gauss_seidel`.
     #[schemars(extend("exclusiveMinimum" = 0, "exclusiveMaximum" = 2))]
     #[schemars(extend("default" = defaults().solve.damping))]
@@ -117,9 +121,12 @@ pub struct Options {
     /// `b − A x`.
     #[schemars(extend("default" = defaults().stream.verification_enabled))]
     pub verification_enabled: Option<bool>,
-    /// Initial number of iterations between automatic verifications. The interval shrinks after a
-    /// failure and grows after a success.
-    #[schemars(range(min = 1), extend("default" = DEFAULT_INTERVAL.get()))]
+    /// Initial number of iterations between automatic verifications. The interval shrinks to half
+    /// while checks fail or `x` has not converged, and grows to twice while they pass. In a live
+    /// session, each published state counts as an iteration. By default, the interval is about 100,
+    /// and checks are postponed so that they take at most 2% of the session's work. An explicit
+    /// interval has no such limit.
+    #[schemars(range(min = 1))]
     pub verification_interval: Option<u64>,
 }
 
@@ -167,6 +174,7 @@ impl Options {
         set(&mut solve.tolerance, self.tolerance);
         set(&mut solve.update_tolerance, self.update_tolerance);
         set(&mut solve.max_iterations, self.max_iterations);
+        set(&mut solve.consecutive_iterations, self.consecutive_iterations);
         set(&mut solve.damping, self.damping);
         set(&mut solve.restart, self.restart.map(|restart| restart as usize));
         set(&mut solve.auto_correction, self.auto_correction);
@@ -193,10 +201,7 @@ impl Options {
         set(&mut stream.swarm_enabled, self.swarm_enabled);
         set(&mut stream.swarm_agreement, self.swarm_agreement.map(Some));
         set(&mut stream.verification_enabled, self.verification_enabled);
-        set(
-            &mut stream.verification_interval,
-            self.verification_interval.and_then(NonZeroU64::new),
-        );
+        set(&mut stream.verification_interval, self.verification_interval.map(NonZeroU64::new));
         if let Some(follow) = self.follow {
             stream.follow = follow.validate(&format!("{pointer}/follow"), findings);
         }

@@ -1,10 +1,12 @@
 //! Problem details (RFC 9457), the format of all error responses, and conversions from the errors
 //! of lower layers. The problem types are defined in `kind`.
 
+mod category;
 mod kind;
 
 use std::time::Duration;
 
+pub use category::ProblemCategory;
 pub use kind::{ProblemKind, ProblemType};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
@@ -51,7 +53,7 @@ fn serialize_seconds<S: Serializer>(
 }
 
 /// Extra fields of an RFC 9457 error response that only some errors have: the session's owner, the
-/// missing permission, or the exceeded rate limits or quota.
+/// missing permission, the exceeded rate limits or quota, or a similar name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct ProblemExtensions {
     /// URL of the node that owns the session, if that is not the responding node.
@@ -70,6 +72,9 @@ pub struct ProblemExtensions {
     /// The value of that quota: a count, or a size in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
+    /// The existing name that is most similar to an unknown one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub closest: Option<String>,
 }
 
 /// An error in one field of a request.
@@ -181,8 +186,12 @@ impl Problem {
     pub fn from_network_error(kind: ProblemKind, pointer: String, error: &NetworkError) -> Self {
         let kind = if error.is_unknown_name { ProblemKind::UnknownName } else { kind };
         let NetworkError { expected, found, closest, .. } = error.clone();
-        let hint = closest.map(|closest| format!("did you mean `{closest}`?"));
-        Self { hint, ..Self::at(kind, pointer, expected, found) }
+        let problem = Self::at(kind, pointer, expected, found);
+        let Some(closest) = closest else { return problem };
+
+        let hint = format!("did you mean `{closest}`?");
+        let extensions = ProblemExtensions { closest: Some(closest), ..Default::default() };
+        Self { extensions: Some(Box::new(extensions)), ..problem.with_hint(hint) }
     }
 
     /// Encodes the problem as `application/problem+json`.
@@ -310,6 +319,6 @@ mod tests {
             alternative: MethodName::Hybrid,
         });
         let text = String::from_utf8(problem.to_json()).unwrap();
-        insta::assert_snapshot!(text, @r#"{"type":"/problems/unsuitable-method","title":"Unsuitable method","status":422,"detail":"cg requires a positive definite matrix, but diagonal entry 3 is -1","errors":[{"pointer":"/method","detail":"cg requires a positive definite matrix, but diagonal entry 3 is -1"}],"hint":"use method `hybrid`, which selects a suitable method automatically"}"#);
+        insta::assert_snapshot!(text, @r#"{"type":"/problems/unsuitable-method","title":"Unsuitable method","status":422,"category":"unsolvable","detail":"cg requires a positive definite matrix, but diagonal entry 3 is -1","errors":[{"pointer":"/method","detail":"cg requires a positive definite matrix, but diagonal entry 3 is -1"}],"hint":"use method `hybrid`, which selects a suitable method automatically"}"#);
     }
 }

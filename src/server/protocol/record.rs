@@ -25,6 +25,7 @@ use weir_policy::publish_interval::UpdateEvery;
 use weir_policy::reports::{CostReport, Reports};
 use weir_policy::roster::Roster;
 use weir_policy::stored_bytes::{checkpoint_bytes, network_bytes};
+use weir_policy::verification::DEFAULT_INTERVAL;
 use weir_solver::advanced::{PartialXLimit, UpdateParts};
 use weir_solver::{CsrMatrix, Network, Options, Solver, Update};
 
@@ -107,7 +108,7 @@ pub enum RecordError {
 /// Version of everything that is stored. Increment it whenever the layout of a record or a store
 /// changes. The header of a record must stay as it is, so that any version of weir can tell
 /// an unknown format from corruption.
-pub const FORMAT_VERSION: u8 = 15;
+pub const FORMAT_VERSION: u8 = 16;
 const KIND_SESSION: u8 = b's';
 const KIND_UPDATES: u8 = b'u';
 const KIND_CLOSE: u8 = b'c';
@@ -136,8 +137,16 @@ struct EncodedSession<'a> {
     ids: Cow<'a, RecentIds>,
     reports: Cow<'a, Reports>,
     epochs: Cow<'a, EpochHistory>,
-    /// Not in `stream`, whose layout is part of [`request_digest`].
+    additional_options: AdditionalOptions,
+}
+
+/// The options that are in neither [`EncodedOptions`] nor [`EncodedStreamOptions`], whose layouts are
+/// part of [`request_digest`].
+#[derive(Serialize, Deserialize)]
+struct AdditionalOptions {
     agent_time_to_live: Option<Duration>,
+    consecutive_iterations: u64,
+    has_explicit_verification_interval: bool,
 }
 
 /// The fields of an [`EncodedSession`] up to its name.
@@ -268,7 +277,11 @@ impl SessionRecord {
             ids: Cow::Borrowed(accepted.ids()),
             reports: Cow::Borrowed(reports),
             epochs: Cow::Borrowed(epochs),
-            agent_time_to_live: stream.agent_time_to_live,
+            additional_options: AdditionalOptions {
+                agent_time_to_live: stream.agent_time_to_live,
+                consecutive_iterations: options.consecutive_iterations,
+                has_explicit_verification_interval: stream.verification_interval.is_some(),
+            },
         };
         encode_record(KIND_SESSION, &encoded, 16 * matrix.nnz() + 24 * b.len() + 1_024)
     }
@@ -332,8 +345,8 @@ impl SessionRecord {
             opened_at: Timestamp { unix_microseconds: encoded.opened_at },
             last_activity: Timestamp { unix_microseconds: encoded.last_activity },
             is_attached: encoded.is_attached,
-            options: encoded.options.decode()?,
-            stream: encoded.stream.decode(encoded.agent_time_to_live),
+            options: encoded.options.decode(&encoded.additional_options)?,
+            stream: encoded.stream.decode(&encoded.additional_options),
             epochs: encoded.epochs.into_owned(),
             checkpoint,
         })
@@ -353,6 +366,10 @@ pub fn request_digest(solver: &Solver, stream: &StreamOptions) -> u128 {
     let mut bytes = postcard::to_stdvec(&request).expect("writing to a Vec cannot fail");
     if let Some(time_to_live) = stream.agent_time_to_live {
         bytes.extend(time_to_live.as_millis().to_le_bytes());
+    }
+    let consecutive_iterations = solver.options().consecutive_iterations;
+    if consecutive_iterations > 1 {
+        bytes.extend(consecutive_iterations.to_le_bytes());
     }
     let digest = blake3::hash(&bytes);
     u128::from_le_bytes(std::array::from_fn(|byte| digest.as_bytes()[byte]))
@@ -475,6 +492,7 @@ impl EncodedOptions<'_> {
             tolerance,
             update_tolerance,
             max_iterations,
+            consecutive_iterations: _,
             damping,
             sweep,
             restart,
@@ -495,7 +513,7 @@ impl EncodedOptions<'_> {
         }
     }
 
-    fn decode(self) -> Result<Options, RecordError> {
+    fn decode(self, additional: &AdditionalOptions) -> Result<Options, RecordError> {
         fn parse_name<T: std::str::FromStr<Err: ToString>>(name: &str) -> Result<T, RecordError> {
             name.parse().map_err(|error: T::Err| RecordError::Malformed(error.to_string()))
         }
@@ -506,6 +524,7 @@ impl EncodedOptions<'_> {
             tolerance: self.tolerance,
             update_tolerance: self.update_tolerance,
             max_iterations: self.max_iterations,
+            consecutive_iterations: additional.consecutive_iterations,
             damping: self.damping,
             sweep: parse_name(&self.sweep)?,
             restart: usize::try_from(self.restart).unwrap_or(usize::MAX),
@@ -560,11 +579,11 @@ impl EncodedStreamOptions {
             swarm_enabled,
             swarm_agreement,
             verification_enabled,
-            verification_interval,
+            verification_interval: verification_interval.unwrap_or(DEFAULT_INTERVAL),
         }
     }
 
-    fn decode(self, agent_time_to_live: Option<Duration>) -> StreamOptions {
+    fn decode(self, additional: &AdditionalOptions) -> StreamOptions {
         StreamOptions {
             name: self.name,
             persistent: self.persistent,
@@ -581,11 +600,13 @@ impl EncodedStreamOptions {
             live: self.live,
             feeds: self.feeds,
             cost_aggregation: self.cost_aggregation,
-            agent_time_to_live,
+            agent_time_to_live: additional.agent_time_to_live,
             swarm_enabled: self.swarm_enabled,
             swarm_agreement: self.swarm_agreement,
             verification_enabled: self.verification_enabled,
-            verification_interval: self.verification_interval,
+            verification_interval: additional
+                .has_explicit_verification_interval
+                .then_some(self.verification_interval),
         }
     }
 }

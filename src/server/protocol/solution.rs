@@ -9,7 +9,7 @@ use weir_policy::ids::{SessionName, SystemVersion};
 use weir_solver::{MethodName, PreconditionerName};
 
 use crate::accuracy::AccuracyFields;
-use crate::frame::EndReason;
+use crate::frame::{EndReason, StreamError};
 use crate::json::{finite, is_default};
 use crate::warning::Warning;
 
@@ -35,6 +35,9 @@ pub struct SolutionResponse<'a> {
     /// changes the system.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unsolvable_reason: Option<&'a str>,
+    /// The same reason, with its type, category and hint.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unsolvable_problem: Option<&'a StreamError>,
     pub iteration: u64,
     pub unknowns: usize,
     #[serde(flatten)]

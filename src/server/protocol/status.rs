@@ -1,13 +1,15 @@
 //! Status and health responses for sessions, servers and the cluster.
 
 mod agents;
+mod list_position;
 mod session_node;
 mod verification;
 
 pub use agents::{AgentStatus, MembershipStatus, whole_milliseconds};
+pub use list_position::ListPosition;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-pub use session_node::{LastVote, SessionNode};
+pub use session_node::{LastVote, SessionNode, SessionTakeover};
 pub use verification::{CheckSummary, VerificationStatus};
 use weir_policy::access::Tenant;
 use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
@@ -16,7 +18,7 @@ use weir_solver::{MethodName, Network, PreconditionerName};
 
 use crate::certification::{Contradiction, ValidatorStatus};
 use crate::feeds::FeedCursor;
-use crate::frame::EndReason;
+use crate::frame::{EndReason, StreamError};
 use crate::json::is_default;
 use crate::timestamp::Timestamp;
 
@@ -40,6 +42,10 @@ pub struct SessionStatus {
     /// The node that owns the session. Present only in a cluster, and not for a signed link.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
+    /// Present if the owner has taken the session over from another node, and has not evicted it
+    /// since. Absent for a signed link.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub takeover: Option<SessionTakeover>,
     /// The owner, followed by the validators if the session is certified and is neither evicted nor
     /// ended. Nodes that only relay requests are not listed. Absent only if the owner runs an
     /// earlier version of weir.
@@ -73,6 +79,9 @@ pub struct SessionStatus {
     /// changes the system.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unsolvable_reason: Option<String>,
+    /// The same reason, with its type, category and hint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsolvable_problem: Option<StreamError>,
     /// Milliseconds since the lease of the session's node expired. Present only while this status
     /// may be stale, because another node may have taken over the session.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -282,14 +291,14 @@ pub struct NodeOverview {
     /// The server's status. Present if the caller has the `metrics` permission.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeStatus>,
-    /// The sessions of all nodes, ordered by `session_id`.
+    /// The sessions of all nodes, ordered by `session_id`, with those that have ended last.
     pub sessions: Vec<SessionStatus>,
     /// Nodes that did not respond, and whose sessions are therefore not listed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unreachable_nodes: Vec<String>,
 }
 
-/// One page of the list of sessions, which is ordered by `session_id`.
+/// One page of the list of sessions, which is ordered by `session_id`, with those that have ended last.
 #[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
 pub struct SessionPage {
     pub sessions: Vec<ListedSession>,
@@ -324,9 +333,6 @@ pub struct StoredSessionStatus {
     pub state: SessionState,
 }
 
-/// A position in the list of sessions. The internal ID orders the equal names of different tenants.
-pub type ListPosition = (SessionName, SessionId);
-
 impl SessionStatus {
     /// Returns the number of edges and other outputs.
     pub fn output_count(&self) -> usize {
@@ -344,7 +350,8 @@ impl SessionStatus {
     }
 
     pub fn position(&self) -> ListPosition {
-        (self.session_id, self.internal_id)
+        let has_ended = self.state == SessionState::Ended;
+        ListPosition { has_ended, name: self.session_id, session: self.internal_id }
     }
 }
 
@@ -352,7 +359,11 @@ impl ListedSession {
     pub fn position(&self) -> ListPosition {
         match self {
             Self::Loaded(status) => status.position(),
-            Self::Stored(status) => (status.session_id, status.internal_id),
+            Self::Stored(status) => ListPosition {
+                has_ended: false,
+                name: status.session_id,
+                session: status.internal_id,
+            },
         }
     }
 }
@@ -427,6 +438,8 @@ pub struct RejectedLinks {
 /// that makes it a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct SwarmNode {
+    /// The name by which statuses, logs and alerts refer to the node.
+    pub name: String,
     pub address: String,
     /// The node's host name.
     pub host: String,

@@ -7,7 +7,6 @@ use std::time::Duration;
 use weir_policy::cost_merge::CostAggregation;
 use weir_policy::ids::SessionName;
 use weir_policy::publish_interval::UpdateEvery;
-use weir_policy::verification;
 use weir_solver::advanced::PartialXLimit;
 
 use crate::feeds::FeedCursor;
@@ -57,8 +56,9 @@ pub struct StreamOptions {
     /// Whether the session verifies itself automatically: all rows of a state that it reports as
     /// solved, and a random sample of rows otherwise.
     pub verification_enabled: bool,
-    /// Initial number of iterations between automatic verifications.
-    pub verification_interval: NonZeroU64,
+    /// Initial number of iterations between automatic verifications. `None` selects the default,
+    /// which yields to a time budget.
+    pub verification_interval: Option<NonZeroU64>,
 }
 
 impl Default for StreamOptions {
@@ -81,7 +81,7 @@ impl Default for StreamOptions {
             swarm_enabled: false,
             swarm_agreement: None,
             verification_enabled: true,
-            verification_interval: verification::DEFAULT_INTERVAL,
+            verification_interval: None,
         }
     }
 }

@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use tokio::task::JoinError;
 use weir_policy::ids::{NodeId, SessionId, SystemVersion, UpdateSource};
 use weir_policy::scheduling::Priority;
+use weir_solver::Update;
 use weir_solver::advanced::MemoryFault;
 
 use crate::clock::Clock;
@@ -69,6 +70,10 @@ pub trait FaultInjector: fmt::Debug + Send + Sync {
     /// of concurrent updates whose acknowledgements are lost.
     fn observe_update(&self, _session: SessionId, _version: SystemVersion, _source: &UpdateSource) {
     }
+
+    /// Receives the edits that an agent's report has amounted to, from which a simulation rebuilds the
+    /// systems that validators certify.
+    fn observe_report(&self, _session: SessionId, _version: SystemVersion, _delta: &Update) {}
 
     /// Receives the `x` of each state that a live session publishes, as the oracle for the
     /// subscribers' copies.

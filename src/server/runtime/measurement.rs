@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use weir_policy::ids::{SessionId, SystemVersion};
+use weir_policy::reports::membership::AgentState;
 use weir_policy::tenant_quota::QuotaKind;
 use weir_protocol::cluster::TimedOperation;
 use weir_protocol::problem::ProblemKind;
@@ -50,6 +51,10 @@ pub enum Measurement {
         duplicate: u64,
     },
     UpdateRejected(ProblemKind),
+    /// A session has applied this many reports with values.
+    AgentReports(u64),
+    /// An agent has joined a session or departed from it.
+    AgentChanged(AgentState),
     /// A client's new session was not admitted by any node.
     SessionRejected {
         reason: &'static str,

@@ -103,6 +103,8 @@ pub struct StoredSession {
     pub is_truncated: bool,
     /// Whether the session was last owned by another node, or released to all nodes.
     pub is_takeover: bool,
+    /// The name of that node, if the store still has its lease.
+    pub previous_owner: Option<String>,
 }
 
 /// The result of trying to take ownership of a stored session: its records, or that it is missing,
@@ -149,6 +151,8 @@ impl fmt::Display for NodeAddress {
 /// A node that holds a lease in the shared store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
+    /// The name by which statuses, logs and alerts refer to the node.
+    pub name: String,
     pub address: NodeAddress,
     /// The node's host name.
     pub host: String,

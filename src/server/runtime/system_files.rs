@@ -78,6 +78,16 @@ pub fn read_matrix_file(matrix: &Path) -> Result<LinearSystem, FileError> {
     with_b(matrix, parsed, |order| Ok(vec![1.0; order]))
 }
 
+/// Reads a system from the contents of two files. `name` stands for them in errors.
+///
+/// # Errors
+/// Returns a [`FileError`] if either is invalid.
+pub fn parse_system(name: &Path, matrix: &[u8], b: &[u8]) -> Result<LinearSystem, FileError> {
+    let malformed = |source| FileError::Malformed { path: name.to_owned(), source };
+    let parsed = read_matrix(matrix, ReadLimits::default()).map_err(malformed)?;
+    with_b(name, parsed, |order| read_b(b, order).map_err(malformed))
+}
+
 /// Assembles the system. Calls `b` only after the matrix is validated, so that a bogus size in a
 /// file header allocates nothing.
 fn with_b(

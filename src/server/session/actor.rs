@@ -26,7 +26,7 @@ use crate::labels;
 use crate::messages::{
     ApplyFeed, ApplyUpdates, Ask, DeleteStored, DriftDetected, Evict, EvictionRequested, Expedite,
     FromCoordinator, Observe, Outdated, OverQuota, Persist, PersistDone, QuantumDone,
-    RequestCertificate, RunQuantum, RunSetup, SessionEnded, SessionIdleChanged,
+    RequestCertificate, RunQuantum, RunSetup, SessionEnded, SessionGauges, SessionIdleChanged,
     SessionMemoryChanged, SessionSeed, SetupDone, StaleSince, StopSession, Subscribe,
     SubscriberGone, ToCoordinator, Verify, WritesQueued,
 };
@@ -64,6 +64,7 @@ pub struct SessionLinks {
     /// returning it. Shared with its [`SessionHandle`](crate::handle::SessionHandle).
     pub has_departed: Arc<AtomicBool>,
     pub stale_since: StaleSince,
+    pub gauges: Arc<SessionGauges>,
 }
 
 /// The mailboxes through which a session persists and deletes its records, with the durability
@@ -155,6 +156,7 @@ impl Session {
             inputs.extend(self.seeded_bugs.pop_premature());
         }
         self.links.stale_since.set(self.state.stale_since());
+        self.state.update_gauges(&self.links.gauges);
     }
 
     /// Carries out one action that the session's state machine requested, such as publishing frames

@@ -252,7 +252,7 @@ impl From<NodeError> for Problem {
             )
             .with_hint("delete one, or start the server with a larger `--max-persistent-sessions`"),
             Error::Name(NameError::NoStore) => problem(Kind::InvalidRequest).with_hint(
-                "start the server with `--store`, or omit `persistent` (in Python, `name`)",
+                "start the server with `--store`, or omit `persistent` (in Python and JavaScript, `name`)",
             ),
             Error::Version(VersionError::Lost { .. } | VersionError::Forgotten { .. }) => {
                 problem(Kind::UpdateLost).with_hint(

@@ -1,19 +1,21 @@
 //! [`SessionHandle`]: how the rest of a node reaches one session.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use actix::{Addr, Recipient};
 use tokio::sync::{oneshot, watch};
 use weir_policy::access::Tenant;
 use weir_policy::epochs::EpochHistory;
 use weir_policy::ids::{SessionId, SessionName};
+use weir_protocol::status::ListPosition;
 use weir_runtime::origin::{Scope, SpanIds};
 
 use crate::actor::Session;
 use crate::error::NodeError;
 use crate::messages::{
-    ApplyUpdates, Ask, ClearResiduals, FeedProgress, GetResiduals, StaleSince, UpdateVerdicts,
+    ApplyUpdates, Ask, ClearResiduals, FeedProgress, GetResiduals, SessionGauges, StaleSince,
+    UpdateVerdicts,
 };
 use crate::query::TypedQuery;
 use crate::solve::SourcedUpdate;
@@ -38,10 +40,16 @@ pub struct SessionHandle {
     /// Set before the departure becomes visible, so that lookups fall back to the directory.
     pub has_departed: Arc<AtomicBool>,
     pub stale_since: StaleSince,
+    pub gauges: Arc<SessionGauges>,
     pub scope: Arc<Scope>,
 }
 
 impl SessionHandle {
+    pub fn position(&self) -> ListPosition {
+        let has_ended = self.gauges.has_ended.load(Ordering::Relaxed);
+        ListPosition { has_ended, name: self.name, session: self.session }
+    }
+
     /// Reads the session.
     ///
     /// # Errors

@@ -3,7 +3,7 @@
 //!
 //! Messages between a node's other actors are in `node/messages.rs`.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -60,6 +60,8 @@ pub struct RestoredState {
     pub epoch: u64,
     /// Whether another node owned the session before.
     pub is_takeover: bool,
+    /// The name of that node, if it is known.
+    pub previous_owner: Option<String>,
     /// The last persisted system version, in the numbering of the previous epoch.
     pub durable_version: SystemVersion,
     pub epochs: EpochHistory,
@@ -75,6 +77,13 @@ pub struct RestoredState {
     /// Wall-clock time since the session was first opened (`opened_at`), as of its restore.
     pub age: Duration,
     pub is_attached: bool,
+}
+
+/// What a session publishes after each message, so that its node need not ask all sessions for it.
+#[derive(Debug, Default)]
+pub struct SessionGauges {
+    pub(crate) has_ended: AtomicBool,
+    pub(crate) active_agents: AtomicUsize,
 }
 
 /// The arrival time of the oldest update that a session's settled solution lacks. The session sets

@@ -112,6 +112,7 @@ pub fn restore(
         tenant,
         epoch: stored.epoch,
         is_takeover: stored.is_takeover,
+        previous_owner: stored.previous_owner.clone(),
         durable_version,
         epochs,
         accepted,

@@ -36,6 +36,12 @@ impl SessionIndex {
         sessions.values().filter_map(|handle| handle.stale_since.get()).min()
     }
 
+    /// Returns the number of active agents of all sessions. O(sessions).
+    pub fn active_agents(&self) -> usize {
+        let sessions = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        sessions.values().map(|handle| handle.gauges.active_agents.load(Ordering::Relaxed)).sum()
+    }
+
     /// Sets a session's handle, or removes it if `handle` is `None`.
     pub fn set(&self, session: SessionId, handle: Option<Arc<SessionHandle>>) {
         let mut sessions = self.0.write().unwrap_or_else(PoisonError::into_inner);

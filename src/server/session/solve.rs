@@ -61,6 +61,8 @@ pub struct Solve {
     /// Whether the solve stays live after any failure, unless its memory is corrupted.
     outlives_failures: bool,
     unfinished: Option<Unfinished>,
+    /// The iteration from which the solver takes no step, because it is to be verified.
+    pause_iteration: Option<u64>,
     changes: ChangeTracker,
     estimator: Estimator,
     update_every: UpdateEvery,
@@ -125,6 +127,7 @@ impl Solve {
             verifies_result: false,
             outlives_failures: false,
             unfinished: None,
+            pause_iteration: None,
             estimator: Estimator::default(),
             changes: ChangeTracker::new(initial_x, x_partial),
             update_every,
@@ -173,6 +176,11 @@ impl Solve {
     /// Makes a failed solve wait for an update instead of ending, unless its memory is corrupted.
     pub fn outliving_failures(self) -> Self {
         Self { outlives_failures: true, ..self }
+    }
+
+    /// Ends the next quantum once the solver has run this many iterations in total.
+    pub fn pause_at(&mut self, iteration: Option<u64>) {
+        self.pause_iteration = iteration;
     }
 
     pub fn solver(&self) -> &Solver {
@@ -273,9 +281,9 @@ impl Solve {
     ///
     /// Stepping stops when `budget` is exhausted, no work remains, the next step belongs in another
     /// lane, `MAX_REPORTS` is reached, a background setup is ready to dispatch, or `cancel` is
-    /// triggered. At least one step is taken, unless there is none, it is too long for this lane,
-    /// or the setup or correction has ended the solve. A quantum that replaces the system only
-    /// publishes its first state.
+    /// triggered, or the solve [pauses](Self::pause_at). At least one step is taken, unless there is
+    /// none, it is too long for this lane, the solve is paused, or the setup or correction has ended
+    /// it. A quantum that replaces the system only publishes its first state.
     pub fn run(
         &mut self,
         input: QuantumInput,
@@ -310,6 +318,7 @@ impl Solve {
             verdicts,
             records,
             accepted,
+            agent_reports,
             is_replaced,
             nodes,
             has_grown,
@@ -331,6 +340,7 @@ impl Solve {
             return QuantumReport {
                 verdicts,
                 accepted,
+                agent_reports,
                 checkpoint,
                 reports,
                 elapsed,
@@ -343,6 +353,7 @@ impl Solve {
         let report = QuantumReport {
             verdicts,
             accepted,
+            agent_reports,
             updates: if has_grown { vec![] } else { records },
             nodes,
             has_grown,
@@ -376,7 +387,7 @@ impl Solve {
             // The updates may have made the next step too long for this worker's lane.
             if report.outcome.is_none()
                 && (lane, self.lane()) != (Lane::Short, Lane::Heavy)
-                && self.fits_budget(budget)
+                && self.may_step(budget)
             {
                 let has_output = !(report.verdicts.is_empty() && report.query_results.is_empty());
                 let reports = &mut report.reports;
@@ -412,7 +423,7 @@ impl Solve {
                 || reports.len() >= MAX_REPORTS;
             let is_done =
                 step == StepOutcome::Settled || !self.has_work() || self.setup_job.is_some();
-            let is_over = is_done || self.lane() != lane || !self.fits_budget(budget);
+            let is_over = is_done || self.lane() != lane || !self.may_step(budget);
             if is_exhausted || is_over || cancel.is_cancelled() {
                 return None;
             }
@@ -420,8 +431,9 @@ impl Solve {
     }
 
     /// Returns whether the current worker may run the solver's next step.
-    fn fits_budget(&self, budget: &QuantumBudget) -> bool {
-        self.solver.next().is_none_or(|next| budget.allows(next.work, next.is_setup))
+    fn may_step(&self, budget: &QuantumBudget) -> bool {
+        let is_paused = self.pause_iteration.is_some_and(|pause| self.solver.iterations() >= pause);
+        !is_paused && self.solver.next().is_none_or(|next| budget.allows(next.work, next.is_setup))
     }
 
     fn go_live(&mut self) {

@@ -45,8 +45,9 @@ use weir_policy::durability::{self, Durability, StoreActivity};
 use weir_policy::epochs::EpochHistory;
 use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
 use weir_policy::scheduling::{self, Lane, RunCostEstimator, Workload};
-use weir_protocol::frame::{EndReason, FrameBody};
+use weir_protocol::frame::{EndReason, FrameBody, StreamError};
 use weir_protocol::record::Checkpoint;
+use weir_protocol::status::SessionTakeover;
 use weir_protocol::stream_options::StreamOptions;
 use weir_protocol::timestamp::Timestamp;
 use weir_protocol::warning::Warning;
@@ -71,9 +72,6 @@ use crate::update_log::UpdateLog;
 /// Maximum freed memory that a session may leave unreported, provided that it is at most a quarter
 /// of the reported usage.
 const MAX_UNREPORTED_FREED_BYTES: u64 = 1 << 20;
-/// Number of consecutive states below the residual threshold that convergence signals report as
-/// their criterion.
-const CONSECUTIVE_STATES: u64 = 1;
 
 /// All logic and data of one session, as a state machine without I/O: it turns requests, worker
 /// results and timers into actions for its actor to perform.
@@ -100,7 +98,9 @@ pub struct State {
     progress: Progress,
     convergence: ConvergenceTracker,
     /// The last published reason why the current system cannot be solved.
-    stuck_reason: Option<String>,
+    stuck_reason: Option<StreamError>,
+    /// Present if this node has taken the session over from another.
+    takeover: Option<SessionTakeover>,
     /// Whether the system has been solved since the session was opened or restored.
     has_solved: bool,
     /// Whether the node is out of memory, so the session must be evicted when its solve returns
@@ -167,7 +167,6 @@ struct Progress {
     rate: Option<f64>,
     /// Whether the last published residual norm is an upper bound.
     residual_is_bound: bool,
-    states_below_threshold: u64,
     flops: u64,
 }
 
@@ -249,6 +248,9 @@ impl State {
         if let Some(imported) = imported {
             solve.start_at_version(SystemVersion(0), imported.accepted, imported.reports);
         }
+        let takeover = restored.as_ref().filter(|restored| restored.is_takeover).map(|restored| {
+            SessionTakeover { from: restored.previous_owner.clone(), timestamp: wall }
+        });
         let restored = restored.map(|mut restored| {
             let first = durability::epoch_start(restored.epoch);
             (published.sequence, published.system_version) =
@@ -290,10 +292,11 @@ impl State {
             ended_after: None,
             effects: vec![],
             published,
-            convergence: ConvergenceTracker::new(summary.residual_threshold),
+            convergence: ConvergenceTracker::default(),
             summary,
             progress: Progress::default(),
             stuck_reason: None,
+            takeover,
             has_solved: false,
             must_evict: false,
             run_costs: RunCostEstimator::default(),
@@ -480,7 +483,6 @@ impl State {
         }
         self.summary.refresh(&solve);
         self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
-        self.convergence.set_threshold(self.summary.residual_threshold);
         self.published.system_version = solve.system_version();
         let iterations = solve.solver().iterations().saturating_sub(self.progress.iteration);
         self.progress.iteration = solve.solver().iterations();
@@ -497,6 +499,7 @@ impl State {
         self.observe(&report, growth_means_divergence);
         self.complete_queries(&mut report, is_ending);
         self.measure_quantum(iterations, report.accepted.updates, &report.reports);
+        self.measure_agents(&report);
         let mut bodies: Vec<FrameBody> = self.complete_updates(&mut report).into_iter().collect();
         bodies.append(&mut self.feed.errors);
         for report in report.reports {
@@ -519,7 +522,8 @@ impl State {
     /// nothing unless the session holds the solve.
     fn request_quantum(&mut self) {
         self.x_cache.invalidate();
-        let Some(solve) = self.lifecycle.take_solve() else { return };
+        let Some(mut solve) = self.lifecycle.take_solve() else { return };
+        solve.pause_at(self.verification.pause_iteration(solve.solver().iterations()));
         if !solve.is_retired() {
             let step_bytes = solve.solver().next().map_or(0, |next| next.bytes);
             self.report_memory(solve.memory_bytes() + step_bytes + self.auxiliary_bytes());
@@ -611,7 +615,8 @@ impl State {
         let has_requests = !self.log.is_empty() || !self.queries.is_empty();
         let is_due =
             self.setup.is_finished() || self.corrections.is_due() || self.log.needs_checkpoint();
-        if solve.has_work() || has_requests || is_due {
+        let may_step = solve.has_work() && !self.verification.is_awaited();
+        if may_step || has_requests || is_due {
             self.request_quantum();
         }
     }

@@ -36,7 +36,7 @@ use crate::chunk::{MAX_CHUNK_BYTES, MessageError};
 use crate::validator_message::{ValidatorReply, ValidatorRequest};
 
 /// The cluster protocol version. Two nodes are compatible if their versions differ by at most one.
-pub const VERSION: u32 = 11;
+pub const VERSION: u32 = 13;
 /// Maximum nesting depth accepted when decoding a MessagePack message from another node. It is
 /// above the depth of any valid message.
 const MAX_DEPTH: usize = 32;

@@ -76,6 +76,7 @@ impl Default for TelemetryConfig {
 
 /// The event sink of a server.
 pub struct Telemetry {
+    instance: String,
     clock: Clock,
     metrics: Metrics,
     latencies: RecentLatencies,
@@ -98,6 +99,7 @@ impl Telemetry {
             actix_rt::spawn(alertmanager::send_alerts(alerts, destination, instance));
         }
         let telemetry = Arc::new(Self {
+            instance: instance.clone(),
             latencies: RecentLatencies::default(),
             logs: Logs::new(instance.clone(), log, &metrics),
             alerts,
@@ -119,6 +121,11 @@ impl Telemetry {
             telemetry.logs.end_window();
             telemetry.alerts.remove_ended();
         }
+    }
+
+    /// Returns the node's name.
+    pub fn instance(&self) -> &str {
+        &self.instance
     }
 
     /// Returns all metrics in the Prometheus text format.

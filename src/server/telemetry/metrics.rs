@@ -144,6 +144,8 @@ impl Metrics {
             Measurement::UpdateRejected(problem) => {
                 count(&metrics.updates_rejected, problem.code())
             }
+            Measurement::AgentReports(reports) => metrics.agent_reports.inc_by(reports),
+            Measurement::AgentChanged(state) => count(&metrics.agent_changes, state.as_str()),
             Measurement::Verification { outcome, .. } => {
                 count(&metrics.verifications, outcome.as_str());
             }

@@ -42,6 +42,7 @@ impl LeaseStore for MountedLeases {
         let previous_run = std::mem::replace(&mut self.run_seen, contents.run);
         let peer = |(node, lease): (&NodeId, &Lease)| Peer {
             address: node_address(*node),
+            name: node.to_string(),
             host: node.to_string(),
             sessions: lease.sessions,
             lease_remaining: lease.until.since(now),

@@ -23,8 +23,8 @@ pub use state::{SolverState, StepReport};
 
 pub use crate::accuracy::replica::{Replica, ResidualBounds};
 pub use crate::driver::{
-    Activity, LiveStartError, Mode, NextStep, Selection, Settlement, SetupJob, SetupResult,
-    Strategy, TrackedBounds, UpdateStats, WorkStats,
+    Activity, ConsecutiveIterations, LiveStartError, Mode, NextStep, Selection, Settlement,
+    SetupJob, SetupResult, Strategy, TrackedBounds, UpdateStats, WorkStats,
 };
 pub use crate::error::Diagnosis;
 pub use crate::network::labels::Labels;

@@ -255,6 +255,7 @@ impl SolverExt for Solver {
             mode: driver.mode(),
             is_live,
             settlement: driver.settlement().filter(|_| is_live),
+            consecutive_iterations: driver.consecutive_iterations(),
             b_norm: driver.b_norm(),
             residual_threshold: driver.residual_threshold(),
             publish_work: driver.publish_work(),

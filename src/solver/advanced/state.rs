@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::api::Solver;
-use crate::driver::{Failure, Mode, Settlement, SetupJob, Step};
+use crate::driver::{ConsecutiveIterations, Failure, Mode, Settlement, SetupJob, Step};
 use crate::error::Error;
 use crate::types::correction::AvailableCorrections;
 use crate::types::outcome::{MethodSwitch, Outcome, Preparation, Progress, Work};
@@ -18,6 +18,9 @@ pub struct SolverState {
     /// The latest version of the system that `x` is known to solve. `None` before the solver is
     /// live.
     pub settlement: Option<Settlement>,
+    /// That of the latest version that `x` is known to solve, even before the solver is live. Without
+    /// such a version, none have been observed.
+    pub consecutive_iterations: ConsecutiveIterations,
     /// `‖b‖₂`.
     pub b_norm: f64,
     /// The largest residual norm at which the system is considered solved.

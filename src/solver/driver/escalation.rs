@@ -4,7 +4,7 @@ use super::attempt::{Attempt, Demand, IterationCount, Setback};
 use super::estimate::Origin;
 use super::ladder::{Action, Engine, Outcome, Rung};
 use super::selection::Deviation;
-use super::{Driver, Failure, Settlement, State, Step};
+use super::{ConsecutiveIterations, Driver, Failure, Settlement, State, Step};
 use crate::types::options::MethodName;
 use crate::types::outcome::{MethodSwitch, StopReason, Work};
 
@@ -194,7 +194,10 @@ impl Driver {
             Engine::Surrogate => Origin::Unsolved,
         };
         let version = self.attempt.version;
-        self.knowledge.settle(Settlement { version, residual_norm, residual_threshold }, origin);
+        let consecutive_iterations = self.count_consecutive_iterations();
+        let settlement =
+            Settlement { version, residual_norm, residual_threshold, consecutive_iterations };
+        self.knowledge.settle(settlement, origin);
         if self.settings.options.method == MethodName::GaussSeidel
             && (engine != Engine::Iterative || self.attempt.demand.is_first)
         {
@@ -203,6 +206,21 @@ impl Driver {
         }
         self.end(State::Settled);
         Step::Settled(residual_norm, work)
+    }
+
+    /// Returns for how long the rung that has just solved the version has met the tolerance.
+    fn count_consecutive_iterations(&self) -> ConsecutiveIterations {
+        match self.engine() {
+            Engine::Iterative => ConsecutiveIterations {
+                required: self.settings.options.consecutive_iterations,
+                observed: self.iterative.iterations_below_threshold().max(1),
+            },
+            Engine::Surrogate => {
+                let inner = self.surrogate.as_ref().and_then(|copy| copy.driver.settlement());
+                inner.map_or(ConsecutiveIterations::ONE, |inner| inner.consecutive_iterations)
+            }
+            Engine::Push | Engine::Direct => ConsecutiveIterations::ONE,
+        }
     }
 
     /// Returns the reason that best explains why the version fails with `outcome`.

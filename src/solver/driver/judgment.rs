@@ -106,13 +106,28 @@ impl Driver {
     fn judge_round(&mut self, end: Result<(), Halt>) -> Option<Outcome> {
         self.finish_run();
         let verdict = self.verdict(Scope::Global);
-        self.iterative.finish_round(verdict);
+        let measured = *self.system.last_measurement();
+        let is_below_threshold = measured.norm <= self.attempt.demand.goal.threshold(&measured);
+        self.iterative.finish_round(verdict, is_below_threshold);
+
+        // No iteration can change an exact solution.
+        let needs_confirmation = is_below_threshold
+            && measured.norm > 0.0
+            && !self.iterative.is_confirmed(&self.settings);
         match (verdict, end) {
+            (Verdict::Solved, _) if needs_confirmation && self.has_no_iterations_left() => {
+                Some(self.judge_halt(self.settings.iteration_limit()))
+            }
+            (Verdict::Solved, _) if needs_confirmation && self.iterative.can_confirm() => None,
             (Verdict::Solved, _) => Some(Outcome::Solved),
             (_, Ok(())) => None,
             (Verdict::AtFloor, Err(halt)) => Some(self.judge_floor(&halt)),
             (Verdict::RowsSolved | Verdict::Unsolved, Err(halt)) => Some(self.judge_halt(halt)),
         }
+    }
+
+    fn has_no_iterations_left(&self) -> bool {
+        self.attempt.iterations.left(self.settings.options.max_iterations) == 0
     }
 
     /// Judges an iteration that has halted at its rounding floor. `x` is acceptable, so only an affordable

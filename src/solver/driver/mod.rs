@@ -58,7 +58,8 @@ use engines::{DirectEngine, IterativeEngine, PushEngine};
 use estimate::Knowledge;
 use ladder::{Engine, Outcome};
 pub use report::{
-    Activity, Mode, NextStep, Settlement, Strategy, TrackedBounds, UpdateStats, WorkStats,
+    Activity, ConsecutiveIterations, Mode, NextStep, Settlement, Strategy, TrackedBounds,
+    UpdateStats, WorkStats,
 };
 pub(crate) use report::{Failure, Step};
 pub use selection::Selection;
@@ -365,6 +366,17 @@ impl Driver {
 
     pub(crate) fn iterations(&self) -> u64 {
         self.attempt.iterations.total()
+    }
+
+    pub(crate) fn consecutive_iterations(&self) -> ConsecutiveIterations {
+        let required = self.options().consecutive_iterations;
+        let observed = match self.engine() {
+            Engine::Iterative => self.iterative.iterations_below_threshold(),
+            Engine::Push | Engine::Direct | Engine::Surrogate => 0,
+        };
+
+        let unsolved = ConsecutiveIterations { required, observed };
+        self.settlement().map_or(unsolved, |settlement| settlement.consecutive_iterations)
     }
 
     pub(crate) fn options(&self) -> &Options {

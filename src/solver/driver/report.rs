@@ -67,6 +67,22 @@ pub struct Settlement {
     /// The residual norm that `x` had to reach to solve this version of the system:
     /// `tolerance · ‖b‖₂`, up to rounding.
     pub residual_threshold: f64,
+    /// For how long the residual norm has been at most `residual_threshold`.
+    pub consecutive_iterations: ConsecutiveIterations,
+}
+
+/// The number of consecutive iterations that have met the tolerance. Both counts are 1 for a
+/// solution that was not found by an iterative method.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ConsecutiveIterations {
+    /// See [`Options::consecutive_iterations`](crate::Options::consecutive_iterations).
+    pub required: u64,
+    /// The count up to the last iteration, by the residual norm that the method tracks.
+    pub observed: u64,
+}
+
+impl ConsecutiveIterations {
+    pub(crate) const ONE: Self = Self { required: 1, observed: 1 };
 }
 
 /// The work that a live solver did to settle updates during some period.

@@ -6,6 +6,7 @@ mod amg_solve;
 mod analysis;
 mod api;
 mod assembly;
+mod consecutive_iterations;
 mod dense_rows;
 mod drift;
 mod engine;

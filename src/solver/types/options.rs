@@ -185,6 +185,12 @@ pub struct Options {
     pub update_tolerance: f64,
     /// Maximum number of iterations, at least 1. Default: 10,000.
     pub max_iterations: u64,
+    /// Number of consecutive iterations for which an iterative method must meet `tolerance`, from 1
+    /// to `max_iterations`. Default: 1.
+    ///
+    /// It does not apply to a direct solve or a local relaxation, and a solve ends earlier if its
+    /// residual is exactly zero.
+    pub consecutive_iterations: u64,
     /// Relaxation weight that scales each `jacobi` or `gauss_seidel` step, in `(0, 2)`. Default: 1.
     pub damping: f64,
     /// Row order of `gauss_seidel`. Default: forward.
@@ -206,6 +212,7 @@ impl Default for Options {
             tolerance: 1e-8,
             update_tolerance: 1e-4,
             max_iterations: 10_000,
+            consecutive_iterations: 1,
             damping: 1.0,
             sweep: Sweep::Forward,
             restart: 50,
@@ -240,6 +247,7 @@ impl Options {
             tolerance,
             update_tolerance,
             max_iterations,
+            consecutive_iterations,
             damping,
             restart,
             max_memory_bytes,
@@ -258,6 +266,12 @@ impl Options {
             (0.0..1.0).contains(&update_tolerance),
         );
         check("max_iterations", "at least 1", &max_iterations, max_iterations >= 1);
+        check(
+            "consecutive_iterations",
+            "from 1 to `max_iterations`",
+            &consecutive_iterations,
+            (1..=max_iterations.max(1)).contains(&consecutive_iterations),
+        );
         check(
             "damping",
             "greater than 0 and less than 2",

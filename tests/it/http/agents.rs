@@ -9,6 +9,7 @@ use weir_protocol::keys::SigningKey;
 use crate::support::http::access::{ApiKey, AuthServer, UNLIMITED, access_yaml};
 use crate::support::http::backup::import;
 use crate::support::http::client::{get, post_json, request};
+use crate::support::http::monitoring::{Scrape, await_metric, start};
 use crate::support::http::process::Process;
 use crate::support::http::reports::{
     Session, agent, problem_summary, report, with_field, withdrawal, write_agent_list,
@@ -322,4 +323,38 @@ fn with_an_agent_list_a_time_to_live_must_be_signed() {
     let altered = post("/api/v1/swarm/costs", &with_field(signed.clone(), "time_to_live_ms", 100));
     assert_eq!(problem_summary(&altered), "403 invalid-signature /signature");
     assert_eq!(post("/api/v1/swarm/costs", &signed)["status"], "accepted");
+}
+
+#[test]
+fn metrics_count_agents_without_a_series_for_each() {
+    let server = start("", &[]);
+    let session = open_with(server.address, json!({}));
+    let series = || {
+        Vec::from_iter(
+            Scrape::of(server.address).0.into_keys().filter(|name| name.starts_with("weir_agent")),
+        )
+    };
+    let initial_series = series();
+
+    join(&session, json!({ "node_id": "observer" }));
+    for name in ["north", "south"] {
+        let costs = json!({ "indices": [0], "values": [2] });
+        let report =
+            json!({ "type": "cost_report", "node_id": name, "local_costs": costs, "timestamp": 1 });
+        assert_eq!(
+            post_json(server.address, &format!("{}/costs", session.path()), &report.to_string())
+                .status,
+            200
+        );
+    }
+    assert_eq!(remove(&session, "south"), 204);
+
+    await_metric(server.address, "weir_agents", 2.0);
+    await_metric(server.address, "weir_agent_reports_total", 2.0);
+    await_metric(server.address, r#"weir_agent_changes_total{state="active"}"#, 3.0);
+    await_metric(server.address, r#"weir_agent_changes_total{state="removed"}"#, 1.0);
+    assert_eq!(series(), initial_series);
+
+    request(server.address, &format!("DELETE {}", session.path()), &[], b"");
+    await_metric(server.address, "weir_agents", 0.0);
 }

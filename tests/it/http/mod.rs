@@ -7,6 +7,7 @@ mod block_solves;
 mod browser;
 mod connections;
 mod costs;
+mod criteria;
 mod degenerate_systems;
 mod docs;
 mod drain;

@@ -64,3 +64,33 @@ fn session_without_validators_or_checks_lists_only_its_owner() {
     });
     assert_eq!(status["verification_state"], unchecked);
 }
+
+#[test]
+fn ended_sessions_are_listed_last_on_pages_of_any_size() {
+    let server = TestServer::start();
+    for name in ["a", "c", "e"] {
+        let body = r#"{"matrix": [[1]], "vector": [1]}"#;
+        post_json(server.address, &format!("/api/v1/solve-stream?session_id={name}"), body).text();
+    }
+    for name in ["b", "d"] {
+        post_json(server.address, &format!("/api/v1/sessions?session_id={name}"), IDENTITY);
+    }
+
+    for limit in 1..=5 {
+        let mut names = vec![];
+        let mut after = Some(String::new());
+        while let Some(cursor) = after {
+            let page =
+                get(server.address, &format!("/api/v1/sessions?limit={limit}{cursor}")).json();
+            names.extend(
+                page["sessions"]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .map(|status| status["session_id"].clone()),
+            );
+            after = page["next"].as_str().map(|next| format!("&after={next}"));
+        }
+        assert_eq!(names, ["b", "d", "a", "c", "e"], "pages of {limit}");
+    }
+}

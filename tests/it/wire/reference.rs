@@ -9,7 +9,7 @@ use std::{env, fs};
 
 use serde_json::Value;
 use weir_http::router::OPENAPI_DOCUMENT;
-use weir_protocol::problem::ProblemKind;
+use weir_protocol::problem::{ProblemCategory, ProblemKind};
 use weir_telemetry::Telemetry;
 
 use super::command_line;
@@ -104,9 +104,22 @@ fn problems() -> String {
     let mut kinds = ProblemKind::ALL;
     kinds.sort_by_key(|kind| (kind.status(), kind.code()));
     let row = |kind: ProblemKind| {
-        [kind.status().to_string(), format!("`{}`", kind.code()), kind.explanation().to_owned()]
+        let category = code_list([&serde_json::json!(kind.category())]);
+        [
+            kind.status().to_string(),
+            format!("`{}`", kind.code()),
+            category,
+            kind.explanation().to_owned(),
+        ]
     };
-    format!("\n## Problem types\n{}", table(["Status", "Code", "Meaning"], kinds.map(row)))
+    let types = table(["Status", "Code", "Category", "Meaning"], kinds.map(row));
+
+    // The OpenAPI document lists only the names.
+    let described = schemars::schema_for!(ProblemCategory).to_value();
+    let categories = described["oneOf"].as_array().unwrap().iter();
+    let rows = categories
+        .map(|category| [code_list([&category["const"]]), text(&category["description"])]);
+    format!("\n## Categories\n{}\n## Problem types\n{types}", table(["Category", "Meaning"], rows))
 }
 
 /// Tabulates the fields that have a description or enumerated values, and lists the rest by name.

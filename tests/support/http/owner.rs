@@ -102,8 +102,15 @@ impl Owner {
         is_encrypted: bool,
         key: PublicKey,
     ) -> Box<dyn Storage> {
-        let identity =
-            NodeIdentity { address, is_encrypted, host: "front".into(), run: 1, lease: LEASE, key };
+        let identity = NodeIdentity {
+            name: "front".into(),
+            address,
+            is_encrypted,
+            host: "front".into(),
+            run: 1,
+            lease: LEASE,
+            key,
+        };
         Box::new(
             RedisStorage::open(&self.store_url(), Duration::from_secs(3_600), identity).unwrap(),
         )

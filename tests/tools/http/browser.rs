@@ -152,7 +152,7 @@ fn check_opening(check: &str) {
 }
 
 #[test]
-fn start_page_shows_the_three_ways_and_the_grid_on_its_first_screen() {
+fn start_page_shows_the_navigation_and_the_grid_on_its_first_screen() {
     check_opening("firstScreen");
 }
 
@@ -337,4 +337,38 @@ fn status_page_shows_what_the_key_permits_and_recovers_from_an_outage() {
     let troubled = &observed["troubled"];
     assert_eq!(troubled["verdict"], "Cluster unhealthy. 1 node unreachable, no quorum, 1 alert.");
     assert_eq!(troubled["injected_elements"], 0, "markup from the server is shown as text");
+}
+
+#[test]
+fn pages_show_the_faulty_meter_the_dead_meter_and_the_takeover() {
+    let observed = run_script("swarm_pages.mjs", &[env!("CARGO_BIN_EXE_weir")]);
+    for problems in ["errors", "violations", "overflows"] {
+        assert_eq!(observed[problems], json!([]), "{problems}");
+    }
+
+    let session = &observed["session"];
+    let agents = [
+        "meter-b: Deviating",
+        "meter-d: Silent, expired",
+        "meter-a: Active",
+        "meter-c: Active",
+        "meter-e: Active",
+    ];
+    assert_eq!(session["agents"], json!(agents));
+    assert!(!session["snippet"].as_str().unwrap().contains(".add("), "{session}");
+
+    let killed = observed["killed"].as_str().unwrap();
+    let owner = session["owner"].as_str().unwrap();
+    assert_ne!(owner, killed);
+    assert_eq!(session["events"][0], format!("{owner} took over from {killed}"));
+    assert_eq!(session["events"][1], "meter-d fell silent and expired");
+
+    let nodes = ["node-0", "node-1", "node-2", "node-3"];
+    let survivors = Vec::from_iter(nodes.into_iter().filter(|node| *node != killed));
+    assert_eq!(session["certificate"], format!("Signed by {}", survivors.join(", ")));
+
+    let takeover = format!("{owner} took over 1 session from {killed}");
+    let expected =
+        json!({ "nodes": nodes, "departed": killed, "owner": owner, "takeovers": [takeover] });
+    assert_eq!(observed["status"], expected);
 }

@@ -107,7 +107,15 @@ fn real_node(redis: &Redis) -> (Node, RunningServer) {
     let address = socket.local_addr().unwrap().as_socket().unwrap();
     let links = Arc::new(TlsLinks::generate());
     let (host, key, lease) = (String::new(), links.key(), Duration::from_secs(10));
-    let identity = NodeIdentity { address, is_encrypted: false, host, run: 1, key, lease };
+    let identity = NodeIdentity {
+        name: address.to_string(),
+        address,
+        is_encrypted: false,
+        host,
+        run: 1,
+        key,
+        lease,
+    };
     let storage = Box::new(RedisStorage::open(&redis.address(), HOUR, identity).unwrap());
     let config = NodeConfig::for_cores(2);
     let node = Node::launch_with(

@@ -1,7 +1,8 @@
 // The agents of a session: their membership and their reports.
 
+import { concatenate, fromHex, toHex, utf8 } from '../bytes.js';
 import { ServerBusy } from '../errors.js';
-import { describe, invalid, isName, toEdits } from '../input.js';
+import { checkOptionNames, describe, invalid, isName, toEdits } from '../input.js';
 
 /** @import * as api from '../index.js' */
 /** @import { Session } from './session.js' */
@@ -12,17 +13,12 @@ const LABELED = 2 ** 32 - 1;
 /** The timestamp of the latest report of this program, in microseconds. An agent's reports must be ordered. */
 let latestTimestamp = 0;
 
-const utf8 = text => new TextEncoder().encode(text);
-const toHex = bytes => Array.from(new Uint8Array(bytes), byte => byte.toString(16).padStart(2, '0')).join('');
-
 /** Checks the name of an agent, and that `options` has only `known` names with valid numbers. */
 function check(agent, options, known) {
   if (!isName(agent)) throw invalid('invalid-request', 'agent', 'a name', describe(agent));
 
+  checkOptionNames(options, known);
   for (const [name, value] of Object.entries(options)) {
-    if (!known.includes(name)) {
-      throw invalid('invalid-request', 'options', `one of ${known.join(', ')}`, `the unknown option ${name}`);
-    }
     // JSON would turn NaN into null, which stands for the default.
     if (typeof value === 'number' && !Number.isFinite(value)) {
       throw invalid('invalid-request', name, 'a finite number', describe(value));
@@ -30,19 +26,27 @@ function check(agent, options, known) {
   }
 }
 
+/** Returns a public key as hexadecimal text. */
+async function encodeKey(key) {
+  if (key === undefined || typeof key === 'string') return key;
+  if (key instanceof CryptoKey) return toHex(await crypto.subtle.exportKey('raw', key));
+  if (key instanceof Uint8Array || key instanceof ArrayBuffer) return toHex(key);
+  throw invalid('invalid-request', 'publicKey', 'a CryptoKey, 32 bytes or hexadecimal text', describe(key));
+}
+
 /**
  * @param {Session} session
  * @param {string} agent
  * @param {api.JoinOptions} options
  */
-export function join(session, agent, options) {
+export async function join(session, agent, options) {
   check(agent, options, ['publicKey', 'timeToLiveMs', 'signal']);
   const { publicKey, timeToLiveMs, signal } = options;
 
   const body = {
     session_id: session.id,
     node_id: agent,
-    public_key: typeof publicKey === 'object' ? toHex(publicKey) : publicKey,
+    public_key: await encodeKey(publicKey),
     time_to_live_ms: timeToLiveMs,
   };
   return session.http.request('POST', 'swarm/join', { body, signal });
@@ -94,7 +98,7 @@ function signedBytes(internalId, report, timestamp) {
   const hasTimeToLive = report.time_to_live_ms !== undefined;
   const parts = [
     utf8('weir cost report 1'),
-    Uint8Array.from(internalId.match(/[0-9a-f]{2}/g), pair => parseInt(pair, 16)),
+    fromHex(internalId.replaceAll('-', '')),
     BigInt64Array.of(BigInt(timestamp)),
     Float64Array.of(report.computation_confidence),
     Uint8Array.of((report.withdraw ? 1 : 0) + (hasTimeToLive ? 2 : 0)),
@@ -106,9 +110,7 @@ function signedBytes(internalId, report, timestamp) {
     ...labels.flatMap(label => [Uint32Array.of(label.length), label]),
     utf8(report.node_id),
   ];
-  return Uint8Array.from(
-    parts.flatMap(part => Array.from(new Uint8Array(part.buffer, part.byteOffset, part.byteLength))),
-  );
+  return concatenate(parts);
 }
 
 /** @param {Session} session */

@@ -18,23 +18,35 @@ const MIN_UPLOAD_BYTES_PER_MS = 50;
  * @property {AbortSignal} [signal]
  */
 
+/** Returns the URL of the API of the server at `url`. */
+function toBase(url) {
+  const page = globalThis.location?.href;
+  const base = URL.canParse(url, page) ? new URL(url, page) : undefined;
+  if (!base || !/^https?:$/.test(base.protocol))
+    throw new InvalidOption('invalid-request', `expected an http or https URL, found ${url}`);
+  base.pathname = base.pathname.replace(/\/*$/, '/api/v1/');
+  return base;
+}
+
 export class Http {
-  #base;
+  /**
+   * The nodes of a cluster. Requests go to the first.
+   * @type {URL[]}
+   */
+  #bases;
   #headers;
   #link;
   #fetch;
 
   /**
-   * @param {string | URL} url
+   * @param {string | URL | readonly (string | URL)[]} url
    * @param {api.ConnectOptions} [options]
    */
   constructor(url, options = {}) {
     checkConnectOptions(options);
     const { key, link, fetch, retryTimeoutMs = 30_000, idleTimeoutMs = 45_000 } = options;
-    this.#base = URL.canParse(url, globalThis.location?.href) ? new URL(url, globalThis.location?.href) : undefined;
-    if (!/^https?:$/.test(this.#base?.protocol))
-      throw new InvalidOption('invalid-request', `expected an http or https URL, found ${url}`);
-    this.#base.pathname = this.#base.pathname.replace(/\/*$/, '/api/v1/');
+    this.#bases = [url].flat().map(toBase);
+    if (!this.#bases.length) throw new InvalidOption('invalid-request', 'expected a URL, found an empty list');
     this.#headers = key ? { authorization: `Bearer ${key}` } : {};
     this.#link = link;
     this.#fetch = (href, request) => (fetch ?? globalThis.fetch)(href, request);
@@ -51,12 +63,20 @@ export class Http {
    */
   async retry(action, signal, onRetry) {
     let deadline;
+    let untriedNodes = this.#bases.length - 1;
     for (let backoff = MIN_BACKOFF_MS; ; backoff = Math.min(2 * backoff, MAX_BACKOFF_MS)) {
       try {
         return await action();
       } catch (error) {
         signal?.throwIfAborted();
         if (!isTransient(error) || error.hasTimedOut) throw error;
+
+        // The pause that one node asks for does not apply to the next.
+        if (untriedNodes-- > 0) {
+          onRetry?.(error);
+          continue;
+        }
+
         deadline ??= performance.now() + this.retryTimeoutMs;
         const pause = error.retryAfterMs + (backoff * (1 + Math.random())) / 2;
         if (performance.now() + pause > deadline) throw Object.assign(error, { hasTimedOut: true });
@@ -103,9 +123,25 @@ export class Http {
    * @param {string} accept
    * @param {RequestOptions} [options]
    */
-  async #send(method, path, accept, { query, body, signal } = {}) {
-    const url = new URL(path, this.#base),
-      exchange = new Exchange(signal, this.idleTimeoutMs);
+  async #send(method, path, accept, options) {
+    const [base, ...others] = this.#bases;
+    try {
+      return await this.#sendTo(new URL(path, base), method, accept, options);
+    } catch (error) {
+      // Concurrent requests that fail on one node must not skip the next.
+      if (isTransient(error) && this.#bases[0] === base) this.#bases = [...others, base];
+      throw error;
+    }
+  }
+
+  /**
+   * @param {URL} url
+   * @param {string} method
+   * @param {string} accept
+   * @param {RequestOptions} [options]
+   */
+  async #sendTo(url, method, accept, { query, body, signal } = {}) {
+    const exchange = new Exchange(signal, this.idleTimeoutMs);
     for (const [name, value] of Object.entries({ ...query, link: this.#link || undefined })) {
       if (value !== undefined) url.searchParams.set(name, value);
     }

@@ -16,6 +16,7 @@ import {
   toWhatIf,
 } from '../network.js';
 import { join, listAgents, removeAgent, sendReport, toReport, toWithdrawal } from './agents.js';
+import { requestCertificate } from './certificates.js';
 import { decodeSystem, readNetworkFields } from './encoding.js';
 import { readOutputs, startWhatIf, watchOutputs } from './queries.js';
 import { abortable, onAbort } from '../signals.js';
@@ -138,8 +139,14 @@ export class RemoteLive {
   /** @param {api.Abortable} [options] */
   async verify({ signal } = {}) {
     await this.read({ signal });
-    const body = { session_id: this.id, exhaustive: true };
-    return this.#session.http.request('POST', 'verify', { body, signal });
+    const body = { exhaustive: true };
+    return this.#session.verify(body, signal);
+  }
+
+  /** @type {api.RemoteLive['certificate']} */
+  async certificate({ nonce, signal } = {}) {
+    await this.read({ signal });
+    return requestCertificate(this.#session, nonce, signal);
   }
 
   /** @param {api.Abortable} [options] */

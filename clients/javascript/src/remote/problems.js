@@ -2,31 +2,41 @@
 
 import {
   AuthenticationError,
+  InvalidOption,
+  InvalidSystem,
   PermissionDenied,
   ServerBusy,
   ServerError,
   SessionEnded,
   SessionExists,
   SessionNotFound,
+  SolveError,
   UpdateLost,
   errorFor,
 } from '../errors.js';
 
 /** @import * as api from '../index.js' */
 
-const CLASS_BY_CODE = {
-  'session-ended': SessionEnded,
-  'session-exists': SessionExists,
-  'unknown-session': SessionNotFound,
-  'update-lost': UpdateLost,
-  // If this persists through the retries, the store has lost the version.
-  'version-not-reached': UpdateLost,
+/** Any other category is a `ServerError`. */
+const CLASS_BY_CATEGORY = {
+  invalid_data: InvalidSystem,
+  invalid_option: InvalidOption,
+  unknown_name: InvalidSystem,
+  unsolvable: SolveError,
+  unauthenticated: AuthenticationError,
+  forbidden: PermissionDenied,
+  session_not_found: SessionNotFound,
+  session_ended: SessionEnded,
+  session_exists: SessionExists,
+  update_lost: UpdateLost,
+  unavailable: ServerBusy,
+  rate_limited: ServerBusy,
+  capacity: ServerBusy,
 };
-const CLASS_BY_STATUS = { 401: AuthenticationError, 403: PermissionDenied, 429: ServerBusy, 503: ServerBusy };
 
+/** These two apply to responses without a problem document, such as those of a proxy. */
+const CLASS_BY_STATUS = { 401: AuthenticationError, 403: PermissionDenied, 429: ServerBusy, 503: ServerBusy };
 const TRANSIENT_STATUSES = [408, 429, 502, 503, 504];
-/** Without a time to wait, these mean that the request can never fit. */
-const CAPACITY_CODES = ['insufficient-memory', 'tenant-over-quota'];
 
 /** The end reasons after which a live session continues, on the same server or another one. */
 export const isInterruption = reason => ['draining', 'evicted', 'moved'].includes(reason);
@@ -41,12 +51,16 @@ export const connectionError = (message, details) =>
     ...details,
   });
 
+/** @returns {api.WeirError} */
 export function problemError(problem) {
-  const { type, status, detail, hint, retry_after_s: seconds } = problem,
-    code = type.split('/').pop();
-  const mayPass = seconds !== undefined || (TRANSIENT_STATUSES.includes(status) && !CAPACITY_CODES.includes(code));
+  const { type, category, detail, hint, retry_after_s: seconds } = problem;
+  const code = type.split('/').pop();
+
+  const mayPass = ['unavailable', 'rate_limited'].includes(category) || (category === 'capacity' && seconds >= 0);
   const details = { hint, problem, ...(mayPass && { retryAfterMs: 1000 * (seconds ?? 0) }) };
-  return errorFor(code, detail, details, CLASS_BY_CODE[code] ?? CLASS_BY_STATUS[status] ?? ServerError);
+  // If a version is not reached through all retries, the store has lost it.
+  const Class = code === 'version-not-reached' ? UpdateLost : (CLASS_BY_CATEGORY[category] ?? ServerError);
+  return new Class(code, detail, details);
 }
 
 /** Returns the error for a response, which may be a proxy's and have no problem document. */
@@ -78,5 +92,5 @@ export function endError(name, reason, detail = reason) {
 
 /** Returns the error of a frame that reports an unsolvable system. Errors of feeds do not stop the solver. */
 export function solverError({ type, problem }) {
-  return type === 'error' && !problem.type.startsWith('/problems/feed-') ? problemError(problem) : undefined;
+  return type === 'error' && problem.category !== 'feed' ? problemError(problem) : undefined;
 }

@@ -116,8 +116,8 @@ export function watchOutputs(session, { names, deadBand }, publish, signal) {
     isNewConnection = true;
   };
   const onFrame = ({ problem }) => {
-    if (problem?.type === '/problems/unknown-name') throw problemError(problem);
-    if (problem?.type !== '/problems/insufficient-memory') return;
+    if (problem?.category === 'unknown_name') throw problemError(problem);
+    if (problem?.category !== 'capacity') return;
     console.warn(`weir: the watch is paused until the server has enough memory: ${problem.detail}`);
   };
   const query = { outputs: encodeNames(names) ?? 'limits', dead_band: deadBand };

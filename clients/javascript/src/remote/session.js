@@ -47,6 +47,17 @@ export class Session {
   }
 
   /**
+   * Requests a verification or a certificate, whose endpoint takes the session in the body.
+   * @param {object} request
+   * @param {AbortSignal} [signal]
+   */
+  verify(request, signal) {
+    const options = this.#pinned({ body: { session_id: this.id, ...request }, signal });
+    const attempt = () => this.http.attempt('POST', 'verify', options).catch(error => this.#explain(error, signal));
+    return this.http.retry(attempt, signal);
+  }
+
+  /**
    * Opens the stream, or another resource that has a line of JSON per item. It makes one attempt.
    * @param {RequestOptions} options
    */

@@ -2,7 +2,7 @@
 
 import { SessionEnded, SolveError } from '../errors.js';
 import { decodeSolution } from './encoding.js';
-import { connectionError, endError, isInterruption, solverError } from './problems.js';
+import { connectionError, endError, isInterruption, problemError, solverError } from './problems.js';
 
 /** @import * as api from '../index.js' */
 /** @import { Session } from './session.js' */
@@ -24,11 +24,14 @@ export const maxWaitMs = session => Math.ceil(Math.min(MAX_WAIT_MS, session.http
 export function pollSolution(session, signal, waitMs = MAX_WAIT_MS) {
   const query = { settled: 1, wait_ms: Math.min(waitMs, maxWaitMs(session)) };
   const check = async solution => {
-    const { settled, end_reason: reason, unsolvable_reason, unknowns } = solution;
+    const { settled, end_reason: reason, unsolvable_problem, unknowns } = solution;
     session.size = unknowns ?? session.size;
     if (isInterruption(reason)) throw endError(session.name, reason);
     if (settled) return decodeSolution(solution);
-    if (reason || unsolvable_reason) throw await failure(session, solution, signal);
+    if (!reason && !unsolvable_problem) return undefined;
+
+    const error = reason ? await endedSolveError(session, reason, signal) : problemError(unsolvable_problem);
+    throw error instanceof SolveError ? Object.assign(error, { undetermined: solution.undetermined ?? [] }) : error;
   };
   return session.request('GET', '/solution', { query, signal, check });
 }
@@ -64,18 +67,17 @@ export async function solveOnce(session, signal) {
 }
 
 /**
- * Returns the error for a solution that has failed. Only the stream has its code and hint.
+ * Returns the error for a session that has ended without a solution. Only the stream has the details of a failed solve.
  * @param {Session} session
  */
-async function failure(session, { system_version: version, end_reason, unsolvable_reason, undetermined }, signal) {
+async function endedSolveError(session, reason, signal) {
   /** @type {api.WeirError} */
-  let error = end_reason ? endError(session.name, end_reason) : new SolveError('unsolved', unsolvable_reason);
+  let error = endError(session.name, reason);
   if (!(error instanceof SolveError)) return error;
+
   for await (const frame of await session.frames({ query: { follow: 'progress' }, signal })) {
     error = solverError(frame) ?? error;
     if (frame.type === 'end' && !error.problem) error.message = frame.detail;
-    const isCurrent = error.problem && error.message === unsolvable_reason;
-    if (isCurrent || frame.type === 'heartbeat' || frame.system_version > version) break;
   }
-  return Object.assign(error, { undetermined: undetermined ?? [] });
+  return error;
 }

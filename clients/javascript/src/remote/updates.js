@@ -120,7 +120,7 @@ export class UpdateQueue {
 function checkBatch({ results }) {
   for (const { problem } of results) {
     const error = problem && problemError(problem);
-    if (isTransient(error) || ['unknown-session', 'session-ended'].includes(error?.code)) throw error;
+    if (isTransient(error) || ['session_not_found', 'session_ended'].includes(problem?.category)) throw error;
   }
   return results;
 }

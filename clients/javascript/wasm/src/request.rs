@@ -170,6 +170,7 @@ pub(crate) fn parse_options(given: &Value) -> Result<Options, Rejection> {
     read(given, "tolerance", &mut options.tolerance)?;
     read(given, "update_tolerance", &mut options.update_tolerance)?;
     read(given, "max_iterations", &mut options.max_iterations)?;
+    read(given, "consecutive_iterations", &mut options.consecutive_iterations)?;
     read(given, "restart", &mut options.restart)?;
     read(given, "damping", &mut options.damping)?;
     read(given, "max_memory_bytes", &mut options.max_memory_bytes)?;

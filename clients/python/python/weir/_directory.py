@@ -151,18 +151,19 @@ def _from_status(server: Client, status: dict[str, Any]) -> RemoteLive:
 
 def list_sessions(server: Client) -> list[SessionInfo]:
     """Implement :meth:`Server.sessions`."""
-    sessions: list[SessionInfo] = []
+    # A session that ends meanwhile can be on two pages.
+    statuses: dict[str, dict[str, Any]] = {}
     after, is_incomplete = "", False
     while True:
         page = server.retry(partial(server.request_json, "GET", f"sessions?limit={PAGE_SIZE}{after}"))
-        sessions += map(_parse_info, page["sessions"])
+        statuses |= {status["internal_id"]: status for status in page["sessions"]}
         is_incomplete |= "unreachable_nodes" in page or "store_unavailable" in page
         if "next" not in page:
             break
         after = f"&after={quote(page['next'])}"
     if is_incomplete:
         warn("the list of sessions may be incomplete, because a node or the store did not respond")
-    return sessions
+    return [_parse_info(status) for status in statuses.values()]
 
 
 def _parse_info(status: dict[str, Any]) -> SessionInfo:

@@ -67,13 +67,15 @@ class InvalidOption(WeirError, ValueError):
 
 
 class UnknownName(WeirError, KeyError):
-    """There is no unknown, edge, output or case with this label or name."""
+    """There is no unknown, edge, output or case with this label or name.
 
-    @property
-    def closest(self) -> str | None:
-        """The most similar name that exists, if any is similar."""
-        match = re.search(r"did you mean `(.*)`\?", str(self))
-        return match[1] if match else None
+    Attributes
+    ----------
+    closest : str or None
+        The most similar name that exists, if any is similar.
+    """
+
+    closest: str | None = None
 
 
 class SolveError(WeirError, np.linalg.LinAlgError):
@@ -162,7 +164,7 @@ class AuthenticationError(ServerError):
 
 
 class PermissionDenied(ServerError):
-    """The API key or token lacks a permission that the operation requires.
+    """The API key or token lacks a permission that the operation requires, or the agent may not report.
 
     Attributes
     ----------
@@ -185,24 +187,22 @@ class WeirWarning(UserWarning):
     """Warning about a system or its solution, such as low accuracy or a solution that is not unique."""
 
 
-SYSTEM_REASONS = {"invalid_system", "invalid_costs", "malformed_body", "body_too_large"}
-OPTION_REASONS = {"invalid_request", "invalid_query"}
-SOLVE_REASONS = {
-    "unsolved",
-    "unsuitable_method",
-    "max_iterations",
-    "time_budget",
-    "breakdown",
-    "indefinite",
-    "diverged",
-    "stagnated",
-    "singular",
-    "precision_limit",
-    "unsuitable_preconditioner",
-    "memory_budget",
+ERRORS_BY_CATEGORY: dict[str, type[WeirError]] = {
+    "invalid_data": InvalidSystem,
+    "invalid_option": InvalidOption,
+    "unknown_name": UnknownName,
+    "unsolvable": SolveError,
+    "unauthenticated": AuthenticationError,
+    "forbidden": PermissionDenied,
+    "session_not_found": SessionGone,
+    "session_ended": SessionGone,
+    "session_exists": SessionExists,
+    "update_lost": VersionLost,
+    "unavailable": ServerBusy,
+    "rate_limited": QuotaExceeded,
+    "capacity": ServerBusy,
 }
-"""Error codes of a solve that ends without a solution."""
-
+"""Exception classes for the `category` of a problem. Any other is a :class:`RequestRejected`."""
 
 ERRORS_BY_STATUS = {
     401: AuthenticationError,
@@ -229,26 +229,14 @@ def error_from_response(status: int, body: bytes | bytearray) -> WeirError:
 def error_from_problem(problem: dict[str, Any], detail: str) -> WeirError:
     """Return the exception for a problem document."""
     reason = str(problem.get("type", "")).rpartition("/")[2].replace("-", "_")
-    classes: list[tuple[set[str], type[WeirError]]] = [
-        (SYSTEM_REASONS, InvalidSystem),
-        (OPTION_REASONS, InvalidOption),
-        (SOLVE_REASONS, SolveError),
-        ({"unknown_name"}, UnknownName),
-        ({"unknown_session", "session_ended"}, SessionGone),
-        ({"update_lost"}, VersionLost),
-        ({"version_not_reached"}, ServerBusy),
-        ({"session_exists"}, SessionExists),
-        ({"authentication_required", "invalid_credentials"}, AuthenticationError),
-        ({"insufficient_permissions"}, PermissionDenied),
-        ({"quota_exceeded"}, QuotaExceeded),
-    ]
-    error_class = next((error_class for reasons, error_class in classes if reason in reasons), RequestRejected)
-    never_fits = reason in ("insufficient_memory", "tenant_over_quota") and "retry_after_s" not in problem
-    if error_class is RequestRejected and problem.get("status") in (429, 503) and not never_fits:
-        error_class = ServerBusy
+    category = problem.get("category", "")
+    never_fits = category == "capacity" and "retry_after_s" not in problem
+    error_class = RequestRejected if never_fits else ERRORS_BY_CATEGORY.get(category, RequestRejected)
     if error_class is AuthenticationError and "title" in problem:
         detail = f"{problem['title']}: {detail}"
     error = error_class(detail, reason, problem.get("hint"))
+    if isinstance(error, UnknownName):
+        error.closest = problem.get("closest")
     if isinstance(error, PermissionDenied):
         error.required_permission = problem.get("required_permission")
     if isinstance(error, ServerBusy | QuotaExceeded):

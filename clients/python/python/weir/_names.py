@@ -159,4 +159,6 @@ def unknown_name(expected: str, name: str, known: Iterable[str]) -> UnknownName:
     own = numbers(name := str(name))
     matches = difflib.get_close_matches(name, (other for other in known if not own or numbers(other) == own), 1)
     suggestion = f"; did you mean `{matches[0]}`?" if matches else ""
-    return UnknownName(f"expected {expected}, found `{name}`{suggestion}", "unknown_name")
+    error = UnknownName(f"expected {expected}, found `{name}`{suggestion}", "unknown_name")
+    error.closest = matches[0] if matches else None
+    return error

@@ -23,7 +23,7 @@ from weir._remote_network import RemoteNetwork
 from weir._reports import Agent, Signer, join_session, list_agents, remove_agent, send_report
 from weir._session import WAIT_MS, Session, raise_if_ended
 from weir._solve import Undetermined, as_finite_float, parse_undetermined, solution_warnings
-from weir._states import MAX_INDEX_LIST_LENGTH, Subscription, latest_problem
+from weir._states import MAX_INDEX_LIST_LENGTH, Subscription
 from weir._updates import Coords, last_per_group, merge_duplicates, sum_per_group
 from weir._what_if import Case
 
@@ -452,9 +452,8 @@ class RemoteBackend:
         """Raise if the system is unsolvable or the session has ended. Return if it is still being solved."""
         server = self._session.server
         status = self._session.fetch_status(session, version)
-        if "unsolvable_reason" in status:
-            problem = latest_problem(server, session, status["sequence"])
-            error = error_from_problem({"type": "unsolved", **problem}, status["unsolvable_reason"])
+        if problem := status.get("unsolvable_problem"):
+            error = error_from_problem(problem, problem["detail"])
             if isinstance(error, SolveError):
                 target = f"sessions/{session}/solution"
                 x = server.request("GET", target, accept="application/octet-stream").read_floats()

@@ -133,9 +133,9 @@ class RemoteWatch(FrameStream):
                 for frame in self._frames():
                     if frame["type"] == "end":
                         self._end_reason = frame["reason"]
-                    elif frame["type"] == "error" and frame["problem"]["type"] == "/problems/unknown-name":
+                    elif frame["type"] == "error" and frame["problem"]["category"] == "unknown_name":
                         raise error_from_problem(frame["problem"], frame["problem"]["detail"])
-                    elif frame["type"] == "error" and frame["problem"]["type"] == "/problems/insufficient-memory":
+                    elif frame["type"] == "error" and frame["problem"]["category"] == "capacity":
                         warn(f"the watch is paused until the server has enough memory: {frame['problem']['detail']}")
                     elif frame["type"] == "outputs":
                         values = frame["outputs"] if self._names else self._new_states(frame["outputs"], is_first)

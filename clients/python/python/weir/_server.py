@@ -218,7 +218,7 @@ class Server(Client):
         return open_existing(self, name)
 
     def sessions(self) -> list[SessionInfo]:
-        """List the sessions of the caller's tenant on all nodes, ordered by name.
+        """List the sessions of the caller's tenant on all nodes, ordered by name, with ended ones last.
 
         Warns
         -----

@@ -62,8 +62,6 @@ DURABILITY_MARGIN = 1.0
 """Seconds added to the server's `durable_within_ms` before an update is considered durable."""
 MAX_EDITS = 1 << 20
 """Maximum number of entries that one update can edit."""
-GROWTH_LIMIT = "stored matrix entries"
-"""Identifies the error for edits that add too many entries to `A`, which has no code of its own."""
 MAX_LOG_BYTES = 1 << 26
 """Size limit of the replay log."""
 UNKNOWN_SIZE = 1 << 31
@@ -244,7 +242,7 @@ class Session:
         try:
             self._apply(modify)
         except InvalidSystem as error:
-            if GROWTH_LIMIT not in str(error):
+            if error.reason != "too_many_entries":
                 raise
             self._apply(lambda _: (replacement(copy.matrix.array, copy.b), copy))
         return count

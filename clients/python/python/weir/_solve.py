@@ -230,6 +230,20 @@ def encode_system(A: Any, b: Vector, x0: Vector | None, options: dict[str, Any])
 
 _RETRY_HINT = "repeat the call, or pass a larger retry_timeout to weir.connect"
 
+_FAILED_SOLVES = {
+    "max_iterations",
+    "time_budget",
+    "breakdown",
+    "indefinite",
+    "diverged",
+    "stagnated",
+    "singular",
+    "precision_limit",
+    "unsuitable_preconditioner",
+    "memory_budget",
+}
+"""The end reasons of a solve that has found no solution."""
+
 _LOST_SOLVES = {
     "draining": ("the server is shutting down", "repeat the call after it has restarted, or use another server"),
     "expired": ("it reached the server's time limit", "ask the server's operator to increase --max-session-duration"),
@@ -318,7 +332,9 @@ class _SolveSummary:
             raise ConnectionLost(f"the server ended the solve: {cause}", hint)
         x = server.request("GET", f"sessions/{session}/solution", accept="application/octet-stream").read_floats()
         if reason != "converged":
-            problem = {"type": reason, "hint": LIMIT_HINTS.get(reason), **self.problem}
+            # A solve that fails sends its problem only if that has a hint.
+            category = "unsolvable" if reason in _FAILED_SOLVES else "rejected"
+            problem = {"type": reason, "category": category, "hint": LIMIT_HINTS.get(reason), **self.problem}
             error = error_from_problem(problem, self.problem.get("detail") or self.end["detail"])
             if isinstance(error, SolveError):
                 error.x = x if len(x) else None

@@ -12,7 +12,6 @@ from typing import Any
 import numpy as np
 
 from weir._arrays import Array, Vector
-from weir._client import Client
 from weir._errors import Closed
 from weir._feeds import warn_about_missed_updates
 from weir._http import Connection, ConnectionLost, Response
@@ -99,25 +98,7 @@ def parse_state(frame: dict[str, Any], x: Vector, labels: tuple[str, ...] | None
 
 def is_solver_error(frame: dict[str, Any]) -> bool:
     """Return whether a frame reports that the system cannot be solved. Errors of feeds do not stop the solver."""
-    return frame["type"] == "error" and not frame["problem"]["type"].startswith("/problems/feed-")
-
-
-def latest_problem(server: Client, session: str, latest_sequence: int) -> dict[str, Any]:
-    """Return the last problem document about a session's solve, or an empty dict if there is none."""
-    connection = server.connect()
-    problem: dict[str, Any] = {}
-    try:
-        target = f"sessions/{session}/stream?follow=progress&from_sequence=1"
-        for line in server.request("GET", target, accept="application/x-ndjson", via=connection).lines():
-            frame = json.loads(line)
-            if is_solver_error(frame):
-                problem = frame["problem"]
-            # If the history was truncated, the server replays only its essential frames, followed by a `gap`.
-            if frame["type"] == "gap" or frame["sequence"] >= latest_sequence:
-                break
-    finally:
-        connection.close()
-    return problem
+    return bool(frame["type"] == "error" and frame["problem"]["category"] != "feed")
 
 
 class FollowedEntries:

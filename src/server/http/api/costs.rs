@@ -103,6 +103,7 @@ fn describe(operation: Operation<'_>) -> Operation<'_> {
             "The acknowledgement of a single update, or one per update for an array or a stream",
         )
         .typed_content::<CostStreamLine>(200, "application/x-ndjson")
+        .problems(&[TooManyEntries])
         .problems(&[InvalidQuery, UnknownSession, InvalidCosts, StaleCosts, IdempotencyConflict])
         .problems(&[UnknownName])
         .problems(&[UpdateTooOld, NotLive, SessionEnded, TooManyUpdates, TooManySessions])

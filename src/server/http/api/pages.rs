@@ -14,24 +14,8 @@ use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
 use crate::transport::text_body::static_text_body;
 
-static START_PAGE: LazyLock<String> =
-    LazyLock::new(|| inline_assets(include_str!("../../../../dashboards/start.html")));
-
-static STATUS_PAGE: LazyLock<String> =
-    LazyLock::new(|| inline_assets(include_str!("../../../../dashboards/status.html")));
-
-/// Replaces the links to scripts and style sheets in `page` with their contents.
-fn inline_assets(page: &str) -> String {
-    ASSETS.iter().fold(page.to_owned(), |page, (file, text)| {
-        if file.ends_with(".css") {
-            let link = format!(r#"<link rel="stylesheet" href="{file}">"#);
-            page.replace(&link, &format!("<style>\n{text}</style>"))
-        } else {
-            let link = format!(r#"<script src="{file}"></script>"#);
-            page.replace(&link, &format!("<script>\n{text}</script>"))
-        }
-    })
-}
+const START_PAGE: &str = include_str!("../../../../dashboards/start.html");
+const STATUS_PAGE: &str = include_str!("../../../../dashboards/status.html");
 
 /// Expands to the path and contents of a file in `dashboards`.
 macro_rules! asset {
@@ -40,26 +24,34 @@ macro_rules! asset {
     };
 }
 
-const ASSETS: [(&str, &str); 19] = [
-    asset!("start/style.css"),
-    asset!("start/dom.js"),
-    asset!("start/format.js"),
-    asset!("start/access.js"),
-    asset!("start/examples.js"),
+/// The modules and style sheets of the start page and the status page.
+const ASSETS: &[(&str, &str)] = &[
+    asset!("common/access.js"),
+    asset!("common/dom.js"),
+    asset!("common/elements.css"),
+    asset!("common/elements.js"),
+    asset!("common/format.js"),
+    asset!("start/agents.js"),
+    asset!("start/axes.js"),
     asset!("start/backend.js"),
+    asset!("start/chart.js"),
+    asset!("start/editor.js"),
+    asset!("start/events.js"),
+    asset!("start/examples.js"),
+    asset!("start/main.js"),
     asset!("start/network.js"),
     asset!("start/picture.js"),
-    asset!("start/chart.js"),
-    asset!("start/session.js"),
-    asset!("start/editor.js"),
     asset!("start/screening.js"),
-    asset!("start/snippets.js"),
-    asset!("start/upload.js"),
+    asset!("start/session.js"),
     asset!("start/session_list.js"),
-    asset!("start/main.js"),
+    asset!("start/snippets.js"),
+    asset!("start/style.css"),
+    asset!("start/swarm.js"),
+    asset!("start/upload.js"),
+    asset!("status/main.js"),
+    asset!("status/nodes.js"),
     asset!("status/style.css"),
     asset!("status/views.js"),
-    asset!("status/main.js"),
 ];
 
 /// Expands to the path and contents of a source file of the JavaScript package.
@@ -71,6 +63,8 @@ macro_rules! module {
 
 /// The JavaScript package without `weir.wasm`, so that the server builds with Rust alone.
 const CLIENT_MODULES: &[(&str, &str)] = &[
+    module!("blake3.js"),
+    module!("bytes.js"),
     module!("errors.js"),
     module!("index.js"),
     module!("input.js"),
@@ -79,6 +73,7 @@ const CLIENT_MODULES: &[(&str, &str)] = &[
     module!("network.js"),
     module!("remote.js"),
     module!("remote/agents.js"),
+    module!("remote/certificates.js"),
     module!("remote/encoding.js"),
     module!("remote/http.js"),
     module!("remote/live.js"),
@@ -97,7 +92,7 @@ const DOCS_PAGE: &str = include_str!("../../../../dashboards/docs.html");
 
 /// A Content Security Policy that forbids loading anything from other origins.
 const SAME_ORIGIN_CSP: &str = "default-src 'none'; script-src 'self' 'unsafe-inline'; style-src \
-     'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; \
+     'self' 'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; \
      frame-ancestors 'none'";
 
 pub(crate) const GET_START_PAGE: Endpoint = Endpoint {
@@ -117,7 +112,7 @@ pub(crate) const HEAD_START_PAGE: Endpoint = Endpoint {
 };
 
 async fn start_page() -> HttpResponse {
-    html_response(&START_PAGE)
+    html_response(START_PAGE)
 }
 
 pub(crate) const GET_STATUS_PAGE: Endpoint = Endpoint {
@@ -129,7 +124,7 @@ pub(crate) const GET_STATUS_PAGE: Endpoint = Endpoint {
 };
 
 async fn status_page() -> HttpResponse {
-    html_response(&STATUS_PAGE)
+    html_response(STATUS_PAGE)
 }
 
 pub(crate) const GET_DOCS: Endpoint = Endpoint {
@@ -175,14 +170,38 @@ pub(crate) const GET_CLIENT_MODULE: Endpoint = Endpoint {
 
 async fn client_module(path: Path<String>) -> Result<HttpResponse, HttpProblem> {
     let found = CLIENT_MODULES.iter().find(|(file, _)| *file == path.as_str());
-    let (_, text) = found.ok_or_else(|| {
+    let (file, text) = found.ok_or_else(|| {
         Problem::new(ProblemKind::NotFound, "unknown module")
             .with_hint("import `/client/index.js`; the server does not have `weir.wasm`")
     })?;
-    Ok(HttpResponse::Ok()
-        .content_type("text/javascript; charset=utf-8")
+    Ok(file_response(file, text))
+}
+
+pub(crate) const GET_PAGE_ASSET: Endpoint = Endpoint {
+    method: Method::GET,
+    path: "/pages/{path}",
+    access: AccessRule::PUBLIC,
+    handler: |route| route.to(page_asset),
+    operation: |operation| {
+        operation
+            .text(200, "text/javascript", "A module or style sheet of the pages")
+            .typed_content::<String>(200, "text/css")
+            .problems(&[ProblemKind::NotFound])
+    },
+};
+
+async fn page_asset(path: Path<String>) -> Result<HttpResponse, HttpProblem> {
+    let found = ASSETS.iter().find(|(file, _)| *file == path.as_str());
+    let (file, text) = found.ok_or_else(|| Problem::new(ProblemKind::NotFound, "unknown file"))?;
+    Ok(file_response(file, text))
+}
+
+fn file_response(file: &str, text: &'static str) -> HttpResponse {
+    let media_type = if file.ends_with(".css") { "text/css" } else { "text/javascript" };
+    HttpResponse::Ok()
+        .content_type(format!("{media_type}; charset=utf-8"))
         .insert_header((CACHE_CONTROL, "no-cache"))
-        .body(*text))
+        .body(text)
 }
 
 fn html_response(text: &'static str) -> HttpResponse {
@@ -217,20 +236,4 @@ async fn problem(code: Path<String>) -> Result<HttpResponse, HttpProblem> {
         kind.code()
     );
     Ok(HttpResponse::Ok().insert_header(ContentType::plaintext()).body(text))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pages_inline_all_assets() {
-        let pages = [START_PAGE.as_str(), STATUS_PAGE.as_str()].concat();
-        for link in ["<script src=", r#"<link rel="stylesheet""#] {
-            assert!(!pages.contains(link), "an asset is missing from `ASSETS`");
-        }
-        for (file, text) in ASSETS {
-            assert!(pages.contains(text), "{file} is not inlined");
-        }
-    }
 }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::json;
 use weir_node::{Creation, SessionList};
 use weir_policy::access::Permission;
-use weir_policy::ids::{SessionName, SystemVersion};
+use weir_policy::ids::SystemVersion;
 use weir_protocol::parse::describe_string;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::status::{
@@ -41,8 +41,6 @@ const MAX_LINK_TTL_S: u64 = 30 * 86_400;
 /// Maximum number of sessions in one listing.
 const MAX_LISTED_SESSIONS: usize = 1_000;
 const DEFAULT_PAGE_SIZE: usize = 100;
-/// A position in the list: a session's name and its internal ID.
-const POSITION_PATTERN: &str = "^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}:[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$";
 
 #[derive(Deserialize, JsonSchema)]
 struct CreateParams {
@@ -286,7 +284,7 @@ struct ListParams {
     #[schemars(range(min = 1, max = MAX_LISTED_SESSIONS), extend("default" = DEFAULT_PAGE_SIZE))]
     limit: Option<usize>,
     /// The value of `next` in the previous page.
-    #[schemars(extend("pattern" = POSITION_PATTERN))]
+    #[schemars(extend("pattern" = ListPosition::PATTERN))]
     after: Option<String>,
 }
 
@@ -300,7 +298,7 @@ pub const LIST_SESSIONS: Endpoint = Endpoint {
             .named("listSessions", Tag::Sessions, "List sessions")
             .description(
                 "Returns one page of the tenant's sessions on all nodes, ordered by `session_id`, \
-                 with the last activity of each.",
+                 with those that have ended last.",
             )
             .query::<ListParams>()
             .json::<SessionPage>(200, "A page of sessions")
@@ -315,7 +313,7 @@ pub const LIST_SESSIONS: Endpoint = Endpoint {
 async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &["application/json"])?;
     let (after, limit) = query(&request).read(|ListParams { limit, after }, findings| {
-        let position = after.as_deref().and_then(parse_position);
+        let position = after.as_deref().and_then(ListPosition::parse);
         if let Some(text) = after.filter(|_| position.is_none()) {
             let expected = "the value of `next` in the previous page";
             findings.reject("/after", expected, describe_string(&text));
@@ -327,11 +325,6 @@ async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, Http
     Ok(reserved_json(&access, &page)?)
 }
 
-pub fn parse_position(text: &str) -> Option<ListPosition> {
-    let (name, internal_id) = text.split_once(':')?;
-    SessionName::new(name).zip(internal_id.parse().ok())
-}
-
 pub const GET_OVERVIEW: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/status",
@@ -340,7 +333,7 @@ pub const GET_OVERVIEW: Endpoint = Endpoint {
     operation: |operation| {
         operation
             .named("getOverview", Tag::Server, "Get the server's status and sessions")
-            .description("Returns the server's status and up to 1,000 sessions, ordered by name.")
+            .description("Returns the server's status and the first 1,000 sessions of the list.")
             .json::<NodeOverview>(200, "The server's status and its sessions")
             .problems(&[ProblemKind::NotAcceptable, ProblemKind::InsufficientMemory])
     },

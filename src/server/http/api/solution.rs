@@ -272,6 +272,7 @@ fn document(result: &ReadResult, settled: bool) -> SolutionResponse<'_> {
         settled_version: status.settled_version,
         end_reason: status.end_reason,
         unsolvable_reason: status.unsolvable_reason.as_deref(),
+        unsolvable_problem: status.unsolvable_problem.as_ref(),
         iteration: status.iteration,
         unknowns: status.unknowns,
         residual: state.as_ref().map(|state| Residual {

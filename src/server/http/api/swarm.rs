@@ -58,7 +58,7 @@ async fn swarm(request: HttpRequest, access: Access) -> Result<HttpResponse, Htt
 }
 
 fn to_swarm_node(peer: Peer, sessions: Option<usize>, is_self: bool) -> SwarmNode {
-    let Peer { address, host, lease_remaining, .. } = peer;
+    let Peer { name, address, host, lease_remaining, .. } = peer;
     let lease_remaining_ms = lease_remaining.as_millis() as u64;
-    SwarmNode { address: address.to_string(), host, sessions, lease_remaining_ms, is_self }
+    SwarmNode { name, address: address.to_string(), host, sessions, lease_remaining_ms, is_self }
 }

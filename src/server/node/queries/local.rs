@@ -1,5 +1,6 @@
 //! Execution of queries on this node's own sessions. Evicted sessions are restored on demand.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -186,13 +187,17 @@ impl Node {
         // The holder of a signed link may be outside the operator's organization.
         if self.caller.session_scope.is_some() {
             status.membership = None;
+            status.takeover = None;
             return;
         }
-        let owner = self.inner.store.as_ref().and_then(|store| store.health.own_address());
-        status.owner = owner.map(|address| address.to_string());
+        let owner = self.inner.store.as_ref().and_then(|store| store.health.own_peer());
+        status.owner = owner.as_ref().map(|owner| owner.address.to_string());
         for node in &mut status.swarm_nodes {
             match node {
-                SessionNode::Owner { address } => address.clone_from(&status.owner),
+                SessionNode::Owner { name, address } => {
+                    *name = owner.as_ref().map(|owner| owner.name.clone());
+                    address.clone_from(&status.owner);
+                }
                 SessionNode::Validator { name, address, .. } => {
                     *address = self.validator_address(name)
                 }
@@ -214,6 +219,13 @@ impl Node {
         Ok(SessionStatus { residual_trend: trend.map(Into::into), ..self.with_node_status(status) })
     }
 
+    /// Returns the ended sessions that this node retains, of all tenants.
+    pub(crate) async fn ended_sessions(&self) -> Result<BTreeSet<SessionId>, NodeError> {
+        let (handles, _) = self.inner.directory.send(ListSessions).await?;
+        let positions = handles.iter().map(|handle| handle.position());
+        Ok(positions.filter(|position| position.has_ended).map(|ended| ended.session).collect())
+    }
+
     /// Returns the statuses of the first `limit` sessions after the position `after` that are visible
     /// to the caller.
     pub(crate) async fn list_local(
@@ -222,17 +234,29 @@ impl Node {
         limit: usize,
     ) -> Result<Vec<SessionStatus>, NodeError> {
         self.require(Permission::Read)?;
-        let (mut handles, mut evicted) = self.inner.directory.send(ListSessions).await?;
+        let (handles, mut statuses) = self.inner.directory.send(ListSessions).await?;
         let is_listed = |position: ListPosition, tenant: &Tenant| {
-            Some(position) > after && self.caller.can_access(position.1, tenant)
+            Some(position) > after && self.caller.can_access(position.session, tenant)
         };
-        handles.retain(|it| is_listed((it.name, it.session), &it.tenant));
-        evicted.retain(|it| is_listed(it.position(), &it.tenant));
-        handles.sort_by_key(|handle| (handle.name, handle.session));
-        let requests = handles.iter().take(limit).map(|handle| handle.query(GetStatus));
-        // Omit sessions that stopped before replying.
-        let mut statuses: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
-        statuses.extend(evicted);
+        statuses.retain(|evicted| is_listed(evicted.position(), &evicted.tenant));
+
+        let mut handles = Vec::from_iter(handles.iter().map(|handle| (handle.position(), handle)));
+        handles.retain(|(position, handle)| is_listed(*position, &handle.tenant));
+        handles.sort_by_key(|(position, _)| *position);
+
+        // A session that stops or ends before it replies leaves its place to the next one.
+        let mut remaining = handles.into_iter();
+        let mut missing = limit;
+        while missing > 0 && remaining.len() > 0 {
+            let requests = remaining.by_ref().take(missing).map(async |(position, handle)| {
+                Some((position, handle.query(GetStatus).await.ok()?))
+            });
+            for (position, status) in join_all(requests).await.into_iter().flatten() {
+                missing -= usize::from(status.position() == position);
+                statuses.push(status);
+            }
+        }
+
         statuses.sort_by_key(SessionStatus::position);
         statuses.truncate(limit);
         Ok(statuses.into_iter().map(|status| self.with_node_status(status)).collect())

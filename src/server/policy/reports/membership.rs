@@ -42,6 +42,8 @@ pub enum AgentState {
 }
 
 impl AgentState {
+    pub const ALL: [Self; 4] = [Self::Active, Self::Left, Self::Expired, Self::Removed];
+
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Active => "active",

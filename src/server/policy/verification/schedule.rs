@@ -16,7 +16,8 @@ const UNVERIFIED_FACTOR: f64 = 0.8;
 const MAX_MULTIPLIER: f64 = 2.0;
 const MIN_MULTIPLIER: f64 = 0.5;
 
-/// Maximum fraction of a session's work time spent on automatic verification of its solution.
+/// Maximum fraction of a session's work time spent on automatic verification of its solution, unless
+/// its interval was chosen.
 const MAX_WORK_FRACTION: f64 = 0.02;
 
 /// Range of the random factor applied to each session's check interval. Without jitter, 1,000
@@ -82,8 +83,12 @@ impl Schedule {
     }
 
     pub fn is_due(&self, iteration: u64) -> bool {
-        let since = iteration.saturating_sub(self.last_checked);
-        since as f64 >= (self.interval * self.multiplier).round().max(1.0)
+        iteration >= self.due_iteration()
+    }
+
+    pub fn due_iteration(&self) -> u64 {
+        let interval = (self.interval * self.multiplier).round().max(1.0);
+        self.last_checked.saturating_add(interval as u64)
     }
 
     /// Records that the solution was checked at `iteration`. The interval until the next check

@@ -22,6 +22,9 @@ pub(crate) struct BackupOptions {
     tolerance: f64,
     update_tolerance: f64,
     max_iterations: u64,
+    /// `None` means 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    consecutive_iterations: Option<u64>,
     damping: f64,
     sweep: String,
     restart: usize,
@@ -39,7 +42,8 @@ pub(crate) struct BackupOptions {
     swarm_enabled: bool,
     swarm_agreement: Option<f64>,
     verification_enabled: bool,
-    verification_interval: NonZeroU64,
+    /// `None` means the default.
+    verification_interval: Option<NonZeroU64>,
 }
 
 impl BackupOptions {
@@ -50,6 +54,7 @@ impl BackupOptions {
             tolerance: solver.tolerance,
             update_tolerance: solver.update_tolerance,
             max_iterations: solver.max_iterations,
+            consecutive_iterations: Some(solver.consecutive_iterations).filter(|count| *count > 1),
             damping: solver.damping,
             sweep: solver.sweep.as_str().to_owned(),
             restart: solver.restart,
@@ -81,6 +86,7 @@ impl BackupOptions {
             tolerance: self.tolerance,
             update_tolerance: self.update_tolerance,
             max_iterations: self.max_iterations,
+            consecutive_iterations: self.consecutive_iterations.unwrap_or(1),
             damping: self.damping,
             sweep: parse_name(&self.sweep)?,
             restart: self.restart,

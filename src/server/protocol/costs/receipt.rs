@@ -45,8 +45,12 @@ impl Receipt {
     /// `old_value`s, otherwise 422.
     pub fn edit_problem(&self, errors: &[UpdateError], values: CurrentValues) -> Problem {
         let is_stale = |error: &UpdateError| matches!(error.error, EditError::Stale { .. });
+        let is_too_large =
+            |error: &UpdateError| matches!(error.error, EditError::TooManyEntries { .. });
         let kind = if errors.iter().all(is_stale) {
             ProblemKind::StaleCosts
+        } else if errors.iter().all(is_too_large) {
+            ProblemKind::TooManyEntries
         } else {
             ProblemKind::InvalidCosts
         };

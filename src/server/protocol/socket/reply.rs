@@ -90,6 +90,6 @@ mod tests {
         };
         insta::assert_snapshot!(text(Reply::Subscribed { session_id: session }, &envelope), @r#"{"type":"subscribed","session_id":"00000000-0000-8000-8000-000000000005","in_reply_to":"subscribe","request_id":"a\"b"}"#);
         let problem = Problem::new(ProblemKind::UnknownSession, "no such session");
-        insta::assert_snapshot!(text(Reply::Error { problem: Box::new(problem) }, &RequestEnvelope::default()), @r#"{"type":"error","problem":{"type":"/problems/unknown-session","title":"Session not found","status":404,"detail":"no such session"}}"#);
+        insta::assert_snapshot!(text(Reply::Error { problem: Box::new(problem) }, &RequestEnvelope::default()), @r#"{"type":"error","problem":{"type":"/problems/unknown-session","title":"Session not found","status":404,"category":"session_not_found","detail":"no such session"}}"#);
     }
 }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use weir_policy::ids::SystemVersion;
 
 use crate::certification::ValidatorOutcome;
+use crate::timestamp::Timestamp;
 
 /// A node that serves a session. The holder of a signed link gets no addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -12,6 +13,9 @@ use crate::certification::ValidatorOutcome;
 pub enum SessionNode {
     /// The node that applies the session's updates and solves its system.
     Owner {
+        /// Present only in a cluster.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        name: Option<String>,
         /// Present only in a cluster.
         #[serde(skip_serializing_if = "Option::is_none")]
         address: Option<String>,
@@ -26,6 +30,15 @@ pub enum SessionNode {
         #[serde(skip_serializing_if = "Option::is_none")]
         last_vote: Option<LastVote>,
     },
+}
+
+/// The change of a session's owner, after the previous one has failed or released it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SessionTakeover {
+    /// The name of the previous owner. Absent if that has released the session, as in a shutdown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    pub timestamp: Timestamp,
 }
 
 /// How a validator responded in the latest routine vote that is over.

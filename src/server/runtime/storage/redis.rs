@@ -525,8 +525,17 @@ impl Storage for RedisStorage {
                 let _ = self.connection.query(&unregister(former, session));
             }
             let (checkpoint, updates) = records::split_log(&log);
-            let stored =
-                StoredSession { epoch, checkpoint, updates, is_truncated: false, is_takeover };
+            let former_lease =
+                former.filter(|_| is_takeover).and_then(|node| nodes.leases.get(&node));
+            let previous_owner = former_lease.map(|(lease, _)| lease.name.clone());
+            let stored = StoredSession {
+                epoch,
+                checkpoint,
+                updates,
+                is_truncated: false,
+                is_takeover,
+                previous_owner,
+            };
             return Ok(AcquireOutcome::Acquired(stored));
         }
     }

@@ -86,6 +86,8 @@ pub struct QuantumReport {
     /// Whether each update given to the worker was applied, a duplicate or rejected, in order.
     pub verdicts: Vec<UpdateVerdict>,
     pub accepted: UpdateStats,
+    /// Number of the accepted updates that are agents' reports with values.
+    pub agent_reports: u64,
     /// Records of the updates that the worker applied in this time slice, to be persisted or
     /// certified. Empty unless requested.
     pub updates: Vec<UpdateRecord>,

@@ -31,6 +31,7 @@ pub(super) struct UpdateBatch {
     /// The accepted updates, if requested. A replacement is persisted as a checkpoint instead.
     pub records: Vec<UpdateRecord>,
     pub accepted: UpdateStats,
+    pub agent_reports: u64,
     pub is_replaced: bool,
     /// The positions that have gained or lost their node.
     pub nodes: Vec<u32>,
@@ -51,6 +52,7 @@ impl UpdateBatch {
             records,
             accepted,
             is_replaced,
+            agent_reports: 0,
             nodes: vec![],
             has_grown: false,
             has_suggested,
@@ -71,6 +73,8 @@ impl Solve {
             let _guard = batch.has_suggested.then(NoSuggestions::begin);
             let (edits, order) = (update.edits() as u64, self.solver.order());
             let mut work = Work { nonzeros: edits, flops: 2 * edits };
+            let has_reported_values =
+                update.report.as_ref().is_some_and(|report| !report.costs.is_empty());
             let agent_state =
                 update.report.as_ref().and_then(|report| self.members().state(&report.agent));
             let result = match update.replacement.take() {
@@ -91,15 +95,12 @@ impl Solve {
                         batch.reports.extend(self.agent_change(&report.agent, agent_state));
                     }
                     let version = record.version;
-                    if let Some(((session, observer), source)) =
-                        self.observer.as_ref().zip(record.source.as_ref())
-                    {
-                        observer.observe_update(*session, version, source);
-                    }
+                    self.observe(&record);
                     batch.records.extend(recording.updates.then_some(record));
                     version
                 }),
             };
+            batch.agent_reports += u64::from(has_reported_values && result.is_ok());
             batch.has_suggested |=
                 matches!(&result, Err(UpdateVerdict::Network(it)) if it.is_unknown_name);
             batch.verdicts.push(result.map_or_else(
@@ -117,6 +118,17 @@ impl Solve {
             self.has_unpublished_state |= batch.accepted.updates > 0;
         }
         true
+    }
+
+    /// Shows an applied update to the simulation, if there is one.
+    fn observe(&self, record: &UpdateRecord) {
+        let Some((session, observer)) = &self.observer else { return };
+        if let Some(source) = &record.source {
+            observer.observe_update(*session, record.version, source);
+        }
+        if record.report.is_some() {
+            observer.observe_report(*session, record.version, &record.delta);
+        }
     }
 
     /// Returns the event for subscribers if the state of `agent` is no longer `previous`.

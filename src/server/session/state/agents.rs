@@ -9,10 +9,11 @@ use tokio::sync::oneshot;
 use weir_policy::reports::membership::Interruptions;
 use weir_protocol::status::{MembershipStatus, whole_milliseconds};
 use weir_protocol::timestamp::Timestamp;
+use weir_runtime::measurement::Measurement;
 use weir_runtime::moment::Moment;
 
 use crate::effect::{Effect, Reachability, Timer};
-use crate::solve::{AgentRules, SourcedUpdate};
+use crate::solve::{AgentRules, QuantumReport, Report, SourcedUpdate};
 use crate::state::State;
 use crate::state::lifecycle::Lifecycle;
 
@@ -48,6 +49,18 @@ impl State {
             agent_time_to_live_ms: self.stream.agent_time_to_live.map(whole_milliseconds),
         };
         (status.active + status.departed > 0).then_some(status)
+    }
+
+    /// Counts the reports and the changes of membership in a quantum.
+    pub(super) fn measure_agents(&mut self, quantum: &QuantumReport) {
+        if quantum.agent_reports > 0 {
+            self.measure(Measurement::AgentReports(quantum.agent_reports));
+        }
+        for report in &quantum.reports {
+            if let Report::Agent(change) = report {
+                self.measure(Measurement::AgentChanged(change.state));
+            }
+        }
     }
 
     /// Starts, stops or retimes the check after the agents have changed. O(agents).

@@ -125,7 +125,7 @@ impl State {
     pub(super) fn swarm_nodes(&self) -> Vec<SessionNode> {
         let certification = self.certification.iter().filter(|_| !self.has_ended());
         let validators = certification.flat_map(CertificationState::validator_nodes);
-        [SessionNode::Owner { address: None }].into_iter().chain(validators).collect()
+        [SessionNode::Owner { name: None, address: None }].into_iter().chain(validators).collect()
     }
 
     pub(super) fn missing_validators_warning(&self) -> Option<Warning> {

@@ -1,8 +1,8 @@
 //! Converts a quantum's reports into frames: iteration updates, setups, method switches,
 //! convergence signals and errors.
 
-use weir_policy::convergence::Measurement;
 use weir_policy::ids::SystemVersion;
+use weir_policy::residuals::Observation;
 use weir_protocol::frame::{
     ConvergenceCriteria, ConvergenceSignal, ConvergenceState, FrameBody, IterationUpdate,
     MethodChanged, Prepared, Restored, StreamError,
@@ -15,8 +15,8 @@ use weir_solver::advanced::Settlement;
 
 use crate::messages::RestoredState;
 use crate::solve::{Report, StateReport};
+use crate::state::State;
 use crate::state::summary::{milliseconds, to_solution};
-use crate::state::{CONSECUTIVE_STATES, State};
 
 impl State {
     /// Publishes a live session's first solution. After that, subscribers track `x` through
@@ -48,12 +48,12 @@ impl State {
         ConvergenceSignal {
             criteria: ConvergenceCriteria {
                 residual_threshold: self.summary.residual_threshold,
-                consecutive_iterations: CONSECUTIVE_STATES,
+                consecutive_iterations: self.summary.consecutive_iterations.required,
                 swarm_agreement: self.certification.as_ref().map(|it| it.required_agreement()),
             },
             current_state: ConvergenceState {
                 residual_norm,
-                iterations_below_threshold: self.progress.states_below_threshold,
+                iterations_below_threshold: self.summary.consecutive_iterations.observed,
                 swarm_consensus: None,
             },
             converged: true,
@@ -70,7 +70,8 @@ impl State {
         let Report::State(StateReport { live: Some(live), .. }) = report else {
             return None;
         };
-        let Settlement { version, residual_norm, residual_threshold } = live.settlement?;
+        let Settlement { version, residual_norm, residual_threshold, consecutive_iterations } =
+            live.settlement?;
         let version = SystemVersion(version);
         if !self.convergence.should_signal(version) {
             return None;
@@ -80,8 +81,8 @@ impl State {
         }
         let mut signal = self.signal(residual_norm, Some(version));
         signal.criteria.residual_threshold = residual_threshold;
-        // This state has not been counted yet.
-        signal.current_state.iterations_below_threshold += 1;
+        signal.criteria.consecutive_iterations = consecutive_iterations.required;
+        signal.current_state.iterations_below_threshold = consecutive_iterations.observed;
         self.certification.is_none().then_some(FrameBody::ConvergenceSignal(signal))
     }
 
@@ -129,30 +130,21 @@ impl State {
     /// Returns an error frame that explains why the current system cannot be solved, unless that
     /// reason was already published. A later update may fix the system.
     pub(super) fn stuck_frame(&mut self, error: &Error) -> Option<FrameBody> {
-        let detail = error.to_string();
-        if self.stuck_reason.as_ref() == Some(&detail) {
-            return None;
-        }
-        self.stuck_reason = Some(detail.clone());
-        Some(FrameBody::Error {
-            problem: StreamError {
-                kind: ProblemKind::from_solver_error(error),
-                detail,
-                hint: error.hint().map(str::to_owned),
-            },
-        })
+        let problem = StreamError {
+            kind: ProblemKind::from_solver_error(error),
+            detail: error.to_string(),
+            hint: error.hint().map(str::to_owned),
+        };
+        let previous = self.stuck_reason.replace(problem.clone());
+        let is_repeated = previous.is_some_and(|previous| previous.detail == problem.detail);
+        (!is_repeated).then_some(FrameBody::Error { problem })
     }
 
     pub(super) fn iteration_update(&mut self, state: StateReport) -> IterationUpdate {
-        let settlement = state.live.as_ref().and_then(|live| live.settlement);
-        let observed = self.convergence.observe(Measurement {
-            iteration: state.iteration,
-            residual_norm: state.residual_norm,
-            settled: settlement.map(|settlement| SystemVersion(settlement.version)),
-        });
-        self.progress.rate = observed.rate.or(self.progress.rate);
+        let StateReport { iteration, residual_norm, .. } = state;
+        let rate = self.convergence.observe(Observation { iteration, residual_norm });
+        self.progress.rate = rate.or(self.progress.rate);
         self.progress.residual_is_bound = state.residual_is_bound;
-        self.progress.states_below_threshold = observed.states_below_threshold;
         let is_settled = match &state.live {
             Some(live) => {
                 self.verification.count_state();
@@ -164,12 +156,8 @@ impl State {
             self.corrections.on_settled();
         }
         let verification = self.verification.last(is_settled);
-        let update = self.summary.iteration_update(
-            state,
-            observed.rate,
-            self.memory_usage_mb(),
-            &self.stream,
-        );
+        let update =
+            self.summary.iteration_update(state, rate, self.memory_usage_mb(), &self.stream);
         let version = self.published.system_version;
         let swarm_consensus =
             self.certification.as_mut().map(|it| it.publish(version)).unwrap_or_default();

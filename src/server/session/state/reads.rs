@@ -3,17 +3,19 @@
 //! A waiting reader is served when a quantum completes; nothing polls. The timeout is enforced by
 //! `Node::read_solved`.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use tokio::sync::oneshot;
 use weir_policy::ids::SystemVersion;
-use weir_protocol::frame::EndReason;
+use weir_protocol::frame::{EndReason, StreamError};
 use weir_protocol::status::{SessionState, SessionStatus};
 use weir_solver::advanced::SolverExt;
 use weir_solver::{Accuracy, Id};
 
 use crate::effect::Effect;
 use crate::error::NodeError;
+use crate::messages::SessionGauges;
 use crate::query::{QueryReply, QueryResult, ReadResult, ReadSolution, SolutionState, Unknowns};
 use crate::state::State;
 use crate::state::lifecycle::{Lifecycle, WorkerTask};
@@ -104,7 +106,7 @@ impl State {
     }
 
     /// Returns the reason why the current system cannot be solved without another update, if any.
-    fn unsolvable_reason(&self) -> Option<&String> {
+    fn unsolvable_reason(&self) -> Option<&StreamError> {
         let is_idle = self.is_quiescent()
             && self.log.is_empty()
             && !self.setup.is_finished()
@@ -246,11 +248,15 @@ impl State {
         Ok(self.summary.labels.positions(ids)?)
     }
 
-    pub(super) fn status(&self) -> SessionStatus {
-        let residual_norm = self.convergence.residual_norm();
-        let system_version = self.published.system_version;
-        let settled_version = self.settled_version();
-        let (state, end_reason) = match &self.lifecycle {
+    pub(crate) fn update_gauges(&self, gauges: &SessionGauges) {
+        let active_agents = if self.has_ended() { 0 } else { self.summary.active_agents };
+        gauges.active_agents.store(active_agents, Ordering::Relaxed);
+        let has_ended = self.has_ended() && self.session_state().0 == SessionState::Ended;
+        gauges.has_ended.store(has_ended, Ordering::Relaxed);
+    }
+
+    fn session_state(&self) -> (SessionState, Option<EndReason>) {
+        match &self.lifecycle {
             Lifecycle::Local(_) if self.is_quiescent() => (SessionState::Live, None),
             Lifecycle::Local(_)
             | Lifecycle::OnWorker(_)
@@ -260,7 +266,14 @@ impl State {
                 (SessionState::Evicted, None)
             }
             Lifecycle::Ended { reason, .. } => (SessionState::Ended, Some(*reason)),
-        };
+        }
+    }
+
+    pub(super) fn status(&self) -> SessionStatus {
+        let residual_norm = self.convergence.residual_norm();
+        let system_version = self.published.system_version;
+        let settled_version = self.settled_version();
+        let (state, end_reason) = self.session_state();
         SessionStatus {
             session_id: self.stream.name.unwrap_or_else(|| self.id.into()),
             internal_id: self.id,
@@ -273,8 +286,10 @@ impl State {
             settled: settled_version >= Some(system_version),
             missed_feed_updates: self.stream.has_missed_feed_updates(),
             settled_version,
-            unsolvable_reason: self.unsolvable_reason().cloned(),
+            unsolvable_reason: self.unsolvable_reason().map(|problem| problem.detail.clone()),
+            unsolvable_problem: self.unsolvable_reason().cloned(),
             owner: None,
+            takeover: self.takeover.clone(),
             swarm_nodes: self.swarm_nodes(),
             membership: self.membership_status(),
             agents: vec![],

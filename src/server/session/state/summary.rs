@@ -13,7 +13,7 @@ use weir_protocol::status::NetworkStatus;
 use weir_protocol::stream_options::StreamOptions;
 use weir_protocol::warning::Warning;
 use weir_solver::advanced::analysis::Analysis;
-use weir_solver::advanced::{Labels, SolverExt};
+use weir_solver::advanced::{ConsecutiveIterations, Labels, SolverExt};
 use weir_solver::{MethodName, PreconditionerName, Solver};
 
 use crate::query::SolutionState;
@@ -29,6 +29,7 @@ pub(crate) struct Summary {
     pub tolerance: f64,
     pub b_norm: f64,
     pub residual_threshold: f64,
+    pub consecutive_iterations: ConsecutiveIterations,
     pub max_iterations: u64,
     pub method_requested: MethodName,
     pub method: MethodName,
@@ -49,6 +50,7 @@ impl Summary {
             tolerance: solver.options().tolerance,
             b_norm: solver.state().b_norm,
             residual_threshold: solver.state().residual_threshold,
+            consecutive_iterations: solver.state().consecutive_iterations,
             max_iterations: solver.options().max_iterations,
             method_requested: solver.options().method,
             method: solver.selection().method,
@@ -66,6 +68,7 @@ impl Summary {
         self.preconditioner = solve.solver().selection().preconditioner;
         self.b_norm = solve.solver().state().b_norm;
         self.residual_threshold = solve.solver().state().residual_threshold;
+        self.consecutive_iterations = solve.solver().state().consecutive_iterations;
         self.nonzeros = solve.solver().nonzeros();
         self.unknowns = solve.solver().order();
         self.network = solve.solver().network().map(Into::into);

@@ -169,6 +169,7 @@ impl TestSession {
                     updates,
                     is_truncated: false,
                     is_takeover: false,
+                    previous_owner: None,
                 });
             }
             (StoreWrite::Updates(updates, _), Some(stored)) => {

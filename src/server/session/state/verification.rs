@@ -1,6 +1,9 @@
 //! Periodic verification of a session's state: its schedule, its share of the session's work, and
 //! its frames.
 //!
+//! With the default interval, checks wait for their time budget and run beside the solver. An
+//! explicit interval has no budget, and the solver pauses for each check.
+//!
 //! The final state of a solve needs no periodic verification. All of its rows are checked in the
 //! last quantum, which is stronger than any sample.
 
@@ -9,7 +12,7 @@ use std::time::Duration;
 use rand::{Rng, RngExt};
 use weir_policy::ids::ProbeId;
 use weir_policy::verification::{
-    CheckBudget, DEFAULT_PROBES, JITTER_RANGE, Schedule, can_afford_full_check,
+    CheckBudget, DEFAULT_INTERVAL, DEFAULT_PROBES, JITTER_RANGE, Schedule, can_afford_full_check,
 };
 use weir_protocol::frame::{FrameBody, LastVerification};
 use weir_protocol::status::{CheckSummary, VerificationStatus};
@@ -29,7 +32,8 @@ pub(crate) struct VerificationState {
     /// After how many iterations the solution is next verified automatically; `None` if
     /// verification is disabled.
     schedule: Option<Schedule>,
-    budget: CheckBudget,
+    /// `None` if the interval is explicit.
+    budget: Option<CheckBudget>,
     /// Number of states that a live session has published. Each counts as an iteration in the
     /// schedule, because most live work is not iterative.
     states: u64,
@@ -45,11 +49,14 @@ pub(crate) struct VerificationState {
 
 impl VerificationState {
     pub(crate) fn new(stream: &StreamOptions, mut rng: impl Rng) -> Self {
-        let interval = stream.verification_interval;
         let jitter = rng.random_range(JITTER_RANGE);
+        let (schedule, budget) = match stream.verification_interval {
+            Some(interval) => (Schedule::every(interval, 1.0), None),
+            None => (Schedule::every(DEFAULT_INTERVAL, jitter), Some(CheckBudget::default())),
+        };
         Self {
-            schedule: stream.verification_enabled.then(|| Schedule::every(interval, jitter)),
-            budget: CheckBudget::default(),
+            schedule: stream.verification_enabled.then_some(schedule),
+            budget,
             states: 0,
             is_in_flight: false,
             last: LastVerification::default(),
@@ -88,10 +95,25 @@ impl VerificationState {
         self.is_in_flight
     }
 
+    /// Returns whether the solver waits for the result of a verification.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.is_in_flight && self.budget.is_none()
+    }
+
+    /// Returns the iteration at which a solver that has run `iterations` must pause for a check.
+    pub(crate) fn pause_iteration(&self, iterations: u64) -> Option<u64> {
+        let schedule = self.schedule.filter(|_| self.budget.is_none())?;
+        if self.is_in_flight {
+            return Some(iterations);
+        }
+        // A check that could not be run remains due, and must not stop the solve.
+        Some(schedule.due_iteration().saturating_sub(self.states).max(iterations + 1))
+    }
+
     fn is_due(&self, iteration: u64) -> bool {
         let at = iteration + self.states;
         let is_due = self.schedule.is_some_and(|schedule| schedule.is_due(at));
-        is_due && !self.is_in_flight && self.budget.allows_check()
+        is_due && !self.is_in_flight && self.budget.is_none_or(|budget| budget.allows_check())
     }
 
     fn record(&mut self, probe: &ProbeResult) {
@@ -135,7 +157,9 @@ impl State {
 
     /// Adds `work_time` to the verification budget and starts a verification if one is due.
     pub(super) fn verify_if_due(&mut self, work_time: Duration) {
-        self.verification.budget.record_work(work_time);
+        if let Some(budget) = &mut self.verification.budget {
+            budget.record_work(work_time);
+        }
         if self.verification.is_due(self.progress.iteration) {
             self.verify(Challenge::Random { probes: DEFAULT_PROBES });
         }
@@ -164,11 +188,23 @@ impl State {
     /// Records and publishes a verification result. If there is none, because the session is ending
     /// or overloaded, the verification remains due.
     pub(super) fn on_verified(&mut self, verification: Option<Verification>) {
+        let was_awaited = self.verification.is_awaited();
         self.verification.is_in_flight = false;
-        let Some(verification) = verification else { return };
-        self.verification.budget.record_check(verification.probe.elapsed);
         if self.has_ended() {
             return;
+        }
+
+        if let Some(verification) = verification {
+            self.publish_verification(verification);
+        }
+        if was_awaited {
+            self.advance();
+        }
+    }
+
+    fn publish_verification(&mut self, verification: Verification) {
+        if let Some(budget) = &mut self.verification.budget {
+            budget.record_check(verification.probe.elapsed);
         }
         self.verification.record(&verification.probe);
         let result = VerificationResult::from(verification);
@@ -209,7 +245,7 @@ mod tests {
         for session in 0..1_000 {
             let rng = entropy.stream(&format!("checks of {session}"));
             let mut checks = VerificationState::new(&StreamOptions::default(), rng);
-            checks.budget.record_work(Duration::from_secs(1));
+            checks.budget.as_mut().unwrap().record_work(Duration::from_secs(1));
             let first = (0..).find(|&iteration| checks.is_due(iteration));
             *due.entry(first.expect("a verification eventually becomes due")).or_default() += 1;
         }

@@ -4,6 +4,7 @@
 
 use prometheus::{Counter, Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec};
 use weir_policy::correction::DriftKind;
+use weir_policy::reports::membership::AgentState;
 use weir_policy::tenant_quota::QuotaKind;
 use weir_protocol::frame::EndReason;
 use weir_protocol::problem::ProblemKind;
@@ -72,6 +73,10 @@ catalog! {
         "Updates applied to the sessions of this node, including relayed and feed updates, but not replacements.");
     cost_propagation: Histogram = histogram("weir_cost_propagation_duration_seconds",
         "Time from the arrival of an update at its session to a settled solution that includes it.");
+    agent_reports: IntCounter = counter("weir_agent_reports_total",
+        "Agents' reports with values that the sessions of this node have applied.");
+    agent_changes: IntCounterVec = counter_by(("weir_agent_changes_total", "state"), AgentState::ALL.map(AgentState::as_str),
+        "Agents that have joined a session (active), or have left, expired or been removed.");
     feed_gaps: IntCounter = counter("weir_feed_gaps_total",
         "Places in a feed at which a session may have missed updates.");
     sessions_opened: IntCounter = counter("weir_sessions_opened_total",

@@ -21,12 +21,13 @@ pub struct Gauges {
 type Read = fn(&Gauges) -> f64;
 
 #[rustfmt::skip]
-const GAUGES: [(&str, Read, &str); 11] = [
+const GAUGES: [(&str, Read, &str); 12] = [
     ("weir_oldest_unsettled_update_age_seconds", |it| it.report.staleness_ms / 1e3,
         "Age of the oldest update whose solution is not settled, or 0. Unsolvable systems do not count."),
     ("weir_sessions_limit", |it| it.max_sessions as f64, "Maximum number of active and idle sessions."),
     ("weir_session_memory_bytes", |it| it.report.memory_bytes as f64, "Memory used by sessions."),
     ("weir_session_memory_limit_bytes", |it| it.report.memory_limit_bytes as f64, "Memory limit for sessions."),
+    ("weir_agents", |it| it.report.agents as f64, "Active agents of the sessions in this node's memory."),
     ("weir_subscribers", |it| it.report.subscribers as f64, "Streams that clients have open on this node."),
     ("weir_subscribers_limit", |it| it.max_subscribers as f64, "Maximum number of streams."),
     ("weir_draining", |it| it.is_draining.into(), "1 while the node is shutting down."),

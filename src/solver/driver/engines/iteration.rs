@@ -2,6 +2,9 @@
 //!
 //! A round measures the residual `r`, solves `A d = r` by one [`Run`], and adds `d` to `x`. Rounds repeat
 //! while they halve the residual, so they are iterative refinement that can be suspended at any step.
+//!
+//! If `x` is solved before it has met the tolerance for `consecutive_iterations`, further rounds confirm
+//! it. They end with that count instead of a target.
 
 use super::{SLICE_ENTRIES, smoothed};
 use crate::accuracy::Goal;
@@ -88,6 +91,12 @@ struct Rounds {
     /// Whether the last round has started from `x = 0`, and its work so far.
     is_from_zero: bool,
     work: u64,
+    /// The largest acceptable residual norm, and the consecutive iterations that have met it.
+    threshold: f64,
+    iterations_below_threshold: u64,
+    /// Whether the last round has started from a solved `x`.
+    is_confirming: bool,
+    has_iterated: bool,
 }
 
 impl IterativeEngine {
@@ -124,11 +133,25 @@ impl IterativeEngine {
     /// Returns the work that the current run still needs at its rate so far.
     pub(crate) fn remaining_work(&self) -> f64 {
         match &self.run {
-            Some(run) if self.rounds.work > 0 => {
+            Some(run) if self.rounds.work > 0 && !self.rounds.is_confirming => {
                 self.rounds.work as f64 * (run.progress().recip() - 1.0)
             }
             Some(_) | None => 0.0,
         }
+    }
+
+    pub(crate) fn iterations_below_threshold(&self) -> u64 {
+        self.rounds.iterations_below_threshold
+    }
+
+    /// Returns whether the tolerance has been met for as many iterations as `settings` require.
+    pub(crate) fn is_confirmed(&self, settings: &Settings) -> bool {
+        self.rounds.is_confirmed(settings)
+    }
+
+    /// Returns `false` if the method has broken down in a confirming round before its first iteration.
+    pub(crate) fn can_confirm(&self) -> bool {
+        !self.rounds.is_confirming || self.rounds.has_iterated
     }
 
     /// Returns whether `candidate` must be set up before the next step.
@@ -252,6 +275,10 @@ impl IterativeEngine {
                 if let Some(progress) = progress {
                     attempt.iterations.add(1);
                     work += progress.work;
+                    self.rounds.record_iteration(progress.residual_norm);
+                }
+                if self.rounds.is_confirming && self.rounds.is_confirmed(settings) {
+                    run.end = Some(Ok(()));
                 }
             }
         }
@@ -314,6 +341,9 @@ impl IterativeEngine {
         }
         self.rounds.is_from_zero = is_first_round && system.x().iter().all(|x| *x == 0.0);
         self.rounds.work = 0;
+        self.rounds.threshold = goal.threshold(&measured);
+        self.rounds.is_confirming = !is_first_round && self.rounds.verdict == Verdict::Solved;
+        self.rounds.has_iterated = false;
 
         let is_only_version = settings.mode != Mode::Live && attempt.demand.is_first;
         let fraction = if is_only_version && is_first_round { 1.0 } else { TARGET_FRACTION };
@@ -329,7 +359,9 @@ impl IterativeEngine {
         let is_far_from_floor = measured.rounding < MAX_NOISE_FRACTION * measured.norm
             && (measured.norm > goal.threshold(&measured) || measured.excess > goal.update_limit);
         let mut own_residual = None;
-        if is_first_round && goal.is_near_floor {
+        if self.rounds.is_confirming {
+            target.norm = 0.0;
+        } else if is_first_round && goal.is_near_floor {
             own_residual = Some(system.accurate_residual());
         } else if is_first_round {
             if measured.norm <= target.norm && measured.r_max <= target.max {
@@ -345,7 +377,7 @@ impl IterativeEngine {
         }
 
         let start_norm = own_residual.as_deref().map_or(measured.norm, kernel::norm2);
-        if self.rounds.has_stagnated(start_norm) {
+        if !self.rounds.is_confirming && self.rounds.has_stagnated(start_norm) {
             let reason = stagnation(system, candidate.method, attempt.iterations.of_version());
             return Some(Err(Halt::Failed(reason)));
         }
@@ -378,9 +410,13 @@ impl IterativeEngine {
         true
     }
 
-    pub(crate) fn finish_round(&mut self, verdict: Verdict) {
-        self.rounds.finished += 1;
-        self.rounds.verdict = verdict;
+    /// Records the measured result of a round, which overrules the norm that the method has tracked.
+    pub(crate) fn finish_round(&mut self, verdict: Verdict, is_below_threshold: bool) {
+        let rounds = &mut self.rounds;
+        rounds.finished += 1;
+        rounds.verdict = verdict;
+        rounds.iterations_below_threshold =
+            if is_below_threshold { rounds.iterations_below_threshold.max(1) } else { 0 };
     }
 
     /// Returns `x` with the correction of the current run, which may not be finite.
@@ -408,6 +444,16 @@ impl IterativeEngine {
 }
 
 impl Rounds {
+    fn record_iteration(&mut self, residual_norm: f64) {
+        self.has_iterated = true;
+        self.iterations_below_threshold =
+            if residual_norm <= self.threshold { self.iterations_below_threshold + 1 } else { 0 };
+    }
+
+    fn is_confirmed(&self, settings: &Settings) -> bool {
+        self.iterations_below_threshold >= settings.options.consecutive_iterations
+    }
+
     /// Records the norm with which a round starts, and returns whether the rounds should stop instead.
     fn has_stagnated(&mut self, start_norm: f64) -> bool {
         let previous = self.start_norm.replace(start_norm).unwrap_or(f64::INFINITY);

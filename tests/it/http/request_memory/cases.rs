@@ -34,6 +34,7 @@ const WITHOUT_AMPLIFICATION: &[&str] = &[
     "GET /api/v1/docs",
     "GET /api/v1/docs/scalar.js",
     "GET /client/{path}",
+    "GET /pages/{path}",
     "GET /examples/{file}",
     "GET /problems/{code}",
     "GET /.well-known/oauth-protected-resource",

@@ -84,6 +84,8 @@ fn every_dashboard_query_has_samples_after_a_cost_storm_with_a_failover() {
     await_value(&prometheus, r#"count(ALERTS{alertname="WeirNodeDown"})"#, 1.0);
     let queries = dashboard_queries();
     assert!(queries.len() > 50);
+    // The first tile shows whether each node is up.
+    await_value(&prometheus, &format!("count({} == 0)", queries[0]), 1.0);
     for expression in queries {
         eventually(&expression, || query(&prometheus, &expression).filter(|it| !it.is_empty()));
     }

@@ -33,11 +33,15 @@ fn status_covers_every_node_and_reports_one_that_does_not_respond() {
 
     second.process.signal(Signal::STOP);
     let (code, text) = status(&[&url], "");
-    assert!(code == 1 && text.contains(&format!("{} is unreachable", second.name())), "{text}");
+    assert!(code == 1 && text.contains("v1 is unreachable"), "{text}");
     second.kill();
-    let departure = format!("Node {} on", second.name());
+    let departure = format!("Node v1 ({}) has been down", second.name());
     let (code, text) = eventually("the node has left", || {
         Some(status(&[&url], "")).filter(|it| it.1.contains(&departure))
     });
     assert!(code == 1 && text.contains("no quorum"), "{text}");
+
+    eventually("the takeover is listed", || {
+        status(&[&url], "").1.find("Node v0 took over 1 session from v1")
+    });
 }

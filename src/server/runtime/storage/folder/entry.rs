@@ -169,6 +169,7 @@ impl Replay {
             updates,
             is_truncated: false,
             is_takeover: false,
+            previous_owner: None,
         }
     }
 }

@@ -15,6 +15,8 @@ use crate::storage::{NodeAddress, Peer};
 /// name, random process ID, lease duration and public key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeIdentity {
+    /// The name by which statuses, logs and alerts refer to the node.
+    pub name: String,
     /// The address at which clients reach the node. It is unique within the cluster.
     pub address: SocketAddr,
     /// Whether the node serves HTTPS.
@@ -33,6 +35,7 @@ pub struct NodeIdentity {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
     pub run: u64,
+    pub name: String,
     pub host: String,
     pub sessions: usize,
     pub lease_ms: u64,
@@ -76,9 +79,16 @@ impl NodeIdentity {
     }
 
     pub fn to_lease(&self, sessions: usize, repaired_run: Option<StoreRun>) -> Lease {
-        let lease_ms = self.lease.as_millis() as u64;
-        let (run, host, is_encrypted) = (self.run, self.host.clone(), self.is_encrypted);
-        Lease { run, host, sessions, lease_ms, is_encrypted, key: self.key, repaired_run }
+        Lease {
+            run: self.run,
+            name: self.name.clone(),
+            host: self.host.clone(),
+            sessions,
+            lease_ms: self.lease.as_millis() as u64,
+            is_encrypted: self.is_encrypted,
+            key: self.key,
+            repaired_run,
+        }
     }
 
     pub fn owner(&self) -> Owner {
@@ -88,9 +98,15 @@ impl NodeIdentity {
 
 impl Lease {
     pub fn to_peer(&self, socket: SocketAddr, lease_remaining: Duration) -> Peer {
-        let address = NodeAddress { socket, is_encrypted: self.is_encrypted };
-        let (host, sessions, key) = (self.host.clone(), self.sessions, Some(self.key));
-        Peer { address, host, sessions, lease_remaining, key, repaired_run: self.repaired_run }
+        Peer {
+            name: self.name.clone(),
+            address: NodeAddress { socket, is_encrypted: self.is_encrypted },
+            host: self.host.clone(),
+            sessions: self.sessions,
+            lease_remaining,
+            key: Some(self.key),
+            repaired_run: self.repaired_run,
+        }
     }
 }
 

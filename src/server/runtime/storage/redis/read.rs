@@ -34,7 +34,14 @@ impl RedisStorage {
         let log = if state.is_lost() { Some(vec![]) } else { self.read_unchanged_log(session)? };
         Ok(log.map(|log| {
             let (checkpoint, updates) = split_log(&log);
-            StoredSession { epoch, checkpoint, updates, is_truncated: false, is_takeover: false }
+            StoredSession {
+                epoch,
+                checkpoint,
+                updates,
+                is_truncated: false,
+                is_takeover: false,
+                previous_owner: None,
+            }
         }))
     }
 

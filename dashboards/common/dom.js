@@ -1,12 +1,11 @@
-'use strict';
 // DOM helpers, and the status message at the top of a page.
 
-const $ = id => document.getElementById(id);
+export const $ = id => document.getElementById(id);
 
-const prefersReducedMotion = () => matchMedia('(prefers-reduced-motion: reduce)').matches;
+export const prefersReducedMotion = () => matchMedia('(prefers-reduced-motion: reduce)').matches;
 
 /** Creates an element. Each entry of `attributes` is set as a property if the element has one of that name. */
-function createElement(tag, attributes = {}, ...children) {
+export function createElement(tag, attributes = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) {
     if (name in element) element[name] = value;
@@ -17,7 +16,7 @@ function createElement(tag, attributes = {}, ...children) {
 }
 
 /** Copies `text` to the clipboard and briefly replaces the label of `button` with `confirmation`. */
-async function copyToClipboard(button, text, confirmation = 'Copied') {
+export async function copyToClipboard(button, text, confirmation = 'Copied') {
   if (navigator.clipboard) await navigator.clipboard.writeText(text);
   else {
     // The Clipboard API is unavailable on pages served over plain HTTP from another machine.
@@ -37,7 +36,7 @@ async function copyToClipboard(button, text, confirmation = 'Copied') {
 let announcementTimer;
 
 /** Shows a status message. Screen readers announce it once, after it has stopped changing. */
-function showStatus(headline, detail = '', severity = 'info') {
+export function showStatus(headline, detail = '', severity = 'info') {
   if ($('status').textContent === `${headline} ${detail}`) return;
   $('status').replaceChildren(createElement('strong', {}, headline), ' ', createElement('span', {}, detail));
   $('status').className = severity;
@@ -47,6 +46,6 @@ function showStatus(headline, detail = '', severity = 'info') {
   }, 800);
 }
 
-const showError = (headline, detail) => showStatus(headline, detail, 'error');
+export const showError = (headline, detail) => showStatus(headline, detail, 'error');
 
-const showUnreachable = () => showError('Server unreachable.', 'This page will reconnect automatically.');
+export const showUnreachable = () => showError('Server unreachable.', 'This page will reconnect automatically.');

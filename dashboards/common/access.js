@@ -1,9 +1,15 @@
-'use strict';
 // Authentication and authenticated requests. The page uses either the API key stored in this tab or a signed link from
-// the URL, which grants read access to one session. Each page defines `updateControls`, which is called whenever the
-// credentials or their known permissions change.
+// the URL, which grants read access to one session.
 
-const access = {
+import { $, showError, showStatus } from './dom.js';
+import { toSentence } from './format.js';
+
+/** Dispatches `change` when the credentials or their known permissions change, and `resume` after a rate limit. */
+export const accessEvents = new EventTarget();
+
+const notify = type => accessEvents.dispatchEvent(new Event(type));
+
+export const access = {
   key: sessionStorage.getItem('key'),
   /** The signed link from the URL. It takes precedence over the API key. */
   link: null,
@@ -14,7 +20,7 @@ const access = {
 };
 
 /** Returns true unless the permission is known to be missing. */
-function isPermitted(permission) {
+export function isPermitted(permission) {
   if (access.link) return permission === 'read';
   // `solve` implies `read`, so a key without `read` cannot have `solve`.
   const denied = access.deniedPermissions;
@@ -22,10 +28,10 @@ function isPermitted(permission) {
 }
 
 /** Returns the minimum delay between polling requests. It grows as the rate limit nears, to spare other requests. */
-const pollDelayMs = () => 100_000 / (access.remainingRequests + 1);
+export const pollDelayMs = () => 100_000 / (access.remainingRequests + 1);
 
 /** Like `fetch`, but adds the signed link or the API key. */
-function fetchWithCredentials(path, request) {
+export function fetchWithCredentials(path, request) {
   const url = new URL(path, location),
     headers = new Headers(request.headers);
   if (access.link) url.searchParams.set('link', access.link);
@@ -34,7 +40,7 @@ function fetchWithCredentials(path, request) {
 }
 
 /** Sends an authenticated request. Retries when rate limited; throws the server's message for any other error. */
-async function apiFetch(path, request = {}) {
+export async function apiFetch(path, request = {}) {
   const response = await fetchWithCredentials(path, request);
   if (response.ok) {
     const quotas = (response.headers.get('ratelimit') ?? '').matchAll(/r=(\d+)/g);
@@ -42,35 +48,41 @@ async function apiFetch(path, request = {}) {
     return response;
   }
   const problem = await response.json().catch(() => ({}));
-  if (!/quota-exceeded$/.test(problem.type)) throw handleProblem(problem, response);
+  if (problem.category !== 'rate_limited') throw handleProblem(problem, response);
   showError('Rate limited. Waiting to retry.', toSentence(problem.detail));
   await new Promise(resolve => setTimeout(resolve, 1000 * response.headers.get('retry-after')));
   const retried = await apiFetch(path, request);
-  restoreSessionStatus();
+  notify('resume');
   return retried;
 }
 
 /** Converts a problem document to an `Error`. Also prompts for a key or records a denied permission, as needed. */
-function handleProblem(problem, { status, statusText } = problem) {
+export function handleProblem(problem, { status, statusText } = problem) {
   const detail = problem.detail ?? statusText;
   // With a single field error, `detail` already contains it.
   const fieldErrors = (problem.errors ?? [])
     .map(({ detail, pointer }) => detail ?? pointer)
     .filter(fieldError => !detail.includes(fieldError));
   const message = [detail, ...fieldErrors, problem.hint].filter(Boolean).join('. ');
-  if (/\/(authentication-required|invalid-credentials)$/.test(problem.type)) promptForKey(problem.detail);
+  if (problem.category === 'unauthenticated') promptForKey(problem.detail);
   if (problem.required_permission) {
     access.deniedPermissions.add(problem.required_permission);
-    updateControls();
+    notify('change');
   }
   const code = problem.type?.split('/').at(-1);
-  return Object.assign(new Error(message), { status, code, detail, requiredPermission: problem.required_permission });
+  return Object.assign(new Error(message), {
+    status,
+    code,
+    category: problem.category,
+    detail,
+    requiredPermission: problem.required_permission,
+  });
 }
 
 function promptForKey(detail) {
   const wasHidden = $('sign-in').hidden;
   $('sign-in').hidden = false;
-  updateControls();
+  notify('change');
   if (access.link)
     showError('This link is no longer valid.', `${toSentence(detail)} Ask for a new link, or use an API key.`);
   else if (access.key) showError('Invalid API key.', toSentence(detail));
@@ -79,15 +91,16 @@ function promptForKey(detail) {
 }
 
 /** Sets the API key of this tab, or clears it if `key` is null. Removes any signed link from the URL. */
-function setKey(key) {
+export function setKey(key) {
   if (key) sessionStorage.setItem('key', key);
   else sessionStorage.removeItem('key');
   Object.assign(access, { key, link: null, deniedPermissions: new Set() });
   history.replaceState(null, '', location.hash.replace(/&link=.*/, '') || location.pathname);
   $('sign-in').hidden = true;
   $('api-key').value = '';
-  updateControls();
+  notify('change');
 }
 
 /** Requests a shareable `url` for a session, and its signed `link` if the server requires authentication. */
-const createLink = async sessionId => (await apiFetch(`api/v1/sessions/${sessionId}/link`, { method: 'POST' })).json();
+export const createLink = async sessionId =>
+  (await apiFetch(`api/v1/sessions/${sessionId}/link`, { method: 'POST' })).json();

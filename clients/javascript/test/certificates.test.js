@@ -1,0 +1,98 @@
+// Certificates from a real cluster. The server's digests are the oracle of the client's BLAKE3.
+
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+
+import * as weir from '../src/index.js';
+import { serverBinary, startCluster } from './server.js';
+
+const cluster = await startCluster();
+const server = weir.connect(cluster.nodes.map(node => node.url));
+after(() => cluster.stop());
+
+/** Opens a certified session whose solution is 0, 0.5, 1 and so on. */
+function openDiagonal(size) {
+  const indices = Array.from({ length: size }, (_, index) => index);
+  const A = { size, rowIndices: indices, colIndices: indices, values: indices.map(() => 2) };
+  return server.live(A, indices, { certified: true });
+}
+
+test('a certificate covers earlier updates, and passes the client and the command line', async () => {
+  const system = await openDiagonal(2);
+  system.set(0, 6);
+  const certificate = await system.certificate({ nonce: 'fresh' });
+
+  const certified = await weir.verifyCertificate(certificate, cluster.validators, {
+    nonce: 'fresh',
+    sessionId: system.id,
+  });
+  assert.deepEqual(
+    [...certified.x].map(value => value.toFixed(6)),
+    ['3.000000', '0.500000'],
+  );
+  assert.equal(certified.version, 1);
+  assert.ok(certified.validators.length >= 3 && certified.relativeResidualBound < 1e-8);
+
+  writeFileSync(join(cluster.directory, 'certificate.json'), JSON.stringify(certificate));
+  const flags = ['verify-certificate', 'certificate.json', '--validators', 'validators.json', '--nonce', 'fresh'];
+  execFileSync(serverBinary(), flags, { cwd: cluster.directory });
+});
+
+test('solutions are verified at the boundaries of the blocks, chunks and subtrees of the hash', async () => {
+  for (const size of [1, 8, 9, 127, 128, 129, 256, 257, 384, 385, 512, 513, 5000]) {
+    const system = await openDiagonal(size);
+    const { x } = await weir.verifyCertificate(await system.certificate(), cluster.validators);
+    assert.equal(x.length, size);
+    await system.close();
+  }
+});
+
+test('every alteration of a certificate is rejected', async () => {
+  const system = await openDiagonal(3);
+  const original = await system.certificate();
+  const flip = text => (text[0] === '0' ? '1' : '0') + text.slice(1);
+
+  const alterations = [
+    certificate => (certificate.x[1] += 1e-12),
+    certificate => certificate.x.pop(),
+    certificate => (certificate.x[1] = String(certificate.x[1])),
+    certificate => (certificate.signatures.length = 2),
+    certificate => (certificate.signatures[1] = certificate.signatures[0]),
+    certificate => (certificate.signatures[0].validator = 'stranger'),
+    certificate => (certificate.signatures[0].signature = flip(certificate.signatures[0].signature)),
+    certificate => delete certificate.statement,
+    ...Object.entries(original.statement).flatMap(([field, value]) => [
+      certificate => (certificate.statement[field] = typeof value === 'string' ? flip(value) : value + 1),
+      certificate => (certificate.statement[field] = [value]),
+    ]),
+  ];
+  for (const alter of alterations) {
+    const certificate = structuredClone(original);
+    alter(certificate);
+    await assert.rejects(
+      weir.verifyCertificate(certificate, cluster.validators),
+      weir.InvalidCertificate,
+      String(alter),
+    );
+  }
+
+  const shorterList = { validators: cluster.validators.validators.slice(1) };
+  await assert.rejects(weir.verifyCertificate(original, shorterList), weir.InvalidCertificate);
+  for (const expected of [{ nonce: 'another' }, { sessionId: flip(system.id) }]) {
+    await assert.rejects(weir.verifyCertificate(original, cluster.validators, expected), weir.InvalidCertificate);
+  }
+
+  // An expectation that cannot be checked must not pass.
+  for (const expected of [{ session_id: system.id }, { tolerance: 1e-30 }, 'a nonce', null]) {
+    await assert.rejects(weir.verifyCertificate(original, cluster.validators, expected), { code: 'invalid-request' });
+  }
+});
+
+test('a session that is not certified has no certificate', async () => {
+  const system = await server.live([[1]], [1]);
+  await assert.rejects(system.certificate(), { code: 'not-certified' });
+  await assert.rejects(server.live([[1]], [1], { certified: 1 }), weir.InvalidOption);
+});
