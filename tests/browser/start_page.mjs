@@ -102,8 +102,9 @@ await withPage(
         const [from, to] = picture.segmentOf(edge);
         return [(from[0] + to[0]) / 2, (from[1] + to[1]) / 2];
       });
+      const mouseRadius = 14;
       const edge = midpoints.findIndex((midpoint, edge) => {
-        const hit = picture.hitTest(midpoint, MOUSE_RADIUS_PX);
+        const hit = picture.hitTest(midpoint, mouseRadius);
         return (
           hit.isEdge && hit.edge === edge && picture.edges[edge].every(node => picture.incidentEdges[node].length > 2)
         );

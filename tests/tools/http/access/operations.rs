@@ -71,6 +71,7 @@ impl Operation {
         };
         let path = self
             .path
+            .replace("/pages/{path}", "/pages/start/main.js")
             .replace("{id}", session)
             .replace("{node_id}", "meter-7")
             .replace("{name}", "prices")

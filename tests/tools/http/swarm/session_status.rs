@@ -24,7 +24,7 @@ fn status_lists_the_owner_and_how_each_validator_voted() {
     let mut nodes = [0, 1, 2, 3].map(|index| dir.start(&redis, index, LONG_LEASE));
     nodes[0].await_nodes(4);
     let session = nodes[0].open(&IDENTITY.replace("live", "swarm_enabled"));
-    let owner = json!({ "role": "owner", "address": nodes[0].name() });
+    let owner = json!({ "role": "owner", "name": "v0", "address": nodes[0].name() });
     let mut expected = vec![owner.clone()];
     expected.extend(nodes.iter().enumerate().map(|(index, node)| {
         let vote = json!({ "system_version": 0, "outcome": "confirmed" });
