@@ -22,7 +22,7 @@ sessions:
   - name: expiring
     node: 2
     system: { kind: resistor_grid, side: 3 }
-    agents: { honest: 3, byzantine: 1, aggregation: median, rounds: 12, every: 20 ms, time_to_live: 160 ms, silence: 0.3 }
+    agents: { honest: 3, byzantine: 1, aggregation: median, rounds: 24, every: 20 ms, time_to_live: 160 ms, silence: 0.3 }
     client: { reconnects_after: 10 ms, load_balanced: true }
 faults: [{ at: 400 ms, kind: crash, duration: 500 ms }]
 random_faults: { max_count: 5, within: 1 s, duration: 600 ms }

@@ -5,6 +5,6 @@ time_limit: 10 s
 node: { workers: 1 }
 sessions:
   - name: ieee118
-    system: { kind: file, path: ../systems/ieee118.mtx }
+    system: { kind: ieee118 }
 faults:
   - { at: 10 ms, kind: cost_storm, rate: 0, ramp_to: 20000, costs: 8, senders: 4, duration: 200 ms }

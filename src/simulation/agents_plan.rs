@@ -11,8 +11,16 @@ use weir_protocol::json::is_default;
 
 use crate::duration::ScenarioDuration;
 
+const MAX_REPORTS: u32 = 1_000_000;
+
+/// Returns the name of the agent with a zero-based `index` in its session.
+pub fn agent_name(index: u8) -> String {
+    format!("agent-{index}")
+}
+
 /// Scenario settings for simulated agents, honest and Byzantine, that report values for the first
-/// three entries of `b` to a session, one agent at a time.
+/// three entries of `b` to a session. They are named `agent-0`, `agent-1` and so on, the honest
+/// ones first. In a cluster they are spread over the nodes, unless `client` selects those.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AgentsPlan {
@@ -20,14 +28,15 @@ pub struct AgentsPlan {
     pub honest: u8,
     /// Number of Byzantine agents. They send false reports with full confidence, and collude: in
     /// each round they all report nearly the same value.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub byzantine: u8,
     /// How the session combines the agents' reports (its `cost_aggregation`), such as `median`.
     pub aggregation: String,
     /// Number of times that each simulated agent reports its values for `b`: once per round, in
     /// random order.
     pub rounds: u16,
-    /// Simulated delay between the session's response to one agent's report and the next agent's
-    /// report.
+    /// Time from one agent's report until the next agent's is due. A report that must wait for its
+    /// agent's previous one is late, and its latency includes that wait.
     pub every: ScenarioDuration,
     /// The session's `agent_time_to_live_ms`. With it, the agents join before they report, the
     /// checker follows the membership, and the client waits until all of them have expired.
@@ -50,6 +59,9 @@ impl AgentsPlan {
             () if self.honest.checked_add(self.byzantine).is_none() => {
                 Some("`honest` and `byzantine` to add up to at most 255")
             }
+            () if u32::from(self.count()) * u32::from(self.rounds) > MAX_REPORTS => {
+                Some("at most 1,000,000 reports; lower `rounds`")
+            }
             () if !self.time_to_live().is_none_or(is_valid_time_to_live) => {
                 Some("`time_to_live` to be between 100 ms and one day")
             }
@@ -61,6 +73,11 @@ impl AgentsPlan {
             }
             () => None,
         }
+    }
+
+    /// Returns the number of agents.
+    pub fn count(&self) -> u8 {
+        self.honest.saturating_add(self.byzantine)
     }
 
     pub(crate) fn time_to_live(&self) -> Option<Duration> {

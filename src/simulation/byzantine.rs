@@ -343,9 +343,7 @@ impl Interceptor {
     /// started last wins.
     fn active_fault(&self, kinds: &[FaultKind]) -> Option<FaultKind> {
         let now = self.adversary.clock.now().since(Moment::default());
-        let is_active = |fault: &&FaultPlan| {
-            now.checked_sub(fault.at.0).is_some_and(|since| since < fault.duration.0)
-        };
+        let is_active = |fault: &&FaultPlan| fault.is_active_at(now);
         let own = self.adversary.faults.iter().filter(|fault| fault.node() == self.node.0);
         own.filter(is_active).map(|fault| fault.kind).rfind(|kind| kinds.contains(kind))
     }

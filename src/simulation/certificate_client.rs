@@ -43,16 +43,18 @@ pub(crate) struct CertificateClient {
 }
 
 impl CertificateClient {
-    /// Requests the latest certificate and a fresh one in the background, after every third update
-    /// (`index` 1, 4, 7 and so on).
+    /// Requests certificates after every third update (`index` 1, 4, 7 and so on).
     pub(crate) fn after_update(&self, index: usize) {
         if index % 3 == 1 {
-            for freshness in
-                [Freshness::AtLeast(None), Freshness::Fresh(format!("update {}", index + 1))]
-            {
-                let client = self.clone();
-                actix_rt::spawn(async move { client.fetch_timed(freshness).await });
-            }
+            self.request(&format!("update {}", index + 1));
+        }
+    }
+
+    /// Requests the latest certificate and a fresh one with `nonce`, in the background.
+    pub(crate) fn request(&self, nonce: &str) {
+        for freshness in [Freshness::AtLeast(None), Freshness::Fresh(nonce.to_owned())] {
+            let client = self.clone();
+            actix_rt::spawn(async move { client.fetch_timed(freshness).await });
         }
     }
 

@@ -29,10 +29,12 @@ use weir_stream::outbound_queue::FrameBatch;
 use weir_swarm::labels;
 
 use crate::agents::Agents;
+use crate::agents_plan::AgentsPlan;
 use crate::audit::Auditor;
 use crate::certificate_client::CertificateClient;
 use crate::checker::{ReferenceModel, SequenceChecker};
 use crate::cost_sender::CostSender;
+use crate::faults::FaultPlan;
 use crate::findings::{CheckFailure, SharedFindings};
 use crate::follower::{Follower, check_copy};
 use crate::machine::Process;
@@ -82,6 +84,8 @@ pub(crate) struct Client {
     pub storms: StormActivity,
     /// Present if storms update the session.
     pub storm_target: Option<Rc<StormTarget>>,
+    /// The `false_reports` faults of the session's agents.
+    pub agent_faults: Vec<FaultPlan>,
 }
 
 /// How a simulated client's attempt to open a session and read its stream ended: it finished as
@@ -142,7 +146,6 @@ impl Client {
             &system.expect("the solver has already validated the system"),
             self.plan.tolerance(),
         );
-        let order = solver.order();
         (self.socket, self.is_deleting) = (ClientSocket::default(), false);
         self.copy = SubscriberCopy::new(Selection::All);
         let request = process.node.open(NewSession {
@@ -192,7 +195,7 @@ impl Client {
                 let frames = frames.expect("the open request included a subscriber");
                 self.check_memory(&process).await;
                 let followers = self.followers(session);
-                let running = Box::pin(self.run_session(process, session, frames, model, order));
+                let running = Box::pin(self.run_session(process, session, frames, model));
                 let outcome = match select(running, pin!(followers)).await {
                     Either::Left((outcome, _)) | Either::Right((outcome, _)) => outcome,
                 };
@@ -233,7 +236,6 @@ impl Client {
         session: SessionId,
         mut frames: FrameReceiver,
         model: ReferenceModel,
-        order: usize,
     ) -> ClientOutcome {
         let ClientPlan { subscriber_node, sender_node, load_balanced, .. } = self.plan.client;
         if load_balanced {
@@ -254,27 +256,7 @@ impl Client {
         let machines =
             sender_node.map_or(self.machines.clone(), |to| self.machines.starting_at(to));
         if let Some(plan) = self.plan.agents.clone() {
-            let agents = Agents {
-                label: self.label.clone(),
-                rng: self.cost_rng.clone(),
-                clock: self.clock.clone(),
-                trace: self.trace.clone(),
-                machines: machines.clone(),
-                session,
-                session_name: self.plan.name.clone(),
-                order,
-                model: model.clone(),
-                findings: self.findings.clone(),
-                requests: self.requests.clone(),
-            };
-            let checker =
-                self.storm_target.is_some().then(|| self.cost_sender(machines, session, &model));
-            let sending = Box::pin(async {
-                agents.run(plan).await;
-                if let Some(checker) = checker {
-                    checker.run(CostsPlan::IDLE).await;
-                }
-            });
+            let sending = self.run_agents(plan, machines, session, &model).boxed_local();
             return self.consume_stream_during(sending, process, session, frames, &model).await;
         }
         let Some(costs) = self.plan.costs else {
@@ -282,6 +264,48 @@ impl Client {
         };
         let sending = Box::pin(self.cost_sender(machines, session, &model).run(costs));
         self.consume_stream_during(sending, process, session, frames, &model).await
+    }
+
+    /// Returns a future that runs the session's agents, and then the final checks.
+    fn run_agents(
+        &self,
+        plan: AgentsPlan,
+        machines: MachinePool,
+        session: SessionId,
+        model: &ReferenceModel,
+    ) -> impl Future<Output = ()> + use<> {
+        let certificates = self.certificate_client(session, model);
+        let agents = Agents {
+            label: self.label.clone(),
+            plan,
+            faults: self.agent_faults.clone(),
+            clock: self.clock.clone(),
+            trace: self.trace.clone(),
+            session,
+            session_name: self.plan.name.clone(),
+            model: model.clone(),
+            findings: self.findings.clone(),
+            requests: self.requests.clone(),
+            certificates: certificates.clone(),
+            histories: Default::default(),
+        };
+        let has_storms = self.storm_target.is_some();
+        let storm_checker = has_storms.then(|| self.cost_sender(machines.clone(), session, model));
+
+        let rng = self.cost_rng.clone();
+        let ClientPlan { sender_node, load_balanced, .. } = self.plan.client;
+        let has_chosen_nodes = sender_node.is_some() || load_balanced;
+        let connect = move |index: u8| {
+            if has_chosen_nodes { machines.clone() } else { machines.spread(index.into()) }
+        };
+        async move {
+            agents.run(rng, connect).await;
+            match (storm_checker, certificates) {
+                (Some(checker), _) => checker.run(CostsPlan::IDLE).await,
+                (None, Some(certificates)) => certificates.final_check().await,
+                (None, None) => {}
+            }
+        }
     }
 
     fn cost_sender(

@@ -1,6 +1,8 @@
 //! What a run records on request, for protocol traces and reports. None of it affects the run or
 //! the text of its trace.
 
+use std::collections::BTreeMap;
+
 use weir_policy::ids::NodeId;
 use weir_runtime::measurement::LatencySample;
 use weir_runtime::moment::Moment;
@@ -30,6 +32,17 @@ pub struct Details {
     /// Number of steps after the first [`MAX_STEPS`].
     pub omitted_steps: usize,
     pub activity: Vec<(Moment, NodeId, Activity)>,
+    /// What the agents of each session have reported, by the session's name.
+    pub readings: BTreeMap<String, Vec<(Moment, Reading)>>,
+}
+
+/// A value of `b[0]` in a session with agents.
+#[derive(Debug, Clone, Copy)]
+pub enum Reading {
+    /// The agent with this index has sent it.
+    Report { agent: u8, value: f64, is_false: bool },
+    /// The session's solution implies it.
+    Aggregate { value: f64 },
 }
 
 /// One step of a protocol trace.

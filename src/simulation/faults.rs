@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::duration::ScenarioDuration;
 use crate::node_name::{self, NodeName};
 use crate::serde_defaults::is_default;
+use crate::session_plan::{SessionPlan, is_user_of};
 
 /// A fault that the simulator injects, such as a crash, a partition, a store outage or a cost storm.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -43,7 +44,11 @@ pub struct FaultPlan {
     /// ignore it.
     #[serde(default, skip_serializing_if = "ScenarioDuration::is_zero")]
     pub duration: ScenarioDuration,
+    /// For `false_reports`: the index of the agent. Defaults to 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub agent: Option<u8>,
     /// For a `cost_storm`: the session that it updates. By default, each update goes to a random one.
+    /// For `false_reports`: the session of the agent. By default, every session that has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub session: Option<String>,
     /// For a `cost_storm`: updates per second, of all senders together. It requires this or `ramp_to`.
@@ -91,6 +96,7 @@ impl FaultPlan {
             kind,
             peer: None,
             duration: ScenarioDuration::default(),
+            agent: None,
             session: None,
             rate: None,
             ramp_to: None,
@@ -107,6 +113,36 @@ impl FaultPlan {
     /// Returns the node of a fault that affects a single one.
     pub fn node(&self) -> u16 {
         self.node.unwrap_or(0)
+    }
+
+    /// Returns the agent of a `false_reports` fault.
+    pub fn agent(&self) -> u8 {
+        self.agent.unwrap_or(0)
+    }
+
+    /// Returns whether this fault makes one of the honest agents of `session` lie.
+    pub fn corrupts_agent_of(&self, session: &SessionPlan) -> bool {
+        self.kind == FaultKind::FalseReports
+            && self.session.as_ref().is_none_or(|name| is_user_of(&session.name, name))
+            && session.agents.as_ref().is_some_and(|agents| self.agent() < agents.honest)
+    }
+
+    /// Returns whether the fault lasts at `time`, counted from the start of the run.
+    pub(crate) fn is_active_at(&self, time: Duration) -> bool {
+        time.checked_sub(self.at.0).is_some_and(|elapsed| elapsed < self.duration.0)
+    }
+
+    /// Returns whether a field is set that this kind of fault ignores. `peer` is checked separately.
+    pub(crate) fn has_foreign_fields(&self) -> bool {
+        let Self { node, peer, duration, agent, .. } = *self;
+        let plain = Self { peer, duration, ..Self::new(self.at, self.kind) };
+        match self.kind {
+            FaultKind::CostStorm => agent.is_some(),
+            FaultKind::FalseReports => {
+                *self != Self { agent, session: self.session.clone(), ..plain }
+            }
+            _ => *self != Self { node, ..plain },
+        }
     }
 
     /// Returns this fault, or one for each of the `nodes` if it affects them all.
@@ -219,6 +255,8 @@ pub enum FaultKind {
     /// Byzantine node: proposes a version of an earlier epoch to validators that have signed in a
     /// later one.
     StaleEpoch,
+    /// An honest `agent` sends false reports, like the Byzantine ones, and colludes with them.
+    FalseReports,
 }
 
 impl FaultKind {
@@ -235,7 +273,7 @@ impl FaultKind {
         Self::StaleEpoch,
     ];
 
-    /// The accidental faults of nodes, links and the store: all kinds but storms and Byzantine faults.
+    /// The accidental faults of nodes, links and the store: all kinds but those of clients and Byzantine nodes.
     const NON_BYZANTINE: [Self; 28] = [
         Self::Crash,
         Self::Restart,
@@ -279,6 +317,12 @@ impl FaultKind {
         Self::NON_BYZANTINE.into_iter().filter(is_applicable)
     }
 
+    /// Returns whether the fault comes from clients or agents, instead of a node.
+    pub fn is_of_clients(self) -> bool {
+        matches!(self, Self::CostStorm | Self::FalseReports)
+    }
+
+    /// Returns whether the fault is one of a Byzantine node.
     pub fn is_byzantine(self) -> bool {
         Self::BYZANTINE.contains(&self)
     }
@@ -365,6 +409,7 @@ impl FaultKind {
             Self::Equivocation => "equivocation",
             Self::DoubleProposal => "double_proposal",
             Self::StaleEpoch => "stale_epoch",
+            Self::FalseReports => "false_reports",
         }
     }
 }

@@ -11,6 +11,7 @@ use weir_runtime::environment::FaultInjector;
 use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::traced_message::{Label, Party, Role};
+use weir_solver::Update;
 use weir_solver::advanced::MemoryFault;
 
 use crate::session_plan::MemoryFaultPlan;
@@ -32,7 +33,7 @@ pub struct PlannedInjector {
     pending: Mutex<Pending>,
     /// The digests of each `x` that the node's live sessions have published, with their versions.
     states: Mutex<BTreeSet<(SessionId, StateDigest, SystemVersion)>>,
-    /// The updates with an ID that the node's sessions have applied.
+    /// The reports and the updates with an ID that the node's sessions have applied.
     updates: Mutex<Vec<AppliedUpdate>>,
 }
 
@@ -40,7 +41,15 @@ pub struct PlannedInjector {
 pub(crate) struct AppliedUpdate {
     pub session: SessionId,
     pub version: SystemVersion,
-    pub id: String,
+    pub content: AppliedContent,
+}
+
+#[derive(Debug)]
+pub(crate) enum AppliedContent {
+    /// The ID of an update, whose sender knows its edits.
+    Id(String),
+    /// The edits that a report has amounted to. The agents check those.
+    Edits(Update),
 }
 
 #[derive(Debug, Default)]
@@ -105,9 +114,14 @@ impl PlannedInjector {
         !versions.is_empty() && states.range(keys).next().is_some()
     }
 
-    /// Takes the updates with an ID that the node has applied so far.
+    /// Takes the reports and the updates with an ID that the node has applied so far.
     pub(crate) fn take_updates(&self) -> Vec<AppliedUpdate> {
         std::mem::take(&mut self.updates.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn record(&self, session: SessionId, version: SystemVersion, content: AppliedContent) {
+        let update = AppliedUpdate { session, version, content };
+        self.updates.lock().unwrap_or_else(PoisonError::into_inner).push(update);
     }
 
     fn pending(&self) -> MutexGuard<'_, Pending> {
@@ -164,9 +178,12 @@ impl FaultInjector for PlannedInjector {
 
     fn observe_update(&self, session: SessionId, version: SystemVersion, source: &UpdateSource) {
         if let UpdateKey::Id(id) = &source.key {
-            let update = AppliedUpdate { session, version, id: id.to_string() };
-            self.updates.lock().unwrap_or_else(PoisonError::into_inner).push(update);
+            self.record(session, version, AppliedContent::Id(id.to_string()));
         }
+    }
+
+    fn observe_report(&self, session: SessionId, version: SystemVersion, delta: &Update) {
+        self.record(session, version, AppliedContent::Edits(delta.clone()));
     }
 
     fn observe_state(&self, session: SessionId, version: SystemVersion, x: &[f64]) {

@@ -71,6 +71,7 @@ fn describe_fault(fault: &FaultPlan) -> String {
     let kind = kind.as_str().replace('_', " ");
     let kind = match (fault.storm(), fault.node()) {
         (Some(storm), _) => format!("{kind} of {}", counted(storm.count(), "update", "updates")),
+        (None, _) if fault.kind.is_of_clients() => format!("{kind} of agent-{}", fault.agent()),
         (None, 0) => kind,
         (None, node) => format!("{kind} on node-{node}"),
     };

@@ -60,6 +60,13 @@ impl MachinePool {
         Self::new(&self.client, &self.machines, first, self.clock.clone())
     }
 
+    /// Returns an independent pool that starts `offset` machines after this one, if all of them can
+    /// reach a session.
+    pub(crate) fn spread(&self, offset: usize) -> Self {
+        let offset = if self.machines[0].store().is_some() { offset } else { 0 };
+        self.starting_at(((self.current.get() + offset) % self.len()) as u16)
+    }
+
     /// Returns the same pool for another client.
     pub(crate) fn for_client(&self, client: &str) -> Self {
         Self { client: client.into(), ..self.clone() }
@@ -80,10 +87,11 @@ impl MachinePool {
         self.machines.len()
     }
 
-    /// Adds a cost storm to the statistics of the run, with what the sessions of all nodes are doing.
-    pub(crate) fn count_storm(&self) {
+    /// Adds a fault of the clients to the statistics of the run, with what the sessions of all nodes
+    /// are doing.
+    pub(crate) fn count_fault(&self, kind: FaultKind) {
         let phases = self.machines.iter().flat_map(Machine::current_phases);
-        self.machines[0].count_fault(FaultKind::CostStorm, phases.collect());
+        self.machines[0].count_fault(kind, phases.collect());
     }
 
     /// Returns whether any machine has a running process.

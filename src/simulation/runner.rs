@@ -33,7 +33,7 @@ use weir_solver::Options;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::analysis::Analysis;
 
-use crate::agents::REPORTED_ROWS;
+use crate::agents::{REPORTED_ROWS, announce_false_reports};
 use crate::audit::Auditor;
 use crate::client::Client;
 use crate::cpu::{Cpu, Period, Utilization};
@@ -41,7 +41,7 @@ use crate::details::Detail;
 use crate::edge_table::EdgeTable;
 use crate::faults::FaultKind;
 use crate::findings::{CheckFailure, Findings, SharedFindings, Violation};
-use crate::injector::{AppliedUpdate, PlannedInjector};
+use crate::injector::{AppliedContent, AppliedUpdate, PlannedInjector};
 use crate::machine::{FaultStats, Machine, MachineParts};
 use crate::memory_checks::check_for_leaks;
 use crate::name_client::NameClient;
@@ -382,6 +382,8 @@ impl Simulation {
         }
         let is_sync =
             self.scenario.node.store.is_some_and(|store| store.durability == DurabilityPlan::Sync);
+        let agent_faults =
+            self.scenario.faults.iter().filter(|fault| fault.corrupts_agent_of(&plan));
         let client = Client {
             is_creation_durable: is_sync && machines.is_cluster() && plan.stream_options().live,
             label: label.to_owned(),
@@ -402,6 +404,7 @@ impl Simulation {
             requested_at: Moment::default(),
             storms: self.storms.clone(),
             storm_target,
+            agent_faults: agent_faults.cloned().collect(),
             plan,
             prepare: Box::new(prepare),
         };
@@ -456,6 +459,15 @@ impl Simulation {
         for storm in self.storms(&templates, &machines, &findings) {
             tasks.spawn_local(storm.map(|()| None));
         }
+        for fault in scenario.faults.iter().filter(|fault| fault.kind == FaultKind::FalseReports) {
+            let pool = MachinePool::new("agents", &machines, 0, self.clock());
+            actix_rt::spawn(announce_false_reports(
+                fault.clone(),
+                pool,
+                self.clock(),
+                trace.clone(),
+            ));
+        }
         for (label, template) in labels.iter().cloned().zip(templates) {
             let client = self.client(&label, template, &machines, &findings);
             tasks.spawn_local(async move { client.await.then_some(label) });
@@ -484,7 +496,7 @@ impl Simulation {
         let mut faults: BTreeMap<FaultKind, FaultStats> = BTreeMap::new();
         if let Some(validators) = &self.validators {
             let store = machines[0].store().expect("validators require a store");
-            record_storm_updates(&validators.auditor, &machines, &storm_targets);
+            record_observed_updates(&validators.auditor, &machines, &storm_targets);
             validators.auditor.check(&log, store, &mut findings.borrow_mut());
             for (kind, count) in validators.adversary.fault_counts() {
                 faults.entry(kind).or_default().count = count;
@@ -575,7 +587,7 @@ impl Simulation {
                 .faults
                 .iter()
                 .filter(|fault| fault.node() == node)
-                .filter(|fault| !fault.kind.is_byzantine() && fault.kind != FaultKind::CostStorm)
+                .filter(|fault| !fault.kind.is_byzantine() && !fault.kind.is_of_clients())
                 .cloned()
                 .collect();
             let machine = machine.clone();
@@ -646,14 +658,18 @@ fn describe_unfinished(session: &SessionPlan) -> String {
     format!("the client did not finish{hint}")
 }
 
-/// Adds the updates of storms to the histories against which certificates are checked.
-fn record_storm_updates(auditor: &Auditor, machines: &[Machine], targets: &[Rc<StormTarget>]) {
+/// Adds the reports and the updates of storms to the histories against which certificates are checked.
+fn record_observed_updates(auditor: &Auditor, machines: &[Machine], targets: &[Rc<StormTarget>]) {
     let applied = machines.iter().flat_map(|machine| machine.injector().take_updates());
     // A session that was lost before its client had subscribed has no history.
     let audited = applied.filter(|update| auditor.is_registered(update.session));
-    for AppliedUpdate { session, version, id } in audited {
-        if let Some(update) = targets.iter().find_map(|target| target.find(session, &id)) {
-            auditor.with_history(session, |history| history.record_storm_update(version, update));
+    for AppliedUpdate { session, version, content } in audited {
+        let update = match content {
+            AppliedContent::Id(id) => targets.iter().find_map(|target| target.find(session, &id)),
+            AppliedContent::Edits(edits) => Some(edits),
+        };
+        if let Some(update) = update {
+            auditor.with_history(session, |history| history.record_observed(version, update));
         }
     }
 }

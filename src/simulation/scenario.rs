@@ -356,10 +356,46 @@ impl Scenario {
 
     /// Returns whether a client sends its next update only after a pause that follows a response.
     pub fn has_closed_loop(&self) -> bool {
-        let is_closed = |session: &SessionPlan| {
-            session.agents.is_some() || session.costs.is_some_and(|costs| costs.closed_loop)
+        self.sessions.iter().any(|session| session.costs.is_some_and(|costs| costs.closed_loop))
+    }
+
+    /// Returns the sessions to which a storm can be added without a change to the run before it.
+    pub fn sessions_open_to_storms(&self) -> Vec<String> {
+        let storms = self.storms();
+        let is_open = |session: &SessionPlan| {
+            let is_prepared =
+                session.accepts_random_storms() && session.client.reconnects_after.is_some();
+            is_prepared || storms.iter().any(|storm| storm.targets(session))
         };
-        self.sessions.iter().any(is_closed)
+        self.user_sessions().into_iter().filter(is_open).map(|session| session.name).collect()
+    }
+
+    /// Describes each group, of validators or of agents, in which more members lie at some time than
+    /// it can mask. A violation is then no bug.
+    pub fn exceeded_tolerances(&self) -> Vec<String> {
+        let byzantine = self.faults.iter().filter(|fault| fault.kind.is_byzantine());
+        let byzantine = BTreeSet::from_iter(byzantine.map(FaultPlan::node)).len();
+        let validators = (3 * byzantine >= usize::from(self.nodes)).then(|| {
+            let nodes = self.nodes;
+            format!("{byzantine} of {nodes} validators lie, but fewer than a third may.")
+        });
+
+        let agents = self.sessions.iter().filter_map(|session| {
+            let plan = session.agents.as_ref()?;
+            let faults = self.faults.iter().filter(|fault| fault.corrupts_agent_of(session));
+            let corrupted = BTreeSet::from_iter(faults.map(FaultPlan::agent)).len();
+            let faulty = corrupted + usize::from(plan.byzantine);
+            (2 * faulty >= usize::from(plan.count())).then(|| {
+                let (count, name) = (plan.count(), &session.name);
+                format!("{faulty} of {count} agents of {name} lie, but a median needs an honest majority.")
+            })
+        });
+        validators.into_iter().chain(agents).collect()
+    }
+
+    /// Returns whether there are enough validators for a quorum without one of them.
+    pub fn tolerates_byzantine_node(&self) -> bool {
+        self.validators && self.nodes >= 4
     }
 
     /// Returns the cost storms among the faults at fixed times.
@@ -490,7 +526,8 @@ sessions:
         fault("kind: cost_storm, duration: 1 s", "a `cost_storm` requires a `rate`");
         fault("kind: cost_storm, session: grit", "the `cost_storm` refers to the session `grit`");
         fault("kind: cost_storm, rate: 1000000, duration: 1 s", "the storms offer up to 1000000");
-        fault("kind: crash, rate: 5", "`crash` has a field that only a `cost_storm` has");
+        fault("kind: crash, rate: 5", "`crash` has a field that belongs to another kind");
+        fault("kind: false_reports, duration: 1 s", "`false_reports` requires");
 
         let objectives = "objectives:\n  - { recovery: 1 s }\n  - { percentile: 99 }\nsessions:";
         check(("sessions:", objectives), "line 6: an objective requires");

@@ -93,10 +93,15 @@ pub enum ScenarioError {
     #[error("a `cost_storm` requires {requirement}")]
     Storm { requirement: &'static str },
     #[error(
-        "`{kind}` has a field that only a `cost_storm` has; keep only `at`, `kind`, `node`, \
-         `peer` and `duration`"
+        "`{kind}` has a field that belongs to another kind of fault; see \"Fault\" in the reference \
+         of scenario files, and remove it"
     )]
-    StormField { kind: &'static str },
+    ForeignField { kind: &'static str },
+    #[error(
+        "`false_reports` requires a `duration`, and a session whose `agents` has more than {agent} \
+         `honest` ones (indices start at 0)"
+    )]
+    FalseReports { agent: u8 },
     #[error(
         "the storms offer up to {found} requests, but the limit is {limit}; lower a `rate`, \
          `verifications` or a `duration`"
@@ -132,8 +137,8 @@ pub enum ScenarioError {
     Byzantine,
     #[error(
         "session `{session}`: with `validators`, the client must know which update produced each \
-         version; set `client.reconnects_after`, and remove `costs.unkeyed_every`, \
-         `memory_faults` and `agents`"
+         version; set `client.reconnects_after`, and remove `costs.unkeyed_every` and \
+         `memory_faults`"
     )]
     UnknownVersions { session: String },
     #[error(

@@ -390,12 +390,10 @@ impl SessionPlan {
 
     /// Returns whether the client can tell which update produced each version of the system.
     pub(crate) fn has_known_versions(&self) -> bool {
-        self.agents.is_none()
-            && self.costs.is_none_or(|costs| {
-                costs.unkeyed_every == 0
-                    && self.memory_faults.is_empty()
-                    && self.client.reconnects_after.is_some()
-            })
+        let is_updated = self.costs.is_some() || self.agents.is_some();
+        let has_keys = self.costs.is_none_or(|costs| costs.unkeyed_every == 0);
+        !is_updated
+            || has_keys && self.memory_faults.is_empty() && self.client.reconnects_after.is_some()
     }
 
     pub(crate) fn validate_agents(&self) -> Result<(), ScenarioError> {

@@ -34,6 +34,7 @@ use weir_session::query::Unknowns;
 use self::sender::{Attempt, Sender};
 pub(crate) use self::target::{Status, StormTarget, find_miscounted_updates};
 use crate::duration::ScenarioDuration;
+use crate::faults::FaultKind;
 use crate::findings::SharedFindings;
 use crate::memory_checks::check_memory;
 use crate::pool::MachinePool;
@@ -113,7 +114,7 @@ impl Storm {
         let Activity { running, offered_until, .. } = &*self.activity.0;
         running.update(|count| count + 1);
         offered_until.update(|until| until.max(self.end()));
-        self.machines.count_storm();
+        self.machines.count_fault(FaultKind::CostStorm);
 
         let session = self.plan.session.as_deref().unwrap_or("all sessions");
         let duration = ScenarioDuration(self.plan.duration);

@@ -60,12 +60,6 @@ impl FaultPlan {
             drains_within: self.drains_within.map_or(DEFAULT_DRAIN_TIME, |limit| limit.0),
         })
     }
-
-    /// Returns whether a field is set that only a `cost_storm` has.
-    pub(crate) fn has_storm_fields(&self) -> bool {
-        let Self { node, peer, duration, .. } = *self;
-        *self != Self { node, peer, duration, ..Self::new(self.at, self.kind) }
-    }
 }
 
 impl StormPlan {

@@ -1,14 +1,17 @@
 //! The linear systems that a scenario can use.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_runtime::system_files::{FileError, read_system};
+use weir_runtime::system_files::{FileError, parse_system, read_system};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery::{self, GalleryError};
 
 use crate::edge_table::EdgeTable;
+
+const IEEE118: &[u8] = include_bytes!("../../scenarios/systems/ieee118.mtx");
+const IEEE118_B: &[u8] = include_bytes!("../../scenarios/systems/ieee118_b.mtx");
 
 /// A generated test system, or a system read from a file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -33,6 +36,8 @@ pub enum SystemPlan {
     /// A network of 6 to 60 buses with offsets, limits and bridges. Its client sends `costs` as
     /// storms of `burst` outages and other changes, and checks watches and queries.
     Network { buses: usize },
+    /// The DC model of the IEEE 118-bus power grid, with 117 unknowns. It is built in.
+    Ieee118 {},
     /// `A` from a Matrix Market file `NAME.mtx`, and `b` from `NAME_b.mtx` in the same directory.
     /// Without that file, `b` is the right-hand side embedded in the matrix file, or else all ones.
     File {
@@ -61,6 +66,7 @@ impl SystemPlan {
     pub fn build(&self, seed: u64) -> Result<LinearSystem, SystemError> {
         let system = match *self {
             Self::File { ref path } => return Ok(read_system(path, None)?.0),
+            Self::Ieee118 {} => return Ok(parse_system(Path::new("ieee118"), IEEE118, IEEE118_B)?),
             Self::Poisson2d { side } => gallery::poisson_2d(side, seed),
             Self::Poisson3d { side } => gallery::poisson_3d(side, seed),
             Self::DiagonallyDominant { unknowns, nonzeros } => {

@@ -16,7 +16,7 @@ use weir_runtime::recorder::{EventSink, Record};
 use weir_runtime::recording::{RecordedEvent, notice};
 use weir_runtime::traced_message::{Label, Party, Role, TracedMessage};
 
-use crate::details::{Activity, Detail, Details, Step};
+use crate::details::{Activity, Detail, Details, Reading, Step};
 use crate::duration::ScenarioDuration;
 use crate::frame_format::describe;
 use crate::scenario::Expectation;
@@ -106,6 +106,15 @@ impl Trace {
         self.log_note(at, || (Party::Node(node, Role::Node), label));
         if self.traces_messages() {
             self.with(|log| log.details.activity.push((at, node, activity)));
+        }
+    }
+
+    /// Adds a reported or aggregated value of the session with this name to the details.
+    pub(crate) fn log_reading(&self, at: Moment, session: &str, reading: Reading) {
+        if self.traces_messages() {
+            self.with(|log| {
+                log.details.readings.entry(session.to_owned()).or_default().push((at, reading));
+            });
         }
     }
 
@@ -200,6 +209,11 @@ impl TraceLog {
     /// which they were logged.
     pub fn entries(&self) -> &[TraceEntry] {
         &self.entries
+    }
+
+    /// Returns the first 16 hexadecimal digits of the text's hash, by which two runs are compared.
+    pub fn fingerprint(&self) -> String {
+        blake3::hash(self.as_bytes()).to_hex()[..16].to_owned()
     }
 
     pub fn details(&self) -> &Details {

@@ -16,8 +16,8 @@ pub struct SystemHistory {
     sent: Vec<SourcedUpdate>,
     /// Index in `sent` of the update that produced each version, for acknowledged updates.
     applied: BTreeMap<u64, usize>,
-    /// The update of a storm that produced each version.
-    from_storms: BTreeMap<u64, SourcedUpdate>,
+    /// The report, or the update of a storm, that produced each version.
+    observed: BTreeMap<u64, SourcedUpdate>,
     /// For each restore of the session after a restart or failover, the durable system version that
     /// it resumed from, keyed by the epoch that the restore started. With `replicas: 0`, two primaries
     /// can each start the same epoch.
@@ -30,7 +30,7 @@ impl SystemHistory {
             initial,
             sent: vec![],
             applied: BTreeMap::new(),
-            from_storms: BTreeMap::new(),
+            observed: BTreeMap::new(),
             epoch_bases: BTreeMap::new(),
         }
     }
@@ -44,10 +44,10 @@ impl SystemHistory {
         self.applied.insert(version.0, index);
     }
 
-    /// Records the update of a storm that produced `version`. Its owner reports that, because too many
+    /// Records the report or the storm's update that produced `version`. Its owner reports that, because too many
     /// acknowledgements can be lost at once to try every order.
-    pub fn record_storm_update(&mut self, version: SystemVersion, update: Update) {
-        self.from_storms.insert(version.0, SourcedUpdate::new(update, None));
+    pub fn record_observed(&mut self, version: SystemVersion, update: Update) {
+        self.observed.insert(version.0, SourcedUpdate::new(update, None));
     }
 
     pub fn record_restore(&mut self, epoch: u64, durable_version: SystemVersion) {
@@ -58,7 +58,7 @@ impl SystemHistory {
     /// lost at the end of an epoch, any sent update may have produced its version.
     pub fn systems_at(&self, version: SystemVersion) -> Vec<ReferenceModel> {
         let epoch = epoch_of(version.0);
-        let update_count = (self.sent.len() + self.from_storms.len()) as u64;
+        let update_count = (self.sent.len() + self.observed.len()) as u64;
         let mut systems = match self.epoch_bases.get(&epoch) {
             // An update is applied at most once per epoch.
             _ if version.0 - epoch_start(epoch) > update_count => return vec![],
@@ -71,7 +71,7 @@ impl SystemHistory {
         };
         for step_version in epoch_start(epoch) + 1..=version.0 {
             let acknowledged = self.applied.get(&step_version).map(|index| &self.sent[*index]);
-            match acknowledged.or_else(|| self.from_storms.get(&step_version)) {
+            match acknowledged.or_else(|| self.observed.get(&step_version)) {
                 Some(update) => systems.retain_mut(|system| system.apply_sent(update)),
                 None => {
                     systems = systems.iter().flat_map(|system| self.successors(system)).collect()

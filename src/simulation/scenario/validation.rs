@@ -163,7 +163,7 @@ impl Scenario {
 
     fn validate_validators(&self) -> Validation {
         if self.fault_kinds().into_iter().any(FaultKind::is_byzantine)
-            && !(self.validators && self.nodes >= 4)
+            && !self.tolerates_byzantine_node()
         {
             let scripted = self.faults.iter().position(|fault| fault.kind.is_byzantine());
             let place = scripted.map_or(Place::Field("random_byzantine_faults"), Place::Fault);
@@ -193,10 +193,24 @@ impl Scenario {
             return Err(ScenarioError::Peer { kind, node, peer });
         }
 
+        if fault.has_foreign_fields() {
+            return Err(ScenarioError::ForeignField { kind });
+        }
+
         match fault.storm() {
             Some(storm) => self.validate_storm(&storm),
-            None if fault.has_storm_fields() => Err(ScenarioError::StormField { kind }),
+            None if fault.kind == FaultKind::FalseReports => self.validate_false_reports(fault),
             None => Ok(()),
+        }
+    }
+
+    fn validate_false_reports(&self, fault: &FaultPlan) -> Result<(), ScenarioError> {
+        self.validate_session_name("`false_reports`", fault.session.as_deref())?;
+        let has_agent = self.user_sessions().iter().any(|session| fault.corrupts_agent_of(session));
+        if has_agent && !fault.duration.is_zero() {
+            Ok(())
+        } else {
+            Err(ScenarioError::FalseReports { agent: fault.agent() })
         }
     }
 

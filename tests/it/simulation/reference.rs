@@ -56,6 +56,10 @@ sessions:
     system: { kind: resistor_grid, side: 3 }
     costs: { starts_at: 900 ms, every: 200 ms, updates: 4, costs: 1 }
     client: { reconnects_after: 10 ms }
+  - name: meters
+    system: { kind: resistor_grid, side: 3 }
+    agents: { honest: 3, aggregation: median, rounds: 4, every: 150 ms }
+    client: { reconnects_after: 10 ms }
 ";
 
 /// Returns an entry of `faults` of this kind.
@@ -63,6 +67,7 @@ fn example(name: &str) -> String {
     let kind: FaultKind = serde_json::from_value(name.into()).unwrap();
     let fields = match kind {
         FaultKind::CostStorm => ", session: grid, rate: 200, senders: 4",
+        FaultKind::FalseReports => ", session: meters, agent: 1",
         FaultKind::StoreDown
         | FaultKind::StoreSlow
         | FaultKind::StoreFull

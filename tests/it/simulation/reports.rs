@@ -5,6 +5,7 @@ use weir_policy::reports::membership::AgentState;
 use weir_protocol::frame::FrameBody;
 
 use super::{frames_of, run};
+use crate::support::sweep::sample_or_full;
 
 const FALSE_REPORTS: &str = include_str!("../../../scenarios/randomized/false_reports.yaml");
 
@@ -20,6 +21,15 @@ fn minority_of_false_reports_is_masked_across_takeovers() {
             .count();
     }
     assert!(checks > 400 && takeovers > 4, "{checks} checks, {takeovers} takeovers");
+}
+
+#[test]
+fn certificates_of_reported_systems_are_true_under_random_faults() {
+    let scenario = include_str!("../../../scenarios/randomized/certified_reports.yaml");
+    for seed in 1..=sample_or_full(3, 300) {
+        let findings = run(scenario, seed).findings;
+        assert_eq!(findings.violations, [], "seed {seed}");
+    }
 }
 
 #[test]
