@@ -1,8 +1,7 @@
-// The report's scripts are concatenated into one, after `const report = …`. All times are in microseconds.
+// The helpers of the report's scripts, which are concatenated into one. All times are in microseconds.
 
 const $ = id => document.getElementById(id);
-const { simulation } = report,
-  failure = simulation?.failure;
+const EMPTY_REPORT = $('report').innerHTML;
 
 /** Creates an HTML element. Children are nodes or text, and never markup. */
 function element(tag, attributes, ...children) {
@@ -28,6 +27,39 @@ function renderLegend(id, entries) {
     )
     .join('');
 }
+
+/** Returns the number of `items` up to and including `time`. They are ordered by `at`. */
+function countUntil(items, time) {
+  let low = 0;
+  let high = items.length;
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if (items[middle].at <= time) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+const latest = (items, time) => items[countUntil(items, time) - 1];
+
+/** Names for the faults whose identifiers do not read well as words. */
+const FAULT_NAMES = {
+  cut: 'network partition',
+  one_way_cut: 'one-way network partition',
+  partition: 'client partition',
+  one_way_partition: 'one-way client partition',
+  store_down: 'store outage',
+  store_slow: 'slow store',
+  store_full: 'full store',
+  queue_full: 'full queue',
+  store_hangs: 'silent store connection',
+  lease_down: 'lease outage',
+  store_fails_over: 'store failover',
+  primary_fails: 'failure of the primary',
+  replicas_stall: 'stalled replication',
+  store_loses_all: 'loss of all stored data',
+};
+const nameFault = kind => FAULT_NAMES[kind] ?? kind.replaceAll('_', ' ');
 
 const plural = (count, noun) => `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`;
 const seriesColor = index => `var(--series-${Math.min(index, 5)})`;

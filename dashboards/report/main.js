@@ -58,11 +58,14 @@ function renderOverview() {
   ];
   $('warnings').append(...warnings.map(text => element('li', {}, text)));
 
-  const reduction = failure && `${failure.reduction} This report shows the minimized run.`;
+  const reduction = failure?.reduction && `${failure.reduction} This report shows the minimized run.`;
   const sentences = [reduction, ...report.summary.map(nameFaults)].filter(Boolean);
   $('summary').append(...sentences.map(text => element('li', {}, text)));
   $('reproduce').hidden = !simulation;
   $('reproduce').append('To reproduce: ', element('code', {}, simulation?.command));
+  $('reproduce').append(`Its trace has the fingerprint ${simulation?.trace}.`);
+  $('scenario').textContent = simulation?.scenario;
+  if (failure?.reduction) $('scenario-title').textContent = 'Minimized scenario';
   if (failure) renderViolation();
 }
 
@@ -87,13 +90,13 @@ function renderViolation() {
       owners.length && ` The session’s owner was ${owners.join(', then ')}.`,
     ),
     element('p', { class: 'muted' }, `The invariant: ${description}`),
+    ...simulation.exceeded_tolerances.map(text => element('p', {}, `This may be expected: ${text}`)),
   );
-  $('scenario').textContent = failure.scenario;
 }
 
 function renderInvariants() {
   $('invariants-hint').textContent =
-    `The invariants that applied to this run${failure ? ', before it was minimized' : ''}.`;
+    `The invariants that applied to this run${failure?.reduction ? ', before it was minimized' : ''}.`;
   $('invariants').append(
     ...simulation.invariants
       .toSorted((a, b) => b.violations - a.violations)
@@ -121,17 +124,25 @@ function renderCharts() {
 
 renderOverview();
 $('timeline-section').hidden = !hasTimeline;
-$('scenario-section').hidden = !failure;
-$('messages-section').hidden = $('invariants-section').hidden = !simulation;
+for (const id of ['player', 'messages-section', 'scenario-section', 'invariants-section']) $(id).hidden = !simulation;
 $('latency-hint').textContent =
   `${report.latencies.source} The median must be below the target. ` +
   'The SLA is the share of operations that must be within the maximum.' +
   (simulation ? ' The network, the store and the nodes’ CPU take simulated time, by a table of costs.' : '');
 renderBreakdown();
-startTimeline(at => simulation && showMessages({ at }));
+startTimeline(at => {
+  if (!simulation) return;
+  player.seek(at);
+  showMessages({ at });
+});
 if (simulation) {
   renderMessages();
   renderInvariants();
 }
 renderCharts();
-addEventListener('resize', renderCharts);
+
+const player = simulation && new Player();
+window.onresize = () => {
+  renderCharts();
+  player?.render();
+};

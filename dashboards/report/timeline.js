@@ -1,5 +1,4 @@
-// The timeline: one lane per node, with rows for its sessions, its faults and its votes. The clients'
-// charts follow below.
+// The timeline: the clients' charts, and then one lane per node, with rows for its sessions, its faults and its votes.
 
 const MARKS = {
   takeover: { name: 'Takeover', path: 'M-5-5H5L0 5Z' },
@@ -34,28 +33,10 @@ const sessionNames = [
 const isCrowded = sessionNames.length > MAX_SESSION_ROWS;
 const view = { from: report.from, to: report.to, cursor: null };
 
-/** Names for the faults whose identifiers do not read well as words. */
-const FAULT_NAMES = {
-  cut: 'network partition',
-  one_way_cut: 'one-way network partition',
-  partition: 'client partition',
-  one_way_partition: 'one-way client partition',
-  store_down: 'store outage',
-  store_slow: 'slow store',
-  store_full: 'full store',
-  queue_full: 'full queue',
-  store_hangs: 'silent store connection',
-  lease_down: 'lease outage',
-  store_fails_over: 'store failover',
-  primary_fails: 'failure of the primary',
-  replicas_stall: 'stalled replication',
-  store_loses_all: 'loss of all stored data',
-};
 const faultKinds = new Set(lanes.flatMap(lane => lane.faults).map(({ text }) => text.split(' ')[0]));
 
 /** Replaces the identifiers of this run's faults in `text` with their names. */
-const nameFaults = text =>
-  text.replace(/[\w-]+/g, word => (faultKinds.has(word) ? (FAULT_NAMES[word] ?? word.replaceAll('_', ' ')) : word));
+const nameFaults = text => text.replace(/[\w-]+/g, word => (faultKinds.has(word) ? nameFault(word) : word));
 
 for (const { faults, marks, spans } of lanes) {
   for (const item of [...faults, ...(marks.lie?.items ?? [])]) item.text = nameFaults(item.text);
@@ -179,7 +160,11 @@ function renderTimeline() {
   const width = $('timeline').clientWidth,
     parts = [];
   const toX = time => 5 + (width - 10) * Math.min(1, Math.max(0, (time - view.from) / (view.to - view.from || 1)));
-  let y = AXIS_HEIGHT;
+
+  const charts = trafficCharts(view, toX, width, AXIS_HEIGHT);
+  parts.push(...charts.parts);
+
+  let y = AXIS_HEIGHT + charts.height;
   for (const lane of lanes) {
     const role = lane.faults.some(fault => fault.is_byzantine) ? ' (Byzantine)' : '';
     parts.push(svgLine('gridline', 0, y + 0.5, width, y + 0.5), svgText(0, y + 17, lane.name + role, 'class="name"'));
@@ -191,25 +176,33 @@ function renderTimeline() {
     y += 6;
   }
 
-  const charts = trafficCharts(view, toX, width, y);
-  parts.push(...charts.parts);
-  y += charts.height;
-
-  for (const [className, at] of [
-    ['violated', failure?.at],
-    ['cursor', view.cursor],
-  ]) {
-    if (at != null && at >= view.from && at <= view.to)
-      parts.push(svgLine(className, toX(at), AXIS_HEIGHT, toX(at), y));
+  if (failure?.at >= view.from && failure.at <= view.to) {
+    parts.push(svgLine('violated', toX(failure.at), AXIS_HEIGHT, toX(failure.at), y));
   }
+  parts.push(svgLine('cursor', 0, AXIS_HEIGHT, 0, y));
+
   const label = 'Timeline of each node and of the clients’ updates. The list of events and the summary describe it.';
   const axis = timeAxis(view.from, view.to, toX, width, AXIS_HEIGHT, y, AXIS_HEIGHT - 6);
   $('timeline').innerHTML = svgImage(label, width, y, [HATCHING, ...axis, ...parts]);
   $('zoom-out').disabled = view.from === report.from && view.to === report.to;
+  moveCursor(view.cursor);
 }
 
-function renderEventList() {
-  const events = lanes
+/** Moves the line that marks the selected time, or hides it for `null`. */
+function moveCursor(time) {
+  view.cursor = time;
+  const line = $('timeline').querySelector('.cursor');
+  if (!line) return;
+
+  const fraction = (time - view.from) / (view.to - view.from || 1);
+  const width = line.ownerSVGElement.width.baseVal.value;
+  line.style.display = time !== null && fraction >= 0 && fraction <= 1 ? '' : 'none';
+  line.setAttribute('transform', `translate(${5 + (width - 10) * fraction})`);
+}
+
+/** Returns the faults, the changes of ownership and the marks of these kinds, in order. */
+function notableEvents(kinds = ['takeover', 'restore', 'notice']) {
+  return lanes
     .flatMap(lane => [
       ...lane.faults.map(({ from, to, text }) => ({
         at: from,
@@ -218,12 +211,15 @@ function renderEventList() {
       ...lane.spans
         .filter(span => span.end && !isCrowded)
         .map(span => ({ at: span.to, text: `${lane.name} stopped serving ${span.session}: ${span.end}` })),
-      ...['takeover', 'restore', 'notice', 'lie', 'certificate']
+      ...kinds
         .flatMap(kind => lane.marks[kind]?.items ?? [])
         .map(({ at, text }) => ({ at, text: `${lane.name} ${text}` })),
     ])
-    .sort((a, b) => a.at - b.at)
-    .slice(0, MAX_LISTED_EVENTS);
+    .sort((a, b) => a.at - b.at);
+}
+
+function renderEventList() {
+  const events = notableEvents(['takeover', 'restore', 'notice', 'lie', 'certificate']).slice(0, MAX_LISTED_EVENTS);
   $('events').hidden = !events.length;
   $('events').firstChild.textContent =
     `${events.length < MAX_LISTED_EVENTS ? 'All' : 'The first'} ${plural(events.length, 'event')}`;
@@ -253,13 +249,12 @@ function startTimeline(onSelect) {
   );
   const { omitted_spans: omitted } = report.timeline;
   $('timeline-hint').textContent =
-    `Select a time ${simulation ? 'to see its messages, or ' : ''}to zoom in on it.` +
+    `Select a time ${simulation ? 'to see the swarm and its messages, or ' : ''}to zoom in on it.` +
     (omitted ? ` The timeline omits ${plural(omitted, 'later session')}.` : '');
   $('timeline').onclick = event => {
     const { left, width } = $('timeline').getBoundingClientRect();
-    view.cursor =
-      view.from + (view.to - view.from) * Math.min(1, Math.max(0, (event.clientX - left - 5) / (width - 10)));
-    renderTimeline();
+    const fraction = Math.min(1, Math.max(0, (event.clientX - left - 5) / (width - 10)));
+    moveCursor(view.from + (view.to - view.from) * fraction);
     onSelect(view.cursor);
   };
   $('zoom-in').onclick = () => {

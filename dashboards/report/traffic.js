@@ -1,7 +1,7 @@
 // The clients' updates over time: their rates, their backlog and their latency, on the axis of the timeline.
 
 const { traffic } = report;
-const CHART_HEIGHT = 84;
+const CHART_HEIGHT = 72;
 const CHART_TITLE_HEIGHT = 26;
 /** Up to this width, a title has no room for a note. */
 const NARROW_WIDTH = 520;
@@ -14,8 +14,8 @@ const formatCount = count => (+count.toPrecision(3)).toLocaleString('en');
 /** Each chart's series, by their field in an interval. */
 const TRAFFIC_CHARTS = [
   { title: 'Updates per second', series: ['offered', 'accepted', 'rejected'], scale: rateScale },
-  { title: 'Backlog', series: ['backlog'], scale: linearScale },
   { title: 'Cost propagation', series: ['p99', 'median'], scale: latencyScale },
+  { title: 'Backlog', series: ['backlog'], scale: linearScale },
 ];
 
 /** Returns the ticks of an axis from zero, and a function from a value to its fraction of the height. */
@@ -40,7 +40,7 @@ function latencyScale(values) {
   const exponents = [...values.filter(value => value > 0), MAX_LATENCY].map(Math.log10);
   const low = Math.floor(Math.min(...exponents) - 0.3);
   const high = Math.max(...exponents) + 0.5;
-  const marks = ticks(low + 0.5, high - 0.3, 4).filter(Number.isInteger);
+  const marks = ticks(low + 0.5, high - 0.3, 3).filter(Number.isInteger);
   return {
     marks: marks.map(exponent => [10 ** exponent, formatTime(10 ** exponent)]),
     fraction: value => (Math.max(low, Math.log10(value)) - low) / (high - low),
@@ -94,7 +94,12 @@ function trafficChart({ title, series, scale }, intervals, toX, width, top) {
 
   return [
     svgLine('gridline', 0, top + 0.5, width, top + 0.5),
-    svgText(0, top + 17, width > NARROW_WIDTH ? title + note : title, 'class="chart-title"'),
+    svgText(
+      0,
+      top + 17,
+      width > NARROW_WIDTH ? title + note : title.replace(' per second', '/s'),
+      'class="chart-title"',
+    ),
     seriesLabels(series, width, top + 17),
     ...marks.map(([value]) => svgLine('gridline', 0, toY(value), width, toY(value))),
     ...series.map(drawSeries),

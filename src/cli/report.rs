@@ -4,6 +4,7 @@
 mod input;
 pub(super) mod latencies;
 pub(super) mod page;
+pub(super) mod swarm;
 pub(super) mod timeline;
 pub(super) mod traffic;
 

@@ -5,6 +5,7 @@ mod coverage;
 mod loaded_scenario;
 mod report;
 mod sweep;
+mod ui;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -34,6 +35,7 @@ Exit codes:
   2  the scenario is unreadable or invalid
 
 Examples:
+  weir simulate --ui
   weir simulate scenarios/sessions/client_disconnect.yaml --seed 1
   weir simulate scenarios/sessions/client_disconnect.yaml --seed 1 --trace once.txt
   weir simulate scenarios/sessions/client_disconnect.yaml --seed 1 | cmp - once.txt && echo identical
@@ -42,7 +44,7 @@ Examples:
   weir simulate scenarios/storms/load.yaml --seeds 1..10 --histograms load.hlog
   weir simulate --schema > scenario.schema.json";
 
-/// Run a scenario in the deterministic simulator
+/// Break a simulated swarm in a browser, or run a scenario
 ///
 /// Runs the server's real actors on one thread, with a virtual clock that advances only when all of
 /// them are waiting. The same scenario and seed produce a byte-identical trace.
@@ -50,8 +52,22 @@ Examples:
 #[command(after_long_help = EXAMPLES)]
 pub(crate) struct SimulateArguments {
     /// Scenario to simulate (YAML file)
-    #[arg(value_name = "FILE", required_unless_present = "schema")]
+    #[arg(value_name = "FILE", required_unless_present_any = ["schema", "ui", "ui_worker"])]
     scenario: Option<PathBuf>,
+    /// Play the run on a local web page, where a click injects a fault. Without FILE, it shows a
+    /// swarm on a power grid
+    #[arg(long, conflicts_with_all = ["seeds", "trace", "report", "histograms", "bug"])]
+    ui: bool,
+    /// Port of that page on 127.0.0.1 [default: a free one]
+    #[arg(long, requires = "ui")]
+    port: Option<u16>,
+    /// Limit on the CPU time of each run that the page starts
+    #[arg(long, value_name = "SECONDS", default_value_t = 30, requires = "ui")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=3600))]
+    cpu_limit: u64,
+    /// Run one job of `--ui` from standard input
+    #[arg(long, hide = true, exclusive = true)]
+    ui_worker: bool,
     /// Seed for the simulation's random choices; the same scenario and seed give the same trace
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -81,6 +97,8 @@ pub(crate) struct SimulateArguments {
 /// scenario schema. Exits with code 0 if all checks pass, 1 if one fails, and 2 for invalid input.
 pub(crate) fn run(arguments: &SimulateArguments) -> ExitCode {
     let result = match &arguments.scenario {
+        _ if arguments.ui => ui::serve(arguments).map(|()| true),
+        _ if arguments.ui_worker => ui::run_worker().map(|()| true),
         None => write_output(&Scenario::schema(), None).map(|()| true),
         Some(path) => simulate(arguments, path),
     };
@@ -163,6 +181,9 @@ fn simulate(arguments: &SimulateArguments, path: &PathBuf) -> Result<bool, Strin
     for failure in describe_failures(&outcome) {
         errln!("{failure}");
     }
+    for excess in loaded.exceeded_tolerances(&outcome.findings) {
+        errln!("{excess}");
+    }
     for cause in &outcome.findings.losses {
         errln!("A client missed durable data: {}.", cause.description());
     }
@@ -194,7 +215,7 @@ fn summary(scenario: &Scenario, seed: u64, outcome: &RunOutcome) -> String {
         "{}, seed {seed}: {clients} in {} of simulated time; {verdict} (trace {}).",
         scenario.name,
         format_duration(outcome.elapsed),
-        &blake3::hash(outcome.trace.as_bytes()).to_hex()[..16]
+        outcome.trace.fingerprint()
     )
 }
 

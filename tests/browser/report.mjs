@@ -30,8 +30,9 @@ await withPage(async page => {
       const axisBottoms = await page.$$eval('#timeline text:first-of-type', labels =>
         labels.map(label => label.getBoundingClientRect().bottom),
       );
-      if ((await page.isVisible('#timeline')) && !axisBottoms.some(bottom => bottom <= 800)) {
-        problems.push(`${path} ${width}: the time axis is not on the first screen`);
+      const scrubber = (await page.isVisible('#player')) && (await page.locator('#scrubber').boundingBox());
+      if ((await page.isVisible('#timeline')) && ![...axisBottoms, scrubber.y].some(bottom => bottom <= 800)) {
+        problems.push(`${path} ${width}: neither the player nor the time axis is on the first screen`);
       }
       const badLabels = await page.$$eval('.fault-label, .inside:not(:empty)', labels =>
         labels
@@ -66,6 +67,10 @@ await withPage(async page => {
       await page.check('#actors');
       if ((await page.innerText('#messages')) === before) problems.push(`${path}: selecting a time changes no message`);
       if ((await page.textContent('#timeline')) === axis) problems.push(`${path}: zooming changes nothing`);
+
+      await page.locator('#scrubber').press('Home');
+      await page.click('#play');
+      await page.waitForFunction(() => document.getElementById('scrubber').valueAsNumber > 0);
     }
     reports.push(report);
   }

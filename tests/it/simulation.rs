@@ -13,6 +13,7 @@ mod scheduling;
 mod seeded_bugs;
 mod storms;
 mod swarm;
+mod ui;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,6 +1,9 @@
 //! Runs shipped scenarios, and checks latency percentiles.
 
+use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
 
 use weir_protocol::cluster::TimedOperation;
 use weir_runtime::measurement::LatencySample;
@@ -25,9 +28,34 @@ pub(crate) fn shipped_scenarios() -> Vec<PathBuf> {
 
 /// Runs `weir` and returns its exit code and standard output.
 pub(crate) fn weir(arguments: &[&str]) -> (Option<i32>, String) {
-    let output =
-        std::process::Command::new(env!("CARGO_BIN_EXE_weir")).args(arguments).output().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_weir")).args(arguments).output().unwrap();
     (output.status.code(), String::from_utf8(output.stdout).unwrap())
+}
+
+/// A running `weir simulate --ui`.
+pub(crate) struct SimulatorPage {
+    process: Child,
+    pub address: SocketAddr,
+}
+
+impl SimulatorPage {
+    pub(crate) fn start(arguments: &[&str]) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+        command.args(["simulate", "--ui"]).args(arguments).stdout(Stdio::piped());
+        let mut process = command.spawn().unwrap();
+
+        let mut banner = String::new();
+        BufReader::new(process.stdout.as_mut().unwrap()).read_line(&mut banner).unwrap();
+        let address = banner.split('/').nth(2).unwrap().parse().unwrap();
+        Self { process, address }
+    }
+}
+
+impl Drop for SimulatorPage {
+    fn drop(&mut self) {
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
+    }
 }
 
 /// Returns the latencies inside the nodes in one run of [`BYZANTINE`].

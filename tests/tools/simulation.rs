@@ -3,3 +3,4 @@
 mod html_report;
 pub(crate) mod latencies;
 mod real_links;
+mod ui;

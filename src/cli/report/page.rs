@@ -7,20 +7,28 @@ use serde::Serialize;
 
 use crate::cli::output::write_file;
 use crate::cli::report::latencies::Latencies;
+use crate::cli::report::swarm::Swarm;
 use crate::cli::report::timeline::Timeline;
 use crate::cli::report::traffic::Traffic;
 
 const TEMPLATE: &str = include_str!("../../../dashboards/report.html");
-const STYLES: [&str; 2] = [
+const STYLES: [&str; 3] = [
     include_str!("../../../dashboards/start/style.css"),
     include_str!("../../../dashboards/report/style.css"),
+    include_str!("../../../dashboards/report/player.css"),
 ];
-const SCRIPTS: [&str; 6] = [
-    include_str!("../../../dashboards/report/dom.js"),
+const HELPERS: &str = include_str!("../../../dashboards/report/dom.js");
+
+/// The body of the page's function `showReport`.
+const VIEWS: [&str; 9] = [
+    include_str!("../../../dashboards/report/setup.js"),
     include_str!("../../../dashboards/report/traffic.js"),
     include_str!("../../../dashboards/report/timeline.js"),
     include_str!("../../../dashboards/report/messages.js"),
     include_str!("../../../dashboards/report/charts.js"),
+    include_str!("../../../dashboards/report/stage.js"),
+    include_str!("../../../dashboards/report/cards.js"),
+    include_str!("../../../dashboards/report/player.js"),
     include_str!("../../../dashboards/report/main.js"),
 ];
 
@@ -45,9 +53,16 @@ pub(crate) struct Page {
 pub(crate) struct Simulation {
     /// The command that reproduces the run.
     pub command: String,
+    /// The scenario as YAML, or the minimized one.
+    pub scenario: String,
+    /// The fingerprint of the trace.
+    pub trace: String,
+    pub swarm: Swarm,
     /// The invariants that were checked or violated.
     pub invariants: Vec<InvariantRow>,
     pub failure: Option<Failure>,
+    /// Why the scenario itself may have caused the failure.
+    pub exceeded_tolerances: Vec<String>,
     /// The scenario's objectives that the run has missed.
     pub missed_objectives: Vec<String>,
     pub messages: Vec<MessageRow>,
@@ -62,7 +77,7 @@ pub(crate) struct InvariantRow {
     pub violations: usize,
 }
 
-/// The first violation of a run, after minimization.
+/// The first violation of a run.
 #[derive(Debug, Serialize)]
 pub(crate) struct Failure {
     pub invariant: &'static str,
@@ -70,10 +85,8 @@ pub(crate) struct Failure {
     pub source: String,
     pub detail: String,
     pub at: f64,
-    /// How the scenario was reduced.
-    pub reduction: String,
-    /// The minimized scenario, as YAML.
-    pub scenario: String,
+    /// How the scenario was reduced, if it was minimized.
+    pub reduction: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -88,10 +101,23 @@ pub(crate) struct MessageRow {
 
 impl Page {
     pub(crate) fn write(&self, path: &Path) -> Result<(), String> {
-        // Escape `<`, so that the data cannot close the script element.
-        let data = serde_json::to_string(self).expect("a page is JSON").replace('<', "\\u003c");
-        let script = format!("const report = {data};\n{}", SCRIPTS.concat());
-        let html = TEMPLATE.replacen("/*STYLE*/", &STYLES.concat(), 1);
-        write_file(path, html.replacen("/*SCRIPT*/", &script, 1))
+        write_file(path, render("", &format!("showReport({});", to_script(self))))
     }
+}
+
+/// Returns a value as JavaScript that cannot close its script element.
+pub(crate) fn to_script(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("a page is JSON").replace('<', "\\u003c")
+}
+
+/// Returns the HTML of a report with further markup. `script` runs last, and may call
+/// `showReport(report, settings)`, which `dashboards/report/setup.js` describes.
+pub(crate) fn render(markup: &str, script: &str) -> String {
+    let views = VIEWS.concat();
+    let script = format!(
+        "{HELPERS}\nfunction showReport(report, settings = {{}}) {{\n{views}return player;\n}}\n{script}"
+    );
+
+    let html = TEMPLATE.replacen("/*STYLE*/", &STYLES.concat(), 1);
+    html.replacen("<!--MARKUP-->", markup, 1).replacen("/*SCRIPT*/", &script, 1)
 }

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
-use weir_policy::ids::SessionId;
+use weir_policy::ids::{NodeId, SessionId};
 use weir_runtime::recording::RecordedEvent;
+use weir_simulation::agents_plan::agent_name;
 use weir_simulation::details::Activity;
 use weir_simulation::faults::{FaultKind, FaultPlan};
 
 use crate::cli::text::{format_duration, plural};
 
-/// The name of the lane that shows cost storms.
+/// The name of the lane that shows cost storms and false reports.
 pub(crate) const CLIENTS_LANE: &str = "clients";
 
 /// Maximum length of each list. Longer ones are thinned out evenly, except for spans.
@@ -61,6 +62,9 @@ struct Span {
 
 #[derive(Debug, Serialize)]
 struct Fault {
+    kind: FaultKind,
+    /// The name of the other node, if the fault affects a single link.
+    peer: Option<String>,
     text: String,
     is_byzantine: bool,
     from: f64,
@@ -86,7 +90,7 @@ struct Mark {
 
 /// Every k-th of `count` items, where k is the least power of two that leaves [`MAX_ITEMS`].
 #[derive(Debug, Serialize)]
-struct Thinned<T> {
+pub(crate) struct Thinned<T> {
     items: Vec<T>,
     count: usize,
 }
@@ -98,7 +102,7 @@ impl<T> Default for Thinned<T> {
 }
 
 impl<T> Thinned<T> {
-    fn push(&mut self, item: T) {
+    pub(crate) fn push(&mut self, item: T) {
         let stride = |count: usize| count.div_ceil(MAX_ITEMS).next_power_of_two();
         if stride(self.count + 1) > stride(self.count) {
             self.items = std::mem::take(&mut self.items).into_iter().step_by(2).collect();
@@ -197,14 +201,18 @@ impl Timeline {
 
     fn add_fault(&mut self, lane: usize, at: Duration, fault: &FaultPlan) {
         let FaultPlan { kind, peer, duration, .. } = *fault;
-        let toward = peer.map(|peer| format!(" toward node-{peer}"));
-        let toward = toward
-            .or_else(|| Some(format!(" for {}", fault.session.as_ref()?)))
-            .unwrap_or_default();
+        let peer = peer.map(|peer| NodeId(peer).to_string());
+        let target = match (&peer, &fault.session) {
+            _ if kind == FaultKind::FalseReports => format!(" of {}", agent_name(fault.agent())),
+            (Some(peer), _) => format!(" toward {peer}"),
+            (None, Some(session)) => format!(" for {session}"),
+            (None, None) => String::new(),
+        };
+
         let duration = if kind.is_instantaneous() { Duration::ZERO } else { duration.0 };
         let (from, to) = (microseconds(at), microseconds(at + duration));
-        let (text, is_byzantine) = (format!("{}{toward}", kind.as_str()), kind.is_byzantine());
-        self.lanes[lane].faults.push(Fault { text, is_byzantine, from, to });
+        let (text, is_byzantine) = (format!("{}{target}", kind.as_str()), kind.is_byzantine());
+        self.lanes[lane].faults.push(Fault { kind, peer, text, is_byzantine, from, to });
         if matches!(kind, FaultKind::Crash | FaultKind::PowerLoss) {
             self.end_lane(lane, at, Some(kind.as_str()));
         }
@@ -274,8 +282,12 @@ impl Timeline {
             self.lanes.iter().flat_map(|lane| lane.faults.iter().map(move |it| (lane, it)));
         let faults = faults.filter(|(_, fault)| !fault.is_byzantine);
         let items = faults.map(|(lane, fault)| {
-            let preposition = if lane.name == CLIENTS_LANE { "from" } else { "on" };
-            (fault.from, format!("{} {preposition} {}", fault.text, lane.name))
+            let place = match fault.kind {
+                FaultKind::FalseReports => String::new(),
+                FaultKind::CostStorm => format!(" from {}", lane.name),
+                _ => format!(" on {}", lane.name),
+            };
+            (fault.from, format!("{}{place}", fault.text))
         });
         let items = Vec::from_iter(items);
         let count = plural(items.len(), "fault");

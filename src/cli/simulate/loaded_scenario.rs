@@ -7,6 +7,7 @@ use std::time::Duration;
 use weir_protocol::spelling::closest;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_simulation::details::Detail;
+use weir_simulation::findings::Findings;
 use weir_simulation::minimize::{MinimalCase, minimize};
 use weir_simulation::runner::{self, RunOutcome};
 use weir_simulation::scenario::Scenario;
@@ -14,6 +15,8 @@ use weir_simulation::scenario_error::InvalidScenario;
 
 pub(crate) struct LoadedScenario {
     pub path: PathBuf,
+    /// The YAML as it was written.
+    pub text: String,
     pub scenario: Scenario,
     bug: Option<SeededBug>,
 }
@@ -23,11 +26,16 @@ impl LoadedScenario {
         let text = fs::read_to_string(path).map_err(|error| {
             format!("{}: {error}; pass a readable scenario file (YAML)", path.display())
         })?;
+        Self::parse(path, text, bug)
+    }
+
+    /// Parses `text` as the contents of the file `path`.
+    pub(crate) fn parse(path: &Path, text: String, bug: Option<SeededBug>) -> Result<Self, String> {
         let scenario = Scenario::from_yaml(&text).map_err(|InvalidScenario { line, error }| {
             format!("{}:{line}: {error}", path.display())
         })?;
         let scenario = scenario.with_base_dir(path.parent().unwrap_or(Path::new("")));
-        Ok(Self { path: path.to_owned(), scenario, bug })
+        Ok(Self { path: path.to_owned(), text, scenario, bug })
     }
 
     pub(crate) fn run(&self, seed: u64, detail: Detail) -> Result<RunOutcome, String> {
@@ -52,9 +60,14 @@ impl LoadedScenario {
 
     /// Returns a warning if the scenario's latencies suffer from coordinated omission.
     pub(crate) fn latency_warning(&self) -> Option<String> {
-        let warning = "Agents and closed-loop clients send nothing while they wait, so the \
-                       availability and the percentiles understate an outage.";
+        let warning = "Closed-loop clients send nothing while they wait, so the availability \
+                       and the percentiles understate an outage.";
         self.scenario.has_closed_loop().then(|| warning.to_owned())
+    }
+
+    /// Returns the reasons why the scenario itself may have caused the violations in `findings`.
+    pub(crate) fn exceeded_tolerances(&self, findings: &Findings) -> Vec<String> {
+        if findings.violations.is_empty() { vec![] } else { self.scenario.exceeded_tolerances() }
     }
 
     /// Returns a warning if a run that took `elapsed` has ended before one of the scenario's faults.

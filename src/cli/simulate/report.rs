@@ -7,8 +7,7 @@ use weir_policy::ids::NodeId;
 use weir_policy::invariants::Invariant;
 use weir_runtime::moment::Moment;
 use weir_simulation::details::{Activity, Detail};
-use weir_simulation::faults::FaultKind;
-use weir_simulation::findings::Findings;
+use weir_simulation::findings::{Findings, Violation};
 use weir_simulation::minimize::MinimalCase;
 use weir_simulation::protocol_trace::{self, Granularity};
 use weir_simulation::runner::RunOutcome;
@@ -16,12 +15,13 @@ use weir_simulation::scenario::Scenario;
 
 use crate::cli::report::latencies::Latencies;
 use crate::cli::report::page::{Failure, InvariantRow, MessageRow, Page, Simulation};
+use crate::cli::report::swarm::Swarm;
 use crate::cli::report::timeline::{CLIENTS_LANE, Timeline, microseconds};
 use crate::cli::report::traffic::Traffic;
 use crate::cli::simulate::{LoadedScenario, describe_utilization, latency_log};
 use crate::cli::text::{format_duration, plural};
 
-const MAX_MESSAGES: usize = 10_000;
+const MAX_MESSAGES: usize = 50_000;
 
 /// Describes the run with `seed`. `findings` are its own, and `minimal` is its minimized scenario if
 /// it failed.
@@ -34,12 +34,33 @@ pub(crate) fn page(
     let scenario =
         minimal.map_or_else(|| loaded.scenario.instantiate(seed), |it| it.scenario.clone());
     let outcome = loaded.run_variant(&scenario, seed, Detail::Full)?;
-    let (details, RunOutcome { elapsed, clients, clients_done, .. }) =
-        (outcome.trace.details(), &outcome);
+    Ok(describe(loaded, seed, &scenario, &outcome, findings, minimal))
+}
+
+/// Describes the run with `seed` as it is, even if it fails.
+pub(crate) fn unminimized_page(loaded: &LoadedScenario, seed: u64) -> Result<Page, String> {
+    let outcome = loaded.run(seed, Detail::Full)?;
+    let scenario = loaded.scenario.instantiate(seed);
+    Ok(describe(loaded, seed, &scenario, &outcome, &outcome.findings, None))
+}
+
+/// Describes the `outcome` of an instantiated `scenario`.
+fn describe(
+    loaded: &LoadedScenario,
+    seed: u64,
+    scenario: &Scenario,
+    outcome: &RunOutcome,
+    findings: &Findings,
+    minimal: Option<&MinimalCase>,
+) -> Page {
+    let RunOutcome { elapsed, clients, clients_done, trace, .. } = outcome;
+    let details = trace.details();
+    let first_violation = outcome.findings.violations.iter().min_by_key(|violation| violation.at);
+    let violation = minimal.map(|case| &case.violation).or(first_violation);
     let last_event = details.activity.last().map(|(at, ..)| at.since(Moment::default()));
-    let violated_at = minimal.map(|it| it.violation.at);
+    let violated_at = violation.map(|violation| violation.at);
     let end = *elapsed.max(&last_event.max(violated_at).unwrap_or_default());
-    let timeline = timeline(&scenario, &outcome, end);
+    let timeline = timeline(scenario, outcome, end);
     let opening = format!(
         "{} ran {} for {} of simulated time, and {clients_done} of {} finished.",
         plural(scenario.nodes.into(), "node"),
@@ -49,11 +70,15 @@ pub(crate) fn page(
     );
     let losses = outcome.findings.losses.iter();
     let losses = losses.map(|it| format!("A client missed durable data: {}.", it.description()));
-    let (messages, omitted_messages) = messages(&outcome, violated_at);
+    let (messages, omitted_messages) = messages(outcome, violated_at);
     let simulation = Simulation {
         command: loaded.command(seed),
         invariants: invariants(findings),
-        failure: minimal.map(failure),
+        scenario: minimal.map_or_else(|| loaded.text.clone(), |case| case.scenario.to_yaml()),
+        trace: trace.fingerprint(),
+        failure: violation.map(|violation| failure(violation, minimal)),
+        exceeded_tolerances: loaded.exceeded_tolerances(findings),
+        swarm: Swarm::new(scenario, details),
         missed_objectives: outcome.missed_objectives.clone(),
         messages,
         omitted_messages,
@@ -61,13 +86,13 @@ pub(crate) fn page(
     let traffic = Traffic::new(&outcome.requests, Duration::ZERO, end);
     let account = traffic.as_ref().map(|traffic| traffic.account.to_text());
     let warning = loaded.latency_warning().filter(|_| traffic.is_some());
-    Ok(Page {
+    Page {
         title: format!("{}, seed {seed}", scenario.name),
         summary: [opening]
             .into_iter()
             .chain(account)
             .chain(warning)
-            .chain(outcome.utilization.map(|shares| describe_utilization(&scenario, shares)))
+            .chain(outcome.utilization.map(|shares| describe_utilization(scenario, shares)))
             .chain(loaded.fault_warning(*elapsed).filter(|_| minimal.is_none()))
             .chain(timeline.summary())
             .chain(losses)
@@ -77,9 +102,9 @@ pub(crate) fn page(
         to: microseconds(end),
         timeline,
         traffic,
-        latencies: Latencies::new(&latency_log(&outcome)),
+        latencies: Latencies::new(&latency_log(outcome)),
         simulation: Some(simulation),
-    })
+    }
 }
 
 fn timeline(scenario: &Scenario, outcome: &RunOutcome, end: Duration) -> Timeline {
@@ -97,9 +122,9 @@ fn timeline(scenario: &Scenario, outcome: &RunOutcome, end: Duration) -> Timelin
     }
 
     let mut clients = None;
-    for storm in scenario.faults.iter().filter(|fault| fault.kind == FaultKind::CostStorm) {
+    for fault in scenario.faults.iter().filter(|fault| fault.kind.is_of_clients()) {
         let lane = *clients.get_or_insert_with(|| timeline.add_lane(CLIENTS_LANE.to_owned()));
-        timeline.add(lane, storm.at.0, &Activity::Fault(Box::new(storm.clone())));
+        timeline.add(lane, fault.at.0, &Activity::Fault(Box::new(fault.clone())));
     }
     timeline
 }
@@ -130,22 +155,24 @@ fn invariants(findings: &Findings) -> Vec<InvariantRow> {
     rows.filter(|row| row.checks > 0 || row.violations > 0).collect()
 }
 
-fn failure(minimal: &MinimalCase) -> Failure {
-    let MinimalCase { scenario, violation, faults_before, clients_before, .. } = minimal;
-    let reduction = format!(
-        "The run was minimized to {} of {} and {} of {}.",
-        scenario.faults.len(),
-        plural(*faults_before, "fault"),
-        scenario.sessions.len(),
-        plural(*clients_before, "client"),
-    );
+fn failure(violation: &Violation, minimal: Option<&MinimalCase>) -> Failure {
     Failure {
         invariant: violation.invariant.code(),
         description: violation.invariant.description(),
         source: violation.source.clone(),
         detail: violation.detail.clone(),
         at: microseconds(violation.at),
-        reduction,
-        scenario: scenario.to_yaml(),
+        reduction: minimal.map(describe_reduction),
     }
+}
+
+fn describe_reduction(minimal: &MinimalCase) -> String {
+    let MinimalCase { scenario, faults_before, clients_before, .. } = minimal;
+    format!(
+        "The run was minimized to {} of {} and {} of {}.",
+        scenario.faults.len(),
+        plural(*faults_before, "fault"),
+        scenario.sessions.len(),
+        plural(*clients_before, "client"),
+    )
 }
