@@ -2,7 +2,6 @@
 
 from statistics import geometric_mean
 
-import example
 from common import ROOT, fastest, speedup, table
 
 PATH = ROOT / "README.md"
@@ -34,18 +33,27 @@ def speedups(results: dict) -> str:
     return table(["speedup: geometric mean (range)", "over SciPy", "over the best alternative"], rows)
 
 
-def grid(results: dict) -> str:
-    outage = results["loop"]["grid/outage"]
-    screening = results["what_if"]["case9241pegase"]
-    peer, peer_ms = fastest(outage["alternatives"])
-    return (
-        "On a model of the European power grid, switching a line and reading all of `x` "
-        f"takes {outage['weir']:.2g} ms, against {fastest(outage['from_scratch'])[1]:.0f} ms from scratch, "
-        f"and {peer_ms:.2g} ms with a handwritten {peer.split()[0]} update. "
-        f"A [what-if query](docs/networks/what-if.md) screens all {screening['outages']:,} line outages "
-        f"in {screening['weir'] / 1e3:.1f} s, "
-        f"against {screening['alternatives']['SciPy rank-one'] / 1e3:.1f} s with rank-one updates in SciPy."
-    )
+LOCAL_TASKS = [
+    ("heat-10k/local", "heat equation, short step", "10,000", "one entry"),
+    ("heat-1m/local", "heat equation, short step", "1,000,000", "one entry"),
+    ("poisson2d-90k/1-of-b", "2D Poisson", "90,000", "all of `x`"),
+    ("poisson2d-1m/1-of-b", "2D Poisson", "1,000,000", "all of `x`"),
+]
+
+
+def milliseconds(value: float) -> str:
+    return f"{value:,.0f} ms" if value >= 10 else f"{value:#.2g} ms"
+
+
+def updates(results: dict) -> str:
+    rows = []
+    for task, *description in LOCAL_TASKS:
+        result = results["loop"][task]
+        peer, peer_ms = fastest(result["alternatives"])
+        _, scratch_ms = fastest(result["from_scratch"])
+        times = [milliseconds(result["weir"]), f"{milliseconds(peer_ms)} ({peer.split()[0]})", milliseconds(scratch_ms)]
+        rows.append([*description, *times])
+    return table(["matrix", "n", "read", "weir", "best handwritten update", "from scratch"], rows)
 
 
 def latencies(results: dict) -> str:
@@ -59,23 +67,33 @@ def latencies(results: dict) -> str:
 
     rates = [int(load["throughput"]["matrix updates per second"]["offered"]) for load in loads]
     columns = (f"at {rate:,} changed entries/s" for rate in rates)
-    return table(["latency as the client sees it", "median; SLA", *columns], rows)
+    latency_table = table(["latency as the client sees it", "target: median; SLA; maximum", *columns], rows)
+    return f"{latency_table}\n\n{throughput(loads[-1])}"
 
 
 def objectives(row: dict) -> str:
     target, maximum, sla = (" ".join(row[column].split()[:2]) for column in ("target", "maximum", "sla"))
-    return f"{target}; {sla.replace(' ', '')} within {maximum}"
+    return f"{target}; {sla.replace(' ', '')}; {maximum}"
+
+
+def judged(figure: str, verdict: str) -> str:
+    if verdict.endswith("MISSED"):
+        return f"**{figure}, missed**"
+    return f"{figure} (too few samples)" if verdict.endswith("not enough samples") else figure
 
 
 def latency_cell(row: dict) -> str:
-    is_missed = any(row[column].endswith("MISSED") for column in ("target", "sla"))
-    return f"{row['median']}; {row['within'].replace(' ', '')}" + (", **missed**" if is_missed else "")
+    figures = {"target": row["median"], "sla": row["within"].replace(" ", ""), "maximum": row["slowest"]}
+    return "; ".join(judged(figure, row[objective]) for objective, figure in figures.items())
+
+
+def throughput(load: dict) -> str:
+    figures = [
+        judged(f"{name} {row['achieved']:,} (target {row['target']:,})", "met" if row["met"] else "MISSED")
+        for name, row in load["throughput"].items()
+    ]
+    return f"At the higher rate, the throughput was: {'; '.join(figures)}."
 
 
 def sections(results: dict) -> dict[str, str]:
-    return {
-        "example": example.markdown(results["example"]),
-        "speedups": speedups(results),
-        "grid": grid(results),
-        "latencies": latencies(results),
-    }
+    return {"updates": updates(results), "latencies": latencies(results), "speedups": speedups(results)}

@@ -1,11 +1,11 @@
-//! `weir demo`: updates and screens a power grid on an in-process server, crashes a node in the
-//! simulator, and checks each result.
+//! `weir demo`: reports to a power grid and streams its solution on an in-process server, attacks a
+//! swarm in the simulator, and checks each result.
 
+mod agents;
 mod client;
-mod failover;
 mod grid;
-mod outages;
 mod screen;
+mod swarm;
 mod updates;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -27,15 +27,15 @@ use crate::cli::text::{format_count, format_duration};
 
 const TIME_LIMIT: Duration = Duration::from_secs(300);
 
-const NEXT_STEPS: &str = "  in your unchanged program       python -m weir --report simulation.py
-  as a live system in your code   system = weir.live(A, b)
-  shared on a streaming server    weir serve, then open http://127.0.0.1:3000/";
+const NEXT_STEPS: &str = "  break a swarm in your browser   cargo run -- simulate --ui
+  start a server                  cargo run -- serve
+  speed up a SciPy program        python -m weir program.py (see README.md)";
 
-/// Show updates, outage screening and failover
+/// Show agents, a verified stream and a failover
 ///
-/// Starts a server on a free port, and streams the solution of a model of the European power grid
-/// while its lines change. Then screens the outage of every line, and crashes a node of a simulated
-/// cluster. Takes a few seconds, and exits with code 0 only if all results pass their checks.
+/// Starts a server on a free port with a model of the European power grid. Agents report to it, and
+/// its solution is streamed and verified while its lines change. Then a simulated swarm meets a storm
+/// and a crash. Takes a few seconds, and exits with code 0 only if all results pass their checks.
 #[derive(Debug, Args)]
 pub(crate) struct DemoArguments {}
 
@@ -67,15 +67,13 @@ pub(crate) fn run(_: &DemoArguments) -> ExitCode {
         errln!("error: {error}");
         return ExitCode::FAILURE;
     }
-    failover::show(&mut screen);
+    swarm::show(&mut screen);
     if screen.has_failed() {
         errln!("error: a check failed; please report this as a bug");
         return ExitCode::FAILURE;
     }
     let elapsed = format_duration(clock.now().since(started));
-    screen.title(&format!(
-        "All checks passed in {elapsed}. Next, try weir (see README.md to install it):"
-    ));
+    screen.title(&format!("All checks passed in {elapsed}. Next:"));
     outln!("{NEXT_STEPS}");
     note_debug_build();
     ExitCode::SUCCESS
@@ -84,14 +82,13 @@ pub(crate) fn run(_: &DemoArguments) -> ExitCode {
 async fn show_server(clock: &Clock, screen: &mut Screen) -> Result<(), DemoError> {
     let server = start_server()?;
     let mut live = LiveGrid::open(Client::new(server.address)).await?;
-    outln!("weir keeps A x = b solved by reusing its work. Here, a local server holds a");
     outln!(
-        "model of the European power grid, with {} unknowns and {} lines.",
+        "A weir server holds the European power grid: {} unknowns, {} lines.",
         format_count(live.grid().unknowns()),
         format_count(live.grid().lines())
     );
+    agents::show(&mut live, screen).await?;
     updates::show(&mut live, clock, screen).await?;
-    outages::show(&mut live, clock, screen).await?;
     // The server would wait for the client's idle connections.
     drop(live);
     server.drain().await.map_err(DemoError::server)?;

@@ -4,10 +4,9 @@ use clap::Command;
 
 /// What weir is, at the top of `weir --help` and of the man page.
 pub(crate) const INTRODUCTION: &str = "\
-weir keeps A x = b solved by reusing its work, in three ways:
-  1. in your unchanged program       python -m weir simulation.py
-  2. as a live system in your code   weir.live(A, b)
-  3. shared on a streaming server    weir serve";
+weir keeps a sparse A x = b solved while many sources change it, and streams
+verified solutions. Try `weir demo`, `weir serve` or `weir simulate --ui`.
+The solver is a library too: `python -m weir program.py` speeds up SciPy.";
 
 /// The commands for one task.
 #[derive(Debug)]
@@ -18,8 +17,11 @@ pub struct CommandGroup {
 
 /// All commands, the most common first.
 pub const COMMAND_GROUPS: &[CommandGroup] = &[
-    CommandGroup { title: "Solve", commands: &["demo", "solve", "what-if", "analyze", "generate"] },
-    CommandGroup { title: "Run a server", commands: &["serve", "cluster", "mcp", "workflow"] },
+    CommandGroup {
+        title: "Run a server or a swarm",
+        commands: &["demo", "serve", "cluster", "mcp", "workflow"],
+    },
+    CommandGroup { title: "Simulate failures", commands: &["simulate", "replay"] },
     CommandGroup {
         title: "Monitor and back up",
         commands: &["status", "health", "report", "backup", "restore"],
@@ -28,7 +30,7 @@ pub const COMMAND_GROUPS: &[CommandGroup] = &[
         title: "Manage keys and certificates",
         commands: &["key", "keygen", "verify-certificate"],
     },
-    CommandGroup { title: "Simulate failures", commands: &["simulate", "replay"] },
+    CommandGroup { title: "Solve files", commands: &["solve", "what-if", "analyze", "generate"] },
     CommandGroup { title: "Get help", commands: &["man", "completions"] },
 ];
 
@@ -40,6 +42,9 @@ pub(crate) fn with_layout(weir: Command) -> Command {
     let overview = overview(&weir);
     weir.override_help(overview)
         .mut_subcommand("solve", |solve| abridge(solve, &["output", "json", "method", "tolerance"]))
+        .mut_subcommand("simulate", |simulate| {
+            abridge(simulate, &["ui", "seed", "seeds", "trace", "report", "histograms"])
+        })
         .mut_subcommand("serve", |serve| {
             abridge(serve, &["bind", "port", "workflow", "access", "store"])
         })

@@ -61,7 +61,7 @@ fn note_debug_build() {
     }
 }
 
-/// A sparse solver that keeps A x = b solved by reusing its work
+/// A streaming solver that keeps a sparse A x = b solved while it changes
 #[derive(Debug, Parser)]
 #[command(name = "weir", version, propagate_version = true, arg_required_else_help = true)]
 #[command(long_about = help::INTRODUCTION)]

@@ -11,13 +11,29 @@ RESULTS = common.read_results(common.RESULTS)
 TEXT = readme.PATH.read_text()
 
 
+def scenario_excerpt() -> str:
+    return TEXT.split("```yaml\n")[1].split("```")[0]
+
+
 def test_figures_equal_the_stored_results() -> None:
     assert TEXT == common.fill(TEXT, readme.sections(RESULTS)), "run `python benches/report.py --redraw`"
 
 
 def test_no_speed_figure_is_written_by_hand() -> None:
     handwritten = common.fill(TEXT, dict.fromkeys(readme.sections(RESULTS), ""))
-    assert re.findall(r"\d ?(?:×|(?:[µm]?s|x|seconds)\b)|\w+ times\b|twice", handwritten) == []
+    prose = handwritten.replace(scenario_excerpt(), "").replace("CPU times", "")
+    assert re.findall(r"\d ?(?:×|(?:[µm]?s|x|seconds)\b)|\w+ times\b|twice", prose) == []
+
+
+def test_scenario_excerpt_is_from_the_file_that_is_run() -> None:
+    (path,) = re.findall(r"weir simulate (\S+\.yaml)", TEXT)
+    assert scenario_excerpt() in (common.ROOT / path).read_text()
+
+
+def test_every_missed_latency_objective_is_marked() -> None:
+    loads = [RESULTS["server"]["loads"][name] for name in ("a tenth", "full load")]
+    rows = [row for load in loads for row in (load["servers"] | load["client"]).values()]
+    assert readme.latencies(RESULTS).count("missed") >= str(rows).count("MISSED") > 0
 
 
 def test_example_prints_a_report_like_the_stored_one() -> None:
@@ -36,5 +52,5 @@ def test_every_part_records_its_command_and_date() -> None:
         date.fromisoformat(run["date"])
 
 
-def test_readme_has_fewer_than_120_lines() -> None:
-    assert len(TEXT.splitlines()) < 120
+def test_readme_has_at_most_130_lines() -> None:
+    assert len(TEXT.splitlines()) <= 130

@@ -18,16 +18,18 @@ fn demo_checks_three_steps_and_fits_on_one_screen() {
     assert!(output.status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));
     let mut rest = text.as_str();
     for expected in [
+        "9999.0",
+        "✓ it is outvoted",
         "times as fast",
-        "✓",
-        "16,049 outages",
-        "✓",
-        "node-0 crashes",
-        "node-1 takes",
-        "✓",
+        "✓ the server verifies",
+        "✓ the client recomputes",
+        "node-0 loses power",
+        "takes the session over",
+        "✓ nothing is lost",
+        "✓ a quorum certifies",
+        "simulate --ui",
+        "serve",
         "python -m weir",
-        "weir.live",
-        "weir serve",
     ] {
         (_, rest) = rest.split_once(expected).unwrap_or_else(|| panic!("no `{expected}`:\n{text}"));
     }

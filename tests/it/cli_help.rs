@@ -37,9 +37,10 @@ fn every_command_has_one_line_in_exactly_one_group() {
 }
 
 #[test]
-fn overview_has_the_three_ways_and_then_the_common_commands() {
+fn overview_puts_the_service_before_the_library() {
     let overview = printed(&["--help"]);
-    let parts = ["python -m weir", "weir.live", "weir serve", "  demo ", "  solve ", "  serve "];
+    let parts =
+        ["weir serve", "simulate --ui", "python -m weir", "  serve ", "  simulate ", "  solve "];
     assert!(parts.map(|part| overview.find(part).unwrap()).is_sorted(), "{overview}");
     assert_eq!(printed(&["-h"]), overview);
     assert_eq!(printed(&["help"]), overview);
@@ -65,7 +66,8 @@ fn long_help_and_man_page_describe_every_flag() {
         let name = command.get_name();
         for arguments in [[name, "--help"], ["man", name]] {
             let text = letters(&printed(&arguments));
-            for help in command.get_arguments().filter_map(Arg::get_help) {
+            let visible = command.get_arguments().filter(|argument| !argument.is_hide_set());
+            for help in visible.filter_map(Arg::get_help) {
                 assert!(text.contains(&letters(&help.to_string())), "{arguments:?} lacks: {help}");
             }
         }

@@ -2,7 +2,7 @@
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cli::demo::DemoError;
 use crate::cli::demo::client::Client;
@@ -38,17 +38,9 @@ impl Grid {
         self.edges.name.len()
     }
 
-    pub(crate) fn line_named(&self, name: &str) -> Result<usize, DemoError> {
-        let position = self.edges.name.iter().position(|other| other == name);
-        position.ok_or_else(|| DemoError::server(format!("it reported the unknown line {name}")))
-    }
-
     /// Returns the flow on a line for the voltage angles `x`.
-    pub(crate) fn flow(&self, line: usize, x: &[f64]) -> f64 {
+    fn flow(&self, line: usize, x: &[f64]) -> f64 {
         let Lines { from, to, weight, offset, .. } = &self.edges;
-        if weight[line] == 0.0 {
-            return 0.0;
-        }
         let angle = |bus: Option<usize>| bus.map_or(0.0, |bus| x[bus]);
         weight[line] * (angle(from[line]) - angle(to[line])) + offset[line]
     }
@@ -58,8 +50,17 @@ impl Grid {
         self.imbalance(x) / self.imbalance(&vec![0.0; x.len()])
     }
 
-    /// Returns the 2-norm of the power that the lines do not carry away from the buses.
+    /// Returns the power that the lines carry away from `bus`.
+    pub(crate) fn outflow(&self, bus: usize, x: &[f64]) -> f64 {
+        self.injections[bus] - self.surplus(x)[bus]
+    }
+
     fn imbalance(&self, x: &[f64]) -> f64 {
+        self.surplus(x).iter().map(|power| power * power).sum::<f64>().sqrt()
+    }
+
+    /// Returns the power that the lines do not carry away from each bus.
+    fn surplus(&self, x: &[f64]) -> Vec<f64> {
         let mut surplus = self.injections.clone();
         for line in 0..self.lines() {
             let flow = self.flow(line, x);
@@ -70,7 +71,7 @@ impl Grid {
                 surplus[bus] += flow;
             }
         }
-        surplus.iter().map(|power| power * power).sum::<f64>().sqrt()
+        surplus
     }
 }
 
@@ -102,7 +103,8 @@ impl LiveGrid {
     /// Opens a session for the server's example of the European grid.
     pub(crate) async fn open(client: Client) -> Result<Self, DemoError> {
         let grid: Grid = client.get("/examples/case9241pegase.json").await?.json().await?;
-        let session = client.post("/api/v1/sessions?live=true", &grid).await?.json().await?;
+        let path = "/api/v1/sessions?live=true&cost_aggregation=median";
+        let session = client.post(path, &grid).await?.json().await?;
         Ok(Self { client, session, grid })
     }
 
@@ -118,13 +120,43 @@ impl LiveGrid {
         format!("/api/v1/sessions/{}/{endpoint}", self.session.session_id)
     }
 
-    /// Multiplies a line's susceptance by `factor`. Zero takes the line out of service.
-    pub(crate) async fn scale_line(&mut self, line: usize, factor: f64) -> Result<(), DemoError> {
+    /// Sends an agent's value for the injection at `bus`.
+    pub(crate) async fn report(
+        &self,
+        agent: &str,
+        bus: usize,
+        value: f64,
+    ) -> Result<(), DemoError> {
+        let costs = json!({"indices": [bus], "values": [value]});
+        let report = json!({"type": "cost_report", "node_id": agent, "local_costs": costs});
+        self.client.post(&self.path("costs"), &report).await?.json::<IgnoredAny>().await?;
+        Ok(())
+    }
+
+    /// Sets the injection that the reports must lead to, in the copy only.
+    pub(crate) fn expect_injection(&mut self, bus: usize, value: f64) {
+        self.grid.injections[bus] = value;
+    }
+
+    /// Has the server check `probes` random rows, and returns whether they pass.
+    pub(crate) async fn verify(&self, probes: usize) -> Result<bool, DemoError> {
+        let request = json!({"session_id": self.session.session_id, "probe_count": probes});
+        let result: Value = self.client.post("/api/v1/verify", &request).await?.json().await?;
+        Ok(result["verified"] == true)
+    }
+
+    /// Multiplies a line's susceptance by `factor`, and returns the resulting version.
+    pub(crate) async fn scale_line(
+        &mut self,
+        line: usize,
+        factor: f64,
+    ) -> Result<Value, DemoError> {
         let weight = &mut self.grid.edges.weight[line];
         *weight *= factor;
         let update = json!({"edge_updates": [{"edge": line, "weight": weight}]});
-        self.client.post(&self.path("costs"), &update).await?.json::<IgnoredAny>().await?;
-        Ok(())
+        let mut response: Value =
+            self.client.post(&self.path("costs"), &update).await?.json().await?;
+        Ok(response["system_version"].take())
     }
 
     /// Waits until all changes are solved, and returns all of `x`.

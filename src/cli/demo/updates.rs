@@ -1,4 +1,4 @@
-//! The demo's first step, which compares an update with a solve from scratch.
+//! The demo's second step, which compares an update with a solve from scratch.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use crate::cli::text::format_duration;
 
 const UPDATES: usize = 500;
 const SOLVES_FROM_SCRATCH: usize = 5;
+const PROBES: usize = 100;
 
 pub(crate) async fn show(
     live: &mut LiveGrid,
@@ -43,9 +44,12 @@ pub(crate) async fn show(
     let residual = live.grid().relative_residual(&solution.x);
     let bound = solution.error_bound;
     let claim = format!(
-        "recomputed ‖b − A x‖ / ‖b‖ = {residual:.0e}; {} error bound of x: {:.0e}",
+        "the server verifies {PROBES} random rows; {} error bound of x: {:.0e}",
         bound.kind, bound.absolute
     );
+    screen.check(live.verify(PROBES).await?, &claim);
+
+    let claim = format!("the client recomputes ‖b − A x‖ / ‖b‖ = {residual:.0e}");
     screen.check(residual <= TOLERANCE && streamed.angle == Some(solution.x[0]), &claim);
     Ok(())
 }
@@ -72,10 +76,10 @@ async fn stream_updates(live: &mut LiveGrid, clock: &Clock) -> Result<Streamed, 
     let mut angle = None;
     for index in 0..UPDATES {
         let sent = clock.now();
-        live.scale_line(index * spacing, 0.9).await?;
+        let version = live.scale_line(index * spacing, 0.9).await?;
         wait_for(&mut stream, |frame| {
             angle = frame["x_partial"]["values"][0].as_f64().or(angle);
-            frame["settled_version"] == index + 1
+            frame["settled_version"] == version
         })
         .await?;
         times.push(clock.now().since(sent));

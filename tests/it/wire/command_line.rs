@@ -27,6 +27,7 @@ fn section(command: &Command, earlier: &[&Command]) -> String {
     }
     let mut arguments = Vec::from_iter(command.get_arguments());
     arguments.retain(|argument| !matches!(argument.get_long(), Some("help" | "version")));
+    arguments.retain(|argument| !argument.is_hide_set());
     arguments.sort_by_key(|argument| argument.get_help_heading().is_some());
     for group in
         arguments.chunk_by(|left, right| left.get_help_heading() == right.get_help_heading())

@@ -27,9 +27,8 @@ const HEAVY_PAGES: [&str; 8] = [
     "docs/networks/power-grid.md",
 ];
 
-/// These pages and the chapter below run many simulations, so they have tests of their own.
-const SIMULATOR_TUTORIALS: [&str; 2] =
-    ["docs/server/cluster-failure.md", "docs/server/storm-and-crash.md"];
+/// These chapters take long, so they have tests of their own.
+const SIMULATOR: &str = "docs/simulator/";
 const OPERATIONS: &str = "docs/operations/";
 
 /// Start of every script: stops at the first failing command, and replaces `cargo run --` with the
@@ -46,6 +45,14 @@ const CLUSTER: &str = "weir cluster --nodes 4 --validators --port 3100 &";
 const CLUSTER_ON_FREE_PORTS: &str = ": > cluster; timeout 60 weir cluster --nodes 4 --validators --port 0 > cluster &\n\
     until grep -q Ctrl-C cluster; do kill -0 $!; done\n\
     CLUSTER=$(grep -m1 -o '127.0.0.1:[0-9]*' cluster)";
+
+/// Marks a block whose stream stays open. Readers run the next block, an update, in another terminal.
+const LIVE_STREAM: &str = "solve-stream?live=true&session_id=";
+const IN_BACKGROUND: &str = " > stream & STREAM=$!\n\
+    until grep -qs convergence_signal stream; do kill -0 $STREAM; done";
+const SHOW_STREAM: &str = "\nuntil grep -q 'convergence_signal.*settled_version.:1' stream; do kill -0 $STREAM; done\n\
+    kill $STREAM; cat stream";
+
 /// Separator printed after the output of each block.
 const END_OF_BLOCK: char = '\u{1e}';
 
@@ -97,6 +104,7 @@ fn check_blocks(path: &str, blocks: &[Block], server: &Process) {
     symlink(Path::new(ROOT).join("scenarios"), dir.path().join("scenarios")).unwrap();
     let mut script = SHELL_PRELUDE.to_owned();
     let mut is_in_python = false;
+    let mut is_streaming = false;
     for (index, Block { language, text }) in blocks.iter().enumerate() {
         let text = text.replace("127.0.0.1:3000", &server.address.to_string());
         let text =
@@ -109,6 +117,13 @@ fn check_blocks(path: &str, blocks: &[Block], server: &Process) {
                 script += &text.replace("$HOST:3000", "$HOST:0 --store none");
                 script += " > served & trap \"kill $!\" EXIT\nuntil grep -q listening served; do :; done\n\
                            PORT=$(head -1 served | grep -o '[0-9]*$')";
+            }
+            "sh" if text.contains(LIVE_STREAM) => {
+                write!(script, "{text}{IN_BACKGROUND}").unwrap();
+                is_streaming = true;
+            }
+            "sh" if std::mem::take(&mut is_streaming) => {
+                write!(script, "{text}{SHOW_STREAM}").unwrap()
             }
             "sh" => script += &text.replace("$HOST:3000", "$HOST:$PORT"),
             "python" if is_in_python => script += &text,
@@ -193,7 +208,7 @@ fn check_manual(is_selected: impl Fn(&str) -> bool) {
 
 #[test]
 fn manual_commands_run_in_order() {
-    check_manual(|page| !SIMULATOR_TUTORIALS.contains(&page) && !page.starts_with(OPERATIONS));
+    check_manual(|page| !page.starts_with(SIMULATOR) && !page.starts_with(OPERATIONS));
 }
 
 #[test]
@@ -202,8 +217,8 @@ fn commands_of_the_operations_chapter_run_in_order() {
 }
 
 #[test]
-fn commands_of_the_simulator_tutorials_run_in_order() {
-    check_manual(|page| SIMULATOR_TUTORIALS.contains(&page));
+fn commands_of_the_simulator_chapter_run_in_order() {
+    check_manual(|page| page.starts_with(SIMULATOR));
 }
 
 mod heavy {
