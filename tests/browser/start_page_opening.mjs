@@ -18,7 +18,7 @@ async function assertOnScreen(page, ...selectors) {
 async function firstScreen(page) {
   await page.goto(url);
   await page.waitForFunction(() => picture.values);
-  await page.click('#tab-python');
+  await page.dispatchEvent('#tab-python', 'click');
   assert.match(
     await page.textContent('#snippet'),
     /open\("ieee118-\w+"\)\nsystem.add\("bus59".*\nprint\(system.entries\("bus59"\)\)/,
