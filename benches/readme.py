@@ -22,7 +22,7 @@ def over_scipy(results: list[dict]) -> str:
 
 def speedups(results: dict) -> str:
     programs = [results["programs"][name] for name in results["applications"]]
-    comparisons = {"their time in the solver": list(results["applications"].values())}
+    comparisons = {"only their solver calls": list(results["applications"].values())}
     matrices = results["matrices"].values()
     labels = {"cold": f"{len(matrices)} real matrices, first solve", "values": "those matrices again, with new values"}
     for task, label in labels.items():
@@ -36,7 +36,7 @@ def speedups(results: dict) -> str:
 LOCAL_TASKS = [
     ("heat-10k/local", "heat equation, short step", "10,000", "one entry"),
     ("heat-1m/local", "heat equation, short step", "1,000,000", "one entry"),
-    ("poisson2d-90k/1-of-b", "2D Poisson", "90,000", "all of `x`"),
+    ("grid/1-of-b", "European power grid", "9,240", "all of `x`"),
     ("poisson2d-1m/1-of-b", "2D Poisson", "1,000,000", "all of `x`"),
 ]
 
@@ -45,15 +45,18 @@ def milliseconds(value: float) -> str:
     return f"{value:,.0f} ms" if value >= 10 else f"{value:#.2g} ms"
 
 
+def best(times: dict[str, float | None]) -> str:
+    name, ms = fastest(times)
+    return f"{milliseconds(ms)} ({name.removeprefix('cold ')})"
+
+
 def updates(results: dict) -> str:
     rows = []
     for task, *description in LOCAL_TASKS:
         result = results["loop"][task]
-        peer, peer_ms = fastest(result["alternatives"])
-        _, scratch_ms = fastest(result["from_scratch"])
-        times = [milliseconds(result["weir"]), f"{milliseconds(peer_ms)} ({peer.split()[0]})", milliseconds(scratch_ms)]
+        times = [milliseconds(result["weir"]), best(result["alternatives"]), best(result["from_scratch"])]
         rows.append([*description, *times])
-    return table(["matrix", "n", "read", "weir", "best handwritten update", "from scratch"], rows)
+    return table(["matrix", "n", "read", "weir", "alternative with reuse", "from scratch"], rows)
 
 
 def latencies(results: dict) -> str:
@@ -66,7 +69,7 @@ def latencies(results: dict) -> str:
         rows.append([label, objectives(measured[0]), *map(latency_cell, measured)])
 
     rates = [int(load["throughput"]["matrix updates per second"]["offered"]) for load in loads]
-    columns = (f"at {rate:,} changed entries/s" for rate in rates)
+    columns = (f"at {rate:,} matrix updates/s" for rate in rates)
     latency_table = table(["latency as the client sees it", "target: median; SLA; maximum", *columns], rows)
     return f"{latency_table}\n\n{throughput(loads[-1])}"
 
@@ -92,7 +95,8 @@ def throughput(load: dict) -> str:
         judged(f"{name} {row['achieved']:,} (target {row['target']:,})", "met" if row["met"] else "MISSED")
         for name, row in load["throughput"].items()
     ]
-    return f"At the higher rate, the throughput was: {'; '.join(figures)}."
+    *offered, bandwidth = figures
+    return f"The higher load offers the throughput targets. Achieved: {'; '.join(offered)}. Separately: {bandwidth}."
 
 
 def sections(results: dict) -> dict[str, str]:
