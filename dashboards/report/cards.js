@@ -24,16 +24,27 @@ function ownedSessions(lane, time) {
   return activeAt(lane.spans, time).filter(isCurrent);
 }
 
+/** Returns the version that `text` names, as its epoch and its number in that epoch. */
+function versionIn({ text }) {
+  const version = Number(text.match(/version (\d+)/)[1]);
+  return `v${Math.floor(version / VERSIONS_PER_EPOCH)}.${version % VERSIONS_PER_EPOCH}`;
+}
+
+const refutations = Map.groupBy(
+  simulation?.messages.filter(message => message.text.startsWith('Voted: Refuted')) ?? [],
+  message => message.from.split('/')[0],
+);
+
 function describeVote(lane, time, isOwner) {
-  const [vote, lie, certificate] = ['vote', 'lie', 'certificate'].map(kind =>
-    latest(lane.marks[kind]?.items ?? [], time),
-  );
-  const version = ({ text }) => `v${Number(text.match(/version (\d+)/)[1]) % VERSIONS_PER_EPOCH}`;
+  const latestMark = kind => latest(lane.marks[kind]?.items ?? [], time);
+  const [vote, lie, certificate] = ['vote', 'lie', 'certificate'].map(latestMark);
+  const refutation = latest(refutations.get(lane.name) ?? [], time);
 
   const isLying = activeAt(lane.faults, time).some(fault => fault.is_byzantine && lie?.at >= fault.from);
-  if (isLying) return `✗ lied on ${version(lie)}`;
-  if (isOwner && certificate) return `◆ certified ${version(certificate)}`;
-  return vote ? `✓ signed ${version(vote)}` : '';
+  if (isLying) return `✗ lied on ${versionIn(lie)}`;
+  if (isOwner && certificate) return `◆ certified ${versionIn(certificate)}`;
+  if (refutation?.at > (vote?.at ?? -1)) return `refuted ${versionIn(refutation)}`;
+  return vote ? `✓ signed ${versionIn(vote)}` : '';
 }
 
 function describeNode(lane, time) {
@@ -57,7 +68,10 @@ function describeNode(lane, time) {
 
 function describeStore(time) {
   const faults = nodeLanes.map(lane => activeAt(lane.faults, time));
-  if (faults.every(own => own.some(fault => fault.kind === 'store_down'))) return { state: 'down', lines: ['down'] };
+  const isCutOff = own => own.some(fault => fault.kind === 'store_down');
+  const isDown = own => own.some(fault => fault.kind in OUTAGES);
+  if (faults.some(isCutOff) && faults.every(own => isCutOff(own) || isDown(own)))
+    return { state: 'down', lines: ['down'] };
 
   const fault = faults.flat().find(({ kind }) => STORE_FAULTS.includes(kind));
   const contents = nodeLanes.length > 1 ? 'leases and sessions' : 'sessions';

@@ -29,13 +29,15 @@ function latencyVerdict() {
   const verdicts = measured.flatMap(({ measured }) => [measured.target, measured.maximum, measured.sla]);
   const missed = verdicts.filter(verdict => verdict === 'missed').length;
   const met = verdicts.filter(verdict => verdict === 'met').length;
-  const headline = `${missed || met} of ${verdicts.length} limits ${missed ? 'missed' : 'met'}`;
+  const headline = missed ? `${missed} of ${verdicts.length} limits missed` : `${plural(met, 'limit')} met`;
 
-  const shown = measured.find(summary => summary.operation === 'cost_propagation') ?? measured[0];
+  const hasMissed = ({ measured }) => [measured.target, measured.maximum, measured.sla].includes('missed');
+  const candidates = missed ? measured.filter(hasMissed) : measured;
+  const shown = candidates.find(summary => summary.operation === 'cost_propagation') ?? candidates[0];
   const details = [
     `p99 of ${shown.title.toLowerCase()} ${formatTime(shown.measured.p99)}`,
     isServerOnly && 'inside the servers only',
-    !missed && met < verdicts.length && 'not enough samples for the others',
+    !missed && met < verdicts.length && `too few samples for ${verdicts.length - met} more`,
   ];
   const style = missed ? 'error' : isServerOnly ? 'muted' : 'ok';
   return { headline, detail: details.filter(Boolean).join('; '), style };

@@ -13,6 +13,7 @@ const LISTED_EVENTS = 2;
 const ACTORS = {
   '': ['front end', 'HTTP and relay'],
   directory: ['directory', 'admits sessions'],
+  'failover-supervisor': ['failover supervisor', 'adopts orphans'],
   worker: ['solver worker', 'solves'],
   verifier: ['verifier', 'probes rows'],
   'drift-detector': ['drift detector', 'checks trends'],
@@ -69,7 +70,6 @@ class Player {
     return {
       owners: namesOf(lane => ownedSessions(lane, this.time).length),
       down: namesOf(lane => activeAt(lane.faults, this.time).some(({ kind }) => kind in OUTAGES && kind !== 'freeze')),
-      sessions: nodeLanes.flatMap(lane => activeAt(lane.spans, this.time)).map(span => span.session),
     };
   }
 
@@ -135,7 +135,7 @@ class Player {
 
     const isPresent = actor => simulation.swarm.has_validators || !['coordinator', 'validator'].includes(actor);
     for (const [actor, labels] of Object.entries(ACTORS).filter(([actor]) => isPresent(actor))) {
-      add(['', 'directory'].includes(actor) ? 'session-actors' : 'other-actors', actor, labels);
+      add(['', 'directory', 'failover-supervisor'].includes(actor) ? 'session-actors' : 'other-actors', actor, labels);
       if (actor === '') add('session-actors', 'session', ['session', 'orders updates']);
     }
   }

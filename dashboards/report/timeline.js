@@ -206,7 +206,7 @@ function notableEvents(kinds = ['takeover', 'restore', 'notice']) {
     .flatMap(lane => [
       ...lane.faults.map(({ from, to, text }) => ({
         at: from,
-        text: `${lane.name}: injected ${text}${to > from ? ` for ${formatTime(to - from)}` : ''}`,
+        text: `${text}${lane.name === 'clients' ? '' : ` on ${lane.name}`}${to > from ? ` for ${formatTime(to - from)}` : ''}`,
       })),
       ...lane.spans
         .filter(span => span.end && !isCrowded)

@@ -30,16 +30,15 @@ const ATTACKS = {
   },
   false_reports: () => $('target-agent').value && { kind: 'false_reports', ...JSON.parse($('target-agent').value) },
   store_down: () => shown.setup.kinds.includes('store_down') && { kind: 'store_down' },
-  cost_storm: roles => {
-    const candidates = shown.setup.storm_sessions;
-    const session = candidates.find(name => roles.sessions.includes(name)) ?? candidates[0];
+  cost_storm: () => {
+    const [session] = shown.setup.storm_deadlines.find(([, deadline]) => 1e3 * faultTime() <= deadline) ?? [];
     return session && { kind: 'cost_storm', session, rate: Number($('storm-rate').value), senders: STORM_SENDERS };
   },
 };
 
 function nodeFault(kind, { down }) {
   const node = $('target-node').value;
-  return shown.setup.kinds.includes(kind) && !down.includes(node) && { kind, node: nodeIndex(node) };
+  return node && shown.setup.kinds.includes(kind) && !down.includes(node) && { kind, node: nodeIndex(node) };
 }
 
 /** Runs the scenario in the editor, after `edit`, and shows it from `time` on. */
@@ -91,7 +90,7 @@ function show({ setup, report, seed }, time) {
 
   $('yaml').value = setup.scenario;
   $('page').classList.add('ready');
-  renderTargets(report);
+  renderTargets(setup, report);
   renderFaults(setup.faults);
   for (const id of ['yaml', 'fault-list']) $(id).scrollTop = setup.faults.length ? $(id).scrollHeight : 0;
 
@@ -111,8 +110,8 @@ function setOptions(id, options) {
   $(id).replaceChildren(...options.map(([value, text]) => new Option(text, value, false, value === selected)));
 }
 
-function renderTargets({ timeline, simulation }) {
-  const nodes = timeline.lanes.map(lane => lane.name).filter(name => name.startsWith('node-'));
+function renderTargets(setup, { simulation }) {
+  const nodes = Array.from({ length: setup.nodes }, (_, index) => `node-${index}`);
   setOptions(
     'target-node',
     nodes.map(name => [name, name]),
@@ -130,7 +129,7 @@ function renderTargets({ timeline, simulation }) {
 
 function renderPeers() {
   const others = [...$('target-node').options].filter(option => !option.selected);
-  setOptions('target-peer', [['', 'to all nodes'], ...others.map(({ value }) => [value, `to ${value}`])]);
+  setOptions('target-peer', [['', 'to all'], ...others.map(({ value }) => [value, `to ${value}`])]);
 }
 
 function describeFault({ at, kind, node, peer, agent, duration }) {

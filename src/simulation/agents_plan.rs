@@ -31,6 +31,7 @@ pub struct AgentsPlan {
     #[serde(default, skip_serializing_if = "is_default")]
     pub byzantine: u8,
     /// How the session combines the agents' reports (its `cost_aggregation`), such as `median`.
+    /// Except for a `sum`, the result must lie within the range of the true reports.
     pub aggregation: String,
     /// Number of times that each simulated agent reports its values for `b`: once per round, in
     /// random order.
@@ -78,6 +79,16 @@ impl AgentsPlan {
     /// Returns the number of agents.
     pub fn count(&self) -> u8 {
         self.honest.saturating_add(self.byzantine)
+    }
+
+    /// Returns the number of agents that may lie without moving the aggregate out of the true range.
+    pub(crate) fn tolerated_faults(&self) -> usize {
+        let count = usize::from(self.count());
+        match self.aggregation() {
+            Some(CostAggregation::Median) => count.saturating_sub(1) / 2,
+            Some(CostAggregation::TrimmedMean) => count / 3,
+            _ => 0,
+        }
     }
 
     pub(crate) fn time_to_live(&self) -> Option<Duration> {

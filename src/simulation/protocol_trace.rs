@@ -68,6 +68,7 @@ fn party_name(party: &Party, session: Option<&str>, granularity: Granularity) ->
         Role::DriftDetector => "drift-detector",
         Role::Coordinator => "coordinator",
         Role::Validator => "validator",
+        Role::FailoverSupervisor => "failover-supervisor",
     };
     format!("{node}/{actor}")
 }

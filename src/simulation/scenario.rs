@@ -4,15 +4,17 @@
 mod place;
 mod validation;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::path::Path;
+use std::time::Duration;
 
 use rand::RngExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_policy::durability::Durability;
 use weir_policy::ids::NodeId;
+use weir_runtime::client_request::ClientRequest;
 use weir_runtime::entropy::Entropy;
 
 use crate::cpu_costs::CpuCosts;
@@ -185,7 +187,7 @@ pub struct StorePlan {
 
 impl Default for StorePlan {
     fn default() -> Self {
-        let milliseconds = |count| ScenarioDuration(std::time::Duration::from_millis(count));
+        let milliseconds = |count| ScenarioDuration(Duration::from_millis(count));
         let (latency, lease) = (milliseconds(1), milliseconds(3_000));
         Self {
             durability: DurabilityPlan::Interval,
@@ -213,7 +215,7 @@ impl From<DurabilityPlan> for Durability {
     fn from(plan: DurabilityPlan) -> Self {
         match plan {
             DurabilityPlan::Sync => Self::Sync,
-            DurabilityPlan::Interval => Self::Interval(std::time::Duration::from_millis(50)),
+            DurabilityPlan::Interval => Self::Interval(Duration::from_millis(50)),
         }
     }
 }
@@ -230,7 +232,6 @@ impl NodePlan {
 
 impl Default for NodePlan {
     fn default() -> Self {
-        use std::time::Duration;
         Self {
             cores: 2,
             workers: None,
@@ -264,7 +265,6 @@ pub struct LinkPlan {
 
 impl Default for LinkPlan {
     fn default() -> Self {
-        use std::time::Duration;
         Self {
             latency_min: ScenarioDuration(Duration::from_micros(50)),
             latency_max: ScenarioDuration(Duration::from_micros(200)),
@@ -275,7 +275,7 @@ impl Default for LinkPlan {
 
 impl LinkPlan {
     /// Maps `fraction`, from 0 to 1, to a client latency between the two bounds.
-    pub fn sample(&self, fraction: f64) -> std::time::Duration {
+    pub fn sample(&self, fraction: f64) -> Duration {
         let (min, max) = (self.latency_min.0, self.latency_max.0);
         min + (max - min).mul_f64(fraction)
     }
@@ -359,15 +359,27 @@ impl Scenario {
         self.sessions.iter().any(|session| session.costs.is_some_and(|costs| costs.closed_loop))
     }
 
-    /// Returns the sessions to which a storm can be added without a change to the run before it.
-    pub fn sessions_open_to_storms(&self) -> Vec<String> {
+    /// Returns the sessions to which a storm can be added without a change to the run before it, each
+    /// with the latest time for that. It is when the last of the session's `requests` for an update was
+    /// due, because a client that expects no storm then finishes.
+    pub fn storm_deadlines(&self, requests: &[ClientRequest]) -> Vec<(String, Duration)> {
+        let updates = requests.iter().filter(|request| request.is_update());
+        let mut last_due = BTreeMap::<&str, Duration>::new();
+        for ClientRequest { session, due, .. } in updates {
+            let last = last_due.entry(session).or_default();
+            *last = (*last).max(*due);
+        }
+
         let storms = self.storms();
-        let is_open = |session: &SessionPlan| {
-            let is_prepared =
-                session.accepts_random_storms() && session.client.reconnects_after.is_some();
-            is_prepared || storms.iter().any(|storm| storm.targets(session))
+        let is_prepared = |session: &SessionPlan| {
+            session.accepts_random_storms() && session.client.reconnects_after.is_some()
+                || storms.iter().any(|storm| storm.targets(session))
         };
-        self.user_sessions().into_iter().filter(is_open).map(|session| session.name).collect()
+        let prepared = self.user_sessions().into_iter().filter(is_prepared);
+        let with_deadline = |SessionPlan { name, .. }| {
+            last_due.get(name.as_str()).map(|deadline| (name, *deadline))
+        };
+        prepared.filter_map(with_deadline).collect()
     }
 
     /// Describes each group, of validators or of agents, in which more members lie at some time than
@@ -385,9 +397,12 @@ impl Scenario {
             let faults = self.faults.iter().filter(|fault| fault.corrupts_agent_of(session));
             let corrupted = BTreeSet::from_iter(faults.map(FaultPlan::agent)).len();
             let faulty = corrupted + usize::from(plan.byzantine);
-            (2 * faulty >= usize::from(plan.count())).then(|| {
-                let (count, name) = (plan.count(), &session.name);
-                format!("{faulty} of {count} agents of {name} lie, but a median needs an honest majority.")
+            let tolerated = plan.tolerated_faults();
+            (faulty > tolerated).then(|| {
+                let (count, name, rule) = (plan.count(), &session.name, &plan.aggregation);
+                format!(
+                    "{faulty} of {count} agents of {name} lie, but `{rule}` masks only {tolerated}."
+                )
             })
         });
         validators.into_iter().chain(agents).collect()

@@ -55,7 +55,7 @@ await withPage(async page => {
   const initial = { trace: await trace(), yaml: await page.inputValue('#yaml') };
   await scrubTo(0.9);
   assert.deepEqual(await owners(), ['node-0']);
-  assert.match(await card('node-1').textContent(), /signed v\d+/);
+  assert.match(await card('node-1').textContent(), /signed v0\.\d+/);
   assert.ok(await page.locator('#stage .dot').count());
   const before = await page.innerText('#stage');
 
@@ -75,7 +75,7 @@ await withPage(async page => {
   await page.keyboard.press('Enter');
   assert.match(
     await page.innerText('#actor-stage'),
-    /session[^]*solver worker[^]*verifier[^]*drift detector[^]*coordinator/,
+    /session[^]*failover supervisor[^]*solver worker[^]*verifier[^]*drift detector[^]*coordinator/,
   );
   assert.match(await page.innerText('#actor-messages'), /→/);
 

@@ -213,7 +213,13 @@ impl Timeline {
         let (from, to) = (microseconds(at), microseconds(at + duration));
         let (text, is_byzantine) = (format!("{}{target}", kind.as_str()), kind.is_byzantine());
         self.lanes[lane].faults.push(Fault { kind, peer, text, is_byzantine, from, to });
+
         if matches!(kind, FaultKind::Crash | FaultKind::PowerLoss) {
+            // The next process is not frozen.
+            let faults = self.lanes[lane].faults.iter_mut();
+            for freeze in faults.filter(|fault| fault.kind == FaultKind::Freeze) {
+                freeze.to = freeze.to.min(from);
+            }
             self.end_lane(lane, at, Some(kind.as_str()));
         }
     }

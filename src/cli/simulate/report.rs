@@ -37,11 +37,9 @@ pub(crate) fn page(
     Ok(describe(loaded, seed, &scenario, &outcome, findings, minimal))
 }
 
-/// Describes the run with `seed` as it is, even if it fails.
-pub(crate) fn unminimized_page(loaded: &LoadedScenario, seed: u64) -> Result<Page, String> {
-    let outcome = loaded.run(seed, Detail::Full)?;
-    let scenario = loaded.scenario.instantiate(seed);
-    Ok(describe(loaded, seed, &scenario, &outcome, &outcome.findings, None))
+/// Describes the `outcome` of `seed` as it is, even if it has failed. It must have [`Detail::Full`].
+pub(crate) fn unminimized_page(loaded: &LoadedScenario, seed: u64, outcome: &RunOutcome) -> Page {
+    describe(loaded, seed, &loaded.scenario.instantiate(seed), outcome, &outcome.findings, None)
 }
 
 /// Describes the `outcome` of an instantiated `scenario`.

@@ -9,8 +9,9 @@ mod worker;
 
 use std::io::IsTerminal;
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use actix_web::body::BoxBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
@@ -19,16 +20,11 @@ use actix_web::middleware::{Next, from_fn};
 use actix_web::web::{self, Data, Json, JsonConfig};
 use actix_web::{App, HttpResponse, HttpServer};
 use include_dir::{Dir, include_dir};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::Semaphore;
-use weir_simulation::faults::{FaultKind, FaultPlan};
-use weir_simulation::scenario::Scenario;
-use weir_simulation::system_plan::SystemPlan;
 
-use self::edit::Edit;
-use self::worker::Job;
 pub(super) use self::worker::run as run_worker;
+use self::worker::{Job, Limits, RunRequest, matrix_files};
 use crate::cli::note_debug_build;
 use crate::cli::report::page;
 use crate::cli::simulate::{LoadedScenario, SimulateArguments};
@@ -57,33 +53,9 @@ const POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 
 
 struct Workbench {
     html: String,
-    /// The path against which a scenario's relative paths are resolved.
-    path: PathBuf,
-    /// The matrix files of the scenario on the command line. No request may name any other.
-    files: Vec<PathBuf>,
-    cpu_seconds: u64,
+    limits: Limits,
     /// Admits one run at a time.
-    turn: Semaphore,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RunRequest {
-    scenario: String,
-    /// Text, because a number in JavaScript has only 53 bits.
-    seed: String,
-    edit: Option<Edit>,
-}
-
-/// The scenario of a run, and how it can be edited.
-#[derive(Serialize)]
-struct Setup {
-    scenario: String,
-    /// The scenario's own faults, in the order of the YAML.
-    faults: Vec<FaultPlan>,
-    /// The kinds of fault that can be added.
-    kinds: Vec<FaultKind>,
-    storm_sessions: Vec<String>,
+    turn: Arc<Semaphore>,
 }
 
 /// Serves the page until the process is interrupted.
@@ -150,12 +122,15 @@ async fn get_page(workbench: Data<Workbench>) -> HttpResponse {
 }
 
 async fn post_run(workbench: Data<Workbench>, Json(request): Json<RunRequest>) -> HttpResponse {
-    let Ok(_turn) = workbench.turn.try_acquire() else {
-        return HttpResponse::TooManyRequests().body("Another run is in progress. Try again.");
+    // The run has the permit, because it continues even if the client disconnects.
+    let turn = Arc::clone(&workbench.turn).acquire_owned().await;
+    let job = Job { limits: workbench.limits.clone(), request };
+    let run = move || {
+        let _turn = turn;
+        job.run_in_child()
     };
 
-    let runner = workbench.clone();
-    match web::block(move || runner.run(request)).await {
+    match web::block(run).await {
         Ok(Ok(response)) => HttpResponse::Ok().content_type(ContentType::json()).body(response),
         Ok(Err(message)) => HttpResponse::UnprocessableEntity().body(message),
         Err(error) => HttpResponse::InternalServerError().body(error.to_string()),
@@ -176,58 +151,13 @@ impl Workbench {
             "shipped": shipped_scenarios(),
         });
         let script = format!("const start = {};\n{SCRIPT}", page::to_script(&start));
-        Ok(Self {
-            html: page::render(MARKUP, &script),
+        let limits = Limits {
             path: loaded.path.with_file_name(FILE_NAME),
             files: matrix_files(&loaded.scenario).cloned().collect(),
             cpu_seconds: arguments.cpu_limit,
-            turn: Semaphore::new(1),
-        })
-    }
-
-    /// Returns JSON with the fields `setup` and `report`.
-    fn run(&self, RunRequest { scenario, seed, edit }: RunRequest) -> Result<String, String> {
-        let seed = seed
-            .trim()
-            .parse()
-            .map_err(|_| format!("expected a seed from 0 to {}, found `{seed}`", u64::MAX))?;
-        let text = match edit {
-            Some(edit) => edit.apply(&scenario)?,
-            None => scenario,
         };
-
-        let LoadedScenario { text, scenario, .. } = LoadedScenario::parse(&self.path, text, None)?;
-        if matrix_files(&scenario).any(|path| !self.files.contains(path)) {
-            return Err("the page cannot name a matrix file; save the scenario, and run \
-                        `weir simulate --ui FILE`"
-                .to_owned());
-        }
-
-        let job = Job { path: self.path.clone(), text, seed, cpu_seconds: self.cpu_seconds };
-        let report = job.run_in_child()?;
-
-        let setup = json!(Setup {
-            faults: scenario.faults.clone(),
-            kinds: addable_kinds(&scenario),
-            storm_sessions: scenario.sessions_open_to_storms(),
-            scenario: job.text,
-        });
-        Ok(format!(r#"{{"setup":{setup},"report":{report}}}"#))
+        Ok(Self { html: page::render(MARKUP, &script), limits, turn: Arc::new(Semaphore::new(1)) })
     }
-}
-
-fn matrix_files(scenario: &Scenario) -> impl Iterator<Item = &PathBuf> {
-    scenario.sessions.iter().filter_map(|session| match &session.system {
-        SystemPlan::File { path } => Some(path),
-        _ => None,
-    })
-}
-
-fn addable_kinds(scenario: &Scenario) -> Vec<FaultKind> {
-    let accidental = FaultKind::applicable(scenario.nodes, scenario.node.store.is_some());
-    let byzantine =
-        FaultKind::BYZANTINE.into_iter().filter(|_| scenario.tolerates_byzantine_node());
-    accidental.chain(byzantine).collect()
 }
 
 /// Returns the folder, the file name and the text of each shipped scenario.

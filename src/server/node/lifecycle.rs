@@ -25,6 +25,7 @@ use weir_runtime::recorder::Recorder;
 use weir_runtime::stopwatch::WorkCost;
 use weir_runtime::storage::Storage;
 use weir_runtime::tasks::{Spawner, TaskHost};
+use weir_runtime::traced_message::{Label, Role};
 use weir_runtime::watched::Watched;
 use weir_session::error::NodeError;
 use weir_session::session_index::SessionIndex;
@@ -99,6 +100,10 @@ impl Node {
             let lookup = async move {
                 // The startup may be waiting to acquire the same session, and would open it twice.
                 node.restored().await;
+                let message =
+                    || Some((Role::FailoverSupervisor, Role::Node, Label::new("TakeOver")));
+                node.inner.environment.recorder.trace(session, message);
+
                 let found = node.find(Permission::Admin, session).await;
                 matches!(found, Ok(_) | Err(NodeError::OwnedElsewhere { .. }))
             };

@@ -32,6 +32,7 @@ pub enum Role {
     DriftDetector,
     Coordinator,
     Validator,
+    FailoverSupervisor,
     Store,
 }
 

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use weir_policy::cost_merge::CostAggregation;
 use weir_policy::durability::epoch_of;
 use weir_policy::invariants::Invariant::{FalseReportsAreMasked, OnlySilentAgentsExpire};
 use weir_policy::reports::membership::AgentState;
@@ -50,6 +51,10 @@ impl Agents {
         let aggregate = Vec::from_iter(residuals[..self.rows()].iter().map(|residual| -residual));
         let reading = Reading::Aggregate { value: aggregate[0] };
         self.trace.log_reading(self.clock.now(), &self.session_name, reading);
+
+        if self.plan.aggregation() == Some(CostAggregation::Sum) {
+            return None;
+        }
 
         let epoch = epoch_of(state.system_version.0);
         let counted = |report: &Option<AppliedReport>| {
@@ -122,9 +127,13 @@ impl Agents {
                 agent.state == AgentState::Active && agent.entries == self.rows()
             })
         };
-        let recent = (0..self.plan.count()).zip(applied).filter(|(_, report)| {
-            report.is_some_and(|report| self.must_count(machines, &report, epoch))
-        });
+        // A node that has lost its lease still returns the status of its own, earlier epoch.
+        let must_be_listed = |report: AppliedReport| {
+            epoch_of(report.acknowledgement.version.0) <= epoch
+                && self.must_count(machines, &report, epoch)
+        };
+        let recent = (0..self.plan.count()).zip(applied);
+        let recent = recent.filter(|(_, report)| report.is_some_and(must_be_listed));
         let inactive =
             recent.map(|(index, _)| self.agent_label(index)).find(|name| !is_active(name));
 

@@ -33,6 +33,11 @@ fn certificates_of_reported_systems_are_true_under_random_faults() {
 }
 
 #[test]
+fn status_from_a_former_owner_need_not_list_later_agents() {
+    assert_eq!(run(FALSE_REPORTS, 1305).findings.violations, []);
+}
+
+#[test]
 fn checker_detects_unmasked_false_reports() {
     for (from, to) in [("honest: 3", "honest: 2"), ("median", "weighted_average")] {
         let violations = run(&FALSE_REPORTS.replace(from, to), 1).findings.violations;

@@ -9,6 +9,8 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 use weir_policy::invariants::Invariant;
+use weir_simulation::runner;
+use weir_simulation::scenario::Scenario;
 
 use super::run;
 use crate::support::simulation::{SCENARIOS, SimulatorPage};
@@ -87,6 +89,13 @@ fn run_is_stopped_at_its_limits() {
 
     let (status, message) = post_run(&page, &endless);
     assert!(status == 422 && message.contains("1 s of CPU time"), "{message}");
+
+    // Validation is limited too. Each fault is checked against each user.
+    let faults = "{ at: 0 s, kind: false_reports, duration: 1 s }, ".repeat(4_000);
+    let crowded = SWARM.replace("    system:", "    users: 20000\n    system:");
+    let (_, message) = post_run(&page, &format!("{crowded}faults: [{faults}]\n"));
+    assert!(message.contains("1 s of CPU time"), "{message}");
+
     assert_eq!(post_run(&page, &with_system("{ kind: poisson_3d, side: 400 }")).0, 422);
     assert_eq!(post_run(&page, &with_system("{ kind: cycle, unknowns: 3 }")).0, 200);
 
@@ -132,6 +141,27 @@ fn added_fault_changes_nothing_before_it() {
             assert_eq!(lines_before(&trace, at), lines_before(&previous, at), "{seed}: {scenario}");
             previous = trace;
         }
+    }
+}
+
+#[test]
+fn storm_at_its_deadline_changes_nothing_before_it() {
+    for name in ["cluster/concurrent_takeover", "storms/full_queue", "storms/adversarial_updates"] {
+        let text = fs::read_to_string(format!("{SCENARIOS}/{name}.yaml")).unwrap();
+        let scenario = Scenario::from_yaml(&text).unwrap();
+        let calm = runner::run(&scenario, 1).unwrap();
+        let (session, deadline) = scenario.storm_deadlines(&calm.requests).remove(0);
+
+        let at = deadline.as_millis() as u32;
+        let storm = json!({
+            "at": format!("{at} ms"), "kind": "cost_storm", "session": session, "rate": 100,
+            "duration": "50 ms",
+        });
+        let mut stormy = scenario.clone();
+        stormy.faults.push(serde_json::from_value(storm).unwrap());
+
+        let trace = runner::run(&stormy, 1).unwrap().trace;
+        assert_eq!(lines_before(&trace, at), lines_before(&calm.trace, at), "{name}");
     }
 }
 

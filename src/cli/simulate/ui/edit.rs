@@ -1,11 +1,11 @@
 //! Adds a fault to the YAML of a scenario, or removes one, and leaves the other lines as they are.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_saphyr::FlowMap;
 use weir_simulation::faults::FaultPlan;
 use weir_simulation::scenario::Scenario;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Edit {
     Add(Box<FaultPlan>),
