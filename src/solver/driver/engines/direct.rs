@@ -28,11 +28,6 @@ const MIN_SPARSE_ROWS: usize = 4;
 const LOG_DIVISOR: usize = 8;
 const MIN_LOG_LEN: usize = 64;
 
-/// A factor is built only if the savings of this many versions pay for it, and only if its work is below
-/// about two seconds. No single version should wait longer for an investment.
-const MAX_CREDIT_VERSIONS: f64 = 32.0;
-const MAX_CREDIT: f64 = 1.25e9;
-
 /// A solution is discarded unless all its entries are below this magnitude.
 const MAX_SOLUTION: f64 = f64::MAX / 4.0;
 
@@ -147,8 +142,7 @@ impl DirectEngine {
         let cost = self.factor_cost(size);
         let upkeep = self.update_cost(size, edited_entries).min(cost.setup);
         let saving = (iteration - cost.solve - upkeep).max(0.0);
-        let limit = (cost.setup + cost.solve).min(MAX_CREDIT_VERSIONS * iteration).min(MAX_CREDIT);
-        self.credit = (self.credit + saving).min(limit);
+        self.credit = (self.credit + saving).min(cost.setup + cost.solve);
     }
 
     pub(crate) fn spend_credit(&mut self, work: f64) {
@@ -373,4 +367,36 @@ fn has_small_error(factor: &Factor, system: &mut System) -> bool {
     let skeel = factor.condition().skeel.unwrap_or(f64::INFINITY);
     let error = estimated_error(skeel, measured.scaled_max, measured.x_max);
     measured.is_backward_stable() && error <= MAX_UNREFINED_ERROR * measured.x_max
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn factor_of_any_size_is_bought_once_its_savings_have_paid_for_it(
+            exponent in 5..16_i32,
+            versions in 2..2_000_u32,
+        ) {
+            let size = MatrixSize { order: 10, nonzeros: 30 };
+            let saving = 10_f64.powi(exponent);
+            let solve = saving / 4.0;
+            let iteration = solve + saving;
+
+            let mut engine = DirectEngine::default();
+            engine.raise_prediction(FactorCost { setup: f64::from(versions) * saving, solve });
+            let plan = |engine: &DirectEngine| {
+                Costs { credit: engine.credit(), ..engine.costs(size, iteration) }.plan()
+            };
+
+            for _ in 1..versions {
+                prop_assert_eq!(plan(&engine), Plan::Iterate);
+                engine.earn_credit(size, iteration, 0);
+            }
+            prop_assert_eq!(plan(&engine), Plan::Factorize);
+        }
+    }
 }
