@@ -7,12 +7,15 @@
 //!
 //! A *node* is what one pivot eliminates: an unknown, or a pair of unknowns.
 
+mod candidates;
 mod dissection;
 mod elimination_tree;
 mod graph;
 mod groups;
 mod leaves;
 mod matching;
+#[cfg(not(target_family = "wasm"))]
+mod multilevel;
 mod pattern;
 mod triangular;
 
@@ -31,12 +34,6 @@ pub(super) use pattern::{Pattern, Supernode};
 /// The most operations per entry of a factor for which their targets are stored. Power grids have
 /// about 4, and a mesh of 100 × 100 has 30.
 const MAX_SIMPLICIAL_OPERATIONS: f64 = 10.0;
-
-/// The operations per edge above which nested dissection is tried too: for one factorization, and
-/// for a live system. It costs about 2,000, and on 2D meshes saves half of the operations and a sixth
-/// of every solve.
-const DISSECTION_FLOPS: f64 = 4_000.0;
-const LIVE_DISSECTION_FLOPS: f64 = 500.0;
 
 /// Minimum degree sets aside the nodes with more than this multiple of √n neighbors, whose lists it
 /// would scan at most steps. With the usual 10, a cold solve of `orani678` takes 1.4 times as long.
@@ -100,28 +97,14 @@ impl Ordering {
         let directed = quotient.as_ref().map_or(rows, Graph::lists);
         let (graph, stages) = symmetrize(directed, quotient.is_none().then_some(rows));
         let is_nearly_symmetric = graph.neighbors.len() <= directed.indices.len() + stages.len();
-        let (order, flops) = if fill::has_no_fill(graph.lists()) {
+        let by_degree = if fill::has_no_fill(graph.lists()) {
             ((0..stages.len() as u32).collect(), 0.0)
         } else {
             check_size(graph.lists())?;
             leaves_first(graph.lists())?
         };
-        let arrange = |order: Vec<u32>| postorder(&graph, &sort_by_keys(&order, &stages));
-        let is_better = |(order, parents): &(Vec<u32>, Vec<u32>)| {
-            let counts = elimination_tree::column_counts(
-                &graph.permuted(order),
-                parents,
-                &vec![1; order.len()],
-            );
-            counts.iter().map(|&count| f64::from(count + 1).powi(2)).sum::<f64>() < flops
-        };
-        let flops_per_edge =
-            flops * (n as f64 / stages.len() as f64).powi(3) / graph.neighbors.len() as f64;
-        let dissection_flops =
-            if options.expects_updates { LIVE_DISSECTION_FLOPS } else { DISSECTION_FLOPS };
-        let dissected =
-            (flops_per_edge > dissection_flops).then(|| arrange(dissection::order(graph.lists())));
-        let (order, parents) = dissected.filter(is_better).unwrap_or_else(|| arrange(order));
+        let group_size = n as f64 / stages.len() as f64;
+        let (order, parents) = candidates::best(&graph, &stages, by_degree, group_size, options)?;
         let this = Self {
             layout: Layout::Pairs,
             supernodes: vec![],
