@@ -36,6 +36,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(factorization::slogdet, module)?)?;
     module.add_function(wrap_pyfunction!(factorization::least_factor_cost, module)?)?;
     module.add_function(wrap_pyfunction!(factorization::solve_triangular, module)?)?;
+    module.add_function(wrap_pyfunction!(memory::default_cache_limit, module)?)?;
     module.add_function(wrap_pyfunction!(threads::get_num_threads, module)?)?;
     module.add_function(wrap_pyfunction!(threads::set_num_threads, module)?)?;
     module.add_class::<factorization::Factorization>()?;

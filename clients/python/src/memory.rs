@@ -1,8 +1,9 @@
 //! The memory that this process can still allocate. A failed allocation aborts a Rust program, so
 //! the solver must reject a factorization that would not fit before it starts.
 
+mod cgroup;
+
 use std::fs;
-use std::path::Path;
 use std::sync::LazyLock;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,14 +11,17 @@ use std::time::{Duration, Instant};
 
 use pyo3::exceptions::PyMemoryError;
 use pyo3::prelude::*;
-use weir_solver::ErrorKind;
 use weir_solver::advanced::ByteSize;
+use weir_solver::{ErrorKind, Options};
 
 use crate::error;
 
 /// Below this many matrix entries, asking the kernel would be a noticeable part of the solve.
 const MIN_ENTRIES: usize = 2_000;
 const MAX_UNCHECKED_BYTES: usize = 1 << 20;
+
+/// The cache may hold `1 / CACHE_DIVISOR` of the memory that would be free without it.
+const CACHE_DIVISOR: u64 = 4;
 
 /// The room for the vectors of a Krylov method, for each row.
 const KRYLOV_ROW_BYTES: u64 = 80;
@@ -43,30 +47,33 @@ pub(crate) struct Size {
 pub(crate) struct Reserve {
     entry_bytes: u64,
     row_bytes: u64,
+    /// The share of the remaining memory that one factor may take. Its predicted peak is approximate.
+    factor_share: f64,
 }
 
 impl Reserve {
-    pub(crate) const SYSTEM: Self = Self { entry_bytes: 48, row_bytes: 128 };
+    /// A live system may hold two factors for a moment.
+    pub(crate) const SYSTEM: Self = Self { entry_bytes: 48, row_bytes: 128, factor_share: 0.5 };
     /// A drop-in that iterates holds a system beside its own copy of the matrix.
-    pub(crate) const DROP_IN: Self = Self { entry_bytes: 96, row_bytes: 256 };
+    pub(crate) const DROP_IN: Self = Self { entry_bytes: 96, row_bytes: 256, factor_share: 0.75 };
 
     fn bytes(self, size: Size) -> u64 {
         self.entry_bytes * size.entries as u64 + self.row_bytes * size.order as u64
     }
 }
 
-/// Returns the most memory that a factor or a preconditioner of a matrix of this `size` may use.
+/// Returns the most memory that a factor or a preconditioner of a matrix of this `size` may use. It is
+/// `None` if the matrix is small, or the free memory is unknown.
 ///
 /// # Errors
 /// Raises `SolveError` if there is not even room to iterate.
-pub(crate) fn limit(py: Python<'_>, size: Size, reserve: Reserve) -> PyResult<u64> {
+pub(crate) fn limit(py: Python<'_>, size: Size, reserve: Reserve) -> PyResult<Option<u64>> {
     let Some(free) = (size.entries >= MIN_ENTRIES).then(free_bytes).flatten() else {
-        return Ok(u64::MAX);
+        return Ok(None);
     };
-    // The predicted peak is approximate, and a live system may hold two factors for a moment.
     let least = reserve.bytes(size) + 2 * KRYLOV_ROW_BYTES * size.order as u64;
     if free > least {
-        return Ok((free - reserve.bytes(size)).div_ceil(2));
+        return Ok(Some((reserve.factor_share * (free - reserve.bytes(size)) as f64) as u64));
     }
     let message = format!(
         "not enough memory: the solve needs at least {}, but only {} are free",
@@ -85,7 +92,13 @@ pub(crate) fn require_vectors(order: usize) -> PyResult<()> {
 /// Returns the most memory that a cache may retain, which now holds `held_bytes`. The program may need the rest.
 pub(crate) fn cache_limit(size: Size, held_bytes: impl FnOnce() -> u64) -> Option<u64> {
     let free = (size.entries >= MIN_ENTRIES).then(free_bytes).flatten()?;
-    Some(free.saturating_add(held_bytes()) / 4)
+    Some(free.saturating_add(held_bytes()) / CACHE_DIVISOR)
+}
+
+/// Returns the limit of an empty cache, in bytes.
+#[pyfunction]
+pub(crate) fn default_cache_limit() -> u64 {
+    free_bytes().unwrap_or(Options::default().max_memory_bytes) / CACHE_DIVISOR
 }
 
 /// Returns the number of threads for which the address space has room.
@@ -122,34 +135,11 @@ fn free_physical_memory() -> Option<u64> {
     let now = START.elapsed();
     let is_old = now >= Duration::from_micros(EXPIRY_MICROSECONDS.load(Relaxed));
     if is_old || FREE_BYTES.load(Relaxed) < MIN_REUSED_READING {
-        let free = [free_memory(), free_in_cgroup()].into_iter().flatten().min();
+        let free = [free_memory(), cgroup::free_bytes()].into_iter().flatten().min();
         FREE_BYTES.store(free.unwrap_or(u64::MAX), Relaxed);
         EXPIRY_MICROSECONDS.store((now + MAX_READING_AGE).as_micros() as u64, Relaxed);
     }
     Some(FREE_BYTES.load(Relaxed)).filter(|free| *free < u64::MAX)
-}
-
-/// Returns how far the process is below the limits of its cgroup (v2 or v1) and its ancestors.
-fn free_in_cgroup() -> Option<u64> {
-    static LIMIT: LazyLock<Option<u64>> = LazyLock::new(|| {
-        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-        let paths =
-            groups.lines().filter_map(|line| line.split_once("::").or(line.split_once(":memory:")));
-        let files = paths
-            .flat_map(|(_, path)| Path::new(path).ancestors().map(Path::display))
-            .flat_map(|path| {
-                [format!("{path}/memory.max"), format!("/memory{path}/memory.limit_in_bytes")]
-            });
-        let limits = files.filter_map(|file| {
-            field(&fs::read_to_string(format!("/sys/fs/cgroup{file}")).ok()?, "")
-        });
-        limits.min().filter(|limit| *limit < 1 << 60)
-    });
-    Some(
-        (*LIMIT)?.saturating_sub(
-            field(&fs::read_to_string("/proc/self/status").ok()?, "RssAnon:")? << 10,
-        ),
-    )
 }
 
 fn free_memory() -> Option<u64> {

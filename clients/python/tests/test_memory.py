@@ -147,14 +147,18 @@ pytest.raises(MemoryError, lu.solve, np.zeros((3_000, 20_000), order="F"))
 """
 
 
-@pytest.mark.parametrize("file", ["memory.max", "memory/memory.limit_in_bytes"])
-def test_a_result_that_exceeds_the_cgroup_limit_raises_memory_error(file: str) -> None:
+def run_with_empty_cgroup_directory(program: str, setup: str = "true") -> None:
     # A mount namespace shows the child a limit, without the privilege to create a cgroup.
     mount = "unshare -rm sh -ec 'mount -t tmpfs none /sys/fs/cgroup; {}'"
     if subprocess.run(mount.format("true"), shell=True, check=False).returncode:
         pytest.skip("needs unprivileged mount namespaces")
+    subprocess.run(mount.format(f'{setup}; "{sys.executable}"'), shell=True, input=program, text=True, check=True)
+
+
+@pytest.mark.parametrize("file", ["memory.max", "memory/memory.limit_in_bytes"])
+def test_a_result_that_exceeds_the_cgroup_limit_raises_memory_error(file: str) -> None:
     limit = f"mkdir /sys/fs/cgroup/memory; echo {500 << 20} > /sys/fs/cgroup/{file}"
-    subprocess.run(mount.format(f'{limit}; "{sys.executable}"'), shell=True, input=IN_CGROUP, text=True, check=True)
+    run_with_empty_cgroup_directory(IN_CGROUP, limit)
 
 
 def test_a_dia_matrix_with_too_few_offsets_is_rejected() -> None:
@@ -162,3 +166,19 @@ def test_a_dia_matrix_with_too_few_offsets_is_rejected() -> None:
     A.offsets = A.offsets[:1]
     with pytest.raises(weir.errors.InvalidSystem, match="offset"):
         weir.solve(A, [1, 2, 3])
+
+
+SHARED_CGROUP = """
+from pathlib import Path
+group = Path("/sys/fs/cgroup")
+(group / "memory.max").write_text(f"{1000 << 20}")
+(group / "memory.current").write_text(f"{900 << 20}")
+(group / "memory.stat").write_text(f"anon {600 << 20}\\nactive_file {100 << 20}\\ninactive_file {200 << 20}")
+
+import weir
+assert weir.config.cache_info().limit == 100 << 20
+"""
+
+
+def test_cache_gets_a_quarter_of_what_other_processes_leave_free_in_the_cgroup() -> None:
+    run_with_empty_cgroup_directory(SHARED_CGROUP)

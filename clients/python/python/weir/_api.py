@@ -64,7 +64,8 @@ def solve(
     damping : float, optional
         Relaxation factor of ``"jacobi"`` and ``"gauss_seidel"``.
     max_memory : int, optional
-        Memory limit of the method, in bytes. Default is 4 GiB.
+        Memory limit of the method, in bytes. By default it follows the free memory on Linux, and is
+        4 GiB elsewhere.
 
     Raises
     ------

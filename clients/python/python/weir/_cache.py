@@ -20,7 +20,6 @@ SCIPY = {name: getattr(linalg, name) for name in linalg.__all__}
 
 EXACTLY_SINGULAR = "Factor is exactly singular"
 
-DEFAULT_LIMIT = 1 << 30
 MAX_SUPERLU_FACTORS = 4
 
 
@@ -113,7 +112,7 @@ def _initial_limit() -> int:
     value: str | float = os.environ.get("WEIR_CACHE") or 1
     with suppress(ValueError):
         value = float(value)
-    return DEFAULT_LIMIT if value == 1 else _as_limit(value, "WEIR_CACHE")
+    return _native.default_cache_limit() if value == 1 else _as_limit(value, "WEIR_CACHE")
 
 
 def _repair_threading() -> None:
@@ -147,7 +146,7 @@ def set_cache_limit(limit: float) -> None:
     ----------
     limit : int
         The limit in bytes, or 0 to turn the cache off. Initially it is the environment variable ``WEIR_CACHE``, or
-        1 GiB if that is unset or 1.
+        a quarter of the free memory if that is unset or 1. Outside Linux, it is then 1 GiB.
 
     Raises
     ------

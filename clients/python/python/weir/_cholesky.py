@@ -46,7 +46,8 @@ def cholesky(
     triangle : {"lower", "upper"}, optional
         Read only the diagonal and this triangle. By default, `A` must be symmetric to 12 digits.
     max_memory : int, optional
-        Memory limit of the factorization and of a selected inversion, in bytes. Default is 4 GiB.
+        Memory limit of the factorization and of a selected inversion, in bytes. By default it follows
+        the free memory on Linux, and is 4 GiB elsewhere.
 
     Raises
     ------

@@ -227,7 +227,8 @@ def splu(
         the solution accurate to about 1e-16 unless `A` is nearly singular, at two to three times the cost. ``"none"``
         skips the check, as suits a preconditioner or a sampler.
     max_memory : int, optional
-        Memory limit of the factorization, in bytes. Default is 4 GiB.
+        Memory limit of the factorization, in bytes. By default it follows the free memory on Linux, and is
+        4 GiB elsewhere.
 
     Raises
     ------

@@ -341,10 +341,10 @@ fn inversion_options<T>(
     given: &Bound<'_, PyDict>,
 ) -> PyResult<InversionOptions> {
     let free_bytes = memory::limit(given.py(), size(lu), Reserve::DROP_IN)?;
-    let max_bytes = options::max_memory_bytes(given)?;
+    let room = free_bytes.map(|free| free.saturating_add(lu.memory_bytes()));
     Ok(InversionOptions {
         fallback: fallback(allows_slow),
-        max_memory_bytes: Some(max_bytes.min(free_bytes.saturating_add(lu.memory_bytes()))),
+        max_memory_bytes: Some(options::max_memory_bytes(given, room)?),
     })
 }
 
