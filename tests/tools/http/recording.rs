@@ -15,7 +15,7 @@ use crate::support::http::recording::report;
 /// Extracts the data embedded in an HTML report.
 fn report_data(page: &Path) -> Value {
     let text = std::fs::read_to_string(page).unwrap();
-    let data = text.split("const report = ").nth(1).unwrap().split(";\n").next().unwrap();
+    let data = text.split("\nshowReport(").nth(1).unwrap().split(");\n").next().unwrap();
     serde_json::from_str(data).unwrap()
 }
 
