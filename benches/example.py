@@ -1,4 +1,4 @@
-"""Records the report that the README shows."""
+"""Records the report of the README's command with `--check`."""
 
 import subprocess
 import sys
@@ -11,7 +11,3 @@ ARGUMENTS = "-m weir --check clients/python/examples/simulation.py"
 def run() -> dict:
     process = subprocess.run([sys.executable, *ARGUMENTS.split()], cwd=ROOT, capture_output=True, text=True, check=True)
     return {"report": process.stderr.splitlines()}
-
-
-def markdown(results: dict) -> str:
-    return "\n".join(["```plaintext", *results["report"], "```"])
