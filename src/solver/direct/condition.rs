@@ -50,6 +50,14 @@ const CONDITION_SAFETY_FACTOR: f64 = 3.0;
 /// [`NEARLY_SINGULAR`].
 const PROBE_SAFETY_FACTOR: f64 = 16.0;
 
+/// Refinement with a regularized factor must reduce a random error to this size within so many steps. A null
+/// vector of `A`, which it never reduces, would have to be nearly orthogonal to that error.
+const REGULARIZED_ERROR: f64 = 1e-9;
+const REGULARIZED_STEPS: usize = 4;
+
+/// The slowest contraction that passes this test, in a direction that has 1e-5 of the random error.
+const REGULARIZED_CONTRACTION: f64 = 0.1;
+
 /// The number of steps of inverse iteration that give a null vector.
 const INVERSE_ITERATIONS: usize = 2;
 
@@ -198,6 +206,14 @@ impl Factor {
     /// Tests the factor of `matrix` by one solve and two passes over `A`. Estimating the condition
     /// number costs a second solve. If that is deferred, it happens only if the first solution is large.
     pub(super) fn assess(&self, matrix: MatrixView, workspace: &mut TestWorkspace) -> Verdict {
+        if let Some(units) = self.regularized_units() {
+            let mut errors =
+                self.refinement_errors(matrix, units, workspace).take(REGULARIZED_STEPS);
+            if !errors.any(|error| error <= REGULARIZED_ERROR) {
+                return Verdict::Unstable;
+            }
+        }
+
         let n = matrix.real_order();
         let scratch = &mut workspace.scratch;
         let (vectors, spare) =
@@ -238,8 +254,9 @@ impl Factor {
 
         let sensitivity = f64::EPSILON * z_max;
         let is_clear = z_max * backward_error.max(f64::EPSILON) < WELL_CONDITIONED;
-        // A replaced pivot can hide a null vector among the small entries of `z`.
-        if is_perturbed && !is_clear {
+        // A replaced pivot can hide a null vector among the small entries of `z`, unless the test of the
+        // regularization has ruled that out.
+        if is_perturbed && !is_clear && !self.is_regularized() {
             return Verdict::Unstable;
         }
         if !is_clear && !self.options.is_nonsingular && self.level != Level::Regular {
@@ -328,6 +345,55 @@ impl Factor {
     /// Returns whether a tiny pivot was replaced, so that every solve needs refinement.
     pub(super) fn is_perturbed(&self) -> bool {
         self.static_lu().is_some_and(|lu| lu.is_perturbed)
+    }
+
+    /// Returns whether a zero pivot of a saddle point matrix was replaced.
+    pub(crate) fn is_regularized(&self) -> bool {
+        self.regularized_units().is_some()
+    }
+
+    fn regularized_units(&self) -> Option<&[f64]> {
+        self.static_lu()?.regularized_units()
+    }
+
+    /// Returns the fraction of the error of a solution that may remain after a step of refinement.
+    pub(super) fn expected_contraction(&self) -> f64 {
+        let rounding = self.condition.map_or(0.0, |condition| condition.sensitivity);
+        if self.is_regularized() { rounding.max(REGULARIZED_CONTRACTION) } else { rounding }
+    }
+
+    /// Refines a random error, whose entries have the sizes `units`, toward the solution of `A x = 0`. Yields
+    /// its largest entry, in those units, after each step.
+    pub(super) fn refinement_errors(
+        &self,
+        matrix: MatrixView,
+        units: &[f64],
+        workspace: &mut TestWorkspace,
+    ) -> impl Iterator<Item = f64> {
+        let n = units.len();
+        let TestWorkspace { vectors, scratch } = workspace;
+        let (error, rest) = aligned_block::<1>(vectors, 3 * n).split_at_mut(n);
+        let (zeros, step) = rest.split_at_mut(n);
+        zeros.fill([0.0]);
+        error.as_flattened_mut().copy_from_slice(units);
+        randomize(error.as_flattened_mut());
+
+        std::iter::repeat_with(move || {
+            matrix.accurate_residual(
+                Orientation::Normal,
+                [zeros.as_flattened()],
+                error,
+                step,
+                scratch,
+            );
+            self.solve_with(step, Orientation::Normal, scratch);
+            kernel::add_scaled(error.as_flattened_mut(), 1.0, step.as_flattened());
+
+            for (([scaled], [entry]), unit) in step.iter_mut().zip(&*error).zip(units) {
+                *scaled = entry / unit;
+            }
+            kernel::max_abs(step.as_flattened())
+        })
     }
 
     /// Returns the result of inverse iteration with a factor that has turned out to be singular, or

@@ -55,22 +55,31 @@ impl LogDeterminant<Complex64> {
 
 impl Factor {
     /// Returns the determinant of `matrix`, of which this is the ready factor. Costs a weighted
-    /// matching and one solve. If the factor is inaccurate, the matrix is scaled and factorized again,
-    /// with partial pivoting.
+    /// matching and one solve. If the factor is regularized, the matrix is factorized again after a
+    /// matching. If a factor is inaccurate, the matrix is scaled and factorized with partial pivoting.
     pub(crate) fn determinant(
         &self,
         matrix: MatrixView,
         cancel: &CancelToken,
     ) -> Result<LogDeterminant<Complex64>, FactorError> {
+        let options = FactorOptions { max_work: f64::INFINITY, ..self.options };
+        let at_level = |level: Level| Self { level, ..Self::new(options) };
+        if self.is_regularized() {
+            let mut matched = at_level(Level::Matched);
+            matched.complete(matrix, &mut FactorWorkspace::default(), cancel)?;
+            return matched.determinant(matrix, cancel);
+        }
+
         let scaling = Scaling::new(matrix, cancel);
         if !self.is_perturbed()
             && self.scaled_errors(matrix, &scaling).backward <= MAX_BACKWARD_ERROR
         {
             return Ok(self.product_of_pivots());
         }
+
         let values = scaling.apply(matrix);
         let scaled = MatrixView::new(matrix.pattern(), &values, matrix.field());
-        let determinant = self.at_level(Level::Pivoted).untested_determinant(scaled, cancel)?;
+        let determinant = at_level(Level::Pivoted).untested_determinant(scaled, cancel)?;
         let LogDeterminant { sign, log_abs } = determinant.ok_or(FactorError::Singular(vec![]))?;
         Ok(LogDeterminant { sign, log_abs: log_abs - scaling.log_determinant() })
     }

@@ -4,19 +4,14 @@
 //! between `F` and `A` is singular. That holds if iterative refinement with `F` converges, so `F` may be
 //! inaccurate, or the factor of a perturbed `A`.
 
-use super::condition::random_values;
+use super::condition::{TestWorkspace, random_values};
 use super::determinant::Scaling;
 use super::static_lu::StaticLu;
-use super::{
-    CholeskyError, EliminationOrder, Factor, FactorError, FactorOptions, FactorWorkspace,
-    random_probe,
-};
+use super::{CholeskyError, EliminationOrder, Factor, FactorError, FactorOptions, FactorWorkspace};
 use crate::sparse::assembly::assemble;
 use crate::sparse::csr::{CsrMatrix, MatrixArrays, Rows};
-use crate::sparse::kernel;
 use crate::sparse::view::MatrixView;
 use crate::types::cancel::CancelToken;
-use crate::types::orientation::Orientation;
 
 /// The relative perturbations of the diagonal that are tried, so that no pivot is 0. A larger one
 /// limits the rounding errors of the factor, and a smaller one admits a larger condition number.
@@ -73,19 +68,13 @@ impl Factor {
         let Some(count) = self.static_lu().and_then(StaticLu::negative_eigenvalues) else {
             return Ok(None);
         };
-        let zeros = vec![0.0; matrix.order()];
-        let mut error = random_probe(&vec![1.0; matrix.order()]);
-        let mut step = vec![[0.0]; matrix.order()];
-        let scratch = &mut vec![];
-        for _ in 0..MAX_STEPS {
+        let units = vec![1.0; matrix.order()];
+        let workspace = &mut TestWorkspace::default();
+        for error in self.refinement_errors(matrix, &units, workspace).take(MAX_STEPS) {
             if cancel.is_cancelled() {
                 return Err(FactorError::Cancelled);
             }
-            let x = error.as_chunks().0;
-            matrix.accurate_residual(Orientation::Normal, [&zeros], x, &mut step, scratch);
-            self.solve_with(&mut step, Orientation::Normal, scratch);
-            error.iter_mut().zip(&step).for_each(|(error, [step])| *error += step);
-            if kernel::max_abs(&error) <= CONVERGED_ERROR {
+            if error <= CONVERGED_ERROR {
                 return Ok(Some(count));
             }
         }

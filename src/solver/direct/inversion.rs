@@ -56,7 +56,8 @@ impl Factor {
             return Ok(Some(values));
         }
         let levels = [Level::Diagonal, Level::Matched];
-        for level in levels.into_iter().skip(usize::from(self.level > Level::Diagonal)) {
+        let has_diagonal_failed = self.level > Level::Diagonal || self.is_regularized();
+        for level in levels.into_iter().skip(usize::from(has_diagonal_failed)) {
             let mut factor = Self { level, ..Self::new(options) };
             if factor.compute_static(matrix, cancel)?
                 && let Some(values) = invert(&factor, factor.memory_bytes())?

@@ -7,6 +7,8 @@
 //! diagonal pivots → pivots of a weighted matching → partial pivoting → search for a null space
 //! ```
 //!
+//! The diagonal pivots of a saddle point matrix are regularized.
+//!
 //! New values start at the level that the previous ones have reached. No solution is accepted without
 //! a residual, unless the caller asks for that.
 
@@ -114,6 +116,7 @@ pub(crate) struct FactorWorkspace {
 /// How far a factorization has escalated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) enum Level {
+    /// The diagonal. Zero pivots of a saddle point matrix are replaced.
     #[default]
     Diagonal,
     /// Static pivots from a weighted matching. Tiny ones are replaced.

@@ -193,7 +193,7 @@ impl Factor {
         workspace: &mut RefinementWorkspace,
     ) {
         let Block { matrix, orientation, b } = system;
-        let sensitivity = self.condition.map_or(0.0, |condition| condition.sensitivity);
+        let contraction = self.expected_contraction();
         let correction = aligned_block::<K>(&mut workspace.correction, x.len());
         refine(refinements.each_ref().map(Refinement::convergence), max_steps, |is_active| {
             cancellable::check_cancelled();
@@ -214,7 +214,7 @@ impl Factor {
             for lane in (0..K).filter(|&lane| is_active[lane]) {
                 let refinement = &mut refinements[lane];
                 refinement.record(largest[lane] + sum[lane], x_max[lane]);
-                refinement.assume_contraction(sensitivity, x_max[lane]);
+                refinement.assume_contraction(contraction, x_max[lane]);
                 is_applied[lane] = !refinement.has_stalled() && sum[lane] == 0.0;
             }
             for (x, step) in x.iter_mut().zip(&*correction) {

@@ -317,7 +317,9 @@ impl Factor {
                 let inertia = negative
                     .filter(|count| *count > 0)
                     .map_or(String::new(), |count| format!(", {count} negative eigenvalues"));
-                format!("{} factorization, {:.0} entries{inertia}", kernel.name(), fill.entries)
+                let prefix = if self.is_regularized() { "regularized " } else { "" };
+                let name = kernel.name();
+                format!("{prefix}{name} factorization, {:.0} entries{inertia}", fill.entries)
             }
             (Step::Ordered | Step::Ready | Step::Mismatch, _) => {
                 "the structure of the matrix has changed, so it is ordered again".to_owned()

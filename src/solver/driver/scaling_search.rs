@@ -20,6 +20,7 @@ pub(crate) struct SearchLimits {
     pub max_memory_bytes: u64,
 }
 
+#[cfg(test)]
 impl Default for SearchLimits {
     fn default() -> Self {
         Self { max_entries: 1 << 36, max_memory_bytes: 4 << 30 }

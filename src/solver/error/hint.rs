@@ -87,6 +87,9 @@ pub(crate) fn for_stop_reason(
         StopReason::Corrupted { .. } => {
             Some("reload the system, and check this machine for faulty memory".to_owned())
         }
+        StopReason::OutOfMemoryBudget { needed_bytes: u64::MAX, .. } => {
+            for_alternative(alternative)
+        }
         StopReason::OutOfMemoryBudget { needed_bytes, .. } => {
             let raise = format!(
                 "increase the memory limit to at least {} MiB (a server also caps it at what is \

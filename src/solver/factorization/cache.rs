@@ -36,6 +36,10 @@ const MAX_ENTRIES: usize = 16;
 /// whose patterns never return, because every factor would need fresh pages.
 const MAX_UNUSED: usize = 3;
 
+/// The number of calls after which such an entry is evicted in any case. If its matrix returns, it counts as
+/// used, so it is factorized again at most once.
+const MAX_UNUSED_CALLS: u64 = 16;
+
 /// The number of patterns that may be added to that of an entry. Unrelated additions would
 /// accumulate fill.
 const MAX_UNIONS: u32 = 3;
@@ -50,9 +54,6 @@ const MAX_SINGULAR_DISTANCE: f64 = 1e3 * f64::EPSILON;
 
 /// The rounding error of a sum that is 0, relative to the sum of the magnitudes of its terms.
 const MAX_ZERO_ROW_SUM: f64 = 4.0 * f64::EPSILON;
-
-/// The predicted passes over `A` of an iteration to the backward error of a direct solver.
-const ITERATION_PASSES: f64 = 1_250.0;
 
 /// The work of an update counts this many times, because the solutions of an updated factor need more
 /// refinement.
@@ -98,7 +99,8 @@ pub struct Budgeted<T> {
 
 /// Factorizes a sequence of matrices, and reuses factors and analyses where their contents allow.
 ///
-/// It holds at most 16 matrices, and evicts the least recently used. Threads can share it, and
+/// It holds at most 16 matrices, and evicts the least recently used. A matrix that none of the next 16
+/// resembles is evicted too. Threads can share it, and
 /// factorize concurrently. A factorization that it has returned never changes. The last digits of a
 /// solution can depend on earlier calls.
 ///
@@ -122,6 +124,8 @@ pub struct FactorizationCache(Mutex<Contents>);
 #[derive(Debug, Default)]
 struct Contents {
     max_bytes: u64,
+    /// The number of matrices that were looked up.
+    calls: u64,
     /// The most recently used come first.
     entries: VecDeque<Entry>,
     /// The fingerprints of the matrices that were overwritten last.
@@ -140,6 +144,8 @@ struct Entry {
     padding_work: f64,
     /// Whether a pattern like this one has occurred more than once.
     is_used: bool,
+    /// The number of the call that has created the entry.
+    call: u64,
     /// Whether the matrix has returned after it was overwritten.
     is_recurring: bool,
 }
@@ -331,7 +337,7 @@ impl FactorizationCache {
                     return Ok(Cached { value, reuse, is_nearly_singular: false });
                 }
                 Err(Shortfall::TooSlow) => {
-                    (factor.setup + factor.solve) / iteration_work(view.into())
+                    (factor.setup + factor.solve) / iteration::predicted_work(view)
                 }
                 Err(Shortfall::Inaccurate) => f64::INFINITY,
             };
@@ -381,6 +387,7 @@ impl FactorizationCache {
         let mut contents = self.lock();
         let is_recurring = contents.overwritten.contains(&key.fingerprint);
         let earlier = contents.take_similar(key, demand, &mut matrix, options.max_memory_bytes);
+        let call = contents.count_call();
         let nonzeros = matrix.layout().nonzeros();
         if let Some(entry) = &earlier
             && entry.has_values_of(&matrix)
@@ -406,7 +413,8 @@ impl FactorizationCache {
         let Advanced { inverse, state, reuse } =
             advance(earlier, &matrix, demand, max_memory_bytes, cancel)?;
         let factored = Arc::new(Factored::new(matrix, inverse, max_memory_bytes));
-        let entry = Entry { factored, state, key, unions, padding_work, is_used, is_recurring };
+        let entry =
+            Entry { factored, state, key, unions, padding_work, is_used, call, is_recurring };
         self.lock().insert(entry.clone());
         entry.result(reuse)
     }
@@ -466,7 +474,8 @@ fn advance(
         Some(work) => work,
         // A similar matrix was factorized, perhaps because iterating had failed.
         None if was_factorized && analysis.is_some() => f64::INFINITY,
-        None => solves * iteration_work(size),
+        None if solves.is_infinite() => f64::INFINITY,
+        None => solves * iteration::predicted_work(matrix),
     };
     let costs = Costs {
         iteration,
@@ -609,11 +618,6 @@ impl Advanced {
     }
 }
 
-/// Returns the predicted work of iterating for one right-hand side.
-fn iteration_work(size: MatrixSize) -> f64 {
-    ITERATION_PASSES * size.pass()
-}
-
 /// Returns whether the constant vector is a null vector up to rounding, as for a floating network. That is
 /// the most common singularity, and one pass finds it.
 fn has_zero_row_sums(matrix: MatrixView) -> bool {
@@ -699,7 +703,19 @@ impl Contents {
         let unused = (0..self.entries.len())
             .filter(|&index| !self.entries[index].is_used)
             .nth(MAX_UNUSED - 1);
-        if let Some(entry) = unused.and_then(|index| self.entries.remove(index)) {
+        self.evict_unused_at(unused);
+    }
+
+    /// Returns the number of a new call, and evicts an entry that has been unused for too long.
+    fn count_call(&mut self) -> u64 {
+        self.calls += 1;
+        let is_old = |entry: &Entry| !entry.is_used && self.calls - entry.call >= MAX_UNUSED_CALLS;
+        self.evict_unused_at(self.entries.iter().rposition(is_old));
+        self.calls
+    }
+
+    fn evict_unused_at(&mut self, index: Option<usize>) {
+        if let Some(entry) = index.and_then(|index| self.entries.remove(index)) {
             self.evicted.push_front((entry.key.order, entry.nonzeros()));
             self.evicted.truncate(MAX_ENTRIES);
         }

@@ -5,6 +5,7 @@ use crate::direct::{Convergence, FactorCost, refine};
 use crate::driver::{AlternativeMethod, Driver, Mode};
 use crate::error::{Diagnosis, Error, ErrorKind};
 use crate::sparse::csr::{CsrMatrix, LinearSystem, Rows};
+use crate::sparse::size::MatrixSize;
 use crate::sparse::view::MatrixView;
 use crate::sparse::{kernel, residual};
 use crate::types::cancel::CancelToken;
@@ -22,6 +23,16 @@ const MAX_FIRST_ERROR: f64 = 1e-3;
 
 /// The componentwise backward error at which a componentwise solve ends.
 const TARGET_BACKWARD_ERROR: f64 = 4.0 * f64::EPSILON;
+
+/// The predicted passes over `A` of a componentwise solve with a good preconditioner, such as multigrid.
+const PRECONDITIONED_PASSES: f64 = 1_250.0;
+
+/// Without one, it takes this multiple of √n passes, or more.
+const PASSES_PER_ROOT: f64 = 14.0;
+
+/// A row is far from diagonally dominant if its other entries exceed this multiple of its diagonal. They
+/// have 1 to 1.5 times its size for diffusion, and 2 to 4 times for elasticity and edge elements.
+const MAX_OFF_DIAGONAL_RATIO: f64 = 2.0;
 
 /// Why a componentwise solve has no result.
 #[derive(Debug, Clone, Copy)]
@@ -168,6 +179,29 @@ pub(super) fn solve(
         iteration.solve(column, guesses.next(), &mut { u64::MAX }, &mut result)?;
     }
     Ok(result)
+}
+
+/// Returns the predicted work of [`solve_componentwise`] for one right-hand side.
+pub(super) fn predicted_work(matrix: MatrixView) -> f64 {
+    let size = MatrixSize::from(matrix);
+    let slow_passes = PASSES_PER_ROOT * (size.order as f64).sqrt();
+    let is_slow =
+        slow_passes > PRECONDITIONED_PASSES && matrix.real_rows().is_some_and(lacks_preconditioner);
+    size.pass() * if is_slow { slow_passes } else { PRECONDITIONED_PASSES }
+}
+
+/// Returns whether the diagonal has a zero, or most rows are far from diagonally dominant.
+fn lacks_preconditioner(rows: Rows) -> bool {
+    let mut weak_rows = 0;
+    for row in 0..rows.count() {
+        let diagonal = rows.diagonal(row).map_or(0.0, f64::abs);
+        if diagonal == 0.0 {
+            return true;
+        }
+        let norm: f64 = rows.entries(row).map(|(_, value)| value.abs()).sum();
+        weak_rows += usize::from(norm - diagonal > MAX_OFF_DIAGONAL_RATIO * diagonal);
+    }
+    2 * weak_rows > rows.count()
 }
 
 /// Solves for each column of `b` until every row has the backward error of a direct solver. It gives up

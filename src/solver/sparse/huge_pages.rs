@@ -15,6 +15,13 @@ pub(crate) fn zeros(n: usize) -> Vec<f64> {
     values
 }
 
+/// Works like [`zeros`], but returns `None` if the system refuses the memory.
+pub(crate) fn try_zeros(n: usize) -> Option<Vec<f64>> {
+    let values = bytemuck::allocation::try_zeroed_vec(n).ok()?;
+    advise(&values, Advice::HugePage);
+    Some(values)
+}
+
 /// Returns a vector of `n` copies of `value`, on huge pages if it is large.
 pub(crate) fn filled<T: Copy>(value: T, n: usize) -> Vec<T> {
     let mut values = with_capacity(n);

@@ -213,12 +213,9 @@ pub enum StopReason {
         evidence: String,
     },
     /// The solve would need more memory than `max_memory_bytes` allows.
-    #[error(
-        "memory limit exceeded: the solve needs {}, but `max_memory_bytes` is \
-         {}", ByteSize(*needed_bytes), ByteSize(*limit_bytes)
-    )]
+    #[error("{}", describe_shortage(*needed_bytes, *limit_bytes))]
     OutOfMemoryBudget {
-        /// The estimated memory requirement.
+        /// The estimated memory requirement, or `u64::MAX` if the indices of a factor would overflow.
         needed_bytes: u64,
         /// The limit that it exceeds.
         limit_bytes: u64,
@@ -255,6 +252,17 @@ impl StopReason {
             }
         }
     }
+}
+
+fn describe_shortage(needed_bytes: u64, limit_bytes: u64) -> String {
+    if needed_bytes == u64::MAX {
+        return "the factor is too large for 32-bit indices".to_owned();
+    }
+    format!(
+        "memory limit exceeded: the solve needs {}, but `max_memory_bytes` is {}",
+        ByteSize(needed_bytes),
+        ByteSize(limit_bytes)
+    )
 }
 
 /// Why a method cannot start on a system. Where a variant has an `alternative`, it is the method

@@ -13,8 +13,9 @@ struct Thresholds {
 }
 
 /// Dissection by levels costs about 2,000, and on 2D meshes saves half of the operations. The
-/// multilevel one costs about 12,000, and on tetrahedral meshes saves 60%.
-const SINGLE_FACTORIZATION: Thresholds = Thresholds { levels: 4_000.0, multilevel: 20_000.0 };
+/// multilevel one costs 12,000 to 20,000, and on tetrahedral meshes saves 60%. It also saves a quarter of the
+/// memory and of each solve, so it is tried as soon as two or three factorizations would repay it.
+const SINGLE_FACTORIZATION: Thresholds = Thresholds { levels: 4_000.0, multilevel: 10_000.0 };
 /// A live system also gains a sixth or more in every solve.
 const LIVE_SYSTEM: Thresholds = Thresholds { levels: 500.0, multilevel: 5_000.0 };
 
@@ -27,12 +28,14 @@ const IRREGULAR_MESH: Range<f64> = 0.4..2.0;
 pub(super) type Elimination = (Vec<u32>, Vec<u32>);
 
 /// Returns the order of `graph` with the fewest operations. `by_degree` is that of minimum degree,
-/// which takes `degree_flops`. Each node stands for `group_size` unknowns.
+/// which takes `degree_flops`. Each node stands for `group_size` unknowns. The factorization takes `relative_cost`
+/// times as many operations as a real symmetric one.
 pub(super) fn best(
     graph: &Graph,
     stages: &[u32],
     (by_degree, degree_flops): (Vec<u32>, f64),
     group_size: f64,
+    relative_cost: f64,
     options: FactorOptions,
 ) -> Result<Elimination, FactorError> {
     let thresholds = if options.expects_updates { LIVE_SYSTEM } else { SINGLE_FACTORIZATION };
@@ -49,7 +52,8 @@ pub(super) fn best(
         dissections.push((level_flops, by_levels));
 
         let is_irregular_mesh = IRREGULAR_MESH.contains(&(level_flops / degree_flops));
-        if is_irregular_mesh && per_edge(level_flops.min(degree_flops)) > thresholds.multilevel {
+        let least_flops = relative_cost * level_flops.min(degree_flops);
+        if is_irregular_mesh && per_edge(least_flops) > thresholds.multilevel {
             #[cfg(not(target_family = "wasm"))]
             dissections.push(evaluate(super::multilevel::order(graph.lists())?));
         }

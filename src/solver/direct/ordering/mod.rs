@@ -81,13 +81,15 @@ pub(super) struct Ordering {
 }
 
 impl Ordering {
-    /// Orders the pattern `rows`, whose lists are sorted.
+    /// Orders the pattern `rows`, whose lists are sorted. Its factorization takes `relative_cost` times as many
+    /// operations as a real symmetric one.
     ///
     /// # Errors
     /// Returns the error of `check_size`, which gets the graph before minimum degree starts.
     pub(crate) fn new(
         rows: Adjacency,
         pairing: Pairing,
+        relative_cost: f64,
         options: FactorOptions,
         check_size: impl FnOnce(Adjacency) -> Result<(), FactorError>,
     ) -> Result<Self, FactorError> {
@@ -104,7 +106,8 @@ impl Ordering {
             leaves_first(graph.lists())?
         };
         let group_size = n as f64 / stages.len() as f64;
-        let (order, parents) = candidates::best(&graph, &stages, by_degree, group_size, options)?;
+        let (order, parents) =
+            candidates::best(&graph, &stages, by_degree, group_size, relative_cost, options)?;
         let this = Self {
             layout: Layout::Pairs,
             supernodes: vec![],

@@ -13,6 +13,7 @@ mod couplings;
 mod inversion;
 mod multifrontal;
 mod plan;
+mod regularization;
 mod simplicial;
 mod solve;
 mod symmetry;
@@ -34,15 +35,16 @@ use couplings::Couplings;
 pub(super) use multifrontal::FrontWorkspace;
 use multifrontal::Multifrontal;
 pub(super) use plan::Plan;
+use regularization::Regularization;
 use simplicial::Simplicial;
 pub(super) use symmetry::is_symmetric;
 pub(crate) use symmetry::{Asymmetry, find_asymmetry};
 pub(crate) use update::EntryChange;
 pub(super) use update::NetChanges;
 
-/// The smallest pivot after a matching, relative to its matched entry. At `√ε`, the perturbation is
-/// as large as the rounding errors that the pivot amplifies.
-const MIN_MATCHED_PIVOT: f64 = 1e-8;
+/// The smallest pivot, relative to its matched entry or to the diagonal of a Schur complement. At `√ε`,
+/// the perturbation is as large as the rounding errors that the pivot amplifies.
+const MIN_RELATIVE_PIVOT: f64 = 1e-8;
 
 #[derive(Debug, Clone)]
 pub(super) struct StaticLu {
@@ -55,7 +57,9 @@ pub(super) struct StaticLu {
     couplings: Couplings,
     /// `None` without values.
     placement: Option<Arc<Placement>>,
-    /// The least magnitude of the pivot of each node. Empty without a matching.
+    /// `Some` for a saddle point matrix whose pivots are its diagonal.
+    regularization: Option<Regularization>,
+    /// The value that replaces a smaller pivot of each node. Empty without a matching or a regularization.
     floors: Vec<f64>,
     mean_path_entries: f64,
     field: Field,
@@ -155,7 +159,7 @@ impl Entries<'_> {
 
 /// What a kernel consults at each pivot.
 struct Pivoting<'a> {
-    /// The least magnitude of the pivot of each node. Empty if no pivot is replaced.
+    /// The value that replaces a smaller pivot of each node. Empty if no pivot is replaced.
     floors: &'a [f64],
     is_definite: bool,
     is_perturbed: AtomicBool,
@@ -181,9 +185,9 @@ impl Pivoting<'_> {
     #[inline(always)]
     fn replacement<const P: usize>(&self, node: u32, pivot: [f64; P]) -> Option<f64> {
         let floor = *self.floors.get(node as usize)?;
-        pivot.iter().all(|part| part.abs() < floor).then(|| {
+        pivot.iter().all(|part| part.abs() < floor.abs()).then(|| {
             self.is_perturbed.store(true, Relaxed);
-            floor.copysign(pivot[0])
+            floor
         })
     }
 }
@@ -204,6 +208,11 @@ impl StaticLu {
 
     pub(crate) fn is_multifrontal(&self) -> bool {
         matches!(self.kernel, Kernel::Real(_) | Kernel::Complex(_))
+    }
+
+    /// Returns the natural size of each unknown, if a zero pivot of a saddle point matrix was replaced.
+    pub(crate) fn regularized_units(&self) -> Option<&[f64]> {
+        self.regularization.as_ref().filter(|_| self.is_perturbed).map(Regularization::units)
     }
 
     /// Returns whether `M` has no storage.
@@ -264,8 +273,12 @@ impl StaticLu {
         let placement = self.place(matrix).ok_or(KernelError::Mismatch)?;
         self.floors.clear();
         self.floors.extend(placement.matched_entries.iter().map(|entry| {
-            entry.map_or(0.0, |entry| MIN_MATCHED_PIVOT * matrix.magnitude(entry as usize))
+            entry.map_or(0.0, |entry| MIN_RELATIVE_PIVOT * matrix.magnitude(entry as usize))
         }));
+        if let (Some(regularization), Some(rows)) = (&mut self.regularization, matrix.real_rows()) {
+            regularization.assign(rows, &mut self.floors);
+        }
+
         self.couplings.assign(matrix.values());
         let pivoting = Pivoting {
             floors: &self.floors,

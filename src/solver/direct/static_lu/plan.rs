@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{Kernel, Multifrontal, Simplicial, StaticLu, is_symmetric, with_kernel};
+use super::{
+    Kernel, Multifrontal, Regularization, Simplicial, StaticLu, is_symmetric, with_kernel,
+};
 use crate::direct::fill::{FillEstimate, Weights};
 use crate::direct::ordering::{Graph, Layout, Ordering, Pairing, Supernode, inverse, match_rows};
 use crate::direct::{EliminationOrder, FactorError, FactorOptions, Level};
@@ -15,6 +17,13 @@ use crate::types::cancel::CancelToken;
 /// their rows have a mirror image.
 const MIN_PAIRED_QUARTERS: usize = 3;
 
+/// The mean number of entries in the constraints of a mesh is at least this. The voltage sources of a
+/// circuit have one or two, and its factor is cheapest after a matching.
+const MIN_CONSTRAINT_ENTRIES: usize = 3;
+
+/// An ordering needs up to 2.5 signed 32-bit indices for each entry of `A`.
+const MAX_ORDERED_ENTRIES: usize = u32::MAX as usize / 5;
+
 /// The analysis of a matrix, before anything of the size of its factor is allocated.
 pub(crate) struct Plan {
     ordering: Ordering,
@@ -26,6 +35,8 @@ pub(crate) struct Plan {
     field: Field,
     is_symmetric: bool,
     is_definite: bool,
+    /// Whether zero pivots are replaced, because the matrix is a saddle point matrix.
+    is_regularized: bool,
     /// The number of `f64` values in a vector, and in the matrix.
     order: u64,
     nonzeros: u64,
@@ -54,31 +65,42 @@ impl Plan {
                 Rows::new(matrix.pattern(), &magnitudes)
             }
         };
-        let needs_matching = level == Level::Matched || {
+        let order = |graph: Adjacency, pairing: Pairing, is_symmetric: bool| {
+            let check_size =
+                |graph: Adjacency| options.check_front(graph, matrix.into(), is_symmetric);
+            let sides = if is_symmetric { 1.0 } else { 2.0 };
+            let relative_cost = sides * matrix.field().parts().pow(2) as f64;
+            Ordering::new(graph, pairing, relative_cost, options, check_size)
+        };
+
+        if level == Level::Diagonal {
             let is_zero = |row: &usize| rows.diagonal(*row).unwrap_or(0.0) == 0.0;
             let zeros = Vec::from_iter((0..rows.count()).filter(is_zero));
-            !is_symmetric && lacks_diagonal(rows, &zeros)
-                || meets_zero_pivot(rows, &zeros, is_symmetric)
-        };
-        let matching = needs_matching.then(|| match_rows(rows, cancel)).flatten();
-        if needs_matching && matching.is_none() {
-            return if cancel.is_cancelled() { Err(FactorError::Cancelled) } else { Ok(None) };
+            let may_fill_zeros = is_symmetric || !lacks_diagonal(rows, &zeros);
+            let has_pivots = may_fill_zeros && !meets_zero_pivot(rows, &zeros, is_symmetric);
+            let is_saddle_point = may_fill_zeros
+                && !is_complex
+                && (is_symmetric || has_long_rows(rows, &zeros))
+                && Regularization::is_possible(rows, &zeros);
+
+            if has_pivots || is_saddle_point {
+                let pairing =
+                    if is_symmetric || is_complex { Pairing::Forbidden } else { Pairing::Allowed };
+                let ordering = order(rows.lists(), pairing, is_symmetric)?;
+                // A very sparse factor stays so after a matching, and then needs no refinement.
+                let is_regularized = is_saddle_point && ordering.layout() == Layout::Multifrontal;
+                if has_pivots || is_regularized {
+                    let plan = Self::with_ordering(matrix, ordering);
+                    return Ok(Some(Self { is_symmetric, is_regularized, ..plan }));
+                }
+            }
         }
-        let permuted = matching.as_ref().map(|matching| permute(rows, matching));
-        let pairing = if is_symmetric || is_complex || needs_matching {
-            Pairing::Forbidden
-        } else {
-            Pairing::Allowed
+
+        let Some(matching) = match_rows(rows, cancel) else {
+            return if cancel.is_cancelled() { Err(FactorError::Cancelled) } else { Ok(None) };
         };
-        let is_symmetric = is_symmetric && !needs_matching;
-        let check_size = |graph: Adjacency| options.check_front(graph, matrix.into(), is_symmetric);
-        let ordering = Ordering::new(
-            permuted.as_ref().map_or(rows.lists(), Graph::lists),
-            pairing,
-            options,
-            check_size,
-        )?;
-        Ok(Some(Self { matching, is_symmetric, ..Self::with_ordering(matrix, ordering) }))
+        let ordering = order(permute(rows, &matching).lists(), Pairing::Forbidden, false)?;
+        Ok(Some(Self { matching: Some(matching), ..Self::with_ordering(matrix, ordering) }))
     }
 
     /// Analyzes a real symmetric `matrix` for a factor whose pivots are its diagonal, and must be
@@ -95,7 +117,7 @@ impl Plan {
         let check_size = |graph: Adjacency| options.check_front(graph, matrix.into(), true);
         let ordering = match order.permutation(matrix.order()) {
             Some(permutation) => Ordering::following(matrix.lists(), &permutation),
-            None => Ordering::new(matrix.lists(), Pairing::Forbidden, options, check_size)?,
+            None => Ordering::new(matrix.lists(), Pairing::Forbidden, 1.0, options, check_size)?,
         };
         Ok(Self { is_symmetric: true, is_definite: true, ..Self::with_ordering(matrix, ordering) })
     }
@@ -110,6 +132,7 @@ impl Plan {
             field: matrix.field(),
             is_symmetric: false,
             is_definite: false,
+            is_regularized: false,
             order: matrix.real_order() as u64,
             nonzeros: matrix.values().len() as u64,
         }
@@ -158,7 +181,11 @@ impl Plan {
         let fill = self.fill();
         let indices =
             self.ordering.supernodes().iter().map(|shape| u64::from(shape.width + shape.below) + 3);
-        u32::try_from(8 * indices.sum::<u64>()).map_err(|_| FactorError::TOO_LARGE)?;
+        // The simplicial kernel indexes values, of which two 2 × 2 blocks have eight.
+        let slots_per_index = if self.ordering.layout() == Layout::Multifrontal { 1 } else { 8 };
+        u32::try_from(slots_per_index * indices.sum::<u64>())
+            .map_err(|_| FactorError::TOO_LARGE)?;
+
         let pattern = Arc::new(self.ordering.to_pattern());
         let parts = self.field.parts() as u32;
         let mut places = self.matching.as_ref().map(|matching| {
@@ -186,7 +213,8 @@ impl Plan {
         let has_couplings = pattern.stage_ends().len() > 1;
         let coupling_bytes = if has_couplings { 24 * u64::from(parts) * self.nonzeros } else { 0 };
         let placement_bytes = 4 * (self.nonzeros + self.order);
-        let factor_bytes = values + coupling_bytes + placement_bytes;
+        let regularization_bytes = if self.is_regularized { 16 * self.order } else { 0 };
+        let factor_bytes = values + coupling_bytes + placement_bytes + regularization_bytes;
         let symbolic_bytes =
             pattern.memory_bytes() + if places.is_some() { 28 * self.order } else { 0 };
         // The test of the factor takes a few vectors.
@@ -199,6 +227,7 @@ impl Plan {
             places,
             couplings: Default::default(),
             placement: None,
+            regularization: self.is_regularized.then(Regularization::default),
             floors: vec![],
             field: self.field,
             is_definite: self.is_definite,
@@ -210,11 +239,7 @@ impl Plan {
 }
 
 fn check_entry_count(matrix: MatrixView) -> Result<(), FactorError> {
-    if matrix.values().len() <= (u32::MAX / 2) as usize {
-        Ok(())
-    } else {
-        Err(FactorError::TOO_LARGE)
-    }
+    if matrix.values().len() <= MAX_ORDERED_ENTRIES { Ok(()) } else { Err(FactorError::TOO_LARGE) }
 }
 
 /// Returns the pattern with the matched entries on the diagonal.
@@ -238,6 +263,11 @@ fn lacks_diagonal(rows: Rows, zeros: &[usize]) -> bool {
         }
     }
     4 * paired < MIN_PAIRED_QUARTERS * all
+}
+
+fn has_long_rows(rows: Rows, zeros: &[usize]) -> bool {
+    let entries: usize = zeros.iter().map(|&row| rows.cols(row).len()).sum();
+    entries >= MIN_CONSTRAINT_ENTRIES * zeros.len()
 }
 
 /// Returns whether minimum degree will probably choose one of the `zeros` on the diagonal before any of its

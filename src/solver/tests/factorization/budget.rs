@@ -60,3 +60,21 @@ fn floating_network_is_found_singular_without_any_budget() {
     let result = cache.factorize_within(a, 0.0, &Options::default(), &CancelToken::new());
     assert_eq!(result.unwrap_err().kind(), ErrorKind::Singular);
 }
+
+#[test]
+fn factor_that_is_never_reused_ages_out_and_stays_once_its_matrix_returns() {
+    let large = gallery::poisson_2d(60, 1).unwrap();
+    let small = gallery::poisson_2d(4, 1).unwrap();
+    let cache = FactorizationCache::new(1 << 30);
+    let reuse = |system| factorize_within(&cache, system, f64::MAX).factorization.unwrap().reuse;
+
+    for is_retained in [false, true] {
+        assert_eq!(reuse(&large), Reuse::Nothing);
+        let full_bytes = cache.memory_bytes();
+        for _ in 0..100 {
+            reuse(&small);
+        }
+        assert_eq!(cache.memory_bytes() >= full_bytes, is_retained);
+    }
+    assert_eq!(reuse(&large), Reuse::Factor);
+}

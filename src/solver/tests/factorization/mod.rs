@@ -9,6 +9,7 @@ mod inversion;
 mod malformed;
 mod pivoting;
 mod problem;
+mod saddle_point;
 mod triangular;
 
 use super::oracle::{Dense, TestRng, dense_solution, system_from_dense, to_dense};

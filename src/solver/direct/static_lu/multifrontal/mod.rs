@@ -68,6 +68,11 @@ fn panels(width: usize) -> impl DoubleEndedIterator<Item = Range<usize>> {
     (0..width.div_ceil(4)).rev().map(move |k| (width - 4 * k).saturating_sub(4)..width - 4 * k)
 }
 
+/// Returns `len` zeros. The system may refuse them, although they are within the memory limit.
+fn allocate(len: usize) -> Result<Vec<f64>, KernelError> {
+    huge_pages::try_zeros(len).ok_or(KernelError::OutOfMemory)
+}
+
 /// Writes the index of each node of `list` to `indices`. Padding does not count.
 fn number_nodes(list: &[u32], indices: &mut [u32]) {
     for (index, &node) in list.iter().enumerate().rev() {
@@ -187,7 +192,7 @@ impl<const P: usize> Multifrontal<P> {
     ) -> Result<(), KernelError> {
         let mut streams = std::mem::take(&mut self.streams);
         for stream in streams[..self.sides()].iter_mut().filter(|stream| stream.is_empty()) {
-            *stream = huge_pages::zeros(self.offsets[self.pattern.count()]);
+            *stream = allocate(self.offsets[self.pattern.count()])?;
         }
         tree::factorize(
             self,

@@ -4,13 +4,13 @@
 
 use std::ops::Range;
 
-use super::Multifrontal;
 use super::front::{Front, Scratch, Shape};
+use super::{Multifrontal, allocate};
 use crate::direct::KernelError;
 use crate::direct::ordering::{NONE, Pattern};
 use crate::direct::static_lu::Pivoting;
 use crate::sparse::kernel::simd::Simd;
-use crate::sparse::{huge_pages, parallel};
+use crate::sparse::parallel;
 
 /// A parallel task has at least this many operations, which take about 1 ms, and this share of all.
 const MIN_TASK_FLOPS: f64 = 2e7;
@@ -128,17 +128,19 @@ pub(crate) struct FrontWorkspace {
 
 impl FrontWorkspace {
     /// Empties the stack, and makes room for `planes` times the `demand`.
-    fn prepare(&mut self, demand: &Demand, planes: usize) {
-        self.pending.clear();
-        self.stack.clear();
+    fn prepare(&mut self, demand: &Demand, planes: usize) -> Result<(), KernelError> {
         if self.stack.capacity() < planes * demand.stack as usize {
-            self.stack = huge_pages::with_capacity(planes * demand.stack as usize);
+            self.stack = allocate(planes * demand.stack as usize)?;
         }
+        self.stack.clear();
+        self.pending.clear();
+
         // The extra values let a front start at a cache line.
         let front_len = planes * demand.front as usize + 8;
         if self.front.len() < front_len {
-            self.front = huge_pages::zeros(front_len);
+            self.front = allocate(front_len)?;
         }
+        Ok(())
     }
 }
 
@@ -153,7 +155,7 @@ pub(super) fn factorize<const P: usize>(
     if kernel.tasks.len() > 1 && parallel::current_num_threads() > 1 {
         return worker.start(&kernel.tasks, &mut streams);
     }
-    worker.workspace.prepare(&kernel.demand, P * kernel.sides());
+    worker.workspace.prepare(&kernel.demand, P * kernel.sides())?;
     worker.run(&[Task::Sequence(0..kernel.pattern.count())], &mut streams)
 }
 
@@ -168,7 +170,8 @@ struct Worker<'a, const P: usize> {
 
 impl<const P: usize> Worker<'_, P> {
     fn start(&mut self, tasks: &[Task], streams: &mut Streams) -> Result<(), KernelError> {
-        self.workspace.prepare(&Demand::of(tasks, &self.kernel.pattern), P * self.kernel.sides());
+        self.workspace
+            .prepare(&Demand::of(tasks, &self.kernel.pattern), P * self.kernel.sides())?;
         self.run(tasks, streams)
     }
 
