@@ -189,7 +189,9 @@ setup_deployment() {
 setup_benchmarks() {
   local library
   setup_solver
-  for library in cholmod:libsuitesparse-dev petsc_real:libpetsc-real-dev; do
+  # Gmsh needs all but the first two.
+  for library in cholmod:libsuitesparse-dev petsc_real:libpetsc-real-dev \
+    GLU:libglu1-mesa GL:libgl1 Xcursor:libxcursor1 Xft:libxft2 Xinerama:libxinerama1; do
     python3 -c "import ctypes.util; assert ctypes.util.find_library('${library%:*}')" 2>/dev/null ||
       install_packages "${library#*:}"
   done

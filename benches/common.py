@@ -160,7 +160,7 @@ def read_results(path: str | Path) -> dict:
     try:
         results = json.loads(Path(path).read_text())
         parts = results.keys() & {"programs", "applications", "cold", "loop", "what_if"}
-        if [changes(results[part], {}) for part in parts] or "matrices" in results:
+        if [changes(results[part], {}) for part in parts] or results.keys() & {"matrices", "large"}:
             return results
     except OSError as error:
         raise argparse.ArgumentTypeError(f"cannot read {path}: {error.strerror}") from None

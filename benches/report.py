@@ -2,7 +2,7 @@
 
 Each part stores its raw results in benches/results.json as soon as it ends. With --quick, --compare or
 --save, the repository is left unchanged. The benchmark page lists the requirements. matrices.py,
-inverse.py and c_library.py need other inputs or tools, and store their own parts.
+large.py, inverse.py and c_library.py need other inputs or tools, and store their own parts.
 """
 
 import argparse
@@ -21,6 +21,7 @@ import cold
 import common
 import example
 import inverse
+import large
 import load_profile
 import loop
 import matrices
@@ -45,10 +46,11 @@ PACKAGES = {
 QUICK_PARTS = {"applications": applications, "cold": cold, "loop": loop}
 SERVER_PARTS = {"what_if": n1, "newton": newton, "server": load_profile}
 DEFAULT_PARTS = {"example": example, "programs": programs} | QUICK_PARTS | {"pagerank": pagerank} | SERVER_PARTS
-PARTS = DEFAULT_PARTS | {"matrices": matrices, "inverse": inverse, "c": c_library}
+PARTS = DEFAULT_PARTS | {"matrices": matrices, "large": large, "inverse": inverse, "c": c_library}
 PAGE_PARTS = {name: part for name, part in PARTS.items() if part is not example}
 CHANGES = dict.fromkeys(["programs", *QUICK_PARTS, "what_if"], common.changes) | {
     "matrices": matrices.changes,
+    "large": large.changes,
     "newton": newton.changes,
     "server": load_profile.changes,
 }

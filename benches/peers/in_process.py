@@ -25,6 +25,10 @@ COMMON_BYTES = 8192
 """More than the size of SuiteSparse's settings structures."""
 KLU_SCALE_OFFSET = 48
 """The position of `scale` in `klu_common`."""
+CHOLMOD_FLOPS_OFFSET = 1976
+"""The position of `fl` in `cholmod_common`, in SuiteSparse 5."""
+PARDISO_MFLOP = 18
+"""The position in `iparm` that requests and returns the operation count, in millions."""
 UMFPACK_CONTROL, UMFPACK_IRSTEP = 20, 7
 """The length of UMFPACK's settings, and the position of its limit on refinement steps."""
 UMFPACK_AT = 1
@@ -148,6 +152,10 @@ class Pardiso:
     """MKL PARDISO, which refactorizes with phase 22. `definite` selects Cholesky, for a real symmetric A."""
 
     def __init__(self, A: sparse.csr_array, symmetric: bool, definite: bool = False) -> None:
+        self._prepare(A, symmetric, definite)
+        self._run(12, np.zeros(self.order))
+
+    def _prepare(self, A: sparse.csr_array, symmetric: bool, definite: bool) -> None:
         self.mkl, self.order = pypardiso.ps.libmkl, A.shape[0]
         positions = sparse.csr_array((np.arange(1, A.nnz + 1), A.indices, A.indptr))
         general, indefinite = (13, 6) if np.iscomplexobj(A) else (11, -2)
@@ -159,7 +167,6 @@ class Pardiso:
         self.mkl.pardisoinit(_address(self.handle), byref(self.kind), _address(self.settings))
         # No iterative refinement unless a pivot was perturbed, and zero-based indices.
         self.settings[7], self.settings[34] = 0, 1
-        self._run(12, np.zeros(self.order))
 
     def __del__(self) -> None:
         self._run(-1, np.zeros(self.order))
@@ -183,6 +190,21 @@ class Pardiso:
         if error.value:
             raise np.linalg.LinAlgError(f"PARDISO failed in phase {phase} with error {error.value}")
         return x
+
+
+class StagedPardiso(Pardiso):
+    """PARDISO whose constructor only converts A, so that `factorize` can be measured without that."""
+
+    def __init__(self, A: sparse.csr_array, symmetric: bool, definite: bool) -> None:
+        self._prepare(A, symmetric, definite)
+        self.settings[PARDISO_MFLOP] = -1
+
+    def factorize(self) -> None:
+        self._run(12, np.zeros(self.order))
+
+    def operations(self) -> float:
+        """Returns the floating-point operations of the factorization."""
+        return 1e6 * int(self.settings[PARDISO_MFLOP])
 
 
 class Klu:
@@ -282,6 +304,10 @@ class Cholmod:
 
     def refactorize(self, A: sparse.csr_array) -> None:
         self.cholmod.cholmod_factorize(self._columns(A.indptr, A.indices, A.data, 1), self.factor, self.common)
+
+    def operations(self) -> float:
+        """Returns the floating-point operations of a factorization, without the zeros in its supernodes."""
+        return c_double.from_buffer(self.common, CHOLMOD_FLOPS_OFFSET).value
 
     def make_updatable(self) -> Cholmod:
         """Converts the factor to simplicial L D Lᵀ with room in its columns."""
