@@ -1,6 +1,6 @@
 //! The memory that this process may use, and how it is divided by default.
 
-use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System, get_current_pid};
+use sysinfo::System;
 use weir_protocol::byte_size::parse_bytes;
 
 /// The least limit that may be requested.
@@ -17,10 +17,11 @@ const FALLBACK_BYTES: u64 = 1 << 30;
 pub(crate) struct MemoryLimit(pub u64);
 
 impl MemoryLimit {
-    /// Returns the least of the machine's memory, the limits of the process's cgroup (v1 or v2) and
-    /// its ancestors, and `requested`.
+    /// Returns the least of the machine's memory, what other processes have left of the container's, and
+    /// `requested`.
     pub(crate) fn detect(requested: Option<u64>) -> Self {
-        let known = [detected_limit(), requested].into_iter().flatten();
+        let known =
+            [machine_bytes(), weir_memory::free_in_container(), requested].into_iter().flatten();
         Self(known.min().unwrap_or(FALLBACK_BYTES))
     }
 
@@ -69,12 +70,8 @@ pub(crate) fn parse_memory_limit(text: &str) -> Result<u64, String> {
     bytes.ok_or_else(|| "expected at least 128MiB".to_owned())
 }
 
-fn detected_limit() -> Option<u64> {
-    let (mut system, pid) = (System::new().ok()?, get_current_pid().ok()?);
+fn machine_bytes() -> Option<u64> {
+    let mut system = System::new().ok()?;
     system.refresh_memory();
-    let own = ProcessesToUpdate::Some(&[pid]);
-    system.refresh_processes_specifics(own, false, ProcessRefreshKind::nothing());
-    let cgroup = system.process(pid).and_then(|process| process.cgroup_limits());
-    // A cgroup's total is at most the machine's.
-    Some(cgroup.map_or(system.total_memory(), |it| it.total_memory)).filter(|bytes| *bytes > 0)
+    Some(system.total_memory()).filter(|bytes| *bytes > 0)
 }

@@ -152,7 +152,7 @@ struct LimitArguments {
     #[arg(long, value_name = "COUNT", env = "WEIR_MAX_STREAMS")]
     max_streams: Option<usize>,
     /// Memory for the whole process, from which the defaults of the other memory limits follow
-    /// [default and maximum: the memory of the machine or the container]
+    /// [default and maximum: the memory of the machine, or what is free in the container]
     #[arg(long, value_name = "SIZE", value_parser = parse_memory_limit, env = "WEIR_MEMORY_LIMIT")]
     memory_limit: Option<u64>,
     /// Memory limit for all sessions together. Under memory pressure, idle live sessions are

@@ -22,12 +22,13 @@ use progress::ProgressDisplay;
 use report::{Report, Timing};
 use signal_hook::flag;
 use weir_formats::edge_table::EdgeTableError;
+use weir_memory::{Reserve, Shortage, Size};
 use weir_protocol::byte_size::parse_bytes;
 use weir_runtime::clock::Clock;
 use weir_runtime::system_files::{FileError, read_vector};
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::entries::EntrySolveError;
-use weir_solver::advanced::{Mode, OptionError, SolverExt};
+use weir_solver::advanced::{LinearSystem, Mode, OptionError, SolverExt};
 use weir_solver::{ErrorKind, MethodName, Options, PreconditionerName, Solver, Sweep};
 
 use crate::cli::duration::parse_duration;
@@ -111,8 +112,9 @@ struct OptionArguments {
     #[arg(long, value_name = "COUNT", default_value_t = Options::default().restart)]
     restart: usize,
     /// Memory limit for factors, Krylov basis and vectors; a method that needs more is rejected
-    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, default_value = "4GiB")]
-    max_memory: u64,
+    /// [default and maximum: half of the free memory on Linux; elsewhere the default is 4GiB]
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
+    max_memory: Option<u64>,
     /// File with the initial guess for x [default: zero]
     #[arg(long, value_name = "x0.mtx")]
     initial_guess: Option<PathBuf>,
@@ -160,9 +162,15 @@ impl OptionArguments {
             damping: self.damping,
             sweep: self.sweep,
             restart: self.restart,
-            max_memory_bytes: self.max_memory,
+            max_memory_bytes: self.max_memory.unwrap_or(Options::default().max_memory_bytes),
             ..Options::default()
         }
+    }
+
+    /// Returns the memory limit for solving `system`, which has been read.
+    fn memory_limit(&self, system: &LinearSystem) -> Result<u64, Shortage> {
+        let size = Size { order: system.order(), entries: system.nonzeros() };
+        weir_memory::limit(self.max_memory, size, Reserve::SYSTEM)
     }
 }
 
@@ -171,6 +179,8 @@ impl OptionArguments {
 enum InputError {
     #[error(transparent)]
     File(#[from] FileError),
+    #[error(transparent)]
+    Memory(#[from] Shortage),
     #[error("{}", format_option_errors(.0))]
     Options(Vec<OptionError>),
     #[error("{0}")]
@@ -265,6 +275,7 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
     let Input { system, b, network } = arguments.read_input()?;
     let guess = arguments.options.initial_guess.as_deref();
     let guess = guess.map(|path| read_vector(path, system.order())).transpose()?;
+    let options = Options { max_memory_bytes: arguments.options.memory_limit(&system)?, ..options };
     timing.read = timing.lap();
     let analysis = Analysis::new(&system);
     timing.analyze = timing.lap();

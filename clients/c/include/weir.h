@@ -72,7 +72,7 @@ typedef enum weir_status {
   WEIR_NOT_POSITIVE_DEFINITE = 3,
   // The result overflows, does not converge, or cannot be verified.
   WEIR_INACCURATE = 4,
-  // The call would exceed `max_memory_bytes`, or no threads can be started.
+  // The call would exceed `max_memory_bytes` or the free memory, or no threads can be started.
   WEIR_OUT_OF_RESOURCES = 5,
   // A bug in weir. Free the handle.
   WEIR_INTERNAL_ERROR = 6,
@@ -102,8 +102,8 @@ typedef struct weir_matrix {
 typedef struct weir_options {
   // The size of this struct in the caller's program.
   size_t size;
-  // The memory limit of a factor or a preconditioner. The default is 4 GiB. If the system refuses
-  // memory below this limit, the process aborts.
+  // The memory limit of a factor or a preconditioner. On Linux, the default and the maximum follow the
+  // free memory of the process and its container. Elsewhere the default is 4 GiB.
   uint64_t max_memory_bytes;
   // The relative residual `‖b − A x‖₂ / ‖b‖₂` to which a live system is solved, or as far as rounding
   // allows. The default is 1e-8.

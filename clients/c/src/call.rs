@@ -22,7 +22,7 @@ pub enum Status {
     WeirNotPositiveDefinite = 3,
     /// The result overflows, does not converge, or cannot be verified.
     WeirInaccurate = 4,
-    /// The call would exceed `max_memory_bytes`, or no threads can be started.
+    /// The call would exceed `max_memory_bytes` or the free memory, or no threads can be started.
     WeirOutOfResources = 5,
     /// A bug in weir. Free the handle.
     WeirInternalError = 6,
@@ -55,6 +55,12 @@ impl From<weir_solver::Error> for Failure {
             ErrorKind::Corrupted | ErrorKind::Cancelled => Status::WeirInternalError,
         };
         Self { status, message: format!("{error:#}") }
+    }
+}
+
+impl From<weir_memory::Shortage> for Failure {
+    fn from(shortage: weir_memory::Shortage) -> Self {
+        Self { status: Status::WeirOutOfResources, message: shortage.to_string() }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Factorizations.
 
+use weir_memory::Reserve;
 use weir_solver::{
     CancelToken, Cholesky, Complex64, EliminationOrder, Factorization, Orientation, Refine, Scalar,
     SolveOptions,
@@ -121,7 +122,7 @@ pub unsafe extern "C" fn weir_factorize(
         call::create("factor", factor, || {
             let matrix = reference("matrix", matrix)?;
             let pattern = Pattern::new(matrix)?;
-            let options = read_options(options)?;
+            let options = read_options(options, &pattern, Reserve::DROP_IN)?;
             let kind = if pattern.has(WEIR_COMPLEX) {
                 Kind::Complex(factorize(&pattern, matrix.values, &options)?)
             } else {
@@ -162,7 +163,7 @@ pub unsafe extern "C" fn weir_cholesky(
                 return Err(invalid("matrix", "real values for a Cholesky factor", "WEIR_COMPLEX"));
             }
             let a = pattern.with_values(slice("values", matrix.values, pattern.indices.len())?);
-            let options = read_options(options)?;
+            let options = read_options(options, &pattern, Reserve::DROP_IN)?;
             let cholesky =
                 Cholesky::new_with(a, &EliminationOrder::Auto, &options, &CancelToken::new())?;
             Factor::new(Kind::Cholesky(cholesky), &pattern)

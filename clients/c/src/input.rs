@@ -2,6 +2,7 @@
 
 use std::ffi::c_void;
 
+use weir_memory::{Reserve, Size};
 use weir_solver::{MatrixRef, Scalar, Triangle};
 
 use crate::call::{Result, invalid, length, reference, slice};
@@ -47,8 +48,8 @@ pub struct Matrix {
 pub struct Options {
     /// The size of this struct in the caller's program.
     pub size: usize,
-    /// The memory limit of a factor or a preconditioner. The default is 4 GiB. If the system refuses
-    /// memory below this limit, the process aborts.
+    /// The memory limit of a factor or a preconditioner. On Linux, the default and the maximum follow the
+    /// free memory of the process and its container. Elsewhere the default is 4 GiB.
     pub max_memory_bytes: u64,
     /// The relative residual `‖b − A x‖₂ / ‖b‖₂` to which a live system is solved, or as far as rounding
     /// allows. The default is 1e-8.
@@ -120,6 +121,13 @@ impl Pattern {
         self.flags & flags != 0
     }
 
+    /// Returns the size of a real matrix that takes as much memory, with both triangles.
+    fn real_size(&self) -> Size {
+        let parts = 1 + usize::from(self.has(WEIR_COMPLEX));
+        let triangles = 1 + usize::from(self.has(WEIR_LOWER | WEIR_UPPER));
+        Size { order: parts * self.n, entries: parts * triangles * self.indices.len() }
+    }
+
     /// Returns the caller's first index.
     pub(crate) fn base(&self) -> i64 {
         self.has(WEIR_ONE_BASED).into()
@@ -139,11 +147,16 @@ impl Pattern {
     }
 }
 
-/// Reads the options of a program that may have been compiled with another version of the header.
+/// Reads the options of a program that may have been compiled with another version of the header. The memory
+/// limit leaves the `reserve` free for a matrix with this `pattern`.
 ///
 /// # Safety
 /// `options` must be null, or have as many bytes as its first field says.
-pub(crate) unsafe fn read_options(options: *const Options) -> Result<weir_solver::Options> {
+pub(crate) unsafe fn read_options(
+    options: *const Options,
+    pattern: &Pattern,
+    reserve: Reserve,
+) -> Result<weir_solver::Options> {
     let mut given = Options::default();
     if !options.is_null() {
         // SAFETY: see above.
@@ -163,10 +176,10 @@ pub(crate) unsafe fn read_options(options: *const Options) -> Result<weir_solver
         // SAFETY: `size` covers all fields.
         given = unsafe { options.read_unaligned() };
     }
-    let mut options = weir_solver::Options::default();
-    if given.max_memory_bytes != 0 {
-        options.max_memory_bytes = given.max_memory_bytes;
-    }
+
+    let requested = Some(given.max_memory_bytes).filter(|bytes| *bytes != 0);
+    let max_memory_bytes = weir_memory::limit(requested, pattern.real_size(), reserve)?;
+    let mut options = weir_solver::Options { max_memory_bytes, ..Default::default() };
     if given.tolerance != 0.0 {
         options.tolerance = given.tolerance;
     }

@@ -1,5 +1,6 @@
 //! Live systems.
 
+use weir_memory::Reserve;
 use weir_solver::{BoundKind, Change, Solver, Update};
 
 use crate::call::{
@@ -91,8 +92,9 @@ pub unsafe extern "C" fn weir_live_create(
                 let found = "WEIR_COMPLEX, WEIR_LOWER or WEIR_UPPER";
                 return Err(invalid("flags", "a real matrix with both triangles", found));
             }
+            let options = read_options(options, &pattern, Reserve::SYSTEM)?;
             let a = to_matrix(&pattern, matrix.values)?;
-            let solver = Solver::new(a, slice("b", b, pattern.n)?, read_options(options)?)?;
+            let solver = Solver::new(a, slice("b", b, pattern.n)?, options)?;
             Ok(Live { solver, pattern })
         })
     }

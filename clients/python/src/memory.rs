@@ -1,175 +1,49 @@
-//! The memory that this process can still allocate. A failed allocation aborts a Rust program, so
-//! the solver must reject a factorization that would not fit before it starts.
-
-mod cgroup;
-
-use std::fs;
-use std::sync::LazyLock;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
+//! The memory policy of [`weir_memory`], with Python's exceptions.
 
 use pyo3::exceptions::PyMemoryError;
 use pyo3::prelude::*;
-use weir_solver::advanced::ByteSize;
-use weir_solver::{ErrorKind, Options};
+use weir_memory::Shortage;
+use weir_solver::ErrorKind;
+
+pub(crate) use weir_memory::{Reserve, Size, cache_limit, max_threads};
 
 use crate::error;
 
-/// Below this many matrix entries, asking the kernel would be a noticeable part of the solve.
-const MIN_ENTRIES: usize = 2_000;
-const MAX_UNCHECKED_BYTES: usize = 1 << 20;
-
-/// The cache may hold `1 / CACHE_DIVISOR` of the memory that would be free without it.
-const CACHE_DIVISOR: u64 = 4;
-
-/// The room for the vectors of a Krylov method, for each row.
-const KRYLOV_ROW_BYTES: u64 = 80;
-
-/// The address space for a thread: its heap, its stack and the buffer of the dense kernel, with a margin.
-const THREAD_ADDRESS_BYTES: u64 = 512 << 20;
-
-/// How long a reading of the free physical memory is reused, because it takes as long as a small solve. A
-/// process fills far less than [`MIN_REUSED_READING`] in this time.
-const MAX_READING_AGE: Duration = Duration::from_millis(20);
-const MIN_REUSED_READING: u64 = 192 << 20;
-
-/// The numbers of rows and of stored entries of a real matrix.
-#[derive(Clone, Copy)]
-pub(crate) struct Size {
-    pub order: usize,
-    pub entries: usize,
-}
-
-/// Room for what no memory limit of the solver covers: its copies of the matrix, the ordering and the
-/// vectors. `tests/test_memory.py` checks these figures.
-#[derive(Clone, Copy)]
-pub(crate) struct Reserve {
-    entry_bytes: u64,
-    row_bytes: u64,
-    /// The share of the remaining memory that one factor may take. Its predicted peak is approximate.
-    factor_share: f64,
-}
-
-impl Reserve {
-    /// A live system may hold two factors for a moment.
-    pub(crate) const SYSTEM: Self = Self { entry_bytes: 48, row_bytes: 128, factor_share: 0.5 };
-    /// A drop-in that iterates holds a system beside its own copy of the matrix.
-    pub(crate) const DROP_IN: Self = Self { entry_bytes: 96, row_bytes: 256, factor_share: 0.75 };
-
-    fn bytes(self, size: Size) -> u64 {
-        self.entry_bytes * size.entries as u64 + self.row_bytes * size.order as u64
-    }
-}
-
-/// Returns the most memory that a factor or a preconditioner of a matrix of this `size` may use. It is
-/// `None` if the matrix is small, or the free memory is unknown.
-///
-/// # Errors
-/// Raises `SolveError` if there is not even room to iterate.
-pub(crate) fn limit(py: Python<'_>, size: Size, reserve: Reserve) -> PyResult<Option<u64>> {
-    let Some(free) = (size.entries >= MIN_ENTRIES).then(free_bytes).flatten() else {
-        return Ok(None);
-    };
-    let least = reserve.bytes(size) + 2 * KRYLOV_ROW_BYTES * size.order as u64;
-    if free > least {
-        return Ok(Some((reserve.factor_share * (free - reserve.bytes(size)) as f64) as u64));
-    }
-    let message = format!(
-        "not enough memory: the solve needs at least {}, but only {} are free",
-        ByteSize(least),
-        ByteSize(free)
-    );
+/// Works like [`weir_memory::limit`], and raises `SolveError`.
+pub(crate) fn limit(
+    py: Python<'_>,
+    requested: Option<u64>,
+    size: Size,
+    reserve: Reserve,
+) -> PyResult<u64> {
     let hint = "free some memory, for example with weir.config.clear_cache(), or raise the limit of the process";
-    Err(error::new(py, "SolveError", &message, ErrorKind::MemoryBudget.code(), Some(hint)))
+    weir_memory::limit(requested, size, reserve).map_err(|shortage| {
+        error::new(
+            py,
+            "SolveError",
+            &shortage.to_string(),
+            ErrorKind::MemoryBudget.code(),
+            Some(hint),
+        )
+    })
 }
 
 /// Raises `MemoryError` unless there is room for the workspace of a solve with so many unknowns.
 pub(crate) fn require_vectors(order: usize) -> PyResult<()> {
-    require(Reserve::DROP_IN.row_bytes as usize * order)
+    weir_memory::require_vectors(order).map_err(memory_error)
 }
 
-/// Returns the most memory that a cache may retain, which now holds `held_bytes`. The program may need the rest.
-pub(crate) fn cache_limit(size: Size, held_bytes: impl FnOnce() -> u64) -> Option<u64> {
-    let free = (size.entries >= MIN_ENTRIES).then(free_bytes).flatten()?;
-    Some(free.saturating_add(held_bytes()) / CACHE_DIVISOR)
+/// Raises `MemoryError` unless a result of so many `bytes` can be allocated.
+pub(crate) fn require(bytes: usize) -> PyResult<()> {
+    weir_memory::require(bytes).map_err(memory_error)
 }
 
 /// Returns the limit of an empty cache, in bytes.
 #[pyfunction]
 pub(crate) fn default_cache_limit() -> u64 {
-    free_bytes().unwrap_or(Options::default().max_memory_bytes) / CACHE_DIVISOR
+    weir_memory::default_cache_limit()
 }
 
-/// Returns the number of threads for which the address space has room.
-pub(crate) fn max_threads() -> usize {
-    free_address_space().map_or(usize::MAX, |free| (free / THREAD_ADDRESS_BYTES) as usize)
-}
-
-/// Raises `MemoryError` unless a result of so many `bytes` can be allocated. Small ones are not checked.
-pub(crate) fn require(bytes: usize) -> PyResult<()> {
-    match (bytes > MAX_UNCHECKED_BYTES)
-        .then(free_bytes)
-        .flatten()
-        .filter(|free| *free < bytes as u64 / 4 * 5)
-    {
-        Some(free) => Err(PyMemoryError::new_err(format!(
-            "the call needs {}, but only {} are free; free some memory, or split the call into several",
-            ByteSize(bytes as u64),
-            ByteSize(free)
-        ))),
-        None => Ok(()),
-    }
-}
-
-fn free_bytes() -> Option<u64> {
-    [free_physical_memory(), free_address_space()].into_iter().flatten().min()
-}
-
-/// Returns a recent reading. There is no lock, which `fork` could copy while it is held.
-#[expect(clippy::disallowed_methods, reason = "the binding is never simulated")]
-fn free_physical_memory() -> Option<u64> {
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    static EXPIRY_MICROSECONDS: AtomicU64 = AtomicU64::new(0);
-    static FREE_BYTES: AtomicU64 = AtomicU64::new(u64::MAX);
-    let now = START.elapsed();
-    let is_old = now >= Duration::from_micros(EXPIRY_MICROSECONDS.load(Relaxed));
-    if is_old || FREE_BYTES.load(Relaxed) < MIN_REUSED_READING {
-        let free = [free_memory(), cgroup::free_bytes()].into_iter().flatten().min();
-        FREE_BYTES.store(free.unwrap_or(u64::MAX), Relaxed);
-        EXPIRY_MICROSECONDS.store((now + MAX_READING_AGE).as_micros() as u64, Relaxed);
-    }
-    Some(FREE_BYTES.load(Relaxed)).filter(|free| *free < u64::MAX)
-}
-
-fn free_memory() -> Option<u64> {
-    let info = fs::read_to_string("/proc/meminfo").ok()?;
-    Some((field(&info, "MemAvailable:")? + field(&info, "SwapFree:")?) << 10)
-}
-
-/// Returns how far the process is below its `ulimit -v` and `ulimit -d`.
-#[cfg(target_os = "linux")]
-fn free_address_space() -> Option<u64> {
-    let free = |(resource, label)| {
-        let mut limits = libc::rlimit64 { rlim_cur: libc::RLIM64_INFINITY, rlim_max: 0 };
-        // SAFETY: `limits` is valid for writing, and is left unchanged on failure.
-        unsafe { libc::getrlimit64(resource, &mut limits) };
-        let limit = Some(limits.rlim_cur).filter(|limit| *limit != libc::RLIM64_INFINITY)?;
-        let used = field(&fs::read_to_string("/proc/self/status").ok()?, label)? << 10;
-        Some(limit.saturating_sub(used))
-    };
-    [(libc::RLIMIT_AS, "VmSize:"), (libc::RLIMIT_DATA, "VmData:")]
-        .into_iter()
-        .filter_map(free)
-        .min()
-}
-
-#[cfg(not(target_os = "linux"))]
-fn free_address_space() -> Option<u64> {
-    None
-}
-
-/// Returns the number that follows `label`.
-fn field(text: &str, label: &str) -> Option<u64> {
-    text.split_once(label)?.1.split_whitespace().next()?.parse().ok()
+fn memory_error(shortage: Shortage) -> PyErr {
+    PyMemoryError::new_err(format!("{shortage}; free some memory, or split the call into several"))
 }

@@ -15,7 +15,6 @@ pub(crate) fn from_dict(
     size: memory::Size,
     reserve: memory::Reserve,
 ) -> PyResult<Options> {
-    let free_bytes = memory::limit(given.py(), size, reserve)?;
     let default = Options::default();
     Ok(Options {
         method: name(given, "method")?.unwrap_or(default.method),
@@ -25,18 +24,13 @@ pub(crate) fn from_dict(
         max_iterations: count(given, "max_iterations")?.unwrap_or(default.max_iterations),
         damping: float(given, "damping")?.unwrap_or(default.damping),
         restart: count(given, "restart")?.map_or(default.restart, |restart| restart as usize),
-        max_memory_bytes: max_memory_bytes(given, free_bytes)?,
+        max_memory_bytes: memory::limit(given.py(), requested_memory(given)?, size, reserve)?,
         ..default
     })
 }
 
-/// Returns the lower of the memory limit that was given and `free_bytes`, or else the solver's default.
-pub(crate) fn max_memory_bytes(
-    given: &Bound<'_, PyDict>,
-    free_bytes: Option<u64>,
-) -> PyResult<u64> {
-    let limits = count(given, "max_memory_bytes")?.into_iter().chain(free_bytes);
-    Ok(limits.min().unwrap_or(Options::default().max_memory_bytes))
+pub(crate) fn requested_memory(given: &Bound<'_, PyDict>) -> PyResult<Option<u64>> {
+    count(given, "max_memory_bytes")
 }
 
 fn name<T: FromStr<Err: Display>>(given: &Bound<'_, PyDict>, key: &str) -> PyResult<Option<T>> {

@@ -82,7 +82,7 @@ fn query_entries(arguments: &SolveArguments) -> Result<ComputedEntries, InputErr
     }
     let started = clock.now();
     let elapsed = || clock.now().since(started);
-    let options = options(arguments);
+    let options = options(arguments, arguments.options.memory_limit(&system)?);
     let mut computed =
         compute(system, entries, &options, &elapsed, &|| true).map_err(InputError::EntryQuery)?;
     if let BSource::Ones = b {
@@ -92,7 +92,7 @@ fn query_entries(arguments: &SolveArguments) -> Result<ComputedEntries, InputErr
     Ok(computed)
 }
 
-fn options(arguments: &SolveArguments) -> EntriesOptions {
+fn options(arguments: &SolveArguments, max_memory_bytes: u64) -> EntriesOptions {
     let flags = &arguments.entries;
     let query = EntryOptions {
         accuracy: match flags.absolute_accuracy {
@@ -102,7 +102,7 @@ fn options(arguments: &SolveArguments) -> EntriesOptions {
         failure_probability: flags.confidence.map_or(0.0, |confidence| 1.0 - confidence),
         seed: flags.seed,
         max_entries: flags.max_touched_entries.unwrap_or(u64::MAX),
-        max_memory_bytes: arguments.options.max_memory,
+        max_memory_bytes,
     };
     EntriesOptions {
         solver: query,

@@ -74,8 +74,8 @@ pub struct Options {
     #[schemars(extend("default" = defaults().solve.auto_correction))]
     pub auto_correction: Option<bool>,
     /// Memory limit for a method's factors, basis and vectors, in bytes. A method that would need
-    /// more is rejected.
-    #[schemars(range(min = 1), extend("default" = defaults().solve.max_memory_bytes))]
+    /// more is rejected. By default, only the server's own limit applies.
+    #[schemars(range(min = 1))]
     pub max_memory_bytes: Option<u64>,
     /// Time limit for the whole session, including a live one, in milliseconds. It is checked
     /// between solver steps.
@@ -159,6 +159,9 @@ pub enum UpdateInterval {
     Every(#[schemars(range(min = 1))] u64),
     Auto(#[schemars(extend("const" = "auto"))] String),
 }
+
+/// The memory limit of a request that has none of its own. The node lowers it to what it has free.
+pub const NO_MEMORY_LIMIT: u64 = 1 << 50;
 
 fn defaults() -> RequestOptions {
     RequestOptions::default()
@@ -259,6 +262,7 @@ impl Default for RequestOptions {
         Self {
             solve: weir_solver::Options {
                 auto_correction: true,
+                max_memory_bytes: NO_MEMORY_LIMIT,
                 ..weir_solver::Options::default()
             },
             stream: StreamOptions::default(),

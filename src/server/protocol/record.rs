@@ -353,12 +353,21 @@ impl SessionRecord {
     }
 }
 
+/// What the digest of a request without a memory limit contains instead.
+const DIGESTED_DEFAULT_MEMORY_BYTES: u64 = 4 << 30;
+
 /// Returns a digest of the system and options with which a session is created. Options that concern
 /// only the creator's own stream are left out, and so is the initial guess. O(nnz).
 ///
 /// Backups contain the result, so it must not change for an existing request.
 pub fn request_digest(solver: &Solver, stream: &StreamOptions) -> u128 {
-    let (matrix, options) = (solver.matrix(), EncodedOptions::encode(solver.options()));
+    let matrix = solver.matrix();
+    let mut options = solver.options().clone();
+    if options.max_memory_bytes == crate::options::NO_MEMORY_LIMIT {
+        options.max_memory_bytes = DIGESTED_DEFAULT_MEMORY_BYTES;
+    }
+    let options = EncodedOptions::encode(&options);
+
     let system = (matrix.indptr().into_raw_storage(), matrix.indices(), matrix.data(), solver.b());
     let (follow, include_solution, flush_interval) = Default::default();
     let stream = StreamOptions { follow, include_solution, flush_interval, ..stream.clone() };

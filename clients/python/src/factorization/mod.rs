@@ -233,7 +233,7 @@ fn solve_triangular_as<'py, T: Scalar + Element>(
     triangle: Triangle,
     diagonal: DiagonalKind,
 ) -> PyResult<Bound<'py, PyAny>> {
-    memory::limit(a.py(), arrays::size::<T>(a)?, Reserve::SYSTEM)?;
+    memory::limit(a.py(), None, arrays::size::<T>(a)?, Reserve::SYSTEM)?;
     let (x, ()) = arrays::with_matrix::<T, _>(a, |matrix| {
         solve_into_new(b, |b, x, cancel| {
             weir_solver::solve_triangular(matrix, triangle, diagonal, b, x, cancel)
@@ -293,7 +293,7 @@ impl Factorization {
     /// Returns the numbers of positive and of negative eigenvalues.
     fn inertia(&self, py: Python<'_>) -> PyResult<(usize, usize)> {
         let inertia = with_typed!(self, lu => {
-            memory::limit(py, size(lu), Reserve::DROP_IN)?;
+            memory::limit(py, None, size(lu), Reserve::DROP_IN)?;
             call::run(py, |cancel| lu.inertia_with(cancel))?
         });
         Ok((inertia.positive, inertia.negative))
@@ -340,11 +340,15 @@ fn inversion_options<T>(
     allows_slow: bool,
     given: &Bound<'_, PyDict>,
 ) -> PyResult<InversionOptions> {
-    let free_bytes = memory::limit(given.py(), size(lu), Reserve::DROP_IN)?;
-    let room = free_bytes.map(|free| free.saturating_add(lu.memory_bytes()));
+    // The limit of an inversion includes the factor, which has its memory already.
+    let requested = options::requested_memory(given)?;
+    let additional = requested.map(|bytes| bytes.saturating_sub(lu.memory_bytes()));
+    let additional = memory::limit(given.py(), additional, size(lu), Reserve::DROP_IN)?;
+    let total = additional.saturating_add(lu.memory_bytes());
+
     Ok(InversionOptions {
         fallback: fallback(allows_slow),
-        max_memory_bytes: Some(options::max_memory_bytes(given, room)?),
+        max_memory_bytes: Some(total.min(requested.unwrap_or(u64::MAX))),
     })
 }
 
@@ -406,7 +410,7 @@ fn require_workspace<T: Scalar>(
     }
     // An iteration collects its solutions, and then copies them.
     let entries = entries + size_of::<T>() / size_of::<f64>() * b.len()? / 2;
-    memory::limit(b.py(), Size { order, entries }, Reserve::DROP_IN).map(drop)
+    memory::limit(b.py(), None, Size { order, entries }, Reserve::DROP_IN).map(drop)
 }
 
 /// Lets `solve` write the solutions for `b` to a new array.

@@ -88,8 +88,8 @@ pub struct EntriesFields {
     #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
     #[schemars(extend("default" = EntriesOptions::default().time_budget.as_millis() as u64))]
     pub time_budget_ms: Option<u64>,
-    /// Memory limit for factors and vectors, in bytes.
-    #[schemars(range(min = 1), extend("default" = EntriesOptions::default().solver.max_memory_bytes))]
+    /// Memory limit for factors and vectors, in bytes. By default, only the server's own limit applies.
+    #[schemars(range(min = 1))]
     pub max_memory_bytes: Option<u64>,
 }
 
@@ -129,7 +129,7 @@ impl Default for EntriesOptions {
             failure_probability: 0.0,
             seed: 0,
             max_entries: 1 << 34,
-            max_memory_bytes: 1 << 30,
+            max_memory_bytes: crate::options::NO_MEMORY_LIMIT,
         };
         Self { solver, time_budget: Duration::from_secs(10) }
     }

@@ -113,8 +113,12 @@ def replace(key: Key, own: Callable[[], Outcome], theirs: Callable[[], Any]) -> 
 
     def call() -> Outcome:
         outcome = attempt(own)
+        if outcome[1] == _reasons.MEMORY:
+            CACHE.reset()  # The factor may fit without the cached ones, and SuperLU's is larger.
+            outcome = attempt(own)
         if outcome[0] is not None:
             return outcome
+
         if outcome[1] == _reasons.MEMORY:
             CACHE.reset()  # SciPy needs the memory.
         return in_scipy(theirs), outcome[1], False
