@@ -1,7 +1,11 @@
 //! The threads on which a node's actors run.
 
+use std::sync::{Arc, LazyLock};
+
 use actix::{Actor, Addr, Arbiter, ArbiterHandle, Context};
+use rayon::{ThreadPool, ThreadPoolBuilder};
 use weir_policy::scheduling::Priority;
+use weir_solver::advanced::with_thread_pool;
 
 /// The amount by which the nice value of a thread with a low priority is raised. The scheduler then
 /// gives it a tenth of a core that it shares with a busy event loop.
@@ -43,6 +47,16 @@ pub fn lower_thread_priority() {
     let _ = rustix::process::nice(NICE_INCREMENT);
 }
 
+/// Runs a background `setup`, and its parallel parts on a pool of their own. One task of a factorization can
+/// occupy a thread for minutes, so in the global pool it would stall the iterations of all large sessions.
+pub(crate) fn with_setup_threads<T>(setup: impl FnOnce() -> T) -> T {
+    static POOL: LazyLock<Option<Arc<ThreadPool>>> = LazyLock::new(|| {
+        let builder = ThreadPoolBuilder::new().start_handler(|_| lower_thread_priority());
+        builder.build().ok().map(Arc::new)
+    });
+    with_thread_pool(|| POOL.clone(), setup)
+}
+
 /// The thread on which an actor is started.
 #[derive(Debug, Clone)]
 pub(crate) enum Executor {
@@ -60,5 +74,31 @@ impl Executor {
             Self::Thread(thread) => A::start_in_arbiter(thread, factory),
             Self::Current => A::create(factory),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Barrier;
+
+    use weir_solver::{Factorization, gallery};
+
+    use super::*;
+
+    #[test]
+    fn setup_needs_no_thread_of_the_global_pool() {
+        let (matrix, _) = gallery::poisson_3d(24, 1).unwrap().into_parts();
+
+        let barrier = Arc::new(Barrier::new(rayon::current_num_threads() + 1));
+        let blocked = Arc::clone(&barrier);
+        rayon::spawn_broadcast(move |_| {
+            blocked.wait();
+            blocked.wait();
+        });
+
+        barrier.wait();
+        let factorization = with_setup_threads(|| Factorization::new(matrix));
+        barrier.wait();
+        assert!(factorization.is_ok());
     }
 }

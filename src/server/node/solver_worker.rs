@@ -22,6 +22,7 @@ use weir_session::solve::{FinishedSetup, WorkerFailure};
 use weir_solver::advanced::{Strategy, Work};
 
 use crate::messages::WorkerReady;
+use crate::placement::with_setup_threads;
 
 /// The actor that runs quanta (time slices of a solve) and background setups.
 pub(crate) struct SolverWorker {
@@ -134,8 +135,8 @@ impl Handler<RunSetup> for SolverWorker {
         self.environment.recorder.record(started);
 
         let mut stopwatch = self.environment.stopwatch();
-        let result =
-            if cancel.is_cancelled() { None } else { Some(panics::catch(|| Box::new(job.run()))) };
+        let run = || Box::new(with_setup_threads(|| job.run()));
+        let result = if cancel.is_cancelled() { None } else { Some(panics::catch(run)) };
         let finished = result.map(|result| match result {
             Ok(result) => {
                 let elapsed = stopwatch.lap(result.work());

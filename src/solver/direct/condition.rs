@@ -33,7 +33,7 @@ const RESOLUTION_LIMIT: f64 = 0.25;
 pub(super) const NEARLY_SINGULAR: f64 = 1e-3 / f64::EPSILON;
 
 /// The largest drift after which the condition is scaled instead of estimated again. The second
-/// applies to a symmetric matrix that stays well conditioned, and covers most outages of a line.
+/// applies to an exact factor of a symmetric matrix that stays well conditioned, and covers most outages of a line.
 const MAX_DRIFT: f64 = 0.5;
 const MAX_SYMMETRIC_DRIFT: f64 = 4.0;
 
@@ -190,7 +190,7 @@ impl Factor {
     pub(super) fn scale_condition(&mut self, drift: f64) -> bool {
         let previous_drift = self.drift.replace(drift).unwrap_or(0.0);
         let growth = (drift - previous_drift).exp();
-        let is_symmetric = self.is_symmetric();
+        let is_symmetric = self.is_symmetric() && !self.is_regularized();
         let condition = self.condition.as_mut().expect("the factor is ready");
         condition.skeel = condition.skeel.map(|skeel| skeel * growth);
         condition.typical *= growth;

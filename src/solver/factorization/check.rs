@@ -40,6 +40,12 @@ pub(super) struct Solved<'a, const K: usize> {
     pub checks: [Check; K],
 }
 
+impl<'a, const K: usize> Solved<'a, K> {
+    fn unchecked(x: &'a [[f64; K]]) -> Self {
+        Self { x, residual: &[], checks: [Check::default(); K] }
+    }
+}
+
 /// What the pass over `A` shows about one solution.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Check {
@@ -85,8 +91,9 @@ impl<const K: usize> Block<'_, K> {
         }
         factor.solve_with(x, self.orientation, &mut workspace.refinement.scratch);
         let extra_steps = match refine {
-            Refine::None => return Solved { x, residual: &[], checks: [Check::default(); K] },
-            Refine::Auto | Refine::Lenient => [0; K],
+            // Only refinement makes a regularized factor a solver for `A`.
+            Refine::None if !factor.is_regularized() => return Solved::unchecked(x),
+            Refine::None | Refine::Auto | Refine::Lenient => [0; K],
             Refine::Extra => self.refine_extra(factor, x, &mut workspace.refinement),
         };
 
@@ -96,6 +103,9 @@ impl<const K: usize> Block<'_, K> {
         if checks.iter().any(Check::needs_refinement) {
             let mut refiner = Refiner { block: self, x, residual, scratch };
             checks = refiner.run(factor, checks, &mut workspace.refiner);
+        }
+        if refine == Refine::None {
+            return Solved::unchecked(x);
         }
         (0..K).for_each(|lane| checks[lane].refinements += extra_steps[lane]);
         Solved { x, residual, checks }

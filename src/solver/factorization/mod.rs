@@ -357,7 +357,7 @@ impl<T: Scalar> Factorization<T> {
     }
 
     /// Returns the sign and the logarithm of the determinant, like NumPy's `slogdet`. Costs a few
-    /// solves, or a factorization with partial pivoting if the pivots are not accurate enough.
+    /// solves, or another factorization if the pivots are regularized or not accurate enough.
     ///
     /// # Errors
     /// Fails if no factor fits in memory.

@@ -446,7 +446,7 @@ class Factorization(Invertible):
     def slogdet(self) -> tuple[Any, float]:
         """Return the sign and the logarithm of the determinant, as :func:`slogdet` does.
 
-        It costs a few solves, unless the pivots are not accurate enough and the matrix has to be factorized again.
+        It costs a few solves, or another factorization for a saddle point matrix or inaccurate pivots.
         """
         if self._factor is not None:
             with suppress(SolveError):  # Partial pivoting has found a zero pivot, or does not fit in memory.

@@ -131,8 +131,10 @@ impl NetChanges {
 impl StaticLu {
     /// Returns the mean work of changing one entry, or `None` if the factor cannot be updated.
     pub(crate) fn update_work(&self) -> Option<Work> {
+        // A regularized factor is known to suit refinement, and stays so after a small change.
+        let has_unknown_error = self.is_perturbed && self.regularization.is_none();
         let per_entry = match self.kernel {
-            _ if self.field == Field::Complex || self.is_perturbed => return None,
+            _ if self.field == Field::Complex || has_unknown_error => return None,
             Kernel::Scalars(_) => SCALAR_UPDATE_WORK,
             Kernel::Pairs(_) => PAIR_UPDATE_WORK,
             Kernel::Real(_) | Kernel::Complex(_) => MULTIFRONTAL_UPDATE_WORK,

@@ -5,8 +5,8 @@ use proptest::prelude::*;
 use super::problem::Problem;
 use crate::tests::oracle::{TestRng, dense_solution};
 use crate::{
-    Complex64, ErrorKind, Factorization, Inertia, Matrix, Options, Orientation, SolveOptions,
-    Solver, Update,
+    CancelToken, Complex64, ErrorKind, Factorization, FactorizationCache, Inertia, Matrix, Options,
+    Orientation, Refine, Reuse, SolveOptions, Solver, Update,
 };
 
 #[derive(Clone, Copy, PartialEq)]
@@ -187,6 +187,33 @@ fn inertia_determinant_and_inverse_are_those_of_the_true_matrix() {
             diagonal[index]
         );
     }
+}
+
+#[test]
+fn unchecked_solve_removes_the_regularization() {
+    let system = MixedPoisson::uniform(6, Pressure::Fixed);
+    let b = system.problem.right_hand_sides(&mut TestRng::seeded(1), 1);
+
+    let mut x = b.clone();
+    let options = SolveOptions { refine: Refine::None, ..SolveOptions::default() };
+    system.factorize().solve_in_place_with(&mut x, options).unwrap();
+    assert!(system.problem.backward_error(Orientation::Normal, &b, &x) < 2e-14);
+}
+
+#[test]
+fn regularized_factor_is_updated_for_a_changed_entry() {
+    let mut system = MixedPoisson::uniform(9, Pressure::Fixed);
+    let cache = FactorizationCache::new(u64::MAX);
+    let factorize = |system: &MixedPoisson| {
+        cache.factorize(system.problem.matrix(), &Options::default(), &CancelToken::new()).unwrap()
+    };
+    factorize(&system);
+
+    system.problem.values[0] += 0.5;
+    let updated = factorize(&system);
+    assert_eq!(updated.reuse, Reuse::Update);
+    assert!(is_regularized(&updated.value));
+    assert!(system.backward_error(&updated.value, &mut TestRng::seeded(1)) < 2e-14);
 }
 
 #[test]
