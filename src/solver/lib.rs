@@ -135,9 +135,9 @@ pub use direct::{EliminationOrder, FactorCost};
 pub use error::{Error, ErrorKind};
 pub use factorization::{
     BlockSolution, Budgeted, Cached, Cholesky, DiagonalKind, Factorization, FactorizationCache,
-    Fallback, Inertia, InverseDiagonal, InversionOptions, MatrixRef, Refine, Reuse, Scalar,
-    SelectedInverse, SolveOptions, SolveReport, SparseIndex, SymbolicFactorization, Triangle,
-    slogdet, slogdet_with, solve_triangular,
+    FactorizationOptions, Fallback, Inertia, InverseDiagonal, InverseEntries, InversionOptions,
+    MatrixRef, Refine, Reuse, Scalar, SelectedInverse, SolveOptions, SolveReport, SparseIndex,
+    SymbolicFactorization, Triangle, slogdet, slogdet_with, solve_triangular,
 };
 /// The version of `faer` whose matrices this crate accepts.
 pub use faer;

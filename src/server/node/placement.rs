@@ -97,7 +97,7 @@ mod tests {
         });
 
         barrier.wait();
-        let factorization = with_setup_threads(|| Factorization::new(matrix));
+        let factorization = with_setup_threads(|| Factorization::new(&matrix));
         barrier.wait();
         assert!(factorization.is_ok());
     }

@@ -10,14 +10,17 @@
 //! | verify a solution, and correct drift | [`RowProbe`], [`Claim`], [`Replica`], [`Correction`] |
 //! | restore a system from a log of updates | [`replay`] |
 //! | choose the threads of a call | `with_thread_pool`, with the feature `rayon` |
+//! | run in a program that traps floating-point exceptions | [`with_masked_traps`] |
 
 mod change_tracker;
 mod claim;
+mod float_environment;
 mod solver_ext;
 mod state;
 
 pub use change_tracker::{ChangeTracker, ChangedEntries, DenseChange, PartialXLimit};
 pub use claim::Claim;
+pub use float_environment::{reset_float_environment, with_masked_traps};
 pub use solver_ext::SolverExt;
 pub use state::{SolverState, StepReport};
 

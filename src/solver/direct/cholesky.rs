@@ -10,6 +10,9 @@ use crate::sparse::view::MatrixView;
 use crate::types::cancel::CancelToken;
 use crate::types::orientation::Orientation;
 
+/// The relative enlargement of the diagonal that outweighs the rounding errors of a semidefinite matrix.
+const DIAGONAL_SHIFT: f64 = 16.0 * f64::EPSILON;
+
 /// The order in which a [`Cholesky`](crate::Cholesky) factorization eliminates the unknowns.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum EliminationOrder {
@@ -62,7 +65,7 @@ impl Factor {
     }
 
     /// Makes a Cholesky factor of the real `matrix` ready. A matrix that is singular to working
-    /// precision is not positive definite, however its last pivot is rounded.
+    /// precision is not positive definite, however its last pivot is rounded, unless the options accept it.
     pub(crate) fn complete_cholesky(
         &mut self,
         matrix: MatrixView,
@@ -83,13 +86,24 @@ impl Factor {
             self.analyze(matrix, cancel)?;
             computed = self.compute(matrix, workspace, cancel);
         }
+        if self.options.is_nonsingular
+            && matches!(computed, Err(KernelError::NotPositive { is_zero: false, .. }))
+        {
+            let values = with_larger_diagonal(matrix);
+            computed = self.compute(
+                MatrixView::new(matrix.pattern(), &values, matrix.field()),
+                workspace,
+                cancel,
+            );
+        }
+
         let row = match computed.map(|()| self.judge(matrix, &mut workspace.test)) {
             Ok(Verdict::Trusted(condition)) => {
                 self.condition = Some(condition);
                 return Ok(());
             }
             Ok(Verdict::Singular | Verdict::Unstable) => self.most_cancelled_row(matrix),
-            Err(KernelError::NotPositive { node }) => node as usize,
+            Err(KernelError::NotPositive { node, .. }) => node as usize,
             Err(error) => {
                 return Err(self
                     .fatal_error(error)
@@ -151,4 +165,13 @@ impl Factor {
     ) {
         self.cholesky_kernel().solve_lower(block, orientation, scratch);
     }
+}
+
+/// Returns the values of the real `matrix`, with its diagonal enlarged by [`DIAGONAL_SHIFT`].
+fn with_larger_diagonal(matrix: MatrixView) -> Vec<f64> {
+    let mut values = matrix.values().to_vec();
+    for entry in (0..matrix.order()).filter_map(|row| matrix.lists().find(row, row as u32)) {
+        values[entry] *= 1.0 + DIAGONAL_SHIFT;
+    }
+    values
 }

@@ -52,10 +52,13 @@ const PROBE_SAFETY_FACTOR: f64 = 16.0;
 
 /// Refinement with a regularized factor must reduce a random error to this size within so many steps. A null
 /// vector of `A`, which it never reduces, would have to be nearly orthogonal to that error.
-const REGULARIZED_ERROR: f64 = 1e-9;
+const REFINED_ERROR: f64 = 1e-9;
 const REGULARIZED_STEPS: usize = 4;
 
-/// The slowest contraction that passes this test, in a direction that has 1e-5 of the random error.
+/// The factors that take its place get as many steps as [`RESOLUTION_LIMIT`] needs.
+const FALLBACK_STEPS: usize = 16;
+
+/// The slowest contraction with which a regularized factor passes, in a direction that has 1e-5 of the random error.
 const REGULARIZED_CONTRACTION: f64 = 0.1;
 
 /// The number of steps of inverse iteration that give a null vector.
@@ -206,12 +209,8 @@ impl Factor {
     /// Tests the factor of `matrix` by one solve and two passes over `A`. Estimating the condition
     /// number costs a second solve. If that is deferred, it happens only if the first solution is large.
     pub(super) fn assess(&self, matrix: MatrixView, workspace: &mut TestWorkspace) -> Verdict {
-        if let Some(units) = self.regularized_units() {
-            let mut errors =
-                self.refinement_errors(matrix, units, workspace).take(REGULARIZED_STEPS);
-            if !errors.any(|error| error <= REGULARIZED_ERROR) {
-                return Verdict::Unstable;
-            }
+        if !self.passes_saddle_point_test(matrix, workspace) {
+            return if self.has_best_pivots() { Verdict::Singular } else { Verdict::Unstable };
         }
 
         let n = matrix.real_order();
@@ -352,7 +351,7 @@ impl Factor {
         self.regularized_units().is_some()
     }
 
-    fn regularized_units(&self) -> Option<&[f64]> {
+    pub(super) fn regularized_units(&self) -> Option<&[f64]> {
         self.static_lu()?.regularized_units()
     }
 
@@ -360,6 +359,22 @@ impl Factor {
     pub(super) fn expected_contraction(&self) -> f64 {
         let rounding = self.condition.map_or(0.0, |condition| condition.sensitivity);
         if self.is_regularized() { rounding.max(REGULARIZED_CONTRACTION) } else { rounding }
+    }
+
+    /// Returns whether refinement converges in the natural units of a saddle point matrix, or they are not
+    /// known. In the caller's units, a free pressure can hide among the small entries of a solution.
+    fn passes_saddle_point_test(&self, matrix: MatrixView, workspace: &mut TestWorkspace) -> bool {
+        let may_be_singular = !self.options.is_nonsingular && self.level != Level::Regular;
+        let (units, steps) = match (self.regularized_units(), &self.saddle_point_units) {
+            (Some(units), _) => (units, REGULARIZED_STEPS),
+            (None, Some(units)) if may_be_singular && units.len() == matrix.real_order() => {
+                (&**units, FALLBACK_STEPS)
+            }
+            (None, _) => return true,
+        };
+        self.refinement_errors(matrix, units, workspace)
+            .take(steps)
+            .any(|error| error <= REFINED_ERROR)
     }
 
     /// Refines a random error, whose entries have the sizes `units`, toward the solution of `A x = 0`. Yields

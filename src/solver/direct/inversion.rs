@@ -99,6 +99,7 @@ impl Factor {
         matrix: MatrixView,
         cancel: &CancelToken,
     ) -> Result<bool, FactorError> {
+        self.options.tries_natural_order = false;
         match self.analyze(matrix, cancel) {
             Ok(()) if !self.is_pivoted() => {}
             Ok(()) | Err(FactorError::TooExpensive(_)) => return Ok(false),

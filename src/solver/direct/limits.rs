@@ -36,6 +36,8 @@ pub(crate) struct FactorOptions {
     pub expects_updates: bool,
     /// Whether `A` is to be treated as nonsingular, however ill-conditioned it is.
     pub is_nonsingular: bool,
+    /// Whether partial pivoting in the order of the columns is tried before an ordering.
+    pub tries_natural_order: bool,
     /// Whether `A` is known to be symmetric up to rounding. Otherwise that is tested.
     pub is_symmetric: bool,
     /// Whether to fail as soon as `A` appears singular, without a search for its null space.

@@ -9,13 +9,14 @@
 //!
 //! The diagonal pivots of a saddle point matrix are regularized.
 //!
-//! New values start at the level that the previous ones have reached. No solution is accepted without
+//! New values start at the level that the previous ones have reached, but now and then at the first. No solution is accepted without
 //! a residual, unless the caller asks for that.
 
 mod cancellable;
 mod cholesky;
 mod condition;
 pub(crate) mod determinant;
+mod escalation;
 mod fill;
 mod inertia;
 mod inversion;
@@ -28,6 +29,8 @@ mod refinement;
 mod separator;
 mod setup;
 mod static_lu;
+
+use std::sync::Arc;
 
 use faer::sparse::SymbolicSparseColMatRef;
 use num_complex::Complex64;
@@ -44,6 +47,7 @@ pub(crate) use cholesky::CholeskyError;
 pub use cholesky::EliminationOrder;
 pub(crate) use condition::{Condition, InverseNorm, estimated_error, random_probe};
 use condition::{TestWorkspace, Verdict};
+use escalation::Escalation;
 pub use fill::FactorCost;
 use fill::FillEstimate;
 pub(crate) use fill::{ordering_work, test_work};
@@ -90,6 +94,9 @@ pub(crate) struct Factor {
     /// `Some` for a Cholesky factor, which never escalates.
     cholesky_order: Option<EliminationOrder>,
     level: Level,
+    escalation: Escalation,
+    /// The natural sizes of the unknowns, if this factor has taken the place of a regularized one.
+    saddle_point_units: Option<Arc<[f64]>>,
     /// `None` before the ordering.
     kernel: Option<(Kernel, FillEstimate)>,
     /// `None` unless the kernel holds the values of a factor that can be trusted.
@@ -144,6 +151,7 @@ enum KernelError {
     /// The pivot of this node of a Cholesky factor is not positive.
     NotPositive {
         node: u32,
+        is_zero: bool,
     },
     /// The matrix does not fit the symbolic analysis.
     Mismatch,
@@ -182,12 +190,16 @@ impl Factor {
         self.level = self.level.min(Level::Pivoted);
     }
 
-    /// Returns whether the next matrix, of this `size`, should start with static pivots again.
-    /// One that needed partial pivoting must not impose an expensive factor on successors that have
-    /// shown that they do not, and neither must one that was singular.
-    pub(crate) fn is_worth_restarting(&self, size: MatrixSize) -> bool {
-        self.next_work(size).nonzeros as f64 > EXPENSIVE_ORDERINGS * ordering_work(size)
-            && self.pivoted_lu().is_some_and(|lu| !self.is_ready() || lu.has_preferred_pivots())
+    /// Returns a factor, which is not ready, with the cheapest pivots, if the next matrix should start with
+    /// those again. One hard matrix must not impose an expensive factor on all of its successors.
+    pub(crate) fn restarted(&self, size: MatrixSize) -> Option<Self> {
+        let is_expensive =
+            self.next_work(size).nonzeros as f64 > EXPENSIVE_ORDERINGS * ordering_work(size);
+        let is_needless =
+            self.pivoted_lu().is_some_and(|lu| !self.is_ready() || lu.has_preferred_pivots());
+
+        let is_due = is_expensive && is_needless || self.escalation.is_attempt_due(size);
+        is_due.then(|| Self { escalation: self.escalation.attempt(), ..Self::new(self.options) })
     }
 
     /// Discards the factor in favor of one with partial pivoting.
@@ -239,8 +251,17 @@ impl Factor {
             .map(|()| (Kernel::Pivoted(Box::new(lu)), fill))
     }
 
+    /// Returns a factor, which is not ready, that takes the place of this one.
     fn at_level(&self, level: Level) -> Self {
-        Self { level, ..Self::new(self.options) }
+        let escalation = match &self.kernel {
+            Some((_, fill)) => self.escalation.after_failure(fill.kernel_work()),
+            None => self.escalation,
+        };
+        let own_units =
+            self.regularized_units().filter(|units| units.iter().all(|unit| unit.is_normal()));
+        let saddle_point_units =
+            own_units.map(Arc::from).or_else(|| self.saddle_point_units.clone());
+        Self { level, escalation, saddle_point_units, ..Self::new(self.options) }
     }
 
     /// Returns the predicted work of [`prepare`](Self::prepare) for a matrix of this `size`, or of a

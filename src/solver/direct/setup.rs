@@ -19,6 +19,11 @@ use crate::types::outcome::Preparation;
 /// Operations per entry of `A` above which a second ordering costs little in comparison.
 const HEAVY_FLOPS_PER_ENTRY: f64 = 30_000.0;
 
+/// The natural order is kept if its factor has at most this multiple of the entries of `A`, or this fraction of
+/// those of a heavy static factor. A failed attempt then costs little beside the alternative.
+const NATURAL_FILL: usize = 4;
+const NATURAL_SHARE: f64 = 1.0 / 16.0;
+
 /// The relative perturbation of the entries of `A` whose factor reveals the null space.
 const PERTURBATION: f64 = 1e-8;
 
@@ -120,14 +125,25 @@ impl Factor {
         matrix: MatrixView,
         cancel: &CancelToken,
     ) -> Result<(Kernel, FillEstimate), FactorError> {
+        if let Some(natural) =
+            self.try_natural_order(matrix, NATURAL_FILL * matrix.nonzeros(), cancel)
+        {
+            return Ok(natural);
+        }
+
         let Some(plan) = Plan::new(matrix, self.level, self.options, cancel)? else {
             return self.analyze_pivoted(matrix);
         };
         let fill = plan.fill();
         let verdict = self.options.check_limits(fill, matrix.into());
         let is_heavy = fill.flops > HEAVY_FLOPS_PER_ENTRY * matrix.values().len() as f64;
+
         // Partial pivoting has less fill only if most of this comes from `Aᵀ`.
         if !plan.has_nearly_symmetric_pattern() && (verdict.is_err() || is_heavy) {
+            let max_entries = (NATURAL_SHARE * fill.entries) as usize;
+            if let Some(natural) = self.try_natural_order(matrix, max_entries, cancel) {
+                return Ok(natural);
+            }
             self.options.check_second_ordering(fill, matrix.into())?;
             if let Ok((pivoted, pivoted_fill)) = self.analyze_pivoted(matrix)
                 && pivoted_fill.flops < fill.flops
@@ -135,8 +151,29 @@ impl Factor {
                 return Ok((pivoted, pivoted_fill));
             }
         }
+
         self.level = self.level.max(plan.level());
         self.build(plan, matrix)
+    }
+
+    /// Returns a kernel in the order of the columns, if that was requested and has at most `max_entries`.
+    fn try_natural_order(
+        &self,
+        matrix: MatrixView,
+        max_entries: usize,
+        cancel: &CancelToken,
+    ) -> Option<(Kernel, FillEstimate)> {
+        if !self.options.tries_natural_order || self.level != Level::Diagonal {
+            return None;
+        }
+        let lu = PivotedLu::in_natural_order(
+            matrix,
+            max_entries,
+            self.options.max_memory_bytes,
+            cancel,
+        )?;
+        let fill = lu.actual_cost();
+        Some((Kernel::Pivoted(Box::new(lu)), fill))
     }
 
     fn build(&self, plan: Plan, matrix: MatrixView) -> Result<(Kernel, FillEstimate), FactorError> {
@@ -215,6 +252,9 @@ impl Factor {
         let better = match verdict {
             Verdict::Trusted(condition) => {
                 self.condition = Some(condition);
+                if let Some((_, fill)) = &self.kernel {
+                    self.escalation.record_success(fill.kernel_work());
+                }
                 return Ok(Step::Ready);
             }
             Verdict::Singular if self.options.skips_null_space => None,

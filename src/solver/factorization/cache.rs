@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::check::SolveWorkspace;
 use super::cholesky::{Cholesky, check_order};
-use super::factored::{Factored, Inverse, factor_options};
+use super::factored::{Factored, Inverse};
 use super::factors::Factors;
 use super::iteration::Shortfall;
 use super::matrix_ref::{Input, MatrixRef, parts};
-use super::options::{Refine, SolveOptions, SolveReport};
+use super::options::{FactorizationOptions, Refine, SolveOptions, SolveReport};
 use super::scalar::Scalar;
 use super::stored::{StoredMatrix, check_lengths};
 use super::{Factorization, iteration};
@@ -28,7 +28,6 @@ use crate::sparse::kernel;
 use crate::sparse::size::MatrixSize;
 use crate::sparse::view::{Field, MatrixView};
 use crate::types::cancel::CancelToken;
-use crate::types::options::Options;
 
 const MAX_ENTRIES: usize = 16;
 
@@ -215,16 +214,18 @@ impl FactorizationCache {
     pub fn factorize<'a, T: Scalar>(
         &self,
         a: impl Into<MatrixRef<'a, T>>,
-        options: &Options,
+        options: impl Into<FactorizationOptions>,
         cancel: &CancelToken,
     ) -> Result<Cached<Factorization<T>>, Error> {
+        let options = options.into();
         let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
         let (entry, reuse) = self.get(matrix, Demand::Solves(f64::INFINITY), options, cancel)?;
         Ok(entry.into_factorization(reuse))
     }
 
     /// Works like [`Cholesky::new_with`]. It shares nothing with the other factorizations of a matrix,
-    /// or with those in another `order`.
+    /// or with those in another `order`. Only an equal pattern shares an analysis, so the permutation does not
+    /// depend on earlier calls.
     ///
     /// # Errors
     /// Fails like [`Cholesky::new_with`].
@@ -232,10 +233,12 @@ impl FactorizationCache {
         &self,
         a: impl Into<MatrixRef<'a>>,
         order: &EliminationOrder,
-        options: &Options,
+        options: impl Into<FactorizationOptions>,
         cancel: &CancelToken,
     ) -> Result<Cached<Cholesky>, Error> {
-        let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
+        let options = options.into();
+        let input = a.into().into_input().map_err(Diagnosis::System)?;
+        let matrix = self.store_as(&input, |entry| entry.cholesky_order().is_some())?;
         check_order(order, matrix.view().order())?;
         let (entry, reuse) = self.get(matrix, Demand::Cholesky(order), options, cancel)?;
         let Cached { value, reuse, is_nearly_singular } = entry.into_factorization(reuse);
@@ -253,9 +256,10 @@ impl FactorizationCache {
         &self,
         a: impl Into<MatrixRef<'a, T>>,
         max_work: f64,
-        options: &Options,
+        options: impl Into<FactorizationOptions>,
         cancel: &CancelToken,
     ) -> Result<Budgeted<T>, Error> {
+        let options = options.into();
         let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
         let (entry, reuse) = self.get(matrix, Demand::Work(max_work), options, cancel)?;
         let cost = entry.cost();
@@ -276,9 +280,10 @@ impl FactorizationCache {
         b: &[T],
         x: &mut [T],
         refine: Refine,
-        options: &Options,
+        options: impl Into<FactorizationOptions>,
         cancel: &CancelToken,
     ) -> Result<Cached<SolveReport>, Error> {
+        let options = options.into();
         let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
         let demand = Demand::of_solve(matrix.view(), b.len(), refine);
         let found = self.get(matrix, demand, options, cancel)?;
@@ -296,9 +301,10 @@ impl FactorizationCache {
         b: &[T],
         x: &mut [T],
         refine: Refine,
-        options: &Options,
+        options: impl Into<FactorizationOptions>,
         cancel: &CancelToken,
     ) -> Result<Option<Cached<SolveReport>>, Error> {
+        let options = options.into();
         let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
         let demand = Demand::of_solve(matrix.view(), b.len(), refine);
         let (entry, reuse) = self.get(matrix, demand, options, cancel)?;
@@ -315,7 +321,7 @@ impl FactorizationCache {
         b: &[f64],
         x: &mut [f64],
         refine: Refine,
-        options: &Options,
+        options: FactorizationOptions,
         cancel: &CancelToken,
     ) -> Result<Cached<SolveReport>, Error> {
         // Each pass ends with a factor, or with a better and higher prediction of its cost.
@@ -360,11 +366,20 @@ impl FactorizationCache {
         })
     }
 
-    /// Copies a matrix. Its indices need no validation if they are those of an earlier one.
     fn store(&self, input: &Input) -> Result<StoredMatrix, Diagnosis> {
+        self.store_as(input, Entry::may_pad)
+    }
+
+    /// Copies a matrix. If its indices are those of an entry that `is_usable`, they need no validation, and it
+    /// gets the padding of that entry.
+    fn store_as(
+        &self,
+        input: &Input,
+        is_usable: fn(&Entry) -> bool,
+    ) -> Result<StoredMatrix, Diagnosis> {
         let layout = {
             let contents = self.lock();
-            let usable = contents.entries.iter().filter(|entry| entry.may_pad());
+            let usable = contents.entries.iter().filter(|entry| is_usable(entry));
             let mut layouts = usable.map(|entry| entry.factored.matrix().layout());
             layouts.find(|layout| layout.matches(input)).cloned()
         };
@@ -380,13 +395,13 @@ impl FactorizationCache {
         &self,
         mut matrix: StoredMatrix,
         demand: Demand,
-        options: &Options,
+        options: FactorizationOptions,
         cancel: &CancelToken,
     ) -> Result<(Entry, Reuse), Error> {
         let key = Key::of(matrix.view());
         let mut contents = self.lock();
         let is_recurring = contents.overwritten.contains(&key.fingerprint);
-        let earlier = contents.take_similar(key, demand, &mut matrix, options.max_memory_bytes);
+        let earlier = contents.take_similar(key, demand, &mut matrix, options);
         let call = contents.count_call();
         let nonzeros = matrix.layout().nonzeros();
         if let Some(entry) = &earlier
@@ -409,10 +424,9 @@ impl FactorizationCache {
             .as_ref()
             .map_or(0, |entry| entry.unions + u32::from(nonzeros > entry.nonzeros()));
         let padding_work = earlier.as_ref().map_or(0.0, |entry| entry.padding_work_after(&matrix));
-        let max_memory_bytes = options.max_memory_bytes;
         let Advanced { inverse, state, reuse } =
-            advance(earlier, &matrix, demand, max_memory_bytes, cancel)?;
-        let factored = Arc::new(Factored::new(matrix, inverse, max_memory_bytes));
+            advance(earlier, &matrix, demand, options, cancel)?;
+        let factored = Arc::new(Factored::new(matrix, inverse, options));
         let entry =
             Entry { factored, state, key, unions, padding_work, is_used, call, is_recurring };
         self.lock().insert(entry.clone());
@@ -430,7 +444,7 @@ fn advance(
     earlier: Option<Entry>,
     stored: &StoredMatrix,
     demand: Demand,
-    max_memory_bytes: u64,
+    options: FactorizationOptions,
     cancel: &CancelToken,
 ) -> Result<Advanced, FactorError> {
     let matrix = stored.view();
@@ -439,7 +453,7 @@ fn advance(
         Demand::Solves(count) => count,
         Demand::Work(_) => 0.0,
         Demand::Cholesky(order) => {
-            return Ok(Advanced::cholesky(earlier, matrix, order, max_memory_bytes, cancel));
+            return Ok(Advanced::cholesky(earlier, matrix, order, options, cancel));
         }
     };
     let mut predicted = FactorCost::least(size);
@@ -464,8 +478,10 @@ fn advance(
         return Ok(Advanced::singular(Arc::default(), vec![1.0; matrix.real_order()].into()));
     }
     // A factor that was only ordered has not allocated its memory, of which there may be less now.
-    let fits = |factor: &Factor| was_factorized || factor.peak_bytes() <= Some(max_memory_bytes);
-    let analysis = analysis.filter(|factor| fits(factor) && !factor.is_worth_restarting(size));
+    let fits =
+        |factor: &Factor| was_factorized || factor.peak_bytes() <= Some(options.max_memory_bytes);
+    let analysis = analysis.filter(|factor| fits(factor));
+    let analysis = analysis.map(|factor| factor.restarted(size).map_or(factor, Arc::new));
     let update = analysis
         .as_ref()
         .zip(changes.as_deref())
@@ -495,7 +511,7 @@ fn advance(
         max_work: iteration,
         retains_ordering: demand.work().is_some(),
         skips_null_space: true,
-        ..factor_options(max_memory_bytes)
+        ..options.for_factor()
     };
     match (plan, changes, matrix.real_rows()) {
         (Plan::Update, Some(changes), Some(rows)) => factor.update(&changes, rows),
@@ -589,17 +605,17 @@ impl Advanced {
         earlier: Option<Entry>,
         matrix: MatrixView,
         order: &EliminationOrder,
-        max_memory_bytes: u64,
+        options: FactorizationOptions,
         cancel: &CancelToken,
     ) -> Self {
         let fits = |factor: &Arc<Factor>| {
-            factor.peak_bytes().is_some_and(|bytes| bytes <= max_memory_bytes)
+            factor.peak_bytes().is_some_and(|bytes| bytes <= options.max_memory_bytes)
         };
         let analysis = earlier.and_then(|entry| entry.factored.analysis().cloned()).filter(fits);
         let reuse = if analysis.is_some() { Reuse::Analysis } else { Reuse::Nothing };
         let factor = analysis.unwrap_or_else(|| Arc::new(Factor::cholesky(order.clone())));
         let workspace = &mut FactorWorkspace::default();
-        let inverse = Inverse::new(matrix, Some(factor), max_memory_bytes, workspace, cancel);
+        let inverse = Inverse::new(matrix, Some(factor), options, workspace, cancel);
         let has_failed = matches!(inverse, Inverse::Failed(..));
         Self { inverse, state: if has_failed { State::Rejected } else { State::Factorized }, reuse }
     }
@@ -675,13 +691,15 @@ impl Contents {
         key: Key,
         demand: Demand,
         matrix: &mut StoredMatrix,
-        max_bytes: u64,
+        options: FactorizationOptions,
     ) -> Option<Entry> {
         let is_candidate = |(_, entry): &(usize, &Entry)| {
             entry.key.field == key.field
                 && entry.key.order == key.order
                 && entry.cholesky_order() == demand.cholesky_order()
-                && entry.memory_bytes() <= max_bytes
+                && entry.factored.options().accepts_nearly_singular
+                    == options.accepts_nearly_singular
+                && entry.memory_bytes() <= options.max_memory_bytes
         };
         let mut candidates = Vec::from_iter(self.entries.iter().enumerate().filter(is_candidate));
         let nonzeros = matrix.layout().nonzeros();
@@ -761,9 +779,10 @@ impl Entry {
         }
     }
 
-    /// Returns whether a matrix with fewer entries should reuse this analysis.
+    /// Returns whether a matrix with fewer entries should reuse this analysis. The order of a Cholesky factor is
+    /// part of its results, so it must follow from the pattern alone.
     fn may_pad(&self) -> bool {
-        self.factored.analysis().is_some()
+        self.factored.analysis().is_some_and(|factor| !factor.is_cholesky())
             && self.padding_work <= ordering_work(self.factored.view().into())
     }
 

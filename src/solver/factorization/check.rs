@@ -21,6 +21,15 @@ const NOISE_FRACTION: f64 = 1e-6;
 /// A row passes easily if its error is at most this fraction of its limit.
 const EASY_PASS_FRACTION: f64 = 0.5;
 
+/// Unknowns below this fraction of the largest one, or of 1, may be the result of an underflow in the factor or
+/// in the substitution. They need only absolute accuracy. That leaves room for a host that flushes subnormal
+/// numbers to 0.
+const NEGLIGIBLE_FRACTION: f64 = 1e-250;
+const MIN_NEGLIGIBLE: f64 = 1e3 * UNDERFLOW;
+
+/// If all unknowns are larger than this, the room for underflow changes no bit of a check.
+const MAX_UNDERFLOWING: f64 = NEGLIGIBLE_FRACTION / (f64::EPSILON * f64::EPSILON);
+
 /// Halving an error of 1 this many times reaches the limit.
 const MAX_REFINEMENTS: u32 = 47;
 
@@ -30,6 +39,7 @@ pub(super) struct SolveWorkspace {
     x: Vec<f64>,
     refinement: RefinementWorkspace,
     refiner: RefinerWorkspace,
+    row_norms: Vec<f64>,
 }
 
 /// The solutions of a [`Block`] with one factor.
@@ -43,6 +53,43 @@ pub(super) struct Solved<'a, const K: usize> {
 impl<'a, const K: usize> Solved<'a, K> {
     fn unchecked(x: &'a [[f64; K]]) -> Self {
         Self { x, residual: &[], checks: [Check::default(); K] }
+    }
+}
+
+/// The room that a check leaves for underflow.
+#[derive(Clone, Copy)]
+struct Underflow<'a, const K: usize> {
+    /// Empty if no unknown is near the underflow threshold.
+    row_norms: &'a [f64],
+    /// The size of an unknown that needs only absolute accuracy, for each column.
+    negligible: [f64; K],
+}
+
+impl<'a, const K: usize> Underflow<'a, K> {
+    const NONE: Self = Self { row_norms: &[], negligible: [0.0; K] };
+
+    /// Returns the room for the solutions `x`, if one has an unknown that may have underflowed.
+    fn find(block: Block<K>, x: &[[f64; K]], row_norms: &'a mut Vec<f64>) -> Option<Self> {
+        if x.as_flattened().iter().all(|entry| entry.abs() > MAX_UNDERFLOWING) {
+            return None;
+        }
+        row_norms.resize(x.len(), 0.0);
+        block.matrix.row_norms(block.orientation, row_norms);
+
+        let negligible =
+            |largest: f64| (NEGLIGIBLE_FRACTION * largest.min(1.0)).max(MIN_NEGLIGIBLE);
+        Some(Self { row_norms, negligible: column_maxima(x).map(negligible) })
+    }
+
+    /// Returns what is added to the size of `row`, for each column.
+    #[inline(always)]
+    fn floors(self, row: usize) -> [f64; K] {
+        match self.row_norms.get(row) {
+            Some(&norm) => {
+                array!(lane < K => UNDERFLOW + norm.min(f64::MAX) * self.negligible[lane])
+            }
+            None => [UNDERFLOW; K],
+        }
     }
 }
 
@@ -99,9 +146,22 @@ impl<const K: usize> Block<'_, K> {
 
         let RefinementWorkspace { correction, scratch } = &mut workspace.refinement;
         let residual = aligned_block::<K>(correction, n);
-        let mut checks = self.check(x, residual, scratch, |_| 1.0);
+        let mut underflow = Underflow::NONE;
+        let mut checks = self.check(x, residual, scratch, underflow, |_| 1.0);
+        if checks.iter().any(Check::needs_refinement)
+            && let Some(found) = Underflow::find(self, x, &mut workspace.row_norms)
+        {
+            underflow = found;
+            let lenient = self.check(x, residual, scratch, underflow, |_| 1.0);
+            for lane in 0..K {
+                if !checks[lane].has_passed() {
+                    checks[lane] = lenient[lane];
+                }
+            }
+        }
+
         if checks.iter().any(Check::needs_refinement) {
-            let mut refiner = Refiner { block: self, x, residual, scratch };
+            let mut refiner = Refiner { block: self, x, residual, scratch, underflow };
             checks = refiner.run(factor, checks, &mut workspace.refiner);
         }
         if refine == Refine::None {
@@ -142,6 +202,7 @@ impl<const K: usize> Block<'_, K> {
         x: &[[f64; K]],
         residual: &mut [[f64; K]],
         scratch: &mut Vec<f64>,
+        underflow: Underflow<K>,
         allowance: impl Fn(usize) -> f64,
     ) -> [Check; K] {
         kernel::vectorized(
@@ -159,8 +220,9 @@ impl<const K: usize> Block<'_, K> {
                     |row| {
                         residual[row.row] = row.residual;
                         let allowance = allowance(row.row);
+                        let floors = underflow.floors(row.row);
                         for lane in 0..K {
-                            let size = allowance * row.size[lane] + UNDERFLOW;
+                            let size = allowance * row.size[lane] + floors[lane];
                             let error = row.residual[lane].abs() / size;
                             errors[lane] = larger(errors[lane], error);
                             sums[lane] += error;
@@ -190,6 +252,7 @@ struct Refiner<'a, const K: usize> {
     x: &'a mut [[f64; K]],
     residual: &'a mut [[f64; K]],
     scratch: &'a mut Vec<f64>,
+    underflow: Underflow<'a, K>,
 }
 
 impl<const K: usize> Refiner<'_, K> {
@@ -210,7 +273,8 @@ impl<const K: usize> Refiner<'_, K> {
             let corrected = column_maxima(steps);
             factor.solve_with(steps, self.block.orientation, self.scratch);
             correct(self.x, steps, is_active, denoised);
-            let mut next = self.block.check(self.x, self.residual, self.scratch, |_| 1.0);
+            let mut next =
+                self.block.check(self.x, self.residual, self.scratch, self.underflow, |_| 1.0);
             let mut remaining = [0.0; K];
             if (0..K).any(|lane| is_active[lane] && !next[lane].has_passed()) {
                 self.block.find_allowances(allowances);
@@ -251,11 +315,16 @@ impl<const K: usize> Refiner<'_, K> {
             return;
         }
         let stalled = || (0..K).filter(|&lane| has_stalled[lane]);
-        let checks = self.block.check(denoised, self.residual, self.scratch, |row| allowances[row]);
+        let checks =
+            self.block.check(denoised, self.residual, self.scratch, self.underflow, |row| {
+                allowances[row]
+            });
         for lane in stalled().filter(|&lane| !checks[lane].has_stalled(&previous[lane])) {
             self.x.iter_mut().zip(denoised).for_each(|(x, denoised)| x[lane] = denoised[lane]);
         }
-        let checks = self.block.check(self.x, self.residual, self.scratch, |row| allowances[row]);
+        let checks = self
+            .block
+            .check(self.x, self.residual, self.scratch, self.underflow, |row| allowances[row]);
         stalled().for_each(|lane| next[lane] = checks[lane]);
     }
 

@@ -10,6 +10,7 @@ use sprs::CsMatI;
 
 use super::factored::{BLOCK_WIDTH, Factored, overflow_error};
 use super::matrix_ref::MatrixRef;
+use super::options::FactorizationOptions;
 use super::stored::{check_finite, check_lengths};
 use super::{Factorization, NEVER_CANCELLED, store};
 use crate::direct::{EliminationOrder, Factor, inverse};
@@ -81,20 +82,20 @@ impl Cholesky {
         Self::new_with(a, &EliminationOrder::Auto, &Options::default(), &NEVER_CANCELLED)
     }
 
-    /// Works like [`new`](Self::new), in the given `order`. Of `options`, only `max_memory_bytes` is used.
+    /// Works like [`new`](Self::new), in the given `order`.
     ///
     /// # Errors
     /// Also fails if `order` is not a permutation, or if `cancel` is triggered.
     pub fn new_with<'a>(
         a: impl Into<MatrixRef<'a>>,
         order: &EliminationOrder,
-        options: &Options,
+        options: impl Into<FactorizationOptions>,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
         let matrix = store(a.into())?;
         check_order(order, matrix.view().order())?;
         let factor = Arc::new(Factor::cholesky(order.clone()));
-        let factored = Factored::factorize(matrix, Some(factor), options.max_memory_bytes, cancel)?;
+        let factored = Factored::factorize(matrix, Some(factor), options.into(), cancel)?;
         Ok(Self::wrap(Factorization::wrap(Arc::new(factored))))
     }
 

@@ -7,9 +7,9 @@ use super::bounds::{BlockSolution, Bounds};
 use super::check::{Check, SolveWorkspace, Solved};
 use super::factors::Factors;
 use super::iteration::{self, Start};
-use super::options::{Refine, SolveOptions, SolveReport};
+use super::options::{FactorizationOptions, Refine, SolveOptions, SolveReport};
 use super::stored::{StoredMatrix, check_finite, check_lengths};
-use crate::direct::{Block, CholeskyError, Factor, FactorError, FactorOptions, FactorWorkspace};
+use crate::direct::{Block, CholeskyError, Factor, FactorError, FactorWorkspace};
 use crate::error::{Diagnosis, Error};
 use crate::sparse::csr::SystemField;
 use crate::sparse::view::MatrixView;
@@ -33,7 +33,7 @@ const MAX_RETURNED_ERROR: f64 = 1e-12;
 pub(super) struct Factored {
     matrix: StoredMatrix,
     inverse: Inverse,
-    max_memory_bytes: u64,
+    options: FactorizationOptions,
     /// For each orientation, on demand.
     bounds: [OnceLock<Bounds>; 2],
 }
@@ -47,32 +47,26 @@ pub(super) enum Inverse {
     Failed(Arc<Factor>, Error),
 }
 
-/// Returns the options of a factor whose solves are checked by [`Factors::solve`].
-pub(super) fn factor_options(max_memory_bytes: u64) -> FactorOptions {
-    FactorOptions {
-        max_memory_bytes,
-        max_work: f64::INFINITY,
-        defers_condition: true,
-        ..FactorOptions::default()
-    }
-}
-
 impl Factored {
-    pub(crate) fn new(matrix: StoredMatrix, inverse: Inverse, max_memory_bytes: u64) -> Self {
-        Self { matrix, inverse, max_memory_bytes, bounds: Default::default() }
+    pub(crate) fn new(
+        matrix: StoredMatrix,
+        inverse: Inverse,
+        options: FactorizationOptions,
+    ) -> Self {
+        Self { matrix, inverse, options, bounds: Default::default() }
     }
 
     /// Factorizes `matrix`, with the analysis of `earlier` if its pattern allows.
     pub(crate) fn factorize(
         matrix: StoredMatrix,
         earlier: Option<Arc<Factor>>,
-        max_memory_bytes: u64,
+        options: FactorizationOptions,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
         let workspace = &mut FactorWorkspace::default();
-        match Inverse::new(matrix.view(), earlier, max_memory_bytes, workspace, cancel) {
+        match Inverse::new(matrix.view(), earlier, options, workspace, cancel) {
             Inverse::Failed(_, error) => Err(error),
-            inverse => Ok(Self::new(matrix, inverse, max_memory_bytes)),
+            inverse => Ok(Self::new(matrix, inverse, options)),
         }
     }
 
@@ -89,9 +83,7 @@ impl Factored {
         self.inverse = Inverse::Iterative(None);
         self.bounds = Default::default();
         self.inverse = match self.matrix.assign(values) {
-            Ok(()) => {
-                Inverse::new(self.matrix.view(), earlier, self.max_memory_bytes, workspace, cancel)
-            }
+            Ok(()) => Inverse::new(self.matrix.view(), earlier, self.options, workspace, cancel),
             Err(errors) => {
                 Inverse::Failed(earlier.unwrap_or_default(), Diagnosis::System(errors).into())
             }
@@ -111,15 +103,19 @@ impl Factored {
             Inverse::Iterative(analysis) => Inverse::Iterative(analysis.clone()),
             Inverse::Failed(factor, error) => Inverse::Failed(Arc::clone(factor), error.clone()),
         };
-        Self::new(matrix, inverse, self.max_memory_bytes)
+        Self::new(matrix, inverse, self.options)
     }
 
     pub(crate) fn matrix(&self) -> &StoredMatrix {
         &self.matrix
     }
 
+    pub(crate) fn options(&self) -> FactorizationOptions {
+        self.options
+    }
+
     pub(crate) fn max_memory_bytes(&self) -> u64 {
-        self.max_memory_bytes
+        self.options.max_memory_bytes
     }
 
     pub(crate) fn view(&self) -> MatrixView<'_> {
@@ -154,7 +150,7 @@ impl Factored {
         if let Some(factors) = self.factors()? {
             return Ok(Arc::clone(factors.first()));
         }
-        let mut factor = Factor::new(factor_options(self.max_memory_bytes));
+        let mut factor = Factor::new(self.options.for_factor());
         factor.complete(self.view(), &mut FactorWorkspace::default(), cancel)?;
         Ok(Arc::new(factor))
     }
@@ -250,7 +246,7 @@ impl Factored {
             return Ok(BlockSolution::default());
         }
         check_finite(SystemField::B, b, self.view().field()).map_err(Diagnosis::System)?;
-        iteration::solve(self.view(), self.max_memory_bytes, start, b, orientation, cancel)
+        iteration::solve(self.view(), self.max_memory_bytes(), start, b, orientation, cancel)
     }
 }
 
@@ -259,17 +255,19 @@ impl Inverse {
     pub(crate) fn new(
         matrix: MatrixView,
         earlier: Option<Arc<Factor>>,
-        max_memory_bytes: u64,
+        options: FactorizationOptions,
         workspace: &mut FactorWorkspace,
         cancel: &CancelToken,
     ) -> Self {
         if matrix.order() == 0 {
             return Self::Iterative(None);
         }
-        let earlier = earlier.filter(|factor| !factor.is_worth_restarting(matrix.into()));
         let mut shared = earlier.unwrap_or_default();
+        if let Some(restarted) = shared.restarted(matrix.into()) {
+            shared = Arc::new(restarted);
+        }
         let factor = Arc::make_mut(&mut shared);
-        factor.options = factor_options(max_memory_bytes);
+        factor.options = options.for_factor();
         factor.invalidate();
         let completed = if factor.is_cholesky() {
             factor.complete_cholesky(matrix, workspace, cancel)

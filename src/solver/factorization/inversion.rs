@@ -1,4 +1,4 @@
-//! Selected inversion: the diagonal of `A⁻¹`, or its entries on the pattern of `A`.
+//! Selected inversion: the diagonal of `A⁻¹`, its entries on the pattern of `A`, or any others.
 //!
 //! Every selection is read from `A⁻ᵀ` on the pattern of `A`, which is padded with zeros as needed. The
 //! Takahashi equations give that, or else one solve for each row.
@@ -18,7 +18,9 @@ use crate::direct::{FactorError, Graph};
 use crate::error::{Diagnosis, Error};
 use crate::sparse::view::MatrixView;
 use crate::types::cancel::CancelToken;
+use crate::types::options::OptionError;
 use crate::types::orientation::Orientation;
+use crate::types::outcome::MethodError;
 
 /// The size of a factorization in bytes times its order, up to which n solves take about a second.
 const MAX_QUICK_SOLVES_BYTES: f64 = 1e10;
@@ -56,6 +58,16 @@ pub struct InversionOptions {
 #[non_exhaustive]
 pub struct InverseDiagonal<T = f64> {
     /// The n diagonal entries of `A⁻¹`.
+    pub values: Vec<T>,
+    /// Whether they were computed by [solves](Fallback).
+    pub used_solves: bool,
+}
+
+/// The result of [`Factorization::inverse_entries`].
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct InverseEntries<T = f64> {
+    /// The entry of `A⁻¹` at each position.
     pub values: Vec<T>,
     /// Whether they were computed by [solves](Fallback).
     pub used_solves: bool,
@@ -124,12 +136,46 @@ impl<T: Scalar> Factorization<T> {
         options: InversionOptions,
         cancel: &CancelToken,
     ) -> Result<InverseDiagonal<T>, Error> {
-        let padded = self.factored.padded_to(&Graph::singletons(self.order()))?;
+        let positions = Vec::from_iter((0..self.order() as u32).map(|row| (row, row)));
+        let InverseEntries { values, used_solves } =
+            self.inverse_entries(&positions, options, cancel)?;
+        Ok(InverseDiagonal { values, used_solves })
+    }
+
+    /// Computes the entries of `A⁻¹` at any `positions`, each a row and a column, at the cost and with the
+    /// check of [`selected_inverse`](Self::selected_inverse). Positions that connect distant unknowns
+    /// add fill to the factor.
+    ///
+    /// # Errors
+    /// Fails if an index is not less than n, or like [`selected_inverse_with`](Self::selected_inverse_with).
+    ///
+    /// # Examples
+    /// ```
+    /// use weir_solver::{CancelToken, Factorization, InversionOptions, MatrixRef};
+    ///
+    /// // ⎡1 −2  0⎤⁻¹   ⎡1 2 6⎤
+    /// // ⎢0  1 −3⎥   = ⎢0 1 3⎥
+    /// // ⎣0  0  1⎦     ⎣0 0 1⎦
+    /// let a = MatrixRef::from_csr(3, &[0, 2, 4, 5], &[0, 1, 1, 2, 2], &[1.0, -2.0, 1.0, -3.0, 1.0]);
+    /// let lu = Factorization::new(a)?;
+    /// let entries = lu.inverse_entries(&[(0, 2), (2, 0)], InversionOptions::default(), &CancelToken::new())?;
+    /// assert_eq!(entries.values, [6.0, 0.0]);
+    /// # Ok::<(), weir_solver::Error>(())
+    /// ```
+    pub fn inverse_entries(
+        &self,
+        positions: &[(u32, u32)],
+        options: InversionOptions,
+        cancel: &CancelToken,
+    ) -> Result<InverseEntries<T>, Error> {
+        let padded = self.factored.padded_to(&transposed_pattern(positions, self.order())?)?;
         let (values, used_solves) = self.factored.transposed_inverse(&padded, options, cancel)?;
+
         let values: Vec<T> = from_parts(values);
         let lists = padded.view().lists();
-        let diagonal = |row: usize| values[lists.find(row, row as u32).expect("it is padded")];
-        Ok(InverseDiagonal { values: (0..self.order()).map(diagonal).collect(), used_solves })
+        let entry =
+            |&(row, col): &(u32, u32)| values[lists.find(col as usize, row).expect("it is padded")];
+        Ok(InverseEntries { values: positions.iter().map(entry).collect(), used_solves })
     }
 
     /// Computes the entries of `A⁻¹` on the pattern of `A`, including its explicit zeros. With
@@ -272,6 +318,23 @@ impl Factored {
         }
         Ok(values)
     }
+}
+
+/// Returns the transpose of the n × n pattern with these `positions`, with sorted lists and no duplicates.
+fn transposed_pattern(positions: &[(u32, u32)], n: usize) -> Result<Graph, Error> {
+    if let Some((row, col)) = positions.iter().find(|(row, col)| *row.max(col) as usize >= n) {
+        let found = format!("({row}, {col}) for n = {n}");
+        let error =
+            OptionError { field: "positions", expected: "indices from 0 to n − 1", found };
+        return Err(Diagnosis::Rejected(MethodError::Option(error)).into());
+    }
+    u32::try_from(positions.len()).map_err(|_| FactorError::TOO_LARGE)?;
+
+    let (rows, cols): (Vec<u32>, Vec<u32>) = positions.iter().copied().unzip();
+    let with_duplicates = Graph::transposed(Graph::from_edges(n, &rows, cols.into_iter()).lists());
+    Ok(Graph::from_lists(n, |col, list| {
+        list.extend(with_duplicates.lists().cols(col).chunk_by(u32::eq).map(|equal| equal[0]));
+    }))
 }
 
 /// Transposes `values` on the symmetric pattern of `matrix`.

@@ -45,14 +45,14 @@ pub use cache::{Budgeted, Cached, FactorizationCache, Reuse};
 use check::SolveWorkspace;
 pub use cholesky::Cholesky;
 pub(crate) use factored::BLOCK_WIDTH;
-use factored::{Factored, Inverse, factor_options};
+use factored::{Factored, Inverse};
 use factors::Factors;
 pub use inertia::Inertia;
-pub use inversion::{Fallback, InverseDiagonal, InversionOptions, SelectedInverse};
+pub use inversion::{Fallback, InverseDiagonal, InverseEntries, InversionOptions, SelectedInverse};
 use iteration::Start;
 use matrix_ref::parts;
 pub use matrix_ref::{MatrixRef, Triangle};
-pub use options::{Refine, SolveOptions, SolveReport};
+pub use options::{FactorizationOptions, Refine, SolveOptions, SolveReport};
 pub use scalar::{Scalar, SparseIndex};
 use stored::{CsrArrays, StoredMatrix};
 pub use symbolic::SymbolicFactorization;
@@ -197,17 +197,16 @@ impl<T: Scalar> Factorization<T> {
         Self::new_with(a, &Options::default(), &NEVER_CANCELLED)
     }
 
-    /// Works like [`new`](Self::new). Of `options`, only `max_memory_bytes` is used.
+    /// Works like [`new`](Self::new), as `options` say.
     ///
     /// # Errors
     /// Also fails if `cancel` is triggered.
     pub fn new_with<'a>(
         a: impl Into<MatrixRef<'a, T>>,
-        options: &Options,
+        options: impl Into<FactorizationOptions>,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
-        let factored =
-            Factored::factorize(store(a.into())?, None, options.max_memory_bytes, cancel)?;
+        let factored = Factored::factorize(store(a.into())?, None, options.into(), cancel)?;
         Ok(Self::wrap(Arc::new(factored)))
     }
 
@@ -397,7 +396,8 @@ impl Factorization {
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
         let matrix = StoredMatrix::from_csr(matrix);
-        Ok(Self::wrap(Arc::new(Factored::factorize(matrix, earlier, max_memory_bytes, cancel)?)))
+        let options = FactorizationOptions::with_limit(max_memory_bytes);
+        Ok(Self::wrap(Arc::new(Factored::factorize(matrix, earlier, options, cancel)?)))
     }
 
     /// Wraps `matrix` with its ready factor, or without one.
@@ -410,7 +410,7 @@ impl Factorization {
         Self::wrap(Arc::new(Factored::new(
             StoredMatrix::from_csr(matrix),
             inverse,
-            max_memory_bytes,
+            FactorizationOptions::with_limit(max_memory_bytes),
         )))
     }
 
@@ -455,14 +455,14 @@ pub fn slogdet_with<'a, T: Scalar>(
     cancel: &CancelToken,
 ) -> Result<LogDeterminant<T>, Error> {
     let matrix = store(a.into())?;
-    let max_memory_bytes = options.max_memory_bytes;
-    let determinant = Factored::factorize(matrix.clone(), None, max_memory_bytes, cancel)
+    let options = FactorizationOptions::from(options);
+    let determinant = Factored::factorize(matrix.clone(), None, options, cancel)
         .and_then(|factored| Factorization::wrap(Arc::new(factored)).slogdet_with(cancel));
     if !determinant.as_ref().is_err_and(|error| error.kind() == ErrorKind::Singular) {
         return determinant;
     }
     let zero = LogDeterminant { sign: Complex64::ZERO, log_abs: f64::NEG_INFINITY };
-    let options = factor_options(max_memory_bytes);
+    let options = options.for_factor();
     Ok(typed(Factor::reliable_determinant(matrix.view(), options, cancel)?.unwrap_or(zero)))
 }
 

@@ -1,6 +1,52 @@
-//! The options and the report of a solve with a factorization.
+//! The options of a factorization, and the options and the report of a solve with it.
 
+use crate::direct::FactorOptions;
+use crate::types::options::Options;
 use crate::types::orientation::Orientation;
+
+/// The options of a factorization. Those of a solver convert to them, and give only the memory limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FactorizationOptions {
+    /// The memory limit of a factor, or of the iteration that takes its place, in bytes. Default: 4 GiB.
+    pub max_memory_bytes: u64,
+    /// Whether to accept a matrix that is singular to working precision, as inverse iteration needs.
+    /// Solutions then have a small backward error, but can have no correct digit. An exact zero pivot is
+    /// still an error. Default: `false`.
+    pub accepts_nearly_singular: bool,
+    /// Whether to try the order of the columns first, and to keep it if it causes little fill. That suits a
+    /// nearly triangular matrix. It does not apply to a Cholesky factor. Default: `false`.
+    pub tries_natural_order: bool,
+}
+
+impl FactorizationOptions {
+    pub(crate) fn with_limit(max_memory_bytes: u64) -> Self {
+        Self { max_memory_bytes, accepts_nearly_singular: false, tries_natural_order: false }
+    }
+
+    /// Returns the options of a factor whose solves are checked by the accuracy rule.
+    pub(super) fn for_factor(self) -> FactorOptions {
+        FactorOptions {
+            max_memory_bytes: self.max_memory_bytes,
+            max_work: f64::INFINITY,
+            is_nonsingular: self.accepts_nearly_singular,
+            tries_natural_order: self.tries_natural_order,
+            defers_condition: true,
+            ..FactorOptions::default()
+        }
+    }
+}
+
+impl Default for FactorizationOptions {
+    fn default() -> Self {
+        Self::from(&Options::default())
+    }
+}
+
+impl From<&Options> for FactorizationOptions {
+    fn from(options: &Options) -> Self {
+        Self::with_limit(options.max_memory_bytes)
+    }
+}
 
 /// How a solution is checked and refined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -17,7 +63,8 @@ pub enum Refine {
     /// makes `x` accurate to about 1e-16 unless `A` is nearly singular, at two to three times the cost.
     Extra,
     /// Returns the result of the substitution without a check, as suits a preconditioner. Its
-    /// backward error is usually near 1e-16, but can reach 1e-6. NaN and infinity propagate.
+    /// normwise backward error is usually near 1e-16, but can reach 1e-6. The componentwise one has no
+    /// limit. NaN and infinity propagate.
     None,
 }
 

@@ -4,8 +4,9 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use super::factored::{Factored, factor_options};
+use super::factored::Factored;
 use super::matrix_ref::{MatrixRef, parts};
+use super::options::FactorizationOptions;
 use super::scalar::Scalar;
 use super::stored::Layout;
 use super::{Factorization, NEVER_CANCELLED, store};
@@ -35,6 +36,7 @@ use crate::types::options::Options;
 pub struct SymbolicFactorization<T = f64> {
     layout: Layout,
     factor: Arc<Factor>,
+    options: FactorizationOptions,
     predicted_bytes: u64,
     scalar: PhantomData<T>,
 }
@@ -59,17 +61,18 @@ impl<T: Scalar> SymbolicFactorization<T> {
         Self::analyze_with(a, &Options::default(), &NEVER_CANCELLED)
     }
 
-    /// Works like [`analyze`](Self::analyze). Of `options`, only `max_memory_bytes` is used.
+    /// Works like [`analyze`](Self::analyze), as `options` say.
     ///
     /// # Errors
     /// Also fails if `cancel` is triggered.
     pub fn analyze_with<'a>(
         a: impl Into<MatrixRef<'a, T>>,
-        options: &Options,
+        options: impl Into<FactorizationOptions>,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
         let matrix = store(a.into())?;
-        let mut factor = Factor::new(factor_options(options.max_memory_bytes));
+        let options = options.into();
+        let mut factor = Factor::new(options.for_factor());
         if matrix.view().order() > 0 {
             factor.analyze(matrix.view(), cancel)?;
         }
@@ -77,6 +80,7 @@ impl<T: Scalar> SymbolicFactorization<T> {
         Ok(Self {
             layout: matrix.layout().clone(),
             factor: Arc::new(factor),
+            options,
             predicted_bytes,
             scalar: PhantomData,
         })
@@ -107,9 +111,8 @@ impl<T: Scalar> SymbolicFactorization<T> {
         cancel: &CancelToken,
     ) -> Result<Factorization<T>, Error> {
         let matrix = self.layout.with_values(parts(values)).map_err(Diagnosis::System)?;
-        let max_memory_bytes = self.factor.options.max_memory_bytes;
         let earlier = Some(Arc::clone(&self.factor));
-        let factored = Factored::factorize(matrix, earlier, max_memory_bytes, cancel)?;
+        let factored = Factored::factorize(matrix, earlier, self.options, cancel)?;
         Ok(Factorization::wrap(Arc::new(factored)))
     }
 }

@@ -159,6 +159,25 @@ impl PivotedLu {
         Self::new(columns, matrix.field(), prediction, entries as usize)
     }
 
+    /// Factorizes `matrix` in the order of its columns. Nothing predicts that fill, so it gives up at
+    /// `max_entries` or `max_bytes`, and also at a zero pivot or on cancellation.
+    pub(crate) fn in_natural_order(
+        matrix: MatrixView,
+        max_entries: usize,
+        max_bytes: u64,
+        cancel: &CancelToken,
+    ) -> Option<Self> {
+        let identity = Vec::from_iter(0..matrix.order() as u32);
+        let positions = Positions::new(matrix.lists());
+        let columns = Columns::new(matrix.lists(), positions, identity.clone(), identity);
+
+        let entries = matrix.nonzeros() as f64;
+        let prediction = Prediction { lower_entries: entries, upper_entries: entries, flops: 0.0 };
+        let (mut lu, _) = Self::new(columns, matrix.field(), prediction, max_entries);
+        lu.factorize(matrix, max_bytes, &mut PanelWorkspace::default(), cancel).ok()?;
+        Some(lu)
+    }
+
     fn new(
         columns: Columns,
         field: Field,

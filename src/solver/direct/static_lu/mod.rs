@@ -177,7 +177,7 @@ impl Pivoting<'_> {
         if !self.is_definite || pivot >= f64::MIN_POSITIVE {
             Ok(())
         } else {
-            Err(KernelError::NotPositive { node })
+            Err(KernelError::NotPositive { node, is_zero: pivot == 0.0 })
         }
     }
 

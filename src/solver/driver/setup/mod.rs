@@ -168,6 +168,7 @@ impl Driver {
         let class =
             Some(self.selector.class()).filter(|_| self.selector.deviation() == Deviation::None);
         let options = FactorOptions {
+            tries_natural_order: false,
             max_memory_bytes: self.options().max_memory_bytes,
             max_work,
             retains_ordering: false,

@@ -4,13 +4,16 @@ mod allocation;
 mod backward_error;
 mod budget;
 mod cholesky;
+mod history;
 mod inputs;
 mod inversion;
 mod malformed;
+mod options;
 mod pivoting;
 mod problem;
 mod saddle_point;
 mod triangular;
+mod underflow;
 
 use super::oracle::{Dense, TestRng, dense_solution, system_from_dense, to_dense};
 use crate::{

@@ -131,7 +131,7 @@ fn expensive_pivoting_ends_once_a_matrix_has_not_needed_it() {
         let problem = Problem::<f64>::grid(rng, 15, 3, diagonal);
         check(&mut factor, &problem, rng);
         let size = MatrixSize { order: problem.n, nonzeros: problem.values.len() };
-        assert_eq!(factor.is_worth_restarting(size), !is_needed);
+        assert_eq!(factor.restarted(size).is_some(), !is_needed);
     }
 }
 

@@ -151,6 +151,16 @@ proptest! {
 }
 
 #[test]
+fn large_fluxes_do_not_hide_a_free_pressure() {
+    for seed in 0..40 {
+        let rng = &mut TestRng::seeded(seed);
+        let system = MixedPoisson::new(6, Pressure::Free, || 1e-9 * (1.5 + rng.number() / 2.0));
+        let system = system.with_couplings(1e-9, 0.0);
+        assert!(Factorization::new(system.problem.matrix()).is_err(), "{seed}");
+    }
+}
+
+#[test]
 fn saddle_point_that_defeats_the_regularization_falls_back_to_better_pivots() {
     // The only opening is nearly closed, so the pressure level is hardly determined.
     let mut system = MixedPoisson::uniform(6, Pressure::Fixed);
