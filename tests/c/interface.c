@@ -96,6 +96,31 @@ static void cholesky_factor_reads_one_triangle(void) {
   weir_factor_free(factor);
 }
 
+static void nearly_singular_matrix_is_accepted_on_request(void) {
+  // The second pivot is one unit in the last place.
+  double values[] = {1, 1, 1, 1 + 0x1p-52};
+  const weir_matrix matrix = {2, 4, (int32_t[]){0, 2, 4}, (int32_t[]){0, 1, 0, 1}, values, 0};
+  weir_options options = {.size = sizeof options, .accepts_nearly_singular = 1};
+  weir_factor* factor;
+  int32_t is_nearly_singular;
+  OK(weir_cholesky(&matrix, &options, &factor));
+  OK(weir_is_nearly_singular(factor, &is_nearly_singular));
+  CHECK(is_nearly_singular == 1);
+  OK(weir_refactorize(factor, (double[]){1, 1, 1, 2}));
+  OK(weir_is_nearly_singular(factor, &is_nearly_singular));
+  CHECK(is_nearly_singular == 0);
+  CHECK(weir_refactorize(factor, (double[]){1, 1, 1, 1}) == WEIR_NOT_POSITIVE_DEFINITE);
+  CHECK(weir_is_nearly_singular(factor, &is_nearly_singular) == WEIR_NOT_POSITIVE_DEFINITE);
+  weir_factor_free(factor);
+
+  // The option is off by default, and in a program whose header did not have it.
+  const weir_matrix rounded = {2, 4, matrix.pointers, matrix.indices, (double[]){0.1, 0.3, 0.3, 0.9}, 0};
+  OK(weir_factorize(&rounded, &options, &factor));
+  weir_factor_free(factor);
+  CHECK(weir_factorize(&rounded, NULL, &factor) == WEIR_SINGULAR);
+  INVALID(weir_factorize(&rounded, &(weir_options){.size = sizeof options, .accepts_nearly_singular = 2}, &factor));
+}
+
 static void malformed_matrix_or_options_create_no_handle(void) {
   weir_matrix cases[11];
   for (int k = 0; k < 11; k++) cases[k] = GENERAL;
@@ -232,6 +257,7 @@ int main(void) {
   every_format_gives_the_same_solution();
   complex_matrix_is_transposed_with_and_without_conjugation();
   cholesky_factor_reads_one_triangle();
+  nearly_singular_matrix_is_accepted_on_request();
   malformed_matrix_or_options_create_no_handle();
   factor_stays_usable_after_errors();
   live_system_follows_its_changes();

@@ -9,6 +9,9 @@
 // Threads. Any thread may use any handle. Calls that take a const handle can run concurrently. Any other
 // call needs exclusive access to its handle. weir starts threads only after weir_set_num_threads().
 //
+// The host. A call masks floating-point traps and rounds to nearest, and restores the thread's settings and
+// exception flags. A child of fork() can use weir, and every handle that no thread was changing at that time.
+//
 // Numbers. Values are doubles. A complex number is two of them, the real part first, as in `double _Complex`,
 // `std::complex<double>` and Fortran's `complex(c_double)`. Lengths count whole numbers, not their parts.
 
@@ -108,6 +111,10 @@ typedef struct weir_options {
   // The relative residual `‖b − A x‖₂ / ‖b‖₂` to which a live system is solved, or as far as rounding
   // allows. The default is 1e-8.
   double tolerance;
+  // 1 if a factorization accepts a matrix that is singular to working precision, as inverse iteration
+  // needs. Solutions then have a small backward error, but can have no correct digit; see
+  // weir_is_nearly_singular(). An exact zero pivot is still an error. A live system does not use this.
+  int64_t accepts_nearly_singular;
 } weir_options;
 
 // A bound on the error of each entry of `x`.
@@ -160,6 +167,11 @@ enum weir_status weir_solve(const struct weir_factor *factor,
 // `A`. They start at 0 or 1, like those of the matrix.
 enum weir_status weir_permutation(const struct weir_factor *factor,
                                   int64_t *permutation);
+
+// Writes 1 if rounding the entries of the matrix may leave a typical solution fewer than three correct
+// digits, and otherwise 0. The factorization has determined that, so the call costs nothing.
+enum weir_status weir_is_nearly_singular(const struct weir_factor *factor,
+                                         int32_t *result);
 
 // Writes the determinant as `sign · exp(log_abs)`. `sign` is one real or complex number of modulus 1.
 enum weir_status weir_determinant(const struct weir_factor *factor,
@@ -220,8 +232,9 @@ enum weir_status weir_live_read(struct weir_live *live,
 void weir_live_free(struct weir_live *live);
 
 // Sets the number of threads, from 1 to 1024, on which all later calls run their large parts. The default
-// is 1, with which every call runs on its caller's thread. The count changes no bit of a result. Set it to
-// 1 before `fork`, because a child process has no pool.
+// is 1, with which every call runs on its caller's thread. The count changes no bit of a result. A child of
+// fork() starts with the default. Under `ulimit -v` or `ulimit -d`, each thread needs 512 MiB of room: without
+// that, this call fails, and later ones run on their caller's thread.
 enum weir_status weir_set_num_threads(int32_t count);
 
 #ifdef __cplusplus

@@ -1,16 +1,16 @@
 //! The boundary of a call: its status, its message, and the pointers that it receives.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ffi::{CString, c_char};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use weir_solver::{ErrorKind, advanced};
 
-use crate::threads;
+use crate::{memory, threads};
 
 /// The outcome of a call.
 #[repr(C)]
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 #[expect(clippy::enum_variant_names, reason = "they are global names in C")]
 pub enum Status {
     WeirOk = 0,
@@ -28,6 +28,7 @@ pub enum Status {
     WeirInternalError = 6,
 }
 
+#[derive(Clone)]
 pub(crate) struct Failure {
     pub status: Status,
     pub message: String,
@@ -60,24 +61,44 @@ impl From<weir_solver::Error> for Failure {
 
 impl From<weir_memory::Shortage> for Failure {
     fn from(shortage: weir_memory::Shortage) -> Self {
-        Self { status: Status::WeirOutOfResources, message: shortage.to_string() }
+        out_of_resources(shortage.to_string())
     }
 }
 
 thread_local! {
     static MESSAGE: RefCell<CString> = RefCell::default();
+    /// Whether the last failure had no memory for its message.
+    static IS_EXHAUSTED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Returns the UTF-8 message of the last call on this thread that has failed, or "" if there was none. It
 /// is valid until another one fails. Rows, columns and positions in a message count from 0.
 #[unsafe(no_mangle)]
 pub extern "C" fn weir_error_message() -> *const c_char {
+    if IS_EXHAUSTED.get() {
+        return c"not enough memory: the process cannot allocate any more".as_ptr();
+    }
     MESSAGE.try_with(|message| message.borrow().as_ptr()).unwrap_or(c"".as_ptr())
 }
 
-/// Runs `work` on the threads that the program has allowed, and turns an error or a panic into a status.
+/// Runs `work` without floating-point traps, on the threads that the program has allowed. Turns an error or a
+/// panic into a status.
 pub(crate) fn run(work: impl FnOnce() -> Result<()>) -> Status {
-    let result = catch_unwind(AssertUnwindSafe(|| advanced::with_thread_pool(threads::pool, work)));
+    if !memory::has_room_to_report() {
+        IS_EXHAUSTED.set(true);
+        return Status::WeirOutOfResources;
+    }
+    advanced::with_masked_traps(|| run_masked(work))
+}
+
+fn run_masked(work: impl FnOnce() -> Result<()>) -> Status {
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        #[cfg(unix)]
+        crate::fork::register_handlers()?;
+
+        advanced::with_thread_pool(threads::pool, work)
+    }));
+
     let Failure { status, message } = match result {
         Ok(Ok(())) => return Status::WeirOk,
         Ok(Err(failure)) => failure,
@@ -87,6 +108,8 @@ pub(crate) fn run(work: impl FnOnce() -> Result<()>) -> Status {
                 .to_owned(),
         },
     };
+
+    IS_EXHAUSTED.set(false);
     // The message is lost if the thread is already ending.
     let _ = MESSAGE.try_with(|last| last.replace(CString::new(message).unwrap_or_default()));
     status
@@ -95,6 +118,10 @@ pub(crate) fn run(work: impl FnOnce() -> Result<()>) -> Status {
 pub(crate) fn invalid(name: &str, expected: &str, found: impl std::fmt::Display) -> Failure {
     let message = format!("`{name}`: expected {expected}, found {found}");
     Failure { status: Status::WeirInvalidArgument, message }
+}
+
+pub(crate) fn out_of_resources(message: String) -> Failure {
+    Failure { status: Status::WeirOutOfResources, message }
 }
 
 /// Converts a length or a count.
@@ -164,10 +191,15 @@ pub(crate) unsafe fn create<T>(
     target: *mut *mut T,
     create: impl FnOnce() -> Result<T>,
 ) -> Status {
+    // `run` can fail before it starts the work.
+    if !target.is_null() && target.is_aligned() {
+        // SAFETY: see above.
+        unsafe { target.write(std::ptr::null_mut()) };
+    }
+
     run(|| {
         // SAFETY: see above.
         let target = unsafe { reference_mut(name, target)? };
-        *target = std::ptr::null_mut();
         *target = Box::into_raw(Box::new(create()?));
         Ok(())
     })

@@ -1,15 +1,17 @@
 //! Factorizations.
 
-use weir_memory::Reserve;
+use weir_memory::{Reserve, Size};
 use weir_solver::{
-    CancelToken, Cholesky, Complex64, EliminationOrder, Factorization, Orientation, Refine, Scalar,
-    SolveOptions,
+    CancelToken, Cholesky, Complex64, EliminationOrder, Factorization, FactorizationOptions,
+    InversionOptions, Orientation, Refine, Scalar, SolveOptions,
 };
 
 use crate::call::{
-    self, Failure, Result, Status, invalid, length, reference, reference_mut, slice, slice_mut,
+    self, Failure, Result, Status, invalid, length, out_of_resources, reference, reference_mut,
+    slice, slice_mut,
 };
-use crate::input::{Matrix, Options, Pattern, WEIR_COMPLEX, read_options};
+use crate::input::{Matrix, Options, Pattern, WEIR_COMPLEX};
+use crate::memory;
 
 /// Solve `A X = B`.
 pub const WEIR_SOLVE_A: i32 = 0;
@@ -28,6 +30,10 @@ pub struct Factor {
     /// The number of the caller's values, and its first index.
     nonzeros: usize,
     base: i64,
+    size: Size,
+    requested_bytes: Option<u64>,
+    /// The error of the last refactorization, which every use of the factor repeats.
+    failure: Option<Failure>,
 }
 
 enum Kind {
@@ -48,9 +54,52 @@ macro_rules! with_factorization {
 }
 
 impl Factor {
-    fn new(kind: Kind, pattern: &Pattern) -> Result<Self> {
-        let factor = Self { kind, nonzeros: pattern.indices.len(), base: pattern.base() };
+    fn new(kind: Kind, pattern: &Pattern, options: &Options) -> Result<Self> {
+        let factor = Self {
+            kind,
+            nonzeros: pattern.indices.len(),
+            base: pattern.base(),
+            size: pattern.real_size(),
+            requested_bytes: options.requested_bytes(),
+            failure: None,
+        };
         factor.check_direct().map(|()| factor)
+    }
+
+    /// Returns the factor behind a `handle`, or the error of its last refactorization.
+    ///
+    /// # Safety
+    /// As for [`reference`].
+    unsafe fn ready<'a>(handle: *const Self) -> Result<&'a Self> {
+        // SAFETY: see above.
+        let factor = unsafe { reference("factor", handle)? };
+        factor.failure.clone().map_or(Ok(factor), Err)
+    }
+
+    /// Checks that there is room for what no memory limit covers, such as another ordering.
+    fn require_reserve(&self) -> Result<()> {
+        memory::require_reserve(self.size, Reserve::DROP_IN)
+    }
+
+    fn refactorize(&mut self, values: &[f64]) -> Result<()> {
+        self.require_reserve()?;
+
+        match &mut self.kind {
+            Kind::Real(lu) => lu.refactorize(values),
+            Kind::Complex(lu) => lu.refactorize(bytemuck::cast_slice(values)),
+            Kind::Cholesky(cholesky) => cholesky.refactorize(values),
+        }?;
+        self.check_direct()
+    }
+
+    /// Returns the options of an inversion, whose limit includes the memory that the factor has already.
+    fn inversion_options(&self) -> Result<InversionOptions> {
+        let held_bytes = with_factorization!(self, lu => lu.memory_bytes());
+        let additional_bytes = memory::limit(None, self.size, Reserve::DROP_IN)?;
+
+        let total = held_bytes.saturating_add(additional_bytes);
+        let limit = total.min(self.requested_bytes.unwrap_or(u64::MAX));
+        Ok(InversionOptions { max_memory_bytes: Some(limit), ..InversionOptions::default() })
     }
 
     /// Fails instead of letting every solve iterate, which a caller of a direct solver does not expect.
@@ -58,9 +107,9 @@ impl Factor {
         if !with_factorization!(self, lu => lu.is_iterative()) {
             return Ok(());
         }
-        let message = "the factor would exceed `max_memory_bytes`\nhint: raise that limit, or use a \
-                       live system, which can iterate";
-        Err(Failure { status: Status::WeirOutOfResources, message: message.to_owned() })
+        let message = "the factor would exceed `max_memory_bytes` or the free memory\nhint: raise that \
+                       limit, or use a live system, which can iterate";
+        Err(out_of_resources(message.to_owned()))
     }
 
     fn order(&self) -> usize {
@@ -88,13 +137,15 @@ impl Factor {
             WEIR_SOLVE_TRANSPOSE | WEIR_SOLVE_ADJOINT | WEIR_SOLVE_LT => Orientation::Transposed,
             _ => return Err(invalid("system", "a constant WEIR_SOLVE_…", system)),
         };
+        memory::require_solve(self.size.order, b.len())?;
+
         if matches!(system, WEIR_SOLVE_L | WEIR_SOLVE_LT) {
             let mut x = vec![0.0; b.len()];
             self.cholesky()?.solve_lower(b, &mut x, orientation, &CancelToken::new())?;
             b.copy_from_slice(&x);
             return Ok(());
         }
-        self.check_direct()?;
+
         let conjugate = |b: &mut [f64]| {
             if system == WEIR_SOLVE_ADJOINT && self.parts() == 2 {
                 b.iter_mut().skip(1).step_by(2).for_each(|imaginary| *imaginary = -*imaginary);
@@ -122,13 +173,14 @@ pub unsafe extern "C" fn weir_factorize(
         call::create("factor", factor, || {
             let matrix = reference("matrix", matrix)?;
             let pattern = Pattern::new(matrix)?;
-            let options = read_options(options, &pattern, Reserve::DROP_IN)?;
+            let given = Options::read(options)?;
+            let options = given.for_factor(&pattern)?;
             let kind = if pattern.has(WEIR_COMPLEX) {
-                Kind::Complex(factorize(&pattern, matrix.values, &options)?)
+                Kind::Complex(factorize(&pattern, matrix.values, options)?)
             } else {
-                Kind::Real(factorize(&pattern, matrix.values, &options)?)
+                Kind::Real(factorize(&pattern, matrix.values, options)?)
             };
-            Factor::new(kind, &pattern)
+            Factor::new(kind, &pattern, &given)
         })
     }
 }
@@ -138,7 +190,7 @@ pub unsafe extern "C" fn weir_factorize(
 unsafe fn factorize<T: Scalar>(
     pattern: &Pattern,
     values: *const f64,
-    options: &weir_solver::Options,
+    options: FactorizationOptions,
 ) -> Result<Factorization<T>> {
     // SAFETY: see above.
     let values = unsafe { slice("values", values.cast::<T>(), pattern.indices.len())? };
@@ -162,11 +214,12 @@ pub unsafe extern "C" fn weir_cholesky(
             if pattern.has(WEIR_COMPLEX) {
                 return Err(invalid("matrix", "real values for a Cholesky factor", "WEIR_COMPLEX"));
             }
+            let given = Options::read(options)?;
+            let options = given.for_factor(&pattern)?;
             let a = pattern.with_values(slice("values", matrix.values, pattern.indices.len())?);
-            let options = read_options(options, &pattern, Reserve::DROP_IN)?;
             let cholesky =
-                Cholesky::new_with(a, &EliminationOrder::Auto, &options, &CancelToken::new())?;
-            Factor::new(Kind::Cholesky(cholesky), &pattern)
+                Cholesky::new_with(a, &EliminationOrder::Auto, options, &CancelToken::new())?;
+            Factor::new(Kind::Cholesky(cholesky), &pattern, &given)
         })
     }
 }
@@ -178,16 +231,25 @@ pub unsafe extern "C" fn weir_cholesky(
 pub unsafe extern "C" fn weir_refactorize(factor: *mut Factor, values: *const f64) -> Status {
     // SAFETY: the header requires exclusive access to a valid handle, and as many `values` as the
     // first matrix had, which is `nonzeros` numbers of `parts` doubles each.
-    call::run(|| unsafe {
+    let status = call::run(|| unsafe {
         let factor = reference_mut("factor", factor)?;
         let values = slice("values", values, factor.parts() * factor.nonzeros)?;
-        match &mut factor.kind {
-            Kind::Real(lu) => lu.refactorize(values),
-            Kind::Complex(lu) => lu.refactorize(bytemuck::cast_slice(values)),
-            Kind::Cholesky(cholesky) => cholesky.refactorize(values),
-        }?;
-        factor.check_direct()
-    })
+
+        let result = factor.refactorize(values);
+        if !result.as_ref().is_err_and(|failure| failure.status == Status::WeirInvalidArgument) {
+            factor.failure = result.clone().err();
+        }
+        result
+    });
+
+    // `run` can fail before it starts the work, without memory for a message.
+    if status == Status::WeirOutOfResources && factor.is_aligned() {
+        // SAFETY: see above. `as_mut` checks for null.
+        if let Some(factor) = unsafe { factor.as_mut() } {
+            factor.failure.get_or_insert(Failure { status, message: String::new() });
+        }
+    }
+    status
 }
 
 /// Overwrites `b`, a column-major n × `columns` matrix whose columns start `stride` ≥ n numbers apart, with
@@ -205,7 +267,7 @@ pub unsafe extern "C" fn weir_solve(
     // `b` with `columns` columns that start `stride` numbers apart. The slice ends with the last
     // column, and the caller must not use the gaps between columns during the call.
     call::run(|| unsafe {
-        let factor = reference("factor", factor)?;
+        let factor = Factor::ready(factor)?;
         let count = length("columns", columns)?;
         let len = factor.parts() * factor.order();
         let step = factor.parts() * length("stride", stride)?;
@@ -219,8 +281,13 @@ pub unsafe extern "C" fn weir_solve(
         if b.len() == count * len {
             return factor.solve(system, b);
         }
-        let mut adjacent =
-            Vec::from_iter(b.chunks(step).flat_map(|column| &column[..len]).copied());
+
+        memory::require(count * len * size_of::<f64>())?;
+        let mut adjacent = Vec::with_capacity(count * len);
+        for column in b.chunks(step) {
+            adjacent.extend_from_slice(&column[..len]);
+        }
+
         factor.solve(system, &mut adjacent)?;
         for (column, solution) in b.chunks_mut(step).zip(adjacent.chunks(len)) {
             column[..len].copy_from_slice(solution);
@@ -236,11 +303,28 @@ pub unsafe extern "C" fn weir_permutation(factor: *const Factor, permutation: *m
     // SAFETY: the header requires a valid handle, which concurrent calls only read, and room for n
     // indices in `permutation`.
     call::run(|| unsafe {
-        let factor = reference("factor", factor)?;
+        let factor = Factor::ready(factor)?;
         let targets = slice_mut("permutation", permutation, factor.order())?;
         for (target, &index) in targets.iter_mut().zip(factor.cholesky()?.permutation()) {
             *target = factor.base + i64::from(index);
         }
+        Ok(())
+    })
+}
+
+/// Writes 1 if rounding the entries of the matrix may leave a typical solution fewer than three correct
+/// digits, and otherwise 0. The factorization has determined that, so the call costs nothing.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn weir_is_nearly_singular(
+    factor: *const Factor,
+    result: *mut i32,
+) -> Status {
+    // SAFETY: the header requires a valid handle, which concurrent calls only read, and a writable
+    // `result`.
+    call::run(|| unsafe {
+        let factor = Factor::ready(factor)?;
+        let result = reference_mut("result", result)?;
+        *result = with_factorization!(factor, lu => lu.is_nearly_singular()).into();
         Ok(())
     })
 }
@@ -255,7 +339,9 @@ pub unsafe extern "C" fn weir_determinant(
     // SAFETY: the header requires a valid handle, which concurrent calls only read, and room for
     // one real or complex number in `sign` and for a separate double in `log_abs`.
     call::run(|| unsafe {
-        let factor = reference("factor", factor)?;
+        let factor = Factor::ready(factor)?;
+        factor.require_reserve()?;
+
         let (found, logarithm) = match &factor.kind {
             Kind::Real(lu) => lu.slogdet().map(|found| (found.sign.into(), found.log_abs))?,
             Kind::Complex(lu) => lu.slogdet().map(|found| (found.sign, found.log_abs))?,
@@ -275,8 +361,10 @@ pub unsafe extern "C" fn weir_inertia(factor: *const Factor, negative: *mut i64)
     // SAFETY: the header requires a valid handle, which concurrent calls only read, and a writable
     // `negative`.
     call::run(|| unsafe {
-        let factor = reference("factor", factor)?;
+        let factor = Factor::ready(factor)?;
         let negative = reference_mut("negative", negative)?;
+        factor.require_reserve()?;
+
         *negative = with_factorization!(factor, lu => lu.inertia())?.negative as i64;
         Ok(())
     })
@@ -292,11 +380,13 @@ pub unsafe extern "C" fn weir_inverse_diagonal(
     // SAFETY: the header requires a valid handle, which concurrent calls only read, and room for n
     // numbers of `parts` doubles each in `diagonal`.
     call::run(|| unsafe {
-        let factor = reference("factor", factor)?;
+        let factor = Factor::ready(factor)?;
         let diagonal = slice_mut("diagonal", diagonal, factor.parts() * factor.order())?;
-        factor.check_direct()?;
+        let options = factor.inversion_options()?;
+
         with_factorization!(factor, lu => {
-            diagonal.copy_from_slice(bytemuck::cast_slice(&lu.inverse_diagonal()?.values));
+            let found = lu.inverse_diagonal_with(options, &CancelToken::new())?;
+            diagonal.copy_from_slice(bytemuck::cast_slice(&found.values));
         });
         Ok(())
     })

@@ -3,9 +3,10 @@
 use std::ffi::c_void;
 
 use weir_memory::{Reserve, Size};
-use weir_solver::{MatrixRef, Scalar, Triangle};
+use weir_solver::{FactorizationOptions, MatrixRef, Scalar, Triangle};
 
 use crate::call::{Result, invalid, length, reference, slice};
+use crate::memory;
 
 /// The matrix is in compressed sparse row (CSR) format. The default is by columns (CSC).
 pub const WEIR_CSR: u32 = 1;
@@ -54,6 +55,10 @@ pub struct Options {
     /// The relative residual `‖b − A x‖₂ / ‖b‖₂` to which a live system is solved, or as far as rounding
     /// allows. The default is 1e-8.
     pub tolerance: f64,
+    /// 1 if a factorization accepts a matrix that is singular to working precision, as inverse iteration
+    /// needs. Solutions then have a small backward error, but can have no correct digit; see
+    /// weir_is_nearly_singular(). An exact zero pivot is still an error. A live system does not use this.
+    pub accepts_nearly_singular: i64,
 }
 
 /// The pattern of a [`Matrix`], with indices from 0. The solver validates it.
@@ -104,6 +109,8 @@ impl Pattern {
     /// # Safety
     /// As for [`slice`].
     unsafe fn read(&self, name: &str, array: *const c_void, len: usize) -> Result<Vec<i64>> {
+        memory::require(len.saturating_mul(size_of::<i64>()))?;
+
         let shift = |index: i64| index.saturating_sub(self.base());
         // SAFETY: see above.
         Ok(unsafe {
@@ -122,7 +129,7 @@ impl Pattern {
     }
 
     /// Returns the size of a real matrix that takes as much memory, with both triangles.
-    fn real_size(&self) -> Size {
+    pub(crate) fn real_size(&self) -> Size {
         let parts = 1 + usize::from(self.has(WEIR_COMPLEX));
         let triangles = 1 + usize::from(self.has(WEIR_LOWER | WEIR_UPPER));
         Size { order: parts * self.n, entries: parts * triangles * self.indices.len() }
@@ -147,41 +154,62 @@ impl Pattern {
     }
 }
 
-/// Reads the options of a program that may have been compiled with another version of the header. The memory
-/// limit leaves the `reserve` free for a matrix with this `pattern`.
-///
-/// # Safety
-/// `options` must be null, or have as many bytes as its first field says.
-pub(crate) unsafe fn read_options(
-    options: *const Options,
-    pattern: &Pattern,
-    reserve: Reserve,
-) -> Result<weir_solver::Options> {
-    let mut given = Options::default();
-    if !options.is_null() {
+impl Options {
+    /// Reads the options of a program that may have been compiled with another version of the header.
+    ///
+    /// # Safety
+    /// `options` must be null, or have as many bytes as its first field says.
+    pub(crate) unsafe fn read(options: *const Self) -> Result<Self> {
+        if options.is_null() {
+            return Ok(Self::default());
+        }
+
         // SAFETY: see above.
         let size = unsafe { *reference("options", options.cast::<usize>())? };
-        if !(size_of::<Options>()..=MAX_OPTIONS_BYTES).contains(&size) {
+        if !(size_of::<Self>()..=MAX_OPTIONS_BYTES).contains(&size) {
             return Err(invalid("options.size", "sizeof(weir_options)", size));
         }
+
         // SAFETY: see above.
         let bytes = unsafe { slice("options", options.cast::<u8>(), size)? };
-        if bytes[size_of::<Options>()..].iter().any(|byte| *byte != 0) {
-            return Err(invalid(
-                "options",
-                "only the fields of this version",
-                "a later one that is not 0",
-            ));
+        if bytes[size_of::<Self>()..].iter().any(|byte| *byte != 0) {
+            let expected = "only the fields of this version";
+            return Err(invalid("options", expected, "a later one that is not 0"));
         }
+
         // SAFETY: `size` covers all fields.
-        given = unsafe { options.read_unaligned() };
+        let given = unsafe { options.read_unaligned() };
+        if !matches!(given.accepts_nearly_singular, 0 | 1) {
+            let found = given.accepts_nearly_singular;
+            return Err(invalid("options.accepts_nearly_singular", "0 or 1", found));
+        }
+        Ok(given)
     }
 
-    let requested = Some(given.max_memory_bytes).filter(|bytes| *bytes != 0);
-    let max_memory_bytes = weir_memory::limit(requested, pattern.real_size(), reserve)?;
-    let mut options = weir_solver::Options { max_memory_bytes, ..Default::default() };
-    if given.tolerance != 0.0 {
-        options.tolerance = given.tolerance;
+    /// Returns the memory limit that the caller has set.
+    pub(crate) fn requested_bytes(&self) -> Option<u64> {
+        Some(self.max_memory_bytes).filter(|bytes| *bytes != 0)
     }
-    Ok(options)
+
+    /// Returns the options of a factorization of a matrix with this `pattern`.
+    pub(crate) fn for_factor(&self, pattern: &Pattern) -> Result<FactorizationOptions> {
+        let size = pattern.real_size();
+        Ok(FactorizationOptions {
+            max_memory_bytes: memory::limit(self.requested_bytes(), size, Reserve::DROP_IN)?,
+            accepts_nearly_singular: self.accepts_nearly_singular == 1,
+            ..FactorizationOptions::default()
+        })
+    }
+
+    /// Returns the options of a live system whose matrix has this `pattern`.
+    pub(crate) fn for_live(&self, pattern: &Pattern) -> Result<weir_solver::Options> {
+        let size = pattern.real_size();
+        let max_memory_bytes = memory::limit(self.requested_bytes(), size, Reserve::SYSTEM)?;
+
+        let mut options = weir_solver::Options { max_memory_bytes, ..Default::default() };
+        if self.tolerance != 0.0 {
+            options.tolerance = self.tolerance;
+        }
+        Ok(options)
+    }
 }

@@ -4,8 +4,11 @@
 
 mod call;
 mod factor;
+#[cfg(unix)]
+mod fork;
 mod input;
 mod live;
+mod memory;
 mod threads;
 
 use std::ffi::c_char;

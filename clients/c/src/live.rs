@@ -1,19 +1,21 @@
 //! Live systems.
 
-use weir_memory::Reserve;
+use weir_memory::{Reserve, Size};
 use weir_solver::{BoundKind, Change, Solver, Update};
 
 use crate::call::{
     self, Result, Status, invalid, length, reference, reference_mut, slice, slice_mut,
 };
-use crate::input::{
-    Matrix, Options, Pattern, WEIR_COMPLEX, WEIR_CSR, WEIR_LOWER, WEIR_UPPER, read_options,
-};
+use crate::input::{Matrix, Options, Pattern, WEIR_COMPLEX, WEIR_CSR, WEIR_LOWER, WEIR_UPPER};
+use crate::memory;
 
 /// A change replaces the old value.
 pub const WEIR_SET: i32 = 0;
 /// A change is added to the old value.
 pub const WEIR_ADD: i32 = 1;
+
+/// The memory that a change of an entry takes until it is applied, with the growth of its lists.
+const CHANGE_BYTES: usize = 256;
 
 /// A real system `A x = b` that stays solved while it changes.
 pub struct Live {
@@ -31,6 +33,14 @@ pub struct Bound {
 }
 
 impl Live {
+    /// Checks that there is room for so many `changes`. Any call may have to rebuild the matrix.
+    fn require_memory(&self, changes: usize) -> Result<()> {
+        memory::require(changes.saturating_mul(CHANGE_BYTES))?;
+
+        let entries = self.solver.nonzeros().max(self.pattern.indices.len()) + changes;
+        memory::require_reserve(Size { order: self.pattern.n, entries }, Reserve::SYSTEM)
+    }
+
     /// Converts the caller's indices of rows or columns.
     ///
     /// # Safety
@@ -92,7 +102,7 @@ pub unsafe extern "C" fn weir_live_create(
                 let found = "WEIR_COMPLEX, WEIR_LOWER or WEIR_UPPER";
                 return Err(invalid("flags", "a real matrix with both triangles", found));
             }
-            let options = read_options(options, &pattern, Reserve::SYSTEM)?;
+            let options = Options::read(options)?.for_live(&pattern)?;
             let a = to_matrix(&pattern, matrix.values)?;
             let solver = Solver::new(a, slice("b", b, pattern.n)?, options)?;
             Ok(Live { solver, pattern })
@@ -118,6 +128,8 @@ pub unsafe extern "C" fn weir_live_change_matrix(
         let live = reference_mut("live", live)?;
         let change = change(operation)?;
         let count = length("count", count)?;
+        live.require_memory(count)?;
+
         let rows = live.indices("rows", rows, count)?;
         let positions = rows.into_iter().zip(live.indices("columns", columns, count)?);
         let mut update = Update::new();
@@ -143,6 +155,8 @@ pub unsafe extern "C" fn weir_live_change_b(
         let live = reference_mut("live", live)?;
         let change = change(operation)?;
         let count = length("count", count)?;
+        live.require_memory(count)?;
+
         let rows = live.indices("rows", rows, count)?;
         let mut update = Update::new();
         for (row, &value) in rows.into_iter().zip(slice("values", values, count)?) {
@@ -163,7 +177,10 @@ pub unsafe extern "C" fn weir_live_replace(
     // SAFETY: the header requires exclusive access to a valid handle, and arrays that are null or
     // as long as the first ones, whose lengths `pattern` records.
     call::run(|| unsafe {
-        let Live { solver, pattern } = reference_mut("live", live)?;
+        let live = reference_mut("live", live)?;
+        live.require_memory(0)?;
+
+        let Live { solver, pattern } = live;
         if values.is_null() && b.is_null() {
             return Err(invalid("values", "a pointer, because `b` is NULL", "NULL"));
         }
@@ -181,7 +198,10 @@ pub unsafe extern "C" fn weir_live_read(live: *mut Live, x: *mut f64, bound: *mu
     // SAFETY: the header requires exclusive access to a valid handle, and room for n doubles in
     // `x`. `bound` is null, or a separate writable struct.
     call::run(|| unsafe {
-        let Live { solver, pattern } = reference_mut("live", live)?;
+        let live = reference_mut("live", live)?;
+        live.require_memory(0)?;
+
+        let Live { solver, pattern } = live;
         let x = slice_mut("x", x, pattern.n)?;
         let bound = (!bound.is_null()).then(|| reference_mut("bound", bound)).transpose()?;
         x.copy_from_slice(&solver.x()?);
