@@ -1,9 +1,14 @@
 """`patch_scipy`: the direct solvers, the fallback to SciPy and the report."""
 
 import copy
+import ctypes
 import itertools
+import platform
 import signal
+import sys
 import warnings
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from typing import Any
 
 import numpy as np
@@ -73,7 +78,7 @@ def test_a_patched_call_returns_warns_and_raises_like_scipy(call: Any, check: bo
         found, messages = observe(call)
     assert messages == expected_messages
     np.testing.assert_allclose(found, expected, rtol=1e-10, strict=True)
-    assert max(site.difference for site in patch.sites) < 1e-10
+    assert all(site.difference < 1e-10 for site in patch.sites)
 
 
 def test_patches_nest_and_are_undone() -> None:
@@ -199,3 +204,84 @@ def test_inv_and_expm_use_the_patched_solver() -> None:
         linalg.inv(MESH)
         linalg.expm(-MESH)
     assert sum(site.calls - site.methods["scipy"] for site in patch.sites) == 2
+
+
+@pytest.mark.parametrize("dtype", "fdD")
+def test_a_sparse_solution_stores_exactly_its_nonzeros(dtype: str) -> None:
+    matrix = sparse.block_diag([MESH, MESH], format="csc", dtype=dtype)
+    full = np.ones((200, 70))
+    dense = np.hstack([full, np.zeros((200, 70)), np.eye(200)]).astype(dtype)
+    with weir.patch_scipy():
+        x = linalg.spsolve(matrix, sparse.csc_array(dense))
+
+    expected = np.linalg.solve(matrix.toarray().astype("D"), dense)
+    np.testing.assert_allclose(x.toarray(), expected, rtol=1e-5)
+    assert (x.dtype, x.indices.dtype, x.nnz) == (dtype, np.int32, np.count_nonzero(expected))
+    assert x.has_canonical_format
+
+
+@contextmanager
+def flushing_subnormals() -> Iterator[None]:
+    """Set the flags in the C library's `fenv_t`, as JAX and libraries built with fast math do."""
+    is_x86 = platform.machine() == "x86_64"
+    word = {"linux": 7 if is_x86 else 0, "darwin": 1 if is_x86 else 2}[sys.platform]
+    library = ctypes.CDLL(None)
+    saved = (ctypes.c_uint32 * 8)()
+    library.fegetenv(saved)
+
+    flushing = type(saved)(*saved)
+    flushing[word] |= 0x8040 if is_x86 else 1 << 24
+    library.fesetenv(flushing)
+    try:
+        assert sys.float_info.min / 2 == 0
+        yield
+    finally:
+        library.fesetenv(saved)
+
+
+@pytest.mark.parametrize("mode", [nullcontext, pytest.param(flushing_subnormals, marks=pytest.mark.posix)])
+@pytest.mark.parametrize("penalty", [1e5, 1e20])
+def test_a_solution_that_underflows_is_not_left_to_scipy(penalty: float, mode: Any) -> None:
+    cells = np.arange(4_000)
+    is_wall = np.isin(cells % 10, (0, 9))
+    channel = sparse.kronsum(textbook.laplacian(1, "dirichlet", 10), textbook.laplacian(1, "dirichlet", 400))
+    matrix = (0.1 * channel + sparse.diags_array(1 + penalty * is_wall)).tocsc()
+
+    def last_step() -> Any:
+        solve = linalg.factorized(matrix)
+        x = 1.0 * (cells < 50)
+        for _ in range(10):
+            x = solve(x)
+        return x
+
+    expected = last_step()
+    weir.config.clear_cache()
+    with mode(), weir.patch_scipy() as patch:
+        found = last_step()
+    assert expected.min() == 0
+    np.testing.assert_allclose(found, expected, rtol=1e-10, atol=1e-250)
+    assert not any(site.reasons for site in patch.sites)
+
+
+NATURAL_SOLVES = {
+    "splu": lambda A, b: linalg.splu(A, permc_spec="NATURAL").solve(b),
+    "splu's options": lambda A, b: linalg.splu(A, options={"ColPerm": "NATURAL"}).solve(b),
+    "spsolve": lambda A, b: linalg.spsolve(A, b, permc_spec="NATURAL"),
+    "spsolve, sparse b": lambda A, b: linalg.spsolve(A, sparse.csc_array(np.c_[b, b]), "NATURAL").toarray()[:, 0],
+}
+
+
+@pytest.mark.parametrize("solve", NATURAL_SOLVES.values(), ids=NATURAL_SOLVES)
+def test_the_natural_order_keeps_a_nearly_triangular_factor_small(solve: Any) -> None:
+    n = 3_000
+    links = sparse.triu(sparse.random_array((n, n), density=4 / n, rng=0), 1)
+    cycle = sparse.eye_array(n, k=1) + sparse.eye_array(n, k=1 - n)
+    matrix = (9 * sparse.eye_array(n) - links - cycle).tocsc()
+    superlu_bytes = 12 * linalg.splu(matrix, permc_spec="NATURAL").nnz
+
+    weir.config.clear_cache()
+    with weir.patch_scipy() as patch:
+        x = solve(matrix, matrix @ np.ones(n))
+    np.testing.assert_allclose(x, 1)
+    assert not any(site.reasons for site in patch.sites)
+    assert 0 < weir.config.cache_info().size < 5 * superlu_bytes

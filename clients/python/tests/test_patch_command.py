@@ -1,5 +1,6 @@
 """`python -m weir`, and the worker processes of its program."""
 
+import ast
 import multiprocessing
 import os
 import subprocess
@@ -9,8 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from weir._patch import journal
-from weir._patch.report import CallSite
+from weir._patch.startup import sitecustomize
 
 WORK = """
 def solve(value):
@@ -110,16 +110,29 @@ def test_another_installation_of_python_is_not_patched(tmp_path: Path) -> None:
     assert (result.returncode, result.stderr) == (0, "")
 
 
-def test_a_journal_stays_small_and_survives_a_torn_line(tmp_path: Path) -> None:
-    writer = journal.Journal(str(tmp_path))
-    rare = CallSite("splu", "a.py", 1, calls=1)
-    frequent = CallSite("solve", "a.py", 1)
-    writer.write(rare, [rare])
-    for _ in range(3 * journal.MAX_APPENDED_LINES):
-        frequent.calls += 1
-        writer.write(frequent, [rare, frequent])
-    (path,) = tmp_path.iterdir()
-    assert len(path.read_text().splitlines()) <= journal.MAX_APPENDED_LINES + 2
-    with path.open("a") as file:
-        file.write('{"function": "so')
-    assert journal.read_journals(str(tmp_path)) == [[rare, frequent]]
+def test_the_startup_file_has_only_the_syntax_of_old_interpreters() -> None:
+    tree = ast.parse(Path(sitecustomize.__file__).read_text(), feature_version=(3, 4))
+    later_syntax = ast.ImportFrom, ast.JoinedStr, ast.AnnAssign, ast.FunctionDef
+    assert not any(isinstance(node, later_syntax) for node in ast.walk(tree))
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        ["-u", "-c"],
+        ["-uOOc"],
+        ["-W", "error", "-Xutf8", "-X", "faulthandler", "-c"],
+        ["-bWignore", "--", "a.py"],
+        ["-uma"],
+    ],
+    ids=" ".join,
+)
+def test_options_of_the_interpreter_take_effect(options: list[str], tmp_path: Path) -> None:
+    code = f"{WORK}\nsolve(1); import sys; print(sys.flags, sys.warnoptions, sys._xoptions, sys.stdout.write_through)"
+    code += "; print(sys.argv)"
+    (tmp_path / "a.py").write_text(code)
+    arguments = [*options, *([code] if options[-1].endswith("c") else []), "-u", "--report"]
+
+    expected = subprocess.run([sys.executable, *arguments], cwd=tmp_path, capture_output=True, text=True, check=True)
+    result = run("--report", *arguments, cwd=tmp_path)
+    assert (result.stdout, count_calls(result.stderr)) == (expected.stdout, 1)

@@ -42,6 +42,7 @@ def test_the_extension_patches_until_it_is_unloaded(run: Run) -> None:
     assert value(run(OWNER)) == "False"
     for line in "%load_ext weir", "%load_ext weir", "%reload_ext weir":
         assert value(run(f"{line}\n{OWNER}")) == "True"
+    assert value(run("cg.__globals__['__name__'].startswith('scipy')")) == "True"
     assert value(run(f"%unload_ext weir\n{OWNER}")) == "False"
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import atexit
 import builtins
 import json
 import os
@@ -12,12 +11,35 @@ import runpy
 import sys
 from time import perf_counter
 from types import ModuleType
+from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
-from weir._patch.startup import sitecustomize
+from weir._patch.startup import _weir_hook
+
+if TYPE_CHECKING:
+    from weir._patch.journal import Directory
+
+INTERPRETER_FLAGS = "bBdEiIOPqRsSuv"
+"""The letters of Python's options that take no value."""
+
+INCOMPLETE = "weir: calls of worker processes may be missing, because their files in TMPDIR were unwritable or damaged"
+
+
+class CommandLine(NamedTuple):
+    """The arguments of the command, by whom they are for."""
+
+    interpreter: list[str]
+    own: list[str]
+    program: list[str]
+    """The script, the module or the code, and its arguments."""
 
 
 def main() -> None:
-    options = parse_arguments()
+    command_line = split_arguments(sys.argv[1:])
+    options = parse_options(command_line)
+    if command_line.interpreter:
+        restart_interpreter(command_line)
+    sys.argv[:] = command_line.program
+
     hook = prepare_hook(options)
     # `weir/__init__.py` has skipped its imports for this command. The next import runs it in full.
     for name in [name for name in sys.modules if name.partition(".")[0] == "weir"]:
@@ -26,72 +48,117 @@ def main() -> None:
     run_program(options)
 
 
-def parse_arguments() -> argparse.Namespace:
-    """Return the options of the command, and leave the program and its arguments in ``sys.argv``."""
-    usage = "%(prog)s [--report] [--check] [--iterative] (SCRIPT | -m MODULE | -c CODE) [ARGUMENT ...]"
+def split_arguments(arguments: list[str]) -> CommandLine:
+    """Split the arguments as Python does: letters combine, as in ``-um``, and a value may follow its letter."""
+    interpreter: list[str] = []
+    own: list[str] = []
+    rest = list(arguments)
+    while rest and rest[0].startswith("-") and own[-1:] not in (["-m"], ["-c"]):
+        argument = rest.pop(0)
+        option = argument[:2]
+        attached = argument[2:]
+        if argument == "--":
+            break
+
+        if argument in ("-W", "-X", "--check-hash-based-pycs") and rest:
+            interpreter += [argument, rest.pop(0)]
+        elif option in ("-W", "-X"):
+            interpreter.append(argument)
+        elif len(option) == 2 and option[1] in INTERPRETER_FLAGS:
+            interpreter.append(option)
+            rest[:0] = [f"-{attached}"] if attached else []
+        elif option in ("-m", "-c"):
+            own.append(option)
+            rest[:0] = [attached] if attached else []
+        else:
+            own.append(argument)
+    return CommandLine(interpreter, own, rest)
+
+
+def parse_options(command_line: CommandLine) -> argparse.Namespace:
+    """Return the command's own options. Exit with a usage message if they or the program's name are wrong."""
+    usage = (
+        "%(prog)s [--report] [--check] [--iterative] [PYTHON OPTION ...] (SCRIPT | -m MODULE | -c CODE) [ARGUMENT ...]"
+    )
     parser = argparse.ArgumentParser("python -m weir", usage, __doc__, "WEIR_CACHE=0 turns off the reuse of factors.")
     parser.add_argument("--report", action="store_true", help="print the calls, what was reused, and what to try")
     parser.add_argument("--check", action="store_true", help="also run SciPy, and report differences and the speedup")
     parser.add_argument("--iterative", action="store_true", help="let cg, bicgstab, gmres and minres use a factor")
     parser.add_argument("-m", action="store_true", help="run a module instead of a script, as python -m does")
     parser.add_argument("-c", action="store_true", help="run a string of code instead of a script, as python -c does")
-    start = 1
-    while start < len(sys.argv) and sys.argv[start].startswith("-") and sys.argv[start - 1] not in ("-m", "-c"):
-        start += 1
-    options = parser.parse_args(sys.argv[1:start])
-    del sys.argv[:start]
-    if not sys.argv:
+    options = parser.parse_args(command_line.own)
+
+    if not command_line.program:
         parser.error("expected a script, -m and a module, or -c and code")
-    if not (options.m or options.c or os.path.exists(sys.argv[0])):
-        parser.error(f"cannot open {sys.argv[0]}: no such file")
+    if not (options.m or options.c or os.path.exists(command_line.program[0])):
+        parser.error(f"cannot open {command_line.program[0]}: no such file")
     return options
 
 
-def prepare_hook(options: argparse.Namespace) -> sitecustomize.Hook:
-    """Prepare the environment for the descendants of this process, and return the hook for this one."""
-    journals = None
-    if options.report or options.check:
-        import tempfile
+def restart_interpreter(command_line: CommandLine) -> NoReturn:
+    """Run the command again with Python's options in front, because they take effect only at startup."""
+    launcher = sys.orig_argv[1 : len(sys.orig_argv) - len(sys.argv) + 1]  # It ends with `-m weir`.
+    separator = [] if command_line.own[-1:] in (["-m"], ["-c"]) else ["--"]
+    command = [sys.executable, *command_line.interpreter, *launcher, *command_line.own, *separator]
+    command += command_line.program
 
-        journals = tempfile.mkdtemp(prefix="weir-")
+    if sys.platform == "win32":  # There, `execv` would let the caller continue at once.
+        import subprocess
+
+        sys.exit(subprocess.call(command))
+    os.execv(sys.executable, command)
+
+
+def prepare_hook(options: argparse.Namespace) -> _weir_hook.Hook:
+    """Prepare the environment for the descendants of this process, and return the hook for this one."""
+    has_report = options.report or options.check
+    journals = None
+    if has_report:
+        from weir._patch.journal import Directory
+
+        journals = Directory.create()
+
     settings = {
         "prefix": os.path.realpath(sys.prefix),
         "check": options.check,
         "iterative": options.iterative,
+        "report": has_report,
         "journals": journals,
         "command_pid": os.getpid(),
     }
-    os.environ[sitecustomize.VARIABLE] = json.dumps(settings)
-    folders = os.path.dirname(os.path.abspath(sitecustomize.__file__)), os.environ.get("PYTHONPATH")
+    os.environ[_weir_hook.VARIABLE] = json.dumps(settings)
+    folders = os.path.dirname(os.path.abspath(_weir_hook.__file__)), os.environ.get("PYTHONPATH")
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, folders))
     if sys.flags.ignore_environment or sys.flags.no_site:
         print("weir: with -E, -I or -S, only forked worker processes are patched", file=sys.stderr)
-    hook = sitecustomize.Hook(os.environ[sitecustomize.VARIABLE])
-    if journals:
-        report_at_exit(hook, journals)
+
+    hook = _weir_hook.Hook(os.environ[_weir_hook.VARIABLE])
+    if has_report:
+        report_at_end(hook, journals)
     return hook
 
 
-def report_at_exit(hook: sitecustomize.Hook, journals: str) -> None:
-    import shutil
-
+def report_at_end(hook: _weir_hook.Hook, journals: Directory | None) -> None:
     from weir._patch.journal import read_journals
     from weir._patch.report import merge, render
+    from weir._patch.standard_error import StandardError
+    from weir._patch.termination import LastAction
 
     start = perf_counter()
-    command_pid = os.getpid()
+    standard_error = StandardError()
 
     def report() -> None:
-        if os.getpid() != command_pid:
-            return
         own = list(hook.patch.sites.values()) if hook.patch else []
         elapsed = perf_counter() - start - sum(site.scipy_seconds for site in own)
         workers = read_journals(journals)
-        shutil.rmtree(journals, ignore_errors=True)
-        sites = merge(site for process in (own, *workers) for site in process)
-        print(render(sites, elapsed, len(workers)), file=sys.stderr)
+        sites = merge(site for process in (own, *workers.processes) for site in process)
 
-    atexit.register(report)
+        text = render(sites, elapsed, len(workers.processes))
+        standard_error.print(text if workers.is_complete else f"{text}\n\n{INCOMPLETE}")
+        if journals:
+            journals.remove()
+
+    LastAction(report).install()
 
 
 def run_program(options: argparse.Namespace) -> None:

@@ -31,9 +31,10 @@ Comparison = tuple[float, float]
 class Recorder:
     """The settings of a patch, and the statistics of the calls while it is in :data:`ACTIVE`."""
 
-    def __init__(self, check: bool, iterative: bool) -> None:
+    def __init__(self, check: bool, iterative: bool, has_report: bool) -> None:
         self.checks = check
         self.replaces_iterative = iterative
+        self.has_report = has_report
         self.sites: dict[Key, CallSite] = {}
 
     def record(self, key: Key, seconds: float, outcome: Outcome, comparison: Comparison | None) -> CallSite:
@@ -68,10 +69,10 @@ _thread = _Thread()
 
 
 def call_site(function: str) -> Key | None:
-    """Return the site that has called the caller, or None if the call is not to be patched."""
+    """Return the site that has called a wrapper, or None if the call is not to be patched."""
     if not ACTIVE or _thread.is_in_scipy:
         return None
-    caller = sys._getframe(1).f_back
+    caller = sys._getframe(2).f_back  # Frame 2 is the wrapper, which calls this through its `dispatch`.
     return (function, caller.f_code.co_filename, caller.f_lineno) if caller else (function, "others", 0)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import inspect
 from collections.abc import Callable
 from typing import Any
 
@@ -16,6 +17,7 @@ from weir._errors import warn
 from weir._patch import calls
 from weir._patch.calls import MAX_SITES, supported
 from weir._patch.report import Key
+from weir._patch.wrapper import wrap
 from weir._scipy import NO_MEMORY_LIMIT, Factorization, Outcome, Refine, solve_once, solve_triangular
 
 FACTOR_ATTRIBUTES = "L", "U", "perm_r", "perm_c", "nnz"
@@ -149,17 +151,23 @@ def _decline() -> Outcome:
 
 def _replacement(name: str, own: Callable[..., Outcome]) -> Callable[..., Any]:
     keywords = frozenset(own.__code__.co_varnames[1 : own.__code__.co_argcount])
+    parameters = inspect.signature(SCIPY[name]).parameters
+    other_defaults = {keyword: parameters[keyword].default for keyword in parameters.keys() - keywords}
 
-    @functools.wraps(SCIPY[name])
-    def replacement(*arguments: Any, **named: Any) -> Any:
-        theirs = functools.partial(SCIPY[name], *arguments, **named)
-        if not (key := calls.call_site(name)):
-            return theirs()
-        if len(arguments) > len(keywords) or not keywords.issuperset(named):  # A later SciPy may have more.
+    def replacement(key: Key, theirs: functools.partial[Any]) -> Any:
+        named = theirs.keywords
+        if other_defaults:  # A later SciPy may have more parameters.
+            named = {
+                keyword: value
+                for keyword, value in named.items()
+                if keyword not in other_defaults or value is not other_defaults[keyword]
+            }
+
+        if len(theirs.args) > len(keywords) or not keywords.issuperset(named):
             return calls.replace(key, _decline, theirs)
-        return calls.replace(key, functools.partial(own, key, *arguments, **named), theirs)
+        return calls.replace(key, functools.partial(own, key, *theirs.args, **named), theirs)
 
-    return replacement
+    return wrap(name, replacement)
 
 
 REPLACEMENTS = {

@@ -20,8 +20,10 @@ import numpy as np
 from scipy import sparse
 
 from weir import _native, _reasons
-from weir._cache import CACHE, SCIPY
+from weir._cache import CACHE
 from weir._patch import calls
+from weir._patch.report import Key
+from weir._patch.wrapper import wrap
 from weir._scipy import Outcome, factorize_within
 
 SHARE = 0.6
@@ -210,13 +212,9 @@ def _replacement(name: str) -> Callable[..., Any]:
     # With any other type, a callback of `gmres` is rare, or changes the meaning of `maxiter`.
     extra = {"callback_type": "pr_norm"} if name == "gmres" else {}
 
-    @functools.wraps(SCIPY[name])
-    def replacement(*positional: Any, **named: Any) -> Any:
-        theirs = functools.partial(SCIPY[name], *positional, **named)
-        if not (key := calls.call_site(name)):
-            return theirs()
-        arguments = dict(zip(("A", "b", "x0"), positional)) | named
-        if reason := _reasons.UNSUPPORTED if len(positional) > 3 else _reason_to_observe(arguments):
+    def replacement(key: Key, theirs: functools.partial[Any]) -> Any:
+        arguments = dict(zip(("A", "b", "x0"), theirs.args)) | theirs.keywords
+        if reason := _reasons.UNSUPPORTED if len(theirs.args) > 3 else _reason_to_observe(arguments):
             return calls.observe(key, theirs, reason)
 
         def start() -> Outcome:
@@ -228,16 +226,13 @@ def _replacement(name: str) -> Callable[..., Any]:
 
         return calls.run(key, call, theirs)
 
-    return replacement
+    return wrap(name, replacement)
 
 
-@functools.wraps(SCIPY["spilu"])
-def _spilu(A: Any, *arguments: Any, **named: Any) -> Any:
+def _spilu(key: Key, theirs: functools.partial[Any]) -> Any:
     """Run SciPy's function. An incomplete factor is part of the work of iterating on `A`."""
-    theirs = functools.partial(SCIPY["spilu"], A, *arguments, **named)
-    if not (key := calls.call_site("spilu")):
-        return theirs()
     factor = calls.observe(key, theirs, _reasons.NO_REPLACEMENT)
+    A = theirs.args[0] if theirs.args else theirs.keywords["A"]
     if _is_enabled() and sparse.issparse(A):
         account = _find_account(A)
         account.credit += SPILU_WORK_PER_ENTRY * factor.nnz
@@ -245,4 +240,4 @@ def _spilu(A: Any, *arguments: Any, **named: Any) -> Any:
     return factor
 
 
-REPLACEMENTS = {name: _replacement(name) for name in STEPS} | {"spilu": _spilu}
+REPLACEMENTS = {name: _replacement(name) for name in STEPS} | {"spilu": wrap("spilu", _spilu)}

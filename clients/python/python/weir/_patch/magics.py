@@ -7,6 +7,7 @@ import functools
 import importlib
 from typing import Any
 
+from weir._patch.calls import Recorder
 from weir._patch.patch import Patch, patch_scipy
 
 OPTIONS = "--check", "--iterative", "--report"
@@ -18,7 +19,7 @@ _loaded: list[Patch] = []
 def load_ipython_extension(shell: Any) -> None:
     """Patch SciPy, and register ``%%weir``. IPython calls this for ``%load_ext weir``."""
     if not _loaded:
-        _loaded.append(patch_scipy())
+        _loaded.append(Patch(Recorder(check=False, iterative=False, has_report=False), report=False))
     magic = functools.update_wrapper(functools.partial(_report_on_cell, shell), _report_on_cell)
     shell.register_magic_function(magic, "cell", "weir")
 

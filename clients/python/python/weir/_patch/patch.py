@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import atexit
-import functools
 import os
 import sys
 from collections.abc import Callable
@@ -15,8 +14,10 @@ from weir import _reasons
 from weir._cache import SCIPY
 from weir._client import reset_after_fork
 from weir._patch import calls, direct, krylov
-from weir._patch.journal import Journal
+from weir._patch.journal import Directory, Journal
 from weir._patch.report import CallSite, Key, render
+from weir._patch.standard_error import print_to_stderr
+from weir._patch.wrapper import wrap
 from weir._scipy import Outcome
 
 OBSERVED = {
@@ -58,13 +59,10 @@ class Patch:
         if self._recorder in calls.ACTIVE:
             self._end = perf_counter()
             calls.ACTIVE.remove(self._recorder)
-            if not calls.ACTIVE:
-                _rebind(REPLACEMENTS, SCIPY)
-            if calls.ACTIVE:  # Another thread may have patched SciPy in the meantime.
-                _rebind(SCIPY, REPLACEMENTS)
+            _update_bindings()
             if self._prints:
                 atexit.unregister(self.undo)
-                print(self.report(), file=sys.stderr)
+                print_to_stderr(self.report())
 
     def report(self) -> str:
         """Return :attr:`sites` as text, with the reasons for the calls that were left to SciPy.
@@ -79,9 +77,11 @@ class Patch:
 class CommandPatch(calls.Recorder):
     """The patch of ``python -m weir`` in one process. Any but the command's own writes to the `journals` directory."""
 
-    def __init__(self, check: bool, iterative: bool, journals: str | None, command_pid: int) -> None:
-        super().__init__(check, iterative)
-        self._journals = journals
+    def __init__(
+        self, check: bool, iterative: bool, report: bool, journals: list[str] | None, command_pid: int
+    ) -> None:
+        super().__init__(check, iterative, has_report=report)
+        self._journals = Directory(*journals) if journals else None
         self._command_pid = command_pid
         self.reset()
         reset_after_fork(self)
@@ -134,17 +134,38 @@ def patch_scipy(*, report: bool = False, check: bool = False, iterative: bool = 
     >>> patch.sites[0].calls
     1
     """
-    return Patch(calls.Recorder(check, iterative), report)
+    return Patch(calls.Recorder(check, iterative, has_report=True), report)
 
 
 def _activate(recorder: calls.Recorder) -> None:
     calls.ACTIVE.append(recorder)
-    _rebind(SCIPY, REPLACEMENTS)
+    _update_bindings()
 
 
-def _rebind(old: dict[str, Any], new: dict[str, Any]) -> None:
-    """Replace functions in the globals of all modules, under whatever name they have there."""
-    substitutes = {id(old[name]): new[name] for name in REPLACEMENTS}
+def _update_bindings() -> None:
+    """Bind the wrappers that the active patches need, and SciPy's own functions otherwise."""
+    bound = None
+    while (needed := _needed_wrappers()) != bound:  # Another thread may start or undo a patch in the meantime.
+        _rebind(needed)
+        bound = needed
+
+
+def _needed_wrappers() -> set[str]:
+    """Return the names of the functions that an active patch replaces or reports on."""
+    names: set[str] = set()
+    for recorder in calls.ACTIVE.copy():
+        names.update(direct.REPLACEMENTS)
+        if recorder.replaces_iterative:
+            names.update(krylov.REPLACEMENTS)
+        if recorder.has_report:
+            names.update(REPLACEMENTS)
+    return names
+
+
+def _rebind(wrapped: set[str]) -> None:
+    """Wrap these functions and unwrap the others in the globals of all modules, under whatever name they have there."""
+    substitutes = {id(SCIPY[name]): REPLACEMENTS[name] for name in wrapped}
+    substitutes |= {id(REPLACEMENTS[name]): SCIPY[name] for name in REPLACEMENTS.keys() - wrapped}
     for module in sys.modules.copy().values():
         # An ordinary attribute access would load a lazy module.
         variables = object.__getattribute__(module, "__dict__") if issubclass(type(module), ModuleType) else {}
@@ -154,13 +175,7 @@ def _rebind(old: dict[str, Any], new: dict[str, Any]) -> None:
 
 
 def _observer(name: str) -> Callable[..., Any]:
-    @functools.wraps(SCIPY[name])
-    def observer(*arguments: Any, **named: Any) -> Any:
-        theirs = functools.partial(SCIPY[name], *arguments, **named)
-        key = calls.call_site(name)
-        return calls.observe(key, theirs, OBSERVED[name]) if key else theirs()
-
-    return observer
+    return wrap(name, lambda key, theirs: calls.observe(key, theirs, OBSERVED[name]))
 
 
 REPLACEMENTS = direct.REPLACEMENTS | krylov.REPLACEMENTS | {name: _observer(name) for name in OBSERVED}

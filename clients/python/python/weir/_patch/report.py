@@ -161,7 +161,8 @@ def _milliseconds(seconds: float) -> str:
 
 def _location(site: CallSite) -> str:
     """Return the name of the notebook's cell, or the shortest path from a directory of modules, with the line."""
-    shell = sys.modules["IPython"].get_ipython() if "IPython" in sys.modules else None
+    get_shell = getattr(sys.modules.get("IPython"), "get_ipython", None)  # SIGTERM can interrupt the import.
+    shell = get_shell() if get_shell else None
     if shell and (cell := shell.compile.format_code_name(site.file)):
         return f"{cell[1]}:{site.line}"
     paths = (site.file.removeprefix(f"{folder}{os.sep}") for folder in (os.curdir, *sys.path) if folder)

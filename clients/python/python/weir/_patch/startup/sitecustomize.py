@@ -1,95 +1,24 @@
-"""Patches SciPy when it is first imported, in the processes of ``python -m weir``.
+"""Installs the hook of ``python -m weir`` in a descendant process.
 
-The command puts this directory on ``PYTHONPATH``, so Python runs this file when a descendant process starts. It imports
-nothing until SciPy is imported, and it must run on any version of Python 3 that a program may start.
+The command puts this directory on ``PYTHONPATH``, so any Python that the program starts runs this file. Its syntax must
+be valid in all of them, including Python 2.7.
 """
-
-from __future__ import annotations
 
 import os
 import sys
 
-TYPE_CHECKING = False  # Importing `typing` would take longer than everything else here.
-if TYPE_CHECKING:
-    from typing import Any
+if __name__ == "sitecustomize":
+    hook_module = __import__("_weir_hook") if sys.version_info[:2] >= (3, 10) else None
 
-VARIABLE = "WEIR_PATCH"
-"""The environment variable with the settings of the command, as JSON."""
-
-TARGET = "scipy.sparse.linalg"
-
-
-class Hook:
-    """A finder of modules that waits for :data:`TARGET`, and then patches it."""
-
-    def __init__(self, settings: str) -> None:
-        self._settings = settings
-        self.patch: Any = None
-
-    def install(self) -> None:
-        if TARGET in sys.modules:
-            self.activate()
-        else:
-            sys.meta_path.insert(0, self)
-
-    def find_spec(self, name: str, path: Any = None, target: Any = None) -> Any:
-        if name != TARGET or self not in sys.meta_path:
-            return None
-        for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
-            spec = finder.find_spec(name, path, target) if hasattr(finder, "find_spec") else None
-            if spec is not None:
-                spec.loader = _Loader(spec.loader, self)  # type: ignore[assignment]
-                return spec
-        return None
-
-    def activate(self) -> None:
-        import json
-
-        if self in sys.meta_path:
-            sys.meta_path.remove(self)
-        try:
-            settings = json.loads(self._settings)
-            # Another installation of Python has other packages.
-            if settings.pop("prefix") == os.path.realpath(sys.prefix):
-                from weir._patch.patch import CommandPatch
-
-                self.patch = CommandPatch(**settings)
-        except Exception as error:
-            print(f"weir: cannot patch SciPy in process {os.getpid()}: {error!r}", file=sys.stderr)
-
-
-class _Loader:
-    """Loads the module as `loader` does, and then activates the `hook`."""
-
-    def __init__(self, loader: Any, hook: Hook) -> None:
-        self._loader = loader
-        self._hook = hook
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._loader, name)
-
-    def exec_module(self, module: Any) -> None:
-        module.__loader__ = module.__spec__.loader = self._loader
-        self._loader.exec_module(module)
-        self._hook.activate()
-
-
-def _run_hidden_module() -> None:
-    """Run the ``sitecustomize`` that this one hides, if there is one."""
+    # Run the `sitecustomize` that this one hides, if there is one.
     sys.path[:] = [folder for folder in sys.path if folder != os.path.dirname(__file__)]
-    own = sys.modules.pop(__name__)
+    this_module = sys.modules.pop(__name__)
     try:
         __import__(__name__)
     except ImportError as error:
-        if error.name != __name__:
+        if getattr(error, "name", __name__) != __name__:
             raise
     finally:
-        sys.modules.setdefault(__name__, own)
-
-
-if __name__ == "sitecustomize":
-    try:
-        _run_hidden_module()
-    finally:
-        if VARIABLE in os.environ:
-            Hook(os.environ[VARIABLE]).install()
+        sys.modules.setdefault(__name__, this_module)
+        if hook_module and hook_module.VARIABLE in os.environ:
+            hook_module.Hook(os.environ[hook_module.VARIABLE]).install()
