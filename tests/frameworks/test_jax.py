@@ -1,12 +1,17 @@
 """`weir.jax`, compared with JAX's gradient checker and its dense solver."""
 
 import doctest
-from functools import partial
+import importlib
+import os
+import subprocess
+import sys
+import textwrap
 
 import jax
 import jax.numpy as jnp
 import numpy as np
 import pytest
+from jax.experimental import sparse
 from jax.test_util import check_grads
 from numpy.testing import assert_allclose
 
@@ -37,12 +42,10 @@ def test_solve_passes_the_gradient_checker_to_second_order(system, columns):
     check_grads(own, (system.data, b), order=2)
 
 
-def test_logdet_passes_the_gradient_checker_and_has_no_second_derivative(system):
+def test_logdet_passes_the_gradient_checker_to_second_order(system):
     own, dense = logdets(system)
     assert own(system.data) == pytest.approx(dense(system.data))
-    check_grads(own, (system.data,), order=1)
-    with pytest.raises(NotImplementedError):
-        jax.jvp(jax.grad(own), (system.data,), (system.data,))
+    check_grads(own, (system.data,), order=2)
 
 
 @pytest.mark.parametrize("is_single", [False, True])
@@ -72,11 +75,130 @@ def test_pattern_can_be_an_argument_of_a_compiled_function(system):
     assert_allclose(jax.jit(jax.grad(loss))(system.data, *system.pattern), expected, atol=1e-14)
 
 
-def test_adjoint_solve_reuses_the_factor(system, factorizations):
+def test_compiled_solve_uses_the_current_cache(system, factorizations):
+    solve = jax.jit(solvers(system)[0])
+    limit = weir.config.cache_info().limit
+    try:
+        weir.config.set_cache_limit(0)
+        solve(system.data, system.b).block_until_ready()
+        assert weir.config.cache_info().size == 0
+    finally:
+        weir.config.set_cache_limit(limit)
+
+    solve(system.data, system.b).block_until_ready()
+    weir.solve_batch(system.data, *system.pattern, system.b)
+    assert factorizations == [0]
+
+
+def test_compiled_gradient_has_no_python_callback(system):
+    loss = lambda data: solvers(system)[0](data, system.b).sum().real + logdets(system)[0](data)  # noqa: E731
+    program = jax.jit(jax.value_and_grad(loss)).lower(system.data).as_text()
+    assert "custom_call" in program
+    assert "python_cpu_callback" not in program
+
+
+@pytest.mark.parametrize("is_compiled", [False, True])
+def test_padding_of_a_sparse_matrix_is_ignored(is_compiled):
+    A = np.array([[2.0, 1.0], [0.0, 4.0]])
+    padded = sparse.BCSR.fromdense(A, nse=5)
+
+    def loss(data, *pattern):
+        return weir.jax.spsolve(data, *pattern, np.ones(2)).sum() + weir.jax.logdet(data, *pattern)
+
+    def dense_loss(data):
+        matrix = jnp.zeros_like(A).at[A.nonzero()].set(data[:3])
+        return jnp.linalg.solve(matrix, np.ones(2)).sum() + jnp.linalg.slogdet(matrix).logabsdet
+
+    data = padded.data.at[3:].set(np.nan)
+    for derivative in jax.grad, jax.hessian:
+        own = jax.jit(derivative(loss)) if is_compiled else derivative(loss)
+        assert_allclose(own(data, padded.indices, padded.indptr), jax.jit(derivative(dense_loss))(data), atol=1e-14)
+
+
+def test_right_hand_side_with_nan_does_not_spoil_the_others(system):
+    own, dense = solvers(system)
+    x = own(system.data, np.c_[system.b * np.nan, system.b])
+    assert np.isnan(x[:, 0]).all()
+    assert_allclose(x[:, 1], dense(system.data, system.b), atol=1e-14)
+
+
+def test_empty_system_and_empty_batch_are_solved(system):
     own, _ = solvers(system)
-    x, pullback = jax.vjp(partial(own, b=system.b), system.data)
-    jax.block_until_ready(pullback(x))
-    assert factorizations == [1, 0]
+    empty = np.zeros(0), np.zeros(0, int), [0]
+    assert weir.jax.spsolve(*empty, np.zeros(0)).shape == (0,)
+    assert weir.jax.logdet(*empty) == 0
+    assert jax.vmap(own, (0, None))(system.data[None][:0], system.b).shape == (0, 6)
+
+
+@pytest.mark.parametrize(
+    ("indices", "indptr"),
+    [([0, 2], [0, 1, 2]), ([0, -1], [0, 1, 2]), ([0, 2**32 + 1], [0, 1, 2]), ([0, 1], [0, 1, 3]), ([0, 1], [0, 3, 2])],
+    ids=str,
+)
+def test_invalid_traced_pattern_is_a_runtime_error(indices, indptr):
+    with pytest.raises(jax.errors.JaxRuntimeError, match="INVALID_ARGUMENT"):
+        jax.jit(weir.jax.spsolve)(np.ones(2), np.array(indices), np.array(indptr), np.ones(2)).block_until_ready()
+
+
+def test_old_jax_is_rejected_on_import(monkeypatch):
+    monkeypatch.delitem(sys.modules, weir.jax.__name__)
+    monkeypatch.setattr(jax, "__version_info__", (0, 4, 30))
+    with pytest.raises(ImportError, match="needs JAX"):
+        importlib.import_module("weir.jax")
+
+
+def test_other_major_version_of_the_interface_is_rejected_on_import(monkeypatch, tmp_path):
+    header = tmp_path / "xla" / "ffi" / "api" / "c_api.h"
+    header.parent.mkdir(parents=True)
+    header.write_text("#define XLA_FFI_API_MAJOR 1\n")
+    monkeypatch.delitem(sys.modules, weir.jax.__name__)
+    monkeypatch.setattr(jax.ffi, "include_dir", lambda: str(tmp_path))
+    with pytest.raises(ImportError, match="foreign function interface"):
+        importlib.import_module("weir.jax")
+
+
+def run_program(program):
+    """Run a program in a new process, and return its standard error stream."""
+    source = "import jax, numpy as np, scipy.sparse as sp, weir\n" + textwrap.dedent(program)
+    process = subprocess.run([sys.executable, "-c", source], capture_output=True, text=True, timeout=300, check=False)
+    assert process.returncode == 0, process.stderr
+    return process.stderr
+
+
+def test_large_solves_on_one_device_per_core_finish_in_single_precision():
+    run_program(f"""
+        jax.config.update("jax_num_cpu_devices", {max(2, os.cpu_count())})
+        A = sp.diags_array([-1.0, 3.0, -1.0], offsets=[-1, 0, 1], shape=(20_000, 20_000), format="csr")
+        solve = jax.pmap(lambda scale: weir.jax.spsolve(scale * A.data, A.indices, A.indptr, np.ones(20_000)))
+        for step in range(1, 10):
+            scales = step + np.arange(float(jax.device_count()))
+            assert np.allclose(scales * (A @ np.asarray(solve(scales)).T), 1)
+    """)
+
+
+def test_lack_of_memory_is_a_runtime_error():
+    run_program("""
+        import pathlib, pytest, resource
+        A = sp.diags_array([-1.0, 3.0, -1.0], offsets=[-1, 0, 1], shape=(500_000, 500_000), format="csr")
+        arguments = jax.device_put((A.data, A.indices, A.indptr))
+        logdet = jax.jit(weir.jax.logdet)
+        logdet(*arguments).block_until_ready()
+
+        weir.config.clear_cache()
+        used = int(pathlib.Path("/proc/self/statm").read_text().split()[0]) * resource.getpagesize()
+        resource.setrlimit(resource.RLIMIT_AS, (used + (200 << 20), resource.RLIM_INFINITY))
+        with pytest.raises(jax.errors.JaxRuntimeError, match="RESOURCE_EXHAUSTED.*weir"):
+            logdet(*arguments).block_until_ready()
+    """)
+
+
+def test_nearly_singular_matrix_prints_one_warning():
+    errors = run_program("""
+        jax.config.update("jax_enable_x64", True)
+        for _ in range(2):
+            weir.jax.spsolve([1, 1, 1, 1 + 2e-14], [0, 1, 0, 1], [0, 2, 4], [1.0, 2.0])
+    """)
+    assert errors.count("nearly singular") == 1
 
 
 def test_singular_matrix_raises_unless_the_call_is_compiled(system):

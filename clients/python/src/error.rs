@@ -44,11 +44,16 @@ pub(crate) fn exception(py: Python<'_>, error: &Error) -> PyErr {
 
 /// Returns the `WeirError` for the payload of a panic.
 pub(crate) fn from_panic(py: Python<'_>, payload: &(dyn Any + Send)) -> PyErr {
-    let cause = (payload.downcast_ref::<String>().map(String::as_str))
-        .or_else(|| payload.downcast_ref::<&str>().copied())
-        .unwrap_or("unknown cause");
+    let cause = panic_cause(payload);
     let hint = "this is a bug in weir; please report it with the system that causes it";
     new(py, "WeirError", &format!("the solver panicked: {cause}"), "internal_error", Some(hint))
+}
+
+/// Returns the message in the payload of a panic.
+pub(crate) fn panic_cause(payload: &(dyn Any + Send)) -> &str {
+    (payload.downcast_ref::<String>().map(String::as_str))
+        .or_else(|| payload.downcast_ref::<&str>().copied())
+        .unwrap_or("unknown cause")
 }
 
 /// Creates an exception of `class`, a subclass of `WeirError` in `weir._errors`.

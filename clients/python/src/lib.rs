@@ -16,6 +16,7 @@ mod solver;
 mod status;
 mod threads;
 mod what_if;
+mod xla;
 
 use pyo3::prelude::*;
 
@@ -39,6 +40,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(memory::default_cache_limit, module)?)?;
     module.add_function(wrap_pyfunction!(threads::get_num_threads, module)?)?;
     module.add_function(wrap_pyfunction!(threads::set_num_threads, module)?)?;
+    module.add_function(wrap_pyfunction!(xla::xla_handlers, module)?)?;
     module.add_class::<factorization::Factorization>()?;
     module.add_class::<interrupt::Cancellation>()?;
     module.add_class::<outputs::Watch>()?;

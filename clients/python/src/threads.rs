@@ -6,7 +6,7 @@
 use std::num::NonZero;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicUsize};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{env, ptr, thread};
 
 use pyo3::prelude::*;
@@ -26,9 +26,36 @@ static IS_FORKED: AtomicBool = AtomicBool::new(false);
 static REQUESTED_COUNT: AtomicUsize = AtomicUsize::new(0);
 /// The number of threads otherwise. It is 0 until the first call, so that a program can still set a variable.
 static DEFAULT_COUNT: AtomicUsize = AtomicUsize::new(0);
-/// Null until a pool is needed. A forked process abandons it, because it inherits the pool without its threads,
-/// and perhaps the lock while it is held.
-static POOL: AtomicPtr<Mutex<Option<Arc<ThreadPool>>>> = AtomicPtr::new(ptr::null_mut());
+/// Whether the next call from Python determines that number again. Until then, XLA's calls use the old one.
+static IS_DEFAULT_STALE: AtomicBool = AtomicBool::new(false);
+/// A forked process would inherit the pool without its threads.
+static POOL: ProcessLocal<Option<Arc<ThreadPool>>> = ProcessLocal::new();
+
+/// A static value behind a lock. A forked process abandons it, because it may inherit the lock while it is held.
+pub(crate) struct ProcessLocal<T>(AtomicPtr<Mutex<T>>);
+
+impl<T: Default + Send> ProcessLocal<T> {
+    pub(crate) const fn new() -> Self {
+        Self(AtomicPtr::new(ptr::null_mut()))
+    }
+
+    /// Locks the value, which is the default on the first use in a process.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
+        if self.0.load(Acquire).is_null() {
+            // If another thread is faster, this one leaks a few bytes.
+            let own = Box::into_raw(Box::default());
+            let _ = self.0.compare_exchange(ptr::null_mut(), own, Release, Relaxed);
+        }
+
+        // SAFETY: the pointer is set and never freed. Only `fork` clears it, in a process without this thread.
+        unsafe { &*self.0.load(Acquire) }.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    #[cfg(unix)]
+    fn abandon(&self) {
+        self.0.store(ptr::null_mut(), Relaxed);
+    }
+}
 
 /// Records Python's main thread, and registers the handler for `fork`.
 pub(crate) fn initialize(py: Python<'_>) -> PyResult<()> {
@@ -51,22 +78,28 @@ pub(crate) fn is_main_thread() -> bool {
 #[pyfunction]
 pub(crate) fn set_num_threads(count: usize) {
     REQUESTED_COUNT.store(count, Relaxed);
-    DEFAULT_COUNT.store(0, Relaxed);
+    IS_DEFAULT_STALE.store(true, Relaxed);
 }
 
 /// Returns the number of threads. It needs the GIL, so that Python does not change the environment meanwhile.
 #[pyfunction]
 pub(crate) fn get_num_threads(_py: Python<'_>) -> usize {
-    if DEFAULT_COUNT.load(Relaxed) == 0 {
+    if IS_DEFAULT_STALE.swap(false, Relaxed) || DEFAULT_COUNT.load(Relaxed) == 0 {
         DEFAULT_COUNT.store(default_count(), Relaxed);
     }
     count()
 }
 
-/// Runs `work` without the GIL, and its parallel parts on the pool.
+/// Runs `work` without the GIL and without floating-point traps, and its parallel parts on the pool.
 pub(crate) fn run<T: Send>(py: Python<'_>, work: impl FnOnce() -> T + Send) -> T {
     get_num_threads(py);
-    py.detach(|| advanced::with_thread_pool(pool, work))
+    py.detach(|| run_detached(work))
+}
+
+/// Works like [`run`] on a thread that does not hold the GIL. It uses one thread if Python has never called
+/// [`get_num_threads`] or [`set_num_threads`] in this process.
+pub(crate) fn run_detached<T>(work: impl FnOnce() -> T) -> T {
+    advanced::with_masked_traps(|| advanced::with_thread_pool(pool, work))
 }
 
 fn count() -> usize {
@@ -89,15 +122,14 @@ fn pool() -> Option<Arc<ThreadPool>> {
     if count <= 1 {
         return None;
     }
-    if POOL.load(Acquire).is_null() {
-        // If another thread is faster, this one leaks a few bytes.
-        let own = Box::into_raw(Box::default());
-        let _ = POOL.compare_exchange(ptr::null_mut(), own, Release, Relaxed);
-    }
-    // SAFETY: the pointer is set and never freed. Only `fork` clears it, in a process without this thread.
-    let mut pool = unsafe { &*POOL.load(Acquire) }.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut pool = POOL.lock();
     if pool.as_ref().is_none_or(|pool| pool.current_num_threads() != count) {
-        *pool = ThreadPoolBuilder::new().num_threads(count).build().ok().map(Arc::new);
+        *pool = ThreadPoolBuilder::new()
+            .num_threads(count)
+            .start_handler(|_| advanced::reset_float_environment())
+            .build()
+            .ok()
+            .map(Arc::new);
     }
     pool.clone()
 }
@@ -107,7 +139,8 @@ extern "C" fn reset_in_child() {
     MAIN_THREAD.store(current_thread(), Relaxed);
     IS_FORKED.store(true, Relaxed);
     DEFAULT_COUNT.store(0, Relaxed);
-    POOL.store(ptr::null_mut(), Relaxed);
+    POOL.abandon();
+    crate::factorization::CURRENT_CACHE.abandon();
 }
 
 /// Returns the value of Python's `threading.get_ident()`.

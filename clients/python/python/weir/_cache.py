@@ -52,7 +52,9 @@ class Cache:
 
     def reset(self) -> None:
         """Start empty. A forked process does so, because another thread may have held the lock."""
-        self.native = _native.Cache(self.limit)
+        native = _native.Cache(self.limit)
+        native.make_current()
+        self.native = native
         self._superlu: list[_SuperLUEntry] = []
         self.accounts: dict[Any, Any] = {}
         """The work that SciPy's iterative solvers have spent on recent matrices."""

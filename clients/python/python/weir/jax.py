@@ -1,13 +1,16 @@
 """Differentiable sparse solves and log-determinants for JAX, on the CPU.
 
-A matrix is given by its arrays in CSR format. The functions work under ``jit``, ``vmap``, ``grad`` and ``jvp``. They
-compute in double precision, and return the precision of their arguments. Under ``vmap``, all matrices have one pattern.
-Unless ``jax_enable_x64`` is set, JAX first rounds all arguments to single precision.
+A matrix is given by its arrays in CSR format. The functions work under all of JAX's transformations, such as ``jit``,
+``vmap``, ``grad`` and ``shard_map``, and compiled code calls the solver without Python. They compute in double
+precision, and return the precision of their arguments. Unless ``jax_enable_x64`` is set, JAX first rounds all arguments
+to single precision. Importing this module raises ``ImportError`` if the version of JAX is not supported.
 """
 
 from __future__ import annotations
 
+import re
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import jax
@@ -15,10 +18,15 @@ import jax.numpy as jnp
 import numpy as np
 from jax.custom_batching import custom_vmap
 
-from weir._batch import Matrices, check_pattern, check_shapes, singular_error
+from weir import _native
+from weir._batch import check_pattern, check_shapes, singular_error
 from weir._errors import InvalidSystem
 
 __all__ = ["logdet", "spsolve"]
+
+_MIN_JAX_VERSION = (0, 6, 2)
+_FFI_MAJOR_VERSION = 0
+"""The version of XLA's foreign function interface that the handlers declare. Its minor versions are compatible."""
 
 
 def spsolve(data: Any, indices: Any, indptr: Any, b: Any) -> Any:
@@ -32,7 +40,8 @@ def spsolve(data: Any, indices: Any, indptr: Any, b: Any) -> Any:
     data : array, shape (nnz,)
         The real or complex values of `A`.
     indices, indptr : array of int, shapes (nnz,) and (n + 1,)
-        The pattern of `A` in CSR format. The indices of a row may be unsorted, and duplicates are summed.
+        The pattern of `A` in CSR format. The indices of a row may be unsorted, and duplicates are summed. Entries after
+        ``indptr[-1]``, with which JAX pads its sparse matrices, are ignored.
     b : array, shape (n,) or (n, k)
         One or more right-hand sides.
 
@@ -47,6 +56,8 @@ def spsolve(data: Any, indices: Any, indptr: Any, b: Any) -> Any:
         If `A` is singular to working precision, and the call is not compiled.
     InvalidSystem
         If a shape or an index is wrong, or an array is not on the CPU.
+    jax.errors.JaxRuntimeError
+        If an index of a traced pattern is wrong, or memory runs out.
 
     Examples
     --------
@@ -57,7 +68,7 @@ def spsolve(data: Any, indices: Any, indptr: Any, b: Any) -> Any:
     """
     data = _as_array(data, "data")
     b = _as_array(b, "b")
-    indices, indptr = _as_pattern(data, indices, indptr)
+    data, indices, indptr = _as_matrix(data, indices, indptr)
     if b.ndim not in (1, 2) or len(b) != len(indptr) - 1:
         detail = f"expected b as a vector or matrix with {len(indptr) - 1:,} rows, found shape {b.shape}"
         raise InvalidSystem(detail, "invalid_system")
@@ -69,7 +80,8 @@ def spsolve(data: Any, indices: Any, indptr: Any, b: Any) -> Any:
 def logdet(data: Any, indices: Any, indptr: Any) -> Any:
     """Compute the natural logarithm of the absolute value of the determinant of `A`.
 
-    Its gradient with respect to `data` costs a selected inversion. It has no second derivative.
+    Its gradient with respect to `data` costs a selected inversion. A second derivative costs two solves per row
+    for each direction.
 
     Parameters
     ----------
@@ -83,12 +95,30 @@ def logdet(data: Any, indices: Any, indptr: Any) -> Any:
 
     Raises
     ------
-    SingularMatrix, InvalidSystem
+    SingularMatrix, InvalidSystem, jax.errors.JaxRuntimeError
         See :func:`spsolve`.
     """
     data = _as_array(data, "data")
-    indices, indptr = _as_pattern(data, indices, indptr)
-    return _checked(_logdet(data.astype(_floating_type(data)), indices, indptr), data)
+    data, indices, indptr = _as_matrix(data, indices, indptr)
+    matrix = _varying_together(data.astype(_floating_type(data)), indices, indptr, _rows(indices, indptr))
+    return _checked(_logdet(*matrix), data)
+
+
+def _register_handlers() -> None:
+    """Check the version first, because XLA would report a mismatch only when it starts, and then not start at all."""
+    if jax.__version_info__ < _MIN_JAX_VERSION:
+        needed = ".".join(map(str, _MIN_JAX_VERSION))
+        raise ImportError(f"weir.jax needs JAX {needed} or later, found {jax.__version__}; run `pip install -U jax`")
+
+    header = Path(jax.ffi.include_dir(), "xla", "ffi", "api", "c_api.h")
+    text = header.read_text(encoding="utf-8") if header.exists() else ""
+    major = re.search(r"#define XLA_FFI_API_MAJOR (\d+)", text)
+    if major and int(major[1]) != _FFI_MAJOR_VERSION:
+        detail = f"JAX {jax.__version__} has version {major[1]} of XLA's foreign function interface"
+        raise ImportError(f"{detail}, but weir.jax needs {_FFI_MAJOR_VERSION}; upgrade weir, or install an older JAX")
+
+    for name, handler in _native.xla_handlers().items():
+        jax.ffi.register_ffi_target(name, handler, platform="cpu")
 
 
 def _as_array(array: Any, name: str) -> Any:
@@ -102,27 +132,39 @@ def _as_array(array: Any, name: str) -> Any:
     if (platform := getattr(device, "platform", device)) != "cpu":
         hint = 'call it within `with jax.default_device(jax.devices("cpu")[0])`, with arrays on that device'
         raise InvalidSystem(f"weir runs on the CPU, but {name} is on the {platform.upper()}", "invalid_system", hint)
-    return array
+    return _replicated(array)
 
 
-def _as_pattern(data: Any, indices: Any, indptr: Any) -> tuple[Any, Any]:
-    """Return the index arrays, which are NumPy's unless they are traced."""
+def _as_matrix(data: Any, indices: Any, indptr: Any) -> tuple[Any, Any, Any]:
+    """Check the arrays of a matrix, and remove or zero its padding. The index arrays are NumPy's unless traced."""
     if data.ndim != 1:
         raise InvalidSystem(f"expected data to be a vector, found shape {data.shape}", "invalid_system", "use jax.vmap")
     is_traced = isinstance(indices, jax.core.Tracer) or isinstance(indptr, jax.core.Tracer)
     indices, indptr = map(jnp.asarray if is_traced else np.asarray, (indices, indptr))
     check_shapes(data.shape, indices, indptr)
-    if not is_traced:
-        check_pattern(indices, indptr)
-    return indices.astype(np.int32), indptr.astype(np.int32)
+
+    if is_traced:
+        indices = _as_int32(_replicated(indices))
+        indptr = _as_int32(_replicated(indptr))
+        return jnp.where(jnp.arange(len(data)) < indptr[-1], data, 0), indices, indptr
+
+    indices = indices[: indptr[-1]]
+    check_pattern(indices, indptr)
+    return data[: len(indices)], indices.astype(np.int32), indptr.astype(np.int32)
+
+
+def _as_int32(array: Any) -> Any:
+    """Convert traced indices. One that overflows becomes -1, which the solver rejects."""
+    narrow = array.astype(np.int32)
+    return narrow if array.dtype.itemsize <= 4 else jnp.where(narrow.astype(array.dtype) == array, narrow, -1)
 
 
 def _rows(indices: Any, indptr: Any) -> Any:
-    """Return the row of each value. For constants, XLA would compute that slowly while it compiles."""
-    rows = np.arange(len(indptr) - 1, dtype=np.int32)
+    """Return the row of each value, and n for padding. For constants, XLA would compute that slowly."""
     if isinstance(indptr, np.ndarray):
-        return np.repeat(rows, np.diff(indptr))
-    return jnp.repeat(rows, jnp.diff(indptr), total_repeat_length=len(indices))
+        return np.repeat(np.arange(len(indptr) - 1, dtype=np.int32), np.diff(indptr))
+    row_ends = jnp.zeros(len(indices), np.int32).at[indptr[1:]].add(1, mode="drop")
+    return jnp.cumsum(row_ends)
 
 
 def _floating_type(*arrays: Any) -> Any:
@@ -156,37 +198,52 @@ def _any_in_batch_rule(size: int, is_batched: Any, flags: Any) -> tuple[Any, boo
     return _any_in_batch(flags.any()), False
 
 
-def _on_host(method: Any, result: Any, data: Any, indices: Any, indptr: Any, *others: Any) -> Any:
-    """Call a method of `Matrices`. Under `vmap`, it receives the whole batch at once."""
-    shape = jax.ShapeDtypeStruct(result.shape, result.dtype)
-    return jax.pure_callback(partial(_call, method), shape, data, indices, indptr, *others, vmap_method="expand_dims")
+def _call(handler: str, result: Any, *arguments: Any) -> Any:
+    """Call a handler, whose result has the type of the vector `result`. Under `vmap`, it receives the whole batch."""
+    _native.get_num_threads()  # The handler cannot read the environment variables safely.
+    return jax.ffi.ffi_call(handler, result, vmap_method="expand_dims")(*arguments)
 
 
-def _call(method: Any, *arrays: Any) -> Any:
-    data, indices, indptr, *others = map(np.asarray, arrays)
-    if indices.size != indices.shape[-1] or indptr.size != indptr.shape[-1]:
-        raise InvalidSystem("the matrices of a batch must have one pattern", "invalid_system")
-    return method(Matrices(data, indices.ravel(), indptr.ravel(), nan_if_singular=True), *others)
+def _replicated(array: Any) -> Any:
+    """Gather an array that is sharded over explicit mesh axes, because the solver needs all of a system."""
+    sharding = jax.typeof(array).sharding
+    if not any(sharding.spec):
+        return array
+    return jax.sharding.reshard(array, jax.NamedSharding(sharding.mesh, jax.sharding.PartitionSpec()))
+
+
+def _varying_together(*arrays: Any) -> list[Any]:
+    """Mark each array as varying over all axes of a `shard_map` over which one varies, as the result will."""
+    types = [jax.typeof(array) for array in arrays]
+    # JAX has renamed both the attribute and the function.
+    own_axes = [kind.manual_axis_type.varying if hasattr(kind, "manual_axis_type") else kind.vma for kind in types]
+    mark = partial(jax.lax.pcast, to="varying") if hasattr(jax.lax, "pcast") else jax.lax.pvary
+
+    all_axes = frozenset().union(*own_axes)
+    return [array if axes == all_axes else mark(array, tuple(all_axes - axes)) for array, axes in zip(arrays, own_axes)]
 
 
 @jax.jit
 def _spsolve(data: Any, indices: Any, indptr: Any, rows: Any, b: Any) -> Any:
+    data, indices, indptr, rows, b = _varying_together(data, indices, indptr, rows, b)
     if b.ndim == 2:
         return jax.vmap(partial(_spsolve, data, indices, indptr, rows), 1, 1)(b)
 
     def multiply(x: Any) -> Any:
-        return jax.ops.segment_sum(data * x[indices], rows, len(x), indices_are_sorted=True)
+        return jax.ops.segment_sum(data * x.at[indices].get(mode="clip"), rows, len(x), indices_are_sorted=True)
 
-    def solve(transposed: bool, _multiply: Any, rhs: Any) -> Any:
-        return _on_host(partial(Matrices.solve, transposed=transposed), rhs, data, indices, indptr, rhs)
+    def solve(handler: str, _multiply: Any, rhs: Any) -> Any:
+        return _call(handler, rhs, data, indices, indptr, rhs)
 
-    return jax.lax.custom_linear_solve(multiply, b, partial(solve, False), partial(solve, True))
+    return jax.lax.custom_linear_solve(
+        multiply, b, partial(solve, "weir_solve"), partial(solve, "weir_solve_transposed")
+    )
 
 
 @jax.custom_jvp
 @jax.jit
-def _logdet(data: Any, indices: Any, indptr: Any) -> Any:
-    return _on_host(Matrices.logdet, data.real.sum(), data, indices, indptr)
+def _logdet(data: Any, indices: Any, indptr: Any, rows: Any) -> Any:
+    return _call("weir_logdet", data.real.sum(keepdims=True), data, indices, indptr)[0]
 
 
 @_logdet.defjvp
@@ -196,10 +253,28 @@ def _logdet_jvp(primals: tuple[Any, ...], tangents: tuple[Any, ...]) -> tuple[An
 
 @jax.custom_jvp
 @jax.jit
-def _transposed_inverse(data: Any, indices: Any, indptr: Any) -> Any:
-    return _on_host(Matrices.transposed_inverse, data, data, indices, indptr)
+def _transposed_inverse(data: Any, indices: Any, indptr: Any, rows: Any) -> Any:
+    return _call("weir_logdet_gradient", data, data, indices, indptr)
 
 
 @_transposed_inverse.defjvp
 def _transposed_inverse_jvp(primals: tuple[Any, ...], tangents: tuple[Any, ...]) -> tuple[Any, Any]:
-    raise NotImplementedError("weir.jax.logdet has no second derivative")
+    data, *pattern = primals
+    _, tangent = jax.jvp(lambda data: _transposed_inverse_by_solves(data, *pattern), (data,), (tangents[0],))
+    return _transposed_inverse(*primals), tangent
+
+
+@jax.jit
+def _transposed_inverse_by_solves(data: Any, indices: Any, indptr: Any, rows: Any) -> Any:
+    """Compute the same entries with one differentiable solve per row, without storing the dense inverse."""
+    unknowns = jnp.arange(len(indptr) - 1)
+
+    @jax.checkpoint
+    def fill_row(entries: Any, row: Any) -> tuple[Any, None]:
+        column = _spsolve(data, indices, indptr, rows, (unknowns == row).astype(data.dtype))
+        return jnp.where(rows == row, column.at[indices].get(mode="clip"), entries), None
+
+    return jax.lax.scan(fill_row, jnp.zeros_like(data), unknowns)[0]
+
+
+_register_handlers()

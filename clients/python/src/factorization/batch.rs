@@ -1,20 +1,15 @@
-//! The loop over a batch of matrices with one pattern, for `solve_batch` and the gradients.
+//! A batch of NumPy matrices with one pattern, for `solve_batch` and the gradients in PyTorch.
 
 use numpy::{Element, PyArray1, PyReadonlyArray1};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use weir_solver::{
-    CancelToken, Complex64, Error, ErrorKind, Factorization, InversionOptions, Orientation, Refine,
-    Reuse, Scalar, SolveOptions,
+    CancelToken, Complex64, Error, Factorization, Orientation, Refine, SolveOptions,
 };
 
+use super::sequence::{self, BatchReport, Number, Sequence};
 use super::{Cache, fallback, is_complex, orientation};
 use crate::{arrays, call, memory};
-
-/// A real or complex number.
-trait Number: Scalar + Element + From<f64> + Into<Complex64> {}
-
-impl<T: Scalar + Element + From<f64> + Into<Complex64>> Number for T {}
 
 /// The matrices of one call, and what their factorizations have shown. The result for a matrix that is
 /// singular or not finite is NaN.
@@ -26,32 +21,34 @@ pub struct Batch {
     /// The values of all matrices, one after another.
     data: Py<PyAny>,
     count: usize,
-    /// The index of the first matrix that is singular to working precision, or whose solution overflows.
-    #[pyo3(get)]
-    first_singular: Option<usize>,
-    #[pyo3(get)]
-    is_nearly_singular: bool,
-    #[pyo3(get)]
-    is_iterative: bool,
-    /// The number of factors that were computed or updated, and not found in the cache.
-    #[pyo3(get)]
-    factorizations: usize,
+    report: BatchReport,
 }
 
 #[pymethods]
 impl Batch {
     #[new]
     fn new(cache: Py<Cache>, first: Py<PyAny>, data: Py<PyAny>, count: usize) -> Self {
-        Self {
-            cache,
-            first,
-            data,
-            count,
-            first_singular: None,
-            is_nearly_singular: false,
-            is_iterative: false,
-            factorizations: 0,
-        }
+        Self { cache, first, data, count, report: BatchReport::default() }
+    }
+
+    #[getter]
+    fn first_singular(&self) -> Option<usize> {
+        self.report.first_singular
+    }
+
+    #[getter]
+    fn is_nearly_singular(&self) -> bool {
+        self.report.is_nearly_singular
+    }
+
+    #[getter]
+    fn is_iterative(&self) -> bool {
+        self.report.is_iterative
+    }
+
+    #[getter]
+    fn factorizations(&self) -> usize {
+        self.report.factorizations
     }
 
     /// Solves for the right-hand sides `b`, of which each matrix has the same number.
@@ -95,7 +92,7 @@ impl Batch {
 }
 
 impl Batch {
-    fn solve_as<'py, T: Number>(
+    fn solve_as<'py, T: Number + Element>(
         &mut self,
         b: &Bound<'py, PyAny>,
         orientation: Orientation,
@@ -111,7 +108,7 @@ impl Batch {
     }
 
     /// Factorizes each matrix, and lets `evaluate` write its `len` results.
-    fn map<'py, T: Number, R: Number>(
+    fn map<'py, T: Number + Element, R: Number + Element>(
         &mut self,
         len: usize,
         options: &Bound<'py, PyDict>,
@@ -129,50 +126,18 @@ impl Batch {
         let mut results = vec![R::from(f64::NAN); len * self.count];
         arrays::with_matrix::<T, _>(&first, |pattern| {
             call::run(py, |cancel| {
-                let mut current: Option<Factorization<T>> = None;
+                let mut sequence = Sequence::new(&cache.shared.factors, pattern, options, cancel);
                 for index in 0..self.count {
                     let values = &data[index * nonzeros..][..nonzeros];
-                    if !values.iter().all(|&value| value.into().is_finite()) {
-                        continue;
-                    }
-                    let factorized = match &mut current {
-                        Some(lu) => lu.refactorize_with(values, cancel).map(|()| Reuse::Analysis),
-                        None => (cache.cache)
-                            .factorize(pattern.clone().with_values(values), &options, cancel)
-                            .map(|cached| {
-                                current = Some(cached.value);
-                                cached.reuse
-                            }),
-                    };
                     let result = &mut results[index * len..][..len];
-                    let evaluated = factorized.and_then(|reuse| {
-                        self.factorizations += usize::from(reuse != Reuse::Factor);
-                        let lu = current.as_ref().expect("the matrix is factorized");
-                        self.is_nearly_singular |= lu.is_nearly_singular();
-                        self.is_iterative |= lu.is_iterative();
+                    sequence.evaluate_next(values, result, &mut self.report, |lu, result| {
                         evaluate(lu, index, result, cancel)
-                    });
-                    if let Err(error) = evaluated {
-                        result.fill(R::from(f64::NAN));
-                        self.record(index, error)?;
-                    }
+                    })?;
                 }
                 Ok(())
             })
         })?;
         Ok(PyArray1::from_vec(py, results).into_any())
-    }
-
-    /// Remembers that a system has no solution, and returns any other error.
-    fn record(&mut self, index: usize, error: Error) -> Result<(), Error> {
-        if !matches!(
-            error.kind(),
-            ErrorKind::Singular | ErrorKind::Inconsistent | ErrorKind::Breakdown
-        ) {
-            return Err(error);
-        }
-        self.first_singular.get_or_insert(index);
-        Ok(())
     }
 }
 
@@ -182,17 +147,13 @@ fn logdet<T: Number>(
     result: &mut [f64],
     cancel: &CancelToken,
 ) -> Result<(), Error> {
-    result[0] = lu.slogdet_with(cancel)?.log_abs;
-    Ok(())
+    sequence::logdet(lu, result, cancel)
 }
 
 fn gradient<T: Number>(
     allows_slow: bool,
 ) -> impl Fn(&Factorization<T>, usize, &mut [T], &CancelToken) -> Result<(), Error> {
     move |lu, _index, result, cancel| {
-        let options = InversionOptions { fallback: fallback(allows_slow), max_memory_bytes: None };
-        let inverse = lu.selected_inverse_with(Orientation::Transposed, options, cancel)?;
-        result.copy_from_slice(&inverse.to_values());
-        Ok(())
+        sequence::logdet_gradient(lu, fallback(allows_slow), result, cancel)
     }
 }

@@ -2,9 +2,10 @@
 
 mod batch;
 mod cholesky;
+pub(crate) mod sequence;
+mod shared_cache;
 
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::Arc;
 
 use numpy::{Element, PyArray1, PyArrayMethods, PyReadonlyArray1};
 use pyo3::exceptions::PyValueError;
@@ -14,15 +15,19 @@ use pyo3::types::PyDict;
 use weir_solver::sprs::{CsMatI, SpIndex};
 use weir_solver::{
     BlockSolution, Cached, CancelToken, Complex64, DiagonalKind, Error, FactorCost,
-    FactorizationCache, Fallback, InversionOptions, LogDeterminant, Options, Orientation, Refine,
-    Reuse, Scalar, SolveOptions, Triangle,
+    FactorizationOptions, Fallback, InversionOptions, LogDeterminant, Orientation, Refine, Reuse,
+    Scalar, SolveOptions, Triangle,
 };
 
 use crate::memory::{Reserve, Size};
 use crate::{arrays, call, memory, options};
 
+/// The memory that one requested entry of the inverse takes in the copies of its pattern.
+const POSITION_BYTES: usize = 64;
+
 pub(crate) use batch::Batch;
 pub(crate) use cholesky::Cholesky;
+pub(crate) use shared_cache::{CURRENT_CACHE, SharedCache};
 
 /// A result, the name of how it was obtained, and whether the matrix is nearly singular.
 type Described<T> = (T, &'static str, bool);
@@ -40,25 +45,27 @@ enum Shortage {
 /// The factors and analyses that the drop-ins remember.
 #[pyclass(frozen, module = "weir._native")]
 pub struct Cache {
-    cache: FactorizationCache,
-    /// The limit while memory is plentiful.
-    max_bytes: AtomicU64,
+    shared: Arc<SharedCache>,
 }
 
 #[pymethods]
 impl Cache {
     #[new]
     fn new(max_bytes: u64) -> Self {
-        Self { cache: FactorizationCache::new(max_bytes), max_bytes: max_bytes.into() }
+        Self { shared: SharedCache::new(max_bytes) }
+    }
+
+    /// Makes this the cache of the handlers for XLA.
+    fn make_current(&self) {
+        *CURRENT_CACHE.lock() = Arc::downgrade(&self.shared);
     }
 
     fn set_max_bytes(&self, max_bytes: u64) {
-        self.max_bytes.store(max_bytes, Relaxed);
-        self.cache.set_max_bytes(max_bytes);
+        self.shared.set_max_bytes(max_bytes);
     }
 
     fn memory_bytes(&self) -> u64 {
-        self.cache.memory_bytes()
+        self.shared.factors.memory_bytes()
     }
 
     fn factorize(
@@ -88,7 +95,9 @@ impl Cache {
                 Some(lower) => matrix.symmetric_from(triangle(lower)),
                 None => matrix,
             };
-            call::run(a.py(), |cancel| self.cache.cholesky(matrix, &order, &options, cancel))
+            call::run(a.py(), |cancel| {
+                self.shared.factors.cholesky(matrix, &order, options, cancel)
+            })
         })?;
         Ok((Cholesky(cached.value), method_name(cached.reuse, false), cached.is_nearly_singular))
     }
@@ -128,12 +137,17 @@ impl Cache {
 
 impl Cache {
     /// Returns the options for `a`, and shrinks the cache if memory is scarce.
-    fn options<T>(&self, a: &Bound<'_, PyAny>, given: &Bound<'_, PyDict>) -> PyResult<Options> {
+    fn options<T>(
+        &self,
+        a: &Bound<'_, PyAny>,
+        given: &Bound<'_, PyDict>,
+    ) -> PyResult<FactorizationOptions> {
         let size = arrays::size::<T>(a)?;
-        if let Some(limit) = memory::cache_limit(size, || self.cache.memory_bytes()) {
-            self.cache.set_max_bytes(limit.min(self.max_bytes.load(Relaxed)));
-        }
-        options::from_dict(given, size, Reserve::DROP_IN)
+        self.shared.fit_to_free_memory(size);
+
+        let options = options::from_dict(given, size, Reserve::DROP_IN)?;
+        let tries_natural_order = given.contains("tries_natural_order")?;
+        Ok(FactorizationOptions { tries_natural_order, ..FactorizationOptions::from(&options) })
     }
 
     fn factorize_as<T: Scalar + Element>(
@@ -144,7 +158,7 @@ impl Cache {
     ) -> PyResult<Described<Factorization>> {
         let options = self.options::<T>(a, options)?;
         let cached = arrays::with_matrix::<T, _>(a, |matrix| {
-            call::run(a.py(), |cancel| self.cache.factorize(matrix, &options, cancel))
+            call::run(a.py(), |cancel| self.shared.factors.factorize(matrix, options, cancel))
         })?;
         Ok(describe(cached, wrap))
     }
@@ -159,7 +173,7 @@ impl Cache {
         let options = self.options::<T>(a, options)?;
         let budgeted = arrays::with_matrix::<T, _>(a, |matrix| {
             call::run(a.py(), |cancel| {
-                self.cache.factorize_within(matrix, max_work, &options, cancel)
+                self.shared.factors.factorize_within(matrix, max_work, options, cancel)
             })
         })?;
         let FactorCost { setup, solve } = budgeted.cost;
@@ -178,10 +192,10 @@ impl Cache {
         let (x, cached) = arrays::with_matrix::<T, _>(a, |matrix| {
             solve_into_new(b, |b, x, cancel| match shortage {
                 Shortage::Iterate => {
-                    self.cache.solve(matrix, b, x, refine, &options, cancel).map(Some)
+                    self.shared.factors.solve(matrix, b, x, refine, options, cancel).map(Some)
                 }
                 Shortage::Decline => {
-                    self.cache.solve_if_factor_fits(matrix, b, x, refine, &options, cancel)
+                    self.shared.factors.solve_if_factor_fits(matrix, b, x, refine, options, cancel)
                 }
             })
         })?;
@@ -309,6 +323,27 @@ impl Factorization {
             let options = inversion_options(lu, allows_slow, options)?;
             let diagonal = call::run(py, |cancel| lu.inverse_diagonal_with(options, cancel))?;
             Ok(PyArray1::from_vec(py, diagonal.values).into_any())
+        })
+    }
+
+    /// Returns the entries of the inverse at the positions `rows` and `cols`.
+    fn inverse_entries<'py>(
+        &self,
+        rows: PyReadonlyArray1<'py, u32>,
+        cols: PyReadonlyArray1<'py, u32>,
+        allows_slow: bool,
+        options: &Bound<'py, PyDict>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let py = options.py();
+        memory::require(POSITION_BYTES * rows.len()?)?;
+        let rows = arrays::elements(&rows)?;
+        let cols = arrays::elements(&cols)?;
+        let positions = Vec::from_iter(rows.iter().copied().zip(cols.iter().copied()));
+
+        with_typed!(self, lu => {
+            let options = inversion_options(lu, allows_slow, options)?;
+            let entries = call::run(py, |cancel| lu.inverse_entries(&positions, options, cancel))?;
+            Ok(PyArray1::from_vec(py, entries.values).into_any())
         })
     }
 
