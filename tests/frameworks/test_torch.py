@@ -1,12 +1,15 @@
 """`weir.torch`, compared with PyTorch's gradient checkers and its dense solver."""
 
 import doctest
+import functools
 
 import numpy as np
 import pytest
 import torch
+from scipy import sparse
 from torch.autograd import gradcheck, gradgradcheck
 from torch.testing import assert_close
+from torch.utils._python_dispatch import TorchDispatchMode
 
 import weir
 
@@ -110,6 +113,51 @@ def test_nested_modes_match_the_derivatives_of_the_inverse(system, modes):
 
     dense = lambda data, b: torch.linalg.inv(torch.tensor(system.scatter) @ data) @ b  # noqa: E731
     assert_close(derivative(own, modes), derivative(dense, "r" * len(modes)))
+
+
+def test_third_derivatives_pass_the_gradient_checker_in_small_blocks(system, monkeypatch):
+    monkeypatch.setattr(weir.torch, "PRODUCTS_PER_BLOCK", 15)
+    own, dense = solvers(system)
+    arguments = leaves(system.data, np.c_[system.b, system.b[::-1]])
+
+    def gradient(solve):
+        return lambda data, b: torch.autograd.grad(solve(data, b).abs().square().sum(), data, create_graph=True)
+
+    assert_close(gradient(own)(*arguments), gradient(dense)(*arguments))
+    assert gradgradcheck(gradient(own), arguments, fast_mode=True)
+
+
+class LargestTensor(TorchDispatchMode):
+    """Records the `size` in bytes of the largest storage that an operation returns."""
+
+    size = 0
+
+    def __torch_dispatch__(self, operation, _types, args=(), kwargs=None):
+        result = operation(*args, **(kwargs or {}))
+        if isinstance(result, torch.Tensor):
+            self.size = max(self.size, result.untyped_storage().nbytes())
+        return result
+
+
+@pytest.mark.parametrize("is_batched", [False, True])
+@pytest.mark.parametrize("modes", ["r", "f", "rr", "fr", "rf", "rrr"])
+def test_derivatives_need_no_tensor_larger_than_the_arguments(modes, is_batched):
+    A = sparse.diags_array([1.0] * 20 + [50.0] + [1.0] * 20, offsets=range(-20, 21), shape=(300, 300), format="csr")
+    data = torch.tensor(np.stack([A.data, 2 * A.data]) if is_batched else A.data)
+    b = torch.ones(300, 250, dtype=torch.double)
+
+    def loss(values):
+        return weir.torch.spsolve((values, A.indices, A.indptr), b).square().sum()
+
+    def differentiate(function, mode):
+        if mode == "r":
+            return lambda values: torch.func.grad(function)(values).square().sum()
+        return lambda values: torch.func.jvp(function, (values,), (torch.ones_like(values),))[1]
+
+    function = functools.reduce(differentiate, modes, loss)
+    with LargestTensor() as largest:
+        (torch.vmap(function) if is_batched else function)(data)
+    assert b.nbytes <= largest.size <= 2 * b.nbytes
 
 
 def test_adjoint_solve_reuses_the_factor(system, factorizations):

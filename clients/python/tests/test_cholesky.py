@@ -173,3 +173,41 @@ def test_power_grid_has_a_cholesky_factor_exactly_if_it_has_no_negative_eigenval
 def test_inertia_needs_a_symmetric_or_hermitian_matrix(A):
     with pytest.raises(weir.errors.InvalidSystem):
         weir.splu(A).inertia
+
+
+def normal_matrix(dtype, weights):
+    """Return ``Xᴴ W X``, whose mirrored entries are rounded differently."""
+    rng = np.random.default_rng(0)
+    X = sparse.random_array((len(weights), 40), density=0.1, format="csr", dtype=dtype, rng=rng)
+    A = X.conj().T @ sparse.diags_array(weights.astype(np.float32)) @ X
+    assert A.dtype == dtype and (A != A.conj().T).nnz
+    return A
+
+
+@pytest.mark.parametrize("convert", [sparse.csr_array, sparse.csc_matrix, sparse.coo_array, sparse.csr_array.toarray])
+@pytest.mark.parametrize("rows", [200, 200_000])
+def test_cholesky_judges_symmetry_at_the_precision_of_the_matrix(rows, convert):
+    A = normal_matrix(np.float32, np.random.default_rng(1).uniform(0.1, 10, rows)).tocsr()
+    factor = weir.cholesky(convert(A))
+    assert factor.logdet() == pytest.approx(np.linalg.slogdet(A.toarray().astype(float)).logabsdet)
+    assert pickle.loads(pickle.dumps(factor)).logdet() == pytest.approx(factor.logdet(), rel=1e-13)
+    with pytest.raises(weir.errors.InvalidSystem):
+        weir.cholesky(convert(A.astype(float)))
+
+    A[7, 7] *= 2
+    skew = sparse.csr_array(([1e-3 * A[7, 7]], ([7], [9])), A.shape, np.float32)
+    for compute in weir.cholesky, lambda matrix: weir.splu(matrix).inertia:
+        with pytest.raises(weir.errors.InvalidSystem, match=r"7, 9|9, 7"):
+            compute(convert(A + skew))
+
+
+@pytest.mark.parametrize("dtype", [np.float32, np.complex64])
+def test_inertia_judges_symmetry_at_the_precision_of_the_matrix(dtype):
+    A = normal_matrix(dtype, np.random.default_rng(1).standard_normal(2_000))
+    assert weir.splu(A).inertia == dense_inertia(A.toarray())
+
+
+def test_rounding_error_whose_mirror_is_not_stored_is_no_asymmetry():
+    A = sparse.csr_array(np.array([[4, 1e-7], [0, 1]], np.float32))
+    assert weir.cholesky(A).selected_inverse().nnz == 3
+    assert weir.splu(A).inertia == (2, 0, 0)

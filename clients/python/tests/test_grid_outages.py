@@ -3,6 +3,7 @@
 import copy
 import pickle
 from dataclasses import dataclass
+from importlib import import_module
 from typing import Any
 
 import networkx as nx
@@ -58,7 +59,12 @@ def dense_power_flow(net: Any, failed: list[str], before: PowerFlow | None = Non
     lines, slacks = map(remaining, ("line", "ext_grid"))
     graph = nx.Graph(zip(lines.from_bus, lines.to_bus))
     graph.add_nodes_from(net.bus.index)
-    islands = [list(buses) for buses in nx.connected_components(graph) if buses & set(slacks.bus)]
+
+    def keeps_running(buses: set[int]) -> bool:
+        is_self_sufficient = all(buses & set(remaining(table).bus) for table in ("gen", "load"))
+        return bool(buses & set(slacks.bus)) or (before is not None and is_self_sufficient)
+
+    islands = list(map(list, filter(keeps_running, nx.connected_components(graph))))
     supplied = [bus for island in islands for bus in island]
     gens, loads = (rows[rows.bus.isin(supplied)] for rows in map(remaining, ("gen", "load")))
     b = np.zeros(len(net.bus))
@@ -74,7 +80,8 @@ def dense_power_flow(net: Any, failed: list[str], before: PowerFlow | None = Non
         np.add.at(b, own_gens.bus, missing * own_gens.slack_weight / total)
     incidence = np.eye(len(b))[net.line.from_bus] - np.eye(len(b))[net.line.to_bus]
     weighted = (net.line.index.isin(lines.index) / net.line.length_km.to_numpy())[:, None] * incidence
-    free = np.setdiff1d(supplied, slacks.bus).astype(int)
+    references = [island[0] for island in islands if not slacks.bus.isin(island).any()]
+    free = np.setdiff1d(supplied, [*slacks.bus, *references]).astype(int)
     flows = weighted[:, free] @ np.linalg.solve(incidence[:, free].T @ weighted[:, free], b[free])
     powers = pd.Series((incidence.T @ flows - b)[slacks.bus], slacks.index)
     return PowerFlow(flows, powers, [net.load.p_mw.drop(loads.index).sum(), net.gen.p_mw.drop(gens.index).sum()])
@@ -113,7 +120,7 @@ def test_outages_balance_each_island_in_a_case_and_live(pp: Any, backend: Backen
         assert (limits.worst_loading or 0) == pytest.approx(abs(expected.flows).max() / 100)
         supplied = expected.slacks.reindex(net.ext_grid.index).fillna(0)
         assert_allclose(powers.outputs.to_pandas().value, supplied, atol=1e-7)
-        if len(expected.slacks):
+        if len(expected.slacks) or expected.flows.any():
             assert_allclose(line_flows(grid.outage(failed, slack=slack).outputs[:]), expected.flows, atol=1e-7)
             assert_allclose(line_flows(grid.restore(failed).outputs[:]), base, atol=1e-7)
 
@@ -158,6 +165,88 @@ def test_default_screening_and_a_weight_of_zero_propagate_too(pp: Any, backend: 
         grid.set_edge(edge.name, weight=0)
         assert_allclose(line_flows(grid.outputs[:]), result.flows, atol=1e-5)
         grid.set_edge(edge.name, weight=edge.weight)
+
+
+@pytest.fixture
+def new_england(pp: Any) -> Any:
+    """The 39-bus grid. Its slack is behind "trafo 1", with a load of 9.2 MW."""
+    net = import_module("pandapower.networks").case39()
+    net.gen["slack_weight"] = net.gen.max_p_mw
+    net.ext_grid["slack_weight"] = net.ext_grid.max_p_mw
+    return net
+
+
+@pytest.mark.parametrize(("failed", "lost_load"), [("trafo 1", 0), ("bus 30", 9.2), ("ext_grid 0", 0)])
+def test_generators_replace_a_slack_that_is_cut_off(
+    pp: Any, backend: Backend, new_england: Any, failed: str, lost_load: float
+) -> None:
+    grid = open_grid(backend, new_england)
+    case = weir.Case(failed).outage(failed, slack="distributed")
+    results = grid.what_if(case, report={"outputs": "all"})
+    assert results[0].lost_load_mw == pytest.approx(lost_load)
+    assert results.with_islands == results[0].island_count == 1 and results[0].islands[0].balanced
+
+    net = copy.deepcopy(new_england)
+    table, index = failed.split()
+    net[table].loc[int(index), "in_service"] = False
+    load = net.load.p_mw.sum() - (0 if table == "ext_grid" else 9.2)
+    net.gen["p_mw"] += (load - net.gen.p_mw.sum()) * net.gen.slack_weight / net.gen.slack_weight.sum()
+    net.gen.loc[5, "slack"] = True
+    assert_flows(results[0].outputs, net, "case")
+    assert_flows(results[0].outputs, grid.to_pandapower(case), "export")
+    assert_flows(grid.outage(failed, slack="distributed").outputs[:], net, "live")
+    assert_allclose(grid.outputs[list(net.gen.index.map("gen {}".format))].to_pandas().value, net.gen.p_mw)
+    assert_flows(grid.restore(failed).outputs[:], new_england, "restored")
+
+
+def test_island_needs_a_load_and_a_generator_with_a_share(new_england: Any) -> None:
+    grid = weir.from_pandapower(new_england)
+    slacks = "distributed", {"gen 2": 1}, {"gen 0": 1}, "single"
+    cases = [weir.Case("line 21").outage("line 21", slack=slack) for slack in slacks]
+    assert [case.lost_load_mw for case in grid.what_if(cases)] == pytest.approx([0, 0, 680, 680])
+    assert grid.worst_loadings(cases[0]).causes_island["line", 21]
+    assert grid.what_if(weir.Case().outage("trafo 0", slack="distributed"))[0].lost_generation_mw == 250
+
+
+@pytest.mark.parametrize("seed", [0, 9, 18])
+def test_islands_that_keep_running_can_be_joined_in_any_order(pp: Any, seed: int) -> None:
+    net = random_net(pp, seed)
+    grid = weir.from_pandapower(net)
+    base = line_flows(grid.outputs[:])
+    without_slack = expected_outage(net, ["ext_grid 0"], "distributed").flows
+    for line in net.line.index.map("line {}".format):
+        grid.outage("ext_grid 0", slack="distributed").outage(line, slack="distributed")
+        assert_allclose(line_flows(grid.restore(line).outputs[:]), without_slack, atol=1e-7)
+        grid.outage(line, slack="distributed").restore("ext_grid 0")
+        assert_allclose(line_flows(grid.restore(line).outputs[:]), base, atol=1e-7)
+
+
+def test_cases_that_lose_load_lead_each_listing(backend: Backend, new_england: Any) -> None:
+    grid = open_grid(backend, new_england)
+    for cases in "each_edge", grid.contingencies():
+        results = grid.what_if(cases)
+        summary = results.summary().sort_values("rank")
+        losing = summary.query("lost_load_mw > 0").lost_load_mw
+        assert losing["trafo 1"] == pytest.approx(new_england.load.p_mw.sum() - 9.2)
+        assert list(summary.index[: len(losing)]) == list(losing.sort_values(ascending=False, kind="stable").index)
+        worst = [case.name for case in pickle.loads(pickle.dumps(results)).worst(46)]
+        assert worst == list(summary.query("lost_load_mw > 0 or violations > 0").index)
+        assert repr(results).splitlines()[1].startswith("  trafo 1") and "6,245.0" in results._repr_html_()
+    assert "trafo 1" in repr(grid.what_if(report={"outputs": ["line 0"]}))
+    assert grid.check_ac(2, numba=False).index[0][0] == "trafo 1"
+
+    day = grid.worst_loadings_over_time({"load": new_england.load[["p_mw"]].T})
+    assert "trafo 1 (6,245.0 MW)" in repr(day)
+    for loadings in day, grid.worst_loadings():
+        assert "trafo 1 (6,245.0 MW)" in weir.grids.plot_loadings(loadings).get_title()
+
+
+def test_many_small_losses_do_not_hide_an_overload(pp: Any, substation: Any) -> None:
+    spurs = pp.create_buses(substation, 12, 110)
+    pp.create_lines(substation, [0] * 12, spurs, 1, "149-AL1/24-ST1A 110.0")
+    pp.create_loads(substation, spurs, 1)
+    substation.line["max_loading_percent"] = 100
+    assert "Double" in repr(weir.from_pandapower(substation).what_if())
 
 
 def test_hvdc_link_stops_with_its_feeder_and_follows_its_setpoint(pp: Any) -> None:

@@ -106,6 +106,95 @@ def test_explicit_zeros_select_entries_whatever_the_cache_holds(factorize):
         check_selections(factorize(matrix), matrix, inverse, 1e-13 if matrix.dtype == "d" else 1e-7)
 
 
+def check_pattern(factor, pattern, is_selected, inverse, tolerance=1e-12):
+    """Check that `pattern` selects exactly the entries `is_selected` of the dense `inverse`."""
+    for transposed in False, True:
+        Z = factor.selected_inverse(pattern, transposed_pattern=transposed)
+        assert Z.has_canonical_format and Z.dtype == inverse.dtype
+        Z = Z.tocoo()
+        is_stored = np.zeros(Z.shape, bool)
+        is_stored[Z.coords] = True
+        assert_array_equal(is_stored, is_selected.T if transposed else is_selected)
+        assert_allclose(Z.data, inverse[Z.coords], rtol=0, atol=tolerance * abs(inverse).max(initial=0))
+
+
+def example(kind):
+    """Return a matrix with 144 rows, and the function that factorizes it."""
+    rng = np.random.default_rng(0)
+    mesh = sparse.csr_array(laplacian(2, "dirichlet", 144))
+    skew = sparse.random_array(mesh.shape, density=0.01, rng=rng)
+    matrices = {
+        "cholesky": mesh,
+        "indefinite": mesh - 1.1 * sparse.eye_array(144),
+        "nonsymmetric": mesh + skew,
+        "complex": mesh + 1j * skew,
+        "complex symmetric": mesh + 1j * sparse.eye_array(144),
+        "permuted": (mesh + skew)[rng.permutation(144)],
+        "triangular": sparse.tril(mesh),
+        "disconnected": sparse.block_diag([mesh[:72, :72]] * 2),
+    }
+    return matrices[kind], weir.cholesky if kind == "cholesky" else weir.splu
+
+
+@pytest.mark.parametrize("format", ["csr", "csc"])
+@pytest.mark.parametrize(
+    "kind",
+    [
+        "cholesky",
+        "indefinite",
+        "nonsymmetric",
+        "complex",
+        "complex symmetric",
+        "permuted",
+        "triangular",
+        "disconnected",
+    ],
+)
+def test_pattern_selects_entries_inside_and_outside_the_fill(kind, format):
+    A, factorize = example(kind)
+    factor = factorize(A.asformat(format))
+    inverse = np.linalg.inv(A.toarray())
+    draws = np.random.default_rng(1).random(A.shape)
+    for is_selected in np.triu(A.toarray() != 0), *(draws < density for density in (0, 0.0005, 0.02, 1)):
+        check_pattern(factor, sparse.csr_array(is_selected), is_selected, inverse, 1e-10)
+    assert factor.selected_inverse(np.eye(144)).format == format
+    check_selections(factor, A.asformat(format), inverse, 1e-10 * abs(inverse).max())
+
+
+@pytest.mark.parametrize("dtype", ["f", "d"])
+@pytest.mark.parametrize("factorize", [weir.splu, weir.cholesky])
+def test_pattern_is_what_a_sparse_array_stores_or_the_nonzeros_of_a_dense_one(factorize, dtype):
+    A = sparse.csr_array(laplacian(1, "dirichlet", 5)).astype(dtype)
+    inverse = np.linalg.inv(A.toarray())
+    stored = sparse.coo_array(([0.0, 1, -1, np.nan], ([4, 0, 0, 2], [1, 3, 3, 2])), A.shape)
+    is_selected = np.zeros(A.shape, bool)
+    is_selected[stored.coords] = True
+    for pattern in stored, stored.tocsc(), sparse.csr_matrix(stored), is_selected, (3 * is_selected).tolist():
+        check_pattern(factorize(A), pattern, is_selected, inverse, 100 * np.finfo(dtype).eps)
+    assert stored.nnz == 4
+
+
+@pytest.mark.parametrize("factorize", [weir.splu, weir.cholesky])
+def test_empty_matrix_has_an_empty_selection(factorize):
+    empty = sparse.csr_array((0, 0))
+    assert factorize(empty).selected_inverse(empty).shape == (0, 0)
+
+
+@pytest.mark.parametrize("pattern", [np.eye(3), sparse.eye_array(2, 3), [1, 1], [[1], [1, 1]], True, "all"], ids=repr)
+def test_pattern_of_another_shape_is_rejected(pattern):
+    with pytest.raises(weir.errors.InvalidOption):
+        weir.splu(np.eye(2)).selected_inverse(pattern)
+
+
+def test_variances_of_predictions_match_solves():
+    A = laplacian(2, "dirichlet", 2_500)
+    rng = np.random.default_rng(0)
+    C = sparse.random_array((40, 2_500), density=0.002, format="csr", rng=rng, data_sampler=rng.standard_normal)
+    Z = weir.cholesky(A).selected_inverse(abs(C).T @ abs(C))
+    expected = (C @ sparse.linalg.splu(A.tocsc()).solve(C.T.toarray())).diagonal()
+    assert_allclose((C @ Z).multiply(C).sum(axis=1), expected, rtol=1e-10)
+
+
 @pytest.mark.filterwarnings("error")
 def test_ill_conditioned_definite_matrix_needs_no_solves():
     """Platzman's model of the oceans, from the Harwell-Boeing collection, has a condition number of 2e11."""
@@ -182,6 +271,20 @@ def test_one_bad_system_does_not_affect_the_rest_of_its_batch(position):
     data[position, 0, 4:8] = 0
     with pytest.raises(weir.SingularMatrix, match=f"position {position}, 0 "):
         weir.solve_batch(data, indices, indptr, b)
+
+
+@pytest.mark.parametrize("dtype", ["d", "F"])
+@pytest.mark.parametrize("positions", [[0], [1, 2, 4], [0, 1, 2, 3, 4]])
+def test_singular_matrices_of_a_batch_can_give_nan(positions, dtype):
+    rng = np.random.default_rng(0)
+    data, indices, indptr, dense = random_batch(rng, (5,), dtype)
+    b = rng.standard_normal((2, 1, 9))
+    expected = np.linalg.solve(dense, b[..., None])[..., 0]
+    data[positions, 4:8] = 0
+    expected[:, positions] = np.nan
+    assert_allclose(weir.solve_batch(data, indices, indptr, b, singular="nan"), expected, atol=1e-13)
+    with pytest.raises(weir.errors.InvalidOption):
+        weir.solve_batch(data, indices, indptr, b, singular="ignore")
 
 
 @pytest.mark.parametrize(

@@ -88,7 +88,8 @@ def test_each_outage_matches_a_solve_from_scratch_and_changes_nothing(grid: weir
         violated = {name for name, flow, limit in zip(NAMES, flows, LIMITS) if abs(flow) > (limit or np.inf)}
         assert set(screening[case.name].outputs) == violated
     assert (screening.with_violations, screening.with_islands, screening.failed) == (1, 3, 0)
-    assert [case.name for case in screening.worst()] == ["L2"] and "L2: violations new: 1" in repr(screening)
+    assert [case.name for case in screening.worst()] == ["spur", "tail", "L2"]
+    assert "L2: violations new: 1" in repr(screening)
     assert grid.outputs[:].version == before.version == results.version
 
 

@@ -8,9 +8,13 @@ from typing import Any
 
 import networkx as nx
 import numpy as np
+import pandas as pd
 import pytest
 
 import weir
+
+# Several tests give weights to nodes that they add later.
+pytestmark = pytest.mark.filterwarnings("ignore:.*these nodes are not in the graph")
 
 
 def assert_matches(ranks: weir.types.PageRank, graph: Any, **arguments: Any) -> None:
@@ -214,3 +218,22 @@ def test_state_stays_bounded_while_nodes_and_edges_come_and_go() -> None:
             sizes.append(len(pickle.dumps(ranks)))
     assert max(sizes) < 1.3 * sizes[0]
     assert_matches(ranks, graph)
+
+
+@pytest.mark.parametrize("convert", [dict, pd.Series])
+def test_unknown_seed_is_reported_and_ignored_as_in_networkx(convert: Any) -> None:
+    graph = nx.DiGraph([("ann", "bob"), ("bob", "cy"), ("bob", "ann")])
+    seeds = {"ann": 1, "bbo": 1}
+    for option in "personalization", "dangling":
+        with pytest.warns(weir.WeirWarning, match=f"{option}.*'bbo'"):
+            ranks = weir.pagerank(graph, **{option: convert(seeds)})
+        assert_matches(pickle.loads(pickle.dumps(ranks)), graph, **{option: seeds})
+        with pytest.warns(weir.WeirWarning, match="'bbo'"):
+            weir.pagerank([], **{option: convert(seeds)})
+        with pytest.raises(weir.errors.InvalidSystem, match="'bbo'"):
+            weir.pagerank(graph, **{option: convert({"bbo": 1})})
+
+    ranks = weir.pagerank(graph, personalization=convert({"ann": 1}))
+    with pytest.warns(weir.WeirWarning, match="'bbo'"):
+        ranks.set_personalization(convert(seeds))
+    assert_matches(ranks, graph, personalization=seeds)

@@ -39,9 +39,10 @@ def assert_solves(ranks: weir.types.PageRank, weights: Any, nodes: Any = range(5
         ((FRAME.payer, FRAME.payee), {}, 1),
         (FRAME.to_numpy(), {}, WEIGHTS),
         (tuple(zip(SOURCES, TARGETS, WEIGHTS)), {}, WEIGHTS),
-        (FRAME, {}, WEIGHTS),
+        (FRAME, {"weight": "amount"}, WEIGHTS),
+        (FRAME[["payer", "payee"]], {}, 1),
         (FRAME, ENDS, 1),
-        (FRAME, {"repeated": "replace"}, [3, 0, 50, 1, 10, 0, 2]),
+        (FRAME, {"weight": "amount", "repeated": "replace"}, [3, 0, 50, 1, 10, 0, 2]),
         (FRAME.assign(note="").iloc[:, ::-1], ENDS | {"weight": "amount"}, WEIGHTS),
         (pd.DataFrame({"weight": WEIGHTS, "target": TARGETS, "source": SOURCES}), {}, WEIGHTS),
         (sparse.csr_matrix(MATRIX, dtype=int), {"repeated": "replace"}, WEIGHTS),
@@ -83,7 +84,7 @@ def test_labels_are_preserved(labels: Any) -> None:
     assert ranks.to_pandas().to_dict() == dict(ranks)
 
 
-@pytest.mark.parametrize("graph", [sparse.csr_array((0, 0)), FRAME[:0], ([], []), (), np.empty((0, 2))])
+@pytest.mark.parametrize("graph", [sparse.csr_array((0, 0)), FRAME.iloc[:0, :2], ([], []), (), np.empty((0, 2))])
 def test_table_can_be_empty(graph: Any) -> None:
     ranks = weir.pagerank(graph)
     ranks.add_edges_from(graph)
@@ -118,8 +119,8 @@ def test_tables_can_be_removed() -> None:
         1j * MATRIX,
         sparse.csr_array((2, 3)),
         FRAME[["payer"]],
-        *[FRAME.assign(amount=amount) for amount in (np.nan, "text", pd.Timestamp(0))],
-        *[FRAME.assign(payee=payee) for payee in (np.nan, None, pd.NA)],
+        *[FRAME.iloc[:, :2].assign(weight=amount) for amount in (np.nan, "text", pd.Timestamp(0))],
+        *[FRAME[["payer"]].assign(payee=payee) for payee in (np.nan, None, pd.NA)],
         pd.DataFrame({"from": ["a", None], "to": ["b", "a"]}),
     ],
 )
@@ -171,3 +172,26 @@ def test_table_that_may_be_misread_gets_a_warning_or_an_error() -> None:
         weir.pagerank(pd.DataFrame({"Target": ["b"], "src": ["a"]}))
     with pytest.raises(weir.errors.InvalidSystem):
         weir.pagerank([[0, 1, 1], [1, 0, 0], [0, 1, 0]])
+
+
+@pytest.mark.parametrize("options", [{}, {"weight": None}], ids=str)
+@pytest.mark.parametrize(
+    "columns",
+    [
+        ["Unnamed: 0", "src", "dst"],
+        ["id", "payer", "payee"],
+        ["payer", "payee", "year"],
+        [0, 1, 2],
+        ["Unnamed: 0", "payee"],
+        ["index", "payee"],
+        ["dst", "src"],
+        ["to_id", "from_id"],
+    ],
+    ids=str,
+)
+def test_ambiguous_columns_are_rejected_wherever_edges_are_read(columns: list[Any], options: dict[str, Any]) -> None:
+    frame = pd.DataFrame(np.ones((5, len(columns)), int), columns=columns)
+    ranks = weir.pagerank([(1, 1)], **options)
+    for read in lambda edges: weir.pagerank(edges, **options), ranks.add_edges_from, ranks.remove_edges_from:
+        with pytest.raises(weir.errors.InvalidOption):
+            read(frame)

@@ -7,21 +7,29 @@ from __future__ import annotations
 
 import math
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, Literal
 
 import numpy as np
 
 from weir import _native
 from weir._arrays import Array, as_numbers
 from weir._cache import CACHE
-from weir._errors import InvalidSystem, SingularMatrix, warn
+from weir._errors import InvalidOption, InvalidSystem, SingularMatrix, warn
 from weir._inversion import warn_before_solves
 from weir._operands import NEARLY_SINGULAR, NO_FACTOR, floating_type, memory_option, rounded
 
 _CSR_HINT = "pass the attributes data, indices and indptr of a scipy.sparse.csr_array, in this order"
 
 
-def solve_batch(data: Any, indices: Any, indptr: Any, b: Any, *, max_memory: int | None = None) -> Array:
+def solve_batch(
+    data: Any,
+    indices: Any,
+    indptr: Any,
+    b: Any,
+    *,
+    singular: Literal["raise", "nan"] = "raise",
+    max_memory: int | None = None,
+) -> Array:
     """Solve many systems ``A x = b`` whose matrices have one sparsity pattern.
 
     The pattern is analyzed once, and the loop runs in Rust. Each solution is checked like one of :func:`splu`.
@@ -35,6 +43,9 @@ def solve_batch(data: Any, indices: Any, indptr: Any, b: Any, *, max_memory: int
     b : array_like, shape (..., n)
         The right-hand sides. Their leading axes broadcast with those of `data`. A matrix is factorized only once for
         all its right-hand sides.
+    singular : {"raise", "nan"}, optional
+        What a matrix causes that is singular to working precision, or whose solution overflows: an error (default), or
+        NaN in all of its solutions. For finite arguments, ``np.isnan(x).any(axis=-1)`` then marks exactly these.
     max_memory : int, optional
         See :func:`splu`.
 
@@ -46,7 +57,9 @@ def solve_batch(data: Any, indices: Any, indptr: Any, b: Any, *, max_memory: int
     Raises
     ------
     SingularMatrix
-        If a matrix is singular to working precision. The message has its position.
+        If a matrix is singular to working precision, unless `singular` is ``"nan"``. The message has its position.
+    InvalidOption
+        If `singular` or `max_memory` is invalid.
     InvalidSystem
         If a shape or an index is wrong.
 
@@ -56,8 +69,13 @@ def solve_batch(data: Any, indices: Any, indptr: Any, b: Any, *, max_memory: int
     >>> weir.solve_batch([[2, 1, 4], [1, 0, 1]], [0, 1, 1], [0, 2, 3], [4, 8])
     array([[1., 2.],
            [4., 8.]])
+    >>> weir.solve_batch([[2, 1, 4], [1, 1, 0]], [0, 1, 1], [0, 2, 3], [4, 8], singular="nan")
+    array([[ 1.,  2.],
+           [nan, nan]])
     """
-    return Matrices(data, indices, indptr, max_memory).solve(b)
+    if not (isinstance(singular, str) and singular in ("raise", "nan")):
+        raise InvalidOption(f'singular: expected "raise" or "nan", found {singular!r}', "invalid_request")
+    return Matrices(data, indices, indptr, max_memory, nan_if_singular=singular == "nan").solve(b)
 
 
 def check_shapes(data: tuple[int, ...], indices: Any, indptr: Any) -> int:
@@ -84,6 +102,8 @@ def check_pattern(indices: Array, indptr: Array) -> None:
 def singular_error(position: tuple[int, ...] = ()) -> SingularMatrix:
     name = f"the matrix at position {', '.join(map(str, position))} of the batch" if position else "the matrix"
     hint = "weir.solve(A, b) reports which unknowns are undetermined"
+    if position:
+        hint += ', and weir.solve_batch(..., singular="nan") returns the other solutions'
     return SingularMatrix(f"{name} is singular to working precision, or its solution overflows", "singular", hint)
 
 

@@ -23,6 +23,7 @@ from weir._operands import (
     rounded,
     shaped_like,
     to_sparse,
+    without_rounding_asymmetry,
 )
 
 
@@ -44,7 +45,8 @@ def cholesky(
     ordering : {"auto", "natural"} or array_like of int, optional
         The permutation: weir's own, which reduces the fill (default), the identity, or the given one.
     triangle : {"lower", "upper"}, optional
-        Read only the diagonal and this triangle. By default, `A` must be symmetric to 12 digits.
+        Read only the diagonal and this triangle. By default, `A` must be symmetric to 12 digits, or to 5 if it has
+        single precision.
     max_memory : int, optional
         Memory limit of the factorization and of a selected inversion, in bytes. By default it follows
         the free memory on Linux, and is 4 GiB elsewhere.
@@ -101,6 +103,8 @@ class Cholesky(Invertible):
         if not (triangle is None or (isinstance(triangle, str) and triangle in ("lower", "upper"))):
             raise InvalidOption(f'triangle: expected "lower", "upper" or None, found {triangle!r}', "invalid_request")
         lower = None if triangle is None else triangle == "lower"
+        if triangle is None:
+            matrix = without_rounding_asymmetry(matrix, self._dtype)
         try:
             found = CACHE.native.cholesky(matrix, _as_ordering(ordering), lower, memory_option(max_memory))
         except InvalidSystem:

@@ -10,7 +10,7 @@ from scipy import sparse
 
 from weir import _native
 from weir._arrays import Array
-from weir._errors import SolveError, warn
+from weir._errors import InvalidOption, SolveError, warn
 from weir._operands import memory_option, rounded, to_sparse
 
 T = TypeVar("T")
@@ -28,12 +28,28 @@ def warn_before_solves(invert: Callable[[bool], T]) -> T:
     return invert(True)
 
 
+def _as_positions(pattern: Any, shape: tuple[int, int]) -> Any:
+    """Return the positions of `pattern` as a ``coo_array`` without duplicates."""
+    try:
+        stored = sparse.coo_array(pattern if sparse.issparse(pattern) else np.asarray(pattern) != 0)
+    except (TypeError, ValueError):
+        stored = None
+    if stored is None or stored.shape != shape:
+        found = type(pattern).__name__ if stored is None else f"shape {stored.shape}"
+        raise InvalidOption(f"pattern: expected a matrix of shape {shape}, found {found}", "invalid_request")
+
+    positions = sparse.coo_array((np.ones(stored.nnz, bool), (stored.row, stored.col)), shape)
+    positions.sum_duplicates()
+    return positions
+
+
 class Invertible:
     """The methods of a factorization that compute entries of the inverse."""
 
     _dtype: np.dtype[Any]
     _format: str
     _max_memory: int | None
+    shape: tuple[int, int]
 
     def _native_factor(self) -> _native.Factorization:
         raise NotImplementedError
@@ -58,8 +74,11 @@ class Invertible:
         """
         return rounded(self._invert(self._native_factor().inverse_diagonal), self._dtype)
 
-    def selected_inverse(self, *, transposed_pattern: bool = False) -> Any:
-        """Compute the entries of the inverse on the sparsity pattern of `A`, including its explicit zeros.
+    def selected_inverse(self, pattern: Any = None, *, transposed_pattern: bool = False) -> Any:
+        """Compute the entries of the inverse on a sparsity pattern, by default that of `A`.
+
+        An entry outside the pattern is not stored, although it is usually not 0 in the inverse. A formula such as
+        ``diag(C @ inv(A) @ C.T)`` is therefore right only with the pattern ``abs(C).T @ abs(C)``.
 
         The Takahashi equations give them in one to three times the time of the first factorization. The result must
         give the diagonals of ``A @ inv(A)`` and ``inv(A) @ A`` to 10 digits of their terms. Unless `A` is symmetric
@@ -68,20 +87,24 @@ class Invertible:
 
         Parameters
         ----------
+        pattern : sparse array or array_like, shape (n, n), optional
+            The positions of the entries: those that a sparse array stores, including explicit zeros, or the nonzeros
+            of a dense one. Positions outside the pattern of the factor cost another factorization.
         transposed_pattern : bool, optional
-            Whether to use the pattern of ``A.T``. Those entries determine ``trace(inv(A) @ B)`` for any `B` with the
-            pattern of `A`.
+            Whether to use the transposed pattern. Those entries determine ``trace(inv(A) @ B)`` for any `B` with the
+            pattern itself.
 
         Returns
         -------
         csr_array or csc_array, shape (n, n)
-            The entries, with sorted indices. The format is CSC if that of `A` is. An entry outside the pattern is not
-            stored, although it is usually not 0 in the inverse.
+            The entries, with sorted indices. The format is CSC if that of `A` is.
 
         Raises
         ------
         SingularMatrix
             If the matrix is singular to working precision.
+        InvalidOption
+            If `pattern` does not have the shape of `A`.
 
         Warns
         -----
@@ -95,8 +118,21 @@ class Invertible:
         array([[ 0.5  , -0.125],
                [ 0.   ,  0.25 ]])
         """
+        if pattern is not None:
+            positions = _as_positions(pattern, self.shape)
+            return self._inverse_at(positions.T if transposed_pattern else positions)
+
         factor = self._native_factor()
         arrays = self._invert(lambda *arguments: factor.selected_inverse(bool(transposed_pattern), *arguments))
         # The CSR arrays of the transposed inverse are the CSC arrays of the inverse.
         array_class = sparse.csc_array if transposed_pattern else sparse.csr_array
         return to_sparse(array_class, arrays, self._dtype).asformat(self._format)
+
+    def _inverse_at(self, positions: Any) -> Any:
+        factor = self._native_factor()
+        rows = positions.row.astype(np.uint32)
+        cols = positions.col.astype(np.uint32)
+        values = self._invert(lambda *arguments: factor.inverse_entries(rows, cols, *arguments))
+
+        entries = sparse.coo_array((rounded(values, self._dtype), (positions.row, positions.col)), self.shape)
+        return entries.asformat(self._format)

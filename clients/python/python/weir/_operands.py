@@ -17,6 +17,9 @@ NEARLY_SINGULAR = (
 )
 NO_FACTOR = "the factorization does not fit in memory, so an iterative method is used; see max_memory"
 
+SINGLE_SYMMETRY = 1e-5
+"""The relative asymmetry that counts as rounding in single precision. The solver allows 1e-12 in double precision."""
+
 _COMPRESSED = sparse.csr_array, sparse.csc_array, sparse.csr_matrix, sparse.csc_matrix
 _DOUBLE = np.dtype(np.float64), np.dtype(np.complex128)
 
@@ -30,6 +33,33 @@ def as_matrix(A: Any) -> tuple[Any, np.dtype[Any]]:
         raise InvalidSystem(f"can only factor square matrices, but A has shape {A.shape}", "invalid_system")
     dtype = floating_type(A)
     return compressed(A, np.complex128 if dtype.kind == "c" else np.float64), dtype
+
+
+def without_rounding_asymmetry(matrix: Any, dtype: np.dtype[Any]) -> Any:
+    """Return a CSR or CSC `matrix` in which the mirrored entries that agree at the precision `dtype` are conjugates.
+
+    The solver judges symmetry in double precision. The pattern does not change. If no value does, it returns `matrix`.
+    """
+    if dtype in _DOUBLE or not matrix.nnz or not np.isfinite(matrix.data).all():
+        return matrix
+
+    result = matrix.copy()
+    result.sum_duplicates()
+    entries = result.tocoo()
+    values = entries.data
+    mirrored = np.asarray(result[entries.col, entries.row]).ravel().conj()
+
+    # An entry that has cancelled has the absolute error of terms as large as the diagonal.
+    roots = np.sqrt(abs(result.diagonal()))
+    scale = np.maximum(roots[entries.row] * roots[entries.col], np.maximum(abs(values), abs(mirrored)))
+    is_rounding = (values != mirrored) & (abs(values - mirrored) <= SINGLE_SYMMETRY * scale)
+    if not is_rounding.any():
+        return matrix
+
+    # A zero may be absent from the pattern, so it cannot change.
+    means = np.where((values == 0) | (mirrored == 0), 0, (values + mirrored) / 2)
+    result.data[is_rounding] = rounded(means[is_rounding], dtype)
+    return result
 
 
 def as_rhs(rhs: Any, size: int, matrix_type: np.dtype[Any]) -> tuple[Array, np.dtype[Any]]:

@@ -33,6 +33,7 @@ from weir._operands import (
     rounded,
     shaped_like,
     to_sparse,
+    without_rounding_asymmetry,
 )
 
 Outcome = tuple[Any, str, bool]
@@ -74,7 +75,7 @@ def spsolve(
     b : sparse array or array_like, shape (n,), (n, 1) or (n, k)
         One or more right-hand sides.
     permc_spec, use_umfpack : optional
-        Accepted for compatibility with SciPy. weir selects its own elimination order.
+        As in SciPy. weir selects its own elimination order, but tries ``"NATURAL"`` first if that is given.
     refine : {"auto", "extra", "none"}, optional
         See :func:`splu`.
     max_memory : int, optional
@@ -116,8 +117,9 @@ def solve_once(
 ) -> Outcome:
     """Work like :func:`spsolve`, without weir's own warning. With `needs_room`, decline if no factor fits in memory."""
     if type(b) is not np.ndarray and sparse.issparse(b) and b.ndim == 2 and b.shape[1] != 1:
-        return _solve_for_sparse(A, b, max_memory, refine, needs_room)
-    (matrix, dtype), options = as_matrix(A), memory_option(max_memory)
+        return _solve_for_sparse(Factorization(A, (permc_spec,), max_memory, refine), A, b, needs_room)
+    matrix, dtype = as_matrix(A)
+    options = _factor_options(max_memory, (permc_spec,))
     rhs, dtype = as_rhs(b, matrix.shape[0], dtype)
     if permc_spec not in (None, "COLAMD", "NATURAL", "MMD_ATA", "MMD_AT_PLUS_A"):
         _check_arguments((permc_spec,))
@@ -147,18 +149,41 @@ def solve_once(
     return rounded(x.ravel() if x.ndim == 2 and x.shape[1] == 1 else x, dtype), method, is_nearly_singular
 
 
-def _solve_for_sparse(A: Any, b: Any, max_memory: int | None, refine: Refine, needs_room: bool) -> Outcome:
-    lu = Factorization(A, (), max_memory, refine)
+def _solve_for_sparse(lu: Factorization, A: Any, b: Any, needs_room: bool) -> Outcome:
     if needs_room and lu._method == "iterated":
         raise _reasons.Declined(_reasons.MEMORY)
+
     columns = sparse.csc_array(check_structure(b, "b"))
-    solved = []
+    blocks = []
     for start in range(0, max(columns.shape[1], 1), SPARSE_COLUMNS_PER_SOLVE):
-        block = columns[:, start : start + SPARSE_COLUMNS_PER_SOLVE].toarray()
-        x, *_ = solve_once(A, block, None, max_memory) if lu._method == "iterated" else lu._solve(block, "N")
-        solved.append(sparse.csc_array(x.reshape(block.shape)))
+        block = columns[:, start : start + SPARSE_COLUMNS_PER_SOLVE].toarray("F")
+        x, *_ = solve_once(A, block, None, lu._max_memory) if lu._method == "iterated" else lu._solve(block, "N")
+        blocks.append(_nonzeros_by_column(x.reshape(block.shape)))
+
+    values, rows, counts = map(np.concatenate, zip(*blocks, strict=True))
+    pointers = np.zeros(len(counts) + 1, np.int32 if len(values) < 2**31 else np.int64)
+    np.cumsum(counts, out=pointers[1:])
+    solution = sparse.csc_array((values, rows, pointers), columns.shape)
     result_class = type(A) if sparse.issparse(A) and A.format in ("csr", "csc") else _DEFAULT_CLASS
-    return result_class(sparse.hstack(solved, "csc")), lu._method, lu._is_nearly_singular
+    return result_class(solution), lu._method, lu._is_nearly_singular
+
+
+def _nonzeros_by_column(x: Array) -> tuple[Array, Array, Array]:
+    """Return the nonzeros of a matrix, their rows, and their number in each column.
+
+    SciPy's conversion goes through coordinates in the order of the rows, which takes several times as long as a solve.
+    """
+    height, width = x.shape
+    entries = x.ravel("F")
+    is_nonzero = entries != 0
+    if is_nonzero.all():
+        return entries, np.tile(np.arange(height, dtype=np.int32), width), np.full(width, height)
+
+    positions = np.flatnonzero(is_nonzero)
+    column_starts = height * np.arange(width + 1)
+    counts = np.diff(np.searchsorted(positions, column_starts))
+    rows = positions - np.repeat(column_starts[:-1], counts)
+    return entries[positions], rows.astype(np.int32), counts
 
 
 def factorize_within(A: Any, max_work: float) -> tuple[Outcome, tuple[float, float]]:
@@ -220,7 +245,8 @@ def splu(
     A : sparse array or array_like, shape (n, n)
         Real or complex square matrix. It is copied.
     permc_spec, diag_pivot_thresh, relax, panel_size, options : optional
-        As in SciPy. They determine ``L``, ``U`` and the permutations. For solves, weir selects its own pivots.
+        As in SciPy. They determine ``L``, ``U`` and the permutations. For solves, weir selects its own pivots,
+        but tries the order ``"NATURAL"`` first if that is given.
     refine : {"auto", "extra", "none"}, optional
         How solutions are checked. ``"auto"`` (default) computes the componentwise backward error, refines while it
         exceeds 1e-14, and takes new pivots if that fails. ``"extra"`` also refines in extended precision, which makes
@@ -351,8 +377,8 @@ class Factorization(Invertible):
         self, A: Any, arguments: tuple[Any, ...] = (), max_memory: int | None = None, refine: Refine = "auto"
     ) -> None:
         matrix, self._dtype = as_matrix(A)
-        options = memory_option(max_memory)
         self._arguments = _check_arguments(arguments)
+        options = _factor_options(max_memory, self._arguments)
         self._max_memory = max_memory
         self._refine = _check_refine(refine)
         self._format = matrix.format
@@ -376,11 +402,19 @@ class Factorization(Invertible):
         return to_sparse(sparse.csr_array, self._factor.csr_arrays(), self._dtype).tocsc()
 
     def _native_factor(self) -> _native.Factorization:
-        if self._factor is None:
-            as_compressed(self._matrix, np.complex128)  # It reports an entry that is not finite.
-            hint = "if its entries span many orders of magnitude, scale its rows and columns"
-            raise SingularMatrix("the matrix is singular to working precision, or too badly scaled", "singular", hint)
-        return self._factor
+        if self._factor is not None:
+            return self._factor
+
+        # The cache also rejects a matrix that is only near an earlier singular one, so an empty one decides.
+        as_compressed(self._matrix, np.complex128)  # It reports an entry that is not finite.
+        matrix, _ = as_matrix(self._matrix)
+        try:
+            return _native.Cache(0).factorize(matrix, memory_option(self._max_memory))[0]
+        except SolveError as error:
+            if error.reason == "memory_budget":
+                raise
+        hint = "if its entries span many orders of magnitude, scale its rows and columns"
+        raise SingularMatrix("the matrix is singular to working precision, or too badly scaled", "singular", hint)
 
     @property
     def _superlu(self) -> Any:
@@ -463,7 +497,7 @@ class Factorization(Invertible):
         Raises
         ------
         InvalidSystem
-            If the matrix is not symmetric, or a complex one is not Hermitian.
+            If the matrix is not symmetric, or a complex one is not Hermitian, to 12 digits (5 in single precision).
         SolveError
             If the matrix is singular to working precision, or the count cannot be verified.
 
@@ -473,7 +507,13 @@ class Factorization(Invertible):
         >>> weir.splu([[2, 0, 1], [0, 2, 1], [1, 1, 0]]).inertia
         Inertia(positive=2, negative=1, zero=0)
         """
-        return Inertia(*self._native_factor().inertia(), 0)
+        factor = self._native_factor()
+        if np.finfo(self._dtype).dtype == np.float32:
+            matrix, _ = as_matrix(self._original())
+            symmetric = without_rounding_asymmetry(matrix, self._dtype)
+            if symmetric is not matrix:
+                factor = Factorization(symmetric, (), self._max_memory)._native_factor()
+        return Inertia(*factor.inertia(), 0)
 
     def _solve(self, rhs: Any, trans: str, refine: Refine | None = None) -> Outcome:
         if trans not in ("N", "T", "H", "n", "t", "h"):
@@ -498,6 +538,18 @@ class Factorization(Invertible):
         block = rounded(columns.reshape(-1, len(b)).T, self._dtype)
         x = factor.solve(block, trans).ravel("F").astype(columns.dtype)
         return rounded(shaped_like(b, x), dtype), reason, False
+
+
+def _factor_options(max_memory: int | None, arguments: tuple[Any, ...]) -> dict[str, Any]:
+    """Return the solver's options for the optional `arguments` of ``splu``."""
+    options = memory_option(max_memory)
+    if not arguments:
+        return options
+
+    superlu_options = arguments[-1] if isinstance(arguments[-1], dict) else {}
+    ordering = superlu_options.get("ColPerm", arguments[0])
+    is_natural = isinstance(ordering, str) and ordering.upper() == "NATURAL"
+    return options | {"tries_natural_order": True} if is_natural else options
 
 
 def _check_refine(refine: Refine) -> Refine:

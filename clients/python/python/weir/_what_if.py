@@ -6,13 +6,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from html import escape
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, TypeVar
 
 from weir._definition import edge_updates
 from weir._errors import InvalidOption, WeirError, error_from_problem, warn
 from weir._grid.actions import Action, DeviceMethods
 from weir._names import Id, aligned, as_edge_ids, as_ids, by_name, is_single, per_item, unknown_name
 from weir._outputs import (
+    MAX_REPR_LINES,
     Document,
     OutputValues,
     ReportedValues,
@@ -27,6 +28,10 @@ from weir._outputs import (
 Report = Literal["limits"] | Mapping[str, Any]
 TIE = 1e-9
 """The relative difference within which two loadings count as equal."""
+LOSS_RESOLUTION = 1e-9
+"""A lost load of at most this many MW is a rounding error."""
+
+T = TypeVar("T")
 
 
 class Case(DeviceMethods):
@@ -150,6 +155,8 @@ def as_count(name: str, value: Any) -> int:
 @dataclass(frozen=True)
 class Island:
     """A part of the system that has no connection to ground in a case.
+
+    In a grid with a distributed slack, its generators may keep it running. It is then balanced.
 
     Attributes
     ----------
@@ -293,7 +300,17 @@ class RawResults(NamedTuple):
     base_undetermined: int
     effects: Callable[[int], CaseEffects] | None = None
     """Those of one case of a grid."""
+    lost_load: Callable[[int], float] | None = None
+    """That of one case of a grid. It is cheaper than `effects`."""
     device_names: Mapping[Any, str] | None = None
+
+
+def worst_of_both(losing: list[T], overloading: list[T], count: int) -> list[T]:
+    """Return `count` cases of two rankings. Those that lose load come first, but leave half to the others."""
+    leading = losing[: (count + 1) // 2]
+    selected = list(dict.fromkeys([*leading, *overloading, *losing]))[:count]
+    selected_losing = [case for case in losing if case in selected]
+    return list(dict.fromkeys([*selected_losing, *selected]))
 
 
 class WhatIfResults:
@@ -320,6 +337,7 @@ class WhatIfResults:
         self.version, self.base_violations = raw.version, raw.base_violations
         self.base_undetermined = raw.base_undetermined
         self._grid_effects = raw.effects
+        self._lost_load = raw.lost_load
         self._device_names = raw.device_names or {}
         self.with_violations: int | None = raw.totals["with_violations"] if is_counted else None
         self.with_islands: int = raw.totals["with_islands"]
@@ -328,7 +346,7 @@ class WhatIfResults:
             warn(f"the base case has an unbalanced island; limits that cannot be checked: {self.base_undetermined:,}")
 
     def __getstate__(self) -> dict[str, Any]:
-        lazy = {"_case": self._case, "_grid_effects": self._grid_effects}
+        lazy = {"_case": self._case, "_grid_effects": self._grid_effects, "_lost_load": self._lost_load}
         decoded = {name: list(map(get, range(self._count))).__getitem__ for name, get in lazy.items() if get}
         return self.__dict__ | decoded
 
@@ -382,20 +400,52 @@ class WhatIfResults:
         return enumerate(map(self._case, range(self._count)))
 
     def worst(self, count: int = 10) -> Sequence[CaseResult]:
-        """Return up to `count` cases with new or worse violations, by descending loading of their worst output."""
+        """Return up to `count` cases that lose load, or have new or worse violations.
+
+        Those that lose load come first, by descending ``lost_load_mw``. Outside a pandapower grid, they are the cases
+        with an unbalanced island, by its absolute imbalance. The others follow by descending loading of their worst
+        output.
+        """
         if self.with_violations is None:
             raise InvalidOption("violations were not counted", "invalid_request", 'use report="limits"')
-        ranked = sorted(
-            (-_most_loaded(case).get("loading", 0), index)
-            for index, case in self._documents()
-            if case.get("violations")
-        )
-        return [self[index] for _, index in ranked[:count]]
+        ranked = list(dict.fromkeys([*self._losing, *self._violating]))
+        return [self[index] for index in ranked[:count]]
+
+    @cached_property
+    def _losing(self) -> list[int]:
+        """The positions of the cases that lose load, worst first."""
+        if self._lost_load:
+            losses = list(map(self._lost_load, range(self._count)))
+            losing = [index for index, lost in enumerate(losses) if lost > LOSS_RESOLUTION]
+        else:
+            losses = [_unbalanced_total(case) for _, case in self._documents()] if self.with_islands else []
+            losing = [index for index, lost in enumerate(losses) if lost]
+        return sorted(losing, key=lambda index: -losses[index])
+
+    @cached_property
+    def _violating(self) -> list[int]:
+        """The positions of the cases with new or worse violations, worst first."""
+        if not self.with_violations:
+            return []
+        loadings = {
+            index: _most_loaded(case).get("loading", 0) for index, case in self._documents() if case.get("violations")
+        }
+        return sorted(loadings, key=lambda index: -loadings[index])
+
+    def _ranks(self, summary: Any) -> list[float]:
+        """Return the place of each case of the `summary`: as in :meth:`worst`, and then by descending loading."""
+        solved = summary[summary.error.isna()]
+        by_loading = solved.worst_loading.sort_values(ascending=False, kind="stable").index
+        ranked = dict.fromkeys([*self._losing, *self._violating, *by_loading])
+        places = {index: float(place) for place, index in enumerate(ranked, 1)}
+        return [places.get(index, float("nan")) for index in range(self._count)]
 
     def _totals(self) -> str:
         violations = self.with_violations
         counts = "violations not counted" if violations is None else f"{violations:,} with new or worse violations"
         counts += f", {self.with_islands:,} with islands, {self.failed:,} failed"
+        if self._lost_load and self._losing:
+            counts += f"; cases that lose load: {len(self._losing):,}"
         if self.base_undetermined:
             counts += f"; {self.base_undetermined:,} limits not checked because of an island in the base case"
         if self.base_violations:
@@ -404,12 +454,17 @@ class WhatIfResults:
 
     def _shown(self) -> Sequence[CaseResult]:
         """Return all of a few cases, or else the worst."""
-        return list(self) if len(self) <= 5 else self.worst() if self.with_violations else []
+        if len(self) <= 5:
+            indices = list(dict.fromkeys([*self._losing, *range(self._count)]))
+        else:
+            indices = worst_of_both(self._losing, self._violating, MAX_REPR_LINES)
+        return [self[index] for index in indices]
 
     def __repr__(self) -> str:
         heading = f"weir.types.WhatIfResults of {self._totals()}"
         shown = self._shown()
-        return listing(heading, shown, max(self.with_violations or 0, len(shown))) if shown else f"<{heading}>"
+        count = max(len({*self._losing, *self._violating}), len(shown))
+        return listing(heading, shown, count) if shown else f"<{heading}>"
 
     def to_pandas(self) -> Any:
         """Return a ``pandas.DataFrame`` with one row per reported value, indexed by case and output.
@@ -430,7 +485,8 @@ class WhatIfResults:
         """Return a ``pandas.DataFrame`` with one row per case, indexed by case.
 
         It has the numbers and names of each :class:`CaseResult`, with NaN for None. ``imbalance`` is that of the least
-        balanced island. To rank the cases of a grid, sort them by ``worst_loading``.
+        balanced island. ``rank`` is 1 for the worst case. It follows :meth:`worst` and then ``worst_loading``, and is
+        NaN for a failed case. Do not rank by ``worst_loading`` alone, which is low after a blackout.
         """
         rows = (
             (
@@ -447,6 +503,7 @@ class WhatIfResults:
         numbers = dict.fromkeys(("violations", "worst_loading", "imbalance", *losses, *counts), float)
         summary = table(rows, columns).astype(numbers)
         summary.loc[summary.violations.isna(), counts] = float("nan")
+        summary["rank"] = self._ranks(summary)
         if self._device_names:
             worst_names = list(map(self._device_names.get, summary["worst_output"]))
             summary.insert(columns.index("worst_output") + 1, "worst_device_name", worst_names)
@@ -455,7 +512,8 @@ class WhatIfResults:
 
     def _repr_html_(self) -> str:
         """Render the totals and the worst cases in a Jupyter notebook."""
-        rows = [["case", "worst output", "value", "loading", *ViolationCounts._fields, "islands"]]
+        losses = ["lost load (MW)"] if self._lost_load else []
+        rows = [["case", "worst output", "value", "loading", *ViolationCounts._fields, "islands", *losses]]
         for case in self._shown():
             name = next(iter(case.outputs), case.worst_output or "")
             first = case.outputs.get(name)
@@ -468,6 +526,8 @@ class WhatIfResults:
                 *(case.violation_counts or [""] * 4),
                 case.island_count,
             ]
+            if losses:
+                cells.append("" if case.lost_load_mw is None else f"{case.lost_load_mw:,.1f}")
             rows.append(list(map(str, cells)))
         head, *body = ("".join(f"<td>{escape(cell)}</td>" for cell in row) for row in rows)
         lines = "".join(f"<tr>{row}</tr>" for row in body)
@@ -483,6 +543,10 @@ def _most_loaded(case: Document) -> Document:
     """Return the reported value with the highest loading, or an empty document."""
     loaded = (value for value in case.get("values", ()) if value.get("loading") is not None)
     return max(loaded, key=lambda value: value["loading"], default={})
+
+
+def _unbalanced_total(case: Document) -> float:
+    return float(sum(abs(island["imbalance"]) for island in case.get("islands", ()) if not island["balanced"]))
 
 
 def _imbalance(case: Document) -> float | None:

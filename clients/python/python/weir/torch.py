@@ -7,6 +7,8 @@ compute in double precision, and return the precision of their arguments.
 
 from __future__ import annotations
 
+import math
+from collections.abc import Iterator
 from typing import Any
 
 import numpy as np
@@ -18,13 +20,16 @@ from weir._errors import InvalidSystem, warn
 
 __all__ = ["logdet", "spsolve"]
 
+PRODUCTS_PER_BLOCK = 1 << 16
+"""Derivatives multiply each value of `A` with each right-hand side. Blocks of this many products stay in the cache."""
+
 
 def spsolve(A: Any, b: Any) -> Any:
     """Solve ``A x = b``.
 
     It has derivatives of any order with respect to `data` and `b`, and first derivatives for a sparse tensor. The
     adjoint solve finds the factor in the cache of :func:`weir.splu`, unless another matrix with this pattern was solved
-    in between.
+    in between. Each derivative needs memory in proportion to `A` and `b`.
 
     Parameters
     ----------
@@ -100,11 +105,17 @@ class _Pattern:
     def matrices(self, data: Any) -> Matrices:
         return Matrices(data.numpy(force=True), self.indices, self.indptr)
 
-    def positions(self, transposed: bool) -> tuple[Any, Any]:
-        """Return the row and the column of each value, or the reverse."""
+    def blocks(self, transposed: bool, batch_shape: tuple[int, ...]) -> Iterator[tuple[slice, Any, Any]]:
+        """Iterate over ranges of the values, with the row and the column of each value, or the reverse."""
         rows = torch.from_numpy(np.repeat(np.arange(self.order), np.diff(self.indptr)))
         cols = torch.from_numpy(self.indices.astype(np.int64))
-        return (cols, rows) if transposed else (rows, cols)
+        if transposed:
+            rows, cols = cols, rows
+
+        size = max(PRODUCTS_PER_BLOCK // max(math.prod(batch_shape), 1), 1)
+        for start in range(0, len(rows), size):
+            block = slice(start, start + size)
+            yield block, rows[block], cols[block]
 
 
 def _as_matrix(A: Any) -> tuple[Any, _Pattern]:
@@ -184,6 +195,22 @@ def _batch_first(tensor: Any, axis: int | None, ndim: int) -> Any:
     return tensor.reshape(len(tensor), *[1] * (ndim + 1 - tensor.ndim), *tensor.shape[1:])
 
 
+def _batches_first(tensors: tuple[Any, ...], axes: tuple[int | None, ...]) -> list[Any]:
+    """Apply :func:`_batch_first` to all `tensors`, so that they broadcast."""
+    ndim = max(tensor.ndim - (axis is not None) for tensor, axis in zip(tensors, axes))
+    return [_batch_first(tensor, axis, ndim) for tensor, axis in zip(tensors, axes)]
+
+
+def _batch_shape(*tensors: Any) -> tuple[int, ...]:
+    return np.broadcast_shapes(*(tensor.shape[:-1] for tensor in tensors))
+
+
+def _entries_first(tensor: Any, batch_shape: tuple[int, ...]) -> Any:
+    """Return a copy with the last axis in front, so that gathers read contiguous memory. It broadcasts as before."""
+    moved = _batch_first(tensor, -1, len(batch_shape))
+    return moved.clone(memory_format=torch.contiguous_format)
+
+
 class _Solve(torch.autograd.Function):
     """Solves for `data` of shape (..., nnz) and `b` of shape (..., n), whose leading axes broadcast."""
 
@@ -204,48 +231,111 @@ class _Solve(torch.autograd.Function):
         adjoint = _Solve.apply(data, x_grad.conj(), ctx.pattern, not ctx.transposed).conj()
         data_grad = None
         if ctx.needs_input_grad[0]:
-            rows, cols = ctx.pattern.positions(ctx.transposed)
-            data_grad = -(adjoint.index_select(-1, rows) * x.index_select(-1, cols).conj()).sum_to_size(data.shape)
+            data_grad = _OuterUpdate.apply(torch.zeros_like(data), adjoint, x.conj(), ctx.pattern, ctx.transposed)
         return data_grad, adjoint.sum_to_size(ctx.b_shape), None, None
 
     @staticmethod
     def jvp(ctx: Any, data_tangent: Any, b_tangent: Any, *_: Any) -> Any:
         data, x = ctx.saved_tensors
-        residual = _Residual.apply(data_tangent, x, b_tangent, *ctx.pattern.positions(ctx.transposed))
+        residual = _Residual.apply(data_tangent, x, b_tangent, ctx.pattern, ctx.transposed)
         return _Solve.apply(data, residual, ctx.pattern, ctx.transposed)
 
     @staticmethod
     def vmap(info: Any, in_dims: tuple[int | None, ...], data: Any, b: Any, *others: Any) -> tuple[Any, int]:
-        data_axis, b_axis, *_ = in_dims
-        ndim = max(data.ndim - (data_axis is not None), b.ndim - (b_axis is not None))
-        return _Solve.apply(_batch_first(data, data_axis, ndim), _batch_first(b, b_axis, ndim), *others), 0
+        return _Solve.apply(*_batches_first((data, b), in_dims), *others), 0
 
 
 class _Residual(torch.autograd.Function):
-    """Computes ``b - A x``. Within a `jvp` method, plain operations would lose the tangents of an outer transform."""
+    """Computes ``b - A x``, where the leading axes broadcast.
 
-    generate_vmap_rule = True
+    Its derivatives and those of :class:`_OuterUpdate` consist of these two functions, so none of any order stores a
+    product for each value and right-hand side. Both include the subtraction, because within a `jvp` method, plain
+    operations would lose the tangents of an outer transform.
+    """
 
     @staticmethod
-    def forward(data: Any, x: Any, b: Any, rows: Any, cols: Any) -> Any:
-        return b - torch.zeros_like(x).index_add(-1, rows, data * x.index_select(-1, cols))
+    def forward(data: Any, x: Any, b: Any, pattern: _Pattern, transposed: bool) -> Any:
+        shape = _batch_shape(data, x, b)
+        values = _entries_first(data, shape)
+        unknowns = _entries_first(x, shape)
+        residual = _entries_first(b.expand(*shape, -1), shape)
+
+        for block, rows, cols in pattern.blocks(transposed, shape):
+            products = values[block] * unknowns.index_select(0, cols)
+            residual.index_add_(0, rows, products.expand(-1, *shape), alpha=-1)
+        return residual.movedim(0, -1).clone(memory_format=torch.contiguous_format)
 
     @staticmethod
     def setup_context(ctx: Any, inputs: tuple[Any, ...], output: Any) -> None:
-        ctx.save_for_backward(*inputs)
-        ctx.save_for_forward(*inputs)
+        data, x, b, *ctx.layout = inputs
+        ctx.b_shape = b.shape
+        ctx.save_for_backward(data, x)
+        ctx.save_for_forward(data, x)
 
     @staticmethod
     def backward(ctx: Any, grad: Any) -> tuple[Any, ...]:
-        data, x, b, rows, cols = ctx.saved_tensors
-        data_grad = -(grad.index_select(-1, rows) * x.index_select(-1, cols).conj()).sum_to_size(data.shape)
-        x_grad = _Residual.apply(data.conj(), grad, torch.zeros_like(x), cols, rows)
-        return data_grad, x_grad, grad.sum_to_size(b.shape), None, None
+        data, x = ctx.saved_tensors
+        pattern, transposed = ctx.layout
+        data_grad = None
+        if ctx.needs_input_grad[0]:
+            data_grad = _OuterUpdate.apply(torch.zeros_like(data), grad, x.conj(), pattern, transposed)
+        x_grad = _Residual.apply(data.conj(), grad, torch.zeros_like(x), pattern, not transposed)
+        return data_grad, x_grad.sum_to_size(x.shape), grad.sum_to_size(ctx.b_shape), None, None
 
     @staticmethod
     def jvp(ctx: Any, data_tangent: Any, x_tangent: Any, b_tangent: Any, *_: Any) -> Any:
-        data, x, _b, *positions = ctx.saved_tensors
-        return _Residual.apply(data, x_tangent, _Residual.apply(data_tangent, x, b_tangent, *positions), *positions)
+        data, x = ctx.saved_tensors
+        partial = _Residual.apply(data_tangent, x, b_tangent, *ctx.layout)
+        return _Residual.apply(data, x_tangent, partial, *ctx.layout)
+
+    @staticmethod
+    def vmap(info: Any, in_dims: tuple[int | None, ...], data: Any, x: Any, b: Any, *layout: Any) -> tuple[Any, int]:
+        return _Residual.apply(*_batches_first((data, x, b), in_dims), *layout), 0
+
+
+class _OuterUpdate(torch.autograd.Function):
+    """Computes the values of ``A - u vᵀ`` on the pattern. It sums over the leading axes that `data` does not have."""
+
+    @staticmethod
+    def forward(data: Any, u: Any, v: Any, pattern: _Pattern, transposed: bool) -> Any:
+        shape = _batch_shape(data, u, v)
+        values = _entries_first(data, shape)
+        left = _entries_first(u, shape)
+        right = _entries_first(v, shape)
+
+        for block, rows, cols in pattern.blocks(transposed, shape):
+            products = left.index_select(0, rows) * right.index_select(0, cols)
+            values[block] -= products.expand(-1, *shape).sum_to_size(values[block].shape)
+        return values.movedim(0, -1).reshape(data.shape).clone(memory_format=torch.contiguous_format)
+
+    @staticmethod
+    def setup_context(ctx: Any, inputs: tuple[Any, ...], output: Any) -> None:
+        _data, u, v, *ctx.layout = inputs
+        ctx.save_for_backward(u, v)
+        ctx.save_for_forward(u, v)
+
+    @staticmethod
+    def backward(ctx: Any, grad: Any) -> tuple[Any, ...]:
+        u, v = ctx.saved_tensors
+        pattern, transposed = ctx.layout
+        u_grad = _Residual.apply(grad, v.conj(), torch.zeros_like(u), pattern, transposed)
+        v_grad = _Residual.apply(grad, u.conj(), torch.zeros_like(v), pattern, not transposed)
+        return grad, u_grad.sum_to_size(u.shape), v_grad.sum_to_size(v.shape), None, None
+
+    @staticmethod
+    def jvp(ctx: Any, data_tangent: Any, u_tangent: Any, v_tangent: Any, *_: Any) -> Any:
+        u, v = ctx.saved_tensors
+        partial = _OuterUpdate.apply(data_tangent, u_tangent, v, *ctx.layout)
+        return _OuterUpdate.apply(partial, u, v_tangent, *ctx.layout)
+
+    @staticmethod
+    def vmap(info: Any, in_dims: tuple[int | None, ...], data: Any, u: Any, v: Any, *layout: Any) -> tuple[Any, int]:
+        own_shape = [length for axis, length in enumerate(data.shape) if axis != in_dims[0]]
+        data, u, v = _batches_first((data, u, v), in_dims)
+
+        # Each member of the batch has its own result, even if they share `data`.
+        separate = data.expand(info.batch_size, *data.shape[1:])
+        return _OuterUpdate.apply(separate, u, v, *layout).reshape(info.batch_size, *own_shape), 0
 
 
 class _LogDet(torch.autograd.Function):

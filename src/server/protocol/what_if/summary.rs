@@ -40,17 +40,19 @@ impl WorstCases {
 }
 
 impl CaseLine {
-    /// Orders cases by their worst violation, or else their largest move, and then by their largest
-    /// imbalance. Magnitudes are ordered like their bits.
+    /// Orders cases by the load that their islands lose, and then by their worst violation, or else their
+    /// largest move. Magnitudes are ordered like their bits.
     fn severity(&self) -> [Option<u64>; 2] {
-        let values = self.result.values.iter().filter_map(|it| match self.result.violations {
-            0 => Some(it.value? - it.base?),
+        let unbalanced = self.result.islands.iter().filter(|island| !island.is_balanced);
+        let imbalance: f64 = unbalanced.map(|island| island.imbalance.abs()).sum();
+
+        let values = self.result.values.iter().filter_map(|output| match self.result.violations {
+            0 => Some(output.value? - output.base?),
             // A limit of 0 gives no loading.
-            _ => Some(it.loading.unwrap_or(1.0)),
+            _ => Some(output.loading.unwrap_or(1.0)),
         });
-        let imbalances = self.result.islands.iter().map(|island| island.imbalance);
         let bits = |value: f64| value.abs().to_bits();
-        [values.map(bits).max(), imbalances.map(bits).max()]
+        [Some(bits(imbalance)), values.map(bits).max()]
     }
 
     /// Returns the name of the case, or else its position.

@@ -42,7 +42,8 @@ class DeviceMethods:
         slack : "single", "distributed" or dict, optional
             What replaces the power that each remaining island has lost: its slack buses (the default), its generators
             and external grids in proportion to their ``slack_weight``, or the devices in a dict in proportion to its
-            values. Their power limits are not enforced.
+            values. Their power limits are not enforced. Unless it is ``"single"``, an island without a slack keeps
+            running if it has a load and a ``gen`` with a share.
         all_circuits : bool, optional
             Whether a branch with ``parallel > 1`` loses all of its circuits. By default it loses one.
         """

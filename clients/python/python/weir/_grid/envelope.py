@@ -113,6 +113,9 @@ def of_state(base: Topology, solver: Flows, cases: list[Any]) -> tuple[Envelope,
         case, edge, flows, has_island[numbers] = found
         envelope.record(numbers, block, case, edge, flows[:, None].__getitem__)
         envelope.record_losses(numbers, block)
+        for number, plan in zip(numbers, block):
+            if plan.topology is not None and plan.topology.supply.running_islands(base.supply):
+                has_island[number] = True
     return envelope, has_island
 
 

@@ -17,7 +17,7 @@ from weir._grid.balances import Selection
 from weir._grid.devices import BRANCHES, SETTABLE, TABLES, Devices, is_device_pair, listing
 from weir._grid.names import ByDevice
 from weir._grid.plans import as_case, as_cases
-from weir._grid.results import Branches, CaseNames, LoadingSeries, compare_with_ac, to_net
+from weir._grid.results import Branches, CaseNames, LoadingSeries, compare_with_ac, largest_losses, to_net
 from weir._grid.screening import Screening
 from weir._grid.state import State
 from weir._grid.table import Flows, Table, difference
@@ -29,7 +29,7 @@ from weir._network import NetworkBackend
 from weir._outputs import Document, OutputValues, title
 from weir._remote import RemoteLive
 from weir._server import Server
-from weir._what_if import Case, Report, WhatIfResults, as_count, report_document
+from weir._what_if import Case, Report, WhatIfResults, as_count, report_document, worst_of_both
 
 VALUES_PER_CHUNK = 1 << 21
 """Limits the number of steps times branches that are screened together."""
@@ -326,7 +326,8 @@ class Grid(DeviceMethods, Live):
         Parameters
         ----------
         cases : int, or cases as in :meth:`what_if`, optional
-            A number selects that many causes of the worst loadings. Default is 5. ``weir.Case()`` is the base case.
+            A number selects that many outages of branches: those that lose the most load, and the causes of the worst
+            loadings, about half of each. Default is 5. ``weir.Case()`` is the base case.
         **options
             Arguments of ``pandapower.runpp``.
 
@@ -340,7 +341,9 @@ class Grid(DeviceMethods, Live):
         if isinstance(cases, int | np.integer):
             worst = self.worst_loadings()
             ranking = np.argsort(-(worst.max_loading_percent / worst.limit_percent).to_numpy())
-            cases = list(worst.cause.iloc[ranking].dropna().unique()[: as_count("cases", cases)])
+            causes = list(worst.cause.iloc[ranking].dropna().unique())
+            losing = [f"{element} {index}" for element, index in largest_losses(worst.lost_load_mw).index]
+            cases = worst_of_both(losing, causes, as_count("cases", cases))
         base, solver = self._snapshot()
         devices, listed, tables = base.state.devices, as_cases(base, cases) or [Case("base")], []
         branches = Branches(base)

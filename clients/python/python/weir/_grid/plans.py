@@ -13,7 +13,7 @@ from weir._grid.actions import Action, as_devices
 from weir._grid.devices import Devices
 from weir._grid.names import edge_name, edge_row, supplied_bus
 from weir._grid.state import State
-from weir._grid.supply import Redispatch
+from weir._grid.supply import Redispatch, Supply
 from weir._grid.table import difference
 from weir._grid.topology import Topology
 from weir._outputs import Document
@@ -80,9 +80,13 @@ class Planner:
         if edge is None or not self.is_simple[edge]:
             return None
         weights = self._devices.slack_weights(slack)
-        if weights is None or not self._base.supply.bridges.is_bridge[edge]:
+        supply = self._base.supply
+        if weights is None or not supply.bridges.is_bridge[edge]:
             return self._outage(case.name, edge)
-        return None if self._base.supply.bridges.has_slack[edge] else self._shared_outage(case.name, edge, weights)
+
+        island = np.where(supply.bridges.is_behind(edge), 0, -1)
+        keeps_running = supply.bridges.has_slack[edge] or supply.island_references(island, weights).any()
+        return None if keeps_running else self._shared_outage(case.name, edge, weights)
 
     def _shared_outage(self, name: str | None, bridge: int, weights: Vector) -> Plan:
         """Plan the outage of a `bridge`. The rest of its area replaces its flow, in proportion to `weights`."""
@@ -117,9 +121,19 @@ def changed(state: State, actions: list[Action]) -> State:
         for arguments in calls:
             method(state, *arguments)
         if weights is not None:
-            state.redispatches.append(Redispatch.between(before, state, weights))
+            _add_redispatch(before, state, weights)
         _revise_redispatches(state)
     return state
+
+
+def _add_redispatch(before: State, state: State, weights: Vector) -> None:
+    """Record the outage that has led from `before` to `state`, and give a slack to each island that keeps running."""
+    redispatch = Redispatch.between(before, state, weights)
+    references = redispatch.new_references()
+    if references.any():
+        state.references |= references
+        redispatch = Redispatch.between(before, state, weights)
+    state.redispatches.append(redispatch)
 
 
 def with_edges(topology: Topology, updates: list[Document]) -> State:
@@ -136,7 +150,11 @@ def with_edges(topology: Topology, updates: list[Document]) -> State:
 
 
 def _revise_redispatches(state: State) -> None:
-    """End the replacement of whatever is supplied again."""
+    """End the replacement of whatever is supplied again, and release the references that have another slack."""
+    if state.references.any():
+        supply = Supply(state)
+        state.references &= supply.is_reference | ~supply.is_running
+
     remaining = (redispatch.including(state) for redispatch in state.redispatches)
     state.redispatches = list(filter(Redispatch.has_effect, remaining))
 

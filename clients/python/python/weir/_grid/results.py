@@ -19,9 +19,11 @@ from weir._grid.plans import as_case
 from weir._grid.table import find
 from weir._grid.topology import Topology, shares
 from weir._grid.validation import numbers
-from weir._names import as_list
 from weir._outputs import MAX_REPR_LINES
-from weir._what_if import case_device_name
+from weir._what_if import LOSS_RESOLUTION, case_device_name
+
+NAMED_LOSSES = 3
+"""The number of cases with lost load that a summary of loadings names."""
 
 
 @dataclass(frozen=True, repr=False, eq=False)
@@ -58,7 +60,26 @@ class LoadingSeries:
         shown = self.worst.nlargest(MAX_REPR_LINES, "max_loading_percent").dropna(axis=1, how="all")
         table = shown.drop(columns=["loading_percent", "limit_percent"], errors="ignore")
         title = f"weir.grids.LoadingSeries of {len(self.cause):,} steps and {len(self.lost_load_mw.columns):,} cases"
-        return f"<{title}\n{table.to_string(float_format='{:.1f}'.format)}>"
+        lines = [title, *_describe_losses(self.lost_load_mw.max()), table.to_string(float_format="{:.1f}".format)]
+        return "<" + "\n".join(lines) + ">"
+
+
+def largest_losses(lost_load: Any) -> Any:
+    """Return the items of a ``pandas.Series`` of lost load that are not 0, in descending order."""
+    return lost_load[lost_load > LOSS_RESOLUTION].sort_values(ascending=False, kind="stable")
+
+
+def _describe_losses(lost_load: Any) -> list[str]:
+    """Return a line about the cases that lose load, if there are any. Loadings alone would make them look mild."""
+    losses = largest_losses(lost_load)
+    if losses.empty:
+        return []
+    named = [f"{_label(case)} ({lost:,.1f} MW)" for case, lost in losses.iloc[:NAMED_LOSSES].items()]
+    return [f"cases that lose load: {len(losses):,}, led by {', '.join(named)}"]
+
+
+def _label(key: Any) -> str:
+    return " ".join(map(str, key)) if isinstance(key, tuple) else str(key)
 
 
 class CaseNames:
@@ -181,6 +202,8 @@ def to_net(topology: Topology) -> Any:
     for (device, column), value in state.settings.items():
         name, index = device.split()
         net[name][column] = np.where(net[name].index == int(index), value, numbers(net[name], column))
+    for device in devices.injections.device[topology.supply.is_reference]:
+        net.gen.loc[int(device.split()[1]), "slack"] = True
     net.trafo["shift_degree"] += np.rad2deg(state.shift - shift)[is_trafo]
     taken = shares(state, state.p[:, None])[:, 0] * topology.supply.is_running
     shared = np.bincount(devices.injections.bus, taken, len(state.added))
@@ -213,6 +236,8 @@ def compare_with_ac(topology: Topology, branches: Branches, dc: Vector, options:
 def plot_loadings(loadings: Any, count: int = 15, *, ax: Any = None) -> Any:
     """Draw the most loaded branches with Matplotlib: their loading without and with their worst case.
 
+    The title names the cases that lose the most load, if any do.
+
     Parameters
     ----------
     loadings : pandas.DataFrame or LoadingSeries
@@ -226,7 +251,9 @@ def plot_loadings(loadings: Any, count: int = 15, *, ax: Any = None) -> Any:
     -------
     matplotlib.axes.Axes
     """
+    lost_load = getattr(loadings, "lost_load_mw", None)
     if isinstance(loadings, LoadingSeries):
+        lost_load = loadings.lost_load_mw.max()
         loadings = loadings.worst
     if "cause_name" not in getattr(loadings, "columns", ()):
         expected = "the result of worst_loadings or worst_loadings_over_time"
@@ -241,7 +268,7 @@ def plot_loadings(loadings: Any, count: int = 15, *, ax: Any = None) -> Any:
             ax.barh(rows[selected], worst[selected], color=color, label=label)
     ax.barh(rows, table.loading_percent, 0.3, color="#1f3b57", label="base case")
     ax.vlines(table.limit_percent, rows - 0.5, rows + 0.5, color="black", label="limit")
-    ax.set_yticks(rows, _titles(table.name, [" ".join(map(str, as_list(key))) for key in table.index]))
+    ax.set_yticks(rows, _titles(table.name, map(_label, table.index)))
     causes = ax.secondary_yaxis("right")
     titles = _titles(table.cause_name, table.cause)
     if "step" in table:
@@ -250,6 +277,8 @@ def plot_loadings(loadings: Any, count: int = 15, *, ax: Any = None) -> Any:
     causes.set_ylabel("cause")
     ax.set(xlabel="DC loading (%)", ymargin=0.01)
     ax.legend(loc="lower center", bbox_to_anchor=(0.5, 1), ncols=4, frameon=False)
+    if lost_load is not None and (lines := _describe_losses(lost_load)):
+        ax.set_title(lines[0], fontsize="medium", pad=30)
     return ax
 
 

@@ -22,6 +22,9 @@ BLOCK_CASES = 64
 """The number of neighboring cases whose effects are computed together."""
 WATCHED_BRANCHES = 4
 """Few cases relieve all of this many most loaded branches. Only those cases need all of their flows."""
+LISTED_ISLANDS = 20
+LISTED_NODES = 100
+"""The solver lists as many islands of a case, and nodes of an island."""
 
 
 class _Record(NamedTuple):
@@ -33,6 +36,8 @@ class _Record(NamedTuple):
     limits: dict[int, Vector] | None = None
     """The limits that differ from those without the case."""
     balances: dict[str, Balance] | None = None
+    islands: tuple[Document, ...] = ()
+    """Those that keep running. The solver does not report them, because they have a slack."""
 
 
 class Screening:
@@ -59,7 +64,12 @@ class Screening:
 
     def results(self) -> RawResults:
         names = self._base.state.devices.given_names
-        return self._raw._replace(case=self._case, effects=self._effects, device_names=names)
+        split = (self._raw.case(index) for index, record in enumerate(self._records or ()) if record.islands)
+        uncounted = sum(not (case.get("island_count") or _has_failed(case)) for case in split)
+        totals = self._raw.totals | {"with_islands": self._raw.totals["with_islands"] + uncounted}
+        return self._raw._replace(
+            totals=totals, case=self._case, effects=self._effects, lost_load=self._lost_load, device_names=names
+        )
 
     def _record(self, case: Any) -> _Record:
         base = self._base
@@ -79,14 +89,26 @@ class Screening:
         limits = topology.table.limits
         changed = {row: limits[:, row].copy() for row in np.flatnonzero((limits != base.table.limits).any(0)).tolist()}
         lost = self._losses.of_case(topology.supply)
-        return _Record(document, edge, lost, changed, self._selection.balances(topology))
+        islands = tuple(_island(topology, buses) for buses in topology.supply.running_islands(base.supply))
+        return _Record(document, edge, lost, changed, self._selection.balances(topology), islands)
 
     def _case(self, index: int) -> Document:
         case = self._raw.case(index)
         if self._records and self._balances and not _has_failed(case):
             balances = self._records[index].balances or self._balances
             case["values"] = self._selection.outputs(case.get("values", []), balances, self._balances)
+        if self._records and (running := self._records[index].islands) and not _has_failed(case):
+            islands = [*case.get("islands", ()), *running][:LISTED_ISLANDS]
+            return case | {"islands": islands, "island_count": case.get("island_count", 0) + len(running)}
         return case
+
+    def _lost_load(self, index: int) -> float:
+        """Return that of `_effects`, without the cost of the worst loading."""
+        case = self._raw.case(index)
+        if _has_failed(case) or not (self._records or case.get("island_count")):
+            return 0.0
+        record = self._records[index] if self._records else self._record(case["name"])
+        return float(self._lost(record, case)[0, 0])
 
     def _effects(self, index: int) -> CaseEffects:
         start = index - index % BLOCK_CASES
@@ -149,6 +171,12 @@ class Screening:
             for index, found in zip(missing, self._worst_loadings([records[index] for index in missing], 0)):
                 worst[index] = found
         return worst
+
+
+def _island(topology: Topology, buses: Array) -> Document:
+    """Describe an island whose generators balance it."""
+    labels = topology.table.labels[np.unique(topology.node[buses])]
+    return {"unknowns": labels[:LISTED_NODES].tolist(), "count": len(labels), "imbalance": 0.0, "balanced": True}
 
 
 def _has_failed(case: Document) -> bool:

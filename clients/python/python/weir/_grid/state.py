@@ -37,6 +37,8 @@ class State:
         self.added = np.zeros(len(self.buses))
         self.settings: dict[tuple[str, str], float] = {}
         """The taps and the setpoints of HVDC links that were set, by device and column."""
+        self.references = np.zeros(len(self.p), bool)
+        """Whether a generator is the slack of its area while that has no other. A distributed outage selects these."""
         self.redispatches: list[Any] = []
         """A `Redispatch` for each outage with a distributed slack that is in effect, in their order."""
 

@@ -28,6 +28,8 @@ class Supply:
     is_on, is_running, is_slack : ndarray
         For each injection, whether it is switched on, also supplied, and also a slack. An HVDC link switches off unless
         both of its ends are supplied.
+    is_reference : ndarray
+        For each injection, whether it is a slack only because its area has lost the others.
     """
 
     def __init__(self, state: State) -> None:
@@ -43,11 +45,40 @@ class Supply:
         self.conducts: Array = self.is_closed & (state.weight != 0)
         self.area = self.areas(self.conducts)
         self.is_on: Array = state.injections & state.buses[injections.bus]
-        self.is_slack: Array = self.is_on & np.isfinite(injections.angle)
+        is_given_slack = self.is_on & np.isfinite(injections.angle)
+        self.is_reference = self._active_references(is_given_slack)
+        self.is_slack: Array = is_given_slack | self.is_reference
         self.is_supplied: Array = np.isin(self.area, self.area[injections.bus[self.is_slack]])
         terminals = np.flatnonzero(injections.is_link).reshape(2, -1)
         self.is_on[terminals] &= self.is_supplied[injections.bus[terminals]].all(0)
         self.is_running: Array = self.is_on & self.is_supplied[injections.bus]
+
+    def _active_references(self, is_given_slack: Array) -> Array:
+        areas = self.area[self.state.devices.injections.bus]
+        is_eligible = self.state.references & self.is_on
+        if not is_eligible.any():
+            return np.asarray(is_eligible)
+        return _first_in_group(is_eligible & ~np.isin(areas, areas[is_given_slack]), areas)
+
+    def island_references(self, islands: Array, weights: Vector) -> Array:
+        """Return for each injection whether it is the generator that keeps its island running.
+
+        `islands` has a number for each bus that has just lost its slacks, and -1 for the others. An island keeps
+        running if it has a load, and a generator with one of the `weights` of a distributed slack.
+        """
+        injections = self.state.devices.injections
+        island = islands[injections.bus]
+        is_inside = self.is_on & (island >= 0)
+        is_load = is_inside & (injections.factor < 0) & ~injections.is_link
+
+        is_eligible = is_inside & (weights > 0) & np.isin(island, island[is_load])
+        is_eligible[is_eligible] = [device.startswith("gen ") for device in injections.device[is_eligible]]
+        return _first_in_group(is_eligible, island)
+
+    def running_islands(self, base: Supply) -> list[Array]:
+        """Return the buses of each area that keeps running although it has lost the slacks that it has in `base`."""
+        buses = self.state.devices.injections.bus[self.is_reference & ~base.is_reference]
+        return [np.flatnonzero(self.area == area) for area in self.area[buses]]
 
     def areas(self, edges: Array) -> Array:
         """Return for each bus the first one to which the selected `edges` and the couplers connect it."""
@@ -124,6 +155,11 @@ class Redispatch(NamedTuple):
     def between(cls, before: State, after: State, weights: Vector) -> Redispatch:
         return cls(_snapshot(before), _snapshot(after), weights)
 
+    def new_references(self) -> Array:
+        """Return for each injection whether it must become a slack, so that its island keeps running."""
+        is_cut_off = self.before.is_supplied & ~self.after.is_supplied
+        return self.after.island_references(np.where(is_cut_off, self.after.area, -1), self.weights)
+
     def including(self, state: State) -> Redispatch:
         """Return what remains of the outage, given the devices that are in service in a later `state`."""
         after = self.after.state.including(state)
@@ -141,13 +177,23 @@ class Redispatch(NamedTuple):
         """Return whether a slack fails, or loses its connection to another."""
         before, after, _ = self
         buses = before.state.devices.injections.bus[before.is_slack]
-        return (before.is_slack != after.is_slack).any() or len(set(after.area[buses])) > len(set(before.area[buses]))
+        has_lost_slack = bool((before.is_slack & ~after.is_slack).any())
+        return has_lost_slack or len(set(after.area[buses])) > len(set(before.area[buses]))
 
 
 def _snapshot(state: State) -> Supply:
     state = state.copy()
     state.redispatches = []
     return Supply(state)
+
+
+def _first_in_group(is_selected: Array, groups: Array) -> Array:
+    """Return the mask of the first selected item of each group."""
+    rows = np.flatnonzero(is_selected)
+    _, firsts = np.unique(groups[rows], return_index=True)
+    is_first = np.zeros(len(groups), bool)
+    is_first[rows[firsts]] = True
+    return is_first
 
 
 def sum_by(groups: Array, values: Vector, count: int) -> Vector:

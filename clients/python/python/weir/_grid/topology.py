@@ -42,7 +42,7 @@ class Topology:
         self.is_active &= is_present[state.devices.edges.ends[0]]
         slacks = np.flatnonzero(supply.is_slack)[::-1]
         self._potential = np.full(is_node.sum(), np.inf)
-        self._potential[self.node[injections.bus[slacks]]] = injections.angle[slacks]
+        self._potential[self.node[injections.bus[slacks]]] = np.where(supply.is_reference, 0, injections.angle)[slacks]
         self.rating = self._ratings()
         self.power = self.power_for(state.p[:, None])
         self.table = self._table(state.devices.buses.device[is_node])
@@ -101,8 +101,10 @@ class Topology:
 
     @property
     def has_side_effects(self) -> bool:
-        """Whether switching an edge can change injections."""
-        return bool(self.state.redispatches) or self.state.injections[self.state.devices.injections.is_link].any()
+        """Whether switching an edge can change injections or slacks."""
+        state = self.state
+        has_link = state.injections[state.devices.injections.is_link].any()
+        return bool(state.redispatches or state.references.any() or has_link)
 
     def power_for(self, p: Vector) -> Vector:
         """Return `power` for other setpoints `p`, with one column per step."""
@@ -162,7 +164,8 @@ class Topology:
 def shares(state: State, p: Vector) -> Vector:
     """Return the MW that each injection has taken over in outages. `p` and the result have one column per step.
 
-    An area shares what its slacks would otherwise supply in addition. The solver finds the share of a slack itself.
+    An area shares what its slacks would otherwise supply in addition. The solver finds the share of a slack itself,
+    except that of an island's reference, which can pass this role to another generator.
     """
     buses = state.devices.injections.bus
     count = len(state.buses)
@@ -175,7 +178,8 @@ def shares(state: State, p: Vector) -> Vector:
             supplied = _divide(_deficits(before, before.power(p, taken)), before.area[buses], before.is_slack)
         areas = after.area[buses]
         missing = _deficits(after, after.power(p, taken)) - sum_by(areas, supplied * after.is_slack[:, None], count)
-        taken += _divide(missing, areas, weights * after.is_running) * ~after.is_slack[:, None]
+        is_explicit = after.is_reference | ~after.is_slack
+        taken += _divide(missing, areas, weights * after.is_running) * is_explicit[:, None]
     return taken
 
 

@@ -58,7 +58,7 @@ def pagerank(
         one of these targets takes time proportional to their number.
     source, target : str, optional
         The columns of a DataFrame with the ends of the edges. By default they are ``"source"`` and ``"target"``.
-        Without those they are the first two, and a single further column has the weights.
+        Without those, the DataFrame must have exactly two columns besides that of `weight`, the sources first.
     repeated : {"add", "replace"}, optional
         What a repeated edge means, in `G` and in later changes. With ``"add"`` it is a parallel edge, so the weights
         add up. With ``"replace"``, the last weight that was given applies. Default is ``"replace"`` for a NetworkX
@@ -74,7 +74,13 @@ def pagerank(
     InvalidSystem, InvalidOption
         If a weight is negative or not finite, an option is out of range, or no node of the graph has a positive
         weight in `personalization` or `dangling`. A square dense array is rejected as ambiguous: it may have edges or
-        be an adjacency matrix.
+        be an adjacency matrix. So is a DataFrame in which other columns could be the ends.
+
+    Warns
+    -----
+    WeirWarning
+        If a node with a positive weight in `personalization` or `dangling` is not in the graph. As in NetworkX it is
+        ignored, until it is added.
 
     Examples
     --------
@@ -99,7 +105,11 @@ def pagerank(
     guess = as_distribution(nstart, "nstart")
     schema = Schema(source, target, weight)
     kind = _kind_of(G, repeated)
-    return PageRank(RankSystem(_read(G, schema, kind.repeated), kind, settings, guess), schema)
+    system = RankSystem(_read(G, schema, kind.repeated), kind, settings, guess)
+
+    system.nodes.warn_of_unknown(settings.personalization, "personalization")
+    system.nodes.warn_of_unknown(settings.dangling, "dangling")
+    return PageRank(system, schema)
 
 
 def _solver_options(alpha: float, tol: float, max_iter: int | None) -> dict[str, Any]:

@@ -9,9 +9,9 @@ from typing import Any
 import numpy as np
 
 from weir._arrays import Array, Vector
-from weir._errors import UnknownName
+from weir._errors import UnknownName, warn
 from weir._pagerank.edges import POSITION
-from weir._pagerank.weights import Distribution
+from weir._pagerank.weights import Distribution, named
 
 
 class Nodes:
@@ -64,6 +64,12 @@ class Nodes:
         positions = self._find(distribution)
         weights = np.fromiter(distribution.values(), np.float64)
         return positions[positions >= 0], weights[positions >= 0]
+
+    def warn_of_unknown(self, distribution: Distribution | None, name: str) -> None:
+        """Report the nodes of the option `name` that are not in the graph. It is no error, as in NetworkX."""
+        unknown = [node for node in distribution or () if node not in self._positions]
+        if unknown:
+            warn(f"{name}: these nodes are not in the graph, and have no effect until they are added: {named(unknown)}")
 
     def grow(self, capacity: int) -> None:
         growth = capacity - len(self._nodes)

@@ -22,7 +22,7 @@ from weir._pagerank.edges import Edges
 from weir._pagerank.matrix import LinkMatrix
 from weir._pagerank.nodes import Nodes
 from weir._pagerank.tables import EdgeTable
-from weir._pagerank.weights import Distribution
+from weir._pagerank.weights import Distribution, named
 
 VACANCY_DIVISOR = 16
 """The system has this fraction of vacant positions for new nodes, which amortizes the cost of growing it."""
@@ -89,6 +89,7 @@ class RankSystem:
         settings = replace(self._settings, personalization=personalization)
         if self.nodes:
             self._check_distributions(settings, ())
+        self.nodes.warn_of_unknown(personalization, "personalization")
         b = self.nodes.to_vector(personalization)
         with self._updating():
             self._backend.update(None, b)
@@ -171,7 +172,9 @@ class RankSystem:
         """Check that each distribution has a node of the graph, once the `toggled` nodes are added or removed."""
         for name, weights in (("personalization", settings.personalization), ("dangling", settings.dangling)):
             if weights is not None and not any((node in self.nodes) != (node in toggled) for node in weights):
-                raise InvalidSystem(f"{name}: the graph must have a node with a positive weight", "invalid_system")
+                detail = f"{name}: the graph must have a node with a positive weight"
+                hint = f"it would have none of {named(list(weights))}" if weights else "give a node a weight"
+                raise InvalidSystem(detail, "invalid_system", hint)
 
     def _has_room(self, added: dict[Any, int]) -> bool:
         return len(self.nodes) + len(added) <= self._matrix.auxiliary

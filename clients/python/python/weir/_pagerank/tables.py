@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sized
 from dataclasses import dataclass, field
 from typing import Any
@@ -18,6 +19,11 @@ from weir._pagerank.numbering import Numbering, number_nodes
 from weir._pagerank.weights import MAX_WEIGHT, invalid_weight
 
 _DENSE_HINT = "pass scipy.sparse.csr_array(array) for an adjacency matrix, or the columns tuple(array.T) for edges"
+_COLUMNS_HINT = "name the columns with `source`, `target` and `weight`, or pass a tuple (sources, targets, weights)"
+
+_NOT_SOURCES = re.compile(r"(target|to|dst|dest|destination)([_ ].*)?|index|unnamed: \d+", re.IGNORECASE)
+_NOT_TARGETS = re.compile(r"(source|from|src|origin)([_ ].*)?|index|unnamed: \d+|weights?", re.IGNORECASE)
+"""Names that contradict the position of a column. pandas gives "index" and "Unnamed: 0" to row numbers."""
 
 
 @dataclass(frozen=True)
@@ -126,10 +132,13 @@ def _end_names(names: list[Any], schema: Schema) -> list[Any]:
     candidates = [name for name in names if name != schema.weight]
     if len(candidates) < 2:
         raise InvalidSystem(f"expected columns of sources and of targets, found {names}", "invalid_system")
-    if str(candidates[0]).lower() == "target" or str(candidates[1]).lower() == "source":
-        detail = f"the columns {candidates[:2]} would be the sources and the targets, in this order"
-        raise InvalidOption(detail, "invalid_request", "name them with `source` and `target`")
-    return candidates[:2]
+    if len(candidates) > 2:
+        detail = f"source, target: any two of the columns {candidates} may have the ends of the edges"
+        raise InvalidOption(detail, "invalid_request", _COLUMNS_HINT)
+    if _NOT_SOURCES.fullmatch(str(candidates[0])) or _NOT_TARGETS.fullmatch(str(candidates[1])):
+        detail = f"the columns {candidates} would be the sources and the targets, in this order"
+        raise InvalidOption(detail, "invalid_request", _COLUMNS_HINT)
+    return candidates
 
 
 def _weight_names(frame: Any, ends: list[Any], schema: Schema) -> list[Any]:
@@ -139,14 +148,9 @@ def _weight_names(frame: Any, ends: list[Any], schema: Schema) -> list[Any]:
     remaining = [name for name in frame.columns if name not in ends]
     if schema.weight in remaining or schema.weight != "weight":
         return [schema.weight]
-    if schema.source is not None or ends == ["source", "target"]:
-        if numeric := [name for name in frame.select_dtypes("number").columns if name not in ends]:
-            warn(f"the columns {numeric} are ignored; name one of them as `weight`, or pass weight=None")
-        return []
-    if len(remaining) > 1:
-        detail = f"weight: any of the columns {remaining} may have the weights"
-        raise InvalidOption(detail, "invalid_request", "name one of them, or pass weight=None")
-    return remaining
+    if numeric := [name for name in frame.select_dtypes("number").columns if name not in ends]:
+        warn(f"the columns {numeric} are ignored; name one of them as `weight`, or pass weight=None")
+    return []
 
 
 def _read_adjacency(matrix: Any, schema: Schema) -> EdgeTable:

@@ -7,6 +7,7 @@ from typing import Any
 from weir._errors import InvalidOption, InvalidSystem
 
 MAX_WEIGHT = 1e100
+MAX_NAMED_NODES = 5
 
 Distribution = dict[Any, float]
 """The positive weights of some nodes, which need not be in the graph."""
@@ -25,6 +26,13 @@ def as_weight(value: Any, name: str, owner: Any) -> float:
 
 def invalid_weight(value: Any, name: str, owner: Any) -> InvalidSystem:
     return InvalidSystem(f"{name} of {owner!r}: expected a number from 0 to 1e100, found {value!r}", "invalid_system")
+
+
+def named(nodes: list[Any]) -> str:
+    """Return the first of some nodes, for a message."""
+    shown = ", ".join(map(repr, nodes[:MAX_NAMED_NODES]))
+    omitted = len(nodes) - MAX_NAMED_NODES
+    return f"{shown} and {omitted:,} more" if omitted > 0 else shown
 
 
 def as_distribution(weights: Any, name: str) -> Distribution | None:
