@@ -189,3 +189,29 @@ fn free_address_space() -> Option<u64> {
 fn field(text: &str, label: &str) -> Option<u64> {
     text.split_once(label)?.1.split_whitespace().next()?.parse().ok()
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    const SIZE: Size = Size { order: 1_000, entries: 5_000 };
+
+    #[test]
+    fn limit_is_the_lower_of_the_request_and_a_share_of_the_machine() {
+        let total_kilobytes =
+            |label| field(&fs::read_to_string("/proc/meminfo").unwrap(), label).unwrap();
+        let total_bytes = (total_kilobytes("MemTotal:") + total_kilobytes("SwapTotal:")) << 10;
+
+        assert_eq!(limit(Some(1_000), SIZE, Reserve::SYSTEM).unwrap(), 1_000);
+        for requested in [None, Some(u64::MAX)] {
+            assert!(limit(requested, SIZE, Reserve::SYSTEM).unwrap() <= total_bytes / 2);
+        }
+    }
+
+    #[test]
+    fn work_that_no_machine_could_hold_is_a_shortage() {
+        let size = Size { order: 1 << 48, entries: 1 << 48 };
+        assert!(limit(None, size, Reserve::DROP_IN).is_err());
+        assert!(require(usize::MAX).is_err());
+    }
+}

@@ -230,10 +230,7 @@ export interface components {
              * @default true
              */
             auto_correction?: boolean | null;
-            /**
-             * @description Memory limit for a method's factors, basis and vectors, in bytes. A method that would need more is rejected.
-             * @default 4294967296
-             */
+            /** @description Memory limit for a method's factors, basis and vectors, in bytes. A method that would need more is rejected. By default, only the server's own limit applies. */
             max_memory_bytes?: number | null;
             /** @description Time limit for the whole session, including a live one, in milliseconds. It is checked between solver steps. */
             time_budget_ms?: number | null;
@@ -781,10 +778,7 @@ export interface components {
              * @default 10000
              */
             time_budget_ms?: number | null;
-            /**
-             * @description Memory limit for factors and vectors, in bytes.
-             * @default 1073741824
-             */
+            /** @description Memory limit for factors and vectors, in bytes. By default, only the server's own limit applies. */
             max_memory_bytes?: number | null;
             options?: components["schemas"]["EntriesOptions"] | null;
         };
@@ -817,10 +811,7 @@ export interface components {
              * @default 10000
              */
             time_budget_ms?: number | null;
-            /**
-             * @description Memory limit for factors and vectors, in bytes.
-             * @default 1073741824
-             */
+            /** @description Memory limit for factors and vectors, in bytes. By default, only the server's own limit applies. */
             max_memory_bytes?: number | null;
         };
         /** @description A system as uploaded files, and the entries of its solution to compute. */

@@ -697,8 +697,7 @@ impl Contents {
             entry.key.field == key.field
                 && entry.key.order == key.order
                 && entry.cholesky_order() == demand.cholesky_order()
-                && entry.factored.options().accepts_nearly_singular
-                    == options.accepts_nearly_singular
+                && entry.factored.options().shares_factors_with(options)
                 && entry.memory_bytes() <= options.max_memory_bytes
         };
         let mut candidates = Vec::from_iter(self.entries.iter().enumerate().filter(is_candidate));

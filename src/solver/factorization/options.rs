@@ -23,6 +23,11 @@ impl FactorizationOptions {
         Self { max_memory_bytes, accepts_nearly_singular: false, tries_natural_order: false }
     }
 
+    /// Returns whether the two differ at most in their memory limits.
+    pub(super) fn shares_factors_with(self, other: Self) -> bool {
+        Self { max_memory_bytes: other.max_memory_bytes, ..self } == other
+    }
+
     /// Returns the options of a factor whose solves are checked by the accuracy rule.
     pub(super) fn for_factor(self) -> FactorOptions {
         FactorOptions {

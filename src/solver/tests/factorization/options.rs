@@ -3,8 +3,8 @@
 use super::problem::Problem;
 use crate::tests::oracle::TestRng;
 use crate::{
-    CancelToken, Cholesky, EliminationOrder, ErrorKind, Factorization, FactorizationOptions,
-    Matrix, Orientation,
+    CancelToken, Cholesky, EliminationOrder, ErrorKind, Factorization, FactorizationCache,
+    FactorizationOptions, Matrix, Orientation,
 };
 
 fn natural() -> FactorizationOptions {
@@ -53,6 +53,14 @@ fn nearly_triangular_matrix_keeps_its_natural_order() {
     let reordered = Factorization::new(problem.matrix()).unwrap();
     assert!(3 * lu.memory_bytes() < reordered.memory_bytes());
     assert!(backward_error(&problem, &lu, rng) < 1e-13);
+
+    // An earlier call without the option does not impose its order.
+    let cache = FactorizationCache::new(u64::MAX);
+    cache
+        .factorize(problem.matrix(), FactorizationOptions::default(), &CancelToken::new())
+        .unwrap();
+    let cached = cache.factorize(problem.matrix(), natural(), &CancelToken::new()).unwrap();
+    assert_eq!(cached.value.memory_bytes(), lu.memory_bytes());
 }
 
 #[test]
