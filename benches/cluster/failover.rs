@@ -19,7 +19,8 @@ pub(crate) fn run(sessions: usize) {
 }
 
 fn fail_over(sessions: usize) -> Duration {
-    let (redis, system) = (Process::redis(), System::PowerGrid.build());
+    let redis = Process::redis();
+    let system = System::PowerGrid.build();
     let [owner, other] = [(); 2].map(|()| Process::weir(&["--store", &redis.redis_url()]));
     let open = |_| Client::connect(owner.address).open_session(&system, json!({}));
     let sessions: Vec<_> = (0..sessions).map(open).collect();

@@ -37,7 +37,8 @@ pub(crate) fn run(count: u32) {
 /// its duration and operation count.
 fn compare(title: &str, nodes: &[Process; 2], work: impl Fn(&Process) -> (Duration, u32)) {
     let cpu_time = || nodes.iter().map(Process::cpu_time).sum::<Duration>();
-    let (mut wall, mut cpu) = ([vec![], vec![]], [vec![], vec![]]);
+    let mut wall = [vec![], vec![]];
+    let mut cpu = [vec![], vec![]];
     for node in [0, 1].repeat(5) {
         let before = cpu_time();
         let (duration, count) = work(&nodes[node]);

@@ -227,7 +227,12 @@ pub(crate) fn is_frame(line: &str, kind: &str) -> bool {
 
 /// Returns the integer that follows `prefix` in `text`.
 pub(crate) fn number_after(text: &str, prefix: &str) -> Option<u64> {
-    text.split_once(prefix)?.1.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
+    text.split_once(prefix)?
+        .1
+        .split(|character: char| !character.is_ascii_digit())
+        .next()?
+        .parse()
+        .ok()
 }
 
 /// The time at which a subscriber first saw each version solved, starting with version 1.
@@ -262,12 +267,14 @@ pub(crate) fn update_lines(system: &LinearSystem) -> impl FnMut(usize) -> String
     // own source.
     static SOURCES: AtomicU32 = AtomicU32::new(0);
     let source = SOURCES.fetch_add(1, Ordering::Relaxed);
-    let (order, size) = (system.order(), 1e-4 * b_max(system));
+    let order = system.order();
+    let size = 1e-4 * b_max(system);
     let mut rng = ChaCha8Rng::seed_from_u64(7);
     move |index| {
-        let (row, value) =
-            (uniform_index(&mut rng, order), size.copysign(uniform_signed(&mut rng)));
-        let (delta, sequence) = (format!(r#"{{"indices":[{row}],"values":[{value}]}}"#), index + 1);
+        let row = uniform_index(&mut rng, order);
+        let value = size.copysign(uniform_signed(&mut rng));
+        let delta = format!(r#"{{"indices":[{row}],"values":[{value}]}}"#);
+        let sequence = index + 1;
         format!(
             r#"{{"type":"cost_update","delta_costs":{delta},"source_node":"s{source}","sequence":{sequence}}}"#
         ) + "\n"
@@ -295,7 +302,7 @@ impl Storm {
         let mut client = Client::connect(address);
         let mut response = client.start_upload(&session.target("POST", "/costs"));
         let reader = std::thread::spawn(move || {
-            let frames = response.frames().filter(|it| is_frame(it, "cost_acknowledgement"));
+            let frames = response.frames().filter(|frame| is_frame(frame, "cost_acknowledgement"));
             let accepted = frames.filter(|frame| frame.contains(r#""status":"accepted""#));
             accepted.map(|_| Instant::now()).collect::<Vec<_>>()
         });

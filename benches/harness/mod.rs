@@ -96,7 +96,11 @@ pub(crate) fn interleave(
             times.push(run());
         }
     }
-    contenders.into_iter().zip(times).map(|(it, times)| (it.0, median(&times))).collect()
+    contenders
+        .into_iter()
+        .zip(times)
+        .map(|(contender, times)| (contender.0, median(&times)))
+        .collect()
 }
 
 /// Prints each time with its ratio to the first.

@@ -75,7 +75,8 @@ impl Process {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id()));
         let stat = stat.expect("the process is running");
         let (_, fields) = stat.rsplit_once(") ").expect("the command is in parentheses");
-        let ticks = fields.split(' ').skip(11).take(2).map(|it| it.parse::<u32>().expect("ticks"));
+        let ticks =
+            fields.split(' ').skip(11).take(2).map(|field| field.parse::<u32>().expect("ticks"));
         Duration::from_millis(10) * ticks.sum()
     }
 

@@ -44,15 +44,22 @@ pub(crate) fn run(arguments: &Arguments) {
     println!("{session_count} sessions: {:.0} MB", server.resident_megabytes());
 
     let subscribers = |count| -> Vec<TcpStream> {
-        sessions.iter().cycle().take(count).map(|it| subscribe(server.address, it)).collect()
+        sessions
+            .iter()
+            .cycle()
+            .take(count)
+            .map(|session| subscribe(server.address, session))
+            .collect()
     };
-    let (sockets, _stalled) = (subscribers(streams), subscribers(STALLED));
+    let sockets = subscribers(streams);
+    let _stalled = subscribers(STALLED);
     println!("with {streams} idle streams: {:.0} MB", server.resident_megabytes());
     let readers = std::thread::spawn(move || read_all(sockets));
 
     // Each update produces one frame for every subscriber of its session.
     let rate = (rate * session_count as u64 / streams as u64).max(1);
-    let (start, count) = (Instant::now(), ((warm_up + seconds) * rate) as usize);
+    let start = Instant::now();
+    let count = ((warm_up + seconds) * rate) as usize;
     let measured_from = start + Duration::from_secs(warm_up);
     let cpu = std::thread::scope(|scope| {
         let sender = scope.spawn(|| send(server.address, &sessions, (start, rate), count));
@@ -97,7 +104,8 @@ fn read_all(sockets: Vec<TcpStream>) -> Vec<SolvedTimes> {
 async fn read(socket: TcpStream) -> SolvedTimes {
     socket.set_nonblocking(true).expect("the socket is open");
     let socket = tokio::net::TcpStream::from_std(socket).expect("a runtime is running");
-    let (mut lines, mut solved) = (BufReader::new(socket).lines(), SolvedTimes::default());
+    let mut lines = BufReader::new(socket).lines();
+    let mut solved = SolvedTimes::default();
     loop {
         let line = lines.next_line().await.ok().flatten().expect("the stream has an end frame");
         if line.contains(r#""reason":"draining""#) {
@@ -112,7 +120,8 @@ fn send(address: SocketAddr, sessions: &[Session], (start, rate): (Instant, u64)
     let mut client = Client::connect(address);
     let mut response = client.start_upload("POST /api/v1/swarm/costs?acknowledge=rejected");
     client.upload((start, Some(rate)), count, |index| {
-        let (id, row) = (&sessions[index % sessions.len()].id, index / sessions.len() * 37 % ORDER);
+        let id = &sessions[index % sessions.len()].id;
+        let row = index / sessions.len() * 37 % ORDER;
         let value = if index.is_multiple_of(2) { 1e-4 } else { -1e-4 };
         let delta = format!(r#"{{"indices":[{row}],"values":[{value}]}}"#);
         format!(r#"{{"session_id":"{id}","delta_costs":{delta}}}"#) + "\n"

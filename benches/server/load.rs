@@ -147,7 +147,9 @@ fn run_local(arguments: &Arguments) {
     let (start, end) = cluster.steady_state(arguments, scale, &users, streams);
 
     let nodes = Vec::from_iter(cluster.processes.drain(..count as usize));
-    nodes.iter().for_each(Process::terminate);
+    for node in &nodes {
+        node.terminate();
+    }
     let deadline = Instant::now() + 3 * TIMEOUT;
     for node in nodes {
         node.wait_until(deadline);
@@ -193,7 +195,8 @@ impl Cluster {
     /// Returns the CPU time of the nodes and Redis during `work`, and its result.
     fn cpu_time_during<T>(&self, work: impl FnOnce() -> T) -> (Duration, T) {
         let total = || self.processes.iter().map(Process::cpu_time).sum::<Duration>();
-        let (before, result) = (total(), work());
+        let before = total();
+        let result = work();
         (total().saturating_sub(before), result)
     }
 
@@ -203,8 +206,10 @@ impl Cluster {
             let system = gallery::diagonally_dominant(order, 5 * order, 1).expect("sizes in range");
             (order, Arc::new(live_request(&system, &json!({"swarm_enabled": is_certified}))))
         };
-        let (heavy, light) = (request(HEAVY, false), request(LIGHT, false));
+        let heavy = request(HEAVY, false);
+        let light = request(LIGHT, false);
         let certified = request(LIGHT, true);
+
         let start = Instant::now();
         let end = start + Duration::from_secs(arguments.ramp_up);
         // Of 100 arrivals, 60 are active (one of them certified) and 40 are idle.
@@ -229,6 +234,7 @@ impl Cluster {
         });
         sleep_until(end);
         print_outcomes("arrivals", &arrivals);
+
         let (active, idle): (Vec<_>, Vec<_>) = arrivals
             .into_iter()
             .filter_map(|arrival| arrival.result.ok())
@@ -250,8 +256,8 @@ impl Cluster {
     ) -> Period {
         let rate = |target: f64, each| ((scale * target / each as f64).round() as usize).max(1);
         let entries = entries as usize;
-        let (update_rate, verify_rate) =
-            (rate(MATRIX_UPDATES, entries), rate(PROBES, PROBES_PER_REQUEST));
+        let update_rate = rate(MATRIX_UPDATES, entries);
+        let verify_rate = rate(PROBES, PROBES_PER_REQUEST);
         let solve_rate = rate(ITERATIONS, ITERATIONS_PER_SOLVE);
         let verify = |index: usize| {
             let User { node, session, .. } = &users[index % users.len()];
@@ -285,7 +291,7 @@ impl Cluster {
                 let threads =
                     requests.map(|(rate, offer)| scope.spawn(move || offer(period, rate)));
                 let updates = self.update_all(users, streams, period, update_rate, entries);
-                (updates, threads.map(|it| it.join().expect("no sender panics")))
+                (updates, threads.map(|thread| thread.join().expect("no sender panics")))
             })
         });
         let sessions =
@@ -324,13 +330,15 @@ impl Cluster {
 
         // Work that completes after the steady state does not count toward its throughput.
         let achieved = |outcomes: &[Outcome], each| {
-            let completed = outcomes.iter().filter(|it| it.result.is_ok() && it.ended <= end);
+            let completed =
+                outcomes.iter().filter(|outcome| outcome.result.is_ok() && outcome.ended <= end);
             Some((completed.count() * each) as f64 / seconds as f64)
         };
         let iterations = achieved(&solves, ITERATIONS_PER_SOLVE);
-        let (matrix_updates, probes) = (update_rate * entries, verify_rate * PROBES_PER_REQUEST);
-        let (updated, probed) =
-            (achieved(&updates, entries), achieved(&verifications, PROBES_PER_REQUEST));
+        let matrix_updates = update_rate * entries;
+        let probes = verify_rate * PROBES_PER_REQUEST;
+        let updated = achieved(&updates, entries);
+        let probed = achieved(&verifications, PROBES_PER_REQUEST);
         println!("\n| throughput | target | offered | achieved | met |\n|---|---|---|---|---|");
         print_row("concurrent sessions", 1e3, Some((1e3 * fraction) as usize), sessions);
         print_row(
@@ -533,7 +541,8 @@ fn from_now(seconds: u64) -> Period {
 /// Prints the CPU time per update of one server without a store. Each of 200 sessions has a diagonal
 /// system and a subscriber.
 pub(crate) fn overhead(rate: u64) {
-    let (server, runtime) = (crate::start_server(), start_runtime());
+    let server = crate::start_server();
+    let runtime = start_runtime();
     let system = gallery::diagonally_dominant(LIGHT, LIGHT, 1).expect("sizes in range");
     let address = server.address;
     let open = |_| {
@@ -552,7 +561,9 @@ pub(crate) fn overhead(rate: u64) {
 
     // The sockets of the subscribers can buffer all of these frames.
     let (users, _streams): (Vec<_>, Vec<_>) = (0..200).map(open).unzip();
-    let (mut client, start, count) = (Client::connect(address), Instant::now(), 8_000);
+    let mut client = Client::connect(address);
+    let start = Instant::now();
+    let count = 8_000;
     let send = |k: usize| {
         let user = &users[k % users.len()];
         sleep_until(due_time(start, rate, k));
@@ -608,7 +619,7 @@ fn print_latencies_by_class(outcomes: &[Outcome], orders: &[usize]) {
 fn print_outcomes<T>(name: &str, outcomes: &[Outcome<T>]) {
     let [completed, rejected, unfinished] =
         [None, Some(Failure::Rejected), Some(Failure::Unfinished)].map(|kind| {
-            outcomes.iter().filter(|it| it.result.as_ref().err() == kind.as_ref()).count()
+            outcomes.iter().filter(|outcome| outcome.result.as_ref().err() == kind.as_ref()).count()
         });
     println!("{name}: {completed} completed, {rejected} rejected, {unfinished} unfinished");
 }
@@ -616,9 +627,9 @@ fn print_outcomes<T>(name: &str, outcomes: &[Outcome<T>]) {
 /// Prints a row of the throughput table. A target is met within 1%, because the requests that are
 /// in flight at the end keep an achieved rate below the offered rate.
 fn print_row(name: &str, target: f64, offered: Option<usize>, achieved: Option<f64>) {
-    let met = if achieved.is_some_and(|it| it >= 0.99 * target) { "yes" } else { "no" };
-    let offered = offered.map_or("-".to_owned(), |it| it.to_string());
-    let achieved = achieved.map_or("no response".to_owned(), |it| format!("{it:.0}"));
+    let met = if achieved.is_some_and(|rate| rate >= 0.99 * target) { "yes" } else { "no" };
+    let offered = offered.map_or("-".to_owned(), |count| count.to_string());
+    let achieved = achieved.map_or("no response".to_owned(), |rate| format!("{rate:.0}"));
     println!("| {name} | {target} | {offered} | {achieved} | {met} |");
 }
 

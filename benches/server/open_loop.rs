@@ -74,7 +74,11 @@ pub(crate) fn offer<T: Send + 'static, F: Future<Output = Result<T, Failure>> + 
             Outcome { due, ended: Instant::now(), result }
         })
     }));
-    runtime.block_on(join_all(tasks)).into_iter().map(|it| it.expect("no request panics")).collect()
+    runtime
+        .block_on(join_all(tasks))
+        .into_iter()
+        .map(|joined| joined.expect("no request panics"))
+        .collect()
 }
 
 pub(crate) fn sleep_until(time: Instant) {

@@ -41,8 +41,8 @@ pub(crate) fn monitoring(requests: u32) {
     let server = Process::weir(&["--store", "none"]);
     let contenders =
         [("no scrape", false), ("a scrape every second", true)].map(|(name, scrapes)| {
-            let (server, mut send) =
-                (&server, repeater(&server, ("POST", "/costs", SMALL_UPDATE), requests));
+            let server = &server;
+            let mut send = repeater(server, ("POST", "/costs", SMALL_UPDATE), requests);
             Contender::new(name, move || {
                 let (done, running) = mpsc::channel::<()>();
                 let mut scraper = Client::connect(server.address);
@@ -59,6 +59,7 @@ pub(crate) fn monitoring(requests: u32) {
             })
         });
     print_comparison("server CPU time per update", &interleave(15, contenders.into()));
+
     let mut scraper = Client::connect(server.address);
     let scrape = || (0..1_000).for_each(|_| drop(scraper.request("GET /metrics", "")));
     println!("server CPU time per scrape: {:.0?}", server.cpu_time_during(scrape).0 / 1_000);
@@ -67,7 +68,8 @@ pub(crate) fn monitoring(requests: u32) {
 pub(crate) fn persistence(requests: u32) {
     // A temporary directory in memory would make syncing free.
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
-    let (path, redis) = (dir.path().to_str().expect("a UTF-8 path"), Process::redis());
+    let path = dir.path().to_str().expect("a UTF-8 path");
+    let redis = Process::redis();
     let servers = [
         ("no store", Process::weir(&["--store", "none"])),
         ("embedded store, sync", Process::weir(&["--store", path, "--durability", "sync"])),

@@ -9,7 +9,8 @@ use crate::http::{Client, SolvedTimes, Storm, b_max, is_frame};
 use crate::start_server;
 
 pub(crate) fn run(name: System, rate: u64, seconds: u64, follow: Option<usize>) {
-    let (server, system) = (start_server(), name.build());
+    let server = start_server();
+    let system = name.build();
     let count = (rate * seconds) as usize;
     // Limit each residual entry to 1e-8 ‖b‖∞. The tolerance is relative to ‖b‖₂, so convert it.
     let norm = system.b().iter().map(|value| value * value).sum::<f64>().sqrt();
@@ -21,8 +22,10 @@ pub(crate) fn run(name: System, rate: u64, seconds: u64, follow: Option<usize>) 
     let followed = follow.map_or("all".to_owned(), |count| list(count).join(","));
     client.send(&session.target("GET", &format!("/stream?follow={followed}")), "");
     let subscriber = std::thread::spawn(move || {
-        let (mut solved, mut estimated) = (SolvedTimes::default(), SolvedTimes::default());
-        let (mut bounds, mut frames) = (vec![], client.frames());
+        let mut solved = SolvedTimes::default();
+        let mut estimated = SolvedTimes::default();
+        let mut bounds = vec![];
+        let mut frames = client.frames();
         while solved.0.len() < count {
             let frame = frames.next().expect("the stream stays open");
             solved.record(&frame);

@@ -30,12 +30,13 @@ pub(crate) fn first_frame() {
 }
 
 pub(crate) fn throughput(streams: u32, iterations: u32) {
-    let (server, request) = (start_server(), slow_solve(iterations / streams));
+    let server = start_server();
+    let request = slow_solve(iterations / streams);
     let read_all = || {
         std::thread::scope(|scope| {
             let read = |_| scope.spawn(|| count_frames(server.address, &request));
             let readers: Vec<_> = (0..streams).map(read).collect();
-            readers.into_iter().map(|it| it.join().expect("no reader panics")).sum::<u32>()
+            readers.into_iter().map(|reader| reader.join().expect("no reader panics")).sum::<u32>()
         })
     };
     for _ in 0..3 {

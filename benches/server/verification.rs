@@ -14,7 +14,8 @@ use crate::start_server;
 const RATE: u64 = 10_000;
 
 pub(crate) fn run(name: System, seconds: u64) {
-    let (server, system) = (start_server(), name.build());
+    let server = start_server();
+    let system = name.build();
     let connect = || Client::connect(server.address);
     let storm = |session: &Session| {
         Storm::run(server.address, session, &system, Some(RATE), (RATE * seconds) as usize)
@@ -51,13 +52,16 @@ pub(crate) fn run(name: System, seconds: u64) {
 /// latency.
 fn verify(mut client: Client, session: &Session, probes: usize, duration: Duration) -> String {
     let body = json!({"session_id": session.id, "probe_count": probes}).to_string();
-    let (start, mut times, mut verified) = (Instant::now(), vec![], 0);
+    let start = Instant::now();
+    let mut times = vec![];
+    let mut verified = 0;
     while start.elapsed() < duration {
         let (time, response) = wall_time(|| client.request("POST /api/v1/verify", &body));
         verified += usize::from(response.contains(r#""verified":true"#));
         times.push(time);
     }
     let rate = (times.len() * probes) as f64 / start.elapsed().as_secs_f64();
-    let (count, latency) = (times.len(), percentiles(&times));
+    let count = times.len();
+    let latency = percentiles(&times);
     format!("{probes} probes each: {rate:.0} probes/s, {latency}; {verified} of {count} verified")
 }

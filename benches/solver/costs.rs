@@ -49,6 +49,7 @@ pub(crate) fn run(name: &str, system: &LinearSystem) {
             }
         }
     }
+
     println!("system {name}: ns per unit of work, and passes over A");
     let pass = (system.nonzeros() + system.order()) as f64;
     for (kind, (work, time)) in totals.0.iter().filter(|(_, (work, _))| *work > 0) {

@@ -47,12 +47,14 @@ fn for_each_kind(visit: fn(&str, &LinearSystem)) {
         generated("convection", gallery::convection_diffusion(side, 50.0, 1));
     }
     generated("strong convection", gallery::convection_diffusion(200, 2e3, 1));
+
     for n in [10_000, 100_000] {
         generated("random, dominant", gallery::diagonally_dominant(n, 5 * n, 1));
     }
     for scale in [13, 16] {
         generated("PageRank", gallery::page_rank(scale, 10 << scale, 1));
     }
+
     for side in [100, 300] {
         generated("resistor grid", gallery::resistor_grid(side, 1));
     }
@@ -100,7 +102,8 @@ fn compare(system: &LinearSystem, factor: u32) -> Vec<(String, Duration)> {
 
 fn single_methods() -> impl Iterator<Item = Options> {
     use {MethodName as M, PreconditionerName as P};
-    let preconditioned = |method| [P::Jacobi, P::Ilu, P::Amg].map(|it| options(method, Some(it)));
+    let preconditioned =
+        |method| [P::Jacobi, P::Ilu, P::Amg].map(|name| options(method, Some(name)));
     let krylov = [M::Cg, M::Bicgstab, M::Gmres].into_iter().flat_map(preconditioned);
     krylov.chain([M::GaussSeidel, M::Jacobi, M::Direct].map(|method| options(method, None)))
 }
@@ -116,7 +119,8 @@ fn solve(
     options: &Options,
     limit: Option<Duration>,
 ) -> Option<(Duration, Solver)> {
-    let (system, analysis) = (system.clone(), analysis.clone());
+    let system = system.clone();
+    let analysis = analysis.clone();
     let start = ProcessTime::now();
     let mut solver =
         Solver::open(system, Some(analysis), None, options.clone(), Mode::Once).ok()?;

@@ -76,8 +76,8 @@ impl ApiClient {
     async fn read(&self, request: SendClientRequest, max_bytes: usize) -> Result<Bytes, ApiError> {
         let unreachable = |error| ApiError::Unreachable { base: self.base.clone(), error };
         let response = request.await.map_err(|error| unreachable(describe_error(&error)))?;
-        let (status, can_retry) =
-            (response.status(), response.headers().contains_key("retry-after"));
+        let status = response.status();
+        let can_retry = response.headers().contains_key("retry-after");
         let body = response.timeout(self.timeout).body().limit(max_bytes).await;
         let body = body.map_err(|error| unreachable(error.to_string()))?;
         if status.is_success() {
@@ -89,7 +89,8 @@ impl ApiClient {
         }
 
         let field = |name: &str| problem[name].as_str().unwrap_or_default();
-        let (code, detail) = (field("type").replace("/problems/", ""), field("detail").to_owned());
+        let code = field("type").replace("/problems/", "");
+        let detail = field("detail").to_owned();
         let detail = match field("hint") {
             hint if hint.is_empty() || matches!(status.as_u16(), 401 | 403 | 404) => detail,
             hint => format!("{detail}; {hint}"),

@@ -99,6 +99,7 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<ChildProcess>, String> {
             address
         }
     };
+
     let weir = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut addresses = vec![];
     for number in 0..arguments.nodes {
@@ -119,6 +120,7 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<ChildProcess>, String> {
         addresses.push((node.child.id(), address));
         children.push(node);
     }
+
     outln!("Started a cluster on a shared Redis store (nodes: {}):\n", addresses.len());
     for (number, (pid, address)) in (0..).zip(&addresses) {
         outln!("  {}   {address}   process {pid}", node_name(number));
@@ -143,7 +145,8 @@ fn node_name(number: u16) -> String {
 ///
 /// An existing list is never replaced, because certificates may depend on it.
 fn ensure_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
-    let (list, dir) = (Path::new(VALIDATORS_FILE), Path::new(KEY_DIR));
+    let list = Path::new(VALIDATORS_FILE);
+    let dir = Path::new(KEY_DIR);
     let keys: Vec<_> =
         (0..nodes).map(|number| dir.join(format!("{}.key", node_name(number)))).collect();
     let validators =
@@ -166,8 +169,10 @@ fn ensure_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
 
 /// Starts Redis on a free local port with a temporary folder, and returns the process and its URL.
 fn start_redis() -> Result<(ChildProcess, String), String> {
-    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr());
+    let free =
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
     let port = free.map_err(|error| error.to_string())?.port();
+
     // The shell kills Redis when its standard input closes, which happens however this process
     // exits.
     let script = r#"
@@ -189,6 +194,7 @@ fn start_redis() -> Result<(ChildProcess, String), String> {
             "cannot start Redis: {error}; pass a running Redis server with --store redis://HOST"
         )
     })?;
+
     let mut output = child.stdout.take().map(BufReader::new);
     let lines = output.as_mut().map(|output| output.lines()).into_iter().flatten();
     let is_ready = lines.map_while(Result::ok).any(|line| line.contains("Ready to accept"));
@@ -229,10 +235,12 @@ fn start_node(
     if std::env::var_os("WEIR_LOG_LEVEL").is_none() {
         command.args(["--log-level", "warn"]);
     }
+
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     let mut child = command.spawn().map_err(|error| {
         format!("cannot start a node: {error}; check that the weir executable can be run")
     })?;
+
     let mut output = child.stdout.take().map(BufReader::new);
     let mut line = String::new();
     // A node that exits before printing its startup line has already reported the reason.
@@ -296,10 +304,10 @@ fn supervise(mut children: Vec<ChildProcess>) -> ExitCode {
         let clock = Clock::system();
         let all_exited = async {
             while !children.is_empty() {
-                children.retain_mut(|it| match it.child.try_wait() {
+                children.retain_mut(|process| match process.child.try_wait() {
                     Ok(None) => true,
                     Ok(Some(_)) | Err(_) => {
-                        outln!("{} has exited", it.name);
+                        outln!("{} has exited", process.name);
                         false
                     }
                 });

@@ -210,6 +210,7 @@ fn generate(arguments: &GenerateArguments) -> Result<(), InputError> {
     if to_stdout && arguments.known_solution {
         return Err(InputError::SolutionNeedsFile);
     }
+
     let comments = [format!("weir generate {} --seed {}", kind.to_command_line(), arguments.seed)];
     let system = kind.system(arguments.seed)?;
     if to_stdout {
@@ -218,12 +219,14 @@ fn generate(arguments: &GenerateArguments) -> Result<(), InputError> {
         let _ = write_matrix(&mut output, system.matrix(), &comments).and_then(|()| output.flush());
         return Ok(());
     }
+
     let (system, solution) = if arguments.known_solution {
         let (system, solution) = gallery::with_known_solution(system, arguments.seed);
         (system, Some(solution))
     } else {
         (system, None)
     };
+
     let b_path = sibling_path(path, "b")?;
     save(path, |output| write_matrix(output, system.matrix(), &comments))?;
     save(&b_path, |output| write_vector(output, system.b(), &comments))?;
@@ -234,7 +237,9 @@ fn generate(arguments: &GenerateArguments) -> Result<(), InputError> {
         written =
             format!("{}, {} and {}", path.display(), b_path.display(), solution_path.display());
     }
-    let (order, nonzeros) = (format_count(system.order()), format_count(system.nonzeros()));
+
+    let order = format_count(system.order());
+    let nonzeros = format_count(system.nonzeros());
     outln!("{written}: {order} unknowns, {nonzeros} nonzeros");
     Ok(())
 }

@@ -163,12 +163,14 @@ fn add_line(file: &Path, line: &str) -> Result<(), AddKeyError> {
     // Lock the directory so that concurrent runs do not overwrite each other's keys.
     let dir = fs::File::open(dir.unwrap_or(Path::new(".")))?;
     dir.lock()?;
+
     let before = match fs::read_to_string(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         read => read?,
     };
     let text = insert_line(&before, line);
     AccessSettings::from_yaml(&text)?;
+
     let temp_path = file.with_extension("new");
     let mut temp_file = fs::OpenOptions::new()
         .write(true)
@@ -183,6 +185,7 @@ fn add_line(file: &Path, line: &str) -> Result<(), AddKeyError> {
         // Best effort: only root can preserve the owner of another user's file.
         let _ = chown(&temp_path, Some(metadata.uid()), Some(metadata.gid()));
     }
+
     Ok(fs::rename(&temp_path, file)?)
 }
 
@@ -221,7 +224,8 @@ mod tests {
         let indented = handwritten.replace("\n- ", "\n      - ");
         let first = format!("keys:\n{}\n\nlimits: {{}}\n", line("a"));
         for text in ["", "limits: {}", "keys:", &handwritten, &indented, &first] {
-            let (one, before) = (insert_line(text, &line("b")), AccessSettings::from_yaml(text));
+            let one = insert_line(text, &line("b"));
+            let before = AccessSettings::from_yaml(text);
             let two = insert_line(&one, &line("c"));
             let settings =
                 AccessSettings::from_yaml(&two).unwrap_or_else(|error| panic!("{error}: {two}"));

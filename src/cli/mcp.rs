@@ -53,6 +53,7 @@ pub(crate) fn run(arguments: &McpArguments) -> ExitCode {
         ..NodeConfig::for_cores(cores)
     };
     let limits = HttpConfig::new(([127, 0, 0, 1], 0).into(), cores);
+
     let system = actix::System::new();
     let served = system.block_on(async {
         weir_mcp::serve_stdio(&limits, Node::launch(&config, NodeId::default()), Path::new("."))
@@ -60,6 +61,7 @@ pub(crate) fn run(arguments: &McpArguments) -> ExitCode {
     });
     // Dropping the system would wait for the thread that reads standard input.
     std::mem::forget(system);
+
     served.map_or_else(
         |error| {
             errln!("weir: {error}");

@@ -145,7 +145,7 @@ fn handle_parse_error(error: &clap::Error) -> ExitCode {
             &error.render().to_string().trim_start_matches("error: ").trim(),
         );
     }
-    if error.print().is_err_and(|it| it.kind() != std::io::ErrorKind::BrokenPipe) {
+    if error.print().is_err_and(|failure| failure.kind() != std::io::ErrorKind::BrokenPipe) {
         return ExitCode::from(2);
     }
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))

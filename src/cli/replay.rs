@@ -89,28 +89,34 @@ pub(crate) fn run(arguments: &ReplayArguments) -> ExitCode {
 /// Prints the trace, and returns whether all invariants held.
 fn replay(arguments: &ReplayArguments) -> Result<bool, String> {
     let loaded = LoadedScenario::read(&arguments.scenario, arguments.bug)?;
-    let (outcome, defaults) = (loaded.run(arguments.seed, Detail::Full)?, loaded.scenario.replay);
-    let granularity = if arguments.show.map_or(defaults.actors, |it| it == Parties::Actors) {
-        Granularity::Actors
-    } else {
-        Granularity::Nodes
-    };
+    let outcome = loaded.run(arguments.seed, Detail::Full)?;
+    let defaults = loaded.scenario.replay;
+
+    let granularity =
+        if arguments.show.map_or(defaults.actors, |parties| parties == Parties::Actors) {
+            Granularity::Actors
+        } else {
+            Granularity::Nodes
+        };
     let to = arguments.to.or(defaults.to).map_or(Duration::MAX, |to| to.0);
     let range = arguments.from.unwrap_or(defaults.from).0..=to;
     let mut lines = protocol_trace::lines(&outcome.trace, granularity);
     lines.retain(|line| range.contains(&line.at) && arguments.matches(line));
+
     let format = match arguments.format {
         Format::Text => protocol_trace::to_text,
         Format::Timed => protocol_trace::to_timed_text,
         Format::Mermaid => protocol_trace::to_mermaid,
     };
     write_output(&format(&lines), None)?;
+
     if outcome.trace.details().omitted_steps > 0 {
         let limit = format_count(MAX_STEPS);
         errln!("warning: only the first {limit} messages were traced; shorten the scenario");
     } else if lines.is_empty() {
         errln!("warning: no message matches; check --source, --kind, --show, --from and --to");
     }
+
     let violations = &outcome.findings.violations;
     for violation in violations {
         errln!("{}", describe_violation(violation));

@@ -111,10 +111,12 @@ fn read(arguments: &ReportArguments) -> Result<(Contents, Vec<String>), String> 
     if logs > 0 && from.or(*to).is_some() {
         return Err("--from and --to apply only to recordings, not to histogram logs".to_owned());
     }
-    let (from, to) = (from.unwrap_or_default().0, to.map_or(Duration::MAX, |to| to.0));
+    let from = from.unwrap_or_default().0;
+    let to = to.map_or(Duration::MAX, |to| to.0);
     let mut contents = Contents::new(from..=to);
     for input in inputs {
-        let Some(offset) = input.started.zip(first).map(|(it, first)| it.duration_since(first))
+        let Some(offset) =
+            input.started.zip(first).map(|(started, first)| started.duration_since(first))
         else {
             contents.read_log(input)?;
             continue;

@@ -222,6 +222,7 @@ impl ServeArguments {
             allow_host,
             ..
         } = self;
+
         let replica_bytes = match limits.max_sessions {
             0 => memory.systems(),
             _ => memory.systems() / 3,
@@ -231,6 +232,7 @@ impl ServeArguments {
         } else {
             memory.systems()
         };
+
         let defaults = NodeConfig::for_cores(cores);
         let node = NodeConfig {
             workers: workers.unwrap_or(defaults.workers),
@@ -256,6 +258,7 @@ impl ServeArguments {
             linger: persistence.linger,
             ..defaults
         };
+
         let defaults = HttpConfig::new(self.address(), cores);
         let max_body_bytes =
             usize::try_from(limits.max_body.unwrap_or(memory.body())).unwrap_or(usize::MAX);
@@ -276,6 +279,7 @@ impl ServeArguments {
             aliases: self.monitoring.aliases(),
             ..defaults
         };
+
         (node, http)
     }
 }
@@ -395,7 +399,8 @@ pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
         // the process.
         let _ = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()));
         let bound = socket.local_addr().ok().and_then(|bound| bound.as_socket());
-        let (port, bound) = (http.bind.port(), bound.unwrap_or(http.bind));
+        let port = http.bind.port();
+        let bound = bound.unwrap_or(http.bind);
         let links = Arc::new(TlsLinks::generate());
         let signer = keys.as_ref().and_then(|keys| keys.signer.as_ref());
         let validator_name = signer.map(|signer| signer.name.clone());
@@ -460,7 +465,10 @@ pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
             Requirement::AccessFile => arguments.access.access.is_some(),
             Requirement::IdentityProvider => {
                 !arguments.access.accept_tokens
-                    || http.authenticator.as_ref().is_none_or(|it| it.has_identity_provider())
+                    || http
+                        .authenticator
+                        .as_ref()
+                        .is_none_or(|authenticator| authenticator.has_identity_provider())
             }
             Requirement::TraceCollector => {
                 !arguments.monitoring.wants_traces() || telemetry.traces.is_some()
@@ -478,7 +486,8 @@ pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
             ByteSize(http.max_body_bytes as u64)
         );
 
-        let (id, fault_injector) = (NodeId(bound.port()), test_hooks::fault_injector());
+        let id = NodeId(bound.port());
+        let fault_injector = test_hooks::fault_injector();
         let parts = NodeParts { id, storage, links, keys, telemetry, fault_injector };
         let node = Node::launch_with(&node, parts);
         // The server starts first, so that it can respond to probes in the meantime.
@@ -535,6 +544,7 @@ fn report_restore(result: Result<RestoreSummary, NodeError>) -> Result<(), ExitC
             errln!("weir: {error}");
             ExitCode::FAILURE
         })?;
+
     let failed = failed.len();
     if restored + evicted + expired + failed > 0 {
         // The log has the reason for each failure.
@@ -558,7 +568,8 @@ fn report_restore(result: Result<RestoreSummary, NodeError>) -> Result<(), ExitC
 }
 
 fn print_banner(server: &RunningServer, http: &HttpConfig) {
-    let (address, scheme) = (server.address, if http.tls.is_some() { "https" } else { "http" });
+    let address = server.address;
+    let scheme = if http.tls.is_some() { "https" } else { "http" };
     outln!("weir is listening on {scheme}://{address}");
     outln!("open that URL in a browser for the start page, or /status for the server's status");
     if http.authenticator.is_none() {
@@ -620,6 +631,7 @@ const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Waits for the next SIGTERM or SIGINT.
 pub(crate) async fn next_signal(terminate: &mut Signal, interrupt: &mut Signal) {
-    let (terminate, interrupt) = (pin!(terminate.recv()), pin!(interrupt.recv()));
+    let terminate = pin!(terminate.recv());
+    let interrupt = pin!(interrupt.recv());
     select(terminate, interrupt).await;
 }

@@ -270,6 +270,7 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
         check_writable(path)?;
     }
     arguments.check_stdin()?;
+
     let clock = Clock::system();
     let mut timing = Timing::start(&clock);
     let Input { system, b, network } = arguments.read_input()?;
@@ -277,6 +278,7 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
     let guess = guess.map(|path| read_vector(path, system.order())).transpose()?;
     let options = Options { max_memory_bytes: arguments.options.memory_limit(&system)?, ..options };
     timing.read = timing.lap();
+
     let analysis = Analysis::new(&system);
     timing.analyze = timing.lap();
     let mut report = Report::new(&arguments.matrix, &b, &system, &analysis, &options);
@@ -290,10 +292,12 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
             };
             let outcome = drive(&mut solver, &limits, &clock, &mut display);
             display.finish();
+
             timing.setup += outcome.setup;
             timing.iterate = outcome.iterate;
             report.record_run(&outcome, &mut solver);
             report.finish(timing);
+
             let mut x = solver.iterate();
             if let Some(network) = network {
                 report.record_network(network, &mut x);
@@ -312,6 +316,7 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
             report.finish(timing);
         }
     }
+
     print_report(&report, arguments.json, to_stdout);
     Ok(report)
 }
@@ -326,7 +331,8 @@ fn print_report(report: &Report, json: bool, solution_on_stdout: bool) {
 /// Returns a flag that the first Ctrl-C sets. A second Ctrl-C exits with the conventional code 130.
 fn register_interrupt_flag() -> Arc<AtomicBool> {
     let flag = Arc::new(AtomicBool::new(false));
-    let (signal, code) = (signal_hook::consts::SIGINT, 130);
+    let signal = signal_hook::consts::SIGINT;
+    let code = 130;
     // If registration fails, SIGINT keeps its default behavior.
     let _ = flag::register_conditional_shutdown(signal, code, Arc::clone(&flag));
     let _ = flag::register(signal, Arc::clone(&flag));

@@ -65,7 +65,8 @@ impl<'a> SparsityPlot<'a> {
     }
 
     fn caption(&self) -> String {
-        let (order, entries) = (self.grid.order, self.grid.entries);
+        let order = self.grid.order;
+        let entries = self.grid.entries;
         let percent = 100.0 * entries as f64 / (order as f64).powi(2);
         let percent =
             if percent >= 0.01 { format!("{percent:.2}") } else { format!("{percent:.1e}") };
@@ -96,7 +97,8 @@ impl<'a> SparsityPlot<'a> {
 
     fn color(&self, shade: f64) -> Color {
         std::array::from_fn(|channel| {
-            let (light, dark) = (f64::from(LIGHT[channel]), f64::from(DARK[channel]));
+            let light = f64::from(LIGHT[channel]);
+            let dark = f64::from(DARK[channel]);
             (light + (dark - light) * shade).round() as u8
         })
     }
@@ -108,8 +110,8 @@ impl<'a> SparsityPlot<'a> {
         let mut canvas = Canvas::new(self.side(), self.side(), BACKGROUND);
         for (index, &count) in self.grid.counts.iter().enumerate() {
             if let Some(shade) = self.grid.shade(count, max_count) {
-                let (x, y) =
-                    (index % self.grid.cells * self.scale, index / self.grid.cells * self.scale);
+                let x = index % self.grid.cells * self.scale;
+                let y = index / self.grid.cells * self.scale;
                 canvas.fill(x, y, self.scale, self.scale, self.color(shade));
             }
         }
@@ -123,7 +125,9 @@ impl<'a> SparsityPlot<'a> {
 
     /// Renders the matrix's sparsity pattern with its title, axes and legend as SVG.
     pub(crate) fn to_svg(&self) -> String {
-        let (width, height, side) = (self.width(), self.height(), self.side());
+        let width = self.width();
+        let height = self.height();
+        let side = self.side();
         let mut svg = String::new();
         // Writing into a String cannot fail.
         let _ = writeln!(
@@ -139,14 +143,18 @@ impl<'a> SparsityPlot<'a> {
             hex(MUTED),
             self.caption()
         );
+
         let _ = writeln!(
             svg,
             "<image x=\"{MARGIN_LEFT}\" y=\"{MARGIN_TOP}\" width=\"{side}\" height=\"{side}\" style=\"image-rendering:pixelated\" href=\"data:image/png;base64,{}\"/>\n<rect x=\"{MARGIN_LEFT}\" y=\"{MARGIN_TOP}\" width=\"{side}\" height=\"{side}\" fill=\"none\" stroke=\"{}\"/>",
             BASE64_STANDARD.encode(self.to_png()),
             hex(MUTED)
         );
+
         for (index, offset) in self.ticks() {
-            let (x, y, label) = (MARGIN_LEFT + offset, MARGIN_TOP + offset, format_count(index));
+            let x = MARGIN_LEFT + offset;
+            let y = MARGIN_TOP + offset;
+            let label = format_count(index);
             let _ = writeln!(
                 svg,
                 "<path d=\"M{x} {}v-6M{} {y}h-6\" stroke=\"{}\"/><text x=\"{x}\" y=\"{}\" text-anchor=\"middle\">{label}</text><text x=\"{}\" y=\"{}\" text-anchor=\"end\">{label}</text>",
@@ -158,6 +166,7 @@ impl<'a> SparsityPlot<'a> {
                 y + 4
             );
         }
+
         let y = MARGIN_TOP + side + 30;
         if let Some((low, high)) = self.legend() {
             let _ = writeln!(
@@ -172,6 +181,7 @@ impl<'a> SparsityPlot<'a> {
                 y + 12
             );
         }
+
         svg += "</svg>\n";
         svg
     }
@@ -210,7 +220,8 @@ mod tests {
         let grid = DensityGrid::new(&system, 400);
         let plot = SparsityPlot::new(&grid, "a<b");
         let svg = plot.to_svg();
-        assert!(svg.contains("a&lt;b") && svg.contains("n = 9   33 nonzeros   40.74 %"));
+        assert!(svg.contains("a&lt;b"));
+        assert!(svg.contains("n = 9   33 nonzeros   40.74 %"));
         let mut png = png::Decoder::new(std::io::Cursor::new(plot.to_png())).read_info().unwrap();
         let mut pixels = vec![0; png.output_buffer_size().unwrap()];
         png.next_frame(&mut pixels).unwrap();

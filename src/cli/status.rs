@@ -84,7 +84,9 @@ fn problems(cluster: &ClusterStatus) -> Vec<String> {
         }
     }
     let unreachable = cluster.validators.iter().filter(|validator| validator.address.is_none());
-    problems.extend(unreachable.map(|it| format!("validator {} is unreachable", it.name)));
+    problems.extend(
+        unreachable.map(|validator| format!("validator {} is unreachable", validator.name)),
+    );
     if cluster.quorum.is_some_and(|quorum| reachable_validators(cluster) < quorum) {
         problems.push("the validators have no quorum".to_owned());
     }
@@ -104,14 +106,17 @@ fn print(cluster: &ClusterStatus, page: &Page) {
         outln!("Node {name} ({address}) has been down for {}.", format_uptime(ago_ms / 1_000));
     }
     print_takeovers(cluster);
-    let warnings = cluster.nodes.iter().flat_map(|it| &it.report).flat_map(|it| &it.warnings);
+    let warnings =
+        cluster.nodes.iter().flat_map(|node| &node.report).flat_map(|report| &report.warnings);
     for warning in std::collections::BTreeSet::from_iter(warnings) {
         outln!("warning: {warning}");
     }
     print_alerts(cluster);
+
     section("Nodes", nodes_table(cluster));
     if let Some(quorum) = cluster.quorum {
-        let (reachable, all) = (reachable_validators(cluster), cluster.validators.len());
+        let reachable = reachable_validators(cluster);
+        let all = cluster.validators.len();
         let mut table = table(["name", "address"]);
         for validator in &cluster.validators {
             table.add_row([&validator.name, validator.address.as_deref().unwrap_or("unreachable")]);
@@ -120,6 +125,7 @@ fn print(cluster: &ClusterStatus, page: &Page) {
     }
     let minutes = cluster.latency_window_ms / 60_000;
     section(&format!("Latencies of the last {minutes} minutes"), latencies_table(cluster));
+
     match page {
         Ok(page) if page["sessions"] == json!([]) => {
             outln!("\nSessions: none that this caller can see")
@@ -130,7 +136,7 @@ fn print(cluster: &ClusterStatus, page: &Page) {
     }
     if page
         .as_ref()
-        .is_ok_and(|it| it["unreachable_nodes"].is_array() || it["store_unavailable"] == true)
+        .is_ok_and(|page| page["unreachable_nodes"].is_array() || page["store_unavailable"] == true)
     {
         outln!("A part of the cluster did not respond, so the list may be incomplete.");
     }
@@ -154,8 +160,10 @@ fn print_takeovers(cluster: &ClusterStatus) {
 fn print_alerts(cluster: &ClusterStatus) {
     for node in &cluster.nodes {
         for alert in node.report.iter().flat_map(|report| &report.alerts) {
-            let (severity, name) = (text(&json!(alert.severity)), &alert.name);
-            let (count, since) = (format_count(alert.occurrences as usize), alert.since);
+            let severity = text(&json!(alert.severity));
+            let name = &alert.name;
+            let count = format_count(alert.occurrences as usize);
+            let since = alert.since;
             outln!("\n{severity}: {name} on {}, {count} × since {since}", node.name);
             outln!("  {}\n  hint: {}", alert.description, alert.hint);
         }
@@ -175,6 +183,7 @@ fn nodes_table(cluster: &ClusterStatus) -> Table {
         "memory",
         "staleness",
     ]);
+
     let mut nodes = Vec::from_iter(&cluster.nodes);
     nodes.sort_by_key(|node| &node.name);
     for node in nodes {
@@ -183,7 +192,8 @@ fn nodes_table(cluster: &ClusterStatus) -> Table {
             table.add_row([&node.name, address, "unreachable"]);
             continue;
         };
-        let (used, limit) = (ByteSize(report.memory_bytes), ByteSize(report.memory_limit_bytes));
+        let used = ByteSize(report.memory_bytes);
+        let limit = ByteSize(report.memory_limit_bytes);
         table.add_row([
             node.name.clone(),
             address.to_owned(),
@@ -209,7 +219,7 @@ fn latencies_table(cluster: &ClusterStatus) -> Table {
             format_ms(latency.p50_ms),
             format_ms(latency.p99_ms),
             format!("{} ms", latency.target_ms),
-            latency.within_target.map_or("-".to_owned(), |it| format!("{:.1} %", 100.0 * it)),
+            latency.within_target.map_or("-".to_owned(), |share| format!("{:.1} %", 100.0 * share)),
         ]);
     }
     table
@@ -233,8 +243,11 @@ fn sessions_table(page: &Value) -> Table {
         columns.push(("internal ID", "/internal_id"));
     }
     columns.retain(|(_, field)| sessions.iter().any(|session| session.pointer(field).is_some()));
+
     let mut table = table(columns.iter().map(|(heading, _)| *heading));
-    table.column_iter_mut().take(2).for_each(|it| it.set_cell_alignment(CellAlignment::Left));
+    for column in table.column_iter_mut().take(2) {
+        column.set_cell_alignment(CellAlignment::Left);
+    }
     for session in sessions {
         table.add_row(
             columns.iter().map(|(_, field)| text(session.pointer(field).unwrap_or(&Value::Null))),

@@ -133,6 +133,7 @@ impl Inputs {
         let statement = &certificate.statement;
         let mut mismatches: Vec<_> =
             certificate.verify(validators).err().iter().map(ToString::to_string).collect();
+
         let fingerprint = |numbers: &Vec<f64>| (numbers.len(), vector_digest(numbers));
         for (label, found, expected) in [
             (
@@ -143,12 +144,13 @@ impl Inputs {
             ("the solution", solution.as_ref().map(fingerprint), statement.solution_digest),
             (
                 "the matrix",
-                matrix.as_ref().map(|it| (it.rows(), matrix_digest(it))),
+                matrix.as_ref().map(|matrix| (matrix.rows(), matrix_digest(matrix))),
                 statement.matrix_digest,
             ),
             ("the vector", vector.as_ref().map(fingerprint), statement.vector_digest),
         ] {
-            let (unknowns, version) = (statement.unknowns, statement.system_version.0);
+            let unknowns = statement.unknowns;
+            let version = statement.system_version.0;
             match found {
                 Some((rows, _)) if rows as u64 != unknowns => {
                     mismatches.push(format!(
@@ -164,6 +166,7 @@ impl Inputs {
                 Some(_) | None => {}
             }
         }
+
         if mismatches.is_empty() {
             self.check_residual_bound().into_iter().collect()
         } else {
@@ -190,7 +193,8 @@ impl Inputs {
 
     fn print_summary(&self) {
         let Certificate { statement, signatures, .. } = &self.certificate;
-        let mut signers: Vec<&str> = signatures.iter().map(|it| it.validator.as_str()).collect();
+        let mut signers: Vec<&str> =
+            signatures.iter().map(|signature| signature.validator.as_str()).collect();
         signers.sort_unstable();
         outln!(
             "certified   by {} of {} validators: {}",
@@ -198,6 +202,7 @@ impl Inputs {
             self.validators.all().len(),
             signers.join(", ")
         );
+
         outln!(
             "session     {}, version {}, {} unknowns",
             statement.session_id,
@@ -205,12 +210,13 @@ impl Inputs {
             statement.unknowns
         );
         // Scale up so that the values remain upper bounds after rounding to three digits.
-        let [norm, relative] =
-            [statement.residual_norm_bound, statement.relative_residual_bound].map(|it| it * 1.006);
+        let [norm, relative] = [statement.residual_norm_bound, statement.relative_residual_bound]
+            .map(|bound| bound * 1.006);
         outln!("residual    at most {norm:.2e}, relative {relative:.2e}");
         if !statement.nonce.is_empty() {
             outln!("nonce       {:?}", statement.nonce);
         }
+
         for (label, is_given) in [
             ("solution", self.x().is_some()),
             ("matrix", self.matrix.is_some()),
@@ -237,6 +243,7 @@ fn read_certificate(path: &Path) -> Result<Option<Certificate>, String> {
         statement: Option<Statement>,
         x: Option<serde::de::IgnoredAny>,
     }
+
     let text = fs::read(path).map_err(io_error_at(path))?;
     match serde_json::from_slice(&text).map_err(with_path(path))? {
         Response { statement: Some(_), .. } => {

@@ -80,7 +80,9 @@ fn screen(arguments: &WhatIfArguments, format: OutputFormat) -> Result<ExitCode,
                 .to_owned(),
         );
     }
-    let (clock, cancel) = (Clock::system(), CancelToken::default());
+
+    let clock = Clock::system();
+    let cancel = CancelToken::default();
     let start = clock.now();
     let (matrix, b) = system.into_parts();
     let what_if = WhatIf::new(matrix, b, network, &Options::default(), &cancel)
@@ -88,15 +90,18 @@ fn screen(arguments: &WhatIfArguments, format: OutputFormat) -> Result<ExitCode,
     let base = what_if.base(&OutputSelection::All).map_err(|error| format!("{error:#}"))?;
     let warnings = warnings(what_if.network(), &base, &request.report);
     let is_counted = request.report == Report::Limits && base.iter().any(has_limit);
+
     let name = SessionName::new("local").expect("this name is valid");
     let mut screening =
         Screening::new(what_if.into(), request, name, SystemVersion::default(), u64::MAX)
             .map_err(describe)?;
     let started = screening.started().clone();
+
     // The bar hides itself unless standard error is a terminal.
     let bar = ProgressBar::new(started.cases as u64).with_style(progress::style());
     bar.set_message(plural(started.cases, "case"));
-    let (mut worst, mut lines) = (WorstCases::new(arguments.worst), vec![]);
+    let mut worst = WorstCases::new(arguments.worst);
+    let mut lines = vec![];
     lines.push(WhatIfLine::WhatIfStarted(started));
     while !screening.is_ended() {
         lines.extend(screening.next_chunk(&cancel).map_err(describe)?);
@@ -114,6 +119,7 @@ fn screen(arguments: &WhatIfArguments, format: OutputFormat) -> Result<ExitCode,
         bar.set_position(screening.counts().cases as u64);
     }
     bar.finish_and_clear();
+
     if format == OutputFormat::Text {
         let elapsed = format_duration(clock.now().since(start));
         Summary { screening: &screening, cases: &worst, is_counted }.print(&elapsed);
@@ -140,7 +146,7 @@ fn warnings(network: &Network, base: &[OutputValue], report: &Report) -> Vec<Str
         let warning = "no edge or output has a limit, so no violation can be found; set `limit`";
         warnings.push(warning.to_owned());
     }
-    if network.b().is_some_and(|injection| injection.iter().all(|it| *it == 0.0)) {
+    if network.b().is_some_and(|injection| injection.iter().all(|injected| *injected == 0.0)) {
         warnings.push("all injections are 0; set them with --inject or in `vector`".to_owned());
     }
     let mut undetermined = base.iter().filter(|output| output.value.is_none());
@@ -157,8 +163,10 @@ fn warnings(network: &Network, base: &[OutputValue], report: &Report) -> Vec<Str
 
 impl WhatIfArguments {
     fn read_system(&self) -> Result<(LinearSystem, Option<Network>), String> {
-        let (path, NetworkArguments { ground, inject }) = (&self.system, &self.network);
-        let is_json = path.extension().is_some_and(|it| it.eq_ignore_ascii_case("json"));
+        let path = &self.system;
+        let NetworkArguments { ground, inject } = &self.network;
+        let is_json =
+            path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("json"));
         if !is_csv(path) && (!ground.is_empty() || !inject.is_empty()) {
             return Err("--ground and --inject require an edge table (.csv)".to_owned());
         }
@@ -170,7 +178,8 @@ impl WhatIfArguments {
             return Ok((prepared.system, prepared.network));
         }
         if !is_csv(path) {
-            let (system, _) = read_system(path, self.b.as_deref()).map_err(|it| it.to_string())?;
+            let (system, _) =
+                read_system(path, self.b.as_deref()).map_err(|error| error.to_string())?;
             return Ok((system, None));
         }
         let network = open_table(path)
@@ -211,6 +220,7 @@ impl Summary<'_> {
             let base_violations = self.screening.started().base_violations;
             outln!("{} without any case", plural(base_violations, "violation"));
         }
+
         if !self.cases.worst.is_empty() {
             let mut rows = table([
                 "case",
@@ -245,12 +255,14 @@ impl Summary<'_> {
         };
         let counts = case.result.violation_counts;
         let count = |count| if self.is_counted { format_count(count) } else { "-".to_owned() };
-        let loading = first.and_then(|it| it.loading).map(|it| format!("{:.1} %", 100.0 * it));
+        let loading =
+            first.and_then(|output| output.loading).map(|share| format!("{:.1} %", 100.0 * share));
+
         [
             case.title(),
-            first.map_or_else(|| "-".to_owned(), |it| it.name.clone()),
-            number(first.and_then(|it| it.value)),
-            number(first.and_then(|it| it.base)),
+            first.map_or_else(|| "-".to_owned(), |output| output.name.clone()),
+            number(first.and_then(|output| output.value)),
+            number(first.and_then(|output| output.base)),
             loading.unwrap_or_else(|| "-".to_owned()),
             count(counts.new),
             count(counts.worse),

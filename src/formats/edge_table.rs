@@ -139,10 +139,12 @@ impl EdgeTable {
         let delimiter = if first_line.contains(&b';') { b';' } else { b',' };
         let mut reader = ReaderBuilder::new();
         let mut reader = reader.trim(Trim::All).delimiter(delimiter).from_reader(input);
+
         let columns = Columns::find(reader.headers()?)?;
         let mut table =
             Self { ignored_columns: columns.ignored(reader.headers()?), ..Self::default() };
         let mut node_indices = BTreeMap::<String, u32>::new();
+
         for record in reader.records() {
             let record = record?;
             let line = record.position().map_or(0, csv::Position::line);
@@ -154,6 +156,7 @@ impl EdgeTable {
                     found,
                 });
             }
+
             let ends = columns.ends.map(|column| {
                 let name = record.get(column).unwrap_or_default();
                 if let Some(&index) = node_indices.get(name) {
@@ -185,6 +188,7 @@ impl EdgeTable {
         for name in grounds {
             is_grounded[self.node_index(name)?] = true;
         }
+
         let mut labels = vec![];
         let unknowns = self.nodes.iter().zip(is_grounded).map(|(node, is_grounded)| {
             (!is_grounded).then(|| {
@@ -196,6 +200,7 @@ impl EdgeTable {
         if labels.is_empty() {
             return Err(EdgeTableError::AllGrounded);
         }
+
         let mut injection = vec![0.0; labels.len()];
         for (name, current) in injections {
             let Some(unknown) = unknowns[self.node_index(name)?] else {
@@ -203,11 +208,14 @@ impl EdgeTable {
             };
             injection[unknown] += current;
         }
+
         let edges = self.edges.iter().map(|(ends, edge)| {
             let [from, to] = ends.map(|node| unknowns[node as usize].map(Id::Index));
             Edge { from, to, ..edge.clone() }
         });
-        let (order, labels, edges) = (labels.len(), Some(labels), Some(edges.collect()));
+        let order = labels.len();
+        let labels = Some(labels);
+        let edges = Some(edges.collect());
         Ok(Network::new(NetworkDefinition {
             order,
             labels,
@@ -229,9 +237,11 @@ impl EdgeTable {
 
     fn node_index(&self, name: &str) -> Result<usize, EdgeTableError> {
         self.nodes.iter().position(|node| node == name).ok_or_else(|| {
-            let (order, labels) = (self.nodes.len(), Some(self.nodes.clone()));
+            let order = self.nodes.len();
+            let labels = Some(self.nodes.clone());
             let nodes = Network::new(NetworkDefinition { order, labels, ..Default::default() });
-            let suggestion = nodes.ok().and_then(|it| it.unknown(&name.into()).err()?.closest);
+            let suggestion =
+                nodes.ok().and_then(|network| network.unknown(&name.into()).err()?.closest);
             EdgeTableError::UnknownNode { name: name.to_owned(), suggestion }
         })
     }
@@ -255,8 +265,8 @@ impl Columns {
                 .iter()
                 .position(|name| aliases.iter().any(|alias| alias.eq_ignore_ascii_case(name)))
         };
-        let (resistance, conductance) =
-            (find_column(&RESISTANCE_COLUMNS), find_column(&CONDUCTANCE_COLUMNS));
+        let resistance = find_column(&RESISTANCE_COLUMNS);
+        let conductance = find_column(&CONDUCTANCE_COLUMNS);
         match (find_column(&FROM_COLUMNS), find_column(&TO_COLUMNS), resistance.or(conductance)) {
             (Some(from), Some(to), Some(value)) => Ok(Self {
                 ends: [from, to],
@@ -288,7 +298,8 @@ impl Columns {
         };
         let [offset, min, max, limit] = self.numbers.map(|column| {
             let Some(text) = cell(column) else { return Ok(None) };
-            let value = text.replace(',', ".").parse().ok().filter(|it: &f64| it.is_finite());
+            let value =
+                text.replace(',', ".").parse().ok().filter(|number: &f64| number.is_finite());
             value.map(Some).ok_or_else(|| invalid("a finite number or an empty cell", text))
         });
         let limits = match (min?, max?, limit?) {
@@ -299,7 +310,8 @@ impl Columns {
             }
         };
         let name = cell(self.name).map_or_else(|| row.to_string(), str::to_owned);
-        let (weight, offset) = (self.conductance(record, line)?, offset?.unwrap_or_default());
+        let weight = self.conductance(record, line)?;
+        let offset = offset?.unwrap_or_default();
         Ok(Edge { name, from: None, to: None, weight, shift: 0.0, offset, limits })
     }
 

@@ -263,6 +263,7 @@ pub fn read_b(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixMarke
     if !lines.starts_with_banner()? {
         return read_plain(&mut lines, order);
     }
+
     let header = read_header(&mut lines)?;
     if header.symmetry != Symmetry::General {
         return Err(lines.unsupported(
@@ -270,6 +271,7 @@ pub fn read_b(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixMarke
             "write it as an n by 1 `array real general` matrix",
         ));
     }
+
     // No entry limit is needed: the size is compared with `order` before anything is allocated.
     let limits = ReadLimits { max_entries: usize::MAX, ..ReadLimits::default() };
     let size_line = read_size_line(&mut lines, header, limits)?;
@@ -282,6 +284,7 @@ pub fn read_b(input: impl BufRead, order: usize) -> Result<Vec<f64>, MatrixMarke
             cols,
         });
     }
+
     match header.layout {
         Layout::Array => read_values(&mut lines, header, order),
         Layout::Coordinate => {
@@ -323,6 +326,7 @@ fn read_header<R: BufRead>(lines: &mut LineReader<R>) -> Result<Header, MatrixMa
     let mut line = lines.next_raw()?.expect("the header line has been peeked");
     line.next_token();
     line.keyword(&["matrix"])?;
+
     let layout = match line.keyword(&["coordinate", "array"])? {
         0 => Layout::Coordinate,
         _ => Layout::Array,
@@ -340,6 +344,7 @@ fn read_header<R: BufRead>(lines: &mut LineReader<R>) -> Result<Header, MatrixMa
         // A real Hermitian matrix is symmetric.
         _ => Symmetry::Symmetric,
     };
+
     line.expect_end()?;
     if (layout, field) == (Layout::Array, Field::Pattern) {
         return Err(line.unsupported("`array pattern`", "change the header to `array real`"));
@@ -370,6 +375,7 @@ fn read_size_line<R: BufRead>(
     let Some(mut line) = lines.next_line()? else {
         return Err(lines.eof_error(expected.to_owned(), "the end of the file"));
     };
+
     let (sizes, declared, hint) = match header.layout {
         Layout::Coordinate => (
             3,
@@ -382,6 +388,7 @@ fn read_size_line<R: BufRead>(
             (2, "two sizes (rows, columns) in an `array` file", hint)
         }
     };
+
     if line.tokens().any(|word| word.contains(&b',')) {
         let expected = "sizes separated by spaces instead of commas";
         return Err(line.whole_line().syntax_error(expected.to_owned()));
@@ -389,12 +396,14 @@ fn read_size_line<R: BufRead>(
     if line.tokens().count() != sizes {
         return Err(line.whole_line().header_mismatch(declared, hint));
     }
+
     let rows = line.size("rows", limits.max_order)?;
     let cols = line.size("columns", limits.max_order)?;
     if header.symmetry != Symmetry::General && rows != cols {
         let expected = format!("as many columns as rows ({rows}) in a symmetric matrix");
         return Err(line.syntax_error(expected));
     }
+
     let count = match header.layout {
         Layout::Coordinate => {
             line.size("entries", limits.max_entries / header.symmetry.entries_per_line())?
@@ -412,6 +421,7 @@ fn read_size_line<R: BufRead>(
             }
         }
     };
+
     line.expect_end()?;
     Ok(SizeLine { rows, cols, lines: count })
 }

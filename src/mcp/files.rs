@@ -46,8 +46,10 @@ impl FileRoot {
         memory: &mut Reservation,
     ) -> Result<PreparedSolve, Problem> {
         let SystemFiles { matrix, vector, ground, inject } = files;
-        let (is_edge_table, named) = (is_edge_table(&matrix), self.0.join(&matrix));
+        let is_edge_table = is_edge_table(&matrix);
+        let named = self.0.join(&matrix);
         let matrix = self.resolve(Path::new(&matrix))?;
+
         if is_edge_table && vector.is_none() {
             if inject.is_empty() {
                 return Err(invalid("nothing is injected into the network".to_owned())
@@ -61,12 +63,14 @@ impl FileRoot {
                 "a .csv table of edges takes `ground` and `inject`; other files take `b_file`";
             return Err(invalid(detail.to_owned()));
         }
-        if matrix.extension().is_some_and(|it| it == "json") && vector.is_none() {
+
+        if matrix.extension().is_some_and(|extension| extension == "json") && vector.is_none() {
             let body = load(&matrix, estimate_system_bytes, memory)?;
             let request =
                 SolveRequest::from_json_with_options(options.clone(), &body)?.assemble()?;
             return Ok(PreparedSolve { options: options.solve, stream: options.stream, ..request });
         }
+
         // If the matrix is a symbolic link, the file next to the link comes first.
         let sibling = || sibling_b_path(&named).or_else(|| sibling_b_path(&matrix));
         let vector = vector.map(PathBuf::from).or_else(sibling);
@@ -74,6 +78,7 @@ impl FileRoot {
         for path in vector.iter().chain([&matrix]) {
             load(path, estimate_array_bytes, memory)?;
         }
+
         let (system, source) =
             read_system(&matrix, vector.as_deref()).map_err(|error| invalid(error.to_string()))?;
         let RequestOptions { solve, stream, mut warnings } = options;
@@ -127,10 +132,12 @@ fn load(
     estimate_bytes: fn(&[u8]) -> u64,
     memory: &mut Reservation,
 ) -> Result<Vec<u8>, Problem> {
-    let open =
-        |max_bytes| open(path).map(|it| it.take(max_bytes)).map_err(|it| invalid(it.to_string()));
+    let open = |max_bytes| {
+        open(path).map(|file| file.take(max_bytes)).map_err(|error| invalid(error.to_string()))
+    };
     let unreadable = |error: io::Error| invalid(format!("{}: {error}", path.display()));
-    let (before, max_bytes) = (memory.bytes(), memory.limit_bytes() / EXPANSION);
+    let before = memory.bytes();
+    let max_bytes = memory.limit_bytes() / EXPANSION;
     let size = io::copy(&mut open(max_bytes + 1)?, &mut io::sink()).map_err(unreadable)?;
     memory.grow(EXPANSION * size)?;
     let mut contents = Vec::with_capacity(size as usize);

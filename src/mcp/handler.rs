@@ -54,8 +54,8 @@ impl Handler {
         context: &Context,
         job: impl AsyncFnOnce(Access) -> T + Send + 'static,
     ) -> Result<T, ErrorData> {
-        let executor =
-            on_request_extensions(&context.extensions).and_then(|it| it.get::<Executor>());
+        let executor = on_request_extensions(&context.extensions)
+            .and_then(|extensions| extensions.get::<Executor>());
         let executor = executor.or(self.executor.as_ref()).expect("each transport has an executor");
         let output = race(context.ct.cancelled().map(|()| None), executor.run(job)).await;
         output.ok_or_else(|| {
@@ -95,12 +95,17 @@ impl ServerHandler for Handler {
             let message = format!("unknown tool `{}`; use one of: {known}", shorten(&request.name));
             ErrorData::invalid_params(message, None)
         })?;
-        let (arguments, files) = (request.arguments.unwrap_or_default(), self.files.clone());
+        let arguments = request.arguments.unwrap_or_default();
+        let files = self.files.clone();
         let progress = context.meta.get_progress_token().map(|token| (context.peer.clone(), token));
         let call = async move |access: Access| {
             let outcome =
                 call(tool, Call { access: access.clone(), arguments, files, progress }).await;
-            to_result(outcome.map_err(|it| *it.0).inspect_err(|it| access.record_denial(it.kind)))
+            to_result(
+                outcome
+                    .map_err(|error| *error.0)
+                    .inspect_err(|problem| access.record_denial(problem.kind)),
+            )
         };
         Ok(self.run(&context, call).await?.into())
     }
@@ -169,8 +174,8 @@ async fn call(tool: &Tool, call: Call) -> Outcome {
 
 fn to_error(access: &Access, HttpProblem(problem): &HttpProblem, uri: Option<&str>) -> ErrorData {
     access.record_denial(problem.kind);
-    let (message, data) =
-        (Cow::from(describe(problem)), uri.map(|uri| json!({ "uri": shorten(uri) })));
+    let message = Cow::from(describe(problem));
+    let data = uri.map(|uri| json!({ "uri": shorten(uri) }));
     match problem.kind {
         ProblemKind::UnknownSession | ProblemKind::NotFound => {
             ErrorData::resource_not_found(message, data)

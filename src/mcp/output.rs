@@ -100,7 +100,8 @@ fn tool_hint(kind: ProblemKind) -> Option<&'static str> {
 
 /// Truncates `text`, and replaces the control characters that would grow sixfold in JSON.
 pub(crate) fn shorten(text: &str) -> String {
-    let printable = text.chars().map(|it| if it.is_control() { ' ' } else { it });
+    let printable =
+        text.chars().map(|character| if character.is_control() { ' ' } else { character });
     let mut short: String = printable.take(MAX_TEXT_CHARS).collect();
     short.extend(text.chars().nth(MAX_TEXT_CHARS).map(|_| '…'));
     short

@@ -74,8 +74,11 @@ pub(crate) async fn read(access: &Access, uri: &str) -> Result<String, HttpProbl
     let ids = (start..start.saturating_add(PAGE_ENTRIES)).map(|index| (index as usize).into());
     let page = Unknowns { ids: Some(ids.collect()), with_labels: true };
     let (result, settled) = read_named(access, name, &page).await?;
-    let (status, state) = (&result.status, summary::solution(&result)?);
-    let (SystemVersion(current), unknowns) = (status.system_version, status.unknowns);
+    let status = &result.status;
+    let state = summary::solution(&result)?;
+    let SystemVersion(current) = status.system_version;
+    let unknowns = status.unknowns;
+
     if version.is_some_and(|version| version != status.system_version) {
         let detail = format!("the session has changed, and is now at version {current}");
         return Err(invalid_arguments(detail).with_hint("start again from the first page").into());
@@ -86,6 +89,7 @@ pub(crate) async fn read(access: &Access, uri: &str) -> Result<String, HttpProbl
         ))
         .into());
     }
+
     let end = start as usize + state.x.len();
     let page = Page {
         session_id: status.session_id,
@@ -93,7 +97,10 @@ pub(crate) async fn read(access: &Access, uri: &str) -> Result<String, HttpProbl
         settled,
         missed_feed_updates: status.missed_feed_updates,
         unknowns,
-        error_bound: state.accuracy.as_ref().map_or(ErrorBound::NONE, |it| it.error_bound),
+        error_bound: state
+            .accuracy
+            .as_ref()
+            .map_or(ErrorBound::NONE, |accuracy| accuracy.error_bound),
         start,
         x: &state.x,
         labels: result.labels.as_deref(),

@@ -38,7 +38,8 @@ pub async fn serve_stdio(limits: &HttpConfig, node: Node, directory: &Path) -> i
     let files = Some(FileRoot::new(directory)?);
     let memory = node.reservation(Purpose::Input);
     let (executor, _guard) = Executor::start(Access::unrestricted(node, Data::new(state)));
-    let ((stdin, stdout), (requests, screened)) = (rmcp::transport::stdio(), duplex(BUFFER_BYTES));
+    let (stdin, stdout) = rmcp::transport::stdio();
+    let (requests, screened) = duplex(BUFFER_BYTES);
     actix_rt::spawn(screen_requests(stdin, requests, memory));
     match (Handler { executor: Some(executor), files }).serve((screened, stdout)).await {
         Ok(running) => running.waiting().await.map(drop).map_err(io::Error::other),

@@ -83,9 +83,10 @@ fn entries(ReadResult { indices, labels, .. }: &ReadResult, x: &[f64]) -> Vec<En
         return indices.iter().copied().enumerate().map(entry).collect();
     }
     let mut largest: Vec<usize> = vec![];
-    for index in (0..x.len()).filter(|&it| label(it).is_none_or(|label| !label.is_empty())) {
-        if largest.get(LARGEST_ENTRIES - 1).is_none_or(|&it| x[index].abs() > x[it].abs()) {
-            largest.insert(largest.partition_point(|&it| x[it].abs() >= x[index].abs()), index);
+    for index in (0..x.len()).filter(|&index| label(index).is_none_or(|label| !label.is_empty())) {
+        if largest.get(LARGEST_ENTRIES - 1).is_none_or(|&last| x[index].abs() > x[last].abs()) {
+            let rank = largest.partition_point(|&other| x[other].abs() >= x[index].abs());
+            largest.insert(rank, index);
             largest.truncate(LARGEST_ENTRIES);
         }
     }
@@ -110,19 +111,24 @@ impl Summary {
         selection: &Selection,
         warnings: &[Warning],
     ) -> Result<Self, Problem> {
-        let (status, state) = (&result.status, solution(result)?);
+        let status = &result.status;
+        let state = solution(result)?;
         selection.check(status.unknowns)?;
         let SolutionState {
             residual_norm, relative_residual, residual_is_bound, converged, ..
         } = *state;
+
         let mut notes = Vec::from_iter(warnings.iter().take(MAX_NOTES).map(describe_warning));
         if status.missed_feed_updates {
             notes.push("the session has missed updates of a feed, so `x` may be wrong".to_owned());
         }
         if let Some(accuracy) = state.accuracy_fields() {
             notes.extend(accuracy.accuracy_warning);
-            notes.extend(accuracy.undetermined.iter().take(MAX_NOTES).map(|it| it.describe()));
+            notes.extend(
+                accuracy.undetermined.iter().take(MAX_NOTES).map(|unknown| unknown.describe()),
+            );
         }
+
         Ok(Self {
             session_id: status.session_id,
             system_version: status.system_version,
@@ -131,7 +137,10 @@ impl Summary {
             method: status.method,
             iteration: status.iteration,
             residual: Residual { residual_norm, relative_residual, residual_is_bound, converged },
-            error_bound: state.accuracy.as_ref().map_or(ErrorBound::NONE, |it| it.error_bound),
+            error_bound: state
+                .accuracy
+                .as_ref()
+                .map_or(ErrorBound::NONE, |accuracy| accuracy.error_bound),
             entries: entries(result, &state.x),
             outputs: vec![],
             output_count: status.output_count(),

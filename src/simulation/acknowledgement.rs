@@ -39,7 +39,7 @@ impl Acknowledgement {
 
     /// Returns the rollback that has destroyed the update, if any.
     pub(crate) fn excuse<'a>(&self, rollbacks: &'a [Rollback]) -> Option<&'a Rollback> {
-        rollbacks.iter().find(|it| it.includes(self.version, self.sent_at))
+        rollbacks.iter().find(|rollback| rollback.includes(self.version, self.sent_at))
     }
 
     /// Returns whether a state of `epoch` must include the update. After a rollback, an epoch no

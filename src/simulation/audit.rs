@@ -115,7 +115,8 @@ impl Auditor {
         let mut state = self.state();
         let valid = signatures.iter().filter(|signed| state.record_confirmation(statement, signed));
         let signers = valid.map(|signed| &signed.validator).collect::<BTreeSet<_>>().len();
-        let (signature_count, validator_count) = (signatures.len(), state.validators.all().len());
+        let signature_count = signatures.len();
+        let validator_count = state.validators.all().len();
         (signers < signature_count || !state.is_quorum(signers)).then(|| {
             let names = list(signatures.iter().map(|signed| &signed.validator));
             let detail = format!(
@@ -154,9 +155,15 @@ impl Auditor {
     /// Returns, for each session, the latest statement that the honest validator `node` is known to
     /// have confirmed.
     pub fn latest_votes(&self, node: NodeId) -> BTreeMap<SessionId, Statement> {
-        let (state, name) = (self.state(), node.to_string());
-        let own = state.confirmed.values().flatten().filter(|it| it.signers.contains(&name));
-        own.map(|it| (it.statement.session_id, it.statement.clone())).collect()
+        let state = self.state();
+        let name = node.to_string();
+        let own = state
+            .confirmed
+            .values()
+            .flatten()
+            .filter(|confirmation| confirmation.signers.contains(&name));
+        own.map(|confirmation| (confirmation.statement.session_id, confirmation.statement.clone()))
+            .collect()
     }
 
     /// Returns the time of the owner's last Byzantine fault in the epoch of `version`, or the start
@@ -179,6 +186,7 @@ impl Auditor {
         };
         let mut state = self.state();
         agreement::check(trace, state.validators.all().len(), &state.byzantine, findings);
+
         let mut record = |at: Moment,
                           invariant: Invariant,
                           label: &str,
@@ -193,6 +201,7 @@ impl Auditor {
                 detail.map(|detail| (invariant, detail + &suffix)),
             );
         };
+
         let mut last_votes = BTreeMap::new();
         for entry in trace.entries() {
             let TraceEntry::Event(Record { at, node, event }) = entry else { continue };
@@ -201,10 +210,9 @@ impl Auditor {
                     last_votes.insert((*session, *version), *at);
                 }
                 Event::SessionRestored { session, durable_version, epoch, .. } => {
-                    state
-                        .histories
-                        .entry(*session)
-                        .and_modify(|it| it.1.record_restore(*epoch, *durable_version));
+                    state.histories.entry(*session).and_modify(|(_, history)| {
+                        history.record_restore(*epoch, *durable_version)
+                    });
                 }
                 Event::ReplicaMismatch { session, version }
                     if is_ambiguous((*session, *version)) => {}
@@ -225,6 +233,7 @@ impl Auditor {
                 _ => {}
             }
         }
+
         for (version, confirmed) in &state.confirmed {
             // A session has no history if its client never received the response to its open
             // request.
@@ -240,18 +249,20 @@ impl Auditor {
             if is_ambiguous(*version) {
                 continue;
             }
+
             let systems = history.systems_at(version.1);
             let systems: BTreeMap<_, _> = systems
                 .iter()
                 .chain(state.forged.get(version))
-                .map(|it| (it.digests(), it))
+                .map(|system| (system.digests(), system))
                 .collect();
             for Confirmation { statement, signers } in
-                confirmed.iter().filter(|it| state.is_certified(it))
+                confirmed.iter().filter(|confirmation| state.is_certified(confirmation))
             {
                 let system = systems.get(&statement.system_digests());
                 let blame = |detail: String| {
-                    let (signers, x) = (list(signers), statement.solution_digest.to_string());
+                    let signers = list(signers);
+                    let x = statement.solution_digest.to_string();
                     format!("{detail}: the honest validators {signers} confirmed x {}", &x[..6])
                 };
                 let detail = system
@@ -263,7 +274,7 @@ impl Auditor {
                     NoFalseCertificates,
                     label,
                     Some(version.1),
-                    system.and_then(|it| state.check_claim(statement, it)).map(blame),
+                    system.and_then(|system| state.check_claim(statement, system)).map(blame),
                 );
             }
         }
@@ -289,7 +300,8 @@ impl AuditState {
         );
         if is_valid && !self.byzantine.contains(validator) {
             let confirmations = self.confirmed.entry(version_key(statement)).or_default();
-            match confirmations.iter_mut().find(|it| it.statement == *statement) {
+            match confirmations.iter_mut().find(|confirmation| confirmation.statement == *statement)
+            {
                 Some(existing) => existing.signers.extend([validator.clone()]),
                 None => confirmations.push(Confirmation {
                     statement: statement.clone(),
@@ -321,7 +333,9 @@ impl AuditState {
     /// one for a stale epoch, or for a second, different system with the same version.
     fn find_conflict(&self, version: VersionKey, confirmed: &[Confirmation]) -> Option<String> {
         if self.stale_epoch_versions.contains(&version) {
-            let signers = BTreeSet::from_iter(confirmed.iter().flat_map(|it| &it.signers));
+            let signers = BTreeSet::from_iter(
+                confirmed.iter().flat_map(|confirmation| &confirmation.signers),
+            );
             return Some(format!("{} signed for a stale epoch", list(signers)));
         }
         let pairs =
@@ -332,7 +346,7 @@ impl AuditState {
             })
             .find_map(|(one, other)| {
                 if self.is_certified(one) && self.is_certified(other) {
-                    let [one, other] = [one, other].map(|it| list(&it.signers));
+                    let [one, other] = [one, other].map(|confirmation| list(&confirmation.signers));
                     return Some(format!(
                         "two different systems were certified, one by {one} and one by {other}"
                     ));

@@ -106,12 +106,12 @@ impl Adversary {
         if !self.keys.contains_key(&node) {
             return stream;
         }
-        let (adversary, last_call) = (Arc::clone(self), CallId(u64::MAX));
+        let adversary = Arc::clone(self);
         let interceptor = Interceptor {
             adversary,
             node,
             peer,
-            last_call,
+            last_call: CallId(u64::MAX),
             attempted: BTreeSet::new(),
             last_proposal: None,
         };
@@ -140,8 +140,9 @@ impl Links for ByzantineLinks {
         address: SocketAddr,
         key: PublicKey,
     ) -> LocalBoxFuture<'static, io::Result<Box<dyn ByteStream>>> {
-        let (connected, adversary, node) =
-            (self.inner.connect(address, key), Arc::clone(&self.adversary), self.node);
+        let connected = self.inner.connect(address, key);
+        let adversary = Arc::clone(&self.adversary);
+        let node = self.node;
         Box::pin(async move { Ok(adversary.wrap_stream(node, node_at(address), connected.await?)) })
     }
 }
@@ -218,6 +219,7 @@ impl Interceptor {
         let (Some(fault), ValidatorReply::Voted(vote)) = (fault, &reply) else {
             return Some(reply);
         };
+
         let Vote { stance, mut statement, mut signed } = (**vote).clone();
         self.record_fault(fault, &statement, &format!("instead of {stance:?}"));
         let vote = match fault {
@@ -247,14 +249,17 @@ impl Interceptor {
     /// one replaces the proposal in the original request.
     fn rewrite_proposal(&mut self, peer: NodeId, proposal: Arc<Proposal>) -> Vec<Operation> {
         use FaultKind::{DoubleProposal, Equivocation, FalseSolution};
-        let (statement, auditor) = (&proposal.statement, self.adversary.auditor.clone());
-        let (session, version) = (statement.session_id, statement.system_version);
+        let statement = &proposal.statement;
+        let auditor = self.adversary.auditor.clone();
+        let session = statement.session_id;
+        let version = statement.system_version;
         auditor.observe_solution(&proposal.x);
         let original =
             Operation::Validator(session, ValidatorRequest::Validate(Arc::clone(&proposal)));
         let Some(fault) = self.active_fault(&[FalseSolution, Equivocation, DoubleProposal]) else {
             return vec![original];
         };
+
         let signed = auditor.latest_votes(peer).remove(&session);
         let signed =
             signed.filter(|signed| epoch_of(signed.system_version.0) == epoch_of(version.0));
@@ -276,6 +281,7 @@ impl Interceptor {
             }
             _ => return vec![original],
         };
+
         auditor.observe_owner_fault(target, self.adversary.clock.now());
         self.record_fault(fault, target, &format!("to {peer}"));
         operations
@@ -289,7 +295,8 @@ impl Interceptor {
         for (session, signed) in self.adversary.auditor.latest_votes(peer) {
             let earlier =
                 epoch_start(epoch_of(signed.system_version.0)).checked_sub(1).map(SystemVersion);
-            if let Some(system_version) = earlier.filter(|it| self.attempted.insert((session, *it)))
+            if let Some(system_version) =
+                earlier.filter(|version| self.attempted.insert((session, *version)))
             {
                 let statement = Statement { system_version, ..signed };
                 self.adversary.auditor.observe_stale_epoch(&statement);
@@ -327,8 +334,8 @@ impl Interceptor {
     /// Builds a request, signed by this Byzantine node, that asks a validator to confirm
     /// `statement` for the solution `x`.
     fn validate_operation(&self, statement: Statement, x: Vec<f64>) -> Operation {
-        let (statement, x) =
-            (Statement { solution_digest: vector_digest(&x), ..statement }, Arc::new(x));
+        let statement = Statement { solution_digest: vector_digest(&x), ..statement };
+        let x = Arc::new(x);
         self.adversary.auditor.observe_solution(&x);
         let Vote { statement, signed, .. } =
             self.adversary.vote(self.node, VoteKind::Proposed, statement);

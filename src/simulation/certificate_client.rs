@@ -116,7 +116,8 @@ impl CertificateClient {
     async fn current_version(&self) -> Option<SystemVersion> {
         loop {
             let process = self.machines.process().await;
-            let (label, request) = (|| Label::new("Status"), process.node.status(self.session));
+            let label = || Label::new("Status");
+            let request = process.node.status(self.session);
             match self.machines.request(&process, Some(self.session), label, request).await {
                 Some(Ok(status)) => return Some(status.system_version),
                 Some(Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. })) => {
@@ -133,18 +134,18 @@ impl CertificateClient {
         let request =
             CertificateRequest { freshness, include_solution: true, timeout: REQUEST_TIMEOUT };
         let process = self.machines.process().await;
-        let (label, request) = (
-            || Label::new("Certificate").detail(kind),
-            process.node.certify(self.session, request),
-        );
+        let label = || Label::new("Certificate").detail(kind);
+        let request = process.node.certify(self.session, request);
         let result = self.machines.request(&process, Some(self.session), label, request).await?;
         let response = result.inspect_err(|error| self.log(format!("{kind}: {error}"))).ok()?;
+
         let outcomes: Vec<_> =
             response.validators.iter().map(|validator| validator.outcome).collect();
         let Some(certificate) = response.certificate else {
             self.log(format!("{kind}: no certificate, {outcomes:?}"));
             return None;
         };
+
         self.log(format!(
             "{kind}: version {}, {outcomes:?}",
             certificate.statement.system_version.0

@@ -106,7 +106,9 @@ impl ReferenceModel {
     /// Returns the residual vector `b − A x`.
     pub fn residual_rows(&self, x: &[f64]) -> Vec<f64> {
         let mut residual = self.b.clone();
-        self.entries.iter().for_each(|(&(row, col), value)| residual[row] -= value * x[col]);
+        for (&(row, col), value) in self.entries.iter() {
+            residual[row] -= value * x[col];
+        }
         residual
     }
 
@@ -121,7 +123,8 @@ impl ReferenceModel {
 
     /// Returns lower bounds on `‖b − A x‖₂` and on its ratio to `‖b‖₂`.
     pub fn residual_lower_bounds(&self, x: &[f64]) -> [f64; 2] {
-        let ((found, rounding), scale) = (self.residual(x), norm(&self.b));
+        let (found, rounding) = self.residual(x);
+        let scale = norm(&self.b);
         [found - rounding, (found - rounding) / if scale == 0.0 { 1.0 } else { scale }]
     }
 
@@ -202,7 +205,9 @@ impl ReferenceModel {
         for (&(row, col), &value) in self.entries.iter() {
             rows[row][col] = value;
         }
-        rows.iter_mut().zip(&self.b).for_each(|(row, &b)| row[n] = b);
+        for (row, &b) in rows.iter_mut().zip(&self.b) {
+            row[n] = b;
+        }
         solve_augmented(rows)
     }
 }
@@ -221,7 +226,9 @@ pub(crate) fn solve_augmented(mut rows: Vec<Vec<f64>>) -> Option<Vec<f64>> {
         }
         for row in remaining {
             let factor = row[k] / pivot[k];
-            row[k..].iter_mut().zip(&pivot[k..]).for_each(|(entry, p)| *entry -= factor * p);
+            for (entry, p) in row[k..].iter_mut().zip(&pivot[k..]) {
+                *entry -= factor * p;
+            }
         }
     }
     let mut x = vec![0.0; n];
@@ -291,6 +298,7 @@ impl SequenceChecker {
             frame.body,
             FrameBody::Snapshot(_) | FrameBody::Gap(_) | FrameBody::Restored(_)
         );
+
         // Snapshot and gap frames reuse the sequence number of the frame that they replace.
         if matches!(frame.body, FrameBody::Snapshot(_) | FrameBody::Gap(_)) {
             self.last = self.last.max(number);
@@ -307,6 +315,7 @@ impl SequenceChecker {
         {
             return None;
         }
+
         if number <= self.last {
             let detail = format!("frame {number} arrived after frame {}", self.last);
             return Some((Invariant::FramesAreNumbered, detail));
@@ -384,14 +393,18 @@ mod tests {
         update.edit_b(3, Change::Add(0.5), None);
         update.edit_entry(2, 2, Change::Add(0.25), None);
         after.apply(&update);
-        let (old, new) = (before.solve_dense().unwrap(), after.solve_dense().unwrap());
+        let old = before.solve_dense().unwrap();
+        let new = after.solve_dense().unwrap();
+
         assert_eq!(before.check(&state(old.clone(), 0.0, 1e-9)), None);
         assert_eq!(after.check(&state(new.clone(), 0.0, 1e-9)), None);
+
         let violated = |failure: Option<CheckFailure>| failure.unwrap().0;
         let lost = violated(after.check(&state(old, 0.0, 1e-9)));
         assert_eq!(lost, Invariant::AcknowledgedUpdatesSurvive);
         let wrong_residual = violated(after.check(&state(new.clone(), 1e-9, 1e-9)));
         assert_eq!(wrong_residual, Invariant::ResidualsAreTrue);
+
         // Within the tolerance, but with an error larger than the tight bound below.
         let near: Vec<f64> = new.iter().map(|x| x * (1.0 + 1e-10)).collect();
         let (residual, _) = after.residual(&near);

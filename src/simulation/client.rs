@@ -140,13 +140,16 @@ impl Client {
         self.begin_connecting();
         self.simulate_latency().await;
         let process = self.machines.process().await;
+
         let PreparedSession { solver, stream, warnings } = (self.prepare)();
         let system = LinearSystem::new(solver.matrix(), solver.b().to_vec());
         let model = ReferenceModel::new(
             &system.expect("the solver has already validated the system"),
             self.plan.tolerance(),
         );
-        (self.socket, self.is_deleting) = (ClientSocket::default(), false);
+
+        self.socket = ClientSocket::default();
+        self.is_deleting = false;
         self.copy = SubscriberCopy::new(Selection::All);
         let request = process.node.open(NewSession {
             solver,
@@ -192,6 +195,7 @@ impl Client {
                 self.machines
                     .machine(&process)
                     .plan_memory_faults(session, &self.plan.memory_faults);
+
                 let frames = frames.expect("the open request included a subscriber");
                 self.check_memory(&process).await;
                 let followers = self.followers(session);
@@ -244,6 +248,7 @@ impl Client {
         if let Some(node) = subscriber_node {
             self.machines = self.machines.starting_at(node);
         }
+
         // A repeated creation joins the stream late, so the client requests it from the start.
         let may_be_late = self.plan.named && self.plan.client.reconnects_after.is_some();
         if load_balanced || subscriber_node.is_some() || may_be_late {
@@ -253,6 +258,7 @@ impl Client {
                 Err(outcome) => return outcome,
             };
         }
+
         let machines =
             sender_node.map_or(self.machines.clone(), |to| self.machines.starting_at(to));
         if let Some(plan) = self.plan.agents.clone() {
@@ -373,10 +379,12 @@ impl Client {
         session: SessionId,
         initial: &ReferenceModel,
     ) -> Option<CertificateClient> {
-        let (auditor, label) = (self.auditor.clone()?, format!("{}/certificates", self.label));
+        let auditor = self.auditor.clone()?;
+        let label = format!("{}/certificates", self.label);
         auditor.register_session(&label, session, initial.clone());
-        let (machines, clock, trace) =
-            (self.machines.clone(), self.clock.clone(), self.trace.clone());
+        let machines = self.machines.clone();
+        let clock = self.clock.clone();
+        let trace = self.trace.clone();
         Some(CertificateClient {
             label,
             session,
@@ -436,10 +444,12 @@ impl Client {
     /// arrives only after this client has read the end frame.
     fn delete(&mut self, process: Process, session: SessionId) {
         self.is_deleting = true;
-        let (machines, clock) = (self.machines.starting_at(0), self.clock.clone());
+        let machines = self.machines.starting_at(0);
+        let clock = self.clock.clone();
         let delay = self.plan.client.reconnects_after.unwrap_or_default().0;
         actix_rt::spawn(async move {
-            let (label, delete) = (|| Label::new("Delete"), || process.node.delete(session));
+            let label = || Label::new("Delete");
+            let delete = || process.node.delete(session);
             // A session that the store has lost can return with its owner, and so can its stream.
             let is_gone = |error: &NodeError| {
                 matches!(error, NodeError::UnknownSession(_))
@@ -598,6 +608,7 @@ impl Client {
                 (None, None) => std::future::pending().await,
             }
         };
+
         let is_in_transit = Cell::new(false);
         let next_batch = frames.next().inspect(|_| is_in_transit.set(true));
         let next_batch = next_batch.then(|batch| process.write_frames(batch));
@@ -613,6 +624,7 @@ impl Client {
             Either::Left((next_event, _)) => return next_event,
             Either::Right((received, _)) => received,
         };
+
         match received {
             Some(Some(batch)) => ReadEvent::Batch(batch),
             Some(None) => ReadEvent::Closed,

@@ -96,11 +96,11 @@ pub(crate) struct SentUpdate {
 
 impl SentUpdate {
     fn version(&self) -> Option<SystemVersion> {
-        self.acknowledgement.map(|it| it.version)
+        self.acknowledgement.map(|acknowledgement| acknowledgement.version)
     }
 
     fn durable(&self) -> Option<Acknowledgement> {
-        self.acknowledgement.filter(|it| it.is_durable)
+        self.acknowledgement.filter(|acknowledgement| acknowledgement.is_durable)
     }
 }
 
@@ -134,12 +134,12 @@ impl CostSender {
         for index in 0..plan.updates as usize {
             let request = self.await_turn(schedule.next()).await;
             let is_nth = |every: u32| every > 0 && (index + 1).is_multiple_of(every as usize);
-            let update = match is_nth(plan.replace_every) {
-                true => SourcedUpdate::from_system(self.random_system(), None),
-                false if is_nth(plan.assign_every) => {
-                    SourcedUpdate::new(self.random_assignments(), None)
-                }
-                false => SourcedUpdate::new(self.random_update(plan), None),
+            let update = if is_nth(plan.replace_every) {
+                SourcedUpdate::from_system(self.random_system(), None)
+            } else if is_nth(plan.assign_every) {
+                SourcedUpdate::new(self.random_assignments(), None)
+            } else {
+                SourcedUpdate::new(self.random_update(plan), None)
             };
             self.model.apply_sent(&update);
             if let Some(client) = &self.certificates {
@@ -169,7 +169,9 @@ impl CostSender {
                 Err(SendError::Rejected(reason)) => self.log(index, &reason),
             }
 
-            self.certificates.iter().for_each(|client| client.after_update(index));
+            if let Some(client) = &self.certificates {
+                client.after_update(index);
+            }
             if is_nth(plan.stale_every) {
                 self.send_stale_update().await;
             }
@@ -317,6 +319,7 @@ impl CostSender {
         let sent_at = self.clock.now();
         self.latest_epoch =
             self.latest_epoch.max(self.machines.stored_epoch(self.session).unwrap_or_default());
+
         let request = process.node.apply_updates(self.session, vec![sourced]);
         let label = || Label::new("Update").detail(format!("update {}", index + 1));
         let reply = Box::pin(self.machines.request(process, Some(self.session), label, request));
@@ -329,6 +332,7 @@ impl CostSender {
                 return Some(Err(SendError::Rejected("timed out".into())));
             }
         };
+
         let response = match result {
             Ok(response) if response.verdicts == [UpdateVerdict::OutcomeUnknown] => return None,
             Ok(response) => response,
@@ -363,6 +367,7 @@ impl CostSender {
                 return Some(Err(SendError::Rejected(format!("failed: {rejection}"))));
             }
         };
+
         let calm_since = self.storms.calm_since(self.clock.now());
         let waited = self.machines.healthy_time_since(sent_at.max(calm_since));
         let failure = (waited > MAX_LATENCY).then(|| {
@@ -371,6 +376,7 @@ impl CostSender {
             (Invariant::LatencyIsBounded, detail)
         });
         self.record_check(&[Invariant::RequestsAreAnswered, Invariant::LatencyIsBounded], failure);
+
         let verdict: String = response.verdicts.iter().map(UpdateVerdict::describe).collect();
         self.log(index, &(verdict + &self.machines.location_suffix(process)));
         self.check_ownership(index, sent_at, &response);
@@ -388,11 +394,13 @@ impl CostSender {
         let Some(version) = accepted else {
             return;
         };
+
         let epoch = epoch_of(version.0);
         let rollbacks = self.machines.rollbacks(self.session).len();
         if epoch < self.latest_epoch && self.rollbacks_seen < rollbacks {
             // No node knows of the epochs that the store has lost.
-            (self.latest_epoch, self.rollbacks_seen) = (epoch, rollbacks);
+            self.latest_epoch = epoch;
+            self.rollbacks_seen = rollbacks;
         }
         let has_two_owners = epoch < self.latest_epoch;
         let failure = has_two_owners.then(|| {
@@ -410,6 +418,7 @@ impl CostSender {
             self.record_check(&[Invariant::ClockSkewIsSafe], failure);
         }
         self.latest_epoch = self.latest_epoch.max(epoch);
+
         if response.persistence != Some(Persistence::Durable) {
             return;
         }
@@ -431,18 +440,21 @@ impl CostSender {
         let is_new = matches!(response.verdicts[0], UpdateVerdict::Accepted { .. });
         let sent_at = if is_new { sent_at } else { sent.sent_at };
         let mut acknowledgement = Acknowledgement::new(response, sent_at);
-        let version = acknowledgement.map(|it| it.version);
+        let version = acknowledgement.map(|acknowledgement| acknowledgement.version);
+
         if let Some(durable) = sent.durable() {
             let is_lost = is_new || version != Some(durable.version);
             let failure = (is_lost && !self.is_loss_excused(&durable))
                 .then(|| (Invariant::AcknowledgedUpdatesSurvive, self.describe_loss(index)));
             self.record_check(&[Invariant::AcknowledgedUpdatesSurvive], failure);
-            if let Some(it) = &mut acknowledgement {
-                it.is_durable |= !is_lost;
+            if let Some(acknowledgement) = &mut acknowledgement {
+                acknowledgement.is_durable |= !is_lost;
             }
         }
+
         let sent = &mut self.sent[index];
-        (sent.sent_at, sent.acknowledgement) = (sent_at, acknowledgement);
+        sent.sent_at = sent_at;
+        sent.acknowledgement = acknowledgement;
         if let Some(version) = version {
             let received_at = self.clock.now().after(self.latency);
             self.requests.accept(sent.request, self.session, version, received_at);
@@ -458,7 +470,7 @@ impl CostSender {
     fn is_loss_excused(&self, update: &Acknowledgement) -> bool {
         let rollbacks = self.machines.rollbacks(self.session);
         let excuse = update.excuse(&rollbacks);
-        excuse.inspect(|it| self.record_loss(it.cause, &it.to_string())).is_some()
+        excuse.inspect(|rollback| self.record_loss(rollback.cause, &rollback.to_string())).is_some()
     }
 
     /// Returns whether an injected fault has destroyed the session, and records it if so.
@@ -497,7 +509,8 @@ impl CostSender {
         else {
             return format!("update {number} was lost");
         };
-        let (owner, durable) = (self.owner(version), if is_durable { " as durable" } else { "" });
+        let owner = self.owner(version);
+        let durable = if is_durable { " as durable" } else { "" };
         format!("update {number} was lost after {owner} had acknowledged it{durable}")
     }
 

@@ -41,17 +41,20 @@ impl EdgeTable {
     /// bridges. The last bus has no injection, so its island is balanced. Flows are near their
     /// limits.
     pub(crate) fn generate(buses: usize, seed: u64) -> Self {
-        let (mut rng, ring) = (ChaCha8Rng::seed_from_u64(seed), buses - buses / 3);
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let ring = buses - buses / 3;
         let mut ends = vec![(0, buses), (0, 1)];
         ends.extend((0..ring).map(|bus| (bus, (bus + 1) % ring)));
         ends.extend((0..ring / 3).map(|bus| (bus, bus + ring / 2)));
         ends.extend((ring..buses).map(|bus| (rng.random_range(0..bus), bus)));
+
         let weights = ends.iter().map(|_| rng.random_range(1.0..10.0)).collect();
         let offset = |edge| if edge % 3 == 2 { rng.random_range(-0.3..0.3) } else { 0.0 };
         let offsets = (0..ends.len()).map(offset).collect();
         let mut injection: Vec<_> = (1..buses).map(|_| rng.random_range(-1.0..1.0)).collect();
         injection.push(0.0);
-        let (numbers, next_number) = ((0..buses).collect(), buses);
+        let numbers = (0..buses).collect();
+
         let table = Self {
             ends,
             weights,
@@ -59,7 +62,7 @@ impl EdgeTable {
             injection,
             limits: vec![],
             numbers,
-            next_number,
+            next_number: buses,
             added: 0,
         };
         let limit = |flow: f64| 0.01 + flow.abs() * rng.random_range(0.9..1.5);
@@ -107,9 +110,11 @@ impl EdgeTable {
     /// offset, limit or injection, or a change of the structure.
     /// `magnitude` bounds the change of an injection or offset.
     pub(crate) fn change(&mut self, rng: &mut ChaCha8Rng, magnitude: f64) -> Update {
-        let (mut update, edge) = (Update::default(), rng.random_range(1..self.ends.len()));
+        let mut update = Update::default();
+        let edge = rng.random_range(1..self.ends.len());
         let step = magnitude * rng.random_range(-1.0..1.0);
         let first_outage = self.weights.iter().position(|weight| *weight == 0.0);
+
         match (rng.random_range(0..12), first_outage) {
             (0..3, Some(edge)) => {
                 self.weights[edge] = rng.random_range(1.0..10.0);
@@ -153,7 +158,8 @@ impl EdgeTable {
         self.offsets.push(0.0);
         self.injection.push(injection);
         self.numbers.push(0);
-        (self.ends[0].1, self.added) = (bus + 1, self.added + 1);
+        self.ends[0].1 = bus + 1;
+        self.added += 1;
         self.introduce(bus, update);
     }
 
@@ -163,7 +169,8 @@ impl EdgeTable {
         update.remove_node(self.label(bus));
         _ = (self.ends.pop(), self.weights.pop(), self.offsets.pop());
         _ = (self.injection.pop(), self.numbers.pop(), self.limits.remove(self.ends.len()));
-        (self.ends[0].1, self.added) = (bus, self.added - 1);
+        self.ends[0].1 = bus;
+        self.added -= 1;
     }
 
     fn replace_bus(&mut self, bus: usize, update: &mut Update) {
@@ -173,15 +180,19 @@ impl EdgeTable {
 
     /// Gives `bus` a new label, and adds it to `update` with its edges.
     fn introduce(&mut self, bus: usize, update: &mut Update) {
-        (self.numbers[bus], self.next_number) = (self.next_number, self.next_number + 1);
+        self.numbers[bus] = self.next_number;
+        self.next_number += 1;
         update.add_node(self.label(bus)).set_b(self.label(bus), self.injection[bus]);
-        for (edge, _) in self.ends.iter().enumerate().filter(|(_, it)| it.0 == bus || it.1 == bus) {
+        for (edge, _) in
+            self.ends.iter().enumerate().filter(|(_, ends)| ends.0 == bus || ends.1 == bus)
+        {
             update.add_edge(self.edge(edge));
         }
     }
 
     pub(crate) fn solve(&self) -> Flows {
-        let (ground, parts) = (self.injection.len(), self.parts());
+        let ground = self.injection.len();
+        let parts = self.parts();
         let mut rows = vec![vec![0.0; ground + 2]; ground + 1];
         let mut imbalances = vec![0.0; ground + 1];
         for (bus, injection) in self.injection.iter().enumerate() {
@@ -195,6 +206,7 @@ impl EdgeTable {
                 rows[bus][ground + 1] -= sign * self.offsets[edge];
             }
         }
+
         // Fix the potential of one bus in each part at 0.
         let roots = Vec::from_iter((0..=ground).filter(|bus| parts[*bus] == *bus));
         for &root in &roots {
@@ -202,16 +214,18 @@ impl EdgeTable {
             rows[root][root] = 1.0;
         }
         let x = solve_augmented(rows).expect("every part has a fixed potential");
+
         let difference = |from: usize, to: usize| {
             let is_balanced = parts[from] == ground || imbalances[parts[from]] == 0.0;
             (is_balanced && parts[from] == parts[to]).then(|| x[from] - x[to])
         };
         let mut values = vec![Some(0.0); self.ends.len()];
         for (edge, (from, to)) in self.in_service() {
-            values[edge] =
-                difference(from, to).map(|it| self.weights[edge] * it + self.offsets[edge]);
+            values[edge] = difference(from, to)
+                .map(|difference| self.weights[edge] * difference + self.offsets[edge]);
         }
         values.push(difference(1, 0));
+
         let buses = |root: &usize| (0..ground).filter(|bus| parts[*bus] == *root).collect();
         Flows {
             values,
@@ -228,8 +242,11 @@ impl EdgeTable {
     fn parts(&self) -> Vec<usize> {
         let mut parts = Vec::from_iter(0..=self.injection.len());
         for (_, (from, to)) in self.in_service() {
-            let (low, high) = (parts[from].min(parts[to]), parts[from].max(parts[to]));
-            parts.iter_mut().filter(|part| **part == low).for_each(|part| *part = high);
+            let low = parts[from].min(parts[to]);
+            let high = parts[from].max(parts[to]);
+            for part in parts.iter_mut().filter(|part| **part == low) {
+                *part = high;
+            }
         }
         parts
     }

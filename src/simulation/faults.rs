@@ -453,15 +453,18 @@ impl RandomFaults {
         if applicable.is_empty() {
             return vec![];
         }
+
         let mut kinds = applicable.to_vec();
         kinds.retain(|_| rng.random_bool(0.5));
         if kinds.is_empty() {
             kinds.push(applicable[rng.random_range(0..applicable.len())]);
         }
+
         let times: Vec<_> = (0..self.max_count)
             .map(|_| (self.within.scaled(rng.random()), self.duration.scaled(rng.random())))
             .collect();
         let count = rng.random_range(1..=self.max_count) as usize;
+
         let mut faults: Vec<FaultPlan> = times
             .into_iter()
             .take(count)

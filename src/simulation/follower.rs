@@ -38,7 +38,8 @@ pub(crate) struct Follower {
 impl Follower {
     /// Follows the session until this future is dropped.
     pub(crate) async fn run(mut self) {
-        let (mut copy, mut from) = (SubscriberCopy::new(self.selection), None);
+        let mut copy = SubscriberCopy::new(self.selection);
+        let mut from = None;
         loop {
             self.pause().await;
             self.follow(&mut copy, &mut from).await;
@@ -47,7 +48,8 @@ impl Follower {
 
     /// Reads one subscription, and leaves the sequence number at which to resume in `from`.
     async fn follow(&mut self, copy: &mut SubscriberCopy, from: &mut Option<FrameSequence>) {
-        let (process, socket) = (self.machines.process().await, ClientSocket::default());
+        let process = self.machines.process().await;
+        let socket = ClientSocket::default();
         let request = process.node.subscribe(self.session, self.selection.follow(), *from, &socket);
         let request = self.machines.request(
             &process,
@@ -58,6 +60,7 @@ impl Follower {
         let Some(Ok(mut frames)) = request.await else { return };
         let location = self.machines.location_suffix(&process);
         self.trace.log(self.clock.now(), &self.label, format!("subscribed{location}"));
+
         while let Some(Some(batch)) =
             self.machines.call(&process, process.next_frames(&mut frames)).await
         {
@@ -91,7 +94,9 @@ pub(crate) fn check_copy(
     source: &str,
 ) {
     let has_published = |digest, versions| {
-        machines.injectors().any(|it| it.has_published(frame.session_id, digest, &versions))
+        machines
+            .injectors()
+            .any(|injector| injector.has_published(frame.session_id, digest, &versions))
     };
     if let Some(outcome) = copy.apply(frame, has_published) {
         findings.record(&[Invariant::SubscribersAreExact], source, outcome.err());

@@ -33,7 +33,7 @@ pub(crate) fn describe(frame: &Frame) -> String {
                 update.residual_norm,
                 settled_suffix(
                     frame,
-                    update.live.and_then(|live| live.settled).map(|it| it.version)
+                    update.live.and_then(|live| live.settled).map(|settled| settled.version)
                 ),
             )
         }
@@ -64,7 +64,8 @@ pub(crate) fn describe(frame: &Frame) -> String {
         }
         FrameBody::Outputs(watched) => {
             let outputs = watched.outputs.iter();
-            let states = outputs.map(|it| format!(" {} {}", it.name, it.state.as_str()));
+            let states =
+                outputs.map(|output| format!(" {} {}", output.name, output.state.as_str()));
             format!("version {}:{}", frame.system_version.0, String::from_iter(states))
         }
         FrameBody::Correction(correction) => describe_correction(correction),
@@ -119,8 +120,10 @@ fn describe_correction(
         0 => String::new(),
         rows => format!(", {rows} rows repaired"),
     };
-    let (action, cause) = (action.as_str(), cause.kind.as_str());
-    let (method, preconditioner) = (effect.method, effect.preconditioner);
+    let action = action.as_str();
+    let cause = cause.kind.as_str();
+    let method = effect.method;
+    let preconditioner = effect.preconditioner;
     format!(
         "{action} for {cause}{severity}: {norm}{method} with {preconditioner}{weight}{repaired}"
     )

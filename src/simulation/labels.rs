@@ -93,6 +93,7 @@ pub(crate) fn frame_label(frame: &Frame) -> Label {
         }
         _ => version,
     };
+
     let kind = frame.body.type_name();
     Label::new(kind).detail(detail).values(describe(frame).replacen(&format!(" {kind}:"), "", 1))
 }

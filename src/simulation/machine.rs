@@ -151,7 +151,8 @@ impl Process {
     /// Starts accepting connections from other nodes.
     fn listen(&self, machine: &Machine) {
         let (Some(port), node) = (self.port.clone(), self.node.clone()) else { return };
-        let (validators, id) = (machine.0.validators.clone(), machine.0.environment.node);
+        let validators = machine.0.validators.clone();
+        let id = machine.0.environment.node;
         let listening = port.listen(move |mut stream, dialer| {
             if let Some(validators) = &validators {
                 stream = validators.adversary.wrap_stream(id, None, stream);
@@ -230,6 +231,7 @@ impl Machine {
             healthy_from: Cell::default(),
             frozen_until: Cell::default(),
         }));
+
         let first = machine.boot();
         first.listen(&machine);
         machine.0.running.replace(Some(first));
@@ -247,7 +249,9 @@ impl Machine {
         self.0.frozen_until.set(None);
         let is_alive = Arc::new(AtomicBool::new(true));
         *phases.lock().unwrap_or_else(PoisonError::into_inner) = PhaseTracker::default();
-        let (trace, phases) = (trace.clone(), Arc::clone(phases));
+
+        let trace = trace.clone();
+        let phases = Arc::clone(phases);
         let sink = Arc::new(ProcessSink { trace, phases, is_alive: Arc::clone(&is_alive) });
         let cpu = self.0.cpu.for_process(&is_alive);
         let mounted = store.as_ref().map(|store| store.mount(environment.node).on_cpu(cpu.clone()));
@@ -266,6 +270,7 @@ impl Machine {
                 .links
                 .map(|links| validators.adversary.wrap_links(environment.node, links));
         }
+
         let storage = mounted.map(|mounted| Box::new(mounted) as Box<dyn Storage>);
         let tasks = Rc::new(RefCell::new(LocalSet::new()));
         let node = {
@@ -273,7 +278,9 @@ impl Machine {
             Node::start(config, environment, Placement::OneThread, storage)
         };
         actix_rt::spawn(self.clone().run(Rc::clone(&tasks)));
-        let (is_draining, tasks) = (Rc::default(), Rc::downgrade(&tasks));
+
+        let is_draining = Rc::default();
+        let tasks = Rc::downgrade(&tasks);
         Process { node, incarnation, machine_index, cpu, is_alive, is_draining, port, tasks }
     }
 
@@ -283,7 +290,8 @@ impl Machine {
     /// due runs at once afterward. The exception is work that a worker has already started, which
     /// completes when its time has elapsed.
     async fn run(self, tasks: Rc<RefCell<LocalSet>>) {
-        let (clock, frozen_until) = (self.clock(), &self.0.frozen_until);
+        let clock = self.clock();
+        let frozen_until = &self.0.frozen_until;
         loop {
             let state = poll_fn(|context| match frozen_until.get() {
                 Some(until) => Poll::Ready(RunState::FrozenUntil(until)),

@@ -76,7 +76,8 @@ async fn delete_all_and_find_leak(machine: &Machine) -> Option<String> {
     let Some(Ok(status)) = machine.call(&process, delete_all).await else {
         return Some(format!("{} does not respond", machine.name()));
     };
-    let (running, used_mb) = (status.running_sessions, status.memory_usage_mb);
+    let running = status.running_sessions;
+    let used_mb = status.memory_usage_mb;
     let has_leak = running > 0 || used_mb > 0.0;
     has_leak
         .then(|| format!("{} still has {running} sessions and uses {used_mb} MB", machine.name()))

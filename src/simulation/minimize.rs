@@ -96,9 +96,11 @@ pub fn minimize(
 ) -> Result<Option<MinimalCase>, RunError> {
     let violations = runner::check(scenario, seed, bug)?;
     let Some(violation) = violations.into_iter().next() else { return Ok(None) };
+
     // The objectives describe the whole scenario, and may name sessions that are removed.
     let planned = Scenario { objectives: vec![], ..scenario.instantiate(seed) };
-    let (faults_before, clients_before) = (planned.faults.len(), planned.sessions.len());
+    let faults_before = planned.faults.len();
+    let clients_before = planned.sessions.len();
     let invariant = violation.invariant;
     let mut minimizer = Minimizer {
         seed,
@@ -109,6 +111,7 @@ pub fn minimize(
         runs: 1,
         made_progress: true,
     };
+
     while std::mem::take(&mut minimizer.made_progress) {
         minimizer.shrink_time_limit()?;
         minimizer.remove_faults()?;
@@ -117,6 +120,7 @@ pub fn minimize(
         minimizer.shrink_storms()?;
         minimizer.shorten_faults()?;
     }
+
     let Minimizer { scenario, violation, runs, .. } = minimizer;
     Ok(Some(MinimalCase { scenario, violation, runs, faults_before, clients_before }))
 }
@@ -148,7 +152,9 @@ impl Minimizer {
         };
         let same = violations.into_iter().find(|found| found.invariant == self.invariant);
         let Some(violation) = same else { return Ok(false) };
-        (self.scenario, self.violation, self.made_progress) = (candidate, violation, true);
+        self.scenario = candidate;
+        self.violation = violation;
+        self.made_progress = true;
         Ok(true)
     }
 
@@ -174,7 +180,8 @@ impl Minimizer {
         }
         let faults = self.scenario.faults.iter().filter(|_| self.bug.is_some()).cloned().collect();
         let correct = Scenario { time_limit, faults, ..self.scenario.clone() };
-        let last_fault = self.scenario.faults.iter().map(|it| it.at.0 + it.duration.0).max();
+        let last_fault =
+            self.scenario.faults.iter().map(|fault| fault.at.0 + fault.duration.0).max();
         let outcome = runner::run(&correct, self.seed)?;
         let needed = 2 * (outcome.elapsed + last_fault.unwrap_or_default());
         Ok(outcome.findings.violations.is_empty() && needed < time_limit.0)
@@ -226,7 +233,8 @@ impl Minimizer {
             self.attempt(|scenario| {
                 let costs =
                     scenario.sessions[index].costs.as_mut().expect("the session has `costs`");
-                (costs.costs, costs.entries) = (1, 0);
+                costs.costs = 1;
+                costs.entries = 0;
             })?;
         }
         Ok(())

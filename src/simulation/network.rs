@@ -93,7 +93,9 @@ impl Network {
         state.listeners.remove(&node);
         for peer in state.peers(node, None) {
             let reset_at = state.arrival_time(node, peer, self.clock.now());
-            state.connections.values_mut().for_each(|it| it.schedule_reset(node, peer, reset_at));
+            for connection in state.connections.values_mut() {
+                connection.schedule_reset(node, peer, reset_at);
+            }
         }
     }
 
@@ -119,9 +121,12 @@ impl Network {
     /// Drops everything that `node` sends on its current connections to `peer` (or to all nodes if
     /// `peer` is `None`), and resets them after `duration`.
     pub fn drop_replies(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
-        let (mut state, reset_at) = (self.state(), self.clock.now().after(duration));
+        let mut state = self.state();
+        let reset_at = self.clock.now().after(duration);
         for peer in state.peers(node, peer) {
-            state.connections.values_mut().for_each(|it| it.schedule_reset(node, peer, reset_at));
+            for connection in state.connections.values_mut() {
+                connection.schedule_reset(node, peer, reset_at);
+            }
         }
     }
 
@@ -278,7 +283,8 @@ mod tests {
             near.write_u8(7).await.unwrap();
             assert_eq!(far.read_u8().await.unwrap(), 7);
             far.write_u8(8).await.unwrap();
-            assert!(near.read_u8().await.is_err() && far.read_u8().await.is_err());
+            assert!(near.read_u8().await.is_err());
+            assert!(far.read_u8().await.is_err());
         });
         assert_eq!(elapsed, SECOND);
     }

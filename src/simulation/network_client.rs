@@ -142,15 +142,18 @@ impl NetworkClient {
 impl NetworkSession<'_> {
     async fn storm(&self, updates: u64, rng: &mut ChaCha8Rng) {
         let table = &self.client.table;
-        let listed = (0..table.limits.len()).step_by(2).map(|it| table.output_name(it).into());
+        let listed =
+            (0..table.limits.len()).step_by(2).map(|index| table.output_name(index).into());
         let listed = Watch { outputs: OutputSelection::Listed(listed.collect()), dead_band: 0.0 };
         let limits = Watch { outputs: OutputSelection::Limited, dead_band: DEAD_BAND };
-        let (states, values) = (Reported::default(), Reported::default());
+        let states = Reported::default();
+        let values = Reported::default();
         let reading = join3(
             Box::pin(self.watch(limits, &states, ChaCha8Rng::from_rng(rng))),
             Box::pin(self.watch(listed, &values, ChaCha8Rng::from_rng(rng))),
             Box::pin(self.query(ChaCha8Rng::from_rng(rng))),
         );
+
         let sending = async {
             for number in 1..=updates {
                 let mut table = self.latest_table();
@@ -162,20 +165,25 @@ impl NetworkSession<'_> {
                 }
             }
         };
+
         race(sending, reading.map(drop)).await;
     }
 
     /// Retries an update until it is acknowledged as durable.
     async fn deliver(&self, update: Update) {
         let NetworkClient { label, clock, .. } = self.client;
-        let (number, sent_at) = (self.durable.borrow().len() + 1, clock.now());
+        let number = self.durable.borrow().len() + 1;
+        let sent_at = clock.now();
         let key = UpdateKey::Sequence(number as u64);
         let source = UpdateSource { node: label.clone(), key, sent_at: None };
         let update = SourcedUpdate::new(update, Some(source));
         while self.is_intact() {
             let response = self.send(number, &update).await;
-            let acknowledgement = response.and_then(|it| Acknowledgement::new(&it, sent_at));
-            if let Some(durable) = acknowledgement.filter(|it| it.is_durable && self.is_intact()) {
+            let acknowledgement =
+                response.and_then(|response| Acknowledgement::new(&response, sent_at));
+            if let Some(durable) = acknowledgement
+                .filter(|acknowledgement| acknowledgement.is_durable && self.is_intact())
+            {
                 return self.durable.borrow_mut().push((update, durable));
             }
             clock.sleep(POLL_INTERVAL).await;
@@ -185,7 +193,8 @@ impl NetworkSession<'_> {
     /// Sends an update once. Returns `None` if it gets no verdict.
     async fn send(&self, number: usize, update: &SourcedUpdate) -> Option<UpdateVerdicts> {
         let NetworkClient { label, machines, clock, trace, .. } = self.client;
-        let (process, session) = (machines.process().await, self.session);
+        let process = machines.process().await;
+        let session = self.session;
         let request = process.node.apply_updates(session, vec![update.clone()]);
         let request_label = || Label::new("Update").detail(format!("update {number}"));
         let response = machines.request(&process, Some(session), request_label, request).await?;
@@ -195,7 +204,9 @@ impl NetworkSession<'_> {
                 self.record_loss(machines.absence_cause(session), "the session");
             }
         }
-        let response = response.ok().filter(|it| it.verdicts != [UpdateVerdict::OutcomeUnknown])?;
+        let response = response
+            .ok()
+            .filter(|response| response.verdicts != [UpdateVerdict::OutcomeUnknown])?;
         trace.log(
             clock.now(),
             label,
@@ -207,8 +218,8 @@ impl NetworkSession<'_> {
     /// Checks that the session has the last update that no injected fault has destroyed, and with it
     /// all earlier ones.
     async fn check_survivors(&self) {
-        let (NetworkClient { machines, clock, .. }, durable) =
-            (self.client, self.durable.borrow().clone());
+        let NetworkClient { machines, clock, .. } = self.client;
+        let durable = self.durable.borrow().clone();
         for (index, (update, acknowledgement)) in durable.iter().enumerate().rev() {
             let response = loop {
                 if self.is_gone.get() {
@@ -245,9 +256,11 @@ impl NetworkSession<'_> {
 
     /// Checks that both watches come to report the current state.
     async fn await_watches(&self, states: &Reported, values: &Reported) {
-        let (NetworkClient { machines, clock, .. }, table) = (self.client, self.latest_table());
+        let NetworkClient { machines, clock, .. } = self.client;
+        let table = self.latest_table();
         let compare = || {
-            let (states, values) = (states.borrow(), values.borrow());
+            let states = states.borrow();
+            let values = values.borrow();
             let (states, values) = states.as_ref().zip(values.as_ref()).ok_or("it has no frame")?;
             check_states(&table, states, DEAD_BAND)?;
             let last_frame =
@@ -269,12 +282,16 @@ impl NetworkSession<'_> {
     /// comes from a restore or a lost write, and may include the update that was then in flight.
     fn check(&self, observation: &Observation, acknowledged: usize) {
         let Observation { invariant, version, min_updates, compare } = observation;
-        let (tables, durable) = (self.tables.borrow(), self.durable.borrow());
+        let tables = self.tables.borrow();
+        let durable = self.durable.borrow();
         // After a rollback, later acknowledgements may have lower versions than this result.
         let has_rollback = !self.client.machines.rollbacks(self.session).is_empty();
         let durable = if has_rollback { &durable[..acknowledged] } else { &durable[..] };
-        let updates = durable.partition_point(|(_, it)| it.version <= *version);
-        let named = durable[..updates].last().map_or(SystemVersion(0), |(_, it)| it.version);
+        let updates =
+            durable.partition_point(|(_, acknowledgement)| acknowledgement.version <= *version);
+        let named = durable[..updates]
+            .last()
+            .map_or(SystemVersion(0), |(_, acknowledgement)| acknowledgement.version);
         let in_flight = tables.get(updates + 1).filter(|_| named != *version);
         let comparison = if updates < *min_updates {
             Err(format!("it lacks update {min_updates}, which was acknowledged before"))
@@ -282,7 +299,10 @@ impl NetworkSession<'_> {
             compare(&tables[updates])
                 .or_else(|detail| in_flight.and_then(|table| compare(table).ok()).ok_or(detail))
         };
-        self.record(*invariant, comparison.map_err(|it| format!("at version {}: {it}", version.0)));
+        self.record(
+            *invariant,
+            comparison.map_err(|detail| format!("at version {}: {detail}", version.0)),
+        );
     }
 
     fn latest_table(&self) -> EdgeTable {

@@ -59,7 +59,8 @@ impl PhaseTracker {
             Event::QuantumStarted { session, .. } => self.activity_mut(session).is_running = true,
             Event::QuantumDone { session, .. } | Event::QuantumFailed { session, .. } => {
                 let activity = self.activity_mut(session);
-                (activity.is_running, activity.quanta) = (false, activity.quanta + 1);
+                activity.is_running = false;
+                activity.quanta += 1;
             }
             Event::SetupStarted { session, .. } => self.activity_mut(session).is_setting_up = true,
             Event::SetupDone { session, .. } | Event::SetupFailed { session, .. } => {

@@ -167,6 +167,7 @@ impl MachinePool {
             }
             response
         };
+
         let response = self.call(process, served).await;
         match &response {
             Some(response) => self.trace_received(process, session, || {

@@ -46,7 +46,9 @@ pub fn lines(log: &TraceLog, granularity: Granularity) -> Vec<Line> {
             }
         };
         let name = |party| party_name(party, session.as_deref(), granularity);
-        let (at, from, to) = (at.since(Moment::default()), name(from), to.map(name));
+        let at = at.since(Moment::default());
+        let from = name(from);
+        let to = to.map(name);
         (to.as_ref() != Some(&from)).then(|| Line { at, from, to, session, label: label.clone() })
     };
     log.details().steps.iter().filter_map(line).collect()
@@ -142,7 +144,8 @@ pub fn to_text(lines: &[Line]) -> String {
 
 /// Lists every line with its time and with the values that the other forms omit.
 pub fn to_timed_text(lines: &[Line]) -> String {
-    let (mut out, write) = (String::new(), columns(lines));
+    let mut out = String::new();
+    let write = columns(lines);
     for line in lines {
         write!(out, "{:>10.3} ms  ", line.at.as_secs_f64() * 1e3).expect("a string grows");
         match line.label.values.as_str() {
@@ -167,7 +170,8 @@ pub fn to_mermaid(lines: &[Line]) -> String {
         writeln!(out, "participant {} as {}", id(name), escape(name)).expect("a string grows");
     }
     walk(lines, &mut out, |out, line, text| {
-        let (from, text) = (id(&line.from), escape(text));
+        let from = id(&line.from);
+        let text = escape(text);
         match &line.to {
             Some(to) => writeln!(out, "{from}->>{}: {text}", id(to)),
             None => writeln!(out, "Note over {from}: {text}"),

@@ -228,7 +228,9 @@ struct SessionTemplate {
 impl SessionTemplate {
     fn prepare(&self) -> Result<PreparedSession, weir_solver::Error> {
         let Self { system, analysis, options, stream, .. } = self;
-        let (system, analysis, options) = (system.clone(), analysis.clone(), options.clone());
+        let system = system.clone();
+        let analysis = analysis.clone();
+        let options = options.clone();
         let mut prepared = PreparedSession::new(system, analysis, None, options, stream.clone())?;
         if let Some(table) = &self.table {
             prepared.solver.set_network(table.network())?;
@@ -259,7 +261,8 @@ fn build_templates(scenario: &Scenario, seed: u64) -> Result<Vec<SessionTemplate
             let reserved_rows = if plan.agents.is_some() { REPORTED_ROWS } else { 0 };
             Rc::new(StormTarget::new(&plan.name, system.order(), reserved_rows))
         });
-        let (plan, table) = (plan.clone(), plan.system.edge_table(seed));
+        let plan = plan.clone();
+        let table = plan.system.edge_table(seed);
         let template =
             SessionTemplate { plan, system, table, analysis, options, stream, storm_target };
         template.prepare().map_err(|error| RunError::Rejected { session: session(), error })?;
@@ -324,16 +327,21 @@ impl Simulation {
         machines: &[Machine],
         findings: &SharedFindings,
     ) -> LocalBoxFuture<'static, bool> {
-        let (plan, link, clock) = (template.plan.clone(), self.scenario.link, self.clock());
+        let plan = template.plan.clone();
+        let link = self.scenario.link;
+        let clock = self.clock();
         let machines = MachinePool::new(label, machines, plan.node, clock.clone());
-        let (trace, findings) = (self.trace.clone(), findings.clone());
-        let auditor = self.validators.as_ref().map(|it| it.auditor.clone());
+        let trace = self.trace.clone();
+        let findings = findings.clone();
+        let auditor = self.validators.as_ref().map(|validators| validators.auditor.clone());
         let network = template.table.clone().zip(plan.costs);
         let storm_target = template.storm_target.clone();
         let prepare =
             move || template.prepare().expect("`build_templates` has prepared this session");
+
         if !plan.script.is_empty() {
-            let (latency, time_limit) = (link.latency_min.0, self.scenario.time_limit.0);
+            let latency = link.latency_min.0;
+            let time_limit = self.scenario.time_limit.0;
             let prepare = Box::new(prepare);
             let script = Script {
                 prepare,
@@ -348,6 +356,7 @@ impl Simulation {
             };
             return Box::pin(script.run());
         }
+
         let entropy = Entropy::seeded(self.seed, NodeId::default());
         if let Some(reuse) = plan.reuse {
             let rng = entropy.stream(&format!("costs/{}", plan.name));
@@ -364,6 +373,7 @@ impl Simulation {
             };
             return Box::pin(client.run(rng));
         }
+
         if let Some((table, costs)) = network {
             let rng = entropy.stream(&format!("costs/{}", plan.name));
             let client = NetworkClient {
@@ -380,6 +390,7 @@ impl Simulation {
             };
             return Box::pin(client.run(rng));
         }
+
         let is_sync =
             self.scenario.node.store.is_some_and(|store| store.durability == DurabilityPlan::Sync);
         let agent_faults =
@@ -449,9 +460,12 @@ impl Simulation {
 
     async fn run_clients(self, templates: Vec<SessionTemplate>) -> RunOutcome {
         let Self { scenario, trace, .. } = &self;
-        let (clock, machines) = (self.clock(), self.start_machines());
+        let clock = self.clock();
+        let machines = self.start_machines();
         let findings = SharedFindings::new(clock.clone());
-        let labels = Vec::from_iter(templates.iter().map(|it| format!("client/{}", it.plan.name)));
+        let labels = Vec::from_iter(
+            templates.iter().map(|template| format!("client/{}", template.plan.name)),
+        );
         let storm_targets =
             Vec::from_iter(templates.iter().filter_map(|template| template.storm_target.clone()));
 
@@ -527,7 +541,8 @@ impl Simulation {
         for (kind, stats) in machines.iter().flat_map(Machine::fault_stats) {
             faults.entry(kind).or_default().merge(stats);
         }
-        let (clients_done, clients) = (completed.len(), labels.len());
+        let clients_done = completed.len();
+        let clients = labels.len();
         let findings = std::mem::take(&mut *findings.borrow_mut());
         let missed_objectives =
             scenario.objectives.iter().flat_map(|objective| objective.misses(&requests));
@@ -560,6 +575,7 @@ impl Simulation {
             scenario.nodes,
             scenario.link.between_nodes.0,
         );
+
         let machines: Vec<Machine> = (0..scenario.nodes)
             .map(|node| {
                 let injector = Arc::new(PlannedInjector::new(
@@ -582,6 +598,7 @@ impl Simulation {
                 })
             })
             .collect();
+
         for (node, machine) in (0..).zip(&machines) {
             let own = scenario
                 .faults

@@ -188,13 +188,12 @@ pub struct StorePlan {
 impl Default for StorePlan {
     fn default() -> Self {
         let milliseconds = |count| ScenarioDuration(Duration::from_millis(count));
-        let (latency, lease) = (milliseconds(1), milliseconds(3_000));
         Self {
             durability: DurabilityPlan::Interval,
-            latency,
+            latency: milliseconds(1),
             bandwidth: None,
             capacity: None,
-            lease,
+            lease: milliseconds(3_000),
             replicas: 0,
             replica_lag: milliseconds(100),
         }
@@ -276,7 +275,8 @@ impl Default for LinkPlan {
 impl LinkPlan {
     /// Maps `fraction`, from 0 to 1, to a client latency between the two bounds.
     pub fn sample(&self, fraction: f64) -> Duration {
-        let (min, max) = (self.latency_min.0, self.latency_max.0);
+        let min = self.latency_min.0;
+        let max = self.latency_max.0;
         min + (max - min).mul_f64(fraction)
     }
 }
@@ -399,7 +399,9 @@ impl Scenario {
             let faulty = corrupted + usize::from(plan.byzantine);
             let tolerated = plan.tolerated_faults();
             (faulty > tolerated).then(|| {
-                let (count, name, rule) = (plan.count(), &session.name, &plan.aggregation);
+                let count = plan.count();
+                let name = &session.name;
+                let rule = &plan.aggregation;
                 format!(
                     "{faulty} of {count} agents of {name} lie, but `{rule}` masks only {tolerated}."
                 )
@@ -513,6 +515,7 @@ sessions:
         check(("method: cg", "users: 20001"), "found 20001");
         check(("sessions:", "node: { cores: 0 }\nsessions:"), "`node.cores` must be 1 to 64");
         check(("method: cg", "persistent: true"), "require a `script`");
+
         let script = |steps: &str, expected| {
             check(("client: { opens_at: 1 ms }", &format!("script: [{steps}]")), expected);
         };

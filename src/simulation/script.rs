@@ -81,7 +81,8 @@ struct Request {
 impl Script {
     /// Carries out all steps. Returns `false` if the stream of a `solve` was interrupted.
     pub(crate) async fn run(self) -> bool {
-        let (script, clients) = (Rc::new(self), RefCell::new(BTreeMap::new()));
+        let script = Rc::new(self);
+        let clients = RefCell::new(BTreeMap::new());
         let start = async |step: &ScriptStep| {
             let now = script.clock.now().since(Moment::default());
             script.clock.sleep(step.at.0.saturating_sub(now)).await;
@@ -96,6 +97,7 @@ impl Script {
             let process = machines.process().await;
             Request { script: Rc::clone(&script), step: step.clone(), client, machines, process }
         };
+
         let (first, rest) = script.plan.script.split_first().expect("a script has a step");
         let (opening, session, frames) = loop {
             let opening = start(first).await;
@@ -104,9 +106,11 @@ impl Script {
                 None => script.clock.sleep(RETRY_DELAY).await,
             }
         };
+
         let steps = join_all(rest.iter().map(async |step| start(step).await.run(session).await));
         let stream = OptionFuture::from(frames.map(|frames| opening.read(frames)));
         let is_complete = join(stream, steps).await.0.unwrap_or(true);
+
         let remaining =
             script.time_limit.saturating_sub(script.clock.now().since(Moment::default()));
         script.clock.sleep(SETTLING_TIME.min(remaining / 2)).await;
@@ -130,7 +134,10 @@ impl Request {
     /// Sends the request. Its response, or the lack of one, appears in the protocol trace.
     async fn run(self, session: SessionId) {
         let Self { script, step, machines, process, client } = &self;
-        let (node, id, label) = (&process.node, Some(session), || Label::variant(&step.action));
+        let node = &process.node;
+        let id = Some(session);
+        let label = || Label::variant(&step.action);
+
         match step.action {
             Action::Solve | Action::Open => unreachable!("only the first step opens the session"),
             Action::Subscribe => self.subscribe(session).await,
@@ -167,10 +174,14 @@ impl Request {
 
     async fn certify(&self, session: SessionId) {
         let Self { script, machines, process, client, .. } = self;
-        let (freshness, timeout) = (Freshness::AtLeast(None), DEFAULT_TIMEOUT);
-        let request = CertificateRequest { freshness, include_solution: false, timeout };
-        let (label, request) =
-            (|| Label::new("Certificate"), process.node.certify(session, request));
+
+        let request = CertificateRequest {
+            freshness: Freshness::AtLeast(None),
+            include_solution: false,
+            timeout: DEFAULT_TIMEOUT,
+        };
+        let label = || Label::new("Certificate");
+        let request = process.node.certify(session, request);
         let response = machines.request(process, Some(session), label, request).await;
         let certificate = response.and_then(|response| response.ok()?.certificate);
         if let Some((auditor, certificate)) = script.auditor.as_ref().zip(certificate) {
@@ -181,7 +192,8 @@ impl Request {
 
     async fn subscribe(self, session: SessionId) {
         let Self { machines, process, client, .. } = &self;
-        let (from, socket) = (client.next_frame.get(), ClientSocket::default());
+        let from = client.next_frame.get();
+        let socket = ClientSocket::default();
         let request = process.node.subscribe(session, Follow::All, from, &socket);
         let label = || labels::subscribe(from);
         if let Some(Ok(frames)) = machines.request(process, Some(session), label, request).await {
@@ -227,8 +239,8 @@ impl Request {
             };
             machines.measure_stream_open(process, started);
             machines.trace_received(process, None, || Label::new("Upgraded"));
-            (*client.socket.borrow_mut(), receiver) =
-                (Some((sender, process.clone())), Some(messages));
+            *client.socket.borrow_mut() = Some((sender, process.clone()));
+            receiver = Some(messages);
         }
         let message = step.message.clone().expect("the scenario was validated");
         if let Some((socket, process)) = &*client.socket.borrow() {
@@ -258,7 +270,8 @@ impl ScriptedClient {
     /// Returns the client's next update, and its number.
     fn next_update(&self, session: &str) -> (u64, Vec<SourcedUpdate>) {
         self.updates.update(|count| count + 1);
-        let (mut update, number) = (Update::default(), self.updates.get());
+        let mut update = Update::default();
+        let number = self.updates.get();
         update.edit_b(0, Change::Add(0.5), None);
         let key = UpdateKey::Sequence(number);
         let source = UpdateSource { node: format!("{}/{session}", self.label), key, sent_at: None };

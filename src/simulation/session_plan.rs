@@ -367,7 +367,9 @@ impl SessionPlan {
             let mut plan = Self { users: 1, ramp_up: ScenarioDuration::default(), ..self.clone() };
             let arrival = self.ramp_up.0 * index / self.users;
             plan.client.opens_at.0 += arrival;
-            plan.costs.iter_mut().for_each(|costs| costs.starts_at.0 += arrival);
+            if let Some(costs) = &mut plan.costs {
+                costs.starts_at.0 += arrival;
+            }
             if self.users > 1 {
                 plan.name = format!("{}-{}", self.name, index + 1);
             }
@@ -416,10 +418,11 @@ impl SessionPlan {
     /// `is_supported` is whether the scenario has synchronous durability and no validators.
     pub(crate) fn validate_network(&self, is_supported: bool) -> Result<(), ScenarioError> {
         let SystemPlan::Network { buses } = self.system else { return Ok(()) };
-        let is_plain = |it: CostsPlan| {
-            let counts = [it.costs, it.entries, it.hot_rows];
-            let periods = [it.stale_every, it.unkeyed_every, it.replace_every, it.assign_every];
-            (counts, periods, it.decades, it.randomized) == Default::default()
+        let is_plain = |plan: CostsPlan| {
+            let counts = [plan.costs, plan.entries, plan.hot_rows];
+            let periods =
+                [plan.stale_every, plan.unkeyed_every, plan.replace_every, plan.assign_every];
+            (counts, periods, plan.decades, plan.randomized) == Default::default()
         };
         let client = ClientPlan { opens_at: self.client.opens_at, ..ClientPlan::default() };
         let requirement = match () {
@@ -539,6 +542,7 @@ impl SessionPlan {
             || self.script.first().is_some_and(|step| step.action == Action::Open);
         let feed = self.feed.as_deref().and_then(FeedName::new);
         let cursor = |feed| FeedCursor { feed, position: FeedPosition(0), rejected: 0, gaps: 0 };
+
         StreamOptions {
             verification_enabled: interval != Some(None),
             verification_interval: interval.flatten(),

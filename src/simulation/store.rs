@@ -317,10 +317,11 @@ impl Store {
         let mut contents = self.contents();
         let Contents { rng, sessions, .. } = &mut *contents;
         let mut candidates: Vec<&mut SessionEntry> =
-            sessions.values_mut().filter(|it| !it.has_ended).collect();
+            sessions.values_mut().filter(|entry| !entry.has_ended).collect();
         if candidates.is_empty() {
             return false;
         }
+
         let index = rng.random_range(0..candidates.len());
         let entry = &mut candidates[index];
         let records = 1 + entry.updates.len();
@@ -335,6 +336,7 @@ impl Store {
         if record.is_empty() {
             return false;
         }
+
         match damage {
             Damage::BitFlip => {
                 let bit = rng.random_range(0..8 * record.len());
@@ -410,8 +412,10 @@ impl Contents {
     fn change_owner(&mut self, session: SessionId, entry: SessionEntry) {
         let node = entry.owner.node;
         let before = self.sessions.insert(session, entry);
-        let nodes = before.iter().map(|it| it.owner.node).chain([node]);
-        nodes.for_each(|node| self.complete_commits(node));
+        let nodes = before.iter().map(|previous| previous.owner.node).chain([node]);
+        for node in nodes {
+            self.complete_commits(node);
+        }
 
         let position = self.replication.append(self.clock.now());
         let undo = vec![(session, before)];
@@ -421,7 +425,7 @@ impl Contents {
     /// Returns whether new data is rejected. As in Redis, the write that crosses the limit is not.
     fn is_full(&self) -> bool {
         let entries = self.sessions.values();
-        let records = entries.flat_map(|it| it.updates.values().chain([&it.snapshot]));
+        let records = entries.flat_map(|entry| entry.updates.values().chain([&entry.snapshot]));
         let used = || records.map(|record| record.len() as u64).sum::<u64>();
         self.clock.now() < self.full_until
             || self.plan.capacity.is_some_and(|limit| used() >= limit)
@@ -444,7 +448,7 @@ impl Contents {
 
     /// Returns the time that `writes` take to reach the store.
     fn transfer_time(&self, writes: &[StorageWrite]) -> Duration {
-        let bytes: u64 = writes.iter().map(|it| it.record().len() as u64).sum();
+        let bytes: u64 = writes.iter().map(|write| write.record().len() as u64).sum();
         Duration::from_micros(self.plan.bandwidth.map_or(0, |rate| 1_000_000 * bytes / rate))
     }
 
@@ -455,10 +459,13 @@ impl Contents {
     /// Returns a session that has not ended, unless another node is still sending its first record.
     fn visible(&self, session: SessionId, node: NodeId) -> Option<&SessionEntry> {
         let now = self.clock.now();
-        let others =
-            self.commits.iter().filter(|it| it.node != node && it.position.completes_at > now);
-        let is_incomplete =
-            others.flat_map(|it| &it.undo).any(|(id, before)| *id == session && before.is_none());
+        let others = self
+            .commits
+            .iter()
+            .filter(|commit| commit.node != node && commit.position.completes_at > now);
+        let is_incomplete = others
+            .flat_map(|commit| &commit.undo)
+            .any(|(id, before)| *id == session && before.is_none());
         self.sessions.get(&session).filter(|entry| !entry.has_ended && !is_incomplete)
     }
 
@@ -500,7 +507,9 @@ impl Storage for MountedStore {
         let contents = store.connect(self.writer, Connection::Data).map_err(fail)?;
         let now = contents.clock.now();
         contents.trim_commits();
-        let (mut undo, mut failures) = (vec![], WriteFailures::new());
+
+        let mut undo = vec![];
+        let mut failures = WriteFailures::new();
         let mut repaired = vec![];
         for write in writes {
             let session = write.session();
@@ -511,6 +520,7 @@ impl Storage for MountedStore {
                 Err(error) => _ = failures.entry(session).or_insert(error),
             }
         }
+
         let node = self.writer.node;
         let latency = contents.plan.latency.0 + contents.outage(node).extra_latency(now);
         let processed_at =
@@ -522,6 +532,7 @@ impl Storage for MountedStore {
         let position = contents.replication.append(completes_at);
         contents.commits.push(Commit { node, position, undo, repaired });
         self.commit_latency = completes_at.since(now);
+
         contents.await_replicas().map_err(fail)?;
         if failures.is_empty() { Ok(()) } else { Err(failures) }
     }
@@ -547,15 +558,19 @@ impl Storage for MountedStore {
         let mut store = self.store.contents();
         let contents = store.connect(self.writer, Connection::Data)?;
         let now = contents.clock.now();
-        let (node, half) = (self.writer.node, contents.lease.unwrap_or_default() / 2);
+        let node = self.writer.node;
+        let half = contents.lease.unwrap_or_default() / 2;
         let owner = contents.visible(session, node).map_or(NO_OWNER, |entry| entry.owner);
-        let lease = contents.leases.get(&owner.node).filter(|it| it.process == owner.process);
-        match lease.filter(|_| owner.node != node).map_or(Duration::ZERO, |it| it.until.since(now))
+        let lease = contents.leases.get(&owner.node).filter(|lease| lease.process == owner.process);
+        match lease
+            .filter(|_| owner.node != node)
+            .map_or(Duration::ZERO, |lease| lease.until.since(now))
         {
             Duration::ZERO => {}
             remaining if remaining < half => return Ok(AcquireOutcome::RetryLater),
             _ => return Ok(AcquireOutcome::OwnedBy(node_address(owner.node))),
         }
+
         let Some(entry) = contents.restorable(session, node).cloned() else {
             contents.record_miss(session);
             self.claims.remove(session);
@@ -566,6 +581,7 @@ impl Storage for MountedStore {
         if !(from_others || owner.node == node && (is_held || is_alone)) {
             return Ok(AcquireOutcome::RetryLater);
         }
+
         let epoch = self.claims.acquire(contents, session, entry.clone())?;
         contents.supersede(session, self.writer, None);
         contents.dropped.remove(&(node, session));
@@ -574,6 +590,7 @@ impl Storage for MountedStore {
             contents.corrupted.insert(session);
         }
         contents.issued_epochs.entry(session).or_default().push(epoch);
+
         Ok(AcquireOutcome::Acquired(StoredSession {
             epoch,
             checkpoint: entry.snapshot.to_vec(),
@@ -633,10 +650,12 @@ impl Storage for MountedStore {
             contents.complete_commits(self.writer.node);
             contents.log(Undo::Names(contents.names.clone()));
         }
+
         let lost = Vec::from_iter(contents.losses.iter().map(|loss| loss.session));
         for session in lost {
             contents.record_miss(session);
         }
+
         let token = contents.clock.now().since(Moment::default()).as_micros() as u64;
         let apply = |(key, change): &(NameKey, Option<NameChange>)| {
             let bound = contents.names.apply(key, *change, token);
@@ -649,6 +668,7 @@ impl Storage for MountedStore {
             bound
         };
         let bindings = changes.iter().map(apply).collect();
+
         if changes.iter().any(|(_, change)| change.is_some()) {
             contents.replicate_authority()?;
         }
@@ -721,7 +741,7 @@ impl Storage for MountedStore {
         let now = contents.clock.now();
         let is_orphaned = |entry: &SessionEntry| {
             let lease = contents.leases.get(&entry.owner.node);
-            !lease.is_some_and(|it| it.process == entry.owner.process && it.until > now)
+            !lease.is_some_and(|lease| lease.process == entry.owner.process && lease.until > now)
         };
         let orphans = contents.sessions.iter().filter(|(session, entry)| {
             let is_own = entry.owner.node == self.writer.node || entry.owner == NO_OWNER;
@@ -766,8 +786,10 @@ mod tests {
         let timeline = Timeline::default();
         let clock = Clock::simulated(&timeline, Timestamp { unix_microseconds: 0 });
         timeline.runtime().unwrap().block_on(async move {
-            let (plan, rng) = (StorePlan::default(), ChaCha8Rng::seed_from_u64(seed));
-            let (store, latency) = (Store::new(clock.clone(), rng, plan, 1, None), plan.latency.0);
+            let plan = StorePlan::default();
+            let rng = ChaCha8Rng::seed_from_u64(seed);
+            let store = Store::new(clock.clone(), rng, plan, 1, None);
+            let latency = plan.latency.0;
             let mut first = store.mount(NodeId(0));
             for number in 0..4 {
                 first.commit(&[storage_write(number)]).unwrap();
@@ -790,11 +812,13 @@ mod tests {
         let timeline = Timeline::default();
         let clock = Clock::simulated(&timeline, Timestamp { unix_microseconds: 0 });
         timeline.runtime().unwrap().block_on(async move {
-            let (bandwidth, capacity) = (2.try_into().ok(), Some(1));
+            let bandwidth = 2.try_into().ok();
+            let capacity = Some(1);
             let plan = StorePlan { bandwidth, capacity, ..StorePlan::default() };
             let store = Store::new(clock.clone(), ChaCha8Rng::seed_from_u64(1), plan, 2, None);
             let [mut first, mut second] = [0, 1].map(|node| store.mount(NodeId(node)));
-            let (session, mut leases) = (storage_write(0).session(), second.take_leases().unwrap());
+            let session = storage_write(0).session();
+            let mut leases = second.take_leases().unwrap();
             first.commit(&[storage_write(0)]).unwrap();
             assert_eq!(first.commit_latency(), Duration::from_millis(501));
             assert_eq!(second.acquire(session, true), Ok(AcquireOutcome::Missing));

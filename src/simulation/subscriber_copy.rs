@@ -39,7 +39,7 @@ impl Selection {
         let add = |value: &f64| hasher.write_u64(value.to_bits());
         match self {
             Self::All => x.iter().for_each(add),
-            Self::Listed => LISTED.iter().filter_map(|it| x.get(*it as usize)).for_each(add),
+            Self::Listed => LISTED.iter().filter_map(|index| x.get(*index as usize)).for_each(add),
         }
         StateDigest(hasher.finish())
     }
@@ -65,7 +65,8 @@ impl SubscriberCopy {
         has_published: impl Fn(StateDigest, RangeInclusive<SystemVersion>) -> bool,
     ) -> Option<Result<(), CheckFailure>> {
         let failure = |problem: &str| {
-            let (kind, number) = (frame.body.type_name(), frame.sequence.0);
+            let kind = frame.body.type_name();
+            let number = frame.sequence.0;
             Err((Invariant::SubscribersAreExact, format!("at frame {number} ({kind}), {problem}")))
         };
         let earliest = match &frame.body {
@@ -80,8 +81,10 @@ impl SubscriberCopy {
             FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
                 self.x = vec![f64::NAN; solution.unknowns as usize];
                 for (position, value) in solution.x.iter().enumerate() {
-                    let index =
-                        solution.indices.as_ref().map_or(position, |it| it[position] as usize);
+                    let index = solution
+                        .indices
+                        .as_ref()
+                        .map_or(position, |indices| indices[position] as usize);
                     self.x[index] = *value;
                 }
                 None
@@ -116,22 +119,21 @@ impl LabeledCopy {
                 self.0.clear();
                 false
             }
-            FrameBody::Solution(it) | FrameBody::Snapshot(it) => {
-                let indices =
-                    (0..it.x.len()).map(|k| it.indices.as_ref().map_or(k as u32, |it| it[k]));
-                let labels = it.labels.as_deref().into_iter().flatten().cloned();
-                self.0 = indices.zip(labels.zip(it.x.iter().copied())).collect();
-                it.converged
+            FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
+                let indices = (0..solution.x.len())
+                    .map(|k| solution.indices.as_ref().map_or(k as u32, |indices| indices[k]));
+                let labels = solution.labels.as_deref().into_iter().flatten().cloned();
+                self.0 = indices.zip(labels.zip(solution.x.iter().copied())).collect();
+                solution.converged
             }
             FrameBody::IterationUpdate(update) => {
                 let XPartial { indices, values, labels, .. } = &update.x_partial;
                 self.0.extend(
                     labels.iter().map(|(index, label)| (*index, (label.clone(), f64::NAN))),
                 );
-                indices
-                    .iter()
-                    .zip(values)
-                    .for_each(|(index, it)| self.0.entry(*index).or_default().1 = *it);
+                for (index, value) in indices.iter().zip(values) {
+                    self.0.entry(*index).or_default().1 = *value;
+                }
                 update.live.is_some_and(|live| live.converged)
             }
             _ => false,

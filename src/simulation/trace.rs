@@ -302,11 +302,15 @@ impl EventSink for Trace {
                 self.log_note(*at, || (Party::Node(*node, Role::Node), Label::new(&text)));
             }
             let event = RecordedEvent::from_event(event, scope).map(Activity::Event);
-            self.with(|log| log.details.activity.extend(event.map(|it| (*at, *node, it))));
+            self.with(|log| {
+                log.details.activity.extend(event.map(|activity| (*at, *node, activity)))
+            });
         }
         match event {
             Event::Measured(_) if self.detail == Detail::None => {}
-            Event::Measured(it) => self.with(|log| log.details.latencies.extend(it.latency())),
+            Event::Measured(measurement) => {
+                self.with(|log| log.details.latencies.extend(measurement.latency()))
+            }
             _ => self.with(|log| log.entries.push(TraceEntry::Event(record))),
         }
     }

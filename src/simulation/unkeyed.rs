@@ -55,9 +55,11 @@ impl UnkeyedUpdates {
         sent_at: Moment,
     ) {
         self.outcomes.push(match result {
-            Some(Ok(it)) if it.verdicts == [UpdateVerdict::OutcomeUnknown] => Outcome::Unknown,
-            Some(Ok(it)) => {
-                Acknowledgement::new(it, sent_at).map_or(Outcome::Rejected, Outcome::Accepted)
+            Some(Ok(response)) if response.verdicts == [UpdateVerdict::OutcomeUnknown] => {
+                Outcome::Unknown
+            }
+            Some(Ok(response)) => {
+                Acknowledgement::new(response, sent_at).map_or(Outcome::Rejected, Outcome::Accepted)
             }
             None | Some(Err(NodeError::InDoubt)) => Outcome::Unknown,
             Some(Err(_)) => Outcome::Rejected,
@@ -83,9 +85,10 @@ impl UnkeyedUpdates {
         rollbacks: &[Rollback],
     ) -> Result<Update, CheckFailure> {
         let must_be_applied = |outcome: &&Outcome| match **outcome {
-            Outcome::Accepted(it) => it.must_survive(epoch, rollbacks),
+            Outcome::Accepted(acknowledgement) => acknowledgement.must_survive(epoch, rollbacks),
             Outcome::Unknown | Outcome::Rejected => false,
         };
+
         let mut sum = Update::default();
         for (row, value) in residual.iter().enumerate().take(self.outcomes.len()) {
             let sent = self.outcomes[row..].iter().step_by(self.order);
@@ -125,7 +128,8 @@ mod tests {
             assert_eq!(found.collect::<Vec<u8>>(), allowed, "{outcome:?}");
         };
         let accepted = |epoch, is_durable| {
-            let (version, sent_at) = (SystemVersion(epoch_start(epoch) + 1), Moment::default());
+            let version = SystemVersion(epoch_start(epoch) + 1);
+            let sent_at = Moment::default();
             Outcome::Accepted(Acknowledgement { version, sent_at, is_durable })
         };
         check(Outcome::Rejected, &[0]);

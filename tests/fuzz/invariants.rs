@@ -40,7 +40,8 @@ const ORDER: usize = 3;
 pub(crate) fn matrix_market(bytes: &[u8]) -> bool {
     let matrix = match read_matrix(bytes, LIMITS) {
         Ok(parsed) => {
-            let (rows, cols) = (parsed.rows, parsed.cols);
+            let rows = parsed.rows;
+            let cols = parsed.cols;
             match assemble(rows, cols, parsed.arrays) {
                 Ok(matrix) => {
                     assert_eq!((matrix.rows(), matrix.cols()), (rows, cols));
@@ -123,6 +124,7 @@ const MAX_LINE_BYTES: usize = 512;
 pub(crate) fn costs(bytes: &[u8]) -> bool {
     let session = Some(SessionId::from_random_bits(1).into());
     let mut any_accepted = false;
+
     match read_body(bytes, session) {
         Ok(CostBody::One(update)) => {
             assert_valid_update(&update);
@@ -147,13 +149,15 @@ pub(crate) fn costs(bytes: &[u8]) -> bool {
         }
         Err(problem) => assert_valid_problem(&problem),
     }
+
     let mut buffer = LineBuffer::new(MAX_LINE_BYTES);
     let mut last = 0;
     let mut line = |line: Line<'_>| {
         assert!(line.number > last, "line numbers must increase");
         last = line.number;
         let Some(text) = line.text else { return };
-        assert!(text.len() <= MAX_LINE_BYTES && !text.contains(&b'\n'));
+        assert!(text.len() <= MAX_LINE_BYTES);
+        assert!(!text.contains(&b'\n'));
         let (receipt, outcome) = outcome_for(read_line(text, session));
         any_accepted |= is_accepted(&outcome);
         let mut text = vec![];
@@ -161,7 +165,10 @@ pub(crate) fn costs(bytes: &[u8]) -> bool {
         assert!(!text.contains(&b'\n'), "an acknowledgement is one line");
         serde_json::from_slice::<serde_json::Value>(&text).expect("the response is valid JSON");
     };
-    bytes.chunks(37).for_each(|chunk| buffer.feed(chunk, &mut line));
+
+    for chunk in bytes.chunks(37) {
+        buffer.feed(chunk, &mut line);
+    }
     buffer.finish(&mut line);
     any_accepted
 }
@@ -186,7 +193,8 @@ fn outcome_for(parsed: ParsedUpdate) -> (weir_protocol::costs::Receipt, CostOutc
 
 fn assert_valid_update(update: &CostUpdate) {
     let CostUpdate { delta: changes, source, receipt, .. } = update;
-    assert!(changes.len() <= MAX_EDITS && receipt.counts.delta_costs <= changes.b().len());
+    assert!(changes.len() <= MAX_EDITS);
+    assert!(receipt.counts.delta_costs <= changes.b().len());
     assert_finite(changes);
     if let Some(source) = source {
         assert!((1..=MAX_NAME_BYTES).contains(&source.node.len()));
@@ -196,10 +204,15 @@ fn assert_valid_update(update: &CostUpdate) {
 fn assert_finite(update: &Update) {
     fn check<Index>(edit: &Edit<Index>) {
         let (Change::Set(value) | Change::Add(value)) = edit.change;
-        assert!(value.is_finite() && edit.old_value.is_none_or(f64::is_finite));
+        assert!(value.is_finite());
+        assert!(edit.old_value.is_none_or(f64::is_finite));
     }
-    update.b().iter().for_each(check);
-    update.entries().iter().for_each(check);
+    for edit in update.b().iter() {
+        check(edit);
+    }
+    for edit in update.entries().iter() {
+        check(edit);
+    }
 }
 
 /// Parses the first line as an `Authorization` header, the second as a URL query, and the rest as
@@ -212,10 +225,12 @@ pub(crate) fn access(bytes: &[u8]) -> bool {
         Authenticator::new(source, [7; 32].into(), Clock::system())
             .expect("an API key is configured")
     });
+
     let mut lines = bytes.splitn(3, |byte| *byte == b'\n');
     let [header, query, file] = [(); 3].map(|()| lines.next().unwrap_or_default());
     let header = HeaderValue::from_bytes(header).ok().filter(|header| !header.is_empty());
     let query = String::from_utf8_lossy(query);
+
     let is_authenticated = match Credential::from_request_parts(header.as_ref(), &query) {
         Ok(Some(credential)) => {
             // No token issuer is configured, so the future is ready on the first poll.
@@ -238,6 +253,7 @@ pub(crate) fn access(bytes: &[u8]) -> bool {
             false
         }
     };
+
     let is_valid_file = match AccessSettings::from_yaml(&String::from_utf8_lossy(file)) {
         Ok(settings) => !settings.has_no_credentials(),
         Err(error) => {
@@ -245,6 +261,7 @@ pub(crate) fn access(bytes: &[u8]) -> bool {
             false
         }
     };
+
     is_authenticated || is_valid_file
 }
 
@@ -274,7 +291,9 @@ fn try_prepare(request: Result<SolveRequest, Problem>) -> bool {
 }
 
 fn assert_well_formed(matrix: &CsrMatrix) {
-    assert!(matrix.is_csr() && matrix.rows() == matrix.cols() && matrix.rows() > 0);
+    assert!(matrix.is_csr());
+    assert!(matrix.rows() == matrix.cols());
+    assert!(matrix.rows() > 0);
     let rows = Rows::from_matrix(matrix);
     assert_eq!(rows.pointers().len(), matrix.rows() + 1);
     assert_eq!(rows.pointers()[0], 0);
@@ -299,7 +318,8 @@ fn assert_round_trip(matrix: &CsrMatrix) {
         read_matrix(&text[..], ReadLimits::default()).expect("the written matrix can be parsed");
     let reparsed =
         assemble(parsed.rows, parsed.cols, parsed.arrays).expect("the written matrix is valid");
-    let (actual, expected) = (Rows::from_matrix(&reparsed), Rows::from_matrix(matrix));
+    let actual = Rows::from_matrix(&reparsed);
+    let expected = Rows::from_matrix(matrix);
     assert_eq!((actual.pointers(), actual.indices()), (expected.pointers(), expected.indices()));
     let bits = |values: &[f64]| values.iter().map(|value| value.to_bits()).collect::<Vec<_>>();
     assert_eq!(bits(actual.values()), bits(expected.values()));
@@ -309,7 +329,8 @@ fn assert_round_trip(matrix: &CsrMatrix) {
 /// `true` if the single message is accepted.
 pub(crate) fn link(bytes: &[u8]) -> bool {
     const MAX_BYTES: usize = 1_000;
-    let (mut reader, mut input) = (ChunkReader::new(MAX_BYTES), bytes.into());
+    let mut reader = ChunkReader::new(MAX_BYTES);
+    let mut input = bytes.into();
     while let Ok(Some(message)) = reader.next_message(&mut input) {
         assert!(message.len() < bytes.len());
         link_message(&message);

@@ -16,6 +16,7 @@ fn demo_checks_three_steps_and_fits_on_one_screen() {
         .unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));
+
     let mut rest = text.as_str();
     for expected in [
         "9999.0",
@@ -33,6 +34,7 @@ fn demo_checks_three_steps_and_fits_on_one_screen() {
     ] {
         (_, rest) = rest.split_once(expected).unwrap_or_else(|| panic!("no `{expected}`:\n{text}"));
     }
+
     assert_eq!(rest.contains("--release"), cfg!(debug_assertions), "{text}");
     assert!(text.lines().count() < 24, "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");

@@ -44,13 +44,17 @@ fn entries_are_within_their_proven_bounds() {
     let dense = (0..200).map(|row| {
         let mut entries = vec![0.0; 200];
         let (cols, values) = system.rows().row(row);
-        cols.iter().zip(values).for_each(|(&col, value)| entries[col as usize] = *value);
+        for (&col, value) in cols.iter().zip(values) {
+            entries[col as usize] = *value;
+        }
         entries
     });
     let x = dense_solution(&dense.collect(), system.b()).unwrap();
     let path = write_system(&directory, &system);
+
     let output = weir(&[&path, "--entries", "0,150,199", "--accuracy", "1e-5", "--json"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
+
     let report = parse_report(&output);
     for (entry, index) in report["entries"].as_array().unwrap().iter().zip([0, 150, 199]) {
         assert_eq!(
@@ -101,6 +105,7 @@ fn grid_entries_match_a_full_solve() {
 fn missed_accuracy_exits_with_1_and_invalid_input_with_2() {
     let directory = TempDir::new().unwrap();
     let path = write_system(&directory, &gallery::poisson_2d(100, 3).unwrap());
+
     let over_budget = weir(&[
         &path,
         "--entries",
@@ -112,6 +117,7 @@ fn missed_accuracy_exits_with_1_and_invalid_input_with_2() {
     ]);
     assert_eq!(over_budget.status.code(), Some(1), "{over_budget:?}");
     assert!(String::from_utf8_lossy(&over_budget.stdout).contains("work limit"), "{over_budget:?}");
+
     let ieee = grid_path("ieee118");
     let too_many = vec!["1"; 1_001].join(",");
     for (arguments, expected) in [

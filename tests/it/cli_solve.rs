@@ -169,15 +169,18 @@ fn interrupted_solve_writes_its_last_iterate() {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
+
     let pid = child.id();
     while !has_sigint_handler(pid) {
         assert_eq!(child.try_wait().unwrap(), None, "the solve must run until it is interrupted");
         std::thread::yield_now();
     }
     kill_process(Pid::from_child(&child), Signal::INT).unwrap();
+
     let output = child.wait_with_output().unwrap();
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((output.status.code(), &report["end_reason"]), (Some(1), &"interrupted".into()));
+
     // Progress depends on the machine, so check only that the reported residual is that of the
     // written x.
     let x = weir_formats::numpy::read_b(&fs::read(solution).unwrap(), 90_000).unwrap();
@@ -204,9 +207,11 @@ fn edge_table_is_solved_as_a_network() {
     let edges = "from,to,ohm\nbattery,a,2\na,b,1\nb,earth,3\na,earth,6\n";
     let table = files.write_text("edges.csv", edges);
     let solution = files.path("x.csv");
+
     let flags = ["--ground", "earth", "--inject", "battery=1", "-o", solution.to_str().unwrap()];
     let (code, report) = solve(&[&[table.as_str()][..], &flags].concat());
     assert_eq!(code, Some(0));
+
     let expected = [("battery", 4.4), ("a", 2.4), ("b", 1.8), ("earth", 0.0)];
     let written = fs::read_to_string(solution).unwrap();
     for ((node, potential), (reported, line)) in expected
@@ -218,10 +223,13 @@ fn edge_table_is_solved_as_a_network() {
         let (name, value) = line.split_once(',').unwrap();
         assert_eq!((name, value.parse().ok()), (*node, reported["potential"].as_f64()));
     }
+
     let (code, report) = solve(&[&table, "--inject", "battery=1"]);
-    let (detail, hint) = (report["detail"].as_str().unwrap(), report["hint"].as_str().unwrap());
+    let detail = report["detail"].as_str().unwrap();
+    let hint = report["hint"].as_str().unwrap();
     assert!(code == Some(1) && hint.contains("--ground"), "{hint}");
     assert!(detail.contains("battery, a, b, earth are not grounded"), "{detail}");
+
     assert_input_error(&[&table, "--ground", "earth"], &["--inject battery=1"]);
     assert_input_error(
         &[&table, "--ground", "earht", "--inject", "a=1"],
@@ -229,6 +237,7 @@ fn edge_table_is_solved_as_a_network() {
     );
     let matrix = files.write_text("three.mtx", MATRIX_3X3);
     assert_input_error(&[&matrix, "--ground", "1"], &["edge table"]);
+
     // Badly scaled: 1 A flows through 1e-3 ohms and 1e7 ohms in series.
     let badly_scaled = files.write_text("uneven.csv", "from,to,ohm\nbattery,a,1e-3\na,earth,1e7\n");
     let (code, report) = solve(&[&badly_scaled, "--ground", "earth", "--inject", "battery=1"]);

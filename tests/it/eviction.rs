@@ -150,10 +150,8 @@ async fn largest_idle_session_is_evicted_and_restored_on_demand() {
     let config = NodeConfig { max_running_sessions: 3, ..config() };
     let node = launch_node(&config, &storage);
     let large = system(1_000, 1);
-    let (small, session) = (
-        open_and_wait(&node, live_session(system(100, 2))).await,
-        open_and_wait(&node, live_session(large.clone())).await,
-    );
+    let small = open_and_wait(&node, live_session(system(100, 2))).await;
+    let session = open_and_wait(&node, live_session(large.clone())).await;
     let mut b = large.b().to_vec();
     b[7] += 2.5;
     let reply = node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.unwrap();
@@ -200,16 +198,19 @@ async fn subscriber_resumes_evicted_session_without_gap() {
     let session = open_and_wait(&node, live_session(system(300, 3))).await;
     force_eviction(&node, session).await;
     let last = node.status(session).await.unwrap().sequence;
+
     let socket = ClientSocket::default();
     let mut frames = poll_until(async || {
         node.subscribe(session, Follow::All, Some(last.next()), &socket).await.ok()
     })
     .await;
+
     // The catch-up frames for a new subscriber precede any new frame.
     node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.unwrap();
     let kinds = kinds_until(&mut frames, "costs_accepted").await;
     assert_eq!(kinds[..2], ["session_opened", "restored"], "{kinds:?}");
     assert!(!kinds.contains(&"gap"), "{kinds:?}");
+
     // A session with a subscriber is not evicted.
     for _ in 0..20 {
         let _ = node.open(live_session(system(50, 4))).await;
@@ -217,6 +218,7 @@ async fn subscriber_resumes_evicted_session_without_gap() {
     assert_ne!(session_state(&node, session).await, SessionState::Evicted);
     drop(frames);
     force_eviction(&node, session).await;
+
     // Resuming from a frame that is no longer in the history yields a `gap` frame.
     let socket = ClientSocket::default();
     let mut frames = poll_until(async || {
@@ -232,7 +234,8 @@ async fn waiting_read_restores_session_and_prevents_eviction() {
     let session = open_and_wait(&node, live_session(system(300, 3))).await;
     node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.unwrap();
     force_eviction(&node, session).await;
-    let (version, timeout) = (SystemVersion(1), Duration::from_secs(60));
+    let version = SystemVersion(1);
+    let timeout = Duration::from_secs(60);
     // There may be no capacity until another session becomes idle.
     let result =
         poll_until(async || node.read_solved(session, version, timeout, Unknowns::ALL).await.ok())
@@ -295,18 +298,21 @@ async fn startup_leaves_sessions_evicted_beyond_capacity() {
         sessions.push(open_and_wait(&before, live_session(system(60, seed))).await);
     }
     before.drain().await;
+
     // No session becomes evictable during the test.
     let evictable_after = Duration::from_secs(3_600);
     let config = NodeConfig { max_running_sessions: 2, evictable_after, ..config() };
     let after = launch_node(&config, &storage);
     let restored = after.restore().await.unwrap();
     assert_eq!((restored.restored, restored.evicted), (2, 2), "{restored:?}");
+
     let is_resident = async |session| after.solution(session).await.is_ok();
     let mut resident = vec![];
     for &session in &sessions {
         resident.extend(is_resident(session).await.then_some(session));
     }
     assert_eq!(resident.len(), 2);
+
     for &session in &resident {
         after.delete(session).await.unwrap();
     }

@@ -169,6 +169,7 @@ fn harwell_boeing_types_are_read_or_rejected_by_name() {
         let rows = parse_csr(text).to_dense();
         (rows[[0, 0]], rows[[0, 1]], rows[[1, 0]], rows[[1, 1]])
     };
+
     assert_eq!(dense(&harwell_boeing_2x2("RSA", "", " 4.0 1.0 3.0\n")), (4.0, 1.0, 1.0, 3.0));
     assert_eq!(dense(&harwell_boeing_2x2("rua", "", " 4.0 1.0 3.0\n")), (4.0, 0.0, 1.0, 3.0));
     assert_eq!(dense(&harwell_boeing_2x2("RZA", "", " 0.0 1.0 0.0\n")), (0.0, -1.0, 1.0, 0.0));
@@ -176,6 +177,7 @@ fn harwell_boeing_types_are_read_or_rejected_by_name() {
     assert_eq!(dense(&harwell_boeing_2x2("PSA", "", "")), (1.0, 1.0, 1.0, 1.0));
     // Fixed-width fields need no separating space.
     assert_eq!(dense(&harwell_boeing_2x2("RUA", "", "-4.0-1.0-3.0\n")), (-4.0, 0.0, -1.0, -3.0));
+
     for (kind, rest, cause) in [
         ("CSA", "", "line 3: a complex matrix is not supported; use the equivalent real system"),
         (
@@ -191,6 +193,7 @@ fn harwell_boeing_types_are_read_or_rejected_by_name() {
         let error = error.unwrap_err().to_string();
         assert!(error.starts_with(cause), "{error}");
     }
+
     let invalid = harwell_boeing_2x2("RSA", "", " 4.0 1.0 3.0\n").replace("1 3 4\n", "1 5 4\n");
     let error = read_matrix(invalid.as_bytes(), ReadLimits::default()).unwrap_err().to_string();
     assert_eq!(error, "line 5, column 3: expected a column pointer from 1 to 4, found `5`");
@@ -236,7 +239,9 @@ fn format_columns(numbers: &[String], per_line: usize) -> String {
 /// entries (`rua`).
 fn to_rutherford_boeing(matrix: &CsrMatrix, kind: &str) -> String {
     let n = matrix.rows();
-    let (mut pointers, mut rows, mut values) = (vec![1], vec![], vec![]);
+    let mut pointers = vec![1];
+    let mut rows = vec![];
+    let mut values = vec![];
     for col in 0..n {
         for row in if kind == "rsa" { col } else { 0 }..n {
             if let Some(&value) = matrix.get(row, col) {
@@ -246,6 +251,7 @@ fn to_rutherford_boeing(matrix: &CsrMatrix, kind: &str) -> String {
         }
         pointers.push(rows.len() + 1);
     }
+
     let pointers: Vec<String> = pointers.iter().map(|pointer| format!("{pointer:4}")).collect();
     format!(
         "{:72}{:8}\n{:14} {:13} {:13} {:13}\n{kind}{:11} {n:13} {n:13} {:13} {:13}\n{:16}{:16}{:20}\n{}{}{}",
@@ -309,7 +315,8 @@ proptest! {
         // For each symmetric pair, write the lower entry, the upper entry or both.
         let mut lines = vec![];
         for (index, &(row, col, value)) in lower.iter().enumerate() {
-            let (entry, transposed) = ((row, col, value), (col, row, value));
+            let entry = (row, col, value);
+            let transposed = (col, row, value);
             match choices >> (index % 32 * 2) & 3 {
                 0 | 1 => lines.push(entry),
                 2 => lines.push(transposed),
@@ -320,8 +327,10 @@ proptest! {
         let triangles: String =
             lines.iter().map(|(row, col, value)| format!("{} {} {}\n", row + 1, col + 1, format_fortran(*value))).collect();
         let header = "%%MatrixMarket matrix coordinate real symmetric";
+
         let mut written = vec![];
         write_matrix(&mut written, &matrix, &[]).unwrap();
+
         for text in [
             format!("{header}\n9 9 {}\n{triangles}", lines.len()),
             to_rutherford_boeing(&matrix, "rsa"),

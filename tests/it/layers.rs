@@ -51,6 +51,7 @@ fn layers_have_no_import_cycles() {
         let imported = names_after(code, prefix).into_iter();
         let others = imported.filter(|imported| **imported != module).map(str::to_owned);
         graph.entry((source.layer.clone(), module.clone())).or_default().extend(others);
+
         // In the `GROUPS` folders, also check the imports between files.
         let folder = format!("{}::{module}", source.layer);
         if GROUPS.contains(&&*folder) {
@@ -62,6 +63,7 @@ fn layers_have_no_import_cycles() {
             graph.entry((folder, file.to_owned())).or_default().extend(others);
         }
     }
+
     // A module that imports no remaining module is not in a cycle. Remove such modules until none
     // is left.
     loop {
@@ -73,6 +75,7 @@ fn layers_have_no_import_cycles() {
             break;
         }
     }
+
     assert!(graph.is_empty(), "modules that are in an import cycle or depend on one: {graph:#?}");
 }
 

@@ -169,7 +169,8 @@ async fn updates_are_atomic_and_idempotent() {
     assert_eq!(errors[0].error, EditError::RowOutOfRange { row: 40, order: 40 });
     assert_eq!(verdicts[1], accepted(1));
     let UpdateVerdict::Rejected(errors) = &verdicts[2] else { panic!("{verdicts:?}") };
-    let (current, expected) = (oracle.dense[2][2], oracle.dense[2][2] + 1.0);
+    let current = oracle.dense[2][2];
+    let expected = current + 1.0;
     assert_eq!(errors[0].error, EditError::Stale { current, expected });
     assert_eq!(verdicts[3], UpdateVerdict::Duplicate { system_version: SystemVersion(1) });
 
@@ -186,7 +187,8 @@ async fn concurrent_updates_during_first_solve_are_all_applied() {
     let opened = node.open(live_session(system, MethodName::Cg)).await.unwrap();
     let (session, mut subscriber) = Subscriber::new(opened, 144);
     let requests = (0..200).map(|k| {
-        let (row, amount) = (k * 37 % 144, 0.01 * k as f64);
+        let row = k * 37 % 144;
+        let amount = 0.01 * k as f64;
         oracle.b[row] += amount;
         node.apply_updates(session, vec![add_cost(row, amount)])
     });

@@ -90,6 +90,7 @@ async fn lossless_subscriber_rebuilds_x_from_updates() {
     let opened = node.open(subscribed_session(20, MethodName::Jacobi, stream)).await.unwrap();
     let frames = read_to_end(opened).await;
     assert_gapless(&frames);
+
     let mut client_x = vec![0.0; 400];
     let mut solution = None;
     for frame in frames {
@@ -166,6 +167,7 @@ async fn late_subscriber_receives_catch_up_frames() {
     while node.status(session).await.unwrap().end_reason.is_none() {
         actix_web::rt::task::yield_now().await;
     }
+
     let frames =
         node.subscribe(session, Follow::Progress, None, &ClientSocket::default()).await.unwrap();
     let frames = read_to_end(OpenedSession { session, frames: Some(frames) }).await;
@@ -181,6 +183,7 @@ async fn late_subscriber_receives_catch_up_frames() {
             "end"
         ]
     );
+
     let unknown = SessionId::from_random_bits(1);
     let error =
         node.subscribe(unknown, Follow::All, None, &ClientSocket::default()).await.unwrap_err();
@@ -227,6 +230,7 @@ async fn assert_stream_consistent(
         subscriber: Some(ClientSocket::default()),
     };
     let frames = read_to_end(node.open(request).await.unwrap()).await;
+
     let mut client_x = guess.unwrap_or_else(|| vec![0.0; n]);
     let mut last_norm = f64::NAN;
     for frame in &frames {
@@ -269,6 +273,7 @@ async fn reported_residual_matches_x_for_every_end_reason() {
     let diverging = vec![vec![1.0, 2.0], vec![3.0, 1.0]];
     let diagonal = vec![vec![2.0, 0.0], vec![0.0, 2.0]];
     let nonsymmetric = vec![vec![3.0, -1.0, 0.5], vec![1.0, 4.0, -1.0], vec![0.25, 1.0, 5.0]];
+
     for method in MethodName::ALL {
         let options = |tolerance, max_iterations| Options {
             method,
@@ -295,6 +300,7 @@ async fn reported_residual_matches_x_for_every_end_reason() {
             )
             .await;
         }
+
         let guess = Some(vec![1.0, 1.0]);
         assert_stream_consistent(&node, &diagonal, &[0.0, 0.0], options(1e-8, 100), guess.clone())
             .await;
@@ -388,8 +394,10 @@ async fn deleting_session_cancels_its_factorization() {
     let mut frames = frames.unwrap();
     let is_prepared = |frame: &FrameBody| matches!(frame, FrameBody::Prepared(_));
     while !frames.next().await.unwrap().frames().any(|frame| is_prepared(&frame.body)) {}
+
     node.delete(session).await.unwrap();
     let deleted_at = clock.now();
+
     let next = node
         .open(subscribed_session(250, MethodName::Direct, StreamOptions::default()))
         .await
@@ -397,6 +405,7 @@ async fn deleting_session_cancels_its_factorization() {
     assert_eq!(end_reason(&read_to_end(next).await), EndReason::Converged);
     let waited = clock.now().since(deleted_at);
     assert!(waited < Duration::from_secs(8), "the next session waited {waited:?} for the worker");
+
     let status = node.health().await.unwrap();
     assert_eq!(status.running_sessions, 0);
     assert_eq!(status.ended_sessions, 1, "the deleted session must not be counted: {status:?}");

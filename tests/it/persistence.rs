@@ -54,7 +54,8 @@ async fn session_survives_store_outage_and_is_fully_persisted_again() {
         subscriber: Some(ClientSocket::default()),
     });
     let opened = opened.await.unwrap();
-    let (session, mut frames) = (opened.session, opened.frames.unwrap());
+    let session = opened.session;
+    let mut frames = opened.frames.unwrap();
     let mut version = 0;
     let mut add = async |row: usize| {
         let mut changes = Update::default();

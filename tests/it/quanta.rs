@@ -52,7 +52,7 @@ fn long_query_for_entries_takes_several_slices_with_one_limit_on_its_work() {
     let [Ok(QueryResult::Entries(result))] = &report.query_results[..] else {
         panic!("no entries")
     };
-    assert!(result.entries.iter().map(|it| it.0.entry).eq(0..1_000));
+    assert!(result.entries.iter().map(|(estimate, _)| estimate.entry).eq(0..1_000));
     assert_eq!(slices, 4);
 }
 
@@ -82,5 +82,7 @@ fn ended_session_answers_queries_that_take_several_slices() {
     post_json(server.address, "/api/v1/solve-stream", system).bytes();
     let mut socket = Socket::open(server.address);
     socket.send_bytes(&masked(0x81, br#"{"type": "verify", "session_id": "a"}"#).repeat(32));
-    (0..32).for_each(|_| assert_eq!(socket.json()["type"], "verification_result"));
+    for _ in 0..32 {
+        assert_eq!(socket.json()["type"], "verification_result");
+    }
 }

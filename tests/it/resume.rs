@@ -70,8 +70,13 @@ struct ResumingClient {
 
 impl ResumingClient {
     fn new() -> Self {
-        let (frames, next, x) = (None, FrameSequence(1), vec![f64::NAN; ORDER]);
-        Self { frames, next, x, kinds: vec![], gaps: vec![] }
+        Self {
+            frames: None,
+            next: FrameSequence(1),
+            x: vec![f64::NAN; ORDER],
+            kinds: vec![],
+            gaps: vec![],
+        }
     }
 
     async fn subscribe(&mut self, node: &Node, session: SessionId, include_solution: bool) {
@@ -129,6 +134,7 @@ async fn count_resume_gaps(seed: u64, max_history_bytes: usize) -> usize {
     let node = launch_node(max_history_bytes);
     let session = open(&node, lossless()).await;
     let mut client = ResumingClient::new();
+
     let updates = 60;
     for _ in 0..updates {
         send_random_update(&node, session, &mut rng).await;
@@ -142,6 +148,7 @@ async fn count_resume_gaps(seed: u64, max_history_bytes: usize) -> usize {
             }
         }
     }
+
     let is_settled = |state, version| state == SessionState::Live && version == updates;
     let last = wait_for_status(&node, session, is_settled).await;
     if client.frames.is_none() {
@@ -151,6 +158,7 @@ async fn count_resume_gaps(seed: u64, max_history_bytes: usize) -> usize {
     while client.next <= last {
         client.read().await;
     }
+
     let solution = node.solution(session).await.unwrap();
     assert_eq!(client.x, *solution.x, "seed {seed}, {:?}", client.kinds);
     client.gaps.len()

@@ -150,7 +150,8 @@ fn work_takes_simulated_time() {
     let slower =
         CLIENT_DISCONNECT.replace("workers: 1", "workers: 1\n  picoseconds_per_nonzero: 35000");
     let ended = |text| session_end(&run(text, 1).trace, "patient").0.nanoseconds();
-    let (fast, slow) = (ended(CLIENT_DISCONNECT), ended(&slower));
+    let fast = ended(CLIENT_DISCONNECT);
+    let slow = ended(&slower);
     assert!(slow > 3 * fast, "slow run: {slow} ns, fast run: {fast} ns");
 }
 
@@ -193,6 +194,7 @@ fn uncorrected_solves_fail() {
 #[test]
 fn memory_corruption_is_repaired_or_reported() {
     let trace = run(MEMORY_CORRUPTION, 1).trace;
+
     let expected = [
         (Correction::Restart, Cause::Drift(DriftKind::Untracked)),
         (Correction::Repair, Cause::Drift(DriftKind::Corrupted)),
@@ -204,6 +206,7 @@ fn memory_corruption_is_repaired_or_reported() {
     });
     assert_eq!(repaired, [0, 1]);
     assert!(verifications(&trace, "resting").last().unwrap().verified, "{trace}");
+
     for session in ["lost", "solving"] {
         assert_eq!(session_end(&trace, session).1, EndReason::Corrupted, "{session}");
         let errors = collect_frames(&trace, session, |body| match body {
@@ -215,6 +218,7 @@ fn memory_corruption_is_repaired_or_reported() {
         // The live session had published a solution before the corruption.
         assert_eq!(solution_count(&trace, session), usize::from(session == "lost"), "{session}");
     }
+
     assert_eq!(corrections(&trace, "unmended"), []);
     let is_detected = verifications(&trace, "unmended").iter().any(|check| !check.verified);
     assert!(is_detected, "corruption must be reported even without automatic correction: {trace}");
@@ -386,7 +390,8 @@ fn check_fairness(count: usize) {
     assert_eq!(ended.len(), count);
     // All sessions start together and need the same work, so fair scheduling ends them at about the
     // same time.
-    let (first, last) = (ended[0], ended[count - 1]);
+    let first = ended[0];
+    let last = ended[count - 1];
     assert!(
         last < first.mul_f64(1.25),
         "the first session ended at {first:?}, the last at {last:?}"
@@ -413,7 +418,8 @@ fn one_huge_system_does_not_starve_small_ones() {
         end_times(&with_huge.trace, "huge")[0] > 4 * last(&with_huge),
         "the huge session must run much longer than the small ones"
     );
-    let (with_huge, alone) = (last(&with_huge), last(&alone));
+    let with_huge = last(&with_huge);
+    let alone = last(&alone);
     assert!(
         with_huge < alone.mul_f64(1.5),
         "{with_huge:?} with the huge session, {alone:?} without"
@@ -440,6 +446,7 @@ sessions:
     max_iterations: 100
     client: { opens_at: 1 s }
 ";
+
     let trace = run(text, 1).trace;
     let longest_wait = |name| {
         let own = trace.entries().iter().filter(|entry| trace.session(entry) == Some(name));
@@ -451,6 +458,7 @@ sessions:
         });
         waits.max().unwrap()
     };
+
     assert!(longest_wait("long-1") > Duration::from_millis(3));
     assert_eq!(["small", "large"].map(longest_wait), [Duration::ZERO; 2]);
 }
@@ -518,6 +526,7 @@ sessions:
     method: cg
     client: { opens_at: 100 s }
 ";
+
     let trace = run(text, 1).trace;
     let (ended, reason) = session_end(&trace, "hasty");
     assert_eq!(reason, EndReason::SubscriberDisconnected);
@@ -600,7 +609,10 @@ fn settled_version(frame: &Frame) -> Option<SystemVersion> {
 #[test]
 fn updates_during_setup_are_published_before_it_completes() {
     let trace = run(UPDATES_DURING_SETUP, 1).trace;
-    let (mut latencies, mut setup_times, mut started_at) = (vec![], vec![], None);
+
+    let mut latencies = vec![];
+    let mut setup_times = vec![];
+    let mut started_at = None;
     for Record { at, event, .. } in events_of(&trace, "grid") {
         match event {
             Event::SetupStarted { .. } => started_at = Some(*at),
@@ -618,6 +630,7 @@ fn updates_during_setup_are_published_before_it_completes() {
             _ => {}
         }
     }
+
     latencies.sort();
     let longest = setup_times.iter().max().copied().unwrap_or_default();
     assert!(setup_times.len() >= 2 && latencies.len() >= 10, "{setup_times:?}, {latencies:?}");
@@ -644,15 +657,18 @@ sessions:
     method: cg
     client: { opens_at: 60 s }
 ";
+
     let trace = run(text, 1).trace;
     let is_setup_started = |event: &Event| {
         matches!(event, Event::SetupStarted { strategy: Strategy::FactorUpdate, .. })
     };
     let is_setup_done =
         |event: &Event| matches!(event, Event::SetupDone { strategy: Strategy::FactorUpdate, .. });
+
     let (ended, reason) = session_end(&trace, "hasty");
     assert_eq!(reason, EndReason::SubscriberDisconnected);
     assert!(first_event_time(&trace, "hasty", is_setup_started) < ended, "{trace}");
+
     // The session is not purged during the setup, although its retention period has expired.
     let done = first_event_time(&trace, "hasty", is_setup_done);
     assert!(done.since(ended) > Duration::from_secs(5), "{trace}");
@@ -705,14 +721,17 @@ fn single_session_stays_on_one_worker() {
         _ => None,
     };
     let workers: Vec<_> = events_of(&trace, "grid").filter_map(worker).collect();
-    assert!(workers.len() > 100 && workers.iter().all(|worker| *worker == workers[0]));
+    assert!(workers.len() > 100);
+    assert!(workers.iter().all(|worker| *worker == workers[0]));
 }
 
 #[test]
 fn constant_storm_reports_earlier_versions_as_settled() {
     let outcome = run(CONSTANT_STORM, 1);
     assert_eq!(outcome.clients_done, 1);
-    let (mut state_versions, mut signal_versions) = (vec![], vec![]);
+
+    let mut state_versions = vec![];
+    let mut signal_versions = vec![];
     for (_, frame) in frames_of(&outcome.trace, "grid") {
         let versions = match &frame.body {
             FrameBody::IterationUpdate(_) => &mut state_versions,
@@ -729,6 +748,7 @@ fn constant_storm_reports_earlier_versions_as_settled() {
             versions.push(settled.0);
         }
     }
+
     assert!(
         state_versions.is_sorted() && signal_versions.is_sorted_by(|a, b| a < b),
         "{signal_versions:?}"
@@ -885,15 +905,18 @@ fn simulate_command_sweeps_seeds_and_reports_failures() {
             .unwrap();
         (run.status.code(), String::from_utf8(run.stdout).unwrap())
     };
+
     let (code, stdout) = sweep(CRASH, "1..4");
     assert_eq!(code, Some(0), "{stdout}");
     assert!(stdout.contains("4 runs") && stdout.contains("updates-apply-once"), "{stdout}");
     let crashes = stdout.lines().find(|line| line.trim().starts_with("crash")).unwrap();
     assert_eq!(crashes.split_whitespace().nth(1), Some("8"), "{stdout}");
+
     // A client that does not reconnect causes violations.
     let (code, stdout) = sweep(&CRASH.replace("client: { reconnects_after: 3 ms }", ""), "1..2");
     assert_eq!(code, Some(1), "{stdout}");
     assert!(stdout.contains("--seed 2"), "{stdout}");
+
     // The last client finishes before the restart, so that fault is never injected.
     let (code, stdout) = sweep(&CRASH.replace("at: 55 ms", "at: 15 s"), "1..1");
     assert_eq!(code, Some(1), "{stdout}");

@@ -50,17 +50,21 @@ impl Redis {
             Self::with_settings(settings.split(' ').map(str::to_owned).collect())
         };
         let servers: Vec<Self> = (0..3 + usize::from(replicated.is_some())).map(start).collect();
+
         let slots = [["0", "8000"], ["8001", "12000"], ["12001", "16383"]];
         for (server, [from, to]) in servers.iter().zip(slots) {
             server.command(&["CLUSTER", "ADDSLOTSRANGE", from, to]);
         }
-        let (port, bus) = (servers[0].port.to_string(), &servers[0].settings[1]);
+
+        let port = servers[0].port.to_string();
+        let bus = &servers[0].settings[1];
         for server in servers.iter() {
             server.command(&["CLUSTER", "MEET", "127.0.0.1", &port, bus]);
         }
         for server in servers.iter() {
             server.await_output(&["CLUSTER", "INFO"], "cluster_state:ok");
         }
+
         if let Some((replica, primary)) = servers.get(3).zip(replicated) {
             let id = servers[primary].command(&["CLUSTER", "MYID"]);
             replica.await_output(&["CLUSTER", "REPLICATE", id.trim()], "OK");
@@ -235,22 +239,26 @@ impl Certificates {
             ["ca.pem", "ca.key", "own.pem", "own.key", "own.csr"].map(|name| directory.join(name));
         let extensions = directory.join("extensions");
         std::fs::write(&extensions, "subjectAltName=IP:127.0.0.1\n").unwrap();
+
         let openssl = |arguments: &[&std::ffi::OsStr]| {
             let output =
                 Command::new("openssl").args(arguments).output().expect("openssl is installed");
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         };
         let split_arguments = |text: &'static str| text.split(' ').map(std::ffi::OsStr::new);
+
         let ca_arguments: Vec<_> = split_arguments("req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=ca -keyout")
             .chain([authority_key.as_os_str(), "-out".as_ref(), authority.as_os_str()])
             .collect();
         openssl(&ca_arguments);
+
         let csr_arguments: Vec<_> = split_arguments(
             "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=redis -keyout",
         )
         .chain([key.as_os_str(), "-out".as_ref(), request.as_os_str()])
         .collect();
         openssl(&csr_arguments);
+
         let sign_arguments: Vec<_> = split_arguments("x509 -req -days 2 -CAcreateserial -in")
             .chain([request.as_os_str(), "-CA".as_ref(), authority.as_os_str()])
             .chain(["-CAkey".as_ref(), authority_key.as_os_str()])
@@ -258,6 +266,7 @@ impl Certificates {
             .chain(["-out".as_ref(), certificate.as_os_str()])
             .collect();
         openssl(&sign_arguments);
+
         Self { authority, certificate, key }
     }
 }

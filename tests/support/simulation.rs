@@ -68,7 +68,8 @@ pub(crate) fn samples(seed: u64) -> Vec<LatencySample> {
 /// Returns the latency of every single operation in nanoseconds, in ascending order.
 pub(crate) fn sorted(samples: &[LatencySample], operation: TimedOperation) -> Vec<f64> {
     let own = samples.iter().filter(|sample| sample.operation == operation);
-    let times = own.flat_map(|it| vec![it.elapsed.as_nanos() as f64; it.count as usize]);
+    let times =
+        own.flat_map(|sample| vec![sample.elapsed.as_nanos() as f64; sample.count as usize]);
     let mut times = Vec::from_iter(times);
     times.sort_by(f64::total_cmp);
     times
@@ -80,6 +81,7 @@ pub(crate) fn assert_percentile(times: &[f64], percentile: f64, found: f64) {
     let exact = |rank: f64| times[(rank.ceil() as usize).clamp(1, times.len()) - 1];
     let is_close = |exact: f64| (found - exact).abs() <= exact / 1e3;
     // Rounding decides the rank if it is an integer.
-    let (below, above) = (exact(rank - 1e-9), exact(rank + 1e-9));
+    let below = exact(rank - 1e-9);
+    let above = exact(rank + 1e-9);
     assert!(is_close(below) || is_close(above), "p{percentile} is {below}, not {found}");
 }

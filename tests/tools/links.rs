@@ -46,11 +46,13 @@ impl Fixture {
     }
 
     fn start_with(flags: &str) -> Self {
-        let (redis, peer, hour) =
-            (Redis::start(), TlsLinks::generate(), Duration::from_secs(3_600));
+        let redis = Redis::start();
+        let peer = TlsLinks::generate();
+        let hour = Duration::from_secs(3_600);
         let flags = format!("--store {} {flags}", redis.address());
         let node = Process::start(&Vec::from_iter(flags.split(' ')));
-        let (address, host) = (([127, 0, 0, 1], 1).into(), "test".to_owned());
+        let address = ([127, 0, 0, 1], 1).into();
+        let host = "test".to_owned();
         let identity = NodeIdentity {
             name: host.clone(),
             address,
@@ -132,7 +134,8 @@ fn encode(message: &Message) -> Vec<u8> {
 
 /// Opens a live session with an identity matrix of order `unknowns`, and waits until it is solved.
 fn open(node: &Process, unknowns: usize) -> SessionId {
-    let (indices, ones) = (Vec::from_iter(0..unknowns), vec![1; unknowns]);
+    let indices = Vec::from_iter(0..unknowns);
+    let ones = vec![1; unknowns];
     let data = json!({ "row_indices": indices, "col_indices": indices, "values": ones });
     let system =
         json!({ "matrix": { "rows": unknowns, "cols": unknowns, "data": data }, "vector": ones });
@@ -174,7 +177,9 @@ async fn only_adjacent_protocol_versions_are_accepted() {
     let mut log = std::io::BufRead::lines(fixture.node.stderr()).map(Result::unwrap);
     let message = log.find(|line| line.contains("link_rejected")).unwrap();
     assert!(
-        [VERSION, VERSION + 2].iter().all(|it| message.contains(&format!("version {it}"))),
+        [VERSION, VERSION + 2]
+            .iter()
+            .all(|version| message.contains(&format!("version {version}"))),
         "{message}"
     );
 }
@@ -233,7 +238,8 @@ async fn relayed_request_is_not_relayed_again() {
 #[tokio::test]
 async fn stream_sends_one_batch_per_credit() {
     let fixture = Fixture::start("10s");
-    let (session, mut link) = (open(&fixture.node, 2), fixture.link().await);
+    let session = open(&fixture.node, 2);
+    let mut link = fixture.link().await;
     link.send_request(
         1,
         Operation::Subscribe(Subscription { session, follow: Follow::All, from: None }),
@@ -268,15 +274,19 @@ async fn slow_peer_blocks_neither_other_peers_nor_small_replies() {
             })),
         )
     };
-    let (mut slow, mut fast) = (fixture.link().await, fixture.link().await);
+    let mut slow = fixture.link().await;
+    let mut fast = fixture.link().await;
+
     for call in 1..=READS {
         slow.send_request(call, read()).await;
     }
+
     fast.send_request(1, read()).await;
     let Some((_, Ok(Response::Query(QueryResult::Solution(result))))) = fast.reply().await else {
         panic!()
     };
     assert!(*result.state.unwrap().x == vec![1.0; 100_000]);
+
     slow.send_request(0, Operation::GetCapacity).await;
     let mut replies_before = 0;
     while slow.reply().await.unwrap().0 != 0 {

@@ -47,7 +47,8 @@ fn open_storage(redis: &Redis, port: u16, run: u64) -> RedisStorage {
 
 #[test]
 fn redis_satisfies_storage_contract() {
-    let (redis, mut run) = (Redis::start(), 0);
+    let redis = Redis::start();
+    let mut run = 0;
     check_contract(1 << 20, || {
         run += 1;
         Box::new(open_storage(&redis, 1, run))
@@ -90,7 +91,8 @@ fn redis_reconnects_and_abandoned_sessions_expire() {
 #[test]
 fn deletion_leaves_only_a_small_marker_that_expires() {
     let redis = Redis::start();
-    let (mut storage, session) = (open_storage(&redis, 1, 1), SessionId::from_random_bits(1));
+    let mut storage = open_storage(&redis, 1, 1);
+    let session = SessionId::from_random_bits(1);
     let key = Redis::session_key(&session.to_string());
     let record = vec![1; 1 << 20];
     storage
@@ -102,7 +104,9 @@ fn deletion_leaves_only_a_small_marker_that_expires() {
             record,
         }])
         .unwrap();
-    (0..2).for_each(|_| storage.commit(&[StorageWrite::Delete(session)]).unwrap());
+    for _ in 0..2 {
+        storage.commit(&[StorageWrite::Delete(session)]).unwrap();
+    }
     assert_eq!(redis.command(&["KEYS", "weir:[so]*"]).trim(), key);
     assert_eq!(redis.command(&["HGET", &key, "owner"]), "ended\n");
     assert!(redis.command(&["HVALS", &key]).len() < 50);
@@ -135,7 +139,8 @@ fn hints_that_a_failover_has_brought_back_are_removed() {
 #[test]
 fn large_write_is_invisible_until_it_is_complete() {
     let redis = Redis::start();
-    let (mut storage, session) = (open_storage(&redis, 1, 1), SessionId::from_random_bits(1));
+    let mut storage = open_storage(&redis, 1, 1);
+    let session = SessionId::from_random_bits(1);
     let limit = redis.statistic("used_memory:") + 3_000_000;
     redis.command(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
     let large = StorageWrite::Checkpoint {
@@ -216,7 +221,10 @@ fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
         storage.names(&[(key.clone(), Some(change))]).is_ok().then_some(key)
     };
     let key = (0..=u8::MAX).find_map(bind).unwrap();
-    assert_eq!(storage.names(&[(key, None)]).unwrap()[0].map(|it| it.session), Some(session));
+    assert_eq!(
+        storage.names(&[(key, None)]).unwrap()[0].map(|binding| binding.session),
+        Some(session)
+    );
 }
 
 #[test]
@@ -266,6 +274,7 @@ fn later_binding_wins_in_redis_as_in_the_model_and_replaces_a_malformed_one() {
         is_persistent: number == 0,
         token: token as u64,
     };
+
     for _ in 0..300 {
         let binding = binding(rng.below(3), rng.below(4));
         let change = match rng.below(5) {
@@ -274,8 +283,9 @@ fn later_binding_wins_in_redis_as_in_the_model_and_replaces_a_malformed_one() {
             _ => NameChange::Release(binding.session),
         };
         let found = apply(change);
-        assert_eq!(found, model.apply(&key, Some(change), found.map_or(0, |it| it.token)));
+        assert_eq!(found, model.apply(&key, Some(change), found.map_or(0, |bound| bound.token)));
     }
+
     let latest = binding(1, 1 << 52);
     apply(NameChange::Rebind(latest));
     let stored = redis.command(&["KEYS", "weir:names:*:grid"]);
@@ -289,7 +299,8 @@ fn later_binding_wins_in_redis_as_in_the_model_and_replaces_a_malformed_one() {
 
 #[test]
 fn silent_request_moves_to_the_new_primary_with_the_other_connections() {
-    let (former, promoted) = (Redis::start(), Redis::start());
+    let former = Redis::start();
+    let promoted = Redis::start();
     let proxy = Proxy::start(([127, 0, 0, 1], 0).into(), former.socket());
     let url = format!("redis://{},{}", proxy.address(), promoted.socket());
     let mut storage = RedisStorage::open(&url, HOUR, identity(1, 1)).unwrap();
@@ -311,7 +322,8 @@ fn silent_request_moves_to_the_new_primary_with_the_other_connections() {
 
 /// Returns two nodes with leases, and a stored session that a third one has released.
 fn released_session(redis: &Redis) -> ([RedisStorage; 2], SessionId) {
-    let (mut first, session) = (open_storage(redis, 1, 1), SessionId::from_random_bits(1));
+    let mut first = open_storage(redis, 1, 1);
+    let session = SessionId::from_random_bits(1);
     first.commit(&[checkpoint_write(session, 0)]).unwrap();
     first.release(session).unwrap();
     let open = |port| {
@@ -339,7 +351,8 @@ fn nodes_share_a_secret_that_survives_data_loss() {
         let mut storage = open_storage(&redis, port, 1);
         (storage.get_or_init_secret([port as u8; 32]).unwrap(), storage.take_leases().unwrap())
     };
-    let ((first, mut first_leases), (second, _)) = (start(1), start(2));
+    let (first, mut first_leases) = start(1);
+    let (second, _) = start(2);
     assert_eq!([first.get(), second.get()], [[1; 32]; 2]);
     redis.command(&["FLUSHALL"]);
     // This node starts before a running one has stored the secret again.
@@ -354,6 +367,7 @@ fn concurrent_takeover_has_one_winner() {
     let redis = Redis::start();
     let session = SessionId::from_random_bits(1);
     open_storage(&redis, 9, 1).commit(&[checkpoint_write(session, 0)]).unwrap();
+
     let is_acquired = &AtomicBool::new(false);
     let epochs = std::thread::scope(|scope| {
         let contender = |port| {
@@ -378,6 +392,7 @@ fn concurrent_takeover_has_one_winner() {
         let nodes: Vec<_> = (1..5).map(|port| scope.spawn(contender(port))).collect();
         nodes.into_iter().map(|handle| handle.join().unwrap()).collect::<Vec<_>>()
     });
+
     assert_eq!(epochs.iter().sum::<u64>(), 1, "{epochs:?}");
 }
 
@@ -449,7 +464,8 @@ fn the_manuals_acl_suffices() {
     let manual = include_str!("../../docs/operations/clustering.md");
     let command = manual.lines().find(|line| line.starts_with("ACL SETUSER")).unwrap();
     assert_eq!(redis.command(&Vec::from_iter(command.split(' '))), "OK\n");
-    let (url, mut run) = (format!("redis://weir:PASSWORD@{}", redis.socket()), 0);
+    let url = format!("redis://weir:PASSWORD@{}", redis.socket());
+    let mut run = 0;
     let mut open = || {
         run += 1;
         RedisStorage::open(&url, HOUR, identity(1, run)).unwrap()

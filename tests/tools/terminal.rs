@@ -53,7 +53,8 @@ fn progress_bar_tracks_residual_and_is_cleared() {
         assert!(pair[0].residual >= pair[1].residual, "{pair:?}");
         assert!(pair[0].percent <= pair[1].percent && pair[1].percent <= 100, "{pair:?}");
     }
-    let (first, last) = (&states[0], &states[states.len() - 1]);
+    let first = &states[0];
+    let last = &states[states.len() - 1];
     assert!(first.iteration < last.iteration && first.residual > last.residual, "{states:?}");
     // The bar is cleared before the summary is printed.
     let (_, summary) = screen.rsplit_once("\x1b[2K").expect("the progress bar is cleared");

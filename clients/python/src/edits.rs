@@ -20,7 +20,8 @@ impl Edits {
         terms.sort_by_key(|&(position, _)| position);
         let mut update = Update::new();
         for group in terms.chunk_by(|one, next| one.0 == next.0) {
-            let (row, col) = ((group[0].0 >> 32) as usize, group[0].0 as u32 as usize);
+            let row = (group[0].0 >> 32) as usize;
+            let col = group[0].0 as u32 as usize;
             update.add_entry(row, col, group.iter().map(|(_, value)| value).sum());
         }
         update

@@ -25,13 +25,15 @@ pub(crate) fn read(
 ) -> Result<Vec<Entry>, Error> {
     let read_if_accurate = |&index| {
         let (value, bound) = solver.entry(index).expect("the index is in range");
-        let (kind, bound) = (bound.kind.into(), bound.absolute);
+        let kind = bound.kind.into();
+        let bound = bound.absolute;
         let entry = Entry { value, bound, kind, method: EntryMethod::Read };
         (bound <= accuracy.max_error(value, bound)).then_some(entry)
     };
     if let Some(entries) = indices.iter().map(read_if_accurate).collect() {
         return Ok(entries);
     }
+
     let max_memory_bytes = solver.options().max_memory_bytes;
     let options = EntryOptions {
         accuracy,
@@ -42,6 +44,7 @@ pub(crate) fn read(
     };
     let should_continue = || !cancel.is_cancelled();
     let mut query = solver.entry_solver(options, Deadline(&should_continue))?;
+
     let solve = |(position, &index)| {
         let found = query.solve(index, indices.len() - position).expect("the index is in range");
         let value = found.value.unwrap_or(f64::NAN);
@@ -54,9 +57,12 @@ pub(crate) fn read(
 /// the solution, and the faulty ones.
 pub(crate) fn verify(solver: &mut Solver, rows: &[usize]) -> (bool, Vec<usize>) {
     let (claim, probe) = solver.probe();
-    let (mut norm, mut rounding, mut faulty) = (0.0_f64, 0.0_f64, vec![]);
+    let mut norm = 0.0_f64;
+    let mut rounding = 0.0_f64;
+    let mut faulty = vec![];
     for probed in rows.iter().copied().map(probe) {
-        (norm, rounding) = (norm.hypot(probed.residual), rounding.hypot(probed.rounding_bound()));
+        norm = norm.hypot(probed.residual);
+        rounding = rounding.hypot(probed.rounding_bound());
         if !(claim.allows_row(&probed) && probed.is_tracked && probed.is_intact) {
             faulty.push(probed.row);
         }

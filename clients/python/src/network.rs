@@ -41,7 +41,8 @@ impl Definition {
     }
 
     pub(crate) fn complete(self, order: usize, b: Vec<f64>) -> NetworkDefinition {
-        let (edges, outputs) = (self.edges.map(Edges::into_rows), outputs(self.outputs));
+        let edges = self.edges.map(Edges::into_rows);
+        let outputs = outputs(self.outputs);
         NetworkDefinition { order, labels: self.labels, edges, b, ground: self.ground, outputs }
     }
 }
@@ -187,6 +188,7 @@ impl From<Document> for Update {
         for EdgeUpdate { edge, weight, shift, offset } in document.edge_updates {
             update.edit_edge(edge, EdgeChange { weight, shift, offset });
         }
+
         let BIncrements { indices, values } = document.delta_costs;
         for (row, value) in indices.into_iter().zip(values) {
             update.add_b(row, value);
@@ -194,6 +196,7 @@ impl From<Document> for Update {
         for BUpdate { index, new_value } in document.b_updates {
             update.set_b(index, new_value);
         }
+
         let MatrixIncrements { rows, cols, values } = document.delta_matrix;
         for ((row, col), value) in rows.into_iter().zip(cols).zip(values) {
             update.add_entry(row, col, value);
@@ -201,12 +204,14 @@ impl From<Document> for Update {
         for MatrixUpdate { row, col, new_value } in document.matrix_updates {
             update.set_entry(row, col, new_value);
         }
+
         if let Some(given) = document.outputs {
             update.replace_outputs(outputs(given));
         }
         for LimitUpdate { output, min, max } in document.limits {
             update.set_limits(output, Limits { min, max });
         }
+
         update
     }
 }

@@ -40,10 +40,11 @@ impl Watch {
     /// Returns the values to report for the current version, if any.
     pub fn observe(&mut self, solver: &mut Solver) -> Result<Option<Vec<OutputValue>>, Error> {
         let outputs = read(solver, &self.selection)?;
-        let (is_first, is_listed) =
-            (self.alerts.is_none(), self.selection != OutputSelection::Limited);
+        let is_first = self.alerts.is_none();
+        let is_listed = self.selection != OutputSelection::Limited;
         let mut earlier = self.alerts.take().unwrap_or_default();
-        let (alerts, mut values) = (self.alerts.insert(BTreeMap::new()), vec![]);
+        let alerts = self.alerts.insert(BTreeMap::new());
+        let mut values = vec![];
         for output in outputs {
             let before = earlier.remove(&output.name).unwrap_or(LimitState::Within);
             let state = output.state_after(before, self.dead_band);

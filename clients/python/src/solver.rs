@@ -66,7 +66,8 @@ impl Solver {
         b: PyReadonlyArray1<'_, f64>,
         options: &Bound<'_, PyDict>,
     ) -> PyResult<Self> {
-        let (py, b) = (b.py(), arrays::vector(&b)?);
+        let py = b.py();
+        let b = arrays::vector(&b)?;
         let size =
             memory::Size { order: b.len(), entries: b.len() + 2 * definition.0.edge_count() };
         let options = options::from_dict(options, size, memory::Reserve::SYSTEM)?;
@@ -295,7 +296,8 @@ impl Solver {
         is_absolute: bool,
         confidence: Option<f64>,
     ) -> PyResult<(Vector<'py>, Vector<'py>, Bound<'py, PyTuple>, Bound<'py, PyTuple>)> {
-        let (py, indices) = (indices.py(), arrays::indices(&indices)?);
+        let py = indices.py();
+        let indices = arrays::indices(&indices)?;
         let target = if is_absolute { AccuracyTarget::Absolute } else { AccuracyTarget::Relative };
         let failure_probability = confidence.map_or(0.0, |confidence| 1.0 - confidence);
         let found = self.run(py, |this, cancel| {
@@ -313,7 +315,8 @@ impl Solver {
 
     /// Solves, and returns whether the distinct `rows` confirm the solution, and the faulty ones.
     fn verify(&mut self, rows: PyReadonlyArray1<'_, i64>) -> PyResult<(bool, Vec<usize>)> {
-        let (py, rows) = (rows.py(), arrays::indices(&rows)?);
+        let py = rows.py();
+        let rows = arrays::indices(&rows)?;
         self.run(py, |this, _| {
             this.run_until_settled()?;
             Ok(entries::verify(&mut this.solver, &rows))

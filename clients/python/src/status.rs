@@ -22,8 +22,10 @@ pub(crate) struct Status {
 impl Status {
     /// Measures the residual, in O(nnz) at most.
     pub(crate) fn of(solver: &mut Solver) -> Self {
-        let (residual_norm, bound) = (solver.residual_norm(), solver.error_bound());
-        let (b_norm, selection) = (solver.state().b_norm, solver.selection());
+        let residual_norm = solver.residual_norm();
+        let bound = solver.error_bound();
+        let b_norm = solver.state().b_norm;
+        let selection = solver.selection();
         Self {
             is_settled: solver.is_settled(),
             nonzeros: solver.nonzeros(),

@@ -47,7 +47,7 @@ impl WhatIf {
     ) -> PyResult<CaseResults> {
         let report = Report::from(report.0);
         let (names, cases): (Vec<_>, Vec<Update>) = match cases.0 {
-            Some(cases) => cases.into_iter().map(|it| (it.name.clone(), it.into())).unzip(),
+            Some(cases) => cases.into_iter().map(|case| (case.name.clone(), case.into())).unzip(),
             None if !self.0.network().has_edges() => {
                 let message = "cases: `each_edge` needs a system that is defined by edges";
                 let hint = Some("list the cases, or open the system with weir.network");
@@ -55,6 +55,7 @@ impl WhatIf {
             }
             None => self.0.each_edge().map(|(name, case)| (Some(name.to_owned()), case)).unzip(),
         };
+
         let count = call::run(py, |_| self.0.report_length(&report))?.saturating_mul(cases.len());
         if count > MAX_VALUES {
             let message = format!("report: expected at most {MAX_VALUES} values, found {count}");
@@ -63,6 +64,7 @@ impl WhatIf {
         }
         // Each value also has a name.
         memory::require(count * (size_of::<weir_solver::OutputValue>() + 32))?;
+
         call::run(py, |cancel| {
             let mut results = Vec::with_capacity(cases.len());
             for batch in cases.chunks(CASES_PER_BATCH) {
@@ -84,14 +86,15 @@ impl WhatIf {
         cases: Json<Vec<Document>>,
         thresholds: PyReadonlyArray1<f64>,
     ) -> PyResult<FlowColumns<'py>> {
-        let ranges = Vec::from_iter(thresholds.as_slice()?.iter().map(|&it| [-it, it]));
+        let ranges =
+            Vec::from_iter(thresholds.as_slice()?.iter().map(|&threshold| [-threshold, threshold]));
         let cases = Vec::from_iter(cases.0.into_iter().map(Update::from));
         let results: Vec<_> = call::run(py, |cancel| {
             self.0.flows_outside(&cases, &ranges, cancel)?.into_iter().collect()
         })?;
         let rows =
             (0..).zip(&results).flat_map(|(case, result): (i64, &weir_solver::CaseFlows)| {
-                result.flows.iter().map(move |it| (case, it.0 as i64, it.1))
+                result.flows.iter().map(move |&(edge, flow)| (case, edge as i64, flow))
             });
         let (cases, edges, values): (Vec<_>, Vec<_>, Vec<_>) = rows.collect();
         let islands = results.iter().map(|result| result.island_count).collect();

@@ -51,7 +51,7 @@ impl<'p> Input<'p> {
         }
         if ["#[Latencies", "#[Histogram", "#[StartTime", "#[BaseTime", "\"StartTime", "Tag="]
             .iter()
-            .any(|it| start.starts_with(it.as_bytes()))
+            .any(|prefix| start.starts_with(prefix.as_bytes()))
         {
             return Ok(input);
         }
@@ -78,7 +78,8 @@ impl Contents {
     }
 
     pub(crate) fn read_log(&mut self, input: Input) -> Result<(), String> {
-        let (path, mut log) = (input.path.display(), vec![]);
+        let path = input.path.display();
+        let mut log = vec![];
         let read = input.reader.take(MAX_LOG_BYTES).read_to_end(&mut log);
         read.map_err(|error| format!("{path}: {error}"))?;
         let merged = self.latencies.merge_bytes(&log);
@@ -95,7 +96,8 @@ impl Contents {
         let time = |nanoseconds| offset.saturating_add(Duration::from_nanos(nanoseconds));
         self.latencies.clocks.insert(LatencyClock::Real);
 
-        let (mut last, mut dropped) = (offset, 0_u64);
+        let mut last = offset;
+        let mut dropped = 0_u64;
         let mut numbers = 2_u64..;
         let problem = loop {
             let number = numbers.next().unwrap_or_default();
@@ -165,6 +167,7 @@ impl Contents {
             format!("the timeline lacks {count} that the server could not write in time")
         });
         let problems = problem.into_iter().chain(dropped);
-        self.warnings.extend(problems.map(|it| format!("{}: {it}", input.path.display())));
+        self.warnings
+            .extend(problems.map(|problem| format!("{}: {problem}", input.path.display())));
     }
 }

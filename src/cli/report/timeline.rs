@@ -156,7 +156,8 @@ impl Timeline {
                 // A generated ID is identified by its first digits.
                 let name = if *name == session.to_string() { &name[..8] } else { name };
                 let name = self.names.get(session).map_or(name, String::as_str).to_owned();
-                let (epoch, from) = (*epoch, microseconds(at));
+                let epoch = *epoch;
+                let from = microseconds(at);
                 let span = Span { session: name.clone(), epoch, from, to: from, end: None };
                 self.lanes[lane].owned.insert(*session, span);
                 match (epoch, is_takeover) {
@@ -210,8 +211,10 @@ impl Timeline {
         };
 
         let duration = if kind.is_instantaneous() { Duration::ZERO } else { duration.0 };
-        let (from, to) = (microseconds(at), microseconds(at + duration));
-        let (text, is_byzantine) = (format!("{}{target}", kind.as_str()), kind.is_byzantine());
+        let from = microseconds(at);
+        let to = microseconds(at + duration);
+        let text = format!("{}{target}", kind.as_str());
+        let is_byzantine = kind.is_byzantine();
         self.lanes[lane].faults.push(Fault { kind, peer, text, is_byzantine, from, to });
 
         if matches!(kind, FaultKind::Crash | FaultKind::PowerLoss) {
@@ -270,13 +273,15 @@ impl Timeline {
         let lies = self.lanes.iter().filter(|lane| !lane.lies.is_empty()).map(|lane| {
             let kinds =
                 lane.lies.iter().map(|(kind, count)| format!("{} ({count})", kind.as_str()));
-            let (name, count) = (&lane.name, plural(lane.lies.values().sum(), "time"));
+            let name = &lane.name;
+            let count = plural(lane.lies.values().sum(), "time");
             format!("{name} was Byzantine, and lied {count}: {}.", Vec::from_iter(kinds).join(", "))
         });
-        let (votes, certificates) = (self.count(MarkKind::Vote), self.count(MarkKind::Certificate));
+        let votes = self.count(MarkKind::Vote);
+        let certificates = self.count(MarkKind::Certificate);
         let certificates = (votes + certificates > 0).then(|| {
-            let (votes, certificates) =
-                (plural(votes, "vote"), plural(certificates, "certificate"));
+            let votes = plural(votes, "vote");
+            let certificates = plural(certificates, "certificate");
             format!("Validators cast {votes} to confirm solutions, which led to {certificates}.")
         });
         let sentences = self.summarize_faults().into_iter().chain(self.summarize_restores());
@@ -285,7 +290,7 @@ impl Timeline {
 
     fn summarize_faults(&self) -> Option<String> {
         let faults =
-            self.lanes.iter().flat_map(|lane| lane.faults.iter().map(move |it| (lane, it)));
+            self.lanes.iter().flat_map(|lane| lane.faults.iter().map(move |fault| (lane, fault)));
         let faults = faults.filter(|(_, fault)| !fault.is_byzantine);
         let items = faults.map(|(lane, fault)| {
             let place = match fault.kind {
@@ -304,7 +309,9 @@ impl Timeline {
         let kinds = [MarkKind::Takeover, MarkKind::Restore];
         let items = self.lanes.iter().flat_map(|lane| {
             let marks = kinds.iter().filter_map(|kind| lane.marks.get(kind));
-            marks.flat_map(|it| &it.items).map(|it| (it.at, format!("{} {}", lane.name, it.text)))
+            marks
+                .flat_map(|list| &list.items)
+                .map(|mark| (mark.at, format!("{} {}", lane.name, mark.text)))
         });
         Some(list(kinds.map(|kind| self.count(kind)).iter().sum(), items.collect())? + ".")
     }
@@ -332,7 +339,9 @@ mod tests {
     fn long_list_is_thinned_evenly() {
         for count in [0, 1, MAX_ITEMS, MAX_ITEMS + 1, 4 * MAX_ITEMS, 37 * MAX_ITEMS + 5] {
             let mut list = Thinned::default();
-            (0..count).for_each(|item| list.push(item));
+            for item in 0..count {
+                list.push(item);
+            }
             let stride = list.items.get(1).copied().unwrap_or(1);
             assert_eq!(list.items, Vec::from_iter((0..count).step_by(stride)));
             assert!((count.min(MAX_ITEMS / 2)..=MAX_ITEMS).contains(&list.items.len()));

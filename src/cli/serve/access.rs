@@ -99,6 +99,7 @@ impl AccessArguments {
             errln!("hint: generate a key with `weir key --name operator --permissions admin`");
             return Err(ExitCode::from(2));
         }
+
         let defaults = AccessDefaults {
             user: Limit { requests: self.user_requests, streams: self.user_streams },
             sessions: self.tenant_sessions.map(u64::from),
@@ -122,6 +123,7 @@ impl AccessArguments {
             errln!("      or disable authentication with --no-auth");
             return Err(ExitCode::from(2));
         }
+
         let candidate: [u8; 32] = Entropy::system(NodeId::default()).stream("links").random();
         let secret =
             storage.map_or(Ok(candidate.into()), |storage| storage.get_or_init_secret(candidate));
@@ -132,8 +134,9 @@ impl AccessArguments {
             );
             ExitCode::from(2)
         })?;
+
         let authenticator = Authenticator::new(source, secret, Clock::system());
-        authenticator.map(|it| Some(Arc::new(it))).map_err(|error| {
+        authenticator.map(|authenticator| Some(Arc::new(authenticator))).map_err(|error| {
             let file = self.access.as_deref().unwrap_or(Path::new("WEIR_KEY")).display();
             errln!("weir: cannot load the access settings from {file}: {error}");
             errln!(

@@ -51,7 +51,7 @@ enum Compression {
 fn parse_tolerance(text: &str) -> Result<f64, String> {
     let options =
         RequestOptions::default().with_query(&Query(vec![("tolerance".into(), text.into())]));
-    options.map(|it| it.solve.tolerance).map_err(|problem| {
+    options.map(|options| options.solve.tolerance).map_err(|problem| {
         let expected = problem.errors.first().and_then(|error| error.expected.as_deref());
         format!("expected {}", expected.unwrap_or("a number"))
     })

@@ -64,7 +64,8 @@ impl MonitoringArguments {
             errln!("weir: --metrics-path and --health-path are the same; change one of them");
             return Err(ExitCode::from(2));
         }
-        let destinations = self.alertmanager().and_then(|it| Ok((it, self.traces()?)));
+        let destinations =
+            self.alertmanager().and_then(|alertmanager| Ok((alertmanager, self.traces()?)));
         let (alertmanager, traces) = destinations.map_err(|error| {
             errln!("weir: {error}");
             ExitCode::from(2)
@@ -110,6 +111,7 @@ impl MonitoringArguments {
         let destination = parsed.map_err(|error| {
             format!("invalid URL for {source}: {error}\nhint: use a URL like http://HOST:4318")
         })?;
+
         let protocol = variable("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL")
             .or_else(|| variable("OTEL_EXPORTER_OTLP_PROTOCOL"));
         if let Some(protocol) = protocol.filter(|name| name != "http/protobuf") {
@@ -118,6 +120,7 @@ impl MonitoringArguments {
                  OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf, and use the collector's port 4318"
             ));
         }
+
         let service_name = variable("OTEL_SERVICE_NAME").unwrap_or_else(|| "weir".to_owned());
         let exporter = TraceExporter::new(destination, service_name);
         exporter.map(Some).map_err(|error| format!("cannot export traces: {error}"))

@@ -52,7 +52,9 @@ impl ValidatorArguments {
 
     fn signer(&self, path: &Path, validators: &ValidatorSet) -> Result<Arc<Signer>, String> {
         let key = read_key(path)?;
-        let listed = validators.all().iter().find(|it| it.public_key == key.verifying_key()).ok_or_else(|| {
+        let listed =
+            validators.all().iter().find(|validator| validator.public_key == key.verifying_key());
+        let listed = listed.ok_or_else(|| {
             with_path(path)(format!(
                 "public key {} is not in the validator list; add it with `weir keygen --add`, or \
                  omit --key",

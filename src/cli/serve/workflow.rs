@@ -54,7 +54,9 @@ impl Assignment {
 
     /// Logs a warning for each field that needs something that this node was not given.
     pub(crate) fn warn_of_unmet(&self, is_met: impl Fn(Requirement) -> bool) {
-        for &(requirement, _) in self.workflow.requirements.iter().filter(|it| !is_met(it.0)) {
+        for &(requirement, _) in
+            self.workflow.requirements.iter().filter(|(requirement, _)| !is_met(*requirement))
+        {
             let warning = self.workflow.describe_unmet(requirement).unwrap_or_default();
             tracing::warn!(event = "configuration", "{warning}");
         }

@@ -113,7 +113,8 @@ pub(crate) fn parse_bug(text: &str) -> Result<SeededBug, String> {
 /// Returns a name such as `drops_frames`.
 fn bug_name(bug: SeededBug) -> String {
     let name = format!("{bug:?}");
-    let words =
-        name.chars().flat_map(|it| it.is_uppercase().then_some('_').into_iter().chain([it]));
+    let words = name
+        .chars()
+        .flat_map(|letter| letter.is_uppercase().then_some('_').into_iter().chain([letter]));
     String::from_iter(words.skip(1)).to_lowercase()
 }

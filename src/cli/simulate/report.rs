@@ -32,7 +32,7 @@ pub(crate) fn page(
     minimal: Option<&MinimalCase>,
 ) -> Result<Page, String> {
     let scenario =
-        minimal.map_or_else(|| loaded.scenario.instantiate(seed), |it| it.scenario.clone());
+        minimal.map_or_else(|| loaded.scenario.instantiate(seed), |case| case.scenario.clone());
     let outcome = loaded.run_variant(&scenario, seed, Detail::Full)?;
     Ok(describe(loaded, seed, &scenario, &outcome, findings, minimal))
 }
@@ -59,6 +59,7 @@ fn describe(
     let violated_at = violation.map(|violation| violation.at);
     let end = *elapsed.max(&last_event.max(violated_at).unwrap_or_default());
     let timeline = timeline(scenario, outcome, end);
+
     let opening = format!(
         "{} ran {} for {} of simulated time, and {clients_done} of {} finished.",
         plural(scenario.nodes.into(), "node"),
@@ -67,7 +68,9 @@ fn describe(
         plural(*clients, "client"),
     );
     let losses = outcome.findings.losses.iter();
-    let losses = losses.map(|it| format!("A client missed durable data: {}.", it.description()));
+    let losses =
+        losses.map(|loss| format!("A client missed durable data: {}.", loss.description()));
+
     let (messages, omitted_messages) = messages(outcome, violated_at);
     let simulation = Simulation {
         command: loaded.command(seed),
@@ -81,6 +84,7 @@ fn describe(
         messages,
         omitted_messages,
     };
+
     let traffic = Traffic::new(&outcome.requests, Duration::ZERO, end);
     let account = traffic.as_ref().map(|traffic| traffic.account.to_text());
     let warning = loaded.latency_warning().filter(|_| traffic.is_some());
@@ -109,7 +113,9 @@ fn timeline(scenario: &Scenario, outcome: &RunOutcome, end: Duration) -> Timelin
     let mut timeline = Timeline::new(Duration::ZERO, outcome.trace.session_names().clone());
     let lanes = (0..scenario.nodes).map(|node| timeline.add_lane(NodeId(node).to_string()));
     let lanes = Vec::from_iter(lanes);
-    for fault in scenario.faults.iter().filter(|it| it.kind.is_byzantine() && it.at.0 < end) {
+    for fault in
+        scenario.faults.iter().filter(|fault| fault.kind.is_byzantine() && fault.at.0 < end)
+    {
         timeline.add(fault.node().into(), fault.at.0, &Activity::Fault(Box::new(fault.clone())));
     }
     for (at, node, activity) in &outcome.trace.details().activity {
@@ -148,7 +154,11 @@ fn invariants(findings: &Findings) -> Vec<InvariantRow> {
         code: invariant.code(),
         description: invariant.description(),
         checks: findings.check_counts.get(&invariant).copied().unwrap_or(0),
-        violations: findings.violations.iter().filter(|it| it.invariant == invariant).count(),
+        violations: findings
+            .violations
+            .iter()
+            .filter(|violation| violation.invariant == invariant)
+            .count(),
     });
     rows.filter(|row| row.checks > 0 || row.violations > 0).collect()
 }

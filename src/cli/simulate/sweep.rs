@@ -122,6 +122,7 @@ pub(crate) fn run(
         ProgressStyle::with_template("{bar:40} {pos} of {len} runs, {per_sec}, {eta} left")
             .expect("the template is valid"),
     );
+
     let clock = Clock::system();
     let started = clock.now();
     let summary = (first..=last)
@@ -137,6 +138,7 @@ pub(crate) fn run(
         .try_reduce(SweepSummary::default, |one, other| Ok::<_, String>(one.merge(other)))?;
     bar.finish_and_clear();
     let elapsed = clock.now().since(started);
+
     outln!(
         "{}: {}, {} of simulated time in {}",
         scenario.name,
@@ -156,6 +158,7 @@ pub(crate) fn run(
             outln!("{warning}");
         }
     }
+
     let missing: Vec<&str> = scenario
         .fault_kinds()
         .difference(&summary.faults.keys().copied().collect::<BTreeSet<_>>())
@@ -167,9 +170,10 @@ pub(crate) fn run(
             missing.join(", ")
         );
     }
+
     for (cause, seeds) in &summary.losses {
-        let (count, first) =
-            (format_count(seeds.len()), seeds.first().expect("a cause has a seed"));
+        let count = format_count(seeds.len());
+        let first = seeds.first().expect("a cause has a seed");
         outln!(
             "  runs that missed durable data because {}: {count} (seed {first})",
             cause.description()
@@ -181,8 +185,10 @@ pub(crate) fn run(
     for (seed, violations) in summary.failures.iter().take(MAX_REPORTED_SEEDS) {
         outln!("\nseed {seed}: {}\n{violations}", loaded.command(*seed));
     }
+
     let failing = summary.violating.first().or(summary.failures.keys().next()).copied();
-    let (seed, minimal) = (failing.unwrap_or(first), failing.map(|seed| loaded.minimize(seed)));
+    let seed = failing.unwrap_or(first);
+    let minimal = failing.map(|seed| loaded.minimize(seed));
     let minimal = minimal.transpose()?.flatten();
     minimal.iter().try_for_each(|minimal| write_minimized(loaded, minimal, seed))?;
     if let Some(path) = &arguments.report {
@@ -191,6 +197,7 @@ pub(crate) fn run(
         report::page(loaded, seed, &findings, minimal.as_ref())?.write(path)?;
         outln!("Report of seed {seed}: {}", path.display());
     }
+
     if summary.violating.is_empty() {
         outln!("All invariants held in {}.", plural(summary.runs, "run"));
     }

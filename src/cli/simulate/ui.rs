@@ -165,7 +165,8 @@ fn shipped_scenarios() -> Vec<serde_json::Value> {
     let mut scenarios = vec![];
     for (folder, directory) in &SHIPPED {
         for file in directory.files() {
-            let (name, text) = (file.path().file_stem(), file.contents_utf8());
+            let name = file.path().file_stem();
+            let text = file.contents_utf8();
             let name = name.map(|name| name.to_string_lossy());
             scenarios.push(json!({"folder": folder, "name": name, "text": text}));
         }

@@ -66,6 +66,7 @@ pub(crate) fn drive(
         setup: Duration::ZERO,
         iterate: Duration::ZERO,
     };
+
     outcome.end_reason = loop {
         match solver.advance(&mut stopwatch) {
             StepReport::Prepared { preparation, elapsed } => {

@@ -74,17 +74,20 @@ fn query_entries(arguments: &SolveArguments) -> Result<ComputedEntries, InputErr
     if arguments.is_network() {
         return Err(InputError::EntriesWithNetwork);
     }
+
     let clock = Clock::system();
     let (system, b) = read_system(&arguments.matrix, arguments.b.as_deref())?;
     let order = system.order();
     if let Some(&entry) = entries.iter().find(|entry| **entry >= order) {
         return Err(InputError::NoSuchEntry { entry, order });
     }
+
     let started = clock.now();
     let elapsed = || clock.now().since(started);
     let options = options(arguments, arguments.options.memory_limit(&system)?);
     let mut computed =
         compute(system, entries, &options, &elapsed, &|| true).map_err(InputError::EntryQuery)?;
+
     if let BSource::Ones = b {
         let detail = "no right-hand side was given or found next to the matrix, so b is all ones";
         computed.warnings.push(Warning { pointer: String::new(), detail: detail.to_owned() });
@@ -117,6 +120,7 @@ fn to_text(response: &ComputedEntries) -> String {
     let mut line = |label: &str, value: &str| {
         writeln!(text, "{label:<17}{value}").expect("writing to a string cannot fail");
     };
+
     line(
         "system",
         &format!(
@@ -128,15 +132,19 @@ fn to_text(response: &ComputedEntries) -> String {
     if let EntriesSource::System { setup, .. } = &response.source {
         line("", &setup.description);
     }
+
     for (entry, elapsed) in &response.entries {
         line(&format!("x[{}]", entry.entry), &value_line(entry));
         line("", &work_line(entry, *elapsed));
-        entry.reasons.iter().for_each(|reason| line("", reason));
+        for reason in &entry.reasons {
+            line("", reason);
+        }
     }
     for warning in &response.warnings {
         line("note", &warning.detail);
     }
     line("time", &format_duration(response.elapsed));
+
     text.truncate(text.trim_end().len());
     text
 }

@@ -135,7 +135,9 @@ impl Network {
             }
             let residual = self.residual(x);
             let correction = solve(self.system.matrix(), residual, Options::default()).ok()?.x;
-            x.iter_mut().zip(&correction).for_each(|(x, correction)| *x += correction);
+            for (x, correction) in x.iter_mut().zip(&correction) {
+                *x += correction;
+            }
             last = Some(max_norm(&correction));
         }
         last
@@ -146,7 +148,9 @@ impl Network {
         // The labels are the ungrounded nodes, in the same order.
         let mut unknowns = self.labels().iter().zip(x).peekable();
         let potentials = self.table.nodes.iter().map(|node| {
-            let potential = unknowns.next_if(|(label, _)| *label == node).map_or(0.0, |it| *it.1);
+            let potential = unknowns
+                .next_if(|(label, _)| *label == node)
+                .map_or(0.0, |(_, potential)| *potential);
             Potential { node: node.clone(), potential }
         });
         potentials.collect()

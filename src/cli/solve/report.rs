@@ -237,8 +237,8 @@ impl Report {
         let unbalanced = self.undetermined.iter().position(|part| !part.is_balanced());
         if let Some(part) = unbalanced {
             let (detail, hint) = self.undetermined_descriptions[part].clone();
-            (self.detail, self.hint) =
-                (format!("the network has no solution: {detail}"), Some(hint));
+            self.detail = format!("the network has no solution: {detail}");
+            self.hint = Some(hint);
         }
         self.potentials = network.potentials(x);
     }
@@ -316,6 +316,7 @@ impl Report {
         let mut line = |label: &str, value: &str| {
             writeln!(text, "{label:<17}{value}").expect("writing to a string cannot fail");
         };
+
         line("matrix", &self.matrix);
         let size = format!(
             "{} unknowns, {} nonzeros",
@@ -324,14 +325,22 @@ impl Report {
         );
         line("", &format!("{size}, {}", self.properties.join(", ")));
         line("right-hand side", &self.b_line());
+
         line("method", &self.method_line());
-        self.reasons.iter().for_each(|reason| line("", reason));
-        self.preparations.iter().for_each(|preparation| line("setup", preparation));
-        self.changes.iter().for_each(|change| line("switched", change));
+        for reason in &self.reasons {
+            line("", reason);
+        }
+        for preparation in &self.preparations {
+            line("setup", preparation);
+        }
+        for change in &self.changes {
+            line("switched", change);
+        }
         line(&self.verdict(), &self.result_line());
         if let Some(hint) = &self.hint {
             line("hint", hint);
         }
+
         let described = self.undetermined.iter().zip(&self.undetermined_descriptions);
         let balanced = described.filter(|(part, _)| part.is_balanced());
         for (_, (part, hint)) in balanced.clone().take(MAX_PRINTED_COMPONENTS) {
@@ -343,6 +352,7 @@ impl Report {
             0 => {}
             remaining => line("", &format!("more undetermined components: {remaining}")),
         }
+
         if let Some(BoundReport { kind, absolute: Some(absolute), .. }) = &self.error_bound {
             let bound = format!("at most {absolute:.2e} in every entry of x ({kind})");
             line("error bound", &bound);
@@ -359,6 +369,7 @@ impl Report {
         if !self.potentials.is_empty() {
             text += &format!("\n{}\n", self.potentials_table());
         }
+
         text.truncate(text.trim_end().len());
         text
     }
@@ -428,12 +439,12 @@ impl Report {
             "{iterations}, relative residual {relative_residual:.2e} (tolerance {:e})",
             self.tolerance
         );
-        match self.converged {
-            true if self.rounding_limited => {
-                format!("{state}; this is the rounding floor of double precision")
-            }
-            true => state,
-            false => format!("{}; {state}", self.detail),
+        if !self.converged {
+            format!("{}; {state}", self.detail)
+        } else if self.rounding_limited {
+            format!("{state}; this is the rounding floor of double precision")
+        } else {
+            state
         }
     }
 }
@@ -485,6 +496,7 @@ fn properties(analysis: &Analysis) -> Vec<String> {
             format!("not diagonally dominant in {violated} of the rows")
         }
     };
+
     let mut properties = vec![symmetry.to_owned(), dominance];
     if analysis.m_matrix {
         properties.push("M-matrix".to_owned());

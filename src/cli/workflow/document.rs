@@ -79,8 +79,8 @@ impl Document {
                 (format!("{parent}{separator}{name}"), key.referenced.line(), node)
             })),
             Node::List(items) => {
-                Vec::from_iter(items.into_iter().enumerate().map(|(index, it)| {
-                    (format!("{parent}[{index}]"), it.referenced.line(), it.value)
+                Vec::from_iter(items.into_iter().enumerate().map(|(index, element)| {
+                    (format!("{parent}[{index}]"), element.referenced.line(), element.value)
                 }))
             }
         };
@@ -99,10 +99,11 @@ impl Document {
     pub(crate) fn optional(&mut self, path: &str) -> Option<Field> {
         self.known.extend(ancestors(path).chain([path]).map(str::to_owned));
         let Entry { line, value, .. } = self.entry(path)?;
-        let (line, value) = (*line, value.clone().filter(|value| !value.is_empty()));
+        let line = *line;
+        let value = value.clone().filter(|value| !value.is_empty());
         if value.is_none() {
             self.reject_at(path, "expected a single value");
-            self.entries.retain(|entry| !ancestors(&entry.path).any(|it| it == path));
+            self.entries.retain(|entry| !ancestors(&entry.path).any(|ancestor| ancestor == path));
         }
         Some(Field { path: path.to_owned(), line, value: value? })
     }
@@ -146,8 +147,9 @@ impl Document {
     pub(crate) fn into_errors(mut self) -> Vec<(u64, String)> {
         for Entry { path, parent, line, value } in &self.entries {
             let children = |of: &str| {
-                let names = self.known.iter().filter(|it| ancestors(it).next().unwrap_or("") == of);
-                Vec::from_iter(names.map(|it| name_of(it)))
+                let names =
+                    self.known.iter().filter(|known| ancestors(known).next().unwrap_or("") == of);
+                Vec::from_iter(names.map(|known| name_of(known)))
             };
             let reason = match (self.known.contains(path), children(path).as_slice()) {
                 (true, expected @ [_, ..]) if value.is_some() => {
@@ -165,6 +167,7 @@ impl Document {
             };
             self.errors.push((*line, format!("{path}: {reason}")));
         }
+
         self.errors.sort_by_key(|(line, _)| *line);
         self.errors.dedup();
         self.errors

@@ -68,7 +68,8 @@ fn services(workflow: &Workflow) -> [Value; 2] {
 }
 
 fn workload(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
-    let (name, nodes) = (&workflow.name, labels(workflow, "weir"));
+    let name = &workflow.name;
+    let nodes = labels(workflow, "weir");
     let own = merge(nodes.clone(), json!({"app.kubernetes.io/component": agent.name}));
     let mut volumes =
         vec![json!({"name": "workflow", "configMap": {"name": format!("{name}-workflow")}})];
@@ -88,12 +89,14 @@ fn workload(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
         "containers": [container(workflow, agent, image)],
         "volumes": volumes,
     });
+
     // Nodes read the workflow only at startup, so a change of it must replace the pods.
     let digest = blake3::hash(workflow.text.as_bytes()).to_hex()[..16].to_owned();
     let metadata = json!({"labels": own, "annotations": {"weir/workflow-digest": digest}});
     let template = json!({"metadata": metadata, "spec": merge(restricted_pod(USER), pod)});
     // A new node takes over no session during its first lease, so a rollout waits for that.
     let spec = json!({"replicas": agent.replicas, "minReadySeconds": 10, "selector": {"matchLabels": own}, "template": template});
+
     let (kind, more) = if workflow.is_byzantine {
         (
             "StatefulSet",
@@ -119,13 +122,15 @@ fn container(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
         "--drain-timeout=30s".to_owned(),
     ];
     // Any node may receive a request, so all must accept the same ones.
-    let max_body = workflow.agents.iter().filter_map(|it| Some(it.memory?.body())).min();
+    let max_body = workflow.agents.iter().filter_map(|agent| Some(agent.memory?.body())).min();
     arguments.extend(max_body.map(|bytes| format!("--max-body={}MiB", bytes >> 20)));
+
     let store = format!("redis://:$(REDIS_PASSWORD)@{name}-redis:{REDIS_PORT}");
     let mut variables = vec![
         redis_password(workflow, "REDIS_PASSWORD"),
         json!({"name": "WEIR_STORE", "value": store}),
     ];
+
     let mount = |name: &str, path: &str| json!({"name": name, "mountPath": format!("/etc/weir/{path}"), "readOnly": true});
     let mut mounts = vec![mount("workflow", "workflow")];
     if !workflow.is_open {
@@ -149,6 +154,7 @@ fn container(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
             json!({"name": "ledger", "mountPath": "/var/lib/weir"}),
         ]);
     }
+
     let get = |path: &str| json!({"path": path, "port": "http"});
     let resources = Value::from_iter(agent.resources.iter().cloned());
     json!({
@@ -192,6 +198,7 @@ fn redis(workflow: &Workflow) -> [Value; 2] {
         "securityContext": restricted_container(),
         "volumeMounts": [{"name": "data", "mountPath": "/data"}],
     });
+
     let pod = merge(restricted_pod(REDIS_USER), json!({"containers": [container]}));
     let spec = json!({
         "replicas": 1,
@@ -200,6 +207,7 @@ fn redis(workflow: &Workflow) -> [Value; 2] {
         "template": {"metadata": {"labels": own}, "spec": pod},
         "volumeClaimTemplates": [volume_claim("data", "10Gi")],
     });
+
     let service = json!({"selector": own, "ports": [{"name": "redis", "port": REDIS_PORT, "targetPort": "redis"}]});
     [("StatefulSet", spec), ("Service", service)]
         .map(|(kind, spec)| object(workflow, kind, "-redis", json!({"spec": spec})))

@@ -14,8 +14,8 @@ pub(crate) fn parse_memory(text: &str) -> Result<u64, String> {
     let binary = [("Ki", 1), ("Mi", 2), ("Gi", 3), ("Ti", 4)];
     let binary = binary.map(|(suffix, power)| (suffix, 1_024f64.powi(power)));
     let units = [binary, [("k", 1e3), ("M", 1e6), ("G", 1e9), ("T", 1e12)]];
-    let bytes =
-        scale(text, units.as_flattened()).filter(|it| (MIN_LIMIT_BYTES as f64..1e15).contains(it));
+    let bytes = scale(text, units.as_flattened())
+        .filter(|bytes| (MIN_LIMIT_BYTES as f64..1e15).contains(bytes));
     let expected = "expected at least 128Mi, in the units of Kubernetes, such as 512Mi or 4Gi";
     bytes.map(|bytes| bytes as u64).ok_or_else(|| expected.to_owned())
 }
@@ -23,7 +23,8 @@ pub(crate) fn parse_memory(text: &str) -> Result<u64, String> {
 /// Parses a decimal number that may be followed by one of `units`.
 fn scale(text: &str, units: &[(&str, f64)]) -> Option<f64> {
     let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let (_, factor) = units.iter().chain(&[("", 1.0)]).find(|it| it.0 == &text[number.len()..])?;
+    let (_, factor) =
+        units.iter().chain(&[("", 1.0)]).find(|(unit, _)| *unit == &text[number.len()..])?;
     let is_decimal = number.chars().all(|c| c.is_ascii_digit() || c == '.');
     number.parse::<f64>().ok().filter(|_| is_decimal).map(|number| number * factor)
 }

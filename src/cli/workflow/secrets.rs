@@ -51,19 +51,20 @@ fn api_key(access: &Path, name: &str, is_new: bool) -> Result<String, String> {
     let path = access.with_file_name(format!("{name}.key"));
     let text = if access.exists() { fs::read_to_string(access) } else { Ok(String::new()) };
     let settings = AccessSettings::from_yaml(&text.map_err(io_error_at(access))?);
-    let (keys, had_key) = (settings.map_err(with_path(access))?.keys, path.exists());
+    let keys = settings.map_err(with_path(access))?.keys;
+    let had_key = path.exists();
     if !had_key && keys.values().any(|entry| *entry.caller.name == *name) {
         let reason =
             format!("{name}.key is missing; to replace the key, remove the entry `{name}` here");
         return Err(with_path(access)(reason));
     }
     let key = read_or_generate(&path)?;
-    match keys.contains_key(&KeyHash::from_key(&key)) {
-        true => Ok(key),
-        false if is_new || !had_key => add_key(access, &key, name, name).map(|()| key),
-        false => Err(with_path(&path)(
-            "access.yaml lacks this key; delete the file to generate a new one",
-        )),
+    if keys.contains_key(&KeyHash::from_key(&key)) {
+        Ok(key)
+    } else if is_new || !had_key {
+        add_key(access, &key, name, name).map(|()| key)
+    } else {
+        Err(with_path(&path)("access.yaml lacks this key; delete the file to generate a new one"))
     }
 }
 
@@ -80,6 +81,7 @@ fn validator_files(workflow: &Workflow, directory: &Path) -> Result<Value, Strin
         load_or_create_validator(&path)
     };
     let validators: Vec<_> = files.iter().map(load).collect::<Result<_, _>>()?;
+
     let list = directory.join("validators.json");
     let former = list.exists().then(|| read_validators(&list)).transpose()?;
     if let Some(former) = former.filter(|former| former.all() != validators) {
@@ -91,6 +93,7 @@ fn validator_files(workflow: &Workflow, directory: &Path) -> Result<Value, Strin
         );
     }
     write_validators(&list, validators)?;
+
     files.push("validators.json".to_owned());
     let read = |file: String| {
         let path = directory.join(&file);

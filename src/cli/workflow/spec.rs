@@ -73,7 +73,7 @@ impl Workflow {
     pub(crate) fn read(path: &Path, serve: &Command) -> Result<Self, String> {
         let mut text = String::new();
         let read =
-            File::open(path).and_then(|it| it.take(MAX_FILE_BYTES).read_to_string(&mut text));
+            File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
         let file = path.display();
         if read.map_err(|error| format!("cannot read {file}: {error}"))? as u64 == MAX_FILE_BYTES {
             return Err(format!("{file} is too large for a workflow; expected less than 64 KiB"));
@@ -97,10 +97,13 @@ impl Workflow {
 
     /// Returns the agent called `name`, or else the first that owns sessions.
     pub(crate) fn agent(&self, name: Option<&str>) -> Result<&Agent, String> {
-        let is_chosen = |agent: &&Agent| name.map_or(agent.owns_sessions, |it| it == agent.name);
+        let is_chosen =
+            |agent: &&Agent| name.map_or(agent.owns_sessions, |name| name == agent.name);
         self.agents.iter().find(is_chosen).ok_or_else(|| {
-            let names = Vec::from_iter(self.agents.iter().map(|it| it.name.as_str())).join(", ");
-            let (file, name) = (self.path.display(), name.unwrap_or_default());
+            let names =
+                Vec::from_iter(self.agents.iter().map(|agent| agent.name.as_str())).join(", ");
+            let file = self.path.display();
+            let name = name.unwrap_or_default();
             format!("{file} has no agent `{name}`; expected one of {names}")
         })
     }
@@ -117,7 +120,7 @@ impl Workflow {
     /// Describes the field that cannot be honored without `requirement`, if there is one.
     pub(crate) fn describe_unmet(&self, requirement: Requirement) -> Option<String> {
         let (_, Field { path, line, .. }) =
-            self.requirements.iter().find(|it| it.0 == requirement)?;
+            self.requirements.iter().find(|(listed, _)| *listed == requirement)?;
         let reason = match requirement {
             Requirement::Redis => {
                 "this node runs alone; start each replica with --store redis://HOST"
@@ -151,7 +154,7 @@ impl Reader {
     ) -> Option<T> {
         let field = self.document.optional(path)?;
         let (value, effect) = self.document.parse_value(&field, parse)?;
-        match self.workflow.effects.iter_mut().find(|(it, _)| it.path == path) {
+        match self.workflow.effects.iter_mut().find(|(known, _)| known.path == path) {
             Some((_, earlier)) => *earlier += &format!("; {effect}"),
             None => self.workflow.effects.push((field, effect)),
         }
@@ -191,21 +194,25 @@ impl Reader {
 
     fn read_agents(&mut self) {
         const AGENTS: &str = "spec.agents";
-        let (items, mut has_valid_types) = (self.document.items(AGENTS), true);
+        let items = self.document.items(AGENTS);
+        let mut has_valid_types = true;
         for item in &items {
             let agent = self.read_agent(item);
             has_valid_types &= agent.is_some();
             self.workflow.agents.extend(agent);
         }
+
         if has_valid_types && !self.workflow.agents.iter().any(|agent| agent.owns_sessions) {
             let reason = "expected a list with an agent of type `solver`, to own the sessions";
             self.document.reject_at(AGENTS, reason);
         }
+
         match self.workflow.replicas() {
             0 | 1 => {}
             2..=MAX_VALIDATORS => {
                 let first = self.workflow.agents.iter().position(|agent| agent.replicas > 1);
-                let path = first.map_or("[1].name".to_owned(), |it| format!("[{it}].replicas"));
+                let path =
+                    first.map_or("[1].name".to_owned(), |index| format!("[{index}].replicas"));
                 self.require(Requirement::Redis, &format!("{AGENTS}{path}"));
             }
             total => self.document.reject_at(
@@ -221,8 +228,10 @@ impl Reader {
         for field in ["name", "type"] {
             self.document.require(&path(field));
         }
-        let (prefix, mut agent) = (self.workflow.name.clone(), Agent::default());
-        let taken = Vec::from_iter(self.workflow.agents.iter().map(|it| it.name.clone()));
+
+        let prefix = self.workflow.name.clone();
+        let mut agent = Agent::default();
+        let taken = Vec::from_iter(self.workflow.agents.iter().map(|other| other.name.clone()));
         let name = self.read(&path("name"), |text| {
             let name = parse_name(text, MAX_WORKLOAD_NAME - prefix.len() - 1)?;
             if name == "redis" || taken.contains(&name) {
@@ -231,17 +240,20 @@ impl Reader {
             Ok((name, format!("--workflow-agent {text} runs a replica of this agent")))
         });
         agent.name = name.unwrap_or_default();
+
         let relays = "--max-sessions 0: owns no sessions, but relays requests and can validate";
         let types = [("solver", "owns sessions"), ("verifier", relays), ("coordinator", relays)];
         let kind = self.choose(&path("type"), &types);
         agent.owns_sessions = kind == Some("solver");
         agent.flags.extend((!agent.owns_sessions).then(|| ("max-sessions", "0".to_owned())));
+
         let replicas = self.read(&path("replicas"), |text| {
             let count = text.parse().ok().filter(|count| (1..=MAX_VALIDATORS).contains(count));
             let count = count.ok_or(format!("expected an integer from 1 to {MAX_VALIDATORS}"))?;
             Ok((count, "the number of pods in Kubernetes; `weir serve` runs one".to_owned()))
         });
         agent.replicas = replicas.unwrap_or(1);
+
         self.read(&path("resources.cpu"), |text| {
             let cores = parse_cores(text)?;
             let threads = NodeConfig::for_cores(cores.into()).event_loops;
@@ -259,6 +271,7 @@ impl Reader {
             agent.memory = Some(MemoryLimit(bytes));
             Ok(((), format!("--memory-limit {size}, and the pod's memory")))
         });
+
         let note =
             "note: servers run the native build of the same solver, not its WebAssembly build";
         self.choose(&path("wasm"), &[("true", note), ("false", "servers run the native solver")]);
@@ -277,6 +290,7 @@ impl Reader {
             });
             self.workflow.flags.extend(value.map(|value| (flag, value)));
         }
+
         for (path, only, reason) in FIXED_FIELDS {
             self.read(&format!("spec.{path}"), |text| {
                 if text == only {
@@ -286,6 +300,7 @@ impl Reader {
                 }
             });
         }
+
         if self.workflow.flag("tracing") == Some("true") {
             self.require(Requirement::TraceCollector, "spec.monitoring.tracing");
         }
@@ -299,7 +314,8 @@ impl Reader {
     fn read_consensus(&mut self) {
         const MECHANISM: &str = "spec.swarm.consensus_mechanism";
         let validators = self.workflow.replicas().max(1);
-        let (quorum, tolerated) = (quorum_size(validators), (validators - 1) / 3);
+        let quorum = quorum_size(validators);
+        let tolerated = (validators - 1) / 3;
         let byzantine = format!(
             "every replica is a validator, and a certificate needs {quorum} of {validators} \
              signatures; faulty validators tolerated: {tolerated}"
@@ -311,9 +327,10 @@ impl Reader {
             self.require(Requirement::Validators, MECHANISM);
         }
         self.workflow.is_byzantine = is_byzantine;
+
         let is_invalid = mechanism.is_none() && self.document.contains(MECHANISM);
         self.read("spec.swarm.fault_tolerance", |text| {
-            let fraction = text.parse().ok().filter(|it| (0.0..1.0 / 3.0).contains(it));
+            let fraction = text.parse().ok().filter(|fraction| (0.0..1.0 / 3.0).contains(fraction));
             let fraction: f64 = fraction.ok_or(
                 "expected a fraction below 1/3, such as 0.33; no Byzantine quorum tolerates more",
             )?;
@@ -324,7 +341,8 @@ impl Reader {
             let mut effect =
                 format!("{validators} validators tolerate {tolerated}, or {actual:.2}");
             if actual < fraction {
-                let (more, needed) = (tolerated + 1, 3 * tolerated + 4);
+                let more = tolerated + 1;
+                let needed = 3 * tolerated + 4;
                 effect = format!("note: {effect}; tolerating {more} takes {needed} replicas");
             }
             Ok(((), effect))
@@ -340,6 +358,7 @@ impl Reader {
             Some(_) => self.require(Requirement::Credentials, TYPE),
             None => {}
         }
+
         let accepts_tokens = self.workflow.flag("accept-tokens") == Some("true");
         for (flag, path) in
             [("user-requests", REQUESTS), ("tenant-sessions", SESSIONS), ("accept-tokens", TOKENS)]
@@ -353,6 +372,7 @@ impl Reader {
                 None => {}
             }
         }
+
         if self.workflow.flag("user-requests").is_some() {
             self.require(Requirement::AccessFile, &format!("spec.{REQUESTS}"));
         }

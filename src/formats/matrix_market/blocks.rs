@@ -48,8 +48,10 @@ pub(super) fn read_records<R: BufRead, G: Records>(
     expected: usize,
     parse_record: impl Fn(&mut Line<'_>, &mut G) -> Result<(), MatrixMarketError> + Sync,
 ) -> Result<G, MatrixMarketError> {
-    let (mut records, mut found) = (G::default(), 0);
+    let mut records = G::default();
+    let mut found = 0;
     let mut block = Vec::new();
+
     loop {
         let read_result = lines.next_block(&mut block, BLOCK_BYTES);
         let chunks = split_chunks(&block, lines.line_number());
@@ -62,6 +64,7 @@ pub(super) fn read_records<R: BufRead, G: Records>(
             0 | 1 => chunks.iter().map(|chunk| read(chunk, remaining)).collect(),
             _ => chunks.par_iter().map(|chunk| read(chunk, remaining)).collect(),
         };
+
         for (chunk, result) in chunks.iter().zip(results) {
             let remaining = expected - found;
             // Reparse with the exact remaining count, because surplus lines may precede the error
@@ -73,12 +76,14 @@ pub(super) fn read_records<R: BufRead, G: Records>(
             records.append(chunk_records);
             found += count;
         }
+
         lines.count_block(&block);
         read_result?;
         if block.is_empty() {
             break;
         }
     }
+
     if found == expected { Ok(records) } else { Err(lines.truncated(quantity, expected, found)) }
 }
 
@@ -100,7 +105,8 @@ impl Chunk<'_> {
         trailing_data: impl Fn(usize) -> MatrixMarketError,
     ) -> Result<(G, usize), MatrixMarketError> {
         let mut lines = ChunkLines::new(self.text, self.lines_before);
-        let (mut records, mut count) = (G::default(), 0);
+        let mut records = G::default();
+        let mut count = 0;
         while let Some(mut line) = lines.next_line()? {
             if count == remaining {
                 return Err(trailing_data(line.line_number()));
@@ -115,7 +121,8 @@ impl Chunk<'_> {
 /// Splits a buffered block of text at line boundaries into chunks that can be parsed in parallel.
 fn split_chunks(block: &[u8], lines_before: usize) -> Vec<Chunk<'_>> {
     let mut chunks = vec![];
-    let (mut rest, mut lines_before) = (block, lines_before);
+    let mut rest = block;
+    let mut lines_before = lines_before;
     while !rest.is_empty() {
         let min_len = rest.len().min(CHUNK_BYTES);
         let line_end = memchr::memchr(b'\n', &rest[min_len - 1..]);

@@ -39,14 +39,17 @@ pub(super) fn read<R: BufRead>(
     };
     let Header { field, symmetry, rows, cols, entries: count, formats, has_b } =
         read_header(lines, limits)?.ok_or(unknown_format)?;
+
     let pointers = read_pointers(lines, formats[0], cols, count)?;
     let mut row_indices = vec![];
     read_numbers(lines, formats[1], "row indices", count, |line| {
         row_indices.push(line.index("row", rows)?);
         Ok(())
     })?;
+
     let mut entries = Triplets::default();
-    let (mut read, mut col) = (0, 0);
+    let mut read = 0;
+    let mut col = 0;
     let mut consume = |value: f64, line: &Line<'_>| {
         while pointers[col + 1] <= read {
             col += 1;
@@ -60,6 +63,7 @@ pub(super) fn read<R: BufRead>(
             read_numbers(lines, formats[2], "values", count, |line| consume(line.real()?, line))?;
         }
     }
+
     let b = match (has_b, formats.last()) {
         (true, Some(&format)) => Some(read_b(lines, format, rows)?),
         _ => None,
@@ -91,6 +95,7 @@ fn read_header<R: BufRead>(
     let has_b = counts.tokens().nth(4).is_some_and(|count| count != b"0");
     let Some(mut line) = lines.next_raw()? else { return Ok(None) };
     let Some((field, symmetry)) = read_type(&mut line)? else { return Ok(None) };
+
     let rows = line.size("rows", limits.max_order)?;
     let cols = line.size("columns", limits.max_order)?;
     if symmetry != Symmetry::General && rows != cols {
@@ -98,6 +103,7 @@ fn read_header<R: BufRead>(
         return Err(line.syntax_error(expected));
     }
     let entries = line.size("entries", limits.max_entries / symmetry.entries_per_line())?;
+
     let Some(line) = lines.next_raw()? else {
         return Err(lines.eof_error("a line of Fortran formats".to_owned(), "the end of the file"));
     };
@@ -109,6 +115,7 @@ fn read_header<R: BufRead>(
         let expected = "Fortran formats such as `(10I8) (10I8) (4E20.12)`";
         return Err(line.whole_line().syntax_error(expected.to_owned()));
     };
+
     if has_b {
         let Some(line) = lines.next_raw()? else {
             return Err(
@@ -133,6 +140,7 @@ fn read_type(line: &mut Line<'_>) -> Result<Option<(Field, Symmetry)>, MatrixMar
     else {
         return Ok(None);
     };
+
     let field = match letters[0] {
         b'C' => return Err(line.unsupported("a complex matrix", super::COMPLEX_HINT)),
         b'Q' => {
@@ -147,6 +155,7 @@ fn read_type(line: &mut Line<'_>) -> Result<Option<(Field, Symmetry)>, MatrixMar
         let hint = "sum the element matrices and save the result as Matrix Market";
         return Err(line.unsupported("an elemental (unassembled) matrix", hint));
     }
+
     let symmetry = match letters[1] {
         b'S' | b'H' => Symmetry::Symmetric,
         b'Z' => Symmetry::Skew,

@@ -35,6 +35,7 @@ impl<R: BufRead> LineReader<R> {
         if std::mem::take(&mut self.peeked) {
             return Ok(true);
         }
+
         self.buffer.clear();
         let mut bounded = self.input.by_ref().take(MAX_LINE_BYTES as u64 + 1);
         let read = bounded.read_until(b'\n', &mut self.buffer).map_err(|error| {
@@ -44,12 +45,14 @@ impl<R: BufRead> LineReader<R> {
             return Ok(false);
         }
         self.line_number += 1;
+
         if self.line_number == 1 {
             if self.buffer.starts_with(BYTE_ORDER_MARK) {
                 self.buffer.drain(..BYTE_ORDER_MARK.len());
             }
             reject_other_formats(&self.buffer)?;
         }
+
         if read > MAX_LINE_BYTES {
             return Err(too_long(self.line_number));
         }
@@ -212,7 +215,8 @@ impl<'a> ChunkLines<'a> {
 }
 
 fn too_long(line: usize) -> MatrixMarketError {
-    let (quantity, found) = ("or more bytes", MAX_LINE_BYTES as u64 + 1);
+    let quantity = "or more bytes";
+    let found = MAX_LINE_BYTES as u64 + 1;
     let hint = "write one entry per line, and split long comments";
     MatrixMarketError::TooLarge { line, quantity, found, limit: MAX_LINE_BYTES, hint }
 }
@@ -379,7 +383,8 @@ impl<'a> Line<'a> {
 
     /// Builds a syntax error for a file of unknown format. It may hold secrets, so it is not quoted.
     pub(crate) fn unquoted_error(&self, expected: &str) -> MatrixMarketError {
-        let (line, column) = (self.line_number, self.token_start + 1);
+        let line = self.line_number;
+        let column = self.token_start + 1;
         MatrixMarketError::Syntax {
             line,
             column,
@@ -395,7 +400,8 @@ impl<'a> Line<'a> {
         declared: &'static str,
         hint: &'static str,
     ) -> MatrixMarketError {
-        let (line, found) = (self.line_number, self.describe_token());
+        let line = self.line_number;
+        let found = self.describe_token();
         MatrixMarketError::HeaderMismatch { line, declared, found, hint }
     }
 

@@ -59,6 +59,7 @@ impl Triplets {
         if self.above.is_empty() {
             return Ok(self);
         }
+
         let Self { rows, cols, values, above } = self;
         let below = rows.into_iter().zip(cols).zip(values).filter(|((row, col), _)| row >= col);
         let below = below.map(|((row, col), value)| (row, col, false, value));
@@ -66,6 +67,7 @@ impl Triplets {
             above.into_iter().map(|(row, col, value)| (col, row, true, symmetry.reflect(value)));
         let mut stored: Vec<(u32, u32, bool, f64)> = below.chain(above).collect();
         stored.sort_by_key(|&(row, col, is_above, _)| (row, col, is_above));
+
         let mut merged = Self::default();
         for pair in stored.chunk_by(|one, next| (one.0, one.1) == (next.0, next.1)) {
             let (row, col, ..) = pair[0];

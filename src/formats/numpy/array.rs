@@ -26,6 +26,7 @@ impl<'f> Array<'f> {
         let length =
             header.shape.iter().try_fold(1_usize, |product, &dim| product.checked_mul(dim));
         let bytes = length.and_then(|length| length.checked_mul(header.dtype.bytes));
+
         let data = match file {
             Cow::Borrowed(file) => Cow::Borrowed(&file[header.bytes..]),
             Cow::Owned(mut file) => {
@@ -33,6 +34,7 @@ impl<'f> Array<'f> {
                 Cow::Owned(file)
             }
         };
+
         let name = name.to_owned();
         match (length, bytes) {
             (Some(length), Some(bytes)) if bytes == data.len() => {
@@ -105,6 +107,7 @@ impl<'f> Array<'f> {
         if !self.header.fortran_order || shape.len() < 2 {
             return stored;
         }
+
         let mut indices = vec![0; shape.len()];
         let next = |_| {
             // In Fortran order, the stride of a dimension is the product of all earlier dimensions.
@@ -144,6 +147,7 @@ impl<'f> Array<'f> {
                 }
             }};
         }
+
         let Dtype { kind, bytes, .. } = self.header.dtype;
         let stored = match (kind, bytes) {
             (DtypeKind::Float, 4) => all!(f32, |value| float(f64::from(value))),

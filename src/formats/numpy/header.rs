@@ -113,10 +113,12 @@ impl Dtype {
                 "save a single field instead",
             );
         };
+
         let is_big_endian = code.starts_with('>');
         let code = code.trim_start_matches(['<', '>', '|', '=']);
         let (kind, bytes) = code.split_at_checked(1).unwrap_or((code, ""));
         let bytes: usize = bytes.parse().unwrap_or(0);
+
         let kind = match (kind, bytes) {
             ("f", 4 | 8) => DtypeKind::Float,
             ("i", 1 | 2 | 4 | 8) => DtypeKind::Signed,

@@ -16,9 +16,11 @@ pub(crate) fn read(archive: &Archive<'_>, limits: ReadLimits) -> Result<RawMatri
     let &[rows, cols] = &to_indices(shape)?[..] else {
         return Err(required(archive, "shape")?.shape_error("two values (rows, columns)"));
     };
-    let (rows, cols) = (rows as usize, cols as usize);
+    let rows = rows as usize;
+    let cols = cols as usize;
     let data = required(archive, "data")?;
     limits.check(rows, cols, data.len())?;
+
     let arrays = match format.as_str() {
         "csr" => MatrixArrays::CompressedRows {
             row_pointers: read_indices(archive, "indptr")?,
@@ -41,6 +43,7 @@ pub(crate) fn read(archive: &Archive<'_>, limits: ReadLimits) -> Result<RawMatri
             });
         }
     };
+
     let b = archive.array("b")?.map(|array| super::to_vector(array, rows)).transpose()?;
     Ok(RawMatrix { rows, cols, arrays, b })
 }
@@ -94,6 +97,7 @@ fn read_dia(
             data.shape_error(&format!("one row per element of `offsets` ({})", offsets.len()))
         );
     }
+
     let mut sorted = offsets.clone();
     sorted.sort_unstable();
     if let Some(duplicate) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
@@ -103,8 +107,11 @@ fn read_dia(
             found: format!("{} twice", duplicate[0]),
         });
     }
+
     let stored = to_values(data)?;
-    let (mut row_indices, mut col_indices, mut values) = (vec![], vec![], vec![]);
+    let mut row_indices = vec![];
+    let mut col_indices = vec![];
+    let mut values = vec![];
     for (diagonal, offset) in offsets.into_iter().enumerate() {
         for col in 0..length.min(cols) {
             let value = stored[diagonal * length + col];
@@ -125,11 +132,12 @@ fn read_bsr(
     data: Array<'_>,
     rows: usize,
 ) -> Result<MatrixArrays, NumpyError> {
-    let (pointers, block_cols) =
-        (read_indices(archive, "indptr")?, read_indices(archive, "indices")?);
+    let pointers = read_indices(archive, "indptr")?;
+    let block_cols = read_indices(archive, "indices")?;
     let &[count, height, width] = data.shape() else {
         return Err(data.shape_error("a 3-dimensional array (blocks, rows, columns)"));
     };
+
     let covers = (pointers.len().saturating_sub(1)).checked_mul(height) == Some(rows)
         && pointers.first() == Some(&0)
         && pointers.last().is_some_and(|&last| last as usize == count)
@@ -139,8 +147,10 @@ fn read_bsr(
             data.shape_error("blocks that match `indptr`, `indices` and the number of rows")
         );
     }
+
     let stored = to_values(data)?;
-    let (mut row_indices, mut col_indices) = (vec![], vec![]);
+    let mut row_indices = vec![];
+    let mut col_indices = vec![];
     let too_large = |found: usize| NumpyError::TooLarge {
         quantity: "rows or columns",
         found: found as u64,

@@ -69,6 +69,7 @@ pub fn write_block_solution(
     let BlockSolution { x, residual_norms, error_bounds, is_iterative, .. } = solution;
     let columns = residual_norms.len();
     let bounds: Vec<f64> = error_bounds.iter().map(|bound| bound.absolute).collect();
+
     let write_x = |output: &mut dyn Write| {
         write_header(output, "<f8", Order::Fortran, &format!("({order}, {columns})"))?;
         x.iter().try_for_each(|value| output.write_all(&value.to_le_bytes()))
@@ -79,6 +80,7 @@ pub fn write_block_solution(
         write_header(output, &format!("|S{width}"), Order::C, &format!("({columns},)"))?;
         kinds.try_for_each(|kind| write!(output, "{kind:\0<width$}"))
     };
+
     write_archive(
         output,
         &[

@@ -41,6 +41,7 @@ fn reads_every_variant() {
         "%%MatrixMarket matrix coordinate pattern general\n2 2 2\n1 2\n2 1\n",
         &[&[0.0, 1.0], &[1.0, 0.0]],
     );
+
     check(
         "%%MatrixMarket matrix array real general\n2 2\n1\n2\n3\n4\n",
         &[&[1.0, 3.0], &[2.0, 4.0]],
@@ -88,6 +89,7 @@ fn syntax_errors_report_line_and_column() {
         GENERAL,
         "line 1, column 1: expected a size line (rows, columns, entries), found the end of the file",
     );
+
     assert_rejected(
         &format!("{GENERAL}2 2 1\n0 1 4\n"),
         "line 3, column 1: expected a row index between 1 and 2 (indices are 1-based), found `0`",
@@ -304,6 +306,7 @@ fn declared_size_does_not_allocate() {
         "line 2: found 16000000000000000000 entries, expected at most 500000000; \
          correct the declared size, or use a smaller matrix",
     );
+
     assert_rejected(
         &format!("{GENERAL}3 3 400000000\n1 1 1\n"),
         "too few entries: expected 400000000, found 1; check whether the file was truncated after \
@@ -487,6 +490,7 @@ fn chunked_parsing_reports_the_first_error() {
         let text = long_text(entries, declared, corrupted);
         read_matrix(text.as_bytes(), ReadLimits::default()).unwrap_err().to_string()
     };
+
     let bad_lines = [(190_001, "1 1"), (150_123, "1  x 1"), (150_124, "0 1 1")];
     assert_eq!(
         error_message(lines, &bad_lines),
@@ -498,6 +502,7 @@ fn chunked_parsing_reports_the_first_error() {
          matrix size"
             .to_owned()
     );
+
     // A surplus line is reported before any later syntax error.
     assert_eq!(
         error_message(10, &bad_lines),
@@ -508,6 +513,7 @@ fn chunked_parsing_reports_the_first_error() {
         "too few entries: expected 199602, found 199600; check whether the file was truncated \
          after line 200002"
     );
+
     let long = format!("% {}", "x".repeat(1 << 16));
     assert!(
         error_message(lines, &[(170_000, &long)])

@@ -63,7 +63,8 @@ async fn run(mut call: Call) -> Outcome {
             analyze(&call, memory, move |memory| root.read_matrix(&matrix, memory)).await?
         }
         Arguments { matrix: None, matrix_file: None, session_id: Some(name) } => {
-            let (session, _slot) = (call.resolve(&name).await?, download_slot(&call.access).await?);
+            let session = call.resolve(&name).await?;
+            let _slot = download_slot(&call.access).await?;
             let (SystemSnapshot { matrix, b, .. }, mut memory) =
                 call.access.node.reserved_system(session).await?;
             // The analysis transposes the matrix.
@@ -81,7 +82,7 @@ async fn analyze(
     mut memory: Reservation,
     read: impl FnOnce(&mut Reservation) -> Result<LinearSystem, Problem> + Send + 'static,
 ) -> Result<Analysis, HttpProblem> {
-    let analyze = move || read(&mut memory).map(|it| Analysis::new(&it));
+    let analyze = move || read(&mut memory).map(|system| Analysis::new(&system));
     Ok(call.access.decoder.decode_in_background(analyze).await??)
 }
 
@@ -93,9 +94,9 @@ fn describe(analysis: &Analysis) -> String {
         "{order} × {order}, {nonzeros} nonzeros, {symmetry}; connected components: {}. Methods:",
         components.count
     );
-    for it in &analysis.suitability {
-        let verdict = format!("{:?}", it.verdict).to_lowercase();
-        let _ = write!(text, "\n{} ({verdict}): {}", it.method, it.reason);
+    for suitability in &analysis.suitability {
+        let verdict = format!("{:?}", suitability.verdict).to_lowercase();
+        let _ = write!(text, "\n{} ({verdict}): {}", suitability.method, suitability.reason);
     }
     text
 }

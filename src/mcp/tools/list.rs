@@ -78,8 +78,10 @@ async fn run(mut call: Call) -> Outcome {
 
 fn to_row(session: &ListedSession) -> Row {
     let (state, loaded) = match session {
-        ListedSession::Loaded(it) => (it.state, Some((it.unknowns, it.system_version))),
-        ListedSession::Stored(it) => (it.state, None),
+        ListedSession::Loaded(status) => {
+            (status.state, Some((status.unknowns, status.system_version)))
+        }
+        ListedSession::Stored(stored) => (stored.state, None),
     };
     let (unknowns, system_version) = loaded.unzip();
     Row { session_id: session.position().name, state, unknowns, system_version }

@@ -47,17 +47,20 @@ async fn run(mut call: Call) -> Outcome {
     }
     let body = request_body([("output", Some(output)), ("largest", largest.map(Value::from))]);
     let request = SensitivitiesRequest::from_json(&body)?;
-    let (name, session) = (session_name(&session_id)?, call.resolve(&session_id).await?);
+    let name = session_name(&session_id)?;
+    let session = call.resolve(&session_id).await?;
     let _queue_permit = call.access.decoder.query_queue_permit()?;
     let response =
-        compute_sensitivities(&call.access, name, session, request, |it, _| Ok(it)).await?;
+        compute_sensitivities(&call.access, name, session, request, |response, _| Ok(response))
+            .await?;
     Ok(Output::new(describe(&response), &response))
 }
 
 fn describe(response: &SensitivitiesResponse) -> String {
     let SensitivitiesResponse { session_id, system_version, sensitivities } = response;
     let weir_solver::Sensitivities { output, b, edges, entries } = sensitivities;
-    let (version, output) = (system_version.0, describe_value(output));
+    let version = system_version.0;
+    let output = describe_value(output);
     let mut text = format!("Session `{session_id}`, version {version}: {output}.");
     let b = b.iter().map(|row| format!("b[{}]: {}", row.unknown, Decimal(row.derivative)));
     let edges = edges.iter().map(|edge| format!("{}: {}", edge.edge, Decimal(edge.derivative)));

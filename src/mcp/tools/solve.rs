@@ -75,8 +75,8 @@ struct Verified {
 
 async fn run(mut call: Call) -> Outcome {
     let mut arguments: Arguments = call.parse()?;
-    let (selection, options) =
-        (Selection::new(arguments.entries.take())?, arguments.stream_options);
+    let selection = Selection::new(arguments.entries.take())?;
+    let options = arguments.stream_options;
     if options.swarm_coordination && call.access.node.validators().is_empty() {
         let detail = "`swarm_coordination` needs validators, and this server has none";
         let problem = Problem::new(ProblemKind::InvalidRequest, detail);
@@ -90,7 +90,8 @@ async fn run(mut call: Call) -> Outcome {
         Target::New(prepared) => open(call.access.clone(), *prepared).await?,
     };
 
-    let (access, mut history) = (&call.access, History::default());
+    let access = &call.access;
+    let mut history = History::default();
     let frames =
         access.node.subscribe(session, Follow::Progress, None, &ClientSocket::default()).await?;
     let selection = selection.resolve(&access.node, session).await?;
@@ -182,7 +183,8 @@ fn describe(Solved { summary, reason, verification, certificate }: &Solved) -> S
         let _ = write!(text, "\nVerification of {rows_probed} rows {verdict}.");
     }
     if let Some(Certificate { statement, signatures, .. }) = certificate {
-        let (version, count) = (statement.system_version.0, signatures.len());
+        let version = statement.system_version.0;
+        let count = signatures.len();
         let _ = write!(text, "\nA quorum of {count} validators has certified version {version}.");
     }
     text + "\nAll of x: resource " + resource

@@ -96,30 +96,35 @@ struct Updated {
 
 async fn run(mut call: Call) -> Outcome {
     let mut arguments: Arguments = call.parse()?;
-    let (name, selection) =
-        (session_name(&arguments.session_id)?, Selection::new(arguments.entries.take())?);
+    let name = session_name(&arguments.session_id)?;
+    let selection = Selection::new(arguments.entries.take())?;
     let adds_names = arguments.add_nodes.is_some() || arguments.add_edges.is_some();
     if selection.unknowns.ids.is_some() && !adds_names {
         check_selection(&call, name, &selection).await?;
     }
+
     let (system_version, duplicate, warnings) = apply(&call, name, arguments).await?;
     let applied = if duplicate {
         format!("The update had already been applied, as version {}.", system_version.0)
     } else {
         format!("The update was applied as version {}.", system_version.0)
     };
+
     if call.access.node.require(Permission::Read).is_err() {
         return Ok(Output::new(
             applied,
             &Updated { system_version, duplicate, solution: None, violations: vec![] },
         ));
     }
+
     let (summary, violations) =
-        summarize(&call, (name, system_version), &selection, &warnings).await.map_err(|it| {
-            let detail = format!("{applied} Do not send it again. But {}", it.0.detail);
-            Problem { detail, retry_after: None, ..*it.0 }
+        summarize(&call, (name, system_version), &selection, &warnings).await.map_err(|error| {
+            let detail = format!("{applied} Do not send it again. But {}", error.0.detail);
+            Problem { detail, retry_after: None, ..*error.0 }
         })?;
-    let (mut text, count) = (format!("{applied}\n{summary}"), violations.len());
+
+    let mut text = format!("{applied}\n{summary}");
+    let count = violations.len();
     let violations = main_outputs(&violations, MAX_VIOLATIONS);
     if count > 0 {
         let worst = Vec::from_iter(violations.iter().map(describe_value)).join("; ");
@@ -166,6 +171,7 @@ async fn apply(
     ]);
     let form = edits_to_columns(&mut edits, "")?;
     let body = edits.take().to_string().into_bytes();
+
     let mut pending = PendingUpdates::default();
     pending.push(None, read_line(&body, Some(name)));
     let completed = pending.apply_all(&call.access, BACKPRESSURE_TIMEOUT).await.pop();

@@ -61,24 +61,29 @@ fn describe(
         (false, Some(row)) => format!("NOT verified: row {row} is faulty"),
         (false, None) => "NOT verified: x does not meet the tolerance".to_owned(),
     };
-    let (version, rows, unknowns) = (system_version.0, result.rows_probed, result.unknowns);
+
+    let version = system_version.0;
+    let rows = result.rows_probed;
+    let unknowns = result.unknowns;
     let mut text = format!(
         "Session `{session_id}`, version {version}: {verdict}.\nRecomputed {rows} of {unknowns} \
          rows. Their residual norm is {:.2}, and the threshold {:.2}.",
         Decimal(result.residual_norm_sampled),
         Decimal(result.residual_threshold)
     );
+
     if let Some(rows) = result.detection.rows.filter(|_| rows < unknowns) {
         let percent = Decimal(100.0 * result.detection.confidence);
         let _ =
             write!(text, "\nThis finds {rows} or more faulty rows with {percent}% probability.");
     }
-    if let Some(it) = certification {
-        let verdict = if it.certified { "Certified" } else { "NOT certified" };
+
+    if let Some(certification) = certification {
+        let verdict = if certification.certified { "Certified" } else { "NOT certified" };
         let _ = write!(
             text,
             "\n{verdict}: {} validators signed, and {} are needed.",
-            it.signed, it.quorum
+            certification.signed, certification.quorum
         );
     }
     text

@@ -63,13 +63,16 @@ struct Screened {
 
 async fn run(mut call: Call) -> Outcome {
     let Arguments { session_id, cases, report } = call.parse()?;
-    let (access, name) = (&call.access, session_name(&session_id)?);
+    let access = &call.access;
+    let name = session_name(&session_id)?;
     let session = call.resolve(&session_id).await?;
+
     let (request, forms) = access.decoder.decode_in_background(|| parse(cases, report)).await??;
     let _queue_permit = access.decoder.query_queue_permit()?;
     let mut run = WhatIfRun::start(access, name, session, request).await?;
     let retained = MAX_CASES.min(run.screening.started().cases) as u64;
     run.memory.grow(retained * run.screening.line_bytes())?;
+
     let mut cases = WorstCases::new(MAX_CASES);
     while !run.screening.is_ended() {
         let collect = move |lines| {
@@ -78,11 +81,13 @@ async fn run(mut call: Call) -> Outcome {
         };
         (run, cases) = run.next_chunk(access, collect).await?;
     }
+
     let &Started { system_version, base_violations, base_undetermined, .. } =
         run.screening.started();
     let counts = run.screening.counts();
     let Counts { cases: total, with_violations, with_islands, failed } = counts;
-    let with_violations = with_violations.map_or("not counted".to_owned(), |it| it.to_string());
+    let with_violations =
+        with_violations.map_or("not counted".to_owned(), |count| count.to_string());
     let mut text = format!(
         "Session `{name}`, version {}, unchanged. Cases: {total}; with new or worse violations: \
          {with_violations}; with islands: {with_islands}; failed: {failed}.\nViolations without \
@@ -92,8 +97,11 @@ async fn run(mut call: Call) -> Outcome {
     if let count @ 1.. = base_undetermined {
         let _ = write!(text, " Limits not checked because of an existing island: {count}.");
     }
+
     let values = MAX_VALUES / cases.worst.len().max(1);
-    cases.worst.iter_mut().for_each(|case| abridge(case, values, &mut text));
+    for case in &mut cases.worst {
+        abridge(case, values, &mut text);
+    }
     for error in &mut cases.errors {
         error.problem.errors.clear();
         if let Some(form) = forms.get(error.index) {
@@ -101,6 +109,7 @@ async fn run(mut call: Call) -> Outcome {
         }
         let _ = write!(text, "\nCase {} failed: {}", error.index, describe(&error.problem));
     }
+
     let screened = Screened { system_version, base_violations, base_undetermined, counts, cases };
     Ok(Output::new(text, &screened))
 }
@@ -126,7 +135,7 @@ fn abridge(case: &mut CaseLine, max_values: usize, text: &mut String) {
     case.result.islands.truncate(MAX_ISLANDS);
     let mut parts: Vec<String> = case.result.values.iter().map(describe_value).collect();
     parts.extend((omitted > 0).then(|| format!("further values: {omitted}")));
-    let counts = Some(case.result.violation_counts).filter(|it| *it != Default::default());
+    let counts = Some(case.result.violation_counts).filter(|counts| *counts != Default::default());
     parts.extend(counts.map(|counts| format!("violations {counts}")));
     for island in &mut case.result.islands {
         island.unknowns.truncate(MAX_ISLAND_UNKNOWNS);

@@ -110,7 +110,7 @@ impl PathAlias {
         }
         let root = |path: &str| path.split('/').nth(1).unwrap_or_default().to_owned();
         let mut taken = all_endpoints().map(|endpoint| endpoint.path).chain(["/mcp"]);
-        if alias != path && taken.any(|it| it != path && root(it) == root(alias)) {
+        if alias != path && taken.any(|other| other != path && root(other) == root(alias)) {
             Err(format!("expected a path outside /{}, which weir uses", root(alias)))
         } else {
             Ok(Self { alias: alias.to_owned(), path })
@@ -131,7 +131,7 @@ pub(crate) fn register(config: &mut ServiceConfig, aliases: &[PathAlias]) {
             config.service(resource(path, path));
         }
     }
-    for PathAlias { alias, path } in aliases.iter().filter(|it| it.alias != it.path) {
+    for PathAlias { alias, path } in aliases.iter().filter(|entry| entry.alias != entry.path) {
         config.service(resource(alias, path));
     }
     config.default_service(web::to(not_found));
@@ -145,11 +145,13 @@ pub(crate) fn register(config: &mut ServiceConfig, aliases: &[PathAlias]) {
 /// Returns the resource that serves the endpoints of `path` at `route`.
 fn resource(route: &str, path: &'static str) -> actix_web::Resource {
     let endpoints = || all_endpoints().filter(|endpoint| endpoint.path == path);
-    let allowed = Vec::from_iter(endpoints().map(|it| it.method.as_str())).join(", ");
+    let allowed = Vec::from_iter(endpoints().map(|endpoint| endpoint.method.as_str())).join(", ");
     let reject_method = move || std::future::ready(method_not_allowed(&allowed));
-    let by_method = endpoints().map(|it| (it.method.clone(), it.access)).collect();
+    let by_method =
+        endpoints().map(|endpoint| (endpoint.method.clone(), endpoint.access)).collect();
     let rules = AccessRules { path, by_method };
-    let routes = endpoints().map(|it| (it.handler)(web::method(it.method.clone())));
+    let routes =
+        endpoints().map(|endpoint| (endpoint.handler)(web::method(endpoint.method.clone())));
     // OpenAPI has no notation for a parameter that can contain slashes.
     let route = route.replace("{path}", "{path:.*}");
     let resource = web::resource(route).app_data(rules).default_service(web::to(reject_method));

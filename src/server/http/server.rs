@@ -198,7 +198,8 @@ pub fn serve_on_socket(
     listen(&socket)?;
     let listener = TcpListener::from(socket);
     let address = listener.local_addr()?;
-    let (capacity, keep_alive) = (max_connections(node.event_loops().len()), config.keep_alive);
+    let capacity = max_connections(node.event_loops().len());
+    let keep_alive = config.keep_alive;
     let stopping = draining.subscribe();
     let shutdown = move || {
         let mut stopping = stopping.clone();
@@ -224,7 +225,8 @@ pub fn serve_on_socket(
     if let Some(authenticator) = &config.authenticator {
         actix_rt::spawn(watch_access_file(Arc::clone(authenticator)));
     }
-    let (aliases, extra_routes) = (config.aliases.clone(), config.extra_routes);
+    let aliases = config.aliases.clone();
+    let extra_routes = config.extra_routes;
     let service = move || {
         let app = App::new()
             .app_data(state.clone())
@@ -300,6 +302,7 @@ pub fn app_state(config: &HttpConfig, clock: Clock, draining: watch::Receiver<bo
         Some(_) => total.div_ceil(2),
         None => total,
     };
+
     let [body_kib, total_kib] =
         [config.max_body_bytes, config.max_total_body_bytes].map(|bytes| bytes.div_ceil(1_024));
     let limits = BodyLimits {
@@ -308,6 +311,7 @@ pub fn app_state(config: &HttpConfig, clock: Clock, draining: watch::Receiver<bo
         budget: Arc::new(FairSemaphore::new(total_kib, per_tenant(total_kib).max(body_kib))),
         clock: clock.clone(),
     };
+
     let decoder_pools = DecoderPools::new(
         limits,
         config.max_concurrent_decodes,
@@ -316,6 +320,7 @@ pub fn app_state(config: &HttpConfig, clock: Clock, draining: watch::Receiver<bo
         per_tenant,
         config.defaults.options.clone(),
     );
+
     AppState {
         decoder_pools: Arc::new(decoder_pools),
         defaults: config.defaults.clone(),
@@ -349,7 +354,8 @@ async fn watch_certificate(tls: Arc<TlsAcceptor>, node: Node) {
 }
 
 fn connection_limits(config: &HttpConfig, capacity: usize) -> Arc<ConnectionLimits> {
-    let (proxies, trusts_loopback) = (config.proxies.clone(), config.authenticator.is_none());
+    let proxies = config.proxies.clone();
+    let trusts_loopback = config.authenticator.is_none();
     ConnectionLimits::new(capacity, config.max_connections_per_address, move |peer: IpAddr| {
         trusts_loopback && peer.to_canonical().is_loopback()
             || proxies.iter().any(|proxy| proxy.contains(peer))
@@ -374,12 +380,15 @@ async fn manage_connection<B: MessageBody + 'static>(
     next: Next<B>,
 ) -> Result<ServiceResponse<CountedBody>, Error> {
     let version = request.version();
-    let request_guard = request.conn_data::<Connection>().map(|it| it.track_request(version));
+    let request_guard =
+        request.conn_data::<Connection>().map(|connection| connection.track_request(version));
     let may_stream_body = request.method() == Method::POST;
     let body = TrackedBody::wrap(&mut request);
+
     // Pipelined requests must not occupy the event loop.
     tokio::task::coop::consume_budget().await;
     let mut response = next.call(request).await?;
+
     let is_close_delimited =
         version < Version::HTTP_11 && response.response().body().size() == BodySize::Stream;
     let status = response.status();
@@ -388,11 +397,13 @@ async fn manage_connection<B: MessageBody + 'static>(
     let is_body_abandoned = version < Version::HTTP_2
         && body.is_unread()
         && (is_error || !may_stream_body && !status.is_informational());
+
     let http_request = response.request();
     let connection =
         http_request.conn_data::<Connection>().zip(http_request.app_data::<Data<AppState>>());
     if let Some((connection, state)) = connection.filter(|_| is_body_abandoned) {
-        let (connection, clock) = (connection.clone(), state.clock.clone());
+        let connection = connection.clone();
+        let clock = state.clock.clone();
         // Delay the close: data arriving at a closed socket causes a reset, and the client would
         // lose the response.
         actix_web::rt::spawn(async move {
@@ -400,6 +411,7 @@ async fn manage_connection<B: MessageBody + 'static>(
             connection.shut_down();
         });
     }
+
     if let Some(state) = http_request.app_data::<Data<AppState>>()
         && version >= Version::HTTP_2
         && is_error
@@ -407,6 +419,7 @@ async fn manage_connection<B: MessageBody + 'static>(
     {
         discard_body(body, &state.clock);
     }
+
     if is_close_delimited || is_body_abandoned {
         let head = response.response_mut().head_mut();
         head.no_chunking(is_close_delimited);

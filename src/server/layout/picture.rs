@@ -83,10 +83,12 @@ impl Picture {
     fn from_graph(rows: Rows<'_>) -> Option<Self> {
         let nodes = rows.count();
         let mut graph = Graph::from_matrix(rows);
-        let (mut unknowns, mut sizes): (Vec<u32>, _) =
-            ((0..nodes as u32).collect(), vec![1; nodes]);
+        let mut unknowns: Vec<u32> = (0..nodes as u32).collect();
+        let mut sizes = vec![1; nodes];
+
         loop {
-            let (nodes, edges) = (graph.node_count(), graph.edge_count());
+            let nodes = graph.node_count();
+            let edges = graph.edge_count();
             if edges == 0 || 2 * edges > MAX_MEAN_DEGREE * nodes {
                 return None;
             }
@@ -100,8 +102,10 @@ impl Picture {
                 return None;
             }
             unknowns = coarse.representatives().into_iter().map(|node| unknowns[node]).collect();
-            (graph, sizes) = (coarse.graph, coarse.sizes);
+            graph = coarse.graph;
+            sizes = coarse.sizes;
         }
+
         let Layout { positions, edge_length } = Layout::new(&graph);
         let is_legible = graph.node_count() <= SMALL_GRAPH_NODES || edge_length <= MAX_EDGE_LENGTH;
         let edges = graph.edges().map(|(one, other)| [one as u32, other as u32]).collect();
@@ -135,7 +139,9 @@ mod tests {
         for (row, _) in &entries {
             pointers[row + 1] += 1;
         }
-        (0..nodes).for_each(|row| pointers[row + 1] += pointers[row]);
+        for row in 0..nodes {
+            pointers[row + 1] += pointers[row];
+        }
         let indices: Vec<u32> = entries.iter().map(|(_, col)| *col as u32).collect();
         let values = vec![1.0; indices.len()];
         CsrMatrix::new((nodes, nodes), pointers, indices, values)
@@ -199,6 +205,7 @@ mod tests {
             ring.map(move |node| (node, if node == last { first } else { node + 1 }))
         });
         let picture = Picture::from_matrix(&graph_matrix(158, edges)).unwrap();
+
         let boxes = rings.into_iter().map(|ring| {
             picture.positions[ring].iter().fold(
                 [[f64::MAX; 2], [f64::MIN; 2]],
@@ -209,6 +216,7 @@ mod tests {
             )
         });
         let boxes: Vec<_> = boxes.collect();
+
         for (index, one) in boxes.iter().enumerate() {
             for other in &boxes[..index] {
                 let gap = |axis: usize| {
@@ -250,7 +258,8 @@ mod tests {
         // Corners that are far apart in the grid must be far apart in the picture.
         let corner_positions = [299 - 1, 300 * 299 - 1, 300 * 300 - 2].map(|corner| {
             let grid_distance = |unknown: u32| {
-                let (one, other) = (unknown as usize + 1, corner + 1);
+                let one = unknown as usize + 1;
+                let other = corner + 1;
                 (one % 300).abs_diff(other % 300) + (one / 300).abs_diff(other / 300)
             };
             let nearest =
@@ -258,8 +267,9 @@ mod tests {
             picture.positions[nearest]
         });
         let [right, left, far] = corner_positions;
-        let (side, other_side, diagonal) =
-            (distance(right, far), distance(left, far), distance(right, left));
+        let side = distance(right, far);
+        let other_side = distance(left, far);
+        let diagonal = distance(right, left);
         assert!((0.6..1.7).contains(&(side / other_side)), "{side} and {other_side}");
         assert!(diagonal > 1.1 * side.max(other_side), "{diagonal}, {side} and {other_side}");
     }

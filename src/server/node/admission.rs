@@ -65,10 +65,12 @@ impl Node {
         if stream.live || stream.name.is_some() {
             self.check_writable(None)?;
         }
+
         let connect =
             |socket| self.subscriber_channel(&socket, self.reserve_for_follow(&stream.follow())?);
         let (subscriber, frames) = subscriber.map(connect).transpose()?.unzip();
         self.init_cursors(&mut stream.feeds).await?;
+
         let (solver, imported, checkpoint) = if self.inner.store.is_some() && stream.live {
             // The checkpoint copies the whole system, so build it on the blocking pool.
             let mut solver = solver;
@@ -82,6 +84,7 @@ impl Node {
         } else {
             (solver, imported, None)
         };
+
         let is_import = imported.is_some();
         let restored = None;
         let tenant = self.caller.tenant.clone();
@@ -99,6 +102,7 @@ impl Node {
         };
         let is_durable = open.checkpoint.is_some();
         let is_persistent = open.stream.persistent;
+
         let session = match self.inner.directory.send(open).await? {
             Ok(session) => session,
             Err(failure) => {
@@ -113,6 +117,7 @@ impl Node {
                 return Ok(OpenedSession { session: opened?, frames });
             }
         };
+
         if is_import {
             Box::pin(self.persist_import(session)).await?;
         } else if let Some(store) = self

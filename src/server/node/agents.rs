@@ -236,7 +236,8 @@ impl Node {
         tenant: &Tenant,
         change: Option<RosterChange>,
     ) -> Result<Arc<Roster>, NodeError> {
-        let (agents, now) = (&self.inner.agents, self.inner.environment.clock.now());
+        let agents = &self.inner.agents;
+        let now = self.inner.environment.clock.now();
         let roster = match (&agents.static_roster, &self.inner.store) {
             (Some(static_roster), _) => Arc::clone(static_roster),
             (None, Some(store)) => {

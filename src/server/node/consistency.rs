@@ -61,7 +61,8 @@ impl Node {
     /// waiting.
     pub(crate) fn check_lease(&self, handle: &SessionHandle) -> Result<(), NodeError> {
         let is_outdated = handle.is_persisted && self.outdated_ms().is_some();
-        let (environment, store) = (&self.inner.environment, &self.inner.store);
+        let environment = &self.inner.environment;
+        let store = &self.inner.store;
         let is_ignored = environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
             || store.as_ref().is_some_and(|store| store.health.continues_alone(environment));
         if is_outdated && !is_ignored { Err(NodeError::LeaseExpired) } else { Ok(()) }

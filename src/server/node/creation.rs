@@ -94,7 +94,9 @@ impl Node {
             request
         });
         let request = digested.await.map_err(|_| NodeError::Stopped)?;
-        let (stream, socket) = (request.stream.clone(), request.subscriber.clone());
+
+        let stream = request.stream.clone();
+        let socket = request.subscriber.clone();
         let request_digest = stream.request_digest;
         let key_for = |name: SessionName| NameKey { tenant: self.caller.tenant.clone(), name };
         let join = async |session| -> Result<_, NodeError> {
@@ -104,6 +106,7 @@ impl Node {
             };
             Ok((OpenedSession { session, frames }, Creation::Existing))
         };
+
         let mut _guard = None;
         if let Some(key) = stream.name.map(key_for) {
             _guard = Some(self.inner.creation_locks.for_key(&key).lock().await);
@@ -117,6 +120,7 @@ impl Node {
                 }
             }
         }
+
         let opened = self.open_new(request, imported).await?;
         let session = opened.session;
         let key = key_for(stream.name.unwrap_or_else(|| session.into()));
@@ -124,6 +128,7 @@ impl Node {
         if bound == Ok(session) {
             return Ok((opened, Creation::New));
         }
+
         drop(opened);
         let cleanup = match bound {
             Ok(_) | Err(NodeError::Name(_)) => SessionRequest::Delete,
@@ -131,6 +136,7 @@ impl Node {
         };
         // If the store is unavailable, its actor retries the deletion.
         let _ = self.request(session, cleanup).await;
+
         // The request is used up, so the client must repeat it if the other session is gone too.
         let retry = || StorageError::new("the session of that name was lost meanwhile").into();
         let joined = Box::pin(async { join(bound?).await }).await;

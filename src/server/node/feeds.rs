@@ -118,7 +118,9 @@ impl Node {
         let positions = progress.borrow().positions.clone();
         for (index, (feed, position)) in positions.into_iter().enumerate() {
             let head = self.inner.feeds.head(&feed, position).await?;
-            let is_done = |it: &FeedProgress| it.stopped.is_some() || it.positions[index].1 >= head;
+            let is_done = |progress: &FeedProgress| {
+                progress.stopped.is_some() || progress.positions[index].1 >= head
+            };
             progress.wait_for(is_done).await.map_err(|_| NodeError::Stopped)?;
         }
         Ok(progress.borrow().stopped.clone())

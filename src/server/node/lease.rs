@@ -69,17 +69,24 @@ impl Lease {
                 .update(recorder, |failures| failures.renewal = Some(StorageError::new(reason)));
             return false;
         }
+
         let mut renewal = store.renew(self.health.with_lease(|state| state.repaired_run()));
         if let Ok(renewal) = &mut renewal
             && self.environment.has_seeded_bug(SeededBug::IgnoresUnrepairedPeers)
         {
-            renewal.peers.iter_mut().for_each(|peer| peer.repaired_run = None);
+            for peer in &mut renewal.peers {
+                peer.repaired_run = None;
+            }
         }
-        let (received, has_failed) = (clock.now(), renewal.is_err());
-        let (operation, elapsed) = (StoreOperation::RenewLease, received.since(sent));
+
+        let received = clock.now();
+        let has_failed = renewal.is_err();
+        let operation = StoreOperation::RenewLease;
+        let elapsed = received.since(sent);
         recorder.measure(Measurement::StoreCall { operation, elapsed, has_failed });
+
         connection.last_attempt = if has_failed { received } else { sent };
-        self.health.update(recorder, |it| it.renewal = renewal.as_ref().err().cloned());
+        self.health.update(recorder, |failures| failures.renewal = renewal.as_ref().err().cloned());
         if let Ok(renewal) = renewal {
             self.health.record_renewal(recorder, renewal, self.duration, sent..received);
         }

@@ -190,6 +190,7 @@ impl NodeInner {
             config.max_session_duration,
         ));
         let lease = storage.as_ref().and_then(|storage| storage.lease());
+
         // The store and the sessions need the directory's address before it can be started.
         let (sender, mailbox) = channel(MAILBOX_CAPACITY);
         let directory = Addr::<SessionDirectory>::new(sender);
@@ -200,6 +201,7 @@ impl NodeInner {
             .clone()
             .zip(lease)
             .and_then(|(store, lease)| Relay::start(config, &environment, placement, store, lease));
+
         let coordinators = relay.as_ref().and_then(Relay::coordinator_context);
         let factory = SessionFactory {
             config: config.clone(),
@@ -212,6 +214,7 @@ impl NodeInner {
             store: store.clone(),
             coordinators: coordinators.map(|context| (placement.executor(), context)),
         };
+
         let index = SessionIndex::default();
         let shared_store =
             store.as_ref().filter(|store| store.is_shared).map(|store| &store.address);
@@ -227,6 +230,7 @@ impl NodeInner {
         );
         Spawner(shared.start(|_| TaskHost))
             .spawn(|| Context::with_receiver(mailbox).into_future(actor));
+
         let max_streams = config.max_streams.min(Semaphore::MAX_PERMITS);
         Self {
             event_loops,
@@ -280,6 +284,7 @@ impl Threads {
             [first] | [first, _] => first.clone(),
             _ => placement.executor(),
         };
+
         let queue = WorkQueue::default();
         let lanes = [
             (Lane::Short, config.workers),
@@ -299,6 +304,7 @@ impl Threads {
             );
             placement.worker_executor(lane.priority()).start(|_| worker);
         }
+
         let sessions = executors.into_iter().zip(worker_ids);
         let sessions = sessions.map(|(executor, id)| SessionThread::start(executor, id)).collect();
         Self { event_loops, shared, queue, sessions }

@@ -54,15 +54,15 @@ pub struct OpenSession {
 impl OpenSession {
     /// Returns the memory that the session needs to be admitted.
     pub fn memory_bytes(&self) -> u64 {
-        self.solver.memory_bytes() + self.imported.as_ref().map_or(0, |it| it.memory_bytes())
+        self.solver.memory_bytes()
+            + self.imported.as_ref().map_or(0, |imported| imported.memory_bytes())
     }
 
     /// Returns what the session counts toward its tenant's `stored_bytes` quota.
     pub fn stored_bytes(&self) -> u64 {
-        let history = self
-            .checkpoint
-            .as_ref()
-            .map_or(0, |it| it.accepted.memory_bytes() + it.reports.memory_bytes());
+        let history = self.checkpoint.as_ref().map_or(0, |checkpoint| {
+            checkpoint.accepted.memory_bytes() + checkpoint.reports.memory_bytes()
+        });
         let system = checkpoint_bytes(self.solver.order(), self.solver.nonzeros());
         (system + network_bytes(self.solver.network())).max(history)
     }

@@ -31,8 +31,10 @@ impl Node {
     /// Reports what the store's thread cannot: that it is blocked, or that the lease has expired.
     pub(crate) fn watch_store(&self) {
         let Some(store) = &self.inner.store else { return };
-        let (health, activity) = (Arc::downgrade(&store.health), store.store_activity.clone());
+        let health = Arc::downgrade(&store.health);
+        let activity = store.store_activity.clone();
         let Environment { clock, recorder, .. } = self.inner.environment.clone();
+
         actix_rt::spawn(async move {
             let mut had_lease = true;
             loop {
@@ -40,9 +42,10 @@ impl Node {
                 let Some(health) = health.upgrade() else { return };
                 let now = clock.now().since(Moment::default());
                 let stall = || StorageError::new(format!("no response for over {STALL_LIMIT:?}"));
-                health.update(&recorder, |it| {
-                    it.stall = activity.exceeds(STALL_LIMIT, now).then(stall)
+                health.update(&recorder, |failures| {
+                    failures.stall = activity.exceeds(STALL_LIMIT, now).then(stall)
                 });
+
                 let has_lease = health.outdated_for(now).is_none();
                 if std::mem::replace(&mut had_lease, has_lease) != has_lease {
                     recorder.record(if has_lease {
@@ -77,7 +80,8 @@ impl Node {
     /// # Errors
     /// [`NodeError::Forbidden`], or [`NodeError::Stopped`], also in a simulation.
     pub async fn metrics(&self) -> Result<String, NodeError> {
-        let (status, validators) = (self.health().await?, self.validators());
+        let status = self.health().await?;
+        let validators = self.validators();
         let gauges = Gauges {
             max_sessions: status.max_running_sessions,
             max_subscribers: self.inner.max_streams,
@@ -85,7 +89,10 @@ impl Node {
             has_lease_expired: self.outdated_ms().is_some(),
             peers: self.membership().map_or(0, |membership| membership.others.len()),
             validators: validators.len(),
-            reachable_validators: validators.iter().filter(|it| it.address.is_some()).count(),
+            reachable_validators: validators
+                .iter()
+                .filter(|validator| validator.address.is_some())
+                .count(),
             report: self.to_report(status),
         };
         Ok(self.telemetry().ok_or(NodeError::Stopped)?.render(&gauges))
@@ -106,6 +113,7 @@ impl Node {
             is_self: true,
             report: Some(report),
         }];
+
         for (peer, reply) in self.peer_reports().await {
             let (report, counts) = reply.unzip();
             latencies = latencies.merge(counts.unwrap_or_default());
@@ -119,6 +127,7 @@ impl Node {
             });
         }
         nodes[1..].sort_by(|a, b| a.name.cmp(&b.name));
+
         let validators = self.validators();
         Ok(ClusterStatus {
             nodes,
@@ -132,7 +141,8 @@ impl Node {
 
     fn departed_nodes(&self) -> Vec<DepartedNode> {
         let Some(store) = &self.inner.store else { return vec![] };
-        let (departed, now) = (store.health.departed(), self.inner.environment.clock.now());
+        let departed = store.health.departed();
+        let now = self.inner.environment.clock.now();
         let recent = departed.iter().filter(|(_, at)| now.since(*at) < HISTORY_RETENTION);
         recent
             .map(|(peer, at)| DepartedNode {
@@ -150,13 +160,15 @@ impl Node {
     }
 
     fn to_report(&self, status: NodeStatus) -> NodeReport {
-        let (inner, bytes) = (&self.inner, |megabytes: f64| (megabytes * 1e6).round() as u64);
+        let inner = &self.inner;
+        let bytes = |megabytes: f64| (megabytes * 1e6).round() as u64;
         let now = inner.environment.clock.now();
         let staleness = inner.index.stale_since().map_or(Duration::ZERO, |since| now.since(since));
         let takeovers = inner
             .store
             .as_ref()
             .map(|store| store.health.takeovers().within(HISTORY_RETENTION, now));
+
         NodeReport {
             takeovers: takeovers.unwrap_or_default(),
             agents: inner.index.active_agents(),

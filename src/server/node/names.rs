@@ -104,6 +104,7 @@ impl Node {
         let Some(store) = self.inner.store.as_ref().filter(|store| store.is_shared) else {
             return Ok(names.cached(key));
         };
+
         // A draining node has handed its sessions over, although they are still resident.
         let is_draining = self.inner.relay.as_ref().is_some_and(|relay| relay.is_draining());
         let cached = names.cached(key).filter(|_| !is_draining);
@@ -112,6 +113,7 @@ impl Node {
         if let Some(binding) = own().filter(|_| names.is_verified_after(store.health.resets())) {
             return Ok(Some(binding));
         }
+
         let timeout = if cached.is_some() { STORE_TIMEOUT } else { TAKEOVER_TIMEOUT };
         match Box::pin(self.within(timeout, self.read_binding(key))).await {
             Ok(None) => {
@@ -202,7 +204,8 @@ impl Node {
     /// Returns the caller's sessions that exist according to their names, whether or not a node has
     /// loaded them: the persistent ones in a cluster, and all named ones otherwise.
     pub(crate) async fn list_bound(&self) -> Result<Vec<StoredSessionStatus>, NodeError> {
-        let (names, tenant) = (&self.inner.names, &self.caller.tenant);
+        let names = &self.inner.names;
+        let tenant = &self.caller.tenant;
         let mut bound = match self.shared_store() {
             Some(store) => {
                 let listed = async { Ok(store.send(ListPersistent(tenant.clone())).await??) };

@@ -144,6 +144,7 @@ impl Relay {
         let has_lease =
             Box::new(move |key| health.find_peer(|peer| peer.key == Some(key)).is_some());
         let peers = Peers::new(Arc::clone(&link_context), links, spawner.clone(), has_lease);
+
         let (routes, draining, closing) = Default::default();
         let relay = Arc::new(Self {
             link_context,
@@ -162,6 +163,7 @@ impl Relay {
             draining,
             closing,
         });
+
         let task_relay = Arc::clone(&relay);
         relay.spawn_until_drain(move || async move { task_relay.discover_peers().await });
         Some(relay)
@@ -275,8 +277,8 @@ impl Node {
         let stored = stored.map(ListedSession::Stored);
         let loaded = sessions.into_iter().map(|status| ListedSession::Loaded(Box::new(status)));
         let by_position: BTreeMap<_, _> =
-            stored.chain(loaded).map(|it| (it.position(), it)).collect();
-        let mut rest = by_position.into_values().filter(|it| Some(it.position()) > after);
+            stored.chain(loaded).map(|listed| (listed.position(), listed)).collect();
+        let mut rest = by_position.into_values().filter(|listed| Some(listed.position()) > after);
         let sessions: Vec<_> = rest.by_ref().take(limit).collect();
         let next = rest.next().and(sessions.last()).map(ListedSession::position);
         Ok(SessionPage {
@@ -351,8 +353,9 @@ impl Node {
         session: SessionId,
         request: SessionRequest,
     ) -> Reply {
-        let (mut lookup, is_delete) =
-            (OwnerLookup::new(self, relay, session), request == SessionRequest::Delete);
+        let mut lookup = OwnerLookup::new(self, relay, session);
+        let is_delete = request == SessionRequest::Delete;
+
         let error = loop {
             let result = match lookup.owner().await {
                 Ok(owner) => self.request_owner(relay, owner, session, request.clone()).await,
@@ -384,6 +387,7 @@ impl Node {
                 }
             }
         };
+
         match error {
             NodeError::UnknownSession(_) if is_delete && lookup.has_lost_response() => {
                 Ok(Response::Deleted)

@@ -85,6 +85,7 @@ impl Node {
     pub async fn restore_stored(&self) -> Result<RestoreSummary, NodeError> {
         let mut summary = RestoreSummary::default();
         let Some(store) = &self.inner.store else { return Ok(summary) };
+
         for session in store.address.send(ListStored).await?? {
             match self.restore_session(store, session).await {
                 Ok(is_truncated) => {
@@ -108,7 +109,9 @@ impl Node {
                         self.inner.max_session_duration
                     };
                     let stored = match error {
-                        RestoreError::NoCapacity(it) => Some((it.tenant, it.stored_bytes)),
+                        RestoreError::NoCapacity(shortfall) => {
+                            Some((shortfall.tenant, shortfall.stored_bytes))
+                        }
                         _ => None,
                     };
                     let evicted = RegisterEvicted { session, expires_after, stored };
@@ -156,6 +159,7 @@ impl Node {
         fn unreadable(error: impl std::fmt::Display) -> RestoreError {
             RestoreError::Unreadable(error.to_string())
         }
+
         let started = self.inner.environment.clock.now();
         let stored = loop {
             let acquired = store.address.send(AcquireSession(session)).await.map_err(unreadable)?;
@@ -173,6 +177,7 @@ impl Node {
                 }
             }
         };
+
         let now = self.inner.environment.clock.wall();
         let is_truncated = stored.is_truncated;
         let ready =
@@ -186,6 +191,7 @@ impl Node {
         {
             return Err(RestoreError::Expired);
         }
+
         let RestoredSession { prepared, restored, checkpoint } = ready;
         let PreparedSession { solver, mut stream, warnings } = prepared;
         let tenant = restored.tenant.clone();
@@ -203,6 +209,7 @@ impl Node {
             imported: None,
             checkpoint: Some(checkpoint),
         };
+
         let stored_bytes = open.stored_bytes();
         let opened = self.inner.directory.send(open).await.map_err(unreadable)?;
         match opened.map_err(|failure| failure.error) {
@@ -213,6 +220,7 @@ impl Node {
             }
             Err(error) => return Err(RestoreError::Rejected(error)),
         }
+
         store.restored.fetch_add(1, Ordering::Relaxed);
         if let Some(previous_owner) = takeover {
             let clock = &self.inner.environment.clock;

@@ -234,7 +234,8 @@ impl SessionDirectory {
 
     /// Makes `session` the first to be stopped if its node or its tenant is over the memory limit.
     fn record_growth(&mut self, session: SessionId) {
-        let tenant = self.sessions.get(&session).and_then(|it| self.tenant_pool(&it.handle.tenant));
+        let tenant =
+            self.sessions.get(&session).and_then(|entry| self.tenant_pool(&entry.handle.tenant));
         for pool in tenant.into_iter().chain([Pool::Node]) {
             let grown = self.over_limit.entry(pool).or_default();
             grown.retain(|&other| other != session);
@@ -296,7 +297,9 @@ impl SessionDirectory {
     fn purge_oldest_ended(&mut self, pool: &Pool) {
         let purgeable = || self.entries_in(pool).filter(|entry| entry.is_purgeable());
         let mut counts: BTreeMap<&Tenant, usize> = BTreeMap::new();
-        purgeable().for_each(|entry| *counts.entry(&entry.handle.tenant).or_default() += 1);
+        for entry in purgeable() {
+            *counts.entry(&entry.handle.tenant).or_default() += 1;
+        }
         let rank = |entry: &Entry| {
             let count = Reverse(counts[&entry.handle.tenant]);
             (count, entry.ended, entry.open_order, entry.handle.session)
@@ -407,7 +410,8 @@ impl Handler<DeleteSession> for SessionDirectory {
         if let Some(waiters) = &mut entry.eviction_waiters {
             return MessageResult(DeleteOutcome::InTransit(waiters.add()));
         }
-        (entry.is_deleted, entry.stored) = (true, None);
+        entry.is_deleted = true;
+        entry.stored = None;
         entry.handle.address.do_send(StopSession(EndReason::Deleted));
         let cause = RemovalReason::Deleted;
         self.environment
@@ -522,10 +526,11 @@ impl Handler<GetMemoryAllowance> for SessionDirectory {
 
     fn handle(&mut self, message: GetMemoryAllowance, _: &mut Self::Context) -> Self::Result {
         // The memory of an idle or ending session already counts as reclaimable.
-        let is_active =
-            |it: &&Entry| !it.is_idle && !it.is_terminating() && it.eviction_waiters.is_none();
+        let is_active = |entry: &&Entry| {
+            !entry.is_idle && !entry.is_terminating() && entry.eviction_waiters.is_none()
+        };
         let entry = self.sessions.get(&message.0);
-        let own = entry.filter(is_active).map_or(0, |it| it.memory_bytes);
+        let own = entry.filter(is_active).map_or(0, |entry| entry.memory_bytes);
         let allowance_in = |pool: Pool| {
             let others = self.load(&pool).unreclaimable_bytes().saturating_sub(own);
             let limit_bytes = self.capacity_of(&pool).max_memory_bytes;
@@ -533,8 +538,11 @@ impl Handler<GetMemoryAllowance> for SessionDirectory {
             MemoryAllowance { free_bytes, limit_bytes, is_quota: pool != Pool::Node }
         };
         let node = allowance_in(Pool::Node);
-        let tenant = entry.and_then(|it| self.tenant_pool(&it.handle.tenant)).map(allowance_in);
-        MessageResult(tenant.filter(|it| it.free_bytes < node.free_bytes).unwrap_or(node))
+        let tenant =
+            entry.and_then(|entry| self.tenant_pool(&entry.handle.tenant)).map(allowance_in);
+        MessageResult(
+            tenant.filter(|allowance| allowance.free_bytes < node.free_bytes).unwrap_or(node),
+        )
     }
 }
 

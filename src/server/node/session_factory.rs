@@ -88,6 +88,7 @@ impl SessionFactory {
         let links = self.links(thread);
         let (follower, feeds) =
             Follower::new(&seed, &self.feeds, self.directory.clone().recipient()).unzip();
+
         SessionHandle {
             session: seed.session,
             name,

@@ -202,7 +202,8 @@ impl SessionStore {
 
         // Only success is in doubt. A session must learn of a failure at once, or it would not write
         // a last checkpoint if the node shuts down. That checkpoint replaces the deferred updates.
-        self.pending.retain(|it| !(is_update(it) && self.failed.contains_key(&it.session())));
+        self.pending
+            .retain(|write| !(is_update(write) && self.failed.contains_key(&write.session())));
         let is_unresolved = |session: &SessionId| is_in_doubt && !self.failed.contains_key(session);
         let (pending_acks, resolved): (BTreeMap<_, _>, BTreeMap<_, _>) =
             std::mem::take(&mut self.pending_acks)
@@ -217,15 +218,20 @@ impl SessionStore {
         self.fence_taken_over();
         self.forget_failures_of_deleted();
 
-        let is_failing = !self.failed.is_empty() || self.pending.iter().any(|it| !is_update(it));
+        let is_failing =
+            !self.failed.is_empty() || self.pending.iter().any(|write| !is_update(write));
         // A retried deletion has its error in `errors` only.
         let error = self.failed.values().chain(errors.values()).next().filter(|_| is_failing);
-        self.health.update(&self.environment.recorder, |it| it.commit = error.cloned());
+        self.health.update(&self.environment.recorder, |failures| failures.commit = error.cloned());
         let oversized = self.failed.iter().filter(|(_, error)| **error == StorageError::Full);
         *self.health.oversized() = oversized.map(|(session, _)| *session).collect();
 
         // One acknowledgement per session and commit. It is dropped if the session has stopped.
-        let send_acks = move || acks.into_iter().for_each(|(to, ack)| to.do_send(ack));
+        let send_acks = move || {
+            for (to, ack) in acks {
+                to.do_send(ack);
+            }
+        };
         match self.storage.commit_latency() {
             Duration::ZERO => send_acks(),
             after => {
@@ -297,6 +303,7 @@ impl SessionStore {
         if writes.is_empty() {
             return WriteFailures::new();
         }
+
         let started = self.now();
         self.store_activity.begin(started);
         let mut errors = self.storage.commit_as(&writes, ownership).err().unwrap_or_default();
@@ -304,16 +311,19 @@ impl SessionStore {
         self.report_discarded();
         let has_failed = errors.values().any(|error| *error != StorageError::Fenced);
         self.measure(StoreOperation::Commit, started, has_failed);
+
         errors.retain(|_, error| !self.is_ignored_by_seeded_bug(error));
         let errors =
             errors.into_iter().map(|(session, error)| (session, self.classify_error(error)));
         let errors: WriteFailures = errors.collect();
         // The names and the other sessions may be lost too.
         self.is_verify_due |= errors.values().any(|error| *error == StorageError::DataLost);
+
         let mut failed = errors.clone();
         let (deletions, records): (Vec<_>, Vec<_>) =
             writes.into_iter().partition(StorageWrite::is_deletion);
-        for write in records.into_iter().filter(|it| matches!(it, StorageWrite::Checkpoint { .. }))
+        for write in
+            records.into_iter().filter(|write| matches!(write, StorageWrite::Checkpoint { .. }))
         {
             let session = write.session();
             let has_failed = errors.contains_key(&session) || self.failed.contains_key(&session);
@@ -323,6 +333,7 @@ impl SessionStore {
                 self.unwritten.forget(session);
             }
         }
+
         // Retry failed deletions, so that a storage outage cannot bring back an ended session.
         for write in deletions {
             let session = write.session();
@@ -332,17 +343,22 @@ impl SessionStore {
                         tombstone.is_confirmed |= ownership == Ownership::Confirmed;
                     }
                     // The request that would free the name may have failed before a retry succeeded.
-                    self.names.upgrade().iter().for_each(|names| names.release(session));
+                    if let Some(names) = self.names.upgrade() {
+                        names.release(session);
+                    }
                 }
                 // The session was not deleted, because another node owns it. It keeps its name.
                 Some(StorageError::Fenced) => {
                     self.failed.entry(session).and_modify(|error| *error = StorageError::Fenced);
                     self.deleted.retain(|tombstone| tombstone.session != session);
-                    self.names.upgrade().iter().for_each(|names| names.forget_release(session));
+                    if let Some(names) = self.names.upgrade() {
+                        names.forget_release(session);
+                    }
                 }
                 Some(_) => self.pending.push(write),
             }
         }
+
         self.failed.extend(failed);
         errors
     }
@@ -407,7 +423,9 @@ impl SessionStore {
 
     fn close(&mut self) {
         self.storage.close();
-        self.lease.iter().for_each(Lease::release);
+        if let Some(lease) = &self.lease {
+            lease.release();
+        }
     }
 }
 
@@ -425,7 +443,9 @@ impl Handler<WritesQueued> for SessionStore {
 
 impl SessionStore {
     fn collect_writes(&mut self) {
-        self.writes.take().into_iter().for_each(|write| self.stage(write));
+        for write in self.writes.take() {
+            self.stage(write);
+        }
     }
 
     fn stage(&mut self, message: Persist) {
@@ -468,6 +488,7 @@ impl SessionStore {
                 StorageWrite::Updates { session, number: ticket, version, record }
             }
         };
+
         if let Some(error) = self.failed.get(&session) {
             return reply_to.do_send(PersistDone { ticket, result: Err(error.clone()) });
         }
@@ -630,6 +651,7 @@ impl Handler<AcquireSession> for SessionStore {
             return Ok(AcquireOutcome::Missing);
         }
         self.end_epoch(message.0, ctx)?;
+
         let before = self.complete_period();
         let permission = if self.offered.contains(&message.0) {
             LeaseState::can_accept_offer
@@ -642,6 +664,7 @@ impl Handler<AcquireSession> for SessionStore {
         if is_in_doubt && !self.lease_permits(LeaseState::is_store_complete, ctx) {
             return self.health.renewal_error().map_or(Ok(AcquireOutcome::RetryLater), Err);
         }
+
         let acquired = match self.acquire(message.0, false)? {
             AcquireOutcome::RetryLater if self.lease_permits(permission, ctx) => {
                 self.acquire(message.0, true)?
@@ -651,6 +674,7 @@ impl Handler<AcquireSession> for SessionStore {
         if acquired == AcquireOutcome::Missing && !self.has_been_complete(before, ctx) {
             return Ok(AcquireOutcome::RetryLater);
         }
+
         if matches!(acquired, AcquireOutcome::Acquired(_)) {
             self.fenced.retain(|session| *session != message.0);
         }

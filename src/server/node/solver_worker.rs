@@ -49,9 +49,9 @@ impl SolverWorker {
     }
 
     fn report_ready(&self, ctx: &Context<Self>) {
-        let (run, setup) = (ctx.address().recipient(), ctx.address().recipient());
-        let (worker, lane) = (self.worker, self.lane);
-        self.queue.do_send(WorkerReady { worker, lane, run, setup });
+        let run = ctx.address().recipient();
+        let setup = ctx.address().recipient();
+        self.queue.do_send(WorkerReady { worker: self.worker, lane: self.lane, run, setup });
     }
 
     fn deliver_setup(
@@ -130,7 +130,8 @@ impl Handler<RunSetup> for SolverWorker {
 
     fn handle(&mut self, setup: RunSetup, ctx: &mut Self::Context) {
         let RunSetup { session, job, scope, requested_at, cancel, reply_to } = setup;
-        let (strategy, waited) = (job.strategy(), self.environment.clock.now().since(requested_at));
+        let strategy = job.strategy();
+        let waited = self.environment.clock.now().since(requested_at);
         let started = Event::SetupStarted { session, worker: self.worker, strategy, waited };
         self.environment.recorder.record(started);
 

@@ -54,6 +54,7 @@ impl StoreHandle {
         let lease = storage.take_leases().zip(lease_duration).map(|(leases, duration)| {
             Lease::acquire(leases, duration, environment.clone(), Arc::clone(&health))
         });
+
         let store = SessionStore::new(
             storage,
             durability,
@@ -65,10 +66,12 @@ impl StoreHandle {
         );
         let writes = store.writes.clone();
         let address = placement.executor().start(|_| store);
+
         let renewer = lease.map(|lease| {
             let renewer = LeaseRenewer::new(lease, address.downgrade().recipient());
             placement.executor().start(|_| renewer)
         });
+
         Self {
             writes,
             address,

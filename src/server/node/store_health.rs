@@ -136,7 +136,7 @@ impl StoreHealth {
     /// Returns whether the store has no room for new sessions, or for writes of `session`.
     pub(crate) fn is_full(&self, session: Option<SessionId>) -> bool {
         self.is_full.load(Ordering::Relaxed)
-            || session.is_some_and(|it| self.oversized().contains(&it))
+            || session.is_some_and(|session| self.oversized().contains(&session))
     }
 
     pub(crate) fn oversized(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
@@ -158,7 +158,8 @@ impl StoreHealth {
     ) {
         let LeaseRenewal { local: own, peers: others, run, was_erased, is_full, warnings, .. } =
             renewal;
-        let [sent, received] = [during.start, during.end].map(|it| it.since(Moment::default()));
+        let [sent, received] =
+            [during.start, during.end].map(|moment| moment.since(Moment::default()));
 
         // A new node has nothing that the store could have lost.
         let previous_run = self.with_lease(|state| state.run());
@@ -170,7 +171,7 @@ impl StoreHealth {
         self.resets.fetch_add(is_reset.into(), Ordering::Relaxed);
 
         self.is_full.store(is_full, Ordering::Relaxed);
-        self.update(recorder, |it| it.full = is_full.then_some(StorageError::Full));
+        self.update(recorder, |failures| failures.full = is_full.then_some(StorageError::Full));
         if was_erased {
             recorder.record(Event::StoreErased);
         }
@@ -200,18 +201,22 @@ impl StoreHealth {
 
     fn record_peers(&self, recorder: &Recorder, previous: &[Peer], peers: &[Peer], now: Moment) {
         let is_new =
-            |peer: &Peer, among: &[Peer]| among.iter().all(|it| it.address != peer.address);
+            |peer: &Peer, among: &[Peer]| among.iter().all(|other| other.address != peer.address);
         let found = peers.iter().filter(|peer| is_new(peer, previous));
         let lost = previous.iter().filter(|peer| is_new(peer, peers));
         let mut departed = self.departed();
-        lost.clone().for_each(|peer| departed.push_front((peer.clone(), now)));
+        for peer in lost.clone() {
+            departed.push_front((peer.clone(), now));
+        }
         // A node can return under its name at another address.
         let has_returned = |peer: &Peer| peers.iter().any(|current| current.name == peer.name);
         departed.retain(|(peer, _)| is_new(peer, peers) && !has_returned(peer));
         departed.truncate(MAX_DEPARTED);
         let found = found.map(|peer| Event::PeerFound { peer: peer.address.socket });
         let lost = lost.map(|peer| Event::PeerLost { peer: peer.address.socket });
-        found.chain(lost).for_each(|event| recorder.record(event));
+        for event in found.chain(lost) {
+            recorder.record(event);
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Membership>> {

@@ -17,7 +17,8 @@ impl Node {
     /// # Errors
     /// Fails if the tenant has reached its quota.
     pub fn begin_upload(&self) -> Result<Slot, QuotaError> {
-        let (share, limit) = (self.share(), self.quotas().uploads.unwrap_or(u64::MAX));
+        let share = self.share();
+        let limit = self.quotas().uploads.unwrap_or(u64::MAX);
         self.inner.uploads.take(share, limit).ok_or_else(|| {
             let kind = QuotaKind::Uploads;
             self.inner.environment.recorder.measure(Measurement::QuotaExceeded(kind));

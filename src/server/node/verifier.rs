@@ -41,6 +41,7 @@ impl Handler<Verify> for Verifier {
             Challenge::Rows(rows) => RowSample::Rows(rows),
             Challenge::Exhaustive => RowSample::All,
         };
+
         let Environment { clock, recorder, .. } = self.environment.clone();
         let started = clock.now();
         Cancellable::new(async move {
@@ -51,7 +52,9 @@ impl Handler<Verify> for Verifier {
             if escalated {
                 state = probe(RowSample::All).await?;
             }
-            let (outcome, elapsed) = (state.outcome(), clock.now().since(started));
+
+            let outcome = state.outcome();
+            let elapsed = clock.now().since(started);
             recorder.measure(Measurement::Verification { outcome, elapsed });
             Ok(Verification {
                 probe_id,

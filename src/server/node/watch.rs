@@ -55,12 +55,15 @@ impl Node {
         // Subscribe first: this authorizes the caller, and no state after the first read is missed.
         let frames = self.subscribe(session, follow, from, socket).await?;
         let Some(watch) = watch else { return Ok(frames) };
+
         let name = Box::pin(self.status(session)).await?.session_id;
         let reader = self.inner.output_readers.get(self, session, &watch.outputs)?;
         let first = reader.read(self).await?;
         let mut states = LimitStates::new(&watch, self.reservation(Purpose::Response));
-        let (version, converged) = (first.0.system_version, first.0.converged);
+        let version = first.0.system_version;
+        let converged = first.0.converged;
         let first = (version, states.advance(self, &first, Finality::Final)?);
+
         let (sender, watched) = frame_channel(socket);
         let watcher = Watcher {
             // Within a stream, the `restored` frame reports lost updates.
@@ -123,8 +126,12 @@ impl Watcher {
     async fn forward_batch(&self, frames: &mut FrameReceiver) -> bool {
         self.sender.drained().await;
         let Some(batch) = frames.next().await else { return false };
-        batch.frames().for_each(|frame| self.observe(frame));
-        batch.0.iter().for_each(|it| self.sender.send(it));
+        for frame in batch.frames() {
+            self.observe(frame);
+        }
+        for published in &batch.0 {
+            self.sender.send(published);
+        }
         !batch.is_last()
     }
 
@@ -138,9 +145,10 @@ impl Watcher {
             version > self.settled.get()
         };
         let environment = &self.node.inner.environment;
+
         let is_due = match &frame.body {
             FrameBody::IterationUpdate(update) => {
-                announce(update.live.and_then(|live| live.settled).map(|it| it.version))
+                announce(update.live.and_then(|live| live.settled).map(|settled| settled.version))
                     || self.is_unsolvable.get()
             }
             FrameBody::ConvergenceSignal(signal) => announce(signal.settled_version),
@@ -154,6 +162,7 @@ impl Watcher {
             FrameBody::Restored(_) | FrameBody::Gap(_) | FrameBody::Correction(_) => true,
             _ => false,
         };
+
         if is_due {
             self.due.notify_one();
         }
@@ -172,7 +181,8 @@ impl Watcher {
 
     async fn read(&self, states: &mut LimitStates) -> Result<Report, NodeError> {
         let result = self.reader.read(&self.node).await?;
-        let (version, converged) = (result.0.system_version, result.0.converged);
+        let version = result.0.system_version;
+        let converged = result.0.converged;
         let finality = if converged || self.is_unsolvable.get() {
             Finality::Final
         } else {

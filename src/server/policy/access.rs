@@ -196,11 +196,14 @@ mod tests {
     #[test]
     fn session_is_visible_only_to_its_tenant_admins_and_signed_links() {
         let [session, other] = [1, 2].map(SessionId::from_random_bits);
-        let (grid, heat) = (Tenant::new("grid"), Tenant::new("heat"));
+        let grid = Tenant::new("grid");
+        let heat = Tenant::new("heat");
         let reader = caller("grid", &[Permission::Read], None);
-        assert!(reader.can_access(session, &grid) && !reader.can_access(session, &heat));
+        assert!(reader.can_access(session, &grid));
+        assert!(!reader.can_access(session, &heat));
         let operator = caller("grid", &[Permission::Admin], None);
-        assert!(operator.can_access(session, &grid) && operator.can_access(session, &heat));
+        assert!(operator.can_access(session, &grid));
+        assert!(operator.can_access(session, &heat));
         let link = caller("grid", &[Permission::Read], Some(session));
         assert!(
             link.can_access(session, &grid)

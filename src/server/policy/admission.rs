@@ -168,6 +168,7 @@ pub fn admit(load: Load, capacity: Capacity, needed_bytes: u64) -> Admission {
     if needed_bytes <= free_bytes && !too_many_running && !too_many_ended {
         return Admission::Admit;
     }
+
     // Do not purge or evict anything for a session that would be rejected anyway.
     let remaining = load.running_sessions - evicting_sessions;
     if remaining - idle_sessions >= capacity.max_running_sessions {
@@ -181,6 +182,7 @@ pub fn admit(load: Load, capacity: Capacity, needed_bytes: u64) -> Admission {
             limit_bytes: capacity.max_memory_bytes,
         });
     }
+
     let needs_space = needed_bytes > free_bytes || too_many_ended;
     if needs_space && load.ended_sessions > 0 {
         Admission::PurgeOldestEnded

@@ -247,7 +247,8 @@ mod tests {
 
     #[test]
     fn small_drift_is_ignored_but_corruption_never_is() {
-        assert!(!trend(0.1).is_significant() && trend(0.11).is_significant());
+        assert!(!trend(0.1).is_significant());
+        assert!(trend(0.11).is_significant());
         assert!(!Drift { kind: DriftKind::Gap, severity: 0.1 }.is_significant());
         assert!(Drift { kind: DriftKind::Corrupted, severity: 1e-6 }.is_significant());
     }

@@ -55,7 +55,8 @@ impl CostAggregation {
     ///
     /// Except for [`Last`](Self::Last), the result is bitwise independent of the order.
     pub fn merge(self, mut values: Vec<AgentValue>) -> Option<f64> {
-        let (last, count) = (values.last()?.value, values.len());
+        let last = values.last()?.value;
+        let count = values.len();
         values.sort_by(|one, other| {
             one.value.total_cmp(&other.value).then(one.confidence.total_cmp(&other.confidence))
         });
@@ -155,8 +156,8 @@ mod tests {
             let mut all = [random_values(byzantine, &mut rng), honest.clone()].concat();
             all.shuffle(&mut rng);
             let merged = aggregation.merge(all).unwrap();
-            !(honest.iter().any(|it| it.value <= merged)
-                && honest.iter().any(|it| it.value >= merged))
+            !(honest.iter().any(|reported| reported.value <= merged)
+                && honest.iter().any(|reported| reported.value >= merged))
         };
         (0..10_000).filter(is_outside).count()
     }

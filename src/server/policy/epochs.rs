@@ -107,7 +107,8 @@ mod tests {
         history.begin(3, version(1, 2));
         history.begin(4, version(3, 0));
         for (epoch, updates) in [(0, 5), (1, 2), (2, 0), (3, 0)] {
-            let (last_surviving, required) = (version(epoch, updates), version(epoch, updates + 1));
+            let last_surviving = version(epoch, updates);
+            let required = version(epoch, updates + 1);
             assert_eq!(history.check(last_surviving), Ok(()));
             assert_eq!(
                 history.check(required),
@@ -122,7 +123,9 @@ mod tests {
     #[test]
     fn forgotten_epochs_are_not_reported_as_surviving() {
         let mut history = EpochHistory::default();
-        (0..=MAX_EPOCHS as u64).for_each(|epoch| history.begin(epoch + 1, version(epoch, 1)));
+        for epoch in 0..=MAX_EPOCHS as u64 {
+            history.begin(epoch + 1, version(epoch, 1));
+        }
         let required = version(0, 1);
         assert_eq!(history.check(required), Err(VersionError::Forgotten { required }));
         assert_eq!(history.check(version(1, 1)), Ok(()));

@@ -51,7 +51,9 @@ impl<Job> FairQueue<Job> {
 
     /// Moves a job ahead of the others of its tenant.
     pub fn expedite(&mut self, is_match: impl Fn(&Job) -> bool) {
-        self.tenants.iter_mut().for_each(|jobs| jobs.waiting.expedite(&is_match));
+        for jobs in &mut self.tenants {
+            jobs.waiting.expedite(&is_match);
+        }
     }
 
     /// Takes the next job that may start on one of `idle_workers`. It counts as running until

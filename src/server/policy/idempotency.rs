@@ -125,6 +125,7 @@ impl Content for Update {
         let UpdateParts { b, entries, network, assignments } = self.parts();
         let assignments = assignments.unwrap_or_default();
         let mut hasher = EditHasher::default();
+
         for &Edit { position, change, old_value } in b.iter() {
             hasher.add(b'b', &[position.row], change, old_value);
         }
@@ -135,6 +136,7 @@ impl Content for Update {
             hasher.add(b'A', &[position.row, position.col], change, old_value);
         }
         hasher.add_entries(assignments.entries());
+
         let EditHasher { mut hasher, buffer } = hasher;
         hasher.update(&buffer);
         if let Some(edits) = network {
@@ -161,13 +163,18 @@ fn encode(value: &impl Serialize) -> Vec<u8> {
 
 impl Content for LinearSystem {
     fn digest(&self) -> u64 {
-        let (mut hasher, rows) = (blake3::Hasher::new(), self.rows());
+        let mut hasher = blake3::Hasher::new();
+        let rows = self.rows();
         hasher.update(b"S").update(&(self.order() as u64).to_le_bytes());
         for indices in rows.pointers().chunks(1_024).chain(rows.indices().chunks(1_024)) {
-            hasher.update(Vec::from_iter(indices.iter().map(|it| it.to_le_bytes())).as_flattened());
+            hasher.update(
+                Vec::from_iter(indices.iter().map(|index| index.to_le_bytes())).as_flattened(),
+            );
         }
         for values in rows.values().chunks(1_024).chain(self.b().chunks(1_024)) {
-            hasher.update(Vec::from_iter(values.iter().map(|it| it.to_le_bytes())).as_flattened());
+            hasher.update(
+                Vec::from_iter(values.iter().map(|value| value.to_le_bytes())).as_flattened(),
+            );
         }
         short_digest(&hasher)
     }
@@ -268,6 +275,7 @@ impl IdempotencyTable {
             None if self.senders_with_watermark >= MAX_SENDERS => Watermark::MAX,
             None => Watermark::default(),
         };
+
         let (applied, is_too_old) = match key {
             UpdateKey::Sequence(sequence) => (
                 sender.and_then(|sender| sender.sequences.get(sequence)).copied(),
@@ -278,6 +286,7 @@ impl IdempotencyTable {
                 sent_at.is_some() && *sent_at <= watermark.sent_at,
             ),
         };
+
         match applied {
             Some(AppliedUpdate { version, content_digest })
                 if content_digest == update.digest() =>
@@ -402,11 +411,12 @@ impl IdempotencyTable {
         ids: RecentIds,
     ) -> Self {
         let mut table = Self { ids, ..Self::default() };
-        watermark
-            .into_iter()
+        for (node, watermark) in watermark {
             // A sender without a watermark would not count toward the limits.
-            .filter(|(_, watermark)| *watermark != Watermark::default())
-            .for_each(|(node, watermark)| table.advance_watermark(node.into(), watermark));
+            if watermark != Watermark::default() {
+                table.advance_watermark(node.into(), watermark);
+            }
+        }
         for (node, sequence, applied) in sequences {
             table.insert_sequence(node, sequence, applied);
         }
@@ -501,7 +511,9 @@ mod tests {
     fn expired_sequences_are_too_old() {
         let mut table = IdempotencyTable::default();
         let sent = MAX_SEQUENCES as u64 + 3;
-        (0..sent).for_each(|number| table.insert(with_sequence(number), applied_at(number)));
+        for number in 0..sent {
+            table.insert(with_sequence(number), applied_at(number));
+        }
         let watermark = Watermark { sequence: Some(2), sent_at: None };
         for table in [&table, &restored(&table)] {
             assert_eq!(table.watermarks().collect::<Vec<_>>(), [("a", watermark)]);
@@ -534,6 +546,7 @@ mod tests {
             }
             reserved
         };
+
         assert!((0..MIN_IDS).all(|index| try_insert(&mut table, index, Duration::from_secs(1))));
         // The minimum retention time has not elapsed yet.
         assert!(!try_insert(&mut table, MIN_IDS, Duration::from_secs(10)));
@@ -543,6 +556,7 @@ mod tests {
             index,
             Duration::from_secs(11)
         )));
+
         for table in [&table, &restored(&table)] {
             for index in (0..MIN_IDS + 10).step_by(1_001) {
                 let applied = KeyStatus::Duplicate(SystemVersion(index as u64));
@@ -552,6 +566,7 @@ mod tests {
             }
             assert_eq!(lookup(table, &with_timestamp(MIN_IDS + 10, Some(0))), KeyStatus::New);
         }
+
         assert!((MIN_IDS + 10..2 * MIN_IDS).all(|index| try_insert(
             &mut table,
             index,
@@ -559,6 +574,7 @@ mod tests {
         )));
         assert!(!try_insert(&mut table, 2 * MIN_IDS, Duration::from_secs(20)));
         assert!(try_insert(&mut table, 2 * MIN_IDS, Duration::from_secs(21)));
+
         let last = |parity: usize| {
             (0..MIN_IDS).rev().find(|index| index % 2 == parity && !index.is_multiple_of(3))
         };

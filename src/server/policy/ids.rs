@@ -71,7 +71,8 @@ impl SessionName {
 
     /// Returns `None` unless `name` has the form that [`EXPECTED`](Self::EXPECTED) describes.
     pub fn new(name: &str) -> Option<Self> {
-        let is_valid = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
+        let is_valid =
+            name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
         let mut padded = [0; Self::MAX_LEN];
         padded.get_mut(..name.len())?.copy_from_slice(name.as_bytes());
         (is_valid && padded[0].is_ascii_alphanumeric()).then_some(Self(padded))
@@ -154,7 +155,8 @@ impl FeedName {
 
     /// Returns `None` unless `name` has the form that [`EXPECTED`](Self::EXPECTED) describes.
     pub fn new(name: &str) -> Option<Self> {
-        let is_valid = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
+        let is_valid =
+            name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
         (is_valid && (1..=Self::MAX_LEN).contains(&name.len())).then(|| Self(name.into()))
     }
 

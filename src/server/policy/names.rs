@@ -98,7 +98,8 @@ impl NameTable {
 
     /// Returns the names and bindings of a tenant's persistent sessions. O(names).
     pub fn persistent(&self, tenant: &Tenant) -> Vec<(SessionName, Binding)> {
-        let found = self.0.iter().filter(|(key, it)| key.tenant == *tenant && it.is_persistent);
+        let found =
+            self.0.iter().filter(|(key, binding)| key.tenant == *tenant && binding.is_persistent);
         found.map(|(key, binding)| (key.name, *binding)).collect()
     }
 }

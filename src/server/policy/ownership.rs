@@ -289,21 +289,27 @@ mod tests {
         for now in 4..10 {
             state.renew(at(now)..at(now), StoreView { have_peers_repaired: false, ..FAILED_OVER });
             assert_eq!(state.record_repair(FAILED_OVER.run), now == 4);
-            assert!(!state.is_store_complete(at(now)) && state.is_quarantined(at(now)));
+            assert!(!state.is_store_complete(at(now)));
+            assert!(state.is_quarantined(at(now)));
         }
         state.renew(at(10)..at(10), FAILED_OVER);
-        assert!(state.is_store_complete(at(10)) && !state.is_quarantined(at(10)));
+        assert!(state.is_store_complete(at(10)));
+        assert!(!state.is_quarantined(at(10)));
     }
 
     #[test]
     fn repair_is_overdue_after_three_leases_unless_it_covers_the_current_run() {
         let mut state = LeaseState::new(LEASE, at(0), UNCHANGED.run);
-        (1..10).for_each(|now| state.renew(at(now)..at(now), FAILED_OVER));
-        assert!(!state.is_store_complete(at(9)) && !state.is_repair_overdue(at(9)));
+        for now in 1..10 {
+            state.renew(at(now)..at(now), FAILED_OVER);
+        }
+        assert!(!state.is_store_complete(at(9)));
+        assert!(!state.is_repair_overdue(at(9)));
         state.record_repair(UNCHANGED.run);
         assert!(state.is_repair_overdue(at(10)));
         state.record_repair(FAILED_OVER.run);
-        assert!(state.is_store_complete(at(10)) && !state.is_repair_overdue(at(10)));
+        assert!(state.is_store_complete(at(10)));
+        assert!(!state.is_repair_overdue(at(10)));
     }
 
     #[test]
@@ -333,7 +339,8 @@ mod tests {
 
         assert!(!renew(&mut state, 10, FAILED_OVER));
         assert!(!state.can_confirm(at(10)));
-        assert!(state.take_verification_due(at(11)) && state.can_confirm(at(11)));
+        assert!(state.take_verification_due(at(11)));
+        assert!(state.can_confirm(at(11)));
     }
 
     #[test]

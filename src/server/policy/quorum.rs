@@ -17,7 +17,8 @@ mod tests {
     #[test]
     fn honest_nodes_form_a_quorum_and_quorums_share_an_honest_node() {
         for validators in 1..=100 {
-            let (quorum, byzantine) = (quorum_size(validators), (validators - 1) / 3);
+            let quorum = quorum_size(validators);
+            let byzantine = (validators - 1) / 3;
             assert!(quorum <= validators - byzantine);
             assert!(2 * quorum - validators > byzantine);
         }

@@ -241,7 +241,8 @@ mod tests {
 
     #[test]
     fn quota_starts_full_and_refills_gradually() {
-        let (mut limiter, quotas) = (RateLimiter::default(), [(user("a"), quota(100, 300))]);
+        let mut limiter = RateLimiter::default();
+        let quotas = [(user("a"), quota(100, 300))];
         let start = Duration::from_secs(7);
         for left in (0..100).rev() {
             let states = limiter.try_acquire(&quotas, start).unwrap();
@@ -261,7 +262,8 @@ mod tests {
         let address = Subject::from_address("10.0.0.7".parse().unwrap());
         let both = [(user("a"), quota(1_000, 3_600)), (address, quota(2, 10))];
         let now = Duration::ZERO;
-        assert!(limiter.try_acquire(&both, now).is_ok() && limiter.try_acquire(&both, now).is_ok());
+        assert!(limiter.try_acquire(&both, now).is_ok());
+        assert!(limiter.try_acquire(&both, now).is_ok());
         for _ in 0..50 {
             assert_eq!(limiter.try_acquire(&both, now).unwrap_err().policies, ["address"]);
         }
@@ -272,7 +274,8 @@ mod tests {
     fn stream_slots_are_released() {
         let mut limiter = RateLimiter::default();
         let limits = [(user("a"), 2), (Subject::All, 3)];
-        assert!(limiter.acquire_stream(&limits).is_ok() && limiter.acquire_stream(&limits).is_ok());
+        assert!(limiter.acquire_stream(&limits).is_ok());
+        assert!(limiter.acquire_stream(&limits).is_ok());
         assert_eq!(limiter.acquire_stream(&limits), Err(vec!["user-streams"]));
         let other = [(user("b"), 2), (Subject::All, 3)];
         assert!(limiter.acquire_stream(&other).is_ok());
@@ -311,7 +314,9 @@ mod tests {
         fn no_window_has_more_than_twice_the_quota(
             pauses in prop::collection::vec(0_u64..400, 1..400), requests in 1_u32..20,
         ) {
-            let (mut limiter, mut now, mut served) = (RateLimiter::default(), Duration::ZERO, vec![]);
+            let mut limiter = RateLimiter::default();
+            let mut now = Duration::ZERO;
+            let mut served = vec![];
             let quotas = [(user("a"), quota(requests, 2))];
             for pause in pauses {
                 now += Duration::from_millis(pause);
@@ -321,7 +326,8 @@ mod tests {
                         let mut retry_at = now + exceeded.retry_after;
                         retry_at += Duration::from_nanos(1);
                         prop_assert!(limiter.try_acquire(&quotas, retry_at).is_ok());
-                        (now, served) = (retry_at, vec![]);
+                        now = retry_at;
+                        served = vec![];
                         limiter = RateLimiter::default();
                     }
                 }

@@ -307,6 +307,7 @@ impl Reports {
             Author::ClockSkew(skew) => return Err(ReportError::ClockSkew(skew)),
             Author::Unchecked => return Err(ReportError::Unchecked),
         };
+
         report.check_values(order)?;
         if let Some((latest, found)) = self.latest.get(agent).zip(report.sent_at) {
             if found == latest.sent_at && report.digest() == latest.digest {
@@ -317,6 +318,7 @@ impl Reports {
                 return Err(ReportError::Outdated { latest: latest.sent_at, found });
             }
         }
+
         self.members.check(report, max_agents)?;
         if let Some(key) = key.filter(|_| report.has_values()) {
             self.check_key(agent, key)?;
@@ -352,10 +354,9 @@ impl Reports {
         let reported =
             edits.iter().map(|edit| edit.position.row).enumerate().filter_map(|(edit, row)| {
                 let stored = self.rows.get(&row)?;
-                let agents = self
-                    .slots
-                    .iter()
-                    .filter(|(_, slot)| stored.iter().any(|it| it.0 == slot.index));
+                let agents = self.slots.iter().filter(|(_, slot)| {
+                    stored.iter().any(|StoredValue(index, ..)| *index == slot.index)
+                });
                 Some(ReportedEntry {
                     edit,
                     row,
@@ -504,7 +505,9 @@ impl Reports {
         let mut changed = BTreeSet::new();
         let Some(slot) = self.slots.remove(agent) else { return changed };
         self.rows.retain(|row, stored| {
-            changed.extend(stored.extract_if(.., |it| it.0 == slot.index).map(|_| *row));
+            changed.extend(
+                stored.extract_if(.., |StoredValue(index, ..)| *index == slot.index).map(|_| *row),
+            );
             stored.shrink_to_fit();
             !stored.is_empty()
         });
@@ -520,7 +523,8 @@ impl Reports {
         slot.key = key;
         for &(row, value) in &report.costs {
             let stored = self.rows.entry(row as usize).or_default();
-            slot.values += 1 - stored.extract_if(.., |it| it.0 == slot.index).count();
+            slot.values +=
+                1 - stored.extract_if(.., |StoredValue(index, ..)| *index == slot.index).count();
             stored.reserve_exact(1);
             stored.push(StoredValue(slot.index, value, report.confidence));
         }
@@ -544,7 +548,8 @@ impl Reports {
         );
         if self.latest.len() > MAX_TRACKED_AGENTS {
             let departed = self.latest.iter().filter(|(name, _)| !self.slots.contains_key(*name));
-            let oldest = departed.min_by_key(|(_, it)| it.version).map(|(name, _)| name.clone());
+            let oldest =
+                departed.min_by_key(|(_, latest)| latest.version).map(|(name, _)| name.clone());
             self.latest.retain(|name, _| Some(name) != oldest.as_ref());
         }
     }
@@ -575,29 +580,42 @@ mod tests {
 
     #[test]
     fn random_reports_and_withdrawals_match_a_reference_model() {
-        let (mut rng, mut reports) = (ChaCha8Rng::seed_from_u64(1), Reports::default());
-        let (mut list, mut rejected) = (Vec::<(usize, u32, f64)>::new(), 0);
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
+        let mut reports = Reports::default();
+        let mut list = Vec::<(usize, u32, f64)>::new();
+        let mut rejected = 0;
         for step in 0..3_000 {
-            let (agent, row, value) =
-                (rng.random_range(0..90), rng.random_range(0..3), step as f64);
+            let agent = rng.random_range(0..90);
+            let row = rng.random_range(0..3);
+            let value = step as f64;
             let costs = if rng.random_bool(0.7) { vec![(row, value)] } else { vec![] };
             let report = report(agent, costs.clone(), costs.is_empty() || rng.random());
+
             let others: BTreeSet<_> =
-                list.iter().map(|it| it.0).filter(|it| *it != agent).collect();
+                list.iter().map(|(author, ..)| *author).filter(|author| *author != agent).collect();
             let is_full = others.len() == LIMIT && !costs.is_empty();
             assert_eq!(reports.check(&report, 3, LIMIT).is_err(), is_full);
             if is_full {
                 rejected += 1;
                 continue;
             }
-            list.retain(|it| {
-                it.0 != agent || !report.withdraws && (costs.is_empty() || it.1 != row)
+
+            list.retain(|&(author, listed_row, _)| {
+                author != agent || !report.withdraws && (costs.is_empty() || listed_row != row)
             });
             list.extend(costs.iter().map(|_| (agent, row, value)));
             reports.record(&report, SystemVersion(step));
-            let values = list.iter().filter(|it| it.1 == row).map(|it| it.2);
+
+            let values = list
+                .iter()
+                .filter(|(_, listed_row, _)| *listed_row == row)
+                .map(|&(.., value)| value);
             let merged = |aggregation| {
-                reports.merged([row as usize].into(), aggregation).b().first().map(|it| it.change)
+                reports
+                    .merged([row as usize].into(), aggregation)
+                    .b()
+                    .first()
+                    .map(|edit| edit.change)
             };
             assert_eq!(
                 merged(CostAggregation::Sum),
@@ -605,10 +623,13 @@ mod tests {
             );
             assert_eq!(merged(CostAggregation::Last), values.reduce(f64::max).map(Change::Set));
         }
+
         assert!(rejected > 0);
         assert!(reports.memory_bytes() > 24 * list.len() as u64);
-        (0..90)
-            .for_each(|agent| drop(reports.record(&report(agent, vec![], true), SystemVersion(0))));
+
+        for agent in 0..90 {
+            drop(reports.record(&report(agent, vec![], true), SystemVersion(0)));
+        }
         assert_eq!(reports.members.active(), 0);
         assert_eq!(Reports { members: Membership::default(), ..reports }, Reports::default());
     }

@@ -107,8 +107,10 @@ impl RequestMemory {
     /// Drops the cached values that no longer fit, and frees them outside the locks.
     fn trim_cache(&self) {
         let used = self.used().get(&Account::Node).copied().unwrap_or(0);
-        let (mut free, mut cache) = (self.limit_bytes.saturating_sub(used), self.cache());
-        let fits = |it: &&Cached| free.checked_sub(it.bytes).map(|rest| free = rest).is_some();
+        let mut free = self.limit_bytes.saturating_sub(used);
+        let mut cache = self.cache();
+        let fits =
+            |cached: &&Cached| free.checked_sub(cached.bytes).map(|rest| free = rest).is_some();
         let count = cache.iter().take(MAX_CACHED).take_while(fits).count();
         let _displaced = cache.split_off(count);
         drop(cache);
@@ -141,7 +143,8 @@ impl Reservation {
     /// # Errors
     /// Fails, and changes nothing, if the growth exceeds a limit.
     pub fn resize(&mut self, bytes: u64) -> Result<(), MemoryError> {
-        let (old, new) = (charge(self.bytes), charge(bytes));
+        let old = charge(self.bytes);
+        let new = charge(bytes);
         if old != new {
             let mut used = self.budget.used();
             let free_bytes = self.free_bytes(&used).saturating_add(old);
@@ -191,14 +194,14 @@ impl Reservation {
     /// Returns the value of this type that an earlier request for `session` has cached.
     pub fn cached<T: Any + Send + Sync>(&self, session: SessionId) -> Option<Arc<T>> {
         let cache = self.budget.cache();
-        let mut own = cache.iter().filter(|it| it.session == session);
-        own.find_map(|it| Arc::clone(&it.value).downcast().ok())
+        let mut own = cache.iter().filter(|cached| cached.session == session);
+        own.find_map(|cached| Arc::clone(&cached.value).downcast().ok())
     }
 
     /// Caches `value`, which takes `bytes`, in place of the one of its type for `session`.
     pub fn cache<T: Any + Send + Sync>(&self, session: SessionId, value: Arc<T>, bytes: u64) {
         let mut cache = self.budget.cache();
-        cache.retain(|it| it.session != session || !it.value.is::<T>());
+        cache.retain(|cached| cached.session != session || !cached.value.is::<T>());
         cache.push_front(Cached { session, value, bytes });
         drop(cache);
         self.budget.trim_cache();
@@ -212,7 +215,8 @@ impl Reservation {
 
     /// Returns the accounts that this is charged to, with their limits.
     fn accounts(&self) -> Vec<(Account, u64)> {
-        let (node, tenant) = (self.budget.limit_bytes, &self.caller.tenant);
+        let node = self.budget.limit_bytes;
+        let tenant = &self.caller.tenant;
         // Without authentication, every caller is an administrator.
         let share = if self.caller.can_access_all() { node } else { node / 2 };
         let quota = self.budget.quotas.get(tenant).memory_bytes.unwrap_or(u64::MAX);
@@ -255,7 +259,10 @@ mod tests {
         assert_eq!(memory.cached::<u16>(sessions[0]), None);
         for (size, expected) in [(2, [Some(3), Some(2)]), (3, [Some(3), None]), (4, [None; 2])] {
             memory.resize(size * MIB).unwrap();
-            assert_eq!(sessions.map(|it| memory.cached::<u8>(it).as_deref().copied()), expected);
+            assert_eq!(
+                sessions.map(|session| memory.cached::<u8>(session).as_deref().copied()),
+                expected
+            );
         }
     }
 }

@@ -79,9 +79,10 @@ impl ResidualHistory {
             return None;
         }
         let mean_index = (states - 1) as f64 / 2.0;
-        let logs = || self.0.iter().rev().take(states).rev().map(|it| it.residual_norm.ln());
+        let logs = || self.0.iter().rev().take(states).rev().map(|state| state.residual_norm.ln());
         let mean: f64 = logs().sum::<f64>() / states as f64;
-        let (mut covariance, mut variance) = (0.0, 0.0);
+        let mut covariance = 0.0;
+        let mut variance = 0.0;
         for (index, log) in logs().enumerate() {
             let offset = index as f64 - mean_index;
             covariance += offset * (log - mean);

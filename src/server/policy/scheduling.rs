@@ -65,7 +65,8 @@ const MAX_IMBALANCE: u64 = 16;
 pub fn place_session(opened: &mut [u64], client: Option<usize>) -> usize {
     let least =
         (0..opened.len()).min_by_key(|index| opened[*index]).expect("there is an event loop");
-    let chosen = client.filter(|it| opened[*it] < opened[least] + MAX_IMBALANCE).unwrap_or(least);
+    let chosen =
+        client.filter(|index| opened[*index] < opened[least] + MAX_IMBALANCE).unwrap_or(least);
     opened[chosen] += 1;
     chosen
 }
@@ -265,20 +266,24 @@ mod tests {
     fn sessions_stay_with_their_client_until_its_event_loop_is_too_far_ahead() {
         let mut opened = [0; 3];
         assert!((0..16).all(|_| place_session(&mut opened, Some(1)) == 1));
-        (0..300).for_each(|_| _ = place_session(&mut opened, Some(1)));
+        for _ in 0..300 {
+            _ = place_session(&mut opened, Some(1));
+        }
         assert_eq!(opened, [100, 116, 100]);
     }
 
     #[test]
     fn uncontended_quantum_is_extended() {
         const MS: Duration = Duration::from_millis(1);
-        let (queue, edits) = (QueueLength::default(), QueueLength::default());
+        let queue = QueueLength::default();
+        let edits = QueueLength::default();
         let lane = Lane::Short;
         let budget =
             QuantumBudget { fair_share: MS, queue: queue.clone(), edits: edits.clone(), lane };
         let is_exhausted = |elapsed, must_report| budget.is_exhausted(elapsed, must_report);
         assert!(!is_exhausted(MS / 2, true));
-        assert!(is_exhausted(MS, true) && !is_exhausted(MS, false));
+        assert!(is_exhausted(MS, true));
+        assert!(!is_exhausted(MS, false));
         assert!(is_exhausted(4 * MS, false));
         queue.set(1);
         assert!(
@@ -295,6 +300,7 @@ mod tests {
         let small = Workload::Requests { entries: 5_000, edits: 1, probed: 0 };
         let mut estimator = RunCostEstimator::default();
         assert_eq!(estimator.lane(Lane::Short, small), Lane::Short, "no run has been recorded yet");
+
         estimator.record(40_000, true);
         assert_eq!(estimator.lane(Lane::Heavy, small), Lane::Heavy);
         let large = Workload::Requests { entries: 5_000_000, edits: 1, probed: 0 };
@@ -304,18 +310,21 @@ mod tests {
             [Lane::Brief, Lane::Short]
         );
         assert_eq!(estimator.lane(Lane::Short, Workload::Other), Lane::Short);
+
         estimator.record(9_000_000, true);
         assert_eq!(
             estimator.lane(Lane::Short, small),
             Lane::Inline,
             "other workloads must not affect the estimate"
         );
+
         estimator.record(4_000_000, true);
         assert_eq!(estimator.lane(Lane::Short, small), Lane::Short);
         for _ in 0..12 {
             estimator.record(40_000, true);
         }
         assert_eq!(estimator.lane(Lane::Short, small), Lane::Inline);
+
         estimator.record(50_000, false);
         assert_eq!(estimator.lane(Lane::Short, small), Lane::Inline, "one run did not finish");
         estimator.record(50_000, false);

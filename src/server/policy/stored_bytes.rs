@@ -32,7 +32,8 @@ impl StoredTotals {
             self.by_tenant.insert(tenant.clone(), Arc::downgrade(&total));
             total
         });
-        let (tenant, quotas) = (tenant.clone(), self.quotas.clone());
+        let tenant = tenant.clone();
+        let quotas = self.quotas.clone();
         let stored = StoredBytes { tenant, quotas, total, bytes: AtomicU64::new(0) };
         stored.set(bytes);
         stored
@@ -112,8 +113,10 @@ mod tests {
         let quotas = SharedQuotas::default();
         let default = TenantQuotas { stored_bytes: Some(100), ..TenantQuotas::default() };
         quotas.set(QuotaTable { default, ..QuotaTable::default() });
-        let (mut totals, grid) = (StoredTotals::new(quotas), Tenant::new("grid"));
-        let (first, second) = (totals.charge(&grid, 70), totals.charge(&grid, 50));
+        let mut totals = StoredTotals::new(quotas);
+        let grid = Tenant::new("grid");
+        let first = totals.charge(&grid, 70);
+        let second = totals.charge(&grid, 50);
         assert_eq!(second.grow_to(50), Ok(()), "a tenant that is over its quota loses nothing");
         assert_eq!(totals.charge(&Tenant::new("heat"), 0).grow_to(100), Ok(()));
         first.set(40);

@@ -50,7 +50,9 @@ mod tests {
     #[test]
     fn urgent_jobs_alternate_with_the_others_and_are_never_delayed() {
         let mut queue = TurnQueue::default();
-        (0..8).for_each(|job| queue.push(job));
+        for job in 0..8 {
+            queue.push(job);
+        }
         for urgent in [7, 5, 6, 1, 9] {
             queue.expedite(|job| *job == urgent);
         }

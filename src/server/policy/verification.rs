@@ -105,10 +105,14 @@ impl Verdict {
     /// Checks the solver's `claim` about `x` against the recomputed residuals of distinct `rows`,
     /// treated as one sample. Uses O(1) memory.
     pub fn from_rows(claim: &Claim, rows: impl IntoIterator<Item = RowProbe>) -> Self {
-        let (mut faults, mut count, mut valid) = (RowFaults::default(), 0, 0);
+        let mut faults = RowFaults::default();
+        let mut count = 0;
+        let mut valid = 0;
         // Scale the sum of squares by the largest residual to avoid overflow and harmful underflow.
-        let (mut squares, mut max) = (0.0, 0.0_f64);
+        let mut squares = 0.0;
+        let mut max = 0.0_f64;
         let mut rounding = 0.0;
+
         for probed in rows {
             count += 1;
             rounding += probed.rounding_bound().powi(2);
@@ -122,6 +126,7 @@ impl Verdict {
                 squares += (probed.residual / max).powi(2);
             }
         }
+
         let sampled_norm = squares.sqrt() * max;
         let is_within = claim.allows_norm(sampled_norm, rounding.sqrt());
         let scale = claim.order as f64 / count.max(1) as f64;
@@ -178,8 +183,11 @@ impl Coverage {
     /// Returns the probability that a uniform sample of k out of n rows contains at least one of
     /// m = `faulty` faulty rows: `1 − C(n − m, k) / C(n, k)`. O(min(k, m)).
     pub fn detection_probability(self, faulty: usize) -> f64 {
-        let (n, k, m) = (self.order, self.rows, faulty.min(self.order));
-        let (smaller, larger) = (k.min(m), k.max(m));
+        let n = self.order;
+        let k = self.rows;
+        let m = faulty.min(self.order);
+        let smaller = k.min(m);
+        let larger = k.max(m);
         if smaller + larger > n {
             return 1.0;
         }
@@ -197,7 +205,8 @@ impl Coverage {
         if self.rows == 0 {
             return None;
         }
-        let (mut low, mut high) = (0, self.order);
+        let mut low = 0;
+        let mut high = self.order;
         while high - low > 1 {
             let middle = low + (high - low) / 2;
             if self.detection_probability(middle) >= CONFIDENCE {
@@ -228,8 +237,16 @@ mod tests {
     };
 
     fn row(row: usize, residual: f64) -> RowProbe {
-        let (magnitude, b, norm, entries) = (1.0, 1.0, 1.0, 5);
-        RowProbe { row, residual, magnitude, b, norm, entries, is_tracked: true, is_intact: true }
+        RowProbe {
+            row,
+            residual,
+            magnitude: 1.0,
+            b: 1.0,
+            norm: 1.0,
+            entries: 5,
+            is_tracked: true,
+            is_intact: true,
+        }
     }
 
     /// Returns the verdict for probes with the given row results.
@@ -299,43 +316,53 @@ mod tests {
     #[test]
     fn each_fault_kind_is_reported_and_fails_verification() {
         let with = |probed: RowProbe| verify(&CLAIM, &[vec![row(1, 0.0), probed]]);
+
         let over = with(row(7, 1.1e-6));
         assert_eq!((over.verified, over.score), (false, 0.5));
         assert_eq!(
             over.faults,
             RowFaults { over_tolerance: 1, first_row: Some(7), ..RowFaults::default() }
         );
+
         let lost = with(RowProbe { is_tracked: false, ..row(8, 0.0) });
         assert_eq!(
             lost.faults,
             RowFaults { untracked: 1, first_row: Some(8), ..RowFaults::default() }
         );
+
         let corrupted = with(RowProbe { is_intact: false, ..row(9, 0.0) });
         assert_eq!(
             corrupted.faults,
             RowFaults { corrupted: 1, first_row: Some(9), ..RowFaults::default() }
         );
+
         // This residual is within the global threshold, but too large for the row's own scale.
         let small = with(RowProbe { norm: 1e-3, b: 0.0, ..row(6, 9e-7) });
         assert_eq!((small.verified, small.faults.over_tolerance), (false, 1));
+
         let nan = with(row(2, f64::NAN));
-        assert!(nan.faults.over_tolerance == 1 && nan.components[0].is_nan());
+        assert!(nan.faults.over_tolerance == 1);
+        assert!(nan.components[0].is_nan());
+
         for verdict in [over, lost, corrupted, nan] {
-            assert!(!verdict.verified && verdict.is_suspicious(&CLAIM));
+            assert!(!verdict.verified);
+            assert!(verdict.is_suspicious(&CLAIM));
         }
+
         // Each row is within tolerance, but their norm is not.
         let accumulated: Vec<RowProbe> = (0..4).map(|i| row(i, 0.9e-6)).collect();
         let accumulated = verify(&CLAIM, &[accumulated]);
-        assert!(
-            !accumulated.verified && accumulated.score == 1.0 && accumulated.is_suspicious(&CLAIM)
-        );
+        assert!(!accumulated.verified);
+        assert!(accumulated.score == 1.0);
+        assert!(accumulated.is_suspicious(&CLAIM));
     }
 
     #[test]
     fn unsettled_state_is_neither_verified_nor_suspicious() {
         let claim = Claim { is_settled: false, ..CLAIM };
         let verdict = verify(&claim, &[vec![row(1, 5.0)]]);
-        assert!(!verdict.verified && !verdict.is_suspicious(&claim));
+        assert!(!verdict.verified);
+        assert!(!verdict.is_suspicious(&claim));
         assert_eq!((verdict.score, verdict.faults), (0.0, RowFaults::default()));
         let corrupted = vec![RowProbe { is_intact: false, ..row(9, 0.0) }];
         assert!(verify(&claim, &[corrupted]).is_suspicious(&claim));

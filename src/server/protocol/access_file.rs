@@ -260,9 +260,11 @@ impl AccessSettings {
         let file = serde_saphyr::from_str_with_options(text, options);
         let RawAccessFile { keys, issuers, introspection, limits, quotas } =
             file.map_err(|error| AccessFileError::Syntax(redact_keys(&error.to_string())))?;
+
         let limits = limits.parse(defaults.user)?;
         let mut settings =
             Self { limits, quotas: quotas.parse(defaults.sessions)?, ..Self::default() };
+
         for (index, key) in keys.into_iter().enumerate() {
             let path = format!("keys[{index}]");
             let (hash, entry) = key.parse(&path, limits.user)?;
@@ -271,17 +273,19 @@ impl AccessSettings {
                 return Err(invalid_value(&format!("{path}.hash"), expected, "a duplicate"));
             }
         }
+
         for (index, issuer) in issuers.into_iter().enumerate() {
             let path = format!("issuers[{index}]");
             let RawIssuer { issuer: url, audience, tenant, tenant_claim, permissions } = issuer;
             check_url(&format!("{path}.issuer"), &url)?;
-            if settings.issuers.iter().any(|it| it.url == url && it.audience == audience) {
+            if settings.issuers.iter().any(|known| known.url == url && known.audience == audience) {
                 let expected = "an audience that no earlier entry for this issuer has";
                 return Err(invalid_value(&format!("{path}.audience"), expected, &audience));
             }
             let grant = Grant::parse(&path, tenant, tenant_claim, &permissions)?;
             settings.issuers.push(Issuer { url, audience, grant });
         }
+
         if let Some(introspection) = introspection {
             let RawIntrospection {
                 url,
@@ -297,8 +301,10 @@ impl AccessSettings {
             settings.introspection =
                 Some(Introspection { url, audience, client_id, client_secret, grant });
         }
+
         if !defaults.accepts_tokens {
-            (settings.issuers, settings.introspection) = (vec![], None);
+            settings.issuers = vec![];
+            settings.introspection = None;
         }
         Ok(settings)
     }
@@ -394,7 +400,8 @@ impl RawQuotas {
             (text != "off").then(|| parse_bytes(text).or(Err(EXPECTED))).transpose()
         };
         let quota = |field, name: &str, parse: Parser, default| {
-            parse_field(field, &format!("{path}.{name}"), parse).map(|it| it.unwrap_or(default))
+            parse_field(field, &format!("{path}.{name}"), parse)
+                .map(|quota| quota.unwrap_or(default))
         };
         Ok(TenantQuotas {
             sessions: quota(self.sessions, "sessions", count, defaults.sessions)?,
@@ -411,7 +418,8 @@ fn parse_field<T>(
     path: &str,
     parse: fn(&str) -> Result<T, &'static str>,
 ) -> Result<Option<T>, AccessFileError> {
-    let parse = |RawScalar(text)| parse(&text).map_err(|it| invalid_value(path, it, &text));
+    let parse =
+        |RawScalar(text)| parse(&text).map_err(|expected| invalid_value(path, expected, &text));
     field.map(parse).transpose()
 }
 
@@ -513,6 +521,7 @@ impl Grant {
              include one",
         )?;
         check_length(name)?;
+
         let tenant = match &self.tenant_claim {
             None => self.tenant.clone(),
             Some(claim) => match text(claim) {
@@ -528,6 +537,7 @@ impl Grant {
                 }
             },
         };
+
         let scopes =
             ["scope", "scp"].map(|name| split_scopes(claims.get(name))).into_iter().flatten();
         let scopes: Vec<&str> = scopes.filter_map(|scope| scope.strip_prefix("weir:")).collect();
@@ -603,7 +613,8 @@ limits:
     grid: {sessions: off, stored_bytes: 1kB}
 ";
         let QuotaTable { default, tenants } = AccessSettings::from_yaml(text).unwrap().quotas;
-        let (memory_bytes, uploads) = (Some(2 << 20), Some(3));
+        let memory_bytes = Some(2 << 20);
+        let uploads = Some(3);
         let expected =
             |sessions, stored_bytes| TenantQuotas { sessions, memory_bytes, stored_bytes, uploads };
         assert_eq!(default, expected(Some(5), None));
@@ -621,6 +632,7 @@ limits:
         for text in ["", "limits: {}", "keys:", "keys: []\nissuers:\nlimits:"] {
             assert!(AccessSettings::from_yaml(text).unwrap().has_no_credentials(), "`{text}`");
         }
+
         let issuer = "{issuer: 'https://login.example', audience: weir, permissions: [read]";
         for (text, expected) in [
             ("kyes: []".to_owned(), "kyes"),

@@ -73,6 +73,7 @@ impl RightHandSides {
         let invalid = |expected: &str, found: String| {
             Problem::at(ProblemKind::InvalidRequest, "/b", expected, found)
         };
+
         let archive = Archive::open(body).map_err(malformed)?;
         let names: Vec<&str> = archive.names().collect();
         let Some(array) = archive.array(ARRAY).map_err(malformed)?.filter(|_| names.len() == 1)
@@ -80,6 +81,7 @@ impl RightHandSides {
             let found = format!("{} arrays", names.len());
             return Err(invalid("an archive whose only array is named `b`", found));
         };
+
         let (length, columns) = match *array.shape() {
             [length] => (length, 1),
             [length, columns] => (length, columns),
@@ -91,9 +93,11 @@ impl RightHandSides {
                 columns.to_string(),
             ));
         }
+
         let values = numpy::to_columns(array).map_err(malformed)?;
         if let Some(position) = values.iter().position(|value| !value.is_finite()) {
-            let (row, column) = (position % length, position / length);
+            let row = position % length;
+            let column = position / length;
             let found = format!("{} in row {row} of column {column}", values[position]);
             return Err(invalid("finite numbers", found));
         }

@@ -20,6 +20,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
         "gib" | "g" => 1_073_741_824.0,
         _ => return Err(format!("unknown unit `{unit}`; expected B, KiB, MiB, GiB, kB, MB or GB")),
     };
+
     let number: f64 = number
         .trim()
         .parse()

@@ -113,7 +113,8 @@ impl Certificate {
     /// # Errors
     /// Returns the first check that fails.
     pub fn verify(&self, validators: &ValidatorSet) -> Result<(), CertificateError> {
-        let (claimed, found) = (self.statement.validators_digest, validators.digest());
+        let claimed = self.statement.validators_digest;
+        let found = validators.digest();
         if claimed != found {
             return Err(CertificateError::ValidatorSetMismatch { claimed, found });
         }
@@ -131,7 +132,8 @@ impl Certificate {
                 return Err(CertificateError::InvalidSignature(validator.clone()));
             }
         }
-        let (signed, quorum) = (self.signatures.len(), validators.quorum());
+        let signed = self.signatures.len();
+        let quorum = validators.quorum();
         if signed >= quorum { Ok(()) } else { Err(CertificateError::NoQuorum { signed, quorum }) }
     }
 }
@@ -227,7 +229,8 @@ pub fn vector_digest(values: &[f64]) -> Digest {
 }
 
 fn hash_items<const N: usize>(items: impl Iterator<Item = [u8; N]>) -> Digest {
-    let (mut hasher, mut chunk) = (blake3::Hasher::new(), Vec::with_capacity(CHUNK_BYTES / N));
+    let mut hasher = blake3::Hasher::new();
+    let mut chunk = Vec::with_capacity(CHUNK_BYTES / N);
     items.for_each(|item| {
         chunk.push(item);
         if chunk.len() == CHUNK_BYTES / N {

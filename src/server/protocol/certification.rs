@@ -121,9 +121,10 @@ impl Certification {
     /// Lists the validators that did not confirm the solution, each with its reason.
     pub fn describe_unconfirmed(&self) -> String {
         let unconfirmed =
-            self.validators.iter().filter(|it| it.outcome != ValidatorOutcome::Confirmed);
+            self.validators.iter().filter(|report| report.outcome != ValidatorOutcome::Confirmed);
         Vec::from_iter(
-            unconfirmed.map(|it| format!("{} {}", it.validator, it.outcome.description())),
+            unconfirmed
+                .map(|report| format!("{} {}", report.validator, report.outcome.description())),
         )
         .join("; ")
     }
@@ -135,15 +136,19 @@ impl Certification {
 
     /// Returns the number of validators that confirmed or refuted the solution.
     pub fn participants(&self) -> usize {
-        let refuted = self.validators.iter().filter(|it| it.outcome == ValidatorOutcome::Refuted);
+        let refuted =
+            self.validators.iter().filter(|report| report.outcome == ValidatorOutcome::Refuted);
         self.signed + refuted.count()
     }
 
     /// Returns `true` if the quorum was missed only because validators had already signed a later
     /// system version, or a different system for the same version.
     pub fn is_superseded(&self) -> bool {
-        let superseded =
-            self.validators.iter().filter(|it| it.outcome == ValidatorOutcome::Superseded).count();
+        let superseded = self
+            .validators
+            .iter()
+            .filter(|report| report.outcome == ValidatorOutcome::Superseded)
+            .count();
         !self.certified && self.signed + superseded >= self.quorum
     }
 }

@@ -227,7 +227,8 @@ mod tests {
         let edit = r#"{"delta_costs": {"indices": [1], "values": [2]}}"#;
         let invalid = r#"{"delta_costs": {"indices": [1, -1], "values": [2]}}"#;
         let parsed = updates(&format!("[{edit}, {invalid}, 7, {edit}]"));
-        assert!(parsed[0].is_ok() && parsed[3].is_ok());
+        assert!(parsed[0].is_ok());
+        assert!(parsed[3].is_ok());
         let pointers = |parsed: &ParsedUpdate| -> Vec<String> {
             let errors = &parsed.as_ref().unwrap_err().problem.errors;
             errors.iter().map(|entry| entry.pointer.clone()).collect()

@@ -77,10 +77,12 @@ impl Edges {
             columns.take("max", self.max),
             columns.take("limit", self.limit),
         ];
+
         // Memory is reserved for edges that have all their fields.
         if columns.is_ragged {
             return vec![];
         }
+
         let edges = self.from.into_iter().enumerate().map(|(index, from)| {
             let from = from.map(|Id(from)| from);
             let to = ends.next().flatten().map(|Id(to)| to);

@@ -78,9 +78,12 @@ pub fn compute(
     let started = clock();
     let deadline = started.saturating_add(options.time_budget);
     let should_continue = || is_active() && clock() < deadline;
-    let (unknowns, nonzeros) = (system.order(), system.nonzeros());
+
+    let unknowns = system.order();
+    let nonzeros = system.nonzeros();
     let mut solver = EntrySolver::new(system, options.solver, Deadline(&should_continue))?;
     let setup_elapsed = clock().saturating_sub(started);
+
     let mut results = Vec::with_capacity(entries.len());
     let mut lap = clock();
     for (index, &entry) in entries.iter().enumerate() {
@@ -88,6 +91,7 @@ pub fn compute(
         let now = clock();
         results.push((result, now.saturating_sub(std::mem::replace(&mut lap, now))));
     }
+
     Ok(ComputedEntries {
         unknowns,
         nonzeros,

@@ -85,7 +85,8 @@ impl Follow {
 
     /// Follows the entries `ids`.
     pub fn listed(ids: Vec<Id>) -> Self {
-        let (mut indices, mut labels) = (BTreeSet::new(), BTreeSet::new());
+        let mut indices = BTreeSet::new();
+        let mut labels = BTreeSet::new();
         for id in ids {
             match id {
                 Id::Index(index) => indices.insert(index as u32),

@@ -457,7 +457,7 @@ impl XPartial {
     /// Returns the number of entries, with labels counted as entries of the same memory.
     pub fn size(&self) -> usize {
         let entries = self.dense.as_ref().map_or(self.indices.len(), |dense| dense.x().len());
-        entries + self.labels.iter().map(|it| 4 + it.1.len() / 12).sum::<usize>()
+        entries + self.labels.iter().map(|(_, label)| 4 + label.len() / 12).sum::<usize>()
     }
 
     /// Returns the entries at `indices`, which must be ascending. O(k log n) for k indices.
@@ -466,8 +466,12 @@ impl XPartial {
             Some(dense) => Some((*index, dense.get(*index)?)),
             None => Some((*index, self.values[self.indices.binary_search(index).ok()?])),
         };
-        let place = |index| self.labels.binary_search_by_key(index, |it| it.0).ok();
-        let labels = indices.iter().filter_map(place).map(|it| self.labels[it].clone()).collect();
+        let place = |index| self.labels.binary_search_by_key(index, |(labeled, _)| *labeled).ok();
+        let labels = indices
+            .iter()
+            .filter_map(place)
+            .map(|position| self.labels[position].clone())
+            .collect();
         let (indices, values) = indices.iter().filter_map(find).unzip();
         Self { indices, values, labels, largest: None, dense: None, ..*self }
     }

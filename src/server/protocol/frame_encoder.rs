@@ -76,6 +76,7 @@ impl FrameEncoder {
         if (*stage, *format) == (Stage::default(), StreamFormat::Sse) {
             sse::write_event_head(out, frame);
         }
+
         let mut chunk = Chunk { out, max_bytes, stage, next_array: 0 };
         let is_done = match &frame.body {
             FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
@@ -106,6 +107,7 @@ impl FrameEncoder {
                 true
             }
         };
+
         if is_done {
             write_terminator(out, *format);
         }
@@ -124,7 +126,7 @@ struct Chunk<'a> {
 impl Chunk<'_> {
     fn solution(&mut self, frame: &Frame, solution: &Solution) -> Option<()> {
         let head = |out: &mut _| ndjson::write_solution_head(out, frame, solution);
-        self.array(head, &solution.x, |out, it| write_f64(out, *it))?;
+        self.array(head, &solution.x, |out, value| write_f64(out, *value))?;
         solution.labels.iter().try_for_each(|labels| self.labels(labels))?;
         self.out.extend(b"]}\n");
         Some(())
@@ -144,7 +146,11 @@ impl Chunk<'_> {
         let XPartial { indices, values, labels, .. } = &update.x_partial;
         let head = |out: &mut _| ndjson::write_update_head(out, frame, update);
         self.array(head, indices, |out, index| write_u64(out, u64::from(*index)))?;
-        self.array(|out| out.extend(br#"],"values":["#), values, |out, it| write_f64(out, *it))?;
+        self.array(
+            |out| out.extend(br#"],"values":["#),
+            values,
+            |out, value| write_f64(out, *value),
+        )?;
         if !labels.is_empty() {
             self.labels(labels)?;
         }

@@ -90,7 +90,8 @@ impl<const N: usize> FromStr for Hex<N> {
                 *byte = *byte << 4 | digit as u8;
             }
         }
-        let (expected, found) = (2 * N, text.len());
+        let expected = 2 * N;
+        let found = text.len();
         if found == expected { Ok(Self(bytes)) } else { Err(KeyError::Length { expected, found }) }
     }
 }

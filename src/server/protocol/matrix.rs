@@ -151,6 +151,7 @@ impl MatrixObject {
             }
         };
         let mut matrix = infer_format(values, pointer, indices, findings)?;
+
         let is_nested = matrix.pointers.nested_cols.is_some();
         let dimensions = [
             ("/matrix/rows", self.rows, &mut matrix.rows),
@@ -167,6 +168,7 @@ impl MatrixObject {
                 None => findings.reject(pointer, "the number of rows or columns", "nothing"),
             }
         }
+
         if let Some(declared) = self.format {
             matrix.check_format(&declared, findings);
         }
@@ -188,6 +190,7 @@ fn infer_format(
     let names = ["`row_indices`", "`col_indices`", "`row_pointers`", "`col_pointers`"];
     let given = names.into_iter().zip(&indices).filter(|(_, array)| array.is_some());
     let mut given = Vec::from_iter(given.map(|(name, _)| name));
+
     let arrays = match (values, indices.map(|array| array.map(|Numbers(array)| array))) {
         (Values::Rows(rows), [None, None, None, None]) => {
             return Some(from_rows(rows, pointer, findings));
@@ -208,6 +211,7 @@ fn infer_format(
             return None;
         }
     };
+
     Some(MatrixRequest {
         rows: 0,
         cols: 0,

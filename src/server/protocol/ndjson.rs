@@ -37,7 +37,10 @@ pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
         FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
             write_solution_fields(&mut object, solution);
             object.array("x", solution.x.iter(), |out, &value| write_f64(out, value));
-            solution.labels.iter().fold(&mut object, |object, it| object.value("labels", it))
+            solution
+                .labels
+                .iter()
+                .fold(&mut object, |object, labels| object.value("labels", labels))
         }
         FrameBody::Outputs(watched) => object.fields(watched),
         FrameBody::Estimates(estimates) => object.fields(estimates),
@@ -183,6 +186,7 @@ fn write_live(object: &mut JsonObject<'_>, live: &LiveStatus) {
         strategy,
         error_bound,
     } = live;
+
     object.boolean("converged", *converged);
     if *missed_feed_updates {
         object.boolean("missed_feed_updates", true);
@@ -190,11 +194,13 @@ fn write_live(object: &mut JsonObject<'_>, live: &LiveStatus) {
     if *residual_is_bound {
         object.boolean("residual_is_bound", true);
     }
+
     if let Some(SettledVersion { version, residual_norm }) = settled {
         object
             .integer("settled_version", version.0)
             .number("settled_residual_norm", *residual_norm);
     }
+
     if let Some(StrategyStats { name, predicted_ms, elapsed_ms, touched_entries }) = strategy {
         object.object("strategy", |object| {
             object
@@ -204,6 +210,7 @@ fn write_live(object: &mut JsonObject<'_>, live: &LiveStatus) {
                 .integer("touched_entries", *touched_entries);
         });
     }
+
     let ErrorBound { kind, absolute, relative } = error_bound;
     object.object("error_bound", |object| {
         object.text("kind", kind.as_str());

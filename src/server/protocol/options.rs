@@ -328,10 +328,12 @@ mod tests {
         let live = |pairs: &[(&'static str, &'static str)]| {
             from_query(pairs.iter().copied()).unwrap().stream.live
         };
-        assert!(live(&[("live", "true")]) && live(&[("swarm_enabled", "true")]));
+        assert!(live(&[("live", "true")]));
+        assert!(live(&[("swarm_enabled", "true")]));
         assert!(live(&[("live", "true"), ("swarm_enabled", "false")]));
         assert!(live(&[("swarm_enabled", "true"), ("live", "false")]));
-        assert!(!live(&[("live", "false")]) && !live(&[]));
+        assert!(!live(&[("live", "false")]));
+        assert!(!live(&[]));
         let problem = from_query([("live", "2")]).unwrap_err();
         assert_eq!(problem.errors[0].pointer, "?live");
     }

@@ -59,6 +59,7 @@ impl PictureResponse {
             Some(Picture { grid_shape: None, .. }) => PictureKind::Graph,
             None => PictureKind::Profile,
         };
+
         let empty = Picture::default();
         let Picture { grid_shape, unknowns: shown, positions, edges, entries } =
             picture.unwrap_or(empty);
@@ -66,6 +67,7 @@ impl PictureResponse {
         let (diagonal, couplings) = entries
             .map(|PictureEntries { diagonal, off_diagonal }| (diagonal, off_diagonal))
             .unzip();
+
         // Round to shorten the JSON; a hundredth of an edge is invisible.
         let rounded =
             |position: [f64; 2]| position.map(|coordinate| (100.0 * coordinate).round() / 100.0);

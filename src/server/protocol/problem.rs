@@ -243,7 +243,8 @@ impl From<QuotaError> for Problem {
     fn from(error: QuotaError) -> Self {
         // Sessions end or become idle without the client's help, but stored data stays.
         let is_temporary = !error.is_permanent() && error.kind != QuotaKind::StoredBytes;
-        let (quota, limit) = (Some(error.kind), Some(error.limit));
+        let quota = Some(error.kind);
+        let limit = Some(error.limit);
         Self {
             retry_after: is_temporary.then_some(Duration::from_secs(2)),
             extensions: Some(Box::new(ProblemExtensions { quota, limit, ..Default::default() })),
@@ -272,6 +273,7 @@ impl From<MethodError> for Problem {
     fn from(rejection: MethodError) -> Self {
         let detail = rejection.to_string();
         let hint = Error::from(Diagnosis::Rejected(rejection.clone())).hint().map(str::to_owned);
+
         let (kind, pointer) = match &rejection {
             MethodError::ZeroDiagonal { .. }
             | MethodError::NotSymmetric { .. }
@@ -299,6 +301,7 @@ impl From<MethodError> for Problem {
             }
             _ => (None, None),
         };
+
         let entry =
             ProblemEntry { pointer, detail: detail.clone(), expected, found, current: None };
         Self { errors: vec![entry], hint, ..Self::new(kind, detail) }

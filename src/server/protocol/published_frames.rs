@@ -135,7 +135,8 @@ impl PublishedFrames {
         render: impl FnOnce(&[Arc<Frame>]) -> Bytes,
     ) -> Option<&Bytes> {
         let has_many_outputs = self.frames.iter().any(|frame| {
-            matches!(&frame.body, FrameBody::Outputs(it) if it.outputs.len() > MAX_SHARED_OUTPUTS)
+            matches!(&frame.body, FrameBody::Outputs(watched)
+                if watched.outputs.len() > MAX_SHARED_OUTPUTS)
         });
         let is_short =
             self.entries <= MAX_SHARED_ENTRIES && self.solution_entries == 0 && !has_many_outputs;

@@ -250,6 +250,7 @@ impl SessionRecord {
             checkpoint,
         } = self;
         let Checkpoint { matrix, b, network, x, version, accepted, reports } = checkpoint;
+
         let pointers = matrix.indptr().into_raw_storage().into();
         let sequences =
             accepted.sequences().map(|(node, sequence, applied)| (node.into(), sequence, applied));
@@ -257,6 +258,7 @@ impl SessionRecord {
         let watermarks =
             accepted.watermarks().map(|(node, watermark)| (Cow::from(node), watermark));
         let watermarks = watermarks.collect();
+
         let encoded = EncodedSession {
             session: session.bits(),
             tenant: tenant.as_str().into(),
@@ -283,6 +285,7 @@ impl SessionRecord {
                 has_explicit_verification_interval: stream.verification_interval.is_some(),
             },
         };
+
         encode_record(KIND_SESSION, &encoded, 16 * matrix.nnz() + 24 * b.len() + 1_024)
     }
 
@@ -314,10 +317,12 @@ impl SessionRecord {
         if encoded.pointers.first() != Some(&0) {
             return Err(RecordError::Malformed("the first row pointer is not 0".to_owned()));
         }
+
         let n = encoded.b.len();
         let [pointers, indices] = [encoded.pointers, encoded.indices].map(Cow::into_owned);
         let matrix = CsrMatrix::try_new((n, n), pointers, indices, encoded.values.into_owned());
         let matrix = matrix.map_err(|(.., error)| RecordError::Malformed(error.to_string()))?;
+
         let x = encoded.x.into_owned();
         if x.len() != n {
             return Err(RecordError::Malformed(format!(
@@ -325,6 +330,7 @@ impl SessionRecord {
                 x.len()
             )));
         }
+
         let sequences = encoded
             .sequences
             .iter()
@@ -339,6 +345,7 @@ impl SessionRecord {
             accepted: IdempotencyTable::from_parts(sequences, watermarks, encoded.ids.into_owned()),
             reports: encoded.reports.into_owned(),
         };
+
         Ok(Self {
             session: SessionId::from_bits(encoded.session),
             tenant: Tenant::new(&encoded.tenant),
@@ -657,6 +664,7 @@ mod tests {
         let source =
             UpdateSource { node: "meter".to_owned(), key: UpdateKey::Sequence(4), sent_at: None };
         accepted.insert(source, AppliedUpdate::new(&Update::default(), SystemVersion(2)));
+
         SessionRecord {
             last_activity: Timestamp { unix_microseconds: 77 },
             session: SessionId::from_random_bits(7),
@@ -719,7 +727,8 @@ mod tests {
         assert_eq!((decoded.opened_at, decoded.is_attached), (record.opened_at, true));
         assert_eq!((decoded.options, decoded.stream), (record.options, record.stream));
         assert_eq!(decoded.tenant, record.tenant);
-        let (decoded, original) = (decoded.checkpoint, record.checkpoint);
+        let decoded = decoded.checkpoint;
+        let original = record.checkpoint;
         assert_eq!(
             (decoded.matrix, decoded.b, decoded.x),
             (original.matrix, original.b, original.x)

@@ -39,8 +39,9 @@ mod tests {
         let request = SolveRequest::from_json(&json_request(&system, "cg", &options)).unwrap();
         assert_eq!(request.vector, system.b());
         assert_eq!(request.options.tolerance, 1e-3);
-        let (rows, cols) = (request.rows, request.cols);
-        let read = LinearSystem::assemble(rows, cols, request.arrays, request.vector).unwrap();
+        let read =
+            LinearSystem::assemble(request.rows, request.cols, request.arrays, request.vector)
+                .unwrap();
         assert_eq!(read.matrix(), system.matrix());
     }
 }

@@ -30,7 +30,8 @@ pub struct Components {
 
 impl Default for Components {
     fn default() -> Self {
-        let settings = SchemaSettings::draft2020_12().with(|it| it.definitions_path = PATH.into());
+        let settings =
+            SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = PATH.into());
         Self {
             requests: settings.clone().for_deserialize().into_generator(),
             responses: settings.for_serialize().into_generator(),
@@ -57,7 +58,9 @@ impl Components {
         settings.inline_subschemas = true;
         let mut schema = T::json_schema(&mut settings.into_generator());
         RecursiveTransform(normalize_request).transform(&mut schema);
-        optional_fields(&mut schema).for_each(non_null);
+        for field in optional_fields(&mut schema) {
+            non_null(field);
+        }
         schema.get("properties").and_then(Value::as_object).cloned().unwrap_or_default()
     }
 
@@ -105,20 +108,27 @@ fn definitions(mut generator: SchemaGenerator, normalize: fn(&mut Schema)) -> Ob
             all.insert(name.clone(), union);
         }
     }
-    schemas(all.values_mut()).for_each(|schema| RecursiveTransform(normalize).transform(schema));
+    for schema in schemas(all.values_mut()) {
+        RecursiveTransform(normalize).transform(schema);
+    }
     all
 }
 
 /// Adds each variant of a union to `all`, and returns a `oneOf` schema that refers to them.
 fn split_union(union: &Value, suffix: &str, derived: &Object, all: &mut Object) -> Value {
-    let (mut choices, mut mapping) = (vec![], Map::new());
+    let mut choices = vec![];
+    let mut mapping = Map::new();
     for mut variant in variants(union, derived) {
         let tag = variant["properties"]["type"]["const"].as_str();
         let tag = tag.expect("every variant has a `type` tag").to_owned();
         // A variant that has its own field `type` requires it a second time.
-        variant.get_mut("required").and_then(Value::as_array_mut).into_iter().for_each(Vec::dedup);
+        if let Some(required) = variant.get_mut("required").and_then(Value::as_array_mut) {
+            required.dedup();
+        }
         let examples = variant.get_mut("examples").and_then(Value::as_array_mut);
-        examples.into_iter().flatten().for_each(|example| example["type"] = tag.as_str().into());
+        for example in examples.into_iter().flatten() {
+            example["type"] = tag.as_str().into();
+        }
         let capitalized = |word: &str| word[..1].to_ascii_uppercase() + &word[1..];
         let name = tag.split('_').map(capitalized).collect::<String>() + suffix;
         mapping.insert(tag, format!("{PATH}{name}").into());
@@ -135,7 +145,7 @@ fn variants(schema: &Value, derived: &Object) -> Vec<Object> {
     shared.retain(|keyword, _| !["$ref", "x-variant-suffix"].contains(&&**keyword));
     // An `anyOf` may also just list alternatives of required fields.
     let is_union = |keyword: &&str| {
-        ["$ref", "properties"].iter().any(|it| schema[keyword][0].get(it).is_some())
+        ["$ref", "properties"].iter().any(|field| schema[keyword][0].get(field).is_some())
     };
     let parts = if let Some(name) = referenced_name(schema) {
         std::slice::from_ref(&derived[name])
@@ -192,12 +202,15 @@ fn normalize_request(schema: &mut Schema) {
 /// nullable, because the server omits them instead of sending `null`.
 fn normalize_response(schema: &mut Schema) {
     normalize(schema);
-    optional_fields(schema).for_each(non_null);
+    for field in optional_fields(schema) {
+        non_null(field);
+    }
     if schema.get("properties").is_some() {
         schema.insert("additionalProperties".into(), false.into());
     }
     // OpenAPI has no unsigned formats.
-    if schema.get("format").and_then(Value::as_str).is_some_and(|it| it.starts_with("uint")) {
+    if schema.get("format").and_then(Value::as_str).is_some_and(|format| format.starts_with("uint"))
+    {
         schema.insert("format".into(), "int64".into());
     }
 }
@@ -214,7 +227,8 @@ pub fn normalize(schema: &mut Schema) {
         schema.insert("enum".into(), json!([name]));
     }
     if let Some(Value::String(text)) = schema.get_mut("description") {
-        let paragraphs: Vec<_> = text.split("\n\n").map(|it| it.replace('\n', " ")).collect();
+        let paragraphs: Vec<_> =
+            text.split("\n\n").map(|paragraph| paragraph.replace('\n', " ")).collect();
         *text = paragraphs.join("\n\n").replace("[`", "`").replace("`]", "`");
     }
 }
@@ -231,7 +245,8 @@ fn unit_variants(choices: &Value) -> Option<Vec<Value>> {
 pub fn optional_fields(schema: &mut Schema) -> impl Iterator<Item = &mut Schema> {
     let required = schema.get("required").and_then(Value::as_array).cloned().unwrap_or_default();
     let fields = schema.get_mut("properties").and_then(Value::as_object_mut).into_iter().flatten();
-    schemas(fields.filter(move |(name, _)| required.iter().all(|it| it != *name)).map(|(_, it)| it))
+    let optional = fields.filter(move |(name, _)| required.iter().all(|listed| listed != *name));
+    schemas(optional.map(|(_, field)| field))
 }
 
 fn schemas<'a>(
@@ -252,7 +267,9 @@ fn collect_references(value: &Value, all: &Object, used: &mut BTreeSet<String>) 
     }
     let fields = value.as_object().into_iter().flat_map(Map::values);
     let children = fields.chain(value.as_array().into_iter().flatten());
-    children.for_each(|child| collect_references(child, all, used));
+    for child in children {
+        collect_references(child, all, used);
+    }
 }
 
 #[cfg(test)]
@@ -268,7 +285,8 @@ mod tests {
             let mut components = Components::default();
             let reference = components.response::<T>();
             let schema = &components.used_by(&reference)[&*T::schema_name()];
-            let derived = schema["enum"].as_array().unwrap().iter().map(|it| it.as_str().unwrap());
+            let derived =
+                schema["enum"].as_array().unwrap().iter().map(|name| name.as_str().unwrap());
             assert_eq!(BTreeSet::from_iter(derived), BTreeSet::from_iter(names.iter().copied()));
         }
         check::<MethodName>(&MethodName::ALL.map(MethodName::as_str));

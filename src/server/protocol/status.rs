@@ -146,7 +146,8 @@ pub struct NetworkStatus {
 
 impl From<&Network> for NetworkStatus {
     fn from(network: &Network) -> Self {
-        let (labels, edges) = (network.labels().is_some(), network.edge_count());
+        let labels = network.labels().is_some();
+        let edges = network.edge_count();
         Self { labels, edges, outputs: network.output_count() - edges }
     }
 }

@@ -93,8 +93,10 @@ impl SystemSnapshot {
     /// Returns the system as a JSON solve request, in chunks that are rendered on demand. Every
     /// number parses back to the same bits.
     pub fn json_chunks(&self, network_fields: Vec<u8>) -> impl Iterator<Item = Vec<u8>> {
-        let (rows, n) = (Rows::from_matrix(&self.matrix), self.b.len());
-        let (version, nnz) = (self.system_version.0, self.matrix.nnz());
+        let rows = Rows::from_matrix(&self.matrix);
+        let n = self.b.len();
+        let version = self.system_version.0;
+        let nnz = self.matrix.nnz();
         let head = format!(r#"{{"system_version":{version}"#);
         let dimensions = format!(r#","matrix":{{"rows":{n},"cols":{n},"nnz":{nnz},"#);
         let injection = self.network.as_ref().and_then(Network::b);

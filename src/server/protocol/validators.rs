@@ -55,7 +55,7 @@ impl ValidatorSet {
         }
         for (index, ValidatorInfo { name, public_key }) in validators.iter().enumerate() {
             if !(1..=MAX_NAME_BYTES).contains(&name.len())
-                || !name.bytes().all(|it| it.is_ascii_graphic())
+                || !name.bytes().all(|byte| byte.is_ascii_graphic())
             {
                 return Err(ValidatorSetError::InvalidName(
                     index,
@@ -98,7 +98,9 @@ impl ValidatorSet {
     /// Returns `true` if `name` is a validator in the set and `signature` is its signature of
     /// `message`.
     pub fn verify(&self, name: &str, message: &[u8], signature: &Signature) -> bool {
-        self.validators.iter().any(|it| it.name == name && it.public_key.verify(message, signature))
+        self.validators.iter().any(|validator| {
+            validator.name == name && validator.public_key.verify(message, signature)
+        })
     }
 
     /// Returns one BLAKE3 hash of the whole set, over each validator's public key, name and a

@@ -397,8 +397,8 @@ impl fmt::Display for Event {
                 write!(f, "session_opened {session} n={unknowns} nnz={nonzeros} {method}")
             }
             Self::Measured(measurement) => write!(f, "measured {measurement:?}"),
-            Self::RequestServed(it) => {
-                write!(f, "request {} {} {}", it.method, it.route, it.status)
+            Self::RequestServed(request) => {
+                write!(f, "request {} {} {}", request.method, request.route, request.status)
             }
             Self::MessageDenied(problem, _) => write!(f, "message_denied {}", problem.code()),
             Self::TlsCertificateChecked { expires_at } => write!(f, "tls_expiry {expires_at}"),

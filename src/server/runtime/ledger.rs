@@ -116,7 +116,7 @@ impl Ledger {
         let mut ledger = Self { disk, entries, by_age, slots, max_slots: MAX_SLOTS, dirty };
         // A crash can leave the file extended with zero-filled slots. Nothing was signed for those.
         for (slot, bytes) in
-            contents.chunks(SLOT_BYTES).enumerate().filter(|it| it.1 != [0; SLOT_BYTES])
+            contents.chunks(SLOT_BYTES).enumerate().filter(|(_, bytes)| *bytes != [0; SLOT_BYTES])
         {
             if bytes[0] != FORMAT_VERSION {
                 return Err(io::Error::other(format!(
@@ -159,7 +159,8 @@ impl Ledger {
             Some((slot, _)) => *slot,
             None => self.allocate_slot(now, retention)?,
         };
-        let (version, system) = (statement.system_version, statement.system_digests());
+        let version = statement.system_version;
+        let system = statement.system_digests();
         self.insert(slot, Entry { session, version, system, signed_at: now });
         self.dirty.insert(session);
         Ok(())
@@ -217,8 +218,8 @@ impl Entry {
     /// system digests and signing time, followed by their truncated BLAKE3 hash.
     fn to_bytes(self) -> Vec<u8> {
         let Self { session, version, system: [matrix, vector], signed_at } = self;
-        let (version, signed_at) =
-            (version.0.to_le_bytes(), signed_at.unix_microseconds.to_le_bytes());
+        let version = version.0.to_le_bytes();
+        let signed_at = signed_at.unix_microseconds.to_le_bytes();
         let mut bytes = [
             &[FORMAT_VERSION][..],
             &session.bits().to_le_bytes(),

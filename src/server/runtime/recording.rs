@@ -108,7 +108,8 @@ impl RecordedEvent {
                 Self::Released { session, reason: reason.as_str().to_owned() }
             }
             Event::QuantumDone { session, state, .. } => {
-                let residual_norm = state.map(|it| it.residual_norm).filter(|it| it.is_finite())?;
+                let residual_norm =
+                    state.map(|state| state.residual_norm).filter(|norm| norm.is_finite())?;
                 Self::State { session, residual_norm }
             }
             Event::SolutionConfirmed { session, version } => Self::Vote { session, version },

@@ -48,8 +48,13 @@ impl Timeline {
     /// Fails if the operating system is out of resources.
     pub fn runtime(&self) -> io::Result<Runtime> {
         // Use a weak reference to avoid a cycle: the stored wakers keep the runtime alive.
-        let (state, timeline) = (Arc::downgrade(&self.0), self.clone());
-        let advance = move || state.upgrade().into_iter().for_each(|state| Self(state).advance());
+        let state = Arc::downgrade(&self.0);
+        let timeline = self.clone();
+        let advance = move || {
+            if let Some(state) = state.upgrade() {
+                Self(state).advance();
+            }
+        };
         let runtime = Builder::new_current_thread().on_thread_park(advance).build()?;
         runtime.spawn(poll_fn(move |context| {
             timeline.sleepers().driver_waker = Some(context.waker().clone());
@@ -151,11 +156,13 @@ mod tests {
 
     #[test]
     fn sleepers_wake_in_deadline_order_without_real_delay() {
-        let (timeline, woken) = (Timeline::default(), RefCell::new(vec![]));
+        let timeline = Timeline::default();
+        let woken = RefCell::new(vec![]);
         let year = Duration::from_secs(365 * 24 * 3_600);
         let delays = [year, Duration::from_nanos(3), Duration::ZERO, Duration::from_nanos(3)];
         let sleepers = (0..).zip(delays).map(|(id, delay)| {
-            let (timeline, woken) = (&timeline, &woken);
+            let timeline = &timeline;
+            let woken = &woken;
             async move {
                 timeline.sleep(delay).await;
                 woken.borrow_mut().push((id, timeline.now().since(Moment::default())));
@@ -183,8 +190,8 @@ mod tests {
     fn dropped_sleep_is_deregistered() {
         let timeline = Timeline::default();
         timeline.runtime().expect("failed to build the runtime").block_on(async {
-            let (long, short) = (Duration::from_secs(9), Duration::from_secs(1));
-            let (long, short) = (timeline.sleep(long), timeline.sleep(short));
+            let long = timeline.sleep(Duration::from_secs(9));
+            let short = timeline.sleep(Duration::from_secs(1));
             drop(select(long, short).await);
             timeline.sleep(Duration::from_secs(60)).await;
         });

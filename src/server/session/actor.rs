@@ -106,6 +106,7 @@ impl Session {
         if let Some(restored) = &seed.restored {
             publisher.resume_after(restored.initial_sequence, restored.final_sequence);
         }
+
         let keys = links.coordinator.as_ref().and(environment.keys.as_ref());
         let validators = keys.map(|keys| keys.validators.all().iter());
         let context = SessionContext {
@@ -116,12 +117,13 @@ impl Session {
             store_activity: links
                 .store
                 .as_ref()
-                .map_or_else(StoreActivity::default, |it| it.store_activity.clone()),
+                .map_or_else(StoreActivity::default, |store| store.store_activity.clone()),
             validators: validators.map(|all| all.map(|info| info.name.clone()).collect()),
             rng: environment.entropy.stream(&format!("checks of {id}")),
             was_live: (seed.restored.is_some() || seed.imported.is_some())
                 && !environment.has_seeded_bug(SeededBug::EndsRestoredSession),
         };
+
         Self {
             id,
             stall_timeout: config.stall_timeout,
@@ -138,7 +140,8 @@ impl Session {
     /// follow-up inputs.
     fn dispatch(&mut self, input: Input, ctx: &mut Context<Self>) {
         self.environment.recorder.trace(self.id, || labels::of_input(&input));
-        let (mut first, mut inputs) = (Some(input), VecDeque::new());
+        let mut first = Some(input);
+        let mut inputs = VecDeque::new();
         if cfg!(debug_assertions) {
             inputs.extend(
                 first.take().into_iter().flat_map(|input| self.seeded_bugs.filter_input(input)),
@@ -171,7 +174,8 @@ impl Session {
             }
             Effect::Subscribe { subscription, subscribe } => {
                 let Subscribe { subscriber, audience, follow, from } = subscribe;
-                let (monitor, gone) = (subscriber.monitor(), ctx.address().recipient());
+                let monitor = subscriber.monitor();
+                let gone = ctx.address().recipient();
                 let watchdog = SubscriberWatchdog { session, subscription, monitor, gone };
                 actix_rt::spawn(watchdog.run(self.environment.clone(), self.stall_timeout));
                 self.publisher.subscribe(subscription, subscriber, audience, follow, from);
@@ -332,8 +336,10 @@ impl Handler<ApplyUpdates> for Session {
     fn handle(&mut self, request: ApplyUpdates, ctx: &mut Self::Context) {
         let ApplyUpdates { updates, span, reply_to } = request;
         if self.environment.should_fill_queues() && self.state.update_rejection().is_none() {
-            let (pending, max_pending) = (MAX_PENDING_EDITS, MAX_PENDING_EDITS);
-            let full = NodeError::TooManyPending { pending, max_pending };
+            let full = NodeError::TooManyPending {
+                pending: MAX_PENDING_EDITS,
+                max_pending: MAX_PENDING_EDITS,
+            };
             // A failed send only means that the caller has disconnected.
             return drop(reply_to.send(Err(full)));
         }

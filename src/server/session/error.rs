@@ -233,9 +233,11 @@ impl From<NodeError> for Problem {
     fn from(error: NodeError) -> Self {
         use NodeError as Error;
         use ProblemKind as Kind;
+
         let detail = error.to_string();
         let problem = |kind| Self::new(kind, &detail);
         let temporary = |kind, retry_after| problem(kind).with_retry_after(retry_after);
+
         match error {
             Error::Forbidden(permission) => Self::forbidden(permission),
             Error::UnknownSession(_)

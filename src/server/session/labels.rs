@@ -39,7 +39,8 @@ impl Labeled for UpdateVerdicts {
 
 impl Labeled for Verification {
     fn label(&self) -> Label {
-        let (outcome, version) = (self.probe.outcome().as_str(), self.probe.system_version.0);
+        let outcome = self.probe.outcome().as_str();
+        let version = self.probe.system_version.0;
         Label::new("Verification").detail(format!("{outcome} at version {version}"))
     }
 }

@@ -99,6 +99,7 @@ impl TryFrom<PreparedSolve> for PreparedSession {
                 &error,
             )
         })?;
+
         let analysis = Analysis::new(&system);
         let prepared = Self::new(system, analysis, initial_guess, options, stream);
         let prepared = prepared.map_err(|error| match error.diagnosis() {
@@ -111,6 +112,7 @@ impl TryFrom<PreparedSolve> for PreparedSession {
                 "to solve the system once, turn off `live` (`real_time` in MCP) and the swarm",
             ),
         })?;
+
         let prepared = prepared
             .with_network(network)
             .map_err(|error| Problem::new(ProblemKind::InvalidSystem, error.to_string()))?;

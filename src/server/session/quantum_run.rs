@@ -41,10 +41,12 @@ impl QuantumRun {
             requested_at,
             cancel,
         } = quantum;
+
         let waited = environment.clock.now().since(requested_at);
         environment.recorder.record(Event::QuantumStarted { session, worker, lane, waited });
         let budget = QuantumBudget { fair_share: budget, queue, edits: pending_edits, lane };
         let mut stopwatch = environment.stopwatch();
+
         if let Some(injector) = &environment.fault_injector {
             solve.set_observer(session, injector.clone());
         }
@@ -52,11 +54,17 @@ impl QuantumRun {
             solve.solver_mut().inject_fault(fault);
         }
         let inject_panic = solve.solver().is_settled() && environment.should_fail_worker(session);
-        let result = panics::catch(|| match cancel.is_cancelled() {
-            // `resume_unwind` skips the panic hook, so the injected panic is not printed.
-            _ if inject_panic => resume_unwind(Box::new("injected worker failure")),
-            true => QuantumReport::default(),
-            false => solve.run(input, &budget, &mut stopwatch, &cancel),
+
+        let result = panics::catch(|| {
+            if inject_panic {
+                // `resume_unwind` skips the panic hook, so the injected panic is not printed.
+                resume_unwind(Box::new("injected worker failure"));
+            }
+            if cancel.is_cancelled() {
+                QuantumReport::default()
+            } else {
+                solve.run(input, &budget, &mut stopwatch, &cancel)
+            }
         })
         .map(|report| (solve, report));
         (Self { session, worker, done: QuantumDone { result } }, stopwatch)

@@ -86,6 +86,7 @@ pub fn restore(
     let Checkpoint { matrix, b, network, x, version: durable_version, accepted, reports } =
         checkpoint;
     let system = LinearSystem::new(matrix, b)?;
+
     // Updates carry no time, so the restore stands in for the latest one.
     let last_activity = if has_updates { now } else { last_activity };
     epochs.begin(stored.epoch, durable_version);
@@ -98,6 +99,7 @@ pub fn restore(
         accepted: accepted.clone(),
         reports: reports.clone(),
     });
+
     let prepared = PreparedSession::for_restore(system, x, options, stream)
         .and_then(|prepared| prepared.with_network(network));
     let mut prepared = prepared.map_err(|error| RecoveryError::Solver(error.to_string()))?;
@@ -106,6 +108,7 @@ pub fn restore(
             "the last record written before the restart was incomplete and has been discarded";
         prepared.warnings.push(Warning { pointer: String::new(), detail: detail.to_owned() });
     }
+
     let age = now.duration_since(opened_at);
     let restored = RestoredState {
         session,

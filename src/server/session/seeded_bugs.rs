@@ -40,7 +40,9 @@ impl SeededBugs {
             (Input::QuantumDone(result), _) => {
                 self.is_on_worker = false;
                 let results = result.iter_mut().flat_map(|(_, report)| &mut report.query_results);
-                results.flatten().for_each(|result| corrupt_query_result(result, bug));
+                for result in results.flatten() {
+                    corrupt_query_result(result, bug);
+                }
             }
             (Input::Updates { updates, .. }, SeededBug::SkipsDeduplication) => {
                 for update in updates.iter_mut() {
@@ -53,11 +55,13 @@ impl SeededBugs {
             }
             _ => {}
         }
+
         let is_delayable = matches!(&input, Input::Updates { .. })
             || matches!(&input, Input::Query { query, .. } if query.needs_worker());
         if !is_delayable {
             return vec![input];
         }
+
         self.delayed.push(input);
         if self.is_on_worker && bug == SeededBug::LosesWakeup {
             vec![]
@@ -94,7 +98,9 @@ impl SeededBugs {
                     }
                 }
                 (Effect::ReplyToQuery(_, Ok(QueryResult::Solution(read))), _) => {
-                    read.state.iter_mut().for_each(|state| corrupt_solution(state, bug));
+                    if let Some(state) = &mut read.state {
+                        corrupt_solution(state, bug);
+                    }
                 }
                 _ => {}
             }
@@ -108,8 +114,12 @@ impl SeededBugs {
 /// found, invents one, or gives a result the wrong version.
 fn corrupt_query_result(result: &mut QueryResult, bug: SeededBug) {
     let mislabeled = match (&mut *result, bug) {
-        (QueryResult::Outputs(it), SeededBug::MislabelsOutputs) => Some(&mut it.system_version),
-        (QueryResult::System(it), SeededBug::MislabelsSystem) => Some(&mut it.system_version),
+        (QueryResult::Outputs(outputs), SeededBug::MislabelsOutputs) => {
+            Some(&mut outputs.system_version)
+        }
+        (QueryResult::System(system), SeededBug::MislabelsSystem) => {
+            Some(&mut system.system_version)
+        }
         _ => None,
     };
     if let Some(version) = mislabeled {
@@ -131,7 +141,9 @@ fn corrupt_frame(body: &mut FrameBody, bug: SeededBug) {
     match bug {
         SeededBug::ReportsRelativeResidual => solution.residual_norm = solution.relative_residual,
         SeededBug::ReportsSolvedAsExact if solution.converged => {
-            solution.accuracy.iter_mut().for_each(|accuracy| accuracy.error_bound.absolute = 0.0);
+            if let Some(accuracy) = &mut solution.accuracy {
+                accuracy.error_bound.absolute = 0.0;
+            }
         }
         _ => {}
     }
@@ -144,7 +156,9 @@ fn corrupt_solution(state: &mut SolutionState, bug: SeededBug) {
         }
         SeededBug::ReportsRelativeResidual => state.residual_norm = state.relative_residual,
         SeededBug::ReportsSolvedAsExact if state.converged => {
-            state.accuracy.iter_mut().for_each(|accuracy| accuracy.error_bound.absolute = 0.0);
+            if let Some(accuracy) = &mut state.accuracy {
+                accuracy.error_bound.absolute = 0.0;
+            }
         }
         _ => {}
     }

@@ -153,7 +153,8 @@ impl Solve {
         reports: Reports,
     ) {
         self.solver.set_initial_version(version.0);
-        (self.accepted, self.reports) = (accepted, reports);
+        self.accepted = accepted;
+        self.reports = reports;
     }
 
     /// Frees everything that only further steps need. Afterward the solve only serves queries.
@@ -161,7 +162,9 @@ impl Solve {
         self.solver.release_workspace();
         self.estimator = Estimator::default();
         self.changes = ChangeTracker::new(vec![], PartialXLimit::AtMost(0));
-        (self.setup_job, self.has_unpublished_state, self.is_retired) = (None, false, true);
+        self.setup_job = None;
+        self.has_unpublished_state = false;
+        self.is_retired = true;
     }
 
     pub fn is_retired(&self) -> bool {
@@ -236,7 +239,8 @@ impl Solve {
     /// Copies the current system, `x`, the idempotency keys and the agents' reports. O(nnz + keys +
     /// reported values).
     pub fn checkpoint(&mut self) -> Checkpoint {
-        let (accepted, reports) = (self.accepted.clone(), self.reports.clone());
+        let accepted = self.accepted.clone();
+        let reports = self.reports.clone();
         Checkpoint { accepted, reports, ..Checkpoint::from_solver(&mut self.solver) }
     }
 
@@ -304,6 +308,7 @@ impl Solve {
             }
             None => UpdateBatch::new(input, (self.lane(), budget.lane)),
         };
+
         if self.last_published.is_none() && batch.verdicts.is_empty() {
             self.publish(None, stopwatch, &mut batch.reports);
         }
@@ -311,6 +316,7 @@ impl Solve {
             self.unfinished = Some(Unfinished::Updates(Box::new(batch)));
             return QuantumReport { elapsed: stopwatch.elapsed(), ..Default::default() };
         }
+
         let UpdateBatch {
             input,
             lanes,
@@ -325,15 +331,18 @@ impl Solve {
             ..
         } = batch;
         let QuantumInput { queries, agents, setup, correction, recording, .. } = input;
+
         let needs_checkpoint =
             recording.checkpoint || (is_replaced || has_grown) && recording.updates;
         let checkpoint = needs_checkpoint.then(|| Box::new(self.checkpoint()));
         if checkpoint.is_some() {
             stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
         }
+
         if is_replaced {
             // The setup and the correction were for the old system, and are dropped.
-            let (unknowns, nonzeros) = (self.solver.order(), self.solver.nonzeros());
+            let unknowns = self.solver.order();
+            let nonzeros = self.solver.nonzeros();
             reports.push(Report::Replaced(SystemReplaced { unknowns, nonzeros }));
             self.publish(None, stopwatch, &mut reports);
             let elapsed = stopwatch.elapsed();
@@ -347,8 +356,10 @@ impl Solve {
                 ..Default::default()
             };
         }
-        let ended = setup.and_then(|it| self.install_setup(it, stopwatch, &mut reports));
-        let corrected = correction.and_then(|it| self.correct(it, stopwatch, &mut reports));
+
+        let ended = setup.and_then(|setup| self.install_setup(setup, stopwatch, &mut reports));
+        let corrected =
+            correction.and_then(|correction| self.correct(correction, stopwatch, &mut reports));
         let outcome = ended.or(corrected.map(Outcome::Stopped));
         let report = QuantumReport {
             verdicts,
@@ -457,6 +468,7 @@ impl Solve {
             self.publish(None, stopwatch, reports);
             return StepOutcome::Continue;
         }
+
         let step = self.solver.advance(stopwatch);
         let has_run_ended = take(&mut self.solver.activity().has_run_ended);
         let is_solved = self.solver.state().settlement.is_some();
@@ -464,6 +476,7 @@ impl Solve {
             matches!(step, StepReport::Settled(_) | StepReport::Advanced { has_moved: true, .. });
         self.has_unpublished_state |= has_run_ended;
         self.record_step(step, stopwatch, reports);
+
         if !(has_moved || has_run_ended && self.has_unpublished_state) {
             if self.update_every.is_preview_due(self.since_publish, self.copy_work())
                 && self.solver.show_progress()
@@ -472,6 +485,7 @@ impl Solve {
             }
             return StepOutcome::Continue;
         }
+
         let publish_work = self.publish_work(None);
         let is_solution =
             has_run_ended && is_solved && self.since_publish.should_publish_run_end(publish_work);
@@ -595,7 +609,8 @@ mod tests {
     ) -> QuantumReport {
         let charged = WorkCost::Charged { picoseconds_per_nonzero: 1_000 };
         let mut stopwatch = Stopwatch::start(clock, charged);
-        let (queue, edits) = (QueueLength::default(), QueueLength::default());
+        let queue = QueueLength::default();
+        let edits = QueueLength::default();
         let budget = QuantumBudget { fair_share: Duration::from_millis(1), queue, edits, lane };
         solve.run(input, &budget, &mut stopwatch, &CancelToken::new())
     }
@@ -635,15 +650,18 @@ mod tests {
         let solver = Solver::open(system, None, Some(guess), options, Mode::Live).unwrap();
         let every = UpdateEvery::Auto;
         let mut solve = Solve::new(solver, PartialXLimit::AtMost(4), every);
+
         let clock = Clock::system();
         let run = |solve: &mut Solve, updates, lane| {
             run_quantum(&clock, solve, QuantumInput { updates, ..QuantumInput::default() }, lane)
         };
+
         run(&mut solve, vec![], next);
         while solve.has_work() {
             run(&mut solve, vec![], next);
         }
         assert_eq!((solve.lane(), solve.solver().is_settled()), (Lane::Short, true));
+
         let mut update = Update::default();
         update.edit_b(0, Change::Add(5.0), None);
         let before = solve.solver().iterations();
@@ -654,6 +672,7 @@ mod tests {
             (before, &vec![]),
             "the first lane takes no step"
         );
+
         assert_eq!((solve.lane(), solve.solver().is_settled()), (next, false));
         run(&mut solve, vec![], next);
         assert!(solve.solver().iterations() > before, "the next lane takes the step");
@@ -668,16 +687,22 @@ mod tests {
         let solver = Solver::open(system, None, None, Options::default(), Mode::Live);
         let mut solve = Solve::new(solver.unwrap(), PartialXLimit::AtMost(4), UpdateEvery::Auto);
         let clock = Clock::simulated(&Timeline::default(), Timestamp { unix_microseconds: 0 });
-        let (mut x, mut product) = (vec![0.0; b.len()], vec![0.0; b.len()]);
-        let (mut elapsed, mut measured) = (Duration::ZERO, 0);
+
+        let mut x = vec![0.0; b.len()];
+        let mut product = vec![0.0; b.len()];
+        let mut elapsed = Duration::ZERO;
+        let mut measured = 0;
         // The first changes adapt the thresholds to their size, which takes O(n).
         const WARM_UP: u32 = 20;
+
         for change in 0..WARM_UP + changes {
             let row = change as usize * 7_919 % b.len();
             let mut update = Update::default();
             update.edit_b(row, Change::Add(0.5), None);
             b[row] += 0.5;
-            let (mut updates, mut last) = (vec![SourcedUpdate::new(update, None)], None);
+            let mut updates = vec![SourcedUpdate::new(update, None)];
+            let mut last = None;
+
             while !updates.is_empty() || solve.has_work() {
                 let input = QuantumInput { updates: take(&mut updates), ..Default::default() };
                 let report = run_quantum(&clock, &mut solve, input, Lane::Short);
@@ -685,20 +710,22 @@ mod tests {
                 for report in report.reports {
                     let Report::State(state) = report else { continue };
                     let entries = state.changes.indices.iter().zip(&state.changes.values);
-                    entries.for_each(|(&index, &value)| x[index as usize] = value);
+                    for (&index, &value) in entries {
+                        x[index as usize] = value;
+                    }
                     measured += u32::from(change >= WARM_UP && !state.residual_is_bound);
                     last = Some(state);
                 }
             }
+
             assert!(x == solve.solver_mut().iterate(), "the published changes reproduce x");
             if change % 16 == 0 {
                 weir_solver::advanced::Rows::from_matrix(&matrix).product(&x, &mut product);
                 let squares = b.iter().zip(&product).map(|(b, product)| (b - product).powi(2));
-                let (found, claimed) = (squares.sum::<f64>().sqrt(), last.unwrap().residual_norm);
-                assert!(
-                    found <= claimed * 1.001
-                        && claimed <= solve.solver().state().residual_threshold
-                );
+                let found = squares.sum::<f64>().sqrt();
+                let claimed = last.unwrap().residual_norm;
+                assert!(found <= claimed * 1.001);
+                assert!(claimed <= solve.solver().state().residual_threshold);
             }
         }
         (elapsed / changes, measured)
@@ -707,21 +734,28 @@ mod tests {
     #[test]
     fn long_iteration_publishes_true_intermediate_states_during_a_storm() {
         let (matrix, _) = gallery::heat_step(200, 200.0, 1).unwrap().into_parts();
-        let (rows, n) = (weir_solver::advanced::Rows::from_matrix(&matrix), matrix.rows());
-        let (mut exact, mut x, mut b) = (vec![1.0; n], vec![1.0; n], vec![0.0; n]);
+        let rows = weir_solver::advanced::Rows::from_matrix(&matrix);
+        let n = matrix.rows();
+        let mut exact = vec![1.0; n];
+        let mut x = vec![1.0; n];
+        let mut b = vec![0.0; n];
         rows.product(&exact, &mut b);
         let system = LinearSystem::new(matrix.clone(), b).unwrap();
         let options = Options { method: MethodName::Jacobi, ..Options::default() };
         let solver = Solver::open(system, None, Some(x.clone()), options, Mode::Live).unwrap();
         let mut solve = Solve::new(solver, PartialXLimit::All, UpdateEvery::Auto);
         let clock = Clock::simulated(&Timeline::default(), Timestamp { unix_microseconds: 0 });
+
         let mut states = 0;
         for round in 0..200 {
             // `A` is symmetric, so adding a row to `b` adds 1 to one entry of the solution.
-            let (row, mut update) = (round * 7_919 % n, Update::default());
-            rows.entries(row)
-                .for_each(|(col, it)| _ = update.edit_b(col as usize, Change::Add(it), None));
+            let row = round * 7_919 % n;
+            let mut update = Update::default();
+            for (col, coefficient) in rows.entries(row) {
+                _ = update.edit_b(col as usize, Change::Add(coefficient), None);
+            }
             exact[row] += 1.0;
+
             let input = QuantumInput {
                 updates: vec![SourcedUpdate::new(update, None)],
                 ..Default::default()
@@ -730,19 +764,18 @@ mod tests {
                 let Report::State(StateReport { changes, live: Some(live), .. }) = report else {
                     continue;
                 };
-                changes
-                    .indices
-                    .iter()
-                    .zip(changes.values)
-                    .for_each(|(&row, it)| x[row as usize] = it);
-                let error = x.iter().zip(&exact).map(|(x, it)| (x - it).abs()).fold(0.0, f64::max);
-                assert!(
-                    error <= live.error_bound.absolute && live.error_bound.absolute.is_finite()
-                );
+                for (&row, value) in changes.indices.iter().zip(changes.values) {
+                    x[row as usize] = value;
+                }
+                let error =
+                    x.iter().zip(&exact).map(|(x, exact)| (x - exact).abs()).fold(0.0, f64::max);
+                assert!(error <= live.error_bound.absolute);
+                assert!(live.error_bound.absolute.is_finite());
                 // The first update is being solved, and the others wait for that.
                 states += u32::from(live.settlement.is_none() && (x[0] - 2.0).abs() < 0.1);
             }
         }
+
         assert!(states >= 3, "{states} intermediate states");
     }
 
@@ -835,8 +868,8 @@ mod tests {
                 run_until_idle(&mut solve);
                 assert!(solve.solver().is_settled());
                 // 4 of the bytes per row label the connected components, if there are several.
-                let (bytes, max_bytes) =
-                    (solve.memory_bytes(), (40 * nonzeros + 68 * ORDER) as u64);
+                let bytes = solve.memory_bytes();
+                let max_bytes = (40 * nonzeros + 68 * ORDER) as u64;
                 assert!(
                     bytes <= max_bytes,
                     "{bytes} bytes for {nonzeros} nonzeros, expected at most {max_bytes}"
@@ -852,6 +885,7 @@ mod tests {
         let solver = Solver::open(system, None, None, Options::default(), Mode::Live).unwrap();
         let mut solve = Solve::new(solver, PartialXLimit::AtMost(4), UpdateEvery::Auto);
         let clock = Clock::system();
+
         let keyed = |id: usize| {
             let mut update = Update::default();
             update.edit_b(0, Change::Add(1.0), None);
@@ -871,6 +905,7 @@ mod tests {
         };
         let is_accepted =
             |verdict: &UpdateVerdict| matches!(verdict, UpdateVerdict::Accepted { .. });
+
         for from in (0..MIN_IDS).step_by(BATCH) {
             assert!(verdicts(1, from, BATCH).iter().all(is_accepted));
         }

@@ -253,8 +253,8 @@ impl State {
         });
         let restored = restored.map(|mut restored| {
             let first = durability::epoch_start(restored.epoch);
-            (published.sequence, published.system_version) =
-                (restored.initial_sequence, SystemVersion(first));
+            published.sequence = restored.initial_sequence;
+            published.system_version = SystemVersion(first);
             let accepted = std::mem::take(&mut restored.accepted);
             solve.start_at_version(
                 SystemVersion(first),
@@ -386,6 +386,7 @@ impl State {
             self.record(Event::ValidatorsMissing { session: self.id });
             warnings.push(warning);
         }
+
         self.publish_opened(warnings);
         if let Some(checkpoint) = checkpoint {
             self.send_replica(&checkpoint, ToCoordinator::Opened);
@@ -397,6 +398,7 @@ impl State {
         if let Some(first) = subscriber {
             self.on_subscribe(first);
         }
+
         if let Some(remaining) = self.remaining_lifetime() {
             self.effects.push(Effect::SetTimer(Timer::Deadline, remaining));
         }
@@ -412,6 +414,7 @@ impl State {
         if self.has_ended() {
             return self.on_quantum_done_after_end(result);
         }
+
         let end_reason = match self.lifecycle {
             Lifecycle::Ending(reason) => Some(reason),
             _ => None,
@@ -426,7 +429,9 @@ impl State {
         if let Some(lane) = solve.unfinished_lane() {
             return self.run_quantum(solve, QuantumInput::default(), lane, Workload::Other);
         }
-        let (outcome, elapsed) = (report.outcome.take(), report.elapsed);
+
+        let outcome = report.outcome.take();
+        let elapsed = report.elapsed;
         self.apply_quantum_report(solve, report, end_reason.is_some());
         // Copying `x` for readers can be slow, so send the acknowledgements and frames first.
         self.effects.push(Effect::Enqueue(Box::new(Input::QuantumPublished {
@@ -474,6 +479,7 @@ impl State {
         if let Some(job) = solve.take_setup_job() {
             self.start_setup(job);
         }
+
         self.forward_to_coordinator(&report.updates);
         let had_missed_feed_updates = self.stream.has_missed_feed_updates();
         self.persist(&mut report);
@@ -481,6 +487,7 @@ impl State {
             // The state that subscribers have is not marked, and a gap alone does not change it.
             solve.request_publish();
         }
+
         self.summary.refresh(&solve);
         self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
         self.published.system_version = solve.system_version();
@@ -493,6 +500,7 @@ impl State {
         self.has_solved |= solve.solver().is_settled();
         let growth_means_divergence = solve.solver().state().growth_means_divergence;
         self.lifecycle = Lifecycle::Local(solve);
+
         if report.accepted.updates > 0 {
             self.schedule_expiry_check();
         }
@@ -500,6 +508,7 @@ impl State {
         self.complete_queries(&mut report, is_ending);
         self.measure_quantum(iterations, report.accepted.updates, &report.reports);
         self.measure_agents(&report);
+
         let mut bodies: Vec<FrameBody> = self.complete_updates(&mut report).into_iter().collect();
         bodies.append(&mut self.feed.errors);
         for report in report.reports {
@@ -528,6 +537,7 @@ impl State {
             let step_bytes = solve.solver().next().map_or(0, |next| next.bytes);
             self.report_memory(solve.memory_bytes() + step_bytes + self.auxiliary_bytes());
         }
+
         // Queries that arrived before a replacement must see the old system.
         let must_wait =
             self.log.is_replacement_next() && self.queries.has_ready(self.log.batches_dispatched());
@@ -539,6 +549,7 @@ impl State {
             self.budget_replacement(replacement, allowance);
             lane = lane.max(scheduling::lane_for_step(replacement.work()));
         }
+
         // The indices of later queries can be checked only once the new n is known.
         let may_resize = growth.is_some() || updates.iter().any(SourcedUpdate::is_replacement);
         let queries = if may_resize {
@@ -552,7 +563,9 @@ impl State {
         };
         let correction = self.corrections.take(&solve, self.uptime());
         let lane = lane.max(scheduling::lane_for_step(solve.query_work(&queries)));
-        let (setup, mut recording) = (self.setup.take_finished(), self.log.recording());
+
+        let setup = self.setup.take_finished();
+        let mut recording = self.log.recording();
         recording.updates |= self.certification.is_some();
         let has_other_work = setup.is_some() || correction.is_some() || recording.checkpoint;
         let workload = if self.stream.live && !has_other_work && !may_resize {
@@ -566,6 +579,7 @@ impl State {
             }
             (lane, _) => (lane, WorkerTask::Iterations),
         };
+
         self.lifecycle.mark_on_worker(task);
         let is_awaited = workload != Workload::Other || !queries.is_empty();
         let now = self.now;
@@ -710,12 +724,14 @@ impl State {
 /// Classifies a time slice whose only inputs are `updates` and `queries`.
 fn request_workload(solve: &Solve, updates: &[SourcedUpdate], queries: &[Query]) -> Workload {
     // The number of entries that a withdrawal changes is not known in advance.
-    let withdraws = |update: &SourcedUpdate| update.report.as_ref().is_some_and(|it| it.withdraws);
+    let withdraws =
+        |update: &SourcedUpdate| update.report.as_ref().is_some_and(|report| report.withdraws);
     let has_only_probes = queries.iter().all(|query| matches!(query, Query::Probes(_)));
     if solve.has_work() || !has_only_probes || updates.iter().any(withdraws) {
         return Workload::Other;
     }
-    let (order, nonzeros) = (solve.solver().order(), solve.solver().nonzeros());
+    let order = solve.solver().order();
+    let nonzeros = solve.solver().nonzeros();
     let edits: usize = updates.iter().map(|update| update.edits().max(1)).sum();
     let probed = solve.query_work(queries).nonzeros;
     Workload::Requests { entries: (order + nonzeros) as u64, edits: edits as u64, probed }

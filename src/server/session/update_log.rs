@@ -208,7 +208,8 @@ impl UpdateLog {
     ) -> bool {
         // An empty update still takes a slot, so it counts as one edit.
         let edits: usize = updates.iter().map(|update| update.edits().max(1)).sum();
-        let (pending, max_pending) = (self.pending_edits, MAX_PENDING_EDITS);
+        let pending = self.pending_edits;
+        let max_pending = MAX_PENDING_EDITS;
         if pending > 0 && pending + edits > max_pending {
             let full = NodeError::TooManyPending { pending, max_pending };
             effects.push(Effect::ReplyToUpdates(reply_to, Err(full)));
@@ -235,7 +236,8 @@ impl UpdateLog {
     /// with a replacement is taken alone.
     pub(crate) fn dispatch(&mut self) -> Vec<SourcedUpdate> {
         let mut taken = vec![];
-        let (mut edits, is_replacement) = (0, self.is_replacement_next());
+        let mut edits = 0;
+        let is_replacement = self.is_replacement_next();
         while let Some(batch) = self.pending.front() {
             let is_full = edits > 0 && (is_replacement || edits + batch.edits > MAX_QUANTUM_EDITS);
             if is_full || batch.has_replacement && !is_replacement {
@@ -426,7 +428,8 @@ impl UpdateLog {
         store.checkpoint_bytes = checkpoint_bytes(b.len(), matrix.nnz())
             + network_bytes(network.as_ref())
             + reports.memory_bytes();
-        (store.logged_bytes, store.wants_checkpoint) = (0, false);
+        store.logged_bytes = 0;
+        store.wants_checkpoint = false;
         // A checkpoint that is queued behind another, as replacements can be, counts as edits. This
         // defers the replies if the store falls behind.
         let edits = if store.bytes_in_flight > 0 { matrix.nnz() + b.len() } else { 0 };
@@ -460,8 +463,9 @@ impl UpdateLog {
         store.logged_bytes +=
             updates.iter().map(|update| network_edit_bytes(&update.delta) as u64).sum::<u64>();
         let reports = updates.iter().filter_map(|update| update.report.as_ref());
-        store.logged_bytes +=
-            reports.map(|it| (REPORT_BYTES + EDIT_BYTES * it.costs.len()) as u64).sum::<u64>();
+        store.logged_bytes += reports
+            .map(|report| (REPORT_BYTES + EDIT_BYTES * report.costs.len()) as u64)
+            .sum::<u64>();
         let is_checkpoint_due =
             durability::needs_checkpoint(store.logged_bytes, store.checkpoint_bytes);
         // Wait until the previous checkpoint has been written.
@@ -569,18 +573,19 @@ impl UpdateLog {
             }
             return StoreEvent::None;
         }
-        (store.checkpoint_ticket, store.defers_replies) = (None, is_shared);
+        store.checkpoint_ticket = None;
+        store.defers_replies = is_shared;
         if error == StorageError::DataLost {
             store.wants_checkpoint = true;
             return StoreEvent::DataLost;
         }
-        match is_shared {
-            true if error == StorageError::Full => self.fail_in_doubt(Duration::ZERO, now, effects),
-            true => self.fail_in_doubt(STORE_WAIT_TIMEOUT, now, effects),
-            false => {
-                let sent_ticket = store.sent_ticket;
-                self.reply_through(sent_ticket, Persistence::NotDurable, effects);
-            }
+        if !is_shared {
+            let sent_ticket = store.sent_ticket;
+            self.reply_through(sent_ticket, Persistence::NotDurable, effects);
+        } else if error == StorageError::Full {
+            self.fail_in_doubt(Duration::ZERO, now, effects);
+        } else {
+            self.fail_in_doubt(STORE_WAIT_TIMEOUT, now, effects);
         }
         StoreEvent::Failed(error)
     }
@@ -592,13 +597,13 @@ impl UpdateLog {
         let is_first_failure = store.failures == 0;
         store.failures = store.failures.saturating_add(1);
         let was_retrying = mem::replace(&mut store.is_retrying, true);
-        let backoff = match store.defers_replies {
+        let backoff = if !store.defers_replies {
+            durability::retry_backoff(store.failures)
+        } else if *error == StorageError::Full {
             // Updates are rejected meanwhile, and each attempt fills the store for a moment.
-            true if *error == StorageError::Full => {
-                durability::retry_backoff(store.failures.min(3))
-            }
-            true => durability::RETRY_DELAY_WITH_WAITERS,
-            false => durability::retry_backoff(store.failures),
+            durability::retry_backoff(store.failures.min(3))
+        } else {
+            durability::RETRY_DELAY_WITH_WAITERS
         };
         (is_first_failure, (!was_retrying).then_some(backoff))
     }

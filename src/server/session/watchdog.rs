@@ -29,7 +29,9 @@ impl SubscriberWatchdog {
         let Self { session, subscription, monitor, gone } = self;
         let recorder = &environment.recorder;
         recorder.record(Event::SubscriberJoined { session, subscription });
-        let (mut conflated, mut was_slow) = (0, false);
+
+        let mut conflated = 0;
+        let mut was_slow = false;
         let mut count_conflated = || {
             let count = monitor.conflated() - conflated;
             conflated += count;
@@ -45,6 +47,7 @@ impl SubscriberWatchdog {
             }
         };
         let cause = wait_for_disconnect(&monitor, &environment, stall_timeout, on_check).await;
+
         count_conflated();
         if was_slow {
             recorder.measure(Measurement::SubscriberLag { is_slow: false });
@@ -63,7 +66,8 @@ pub async fn wait_for_disconnect(
     mut on_check: impl FnMut(bool),
 ) -> LeaveReason {
     let clock = &environment.clock;
-    let (mut last_writes, mut last_progress) = (0, clock.now());
+    let mut last_writes = 0;
+    let mut last_progress = clock.now();
     let mut closed = pin!(monitor.closed());
     loop {
         // Check four times per timeout, so that a stall is detected at most 25% late.
@@ -76,11 +80,14 @@ pub async fn wait_for_disconnect(
             Either::Left((false, _)) => return LeaveReason::Disconnected,
             Either::Right(((), _)) => {}
         }
-        let (now, writes) = (clock.now(), monitor.write_count());
+
+        let now = clock.now();
+        let writes = monitor.write_count();
         let has_progressed = monitor.is_idle() || writes != last_writes;
         on_check(!has_progressed);
         if has_progressed {
-            (last_writes, last_progress) = (writes, now);
+            last_writes = writes;
+            last_progress = now;
         } else if now.since(last_progress) >= stall_timeout {
             monitor.abort();
             return LeaveReason::Stalled;

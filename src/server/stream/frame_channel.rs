@@ -219,16 +219,20 @@ impl FrameSender {
             }
             state.conflated += state.queue.push(published);
             let bytes = state.queue.conflated_bytes();
-            let lacks_memory = |it: &mut Reservation| it.resize(bytes.max(it.bytes())).is_err();
+            let lacks_memory =
+                |memory: &mut Reservation| memory.resize(bytes.max(memory.bytes())).is_err();
             if state.queue.is_overflowing() || state.memory.as_mut().is_some_and(lacks_memory) {
-                (state.queue, state.is_closed) = (OutboundQueue::default(), true);
+                state.queue = OutboundQueue::default();
+                state.is_closed = true;
                 self.socket.abort();
             }
         });
     }
 
     fn modify(&self, modify: impl FnOnce(&mut State)) {
-        self.channel.modify(modify).into_iter().for_each(Waker::wake);
+        if let Some(waker) = self.channel.modify(modify) {
+            waker.wake();
+        }
     }
 
     /// Returns whether any frames are queued for the subscriber.
@@ -244,7 +248,9 @@ impl FrameSender {
 impl Drop for FrameSender {
     fn drop(&mut self) {
         // Wake immediately instead of batching: the thread may be exiting.
-        self.channel.modify(|state| state.is_closed = true).into_iter().for_each(Waker::wake);
+        if let Some(waker) = self.channel.modify(|state| state.is_closed = true) {
+            waker.wake();
+        }
     }
 }
 
@@ -342,7 +348,8 @@ impl FrameReceiver {
             while !state.queue.is_empty() {
                 all.0.extend(state.queue.take_batch().0);
             }
-            (self.ended, state.has_received_end) = (all.is_last(), all.is_last());
+            self.ended = all.is_last();
+            state.has_received_end = all.is_last();
             Poll::Ready(Some(all).filter(|all| !all.0.is_empty()))
         })
         .await
@@ -396,14 +403,20 @@ impl FrameReceiver {
             self.socket.record_write();
             let sender_waker = state.sender_waker.take();
             drop(state);
-            sender_waker.into_iter().for_each(Waker::wake);
+            if let Some(waker) = sender_waker {
+                waker.wake();
+            }
             return Poll::Ready(Some(batch));
         }
-        state.memory.iter_mut().for_each(|memory| memory.shrink_to(0));
+
+        if let Some(memory) = &mut state.memory {
+            memory.shrink_to(0);
+        }
         if state.is_closed {
             self.ended = true;
             return Poll::Ready(None);
         }
+
         match &mut state.receiver_waker {
             Some(waker) => waker.clone_from(context.waker()),
             none => *none = Some(context.waker().clone()),

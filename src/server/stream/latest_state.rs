@@ -28,27 +28,31 @@ impl LatestState {
     pub(crate) fn apply(&mut self, frame: &Arc<Frame>) {
         match &frame.body {
             FrameBody::IterationUpdate(update) => {
-                (self.update, self.solution) = (Some(Arc::clone(frame)), None);
+                self.update = Some(Arc::clone(frame));
+                self.solution = None;
                 self.apply_changes(&update.x_partial);
                 self.is_signal_current &= update.x_partial.indices.is_empty()
                     && update.x_partial.dense.is_none()
                     && self
                         .signal
                         .as_ref()
-                        .is_some_and(|it| it.system_version == frame.system_version);
+                        .is_some_and(|signal| signal.system_version == frame.system_version);
             }
             FrameBody::Solution(solution) => {
                 // A live update may say that it is settled, but precedes the `x` that is sent.
-                self.update.take_if(|it| it.update().is_some_and(|it| it.live.is_some()));
+                self.update
+                    .take_if(|latest| latest.update().is_some_and(|update| update.live.is_some()));
                 self.labels = solution.labels.clone();
-                (self.x, self.solution) = (Some(Arc::clone(&solution.x)), Some(Arc::clone(frame)));
+                self.x = Some(Arc::clone(&solution.x));
+                self.solution = Some(Arc::clone(frame));
             }
             FrameBody::SystemReplaced(_) => *self = Self::default(),
             FrameBody::ConvergenceSignal(signal) => {
                 // A live session's first solution supersedes the previews that led to it.
                 self.update
                     .take_if(|_| self.solution.is_some() && signal.settled_version.is_some());
-                (self.signal, self.is_signal_current) = (Some(Arc::clone(frame)), true);
+                self.signal = Some(Arc::clone(frame));
+                self.is_signal_current = true;
             }
             FrameBody::VerificationResult(_) => self.verification = Some(Arc::clone(frame)),
             _ => {}
@@ -64,10 +68,9 @@ impl LatestState {
         if let Some(unknowns) = changes.unknowns {
             let labels = Arc::make_mut(self.labels.get_or_insert_default());
             labels.resize(unknowns as usize, String::new());
-            changes
-                .labels
-                .iter()
-                .for_each(|(index, label)| labels[*index as usize].clone_from(label));
+            for (index, label) in &changes.labels {
+                labels[*index as usize].clone_from(label);
+            }
         }
         if let Some(dense) = &changes.dense {
             self.x = Some(Arc::clone(dense.x()));
@@ -94,8 +97,10 @@ impl LatestState {
             && let Some(update) = frame.update()
         {
             // A certified session repeats its state after the signal, with the result of the vote.
-            let signal =
-                self.signal.as_ref().filter(|it| self.is_signal_current && it.sequence >= since);
+            let signal = self
+                .signal
+                .as_ref()
+                .filter(|signal| self.is_signal_current && signal.sequence >= since);
             let first = signal.map_or(frame.sequence, |signal| signal.sequence.min(frame.sequence));
             let [snapshot, update] = split_off_snapshot(frame, update, x, self.labels.clone());
             let snapshot = Frame { sequence: FrameSequence(first.0 - 1), ..snapshot };

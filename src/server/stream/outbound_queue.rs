@@ -138,7 +138,7 @@ impl OutboundQueue {
             return 0;
         }
         // Without the earlier signal, nothing separates the iteration updates on its two sides.
-        let update = self.held.iter().rposition(|it| is_signal && it.update().is_some());
+        let update = self.held.iter().rposition(|frame| is_signal && frame.update().is_some());
         1 + u64::from(update.is_some_and(|position| self.absorb_previous(position)))
     }
 
@@ -166,7 +166,8 @@ impl OutboundQueue {
     /// group unless the queue is empty.
     pub fn take_batch(&mut self) -> FrameBatch {
         let mut batch = vec![];
-        let (mut frames, mut entries) = (0, 0);
+        let mut frames = 0;
+        let mut entries = 0;
         while frames < MAX_BATCH_FRAMES
             && entries < MAX_BATCH_ENTRIES
             && let Some(next) = self.missed.pop_front().or_else(|| self.dequeue())
@@ -202,7 +203,9 @@ impl OutboundQueue {
 
     fn flush_held(&mut self) {
         let held = std::mem::take(&mut self.held);
-        PublishedFrames::batches(&held).for_each(|published| self.enqueue(published));
+        for published in PublishedFrames::batches(&held) {
+            self.enqueue(published);
+        }
     }
 }
 
@@ -353,7 +356,8 @@ mod tests {
     #[test]
     fn slow_subscriber_gets_all_accepted_counts_in_bounded_queue() {
         let mut queue = OutboundQueue::default();
-        let (mut sequence, mut updates) = (0, 0);
+        let mut sequence = 0;
+        let mut updates = 0;
         for round in 0..1_000 {
             let accepted = CostsAccepted { updates: round % 7, ..CostsAccepted::default() };
             updates += accepted.updates;
@@ -362,10 +366,13 @@ mod tests {
             push(&mut queue, signal(sequence + 3));
             sequence += 3;
         }
+
         let frames = drain(&mut queue);
         assert!(frames.len() <= MAX_CONFLATABLE + 3, "{} frames", frames.len());
         assert!(frames.is_sorted_by_key(|frame| frame.sequence));
-        let (mut reported, mut represented) = (0, 0);
+
+        let mut reported = 0;
+        let mut represented = 0;
         for frame in &frames {
             represented += 1 + match &frame.body {
                 FrameBody::CostsAccepted(accepted) => {
@@ -420,8 +427,11 @@ mod tests {
                 300..900),
             group_size in 1usize..9,
         ) {
-            let (mut queue, mut group, mut received) = (OutboundQueue::default(), vec![], vec![]);
-            let (mut x, mut states) = ([0.0; 20], vec![]);
+            let mut queue = OutboundQueue::default();
+            let mut group = vec![];
+            let mut received = vec![];
+            let mut x = [0.0; 20];
+            let mut states = vec![];
             for (sequence, (kind, entries, is_read)) in (0..).zip(&steps) {
                 let entries: Vec<(u32, f64)> = entries.clone().into_iter().collect();
                 group.push(match kind {
@@ -438,14 +448,18 @@ mod tests {
                 if group.len() >= group_size || states.len() == steps.len() {
                     queue.push(&Arc::new(PublishedFrames::new(std::mem::take(&mut group))));
                 }
-                prop_assert!(queue.held.iter().filter(|it| it.body.is_conflatable()).count() <= 3);
+                let conflatable = queue.held.iter().filter(|frame| frame.body.is_conflatable());
+                prop_assert!(conflatable.count() <= 3);
                 if *is_read {
                     received.extend(take(&mut queue));
                 }
             }
+
             received.extend(drain(&mut queue));
             prop_assert!(received.is_sorted_by_key(|frame| frame.sequence));
-            let (mut copy, mut represented) = (vec![0.0; 20], received.len() as u64);
+
+            let mut copy = vec![0.0; 20];
+            let mut represented = received.len() as u64;
             for frame in received {
                 represented += match &frame.body {
                     FrameBody::IterationUpdate(update) => {

@@ -31,13 +31,16 @@ impl StreamPosition {
     /// Records that the subscriber has received the frames in `batch`, updating its next sequence
     /// number and the last residual seen.
     pub fn advance(&mut self, batch: &FrameBatch) {
-        let latest_first = || batch.0.iter().rev().flat_map(|it| it.frames().iter().rev());
+        let latest_first =
+            || batch.0.iter().rev().flat_map(|published| published.frames().iter().rev());
         if let Some(last) = latest_first().next() {
-            (self.next, self.system_version) = (Some(last.sequence.next()), last.system_version);
+            self.next = Some(last.sequence.next());
+            self.system_version = last.system_version;
             self.name = last.name;
         }
         if let Some(update) = latest_first().find_map(|frame| frame.update()) {
-            (self.iterations, self.flops) = (update.iteration, update.performance.flops);
+            self.iterations = update.iteration;
+            self.flops = update.performance.flops;
             self.residual = Some((update.residual_norm, update.relative_residual));
             self.residual_is_bound = update.live.is_some_and(|live| live.residual_is_bound);
         }
@@ -55,7 +58,8 @@ impl StreamPosition {
     ) -> Frame {
         let Self { next, name, system_version, iterations, flops, residual, residual_is_bound } =
             self;
-        let (detail, (residual_norm, relative_residual)) = (reason.description(), residual.unzip());
+        let detail = reason.description();
+        let (residual_norm, relative_residual) = residual.unzip();
         let end_frame = End {
             reason,
             detail,

@@ -214,7 +214,7 @@ impl Publisher {
             for subscriber in self.subscribers.values() {
                 if let Follow::Entries(own) = &subscriber.follow
                     && own.len() <= MAX_ESTIMATED_ENTRIES
-                    && all.len() + own.iter().filter(|it| !all.contains(*it)).count()
+                    && all.len() + own.iter().filter(|index| !all.contains(*index)).count()
                         <= MAX_ESTIMATED_ENTRIES
                 {
                     all.extend(own.iter().copied());
@@ -229,10 +229,12 @@ impl Publisher {
         if bodies.is_empty() {
             return;
         }
+
         self.system_version = system_version;
         let timestamp = self.environment.clock.wall();
         let mut frames = Vec::with_capacity(bodies.len());
-        let (mut estimates, relabeled_before) = (None, self.last_relabeled);
+        let mut estimates = None;
+        let relabeled_before = self.last_relabeled;
         for body in bodies {
             if let FrameBody::Estimates(_) = body {
                 estimates = Some(body);
@@ -250,15 +252,19 @@ impl Publisher {
                 || matches!(frame.body, FrameBody::SystemReplaced(_))
             {
                 self.last_relabeled = self.sequence;
-                self.subscribers.values_mut().for_each(|it| it.add_positions(&frame));
+                for subscriber in self.subscribers.values_mut() {
+                    subscriber.add_positions(&frame);
+                }
             }
             self.latest.apply(&frame);
             frames.push(frame);
         }
+
         let full: Vec<_> = PublishedFrames::batches(&frames).collect();
         for published in &full {
             self.history.push(Arc::clone(published));
         }
+
         // Subscribers that follow the same entries share their frames, which are rendered only once.
         let mut selections = BTreeMap::new();
         let estimates = estimates.map(|body| Arc::new(self.frame(body, timestamp)));
@@ -274,8 +280,11 @@ impl Publisher {
                 subscriber.frames.send(&Arc::new(PublishedFrames::new(vec![own])));
             }
         }
+
         if self.last_relabeled != relabeled_before {
-            self.subscribers.values_mut().for_each(|it| it.drop_positions(self.latest.labels()));
+            for subscriber in self.subscribers.values_mut() {
+                subscriber.drop_positions(self.latest.labels());
+            }
             self.followed = None;
         }
     }
@@ -296,7 +305,8 @@ impl Subscriber {
     /// Stops following the positions that the requested labels have left.
     fn drop_positions(&mut self, labels: &[String]) {
         if let Follow::Entries(indices) = &self.follow {
-            let current = indices.iter().filter_map(|&it| Some((it, labels.get(it as usize)?)));
+            let current =
+                indices.iter().filter_map(|&index| Some((index, labels.get(index as usize)?)));
             self.follow = locate(&self.requested, current);
         }
     }
@@ -433,6 +443,7 @@ mod tests {
         };
         let mut retained = vec![];
         retain_frame(&mut retained, frame(1, FrameBody::End(end)));
+
         for sequence in 2..1_000 {
             let prepared = FrameBody::Prepared(Prepared {
                 method: MethodName::Direct,
@@ -443,6 +454,7 @@ mod tests {
             });
             retain_frame(&mut retained, frame(sequence, prepared));
         }
+
         let numbers: Vec<u64> = retained.iter().map(|frame| frame.sequence.0).collect();
         let newest = 1_000 - (MAX_RETAINED_FRAMES as u64 - 1);
         assert!(numbers.into_iter().eq([1].into_iter().chain(newest..1_000)));

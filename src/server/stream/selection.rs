@@ -23,7 +23,8 @@ pub(crate) fn select_frame(frame: &Arc<Frame>, follow: &Follow) -> Option<Arc<Fr
         (FrameBody::Estimates(all), Follow::Entries(followed)) => {
             let entries = (0..all.indices.len())
                 .map(|k| (all.indices[k], all.values[k], all.error_bounds[k]));
-            let mut own = entries.filter(|it| followed.binary_search(&it.0).is_ok()).peekable();
+            let mut own =
+                entries.filter(|entry| followed.binary_search(&entry.0).is_ok()).peekable();
             own.peek()?;
             Some(FrameBody::Estimates(Box::new(own.collect())))
         }
@@ -58,7 +59,7 @@ fn select_entries(solution: &Solution, indices: &[u32]) -> Solution {
     let indices = &indices[..indices.partition_point(|index| *index < solution.unknowns)];
     let x = Arc::new(indices.iter().map(|&index| solution.x[index as usize]).collect());
     let select =
-        |all: &Arc<Vec<String>>| indices.iter().map(|&it| all[it as usize].clone()).collect();
+        |all: &Arc<Vec<String>>| indices.iter().map(|&index| all[index as usize].clone()).collect();
     let labels = solution.labels.as_ref().map(select).map(Arc::new);
     Solution {
         indices: Some(indices.into()),
@@ -75,13 +76,19 @@ pub(crate) fn locate<'a>(
     candidates: impl Iterator<Item = (u32, &'a String)>,
 ) -> Follow {
     let Follow::Labeled { indices, labels } = requested else { return requested.clone() };
-    let found = candidates.filter(|it| labels.binary_search(it.1).is_ok()).map(|it| it.0);
+    let found = candidates
+        .filter(|&(_, label)| labels.binary_search(label).is_ok())
+        .map(|(index, _)| index);
     Follow::Entries(BTreeSet::from_iter(found.chain(indices.iter().copied())).into_iter().collect())
 }
 
 /// Iterates over the positions and labels that `frame` announces.
 pub(crate) fn new_labels(frame: &Frame) -> impl Iterator<Item = (u32, &String)> {
-    let all = if let FrameBody::Solution(it) = &frame.body { it.labels.as_deref() } else { None };
+    let all = if let FrameBody::Solution(solution) = &frame.body {
+        solution.labels.as_deref()
+    } else {
+        None
+    };
     let changed = frame.update().into_iter().flat_map(|update| &update.x_partial.labels);
     (0..).zip(all.into_iter().flatten()).chain(changed.map(|(index, label)| (*index, label)))
 }

@@ -74,6 +74,7 @@ impl Ballot {
         let report = &mut self.results[response.validator];
         assert_eq!(report.outcome, ValidatorOutcome::TimedOut);
         report.replica_fetched = response.replica_fetched;
+
         let is_own =
             |vote: &Vote| vote.signed.validator == report.validator || self.counts_signer_twice;
         let vote = match response.reply {
@@ -88,6 +89,7 @@ impl Ballot {
                 return None;
             }
         };
+
         // Compare the signed bytes, because −0 and 0 are equal as floats.
         let matches_proposal = vote.statement.signed_bytes(vote.stance)
             == self.proposal.statement.signed_bytes(vote.stance);
@@ -98,6 +100,7 @@ impl Ballot {
                 ValidatorOutcome::Invalid
             }
         };
+
         if report.outcome == ValidatorOutcome::Confirmed {
             self.confirmations.push(vote.clone());
         } else {
@@ -123,9 +126,9 @@ impl Ballot {
     /// is reached.
     pub(crate) fn report_outvoted(&self, evidence: &Evidence) {
         if self.is_certified() {
-            self.objections
-                .iter()
-                .for_each(|vote| evidence.check_contradiction(vote, &self.confirmations));
+            for vote in &self.objections {
+                evidence.check_contradiction(vote, &self.confirmations);
+            }
         }
     }
 

@@ -116,7 +116,9 @@ mod tests {
         for (kind, text) in chunks {
             write_chunk(&mut bytes, *kind, text.as_bytes());
         }
-        let (mut reader, mut buffer, mut read) = (ChunkReader::new(6), BytesMut::new(), vec![]);
+        let mut reader = ChunkReader::new(6);
+        let mut buffer = BytesMut::new();
+        let mut read = vec![];
         for input in bytes.chunks(read_size) {
             buffer.extend_from_slice(input);
             while let Some(message) = reader.next_message(&mut buffer)? {

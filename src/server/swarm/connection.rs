@@ -285,7 +285,8 @@ async fn read_loop(
     missed_pings: &MissedPings,
     mut on_message: impl FnMut(Message) -> Result<(), MessageError>,
 ) -> Result<Infallible, LinkError> {
-    let (mut chunks, mut buffer) = (ChunkReader::new(MAX_MESSAGE_BYTES), BytesMut::new());
+    let mut chunks = ChunkReader::new(MAX_MESSAGE_BYTES);
+    let mut buffer = BytesMut::new();
     loop {
         missed_pings.set(Some(0));
         buffer.reserve(MAX_CHUNK_BYTES / 4);
@@ -310,7 +311,8 @@ async fn write_loop(
     mut writer: impl AsyncWrite + Unpin,
     mut queue: mpsc::UnboundedReceiver<Outgoing>,
 ) -> Result<Infallible, LinkError> {
-    let (mut out, mut long) = (vec![], None);
+    let mut out = vec![];
+    let mut long = None;
     loop {
         let mut first = match long {
             None => Some(queue.recv().await.ok_or(LinkError::Closed)?),

@@ -208,7 +208,8 @@ impl ConsensusCoordinator {
             )
         };
         self.links = (0..keys.validators.all().len()).map(link).collect();
-        (self.version, self.replica) = (version, Some(replica));
+        self.version = version;
+        self.replica = Some(replica);
         self.notify_session(FromCoordinator::WantsState);
     }
 
@@ -239,27 +240,31 @@ impl ConsensusCoordinator {
     fn replace_system(&mut self, version: SystemVersion, replica: Replica) {
         if self.replica.is_some() {
             self.flush_batch();
-            (self.version, self.replica) = (version, Some(replica));
+            self.version = version;
+            self.replica = Some(replica);
         }
     }
 
     fn flush_batch(&mut self) {
-        let (updates, edits) =
-            (std::mem::take(&mut self.batch), std::mem::take(&mut self.batch_edits));
+        let updates = std::mem::take(&mut self.batch);
+        let edits = std::mem::take(&mut self.batch_edits);
         if !updates.is_empty() {
             let batch = Arc::new(UpdateBatch {
                 base_version: SystemVersion(self.version.0 - updates.len() as u64),
                 updates,
             });
-            self.links.iter().for_each(|link| link.send(&batch, edits));
+            for link in &self.links {
+                link.send(&batch, edits);
+            }
         }
     }
 
     /// Proposes the solution `x` to the validators. Opens the periodic ballot if one is due and `x`
     /// is not yet agreed on, and one ballot for each client with a nonce that has none.
     fn propose(&mut self, x: Arc<Vec<f64>>, signal: ConvergenceSignal, ctx: &mut Context<Self>) {
-        let is_current = |it: &Certificate| {
-            it.statement.system_version == self.version && it.x.as_ref() == Some(&x)
+        let is_current = |certificate: &Certificate| {
+            certificate.statement.system_version == self.version
+                && certificate.x.as_ref() == Some(&x)
         };
         let mut is_routine = self.routine == RoutineState::AwaitingState;
         let has_agreement = self.agreed_version == Some(self.version);
@@ -267,17 +272,21 @@ impl ConsensusCoordinator {
             self.notify_session(FromCoordinator::WantsNextState);
             is_routine = false;
         }
+
         let waiting = self.clients.iter().filter(|(_, client)| client.ballot.is_none());
         let nonces: Vec<_> =
             waiting.filter_map(|(id, client)| Some((*id, client.nonce()?.clone()))).collect();
         let Some(mut replica) = self.replica.take_if(|_| is_routine || !nonces.is_empty()) else {
             return;
         };
+
         self.flush_batch();
-        let (CoordinatorContext { environment, keys, .. }, id, version) =
-            (self.context.clone(), self.id, self.version);
+        let CoordinatorContext { environment, keys, .. } = self.context.clone();
+        let id = self.id;
+        let version = self.version;
         let build = move || (build_proposal(&keys, (id, version), &mut replica, x), replica);
         let built = async move { environment.spawn_blocking(build).await };
+
         // `wait` leaves new updates in the mailbox, so that they reach the validators after the
         // proposal.
         ctx.wait(built.into_actor(self).map(move |built, coordinator, ctx| {
@@ -287,8 +296,8 @@ impl ConsensusCoordinator {
             if is_routine {
                 let round = coordinator.open_ballot(proposal.clone(), Some(signal), &replica, ctx);
                 let ballot = round.ballot;
-                (coordinator.routine, coordinator.last_routine) =
-                    (RoutineState::AwaitingVotes(ballot), ballot);
+                coordinator.routine = RoutineState::AwaitingVotes(ballot);
+                coordinator.last_routine = ballot;
                 coordinator.schedule(round.timeout(), ctx, move |coordinator, ctx| {
                     coordinator.close_ballot(ballot, ctx)
                 });
@@ -322,7 +331,9 @@ impl ConsensusCoordinator {
         let reply_to = ctx.address().downgrade().recipient();
         let round =
             Arc::new(Round { ballot: self.last_id, proposal, replica: replica.clone(), reply_to });
-        self.links.iter().for_each(|link| link.propose(&round));
+        for link in &self.links {
+            link.propose(&round);
+        }
         let opened_at = Some(environment.clock.now());
         self.ballots.insert(
             self.last_id,
@@ -342,6 +353,7 @@ impl ConsensusCoordinator {
             (Some(_), false) => self.report_missed_quorum(&outcome, ctx),
             (None, _) => {}
         }
+
         if outcome.is_superseded() {
             self.schedule(
                 new_epoch_delay(ballot.statement().system_version),
@@ -353,6 +365,7 @@ impl ConsensusCoordinator {
                 },
             );
         }
+
         self.decide(id, outcome.clone(), ctx);
         if let Some(vote) = vote {
             self.notify_session(FromCoordinator::Voted(vote));
@@ -406,11 +419,11 @@ impl ConsensusCoordinator {
         if std::mem::replace(&mut self.lacks_quorum, missed.is_some()) != missed.is_some() {
             let session = self.id;
             self.context.environment.recorder.record(match missed {
-                Some(it) => Event::QuorumMissed {
+                Some(outcome) => Event::QuorumMissed {
                     session,
-                    signed: it.signed,
-                    quorum: it.quorum,
-                    reasons: it.describe_unconfirmed(),
+                    signed: outcome.signed,
+                    quorum: outcome.quorum,
+                    reasons: outcome.describe_unconfirmed(),
                 },
                 None => Event::QuorumRecovered { session },
             });
@@ -442,8 +455,10 @@ impl ConsensusCoordinator {
         if request.freshness == Freshness::AtLeast(None) {
             request.freshness = Freshness::AtLeast(Some(self.version));
         }
+
         self.last_id += 1;
-        let (id, is_fresh) = (self.last_id, matches!(request.freshness, Freshness::Fresh(_)));
+        let id = self.last_id;
+        let is_fresh = matches!(request.freshness, Freshness::Fresh(_));
         let waiting =
             self.clients.values().filter(|other| other.nonce().is_some() == is_fresh).count();
         let timeout = self.context.environment.clock.sleep(request.timeout);
@@ -452,6 +467,7 @@ impl ConsensusCoordinator {
             ctx.spawn(expiry.map(move |(), coordinator, ctx| coordinator.expire_client(id, ctx)));
         self.clients.insert(id, Client { request, reply, deadline, ballot: None, _token });
         self.respond_to_readers(ctx);
+
         let is_full =
             waiting >= if is_fresh { MAX_WAITING_CHALLENGERS } else { MAX_WAITING_READERS };
         let error = match &self.session {
@@ -496,8 +512,11 @@ impl ConsensusCoordinator {
         {
             ctx.cancel_future(deadline);
             let mut result = result.clone();
-            if !request.include_solution {
-                result.iter_mut().flat_map(|it| &mut it.certificate).for_each(|it| it.x = None);
+            if !request.include_solution
+                && let Ok(certification) = &mut result
+                && let Some(certificate) = &mut certification.certificate
+            {
+                certificate.x = None;
             }
             // The client may have disconnected.
             drop(reply_to.send(result));
@@ -507,7 +526,9 @@ impl ConsensusCoordinator {
     /// Stops certification and fails all waiting clients. The latest certificate is retained only
     /// if `reason` is `NodeError::Ended`.
     fn end(&mut self, reason: NodeError, ctx: &mut Context<Self>) {
-        (self.session, self.replica, self.decided) = (Err(reason.clone()), None, None);
+        self.session = Err(reason.clone());
+        self.replica = None;
+        self.decided = None;
         self.certified.take_if(|_| reason != NodeError::Ended);
         self.links.clear();
         self.report_quorum(None);

@@ -32,7 +32,8 @@ impl Evidence {
             return;
         }
         self.cases().entry(vote.signed.validator.clone()).or_insert_with_key(|validator| {
-            let (session, validator) = (vote.statement.session_id, validator.clone());
+            let session = vote.statement.session_id;
+            let validator = validator.clone();
             self.recorder.record(Event::ValidatorContradicted { session, validator });
             [vote].into_iter().chain(others).cloned().collect()
         });

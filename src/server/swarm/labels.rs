@@ -49,7 +49,8 @@ impl Labeled for Response {
             Self::Validator(reply) => reply.label(),
             Self::Session(_) => Label::new("Session"),
             Self::Frames(frames) => {
-                let numbers = Vec::from_iter(frames.iter().map(|it| format!("#{}", it.sequence.0)));
+                let numbers =
+                    Vec::from_iter(frames.iter().map(|frame| format!("#{}", frame.sequence.0)));
                 let types = frame_types(frames.iter().map(|frame| &frame.body));
                 Label::new("Frames").detail(types).values(numbers.join(" "))
             }
@@ -95,7 +96,8 @@ impl Labeled for ValidatorReply {
             Self::Done => Label::new("Done"),
             Self::Declined(reason) => Label::new("Declined").detail(variant_name(reason)),
             Self::Voted(vote) => {
-                let (stance, version) = (vote.stance, vote.statement.system_version.0);
+                let stance = vote.stance;
+                let version = vote.statement.system_version.0;
                 let label = Label::new("Voted").detail(format!("{stance:?} version {version}"));
                 label.values(format!("signed as {}", vote.signed.validator))
             }

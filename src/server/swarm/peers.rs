@@ -119,7 +119,8 @@ impl Peers {
             let (connection, outbox) = Connection::new(&self.context);
             let (state, calls, drained) = Default::default();
             let link = Arc::new(Link { outbox, state, calls, drained });
-            let (peers, task_link) = (Arc::clone(self), Arc::clone(&link));
+            let peers = Arc::clone(self);
+            let task_link = Arc::clone(&link);
             self.spawner.spawn(move || async move {
                 let error = peers.run(peer, &task_link, connection).await;
                 peers.context.record_disconnect(Some(peer.address.socket), &error);
@@ -190,7 +191,8 @@ impl Link {
             return Err(LinkError::TooManyCalls);
         }
         calls.last_id.0 += 1;
-        let (id, (sender, replies)) = (calls.last_id, mpsc::channel(MAX_BUFFERED_REPLIES));
+        let id = calls.last_id;
+        let (sender, replies) = mpsc::channel(MAX_BUFFERED_REPLIES);
         calls.open.insert(id, sender);
         drop(calls);
         Ok(Call { id, link: self, replies, is_open_at_peer: false })

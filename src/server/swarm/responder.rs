@@ -55,7 +55,9 @@ pub async fn serve_calls(
         Ok(established) => established,
         Err(error) => return error,
     };
-    let ((connection, outbox), calls) = (Connection::new(context), OpenCalls::default());
+
+    let (connection, outbox) = Connection::new(context);
+    let calls = OpenCalls::default();
     let on_message = |message| {
         let mut open = calls.borrow_mut();
         match message {
@@ -69,12 +71,20 @@ pub async fn serve_calls(
                     Responder { id, outbox: outbox.clone(), signals, calls: Rc::clone(&calls) },
                 );
             }
-            Message::Credit(id) => open.get(&id).iter().for_each(|call| call.credit.notify_one()),
+            Message::Credit(id) => {
+                if let Some(call) = open.get(&id) {
+                    call.credit.notify_one();
+                }
+            }
             Message::Cancel(id) => {
-                open.remove(&id).iter().for_each(|call| call.close(CloseReason::Cancelled))
+                if let Some(call) = open.remove(&id) {
+                    call.close(CloseReason::Cancelled);
+                }
             }
             Message::Detach(id) => {
-                open.remove(&id).iter().for_each(|call| call.close(CloseReason::Disconnected))
+                if let Some(call) = open.remove(&id) {
+                    call.close(CloseReason::Disconnected);
+                }
             }
             Message::Request(..) | Message::Reply(..) | Message::ShuttingDown => {
                 return Err(MessageError::Unexpected);
@@ -82,13 +92,16 @@ pub async fn serve_calls(
         }
         Ok(())
     };
+
     let announce_shutdown = async {
         shutdown.await;
         outbox.send_control(&Message::ShuttingDown);
         pending().await
     };
     let error = race(announce_shutdown, connection.run(stream, on_message)).await;
-    calls.take().values().for_each(|call| call.close(CloseReason::Disconnected));
+    for call in calls.take().values() {
+        call.close(CloseReason::Disconnected);
+    }
     error
 }
 

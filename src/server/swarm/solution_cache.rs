@@ -21,13 +21,17 @@ impl SolutionCache {
     /// Replaces each `x` in `response` with a bitwise equal cached vector, if there is one. The
     /// worst-case cost is linear in the total size of the cached vectors.
     pub fn deduplicate(&mut self, response: &mut Response) {
-        if let Response::Query(QueryResult::Solution(result)) = response {
-            result.state.iter_mut().for_each(|state| self.intern(&mut state.x));
+        if let Response::Query(QueryResult::Solution(result)) = response
+            && let Some(state) = &mut result.state
+        {
+            self.intern(&mut state.x);
         }
         if let Response::Frames(frames) = response {
             for frame in frames.iter_mut().filter_map(Arc::get_mut) {
-                if let FrameBody::Solution(it) | FrameBody::Snapshot(it) = &mut frame.body {
-                    self.intern(&mut it.x);
+                if let FrameBody::Solution(solution) | FrameBody::Snapshot(solution) =
+                    &mut frame.body
+                {
+                    self.intern(&mut solution.x);
                 }
             }
         }

@@ -175,6 +175,7 @@ impl Validator {
                 previous.filter(|previous| previous.signed.validator == proposed.signed.validator);
             self.evidence.check_contradiction(proposed, own.as_slice());
         }
+
         if !self.signer.ledger().allows(statement)
             && !self.environment.has_seeded_bug(SeededBug::SkipsLedger)
         {
@@ -184,6 +185,7 @@ impl Validator {
         let recorded =
             self.signer.ledger().record(statement, self.environment.clock.wall(), self.retention);
         recorded.map_err(|error| self.report_ledger_failure(&error))?;
+
         if vote.stance == VoteKind::Confirmed {
             let version = statement.system_version;
             self.environment.recorder.record(Event::SolutionConfirmed { session, version });

@@ -150,7 +150,8 @@ impl LinkTask {
     }
 
     async fn run_round(&mut self, round: &Round) {
-        (self.timeout, self.is_in_sync) = (round.timeout(), false);
+        self.timeout = round.timeout();
+        self.is_in_sync = false;
         let result = self.clock.clone().timeout(self.timeout, self.request_vote(round)).await;
         if let Some((result, coordinator)) = result.zip(round.reply_to.upgrade()) {
             self.is_in_sync = matches!(result.reply, Some(ValidatorReply::Voted(_)));

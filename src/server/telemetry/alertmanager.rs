@@ -16,7 +16,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Posts all current alerts once per interval, and whenever one is urgent. Never returns.
 pub(crate) async fn send_alerts(alerts: Arc<Alerts>, destination: Destination, instance: String) {
-    let (mut delay, mut outages) = (alerts.interval, OutageLog::default());
+    let mut delay = alerts.interval;
+    let mut outages = OutageLog::default();
     loop {
         alerts.clock.timeout(delay, alerts.urgent.notified()).await;
         let batch = alerts.batch();
@@ -29,7 +30,11 @@ pub(crate) async fn send_alerts(alerts: Arc<Alerts>, destination: Destination, i
         }
         match result {
             Ok(()) => alerts.mark_delivered(&batch),
-            Err(_) => alerts.delivery.iter().for_each(|delivery| delivery.failures.inc()),
+            Err(_) => {
+                if let Some(delivery) = &alerts.delivery {
+                    delivery.failures.inc();
+                }
+            }
         }
         delay = if result.is_ok() { alerts.interval } else { RETRY_DELAY.min(alerts.interval) };
         alerts.clock.sleep(MIN_PAUSE).await;

@@ -149,6 +149,7 @@ impl Alerts {
         let now = self.clock.wall();
         let ongoing = table.alerts.get(&kind).filter(|alert| !alert.has_ended(now));
         let is_urgent = kind.is_critical && ongoing.is_none();
+
         let status = AlertStatus {
             name: kind.name.to_owned(),
             severity: if kind.is_critical { Severity::Critical } else { Severity::Warning },
@@ -162,9 +163,12 @@ impl Alerts {
         let session = scope.session.or(event.session().map(SessionName::from));
         let scope = Scope { session, ..scope.clone() };
         let ends_at = (!kind.is_condition).then(|| self.hold_from(now));
+
         table.revision += 1;
         let alert = Alert { status, scope, ends_at, revision: table.revision, was_delivered };
-        if let Some(replaced) = table.alerts.insert(kind, alert).filter(|it| it.has_ended(now)) {
+        if let Some(replaced) =
+            table.alerts.insert(kind, alert).filter(|alert| alert.has_ended(now))
+        {
             self.count_if_dropped(&replaced);
         }
         if is_urgent {
@@ -180,11 +184,13 @@ impl Alerts {
     }
 
     fn resolve(&self, table: &mut Table, kind: Kind) {
-        let Some(alert) = table.alerts.get_mut(&kind).filter(|it| it.ends_at.is_none()) else {
+        let Some(alert) = table.alerts.get_mut(&kind).filter(|alert| alert.ends_at.is_none())
+        else {
             return;
         };
         table.revision += 1;
-        (alert.ends_at, alert.revision) = (Some(self.clock.wall()), table.revision);
+        alert.ends_at = Some(self.clock.wall());
+        alert.revision = table.revision;
         self.wake_sender();
     }
 
@@ -194,7 +200,11 @@ impl Alerts {
     }
 
     fn count_if_dropped(&self, alert: &Alert) {
-        self.delivery.iter().filter(|_| !alert.was_delivered).for_each(|it| it.dropped.inc());
+        if let Some(delivery) = &self.delivery
+            && !alert.was_delivered
+        {
+            delivery.dropped.inc();
+        }
     }
 
     /// Removes the alerts that ended so long ago that the receiver has timed them out too.
@@ -204,12 +214,20 @@ impl Alerts {
             alert.ends_at.is_some_and(|ends_at| self.hold_from(ends_at) <= now)
         };
         let mut table = lock(&self.table);
-        table.alerts.extract_if(.., is_obsolete).for_each(|(_, it)| self.count_if_dropped(&it));
+        for (_, alert) in table.alerts.extract_if(.., is_obsolete) {
+            self.count_if_dropped(&alert);
+        }
     }
 
     pub(crate) fn unresolved(&self) -> Vec<AlertStatus> {
-        let (table, now) = (lock(&self.table), self.clock.wall());
-        table.alerts.values().filter(|it| !it.has_ended(now)).map(|it| it.status.clone()).collect()
+        let table = lock(&self.table);
+        let now = self.clock.wall();
+        table
+            .alerts
+            .values()
+            .filter(|alert| !alert.has_ended(now))
+            .map(|alert| alert.status.clone())
+            .collect()
     }
 
     pub(crate) fn sessions_without_quorum(&self) -> usize {
@@ -223,9 +241,12 @@ impl Alerts {
     /// Returns the unresolved alerts, and the others whose latest state has not been delivered. A
     /// condition is given an end time too, so that it resolves if this node dies.
     pub(crate) fn batch(&self) -> Batch {
-        let (table, now) = (lock(&self.table), self.clock.wall());
-        let is_due = |it: &&Alert| !it.has_ended(now) || it.revision > table.delivered_revision;
-        let with_end = |it: &Alert| (it.clone(), it.ends_at.unwrap_or(self.hold_from(now)));
+        let table = lock(&self.table);
+        let now = self.clock.wall();
+        let is_due =
+            |alert: &&Alert| !alert.has_ended(now) || alert.revision > table.delivered_revision;
+        let with_end =
+            |alert: &Alert| (alert.clone(), alert.ends_at.unwrap_or(self.hold_from(now)));
         let alerts = table.alerts.values().filter(is_due).map(with_end).collect();
         Batch { alerts, revision: table.revision }
     }
@@ -271,7 +292,7 @@ mod tests {
         }
 
         fn counts(&self) -> Vec<(String, u64)> {
-            self.unresolved().into_iter().map(|it| (it.name, it.occurrences)).collect()
+            self.unresolved().into_iter().map(|status| (status.name, status.occurrences)).collect()
         }
     }
 
@@ -310,13 +331,14 @@ mod tests {
     #[test]
     fn lost_quorum_lasts_until_every_session_has_recovered() {
         run(async |alerts| {
-            let missed = |it| Event::QuorumMissed {
-                session: session(it),
+            let missed = |number| Event::QuorumMissed {
+                session: session(number),
                 signed: 2,
                 quorum: 3,
                 reasons: String::new(),
             };
-            assert!(alerts.is_urgent(missed(1)) && !alerts.is_urgent(missed(2)));
+            assert!(alerts.is_urgent(missed(1)));
+            assert!(!alerts.is_urgent(missed(2)));
             alerts.clock.sleep(60 * MINUTE).await;
             assert!(!alerts.is_urgent(Event::QuorumRecovered { session: session(1) }));
             assert_eq!(alerts.counts(), [("quorum_lost".to_owned(), 2)]);

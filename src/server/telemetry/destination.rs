@@ -112,7 +112,8 @@ impl OutageLog {
         destination: &Destination,
         result: &Result<(), String>,
     ) {
-        let (was_failing, url) = (self.is_failing, destination.url());
+        let was_failing = self.is_failing;
+        let url = destination.url();
         self.is_failing = result.is_err();
         match result {
             Err(error) if !was_failing => tracing::warn!(
@@ -133,7 +134,9 @@ mod tests {
 
     #[test]
     fn urls_get_their_path_once_and_lose_their_credentials() {
-        let parse = |url| Destination::parse(url, "/api/v2/alerts").map(|it| it.url.to_string());
+        let parse = |url| {
+            Destination::parse(url, "/api/v2/alerts").map(|destination| destination.url.to_string())
+        };
         for url in ["http://am:9093", "http://am:9093/", "http://u:p@am:9093/api/v2/alerts/"] {
             assert_eq!(parse(url).unwrap(), "http://am:9093/api/v2/alerts");
         }

@@ -89,7 +89,9 @@ impl Default for LatencyHistograms {
 impl FromIterator<LatencySample> for LatencyHistograms {
     fn from_iter<T: IntoIterator<Item = LatencySample>>(samples: T) -> Self {
         let mut histograms = Self::default();
-        samples.into_iter().for_each(|sample| histograms.record(sample));
+        for sample in samples {
+            histograms.record(sample);
+        }
         histograms
     }
 }
@@ -156,7 +158,7 @@ impl LatencyHistograms {
     }
 
     pub(crate) fn nonempty(&self) -> impl Iterator<Item = (TimedOperation, &Histogram<u64>)> {
-        TimedOperation::ALL.into_iter().zip(&self.0).filter(|(_, it)| !it.is_empty())
+        TimedOperation::ALL.into_iter().zip(&self.0).filter(|(_, histogram)| !histogram.is_empty())
     }
 }
 
@@ -177,7 +179,8 @@ fn inflate(compressed: &[u8]) -> Option<Vec<u8>> {
 
 fn measure(operation: TimedOperation, histogram: &Histogram<u64>) -> MeasuredLatency {
     let at = |percentile| histogram.value_at_percentile(percentile) as f64 / 1e3;
-    let (count, median) = (histogram.len(), at(50.0));
+    let count = histogram.len();
+    let median = at(50.0);
     let within = histogram.count_between(0, operation.maximum().as_nanos() as u64);
     let percent_within_maximum = 100.0 * within as f64 / count as f64;
     let percentiles = (0..=NINES * POINTS_PER_NINE)

@@ -45,7 +45,8 @@ impl LatencyCounts {
 }
 
 fn summarize((operation, counts): (TimedOperation, &CumulativeCounts)) -> Latency {
-    let (count, target) = (counts[BUCKETS.len()], operation.target().as_secs_f64());
+    let count = counts[BUCKETS.len()];
+    let target = operation.target().as_secs_f64();
     let within_target = counts[BUCKETS.partition_point(|bound| *bound < target)];
     let has_samples = count > 0;
     Latency {
@@ -61,12 +62,14 @@ fn summarize((operation, counts): (TimedOperation, &CumulativeCounts)) -> Latenc
 /// Estimates a quantile in seconds by linear interpolation, like `histogram_quantile` of Prometheus.
 fn quantile(counts: &CumulativeCounts, fraction: f64) -> f64 {
     let rank = fraction * counts[BUCKETS.len()] as f64;
-    let (mut lower, mut below) = (0.0, 0.0);
+    let mut lower = 0.0;
+    let mut below = 0.0;
     for (upper, count) in BUCKETS.into_iter().zip(counts.map(|count| count as f64)) {
         if count >= rank {
             return lower + (upper - lower) * (rank - below) / (count - below);
         }
-        (lower, below) = (upper, count);
+        lower = upper;
+        below = count;
     }
     lower
 }
@@ -121,8 +124,11 @@ mod tests {
 
     #[test]
     fn samples_leave_the_window_after_five_minutes() {
-        let (recent, counts) = (RecentLatencies::default(), histogram(&[1.0]));
-        (0..29).for_each(|_| recent.push(counts));
+        let recent = RecentLatencies::default();
+        let counts = histogram(&[1.0]);
+        for _ in 0..29 {
+            recent.push(counts);
+        }
         assert_eq!(recent.since_oldest(counts), counts);
         recent.push(counts);
         assert_eq!(recent.since_oldest(counts), LatencyCounts::default());

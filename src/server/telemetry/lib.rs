@@ -92,20 +92,25 @@ impl Telemetry {
         let TelemetryConfig { instance, log, alertmanager, alert_interval, traces, recording } =
             config;
         let metrics = Metrics::new();
+
         let delivery = alertmanager.as_ref().map(|_| metrics.delivery("alertmanager"));
         let alerts = Arc::new(Alerts::new(clock.clone(), alert_interval, delivery));
         if let Some(destination) = alertmanager {
-            let (alerts, instance) = (Arc::clone(&alerts), instance.clone());
+            let alerts = Arc::clone(&alerts);
+            let instance = instance.clone();
             actix_rt::spawn(alertmanager::send_alerts(alerts, destination, instance));
         }
+
         let telemetry = Arc::new(Self {
             instance: instance.clone(),
             latencies: RecentLatencies::default(),
             logs: Logs::new(instance.clone(), log, &metrics),
             alerts,
-            traces: traces.map(|it| it.start(instance, &clock, metrics.delivery("otlp"))),
-            recording: recording
-                .map(|it| RecordingQueue::start(it, &clock, metrics.dropped("recording"))),
+            traces: traces
+                .map(|exporter| exporter.start(instance, &clock, metrics.delivery("otlp"))),
+            recording: recording.map(|recording| {
+                RecordingQueue::start(recording, &clock, metrics.dropped("recording"))
+            }),
             metrics,
             clock: clock.clone(),
         });
@@ -173,9 +178,12 @@ impl Telemetry {
     pub async fn flush(&self) {
         self.logs.end_window();
         self.alerts.wake_sender();
-        self.traces.iter().for_each(|traces| traces.wake_sender());
+        if let Some(traces) = &self.traces {
+            traces.wake_sender();
+        }
         let is_delivered = || {
-            self.alerts.is_delivered() && self.traces.as_ref().is_none_or(|it| it.is_delivered())
+            self.alerts.is_delivered()
+                && self.traces.as_ref().is_none_or(|traces| traces.is_delivered())
         };
         self.clock.timeout(FLUSH_TIMEOUT, self.wait_until(is_delivered)).await;
         if let Some(recording) = &self.recording {

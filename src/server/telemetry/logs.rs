@@ -79,7 +79,8 @@ pub(crate) struct Logs {
 
 impl Logs {
     pub(crate) fn new(node: String, writer: Option<LogWriter>, metrics: &Metrics) -> Self {
-        let (suppressed, dropped) = (metrics.suppressed_lines(), metrics.dropped("log").into());
+        let suppressed = metrics.suppressed_lines();
+        let dropped = metrics.dropped("log").into();
         Self { node, writer, repeats: Mutex::default(), suppressed, dropped }
     }
 
@@ -134,7 +135,9 @@ fn write(level: Level, name: &'static str, event: &Event, scope: &Scope, node: &
     let session = scope.session.or(event.session().map(SessionName::from));
     let internal_id = event.session().filter(|id| session != Some((*id).into()));
     let (requester, problem, status) = match event {
-        Event::RequestServed(it) => (Some(&it.requester), it.problem, Some(it.status)),
+        Event::RequestServed(request) => {
+            (Some(&request.requester), request.problem, Some(request.status))
+        }
         Event::MessageDenied(problem, requester) => (Some(requester), Some(*problem), None),
         _ => (None, None, None),
     };
@@ -145,6 +148,7 @@ fn write(level: Level, name: &'static str, event: &Event, scope: &Scope, node: &
         _ => None,
     };
     let trace_id = scope.span().map(|span| format!("{:032x}", u128::from_be_bytes(span.trace_id)));
+
     // The level of a `tracing` event must be a constant.
     macro_rules! write_at {
         ($($level:ident)*) => {
@@ -157,10 +161,10 @@ fn write(level: Level, name: &'static str, event: &Event, scope: &Scope, node: &
                     tenant = scope.tenant.as_ref().map(Tenant::as_str),
                     request_id = scope.request_id(),
                     trace_id,
-                    user = requester.and_then(|it| it.user.as_deref()),
-                    client = requester.and_then(|it| it.client).map(display),
+                    user = requester.and_then(|requester| requester.user.as_deref()),
+                    client = requester.and_then(|requester| requester.client).map(display),
                     status,
-                    code = problem.map(|it| it.code()),
+                    code = problem.map(|kind| kind.code()),
                     hint = log_line::hint(event),
                     node,
                     backtrace = backtrace.map(display),

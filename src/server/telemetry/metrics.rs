@@ -37,7 +37,8 @@ pub(crate) struct Metrics {
 impl Metrics {
     pub(crate) fn new() -> Self {
         let mut registrar = Registrar::default();
-        let (gauges, catalog) = (GaugeMetrics::new(&mut registrar), Catalog::new(&mut registrar));
+        let gauges = GaugeMetrics::new(&mut registrar);
+        let catalog = Catalog::new(&mut registrar);
         registrar.add_process_metrics();
         catalog.build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1.0);
         let strategies = Strategy::ALL.map(Strategy::as_str);
@@ -170,11 +171,14 @@ impl Metrics {
     }
 
     fn count_request(&self, request: &ServedRequest) {
-        let (metrics, mut digits) = (&self.catalog, itoa::Buffer::new());
+        let metrics = &self.catalog;
+        let mut digits = itoa::Buffer::new();
         let labels = [request.route, request.method, digits.format(request.status)];
         metrics.requests.with_label_values(&labels).inc();
         time(&metrics.request_duration.with_label_values(&[request.route]), request.elapsed);
-        request.problem.into_iter().for_each(|problem| self.count_denial(problem));
+        if let Some(problem) = request.problem {
+            self.count_denial(problem);
+        }
     }
 
     fn count_denial(&self, problem: ProblemKind) {
@@ -210,7 +214,9 @@ impl Metrics {
     }
 
     pub(crate) fn latency_counts(&self) -> LatencyCounts {
-        LatencyCounts(TimedOperation::ALL.map(|it| cumulative_counts(self.histogram(it))))
+        LatencyCounts(
+            TimedOperation::ALL.map(|operation| cumulative_counts(self.histogram(operation))),
+        )
     }
 
     /// Records the queueing delay of a job. An inline run has no queue.
@@ -263,13 +269,18 @@ fn time_many(histogram: &Histogram, elapsed: Duration, count: u64) {
         return time(histogram, elapsed);
     }
     // A local histogram allocates, but uses atomic operations only when it is dropped.
-    let (local, seconds) = (histogram.local(), elapsed.as_secs_f64());
-    (0..count).for_each(|_| local.observe(seconds));
+    let local = histogram.local();
+    let seconds = elapsed.as_secs_f64();
+    for _ in 0..count {
+        local.observe(seconds);
+    }
 }
 
 fn cumulative_counts(histogram: &Histogram) -> CumulativeCounts {
     let metric = histogram.metric();
-    let (buckets, total) =
-        (metric.get_histogram().get_bucket(), metric.get_histogram().get_sample_count());
-    std::array::from_fn(|index| buckets.get(index).map_or(total, |it| it.cumulative_count()))
+    let buckets = metric.get_histogram().get_bucket();
+    let total = metric.get_histogram().get_sample_count();
+    std::array::from_fn(|index| {
+        buckets.get(index).map_or(total, |bucket| bucket.cumulative_count())
+    })
 }

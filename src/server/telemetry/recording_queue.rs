@@ -42,7 +42,8 @@ struct Unwritten {
 impl RecordingQueue {
     /// Spawns the task that writes to `recording` on the current thread.
     pub(crate) fn start(recording: Recording, clock: &Clock, dropped: IntCounter) -> Self {
-        let ((lines, queue), unwritten) = (mpsc::channel(CAPACITY), Arc::default());
+        let (lines, queue) = mpsc::channel(CAPACITY);
+        let unwritten = Arc::default();
         actix_rt::spawn(write_all(queue, Arc::clone(&unwritten), recording, clock.clone()));
         Self { lines, unwritten, dropped, clock: clock.clone() }
     }
@@ -64,7 +65,8 @@ impl RecordingQueue {
 
     /// Writes what is still queued, and the end marker.
     pub(crate) async fn stop(&self) {
-        let (at_ns, event) = (self.clock.now().nanoseconds(), RecordedEvent::RecordingStopped);
+        let at_ns = self.clock.now().nanoseconds();
+        let event = RecordedEvent::RecordingStopped;
         // An error means that the recording has already stopped.
         let _ = self.lines.send(RecordedLine { at_ns, event }).await;
         self.lines.closed().await;
@@ -90,14 +92,17 @@ async fn write_all(
     mut recording: Recording,
     clock: Clock,
 ) {
-    let (mut batch, mut due) = (Vec::new(), clock.now().after(LATENCY_INTERVAL));
+    let mut batch = Vec::new();
+    let mut due = clock.now().after(LATENCY_INTERVAL);
     loop {
         let received = queue.recv_many(&mut batch, CAPACITY);
         if clock.timeout(due.since(clock.now()), received).await == Some(0) {
             return;
         }
-        let stop = batch.extract_if(.., |it| it.event == RecordedEvent::RecordingStopped).last();
-        let (now, is_stopping) = (clock.now(), stop.is_some());
+        let stop =
+            batch.extract_if(.., |line| line.event == RecordedEvent::RecordingStopped).last();
+        let now = clock.now();
+        let is_stopping = stop.is_some();
         if is_stopping || now >= due {
             due = now.after(LATENCY_INTERVAL);
             batch.extend(unwritten.take(now.nanoseconds()).into_iter().chain(stop));

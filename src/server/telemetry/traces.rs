@@ -175,6 +175,7 @@ fn to_span(event: &Event, scope: &Scope) -> Option<SpanData> {
         }
         _ => return None,
     };
+
     let is_request = span.span_kind == SpanKind::Server;
     let attributes = [
         ("weir.session", scope.session.map(|name| name.to_string())),
@@ -204,8 +205,10 @@ fn request_to_span(request: &ServedRequest, ids: SpanIds) -> SpanData {
 
 #[allow(clippy::disallowed_methods, reason = "a simulation exports no spans")]
 fn new_span(name: String, span_kind: SpanKind, ids: SpanIds, elapsed: Duration) -> SpanData {
-    let (trace_id, span_id) = (TraceId::from_bytes(ids.trace_id), SpanId::from(ids.span_id));
-    let (flags, end_time) = (TraceFlags::SAMPLED, SystemTime::now());
+    let trace_id = TraceId::from_bytes(ids.trace_id);
+    let span_id = SpanId::from(ids.span_id);
+    let flags = TraceFlags::SAMPLED;
+    let end_time = SystemTime::now();
     SpanData {
         span_context: SpanContext::new(trace_id, span_id, flags, false, TraceState::NONE),
         parent_span_id: SpanId::from(ids.parent_id),
@@ -236,7 +239,8 @@ impl HttpClient for Client {
         let Self { destination, outages } = self.clone();
         // The trait requires a future that is `Send`, which a task's handle is.
         let posted = actix_rt::spawn(async move {
-            let headers = request.headers().iter().map(|(name, it)| (name.as_str(), it.as_bytes()));
+            let headers =
+                request.headers().iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
             let result = destination.post(headers, request.body().clone()).await;
             lock(&outages).record("spans", &destination, &result);
             result

@@ -101,6 +101,7 @@ impl Agent<'_> {
             report.signature =
                 Some(secret.sign(&signed_bytes(self.group.session, &report)).0.into());
         }
+
         let sent_at = self.group.clock.now();
         loop {
             let process = self.machines.process().await;
@@ -114,6 +115,7 @@ impl Agent<'_> {
             );
             let label = || describe(&report);
             let request = self.machines.request(&process, Some(self.group.session), label, request);
+
             let (verdict, persistence) = match request.await {
                 Some(Ok(UpdateVerdicts { mut verdicts, persistence })) => {
                     (verdicts.pop(), persistence)
@@ -128,6 +130,7 @@ impl Agent<'_> {
                 }
                 Some(Err(_)) | None => (None, None),
             };
+
             match verdict {
                 Some(
                     UpdateVerdict::Accepted { system_version }
@@ -165,6 +168,7 @@ impl Agent<'_> {
                     return None;
                 }
             }
+
             self.group.clock.sleep(RETRY_DELAY).await;
         }
     }

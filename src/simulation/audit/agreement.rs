@@ -72,8 +72,8 @@ impl Claim {
 
     /// Describes why the claim is false if only `signers` of the `validators` can have confirmed.
     fn refute(&self, signers: usize, validators: usize) -> Option<String> {
-        let (claimed, version) =
-            ((self.agreement * validators as f64).round() as usize, self.version.0);
+        let claimed = (self.agreement * validators as f64).round() as usize;
+        let version = self.version.0;
         if claimed > signers {
             return Some(format!(
                 "{claimed} confirmations of version {version} were reported, but at most \

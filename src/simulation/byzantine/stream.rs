@@ -53,7 +53,8 @@ impl AsyncRead for ByzantineStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (stream, before) = (self.get_mut(), buffer.filled().len());
+        let stream = self.get_mut();
+        let before = buffer.filled().len();
         ready!(Pin::new(&mut stream.inner).poll_read(context, buffer))?;
         stream.incoming.feed(&buffer.filled()[before..]);
         while let Some(message) = stream.incoming.next_message() {
@@ -72,11 +73,9 @@ impl AsyncWrite for ByzantineStream {
         let stream = self.get_mut();
         stream.unsent.extend(stream.outgoing.feed(bytes));
         while let Some(message) = stream.outgoing.next_message() {
-            stream
-                .interceptor
-                .rewrite_outgoing(message)
-                .iter()
-                .for_each(|message| stream.enqueue(message));
+            for message in &stream.interceptor.rewrite_outgoing(message) {
+                stream.enqueue(message);
+            }
         }
         if stream.unsent.is_empty() {
             // The decoder drops pings, so send one to keep the connection alive even while votes

@@ -40,8 +40,9 @@ impl Client {
     /// Records a check of the numbers of the frames that `process` has sent.
     pub(super) fn record_frame_check(&self, process: &Process, failure: Option<CheckFailure>) {
         let node = || self.machines.machine(process).name();
-        let failure =
-            failure.map(|(it, detail)| (it, format!("{detail}, in the stream of {}", node())));
+        let failure = failure.map(|(invariant, detail)| {
+            (invariant, format!("{detail}, in the stream of {}", node()))
+        });
         self.record_check(&[Invariant::FramesAreNumbered], failure);
     }
 

@@ -43,8 +43,9 @@ impl CostSender {
         let history = Some((epoch, rollbacks.len()));
         let has_replacements = self.has_replacements();
         for index in 0..self.sent.len() {
-            let is_safe =
-                self.sent[index].durable().is_some_and(|it| it.excuse(&rollbacks).is_none());
+            let is_safe = self.sent[index]
+                .durable()
+                .is_some_and(|acknowledgement| acknowledgement.excuse(&rollbacks).is_none());
             if (has_replacements || !is_safe) && self.sent[index].confirmed_in != history {
                 match self.try_send(index, process).await? {
                     Ok(()) => self.sent[index].confirmed_in = history,
@@ -98,7 +99,8 @@ impl CostSender {
 
     /// Returns the session's current epoch and system version.
     async fn epoch_and_version(&self, process: &Process) -> Option<Result<(u64, u64), SendError>> {
-        let (label, request) = (|| Label::new("Status"), process.node.status(self.session));
+        let label = || Label::new("Status");
+        let request = process.node.status(self.session);
         match self.machines.request(process, Some(self.session), label, request).await? {
             Ok(status) => {
                 let version = status.system_version.0;
@@ -116,10 +118,13 @@ impl CostSender {
         state: &SolutionState,
         epoch: u64,
     ) -> Option<CheckFailure> {
-        let durable = self.unkeyed.acknowledgements().filter(|it| it.is_durable);
-        durable.for_each(|it| _ = self.is_loss_excused(it));
-        let (residual, rollbacks) =
-            (self.model.residual_rows(&state.x), self.machines.rollbacks(self.session));
+        let durable =
+            self.unkeyed.acknowledgements().filter(|acknowledgement| acknowledgement.is_durable);
+        for acknowledgement in durable {
+            _ = self.is_loss_excused(acknowledgement);
+        }
+        let residual = self.model.residual_rows(&state.x);
+        let rollbacks = self.machines.rollbacks(self.session);
         let unkeyed = match self.unkeyed.applied_sum(&residual, epoch, &rollbacks) {
             Ok(sum) => sum,
             Err(failure) => return Some(failure),
@@ -141,7 +146,9 @@ impl CostSender {
             }
             let mut without = self.initial.clone();
             let others = self.sent.iter().enumerate().filter(|(other, _)| *other != index);
-            others.for_each(|(_, sent)| _ = without.apply_sent(&sent.update));
+            for (_, sent) in others {
+                _ = without.apply_sent(&sent.update);
+            }
             without
                 .check(state)
                 .is_none()

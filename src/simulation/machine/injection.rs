@@ -38,7 +38,9 @@ impl Machine {
     async fn inject(&self, fault: FaultPlan) {
         let FaultPlan { kind, peer, duration: planned, .. } = fault;
         let peer = peer.map(NodeId);
-        let (clock, duration) = (self.clock().clone(), planned.0);
+        let clock = self.clock().clone();
+        let duration = planned.0;
+
         let node_suffix =
             if self.0.is_single_node { String::new() } else { format!(" on {}", self.name()) };
         let duration_suffix = if duration.is_zero() {
@@ -50,8 +52,10 @@ impl Machine {
         let message = format!("{}{node_suffix}{peer_suffix}{duration_suffix}", kind.as_str());
         self.0.trace.log(clock.now(), "fault", message);
         let label = Label::new("fault").detail(format!("{}{peer_suffix}", kind.as_str()));
-        let (node, label) = (self.0.environment.node, label.values(duration_suffix.trim()));
+        let node = self.0.environment.node;
+        let label = label.values(duration_suffix.trim());
         self.0.trace.log_activity(clock.now(), node, Activity::Fault(Box::new(fault)), label);
+
         let Inner { link, network, injector, store, .. } = &*self.0;
         let current_phases = self.current_phases();
         self.mark_unhealthy_for(duration);
@@ -98,6 +102,7 @@ impl Machine {
             (kind, _) if kind.needs_store() => return,
             (kind, _) => unreachable!("the injector does not handle {}", kind.as_str()),
         }
+
         self.mark_unhealthy_for(duration);
         self.count_fault(kind, current_phases);
     }
@@ -166,7 +171,9 @@ impl Machine {
         let Some(process) = self.0.running.replace(None) else { return };
         process.is_alive.store(false, Ordering::Relaxed);
         process.cpu.cancel_work();
-        self.0.store.iter().for_each(|store| store.unmount(self.0.environment.node));
+        if let Some(store) = &self.0.store {
+            store.unmount(self.0.environment.node);
+        }
         // Stop the crashed process, whose work no longer matters.
         actix_rt::spawn(async move { process.node.drain().await });
         self.reboot(duration).await;
@@ -175,9 +182,13 @@ impl Machine {
     async fn restart(&self, duration: Duration) {
         let process = self.process().await;
         process.is_draining.set(true);
-        self.0.store.iter().for_each(|store| store.record_shutdown(self.0.environment.node));
+        if let Some(store) = &self.0.store {
+            store.record_shutdown(self.0.environment.node);
+        }
         process.node.drain().await;
-        self.0.store.iter().for_each(|store| store.record_exit(self.0.environment.node));
+        if let Some(store) = &self.0.store {
+            store.record_exit(self.0.environment.node);
+        }
         process.is_alive.store(false, Ordering::Relaxed);
         self.0.running.replace(None);
         self.reboot(duration).await;

@@ -83,7 +83,9 @@ impl Connection {
         self.pipes[side].drops_writes = true;
         self.reset_at = Some(self.reset_at.map_or(at, |previous| previous.min(at)));
         for pipe in &mut self.pipes {
-            pipe.reader.take().into_iter().chain(pipe.writer.take()).for_each(Waker::wake);
+            for waker in pipe.reader.take().into_iter().chain(pipe.writer.take()) {
+                waker.wake();
+            }
         }
     }
 
@@ -107,7 +109,9 @@ impl Pipe {
             self.packets.pop_front();
         }
         self.unread_bytes -= length;
-        self.writer.take().into_iter().for_each(Waker::wake);
+        if let Some(waker) = self.writer.take() {
+            waker.wake();
+        }
     }
 }
 
@@ -117,7 +121,8 @@ impl Socket {
     pub(crate) fn pair(network: &Network, nodes: [NodeId; 2]) -> [Self; 2] {
         let mut state = network.state();
         state.connection_count += 1;
-        let (connection, pipes) = (state.connection_count, Default::default());
+        let connection = state.connection_count;
+        let pipes = Default::default();
         let trace = &network.trace;
         let tap = trace.traces_messages().then(|| Box::new(Tap::new(trace.clone(), nodes)));
         let entry = Connection { nodes, pipes, reset_at: None, open_ends: 2, tap };
@@ -140,13 +145,16 @@ impl Socket {
     }
 
     fn send(&self, state: &mut State, packet: &[u8]) {
-        let (nodes, now) = (self.connection(state).nodes, self.network.clock.now());
+        let nodes = self.connection(state).nodes;
+        let now = self.network.clock.now();
         let arrival = state.arrival_time(nodes[self.side], nodes[1 - self.side], now);
         let pipe = &mut self.connection(state).pipes[self.side];
         if !pipe.drops_writes {
             pipe.unread_bytes += packet.len();
             pipe.packets.push_back((arrival, packet.to_vec()));
-            pipe.reader.take().into_iter().for_each(Waker::wake);
+            if let Some(waker) = pipe.reader.take() {
+                waker.wake();
+            }
         }
     }
 }
@@ -158,11 +166,13 @@ impl AsyncRead for Socket {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let socket = self.get_mut();
-        let (mut state, now) = (socket.network.state(), socket.network.clock.now());
+        let mut state = socket.network.state();
+        let now = socket.network.clock.now();
         let node = socket.connection(&mut state).nodes[socket.side];
         let is_slow = state.slow_readers.get(&node).is_some_and(|until| now < *until);
         let connection = socket.connection(&mut state);
         connection.check_open(now)?;
+
         let pipe = &mut connection.pipes[1 - socket.side];
         let due = pipe.packets.front().map(|(arrival, _)| socket.next_read_at.max(*arrival));
         if due.is_none_or(|due| now < due) {
@@ -171,6 +181,7 @@ impl AsyncRead for Socket {
             socket.read_timer.set(&socket.network.clock, next, context);
             return Poll::Pending;
         }
+
         if is_slow {
             socket.next_read_at = now.after(SLOW_READ_PAUSE);
         }

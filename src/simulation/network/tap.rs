@@ -45,7 +45,8 @@ impl Tap {
             };
             let call = id.and_then(|id| self.calls.get(id));
             let (session, roles) = call.copied().unwrap_or((None, [Role::Node; 2]));
-            let [from, to] = [sender, 1 - sender].map(|it| Party::Node(self.nodes[it], roles[it]));
+            let [from, to] =
+                [sender, 1 - sender].map(|side| Party::Node(self.nodes[side], roles[side]));
             self.trace.log_message(at, || TracedMessage { from, to, session, label });
         }
     }

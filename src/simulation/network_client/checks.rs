@@ -39,7 +39,8 @@ pub(crate) fn check_outputs(
             return Ok(());
         }
         let index = index.ok_or_else(|| format!("there is no output `{}`", output.name))?;
-        let (exact, limit) = (exact[index], table.limits[index]);
+        let exact = exact[index];
+        let limit = table.limits[index];
         let bound = error_bound(output);
         let max_error = if expected.is_solved { bound.min(ACCURACY) } else { bound };
         let is_true = match (output.value, exact) {
@@ -85,7 +86,8 @@ pub(crate) fn check_states(
     dead_band: f64,
 ) -> Comparison {
     table.solve().values.into_iter().enumerate().try_for_each(|(index, exact)| {
-        let (name, limit) = (table.output_name(index), table.limits[index]);
+        let name = table.output_name(index);
+        let limit = table.limits[index];
         let latest = reported.iter().rfind(|output| output.name == name);
         let state = latest.map_or(LimitState::Within, |output| output.state);
         let excess = exact.map(|exact| exact.abs() - limit);
@@ -102,8 +104,10 @@ pub(crate) fn check_case(table: &EdgeTable, outages: &[usize], case: &CaseResult
         changed.weights[*edge] = 0.0;
     }
     let found = (case.values.len(), case.island_count);
-    let (before, after) = (table.solve().islands, changed.solve().islands);
-    let expected = (table.limits.len(), after.iter().filter(|it| !before.contains(it)).count());
+    let before = table.solve().islands;
+    let after = changed.solve().islands;
+    let expected =
+        (table.limits.len(), after.iter().filter(|island| !before.contains(island)).count());
     let comparison = if found == expected {
         check_outputs(&changed, &case.values, SOLVED)
     } else {
@@ -123,14 +127,17 @@ pub(crate) fn check_sensitivities(
     if !table.solve().islands.is_empty() {
         return Ok(());
     }
+
     let inject: fn(&mut EdgeTable, usize, f64) = |table, bus, step| table.injection[bus] += step;
     let scale: fn(&mut EdgeTable, usize, f64) = |table, edge, step| {
         table.weights[edge] *= 1.0 + step;
         table.offsets[edge] *= 1.0 + step;
     };
-    let by_bus = found.b.iter().map(|it| (it.unknown.to_string(), it.derivative));
-    let by_edge = found.edges.iter().map(|it| (it.edge.clone(), it.derivative));
+
+    let by_bus = found.b.iter().map(|bus| (bus.unknown.to_string(), bus.derivative));
+    let by_edge = found.edges.iter().map(|edge| (edge.edge.clone(), edge.derivative));
     let derivatives = BTreeMap::from_iter(by_bus.chain(by_edge));
+
     let label: fn(&EdgeTable, usize) -> String = EdgeTable::label;
     for (count, name, change) in
         [(table.injection.len(), label, inject), (table.ends.len(), EdgeTable::output_name, scale)]
@@ -159,11 +166,12 @@ pub(crate) fn check_nodes(
     found: &[(String, f64)],
 ) -> Comparison {
     let exact = table.solve();
-    let is_followed = |label: &String| listed.map_or(!label.is_empty(), |it| it.contains(label));
+    let is_followed =
+        |label: &String| listed.map_or(!label.is_empty(), |labels| labels.contains(label));
     let mut expected =
-        BTreeMap::from_iter((0..table.injection.len()).map(|it| (table.label(it), it)));
+        BTreeMap::from_iter((0..table.injection.len()).map(|bus| (table.label(bus), bus)));
     expected.retain(|label, _| is_followed(label));
-    for (label, value) in found.iter().filter(|it| is_followed(&it.0)) {
+    for (label, value) in found.iter().filter(|(label, _)| is_followed(label)) {
         let bus =
             expected.remove(label).ok_or_else(|| format!("`{label}` is stale or repeated"))?;
         if exact.islands.is_empty() && !(0.0..=ACCURACY).contains(&(value - exact.x[bus]).abs()) {

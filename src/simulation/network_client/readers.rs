@@ -32,21 +32,27 @@ pub(crate) type Reported = RefCell<Option<Vec<OutputValue>>>;
 impl NetworkSession<'_> {
     /// Watches outputs, with pauses and dropped connections, until this future is dropped.
     pub(super) async fn watch(&self, watch: Watch, reported: &Reported, mut rng: ChaCha8Rng) {
-        let (machines, session) = (&self.client.machines, self.session);
-        let (mut checker, mut from) = (SequenceChecker::default(), None);
-        let (mut copy, mut listed) = (LabeledCopy::default(), None);
+        let machines = &self.client.machines;
+        let session = self.session;
+        let mut checker = SequenceChecker::default();
+        let mut from = None;
+        let mut copy = LabeledCopy::default();
+        let mut listed = None;
+
         loop {
             self.pause(&mut rng).await;
-            let (process, socket) = (machines.process().await, ClientSocket::default());
+            let process = machines.process().await;
+            let socket = ClientSocket::default();
             if from.is_none() && watch.outputs != OutputSelection::Limited {
                 let table = self.latest_table();
                 listed = Some(Vec::from_iter(
-                    (0..table.injection.len()).step_by(2).map(|it| table.label(it)),
+                    (0..table.injection.len()).step_by(2).map(|bus| table.label(bus)),
                 ));
             }
-            let ids = listed.clone().map(|it| it.into_iter().map(Into::into).collect());
-            let (follow, requested) =
-                (ids.map_or(Follow::All, Follow::listed), Some(watch.clone()));
+            let ids = listed.clone().map(|labels| labels.into_iter().map(Into::into).collect());
+            let follow = ids.map_or(Follow::All, Follow::listed);
+            let requested = Some(watch.clone());
+
             let request =
                 process.node.subscribe_with_watch(session, follow, requested, from, &socket);
             let request = Box::pin(request);
@@ -54,6 +60,7 @@ impl NetworkSession<'_> {
                 machines.request(&process, Some(session), || labels::subscribe(from), request);
             let Some(Ok(mut frames)) = request.await else { continue };
             reported.take();
+
             while let Some(Some(batch)) =
                 machines.call(&process, process.next_frames(&mut frames)).await
             {
@@ -64,6 +71,7 @@ impl NetworkSession<'_> {
                         checker.check_frame(frame).map_or(Ok(()), |(_, detail)| Err(detail))
                     });
                     from = Some(frame.sequence.next());
+
                     if let Some(nodes) = copy.apply(frame) {
                         let listed = listed.clone();
                         self.observe(Observation {
@@ -75,6 +83,7 @@ impl NetworkSession<'_> {
                             }),
                         });
                     }
+
                     let FrameBody::Outputs(watched) = &frame.body else { continue };
                     let outputs = watched.outputs.clone();
                     reported.borrow_mut().get_or_insert_default().extend(outputs.clone());
@@ -86,6 +95,7 @@ impl NetworkSession<'_> {
                         compare: Box::new(move |table| check_outputs(table, &outputs, expected)),
                     });
                 }
+
                 if rng.random_bool(DROP_PROBABILITY) {
                     break;
                 }
@@ -96,7 +106,8 @@ impl NetworkSession<'_> {
 
     /// Reads the outputs, and runs what-if and sensitivity queries, until this future is dropped.
     pub(super) async fn query(&self, mut rng: ChaCha8Rng) {
-        let (machines, session) = (&self.client.machines, self.session);
+        let machines = &self.client.machines;
+        let session = self.session;
         loop {
             self.pause(&mut rng).await;
             let process = machines.process().await;
@@ -123,15 +134,18 @@ impl NetworkSession<'_> {
     /// Evaluates single and double outages and the sensitivities of one output, as the endpoints do.
     fn query_snapshot(&self, snapshot: SystemSnapshot, min_updates: usize, rng: &mut ChaCha8Rng) {
         let SystemSnapshot { system_version: version, matrix, b, network, .. } = snapshot;
-        let (invariant, cancel) = (Invariant::WhatIfsAreCorrect, CancelToken::default());
+        let invariant = Invariant::WhatIfsAreCorrect;
+        let cancel = CancelToken::default();
         let what_if = match WhatIf::new(matrix, b, network, &Options::default(), &cancel) {
             Ok(what_if) => what_if,
             Err(error) => return self.record(invariant, Err(error.to_string())),
         };
+
         let edges = self.client.table.ends.len();
         let name = |edge| self.client.table.output_name(edge);
         let mut edge = || rng.random_range(1..edges);
-        let (outages, output) = ([vec![edge()], vec![edge()], vec![edge(), edge()]], edge());
+        let outages = [vec![edge()], vec![edge()], vec![edge(), edge()]];
+        let output = edge();
         let cases = outages.each_ref().map(|edges| {
             edges
                 .iter()
@@ -140,6 +154,7 @@ impl NetworkSession<'_> {
         });
         let cases = what_if.evaluate(&cases, &Report::Outputs(OutputSelection::All), &cancel);
         let sensitivities = what_if.sensitivities(&name(output).into(), usize::MAX, &cancel);
+
         let compare = move |table: &EdgeTable| {
             let cases = cases.as_ref().map_err(ToString::to_string)?;
             for (outages, case) in outages.iter().zip(cases) {

@@ -35,10 +35,11 @@ impl SessionPlan {
                 () => return None,
             });
         };
+
         let creates = |step: &ScriptStep| matches!(step.action, Action::Solve | Action::Open);
         let has_client =
             self.costs.is_some() || self.agents.is_some() || self.client != ClientPlan::default();
-        let name = SessionName::new(&self.name).filter(|it| it.as_internal_id().is_none());
+        let name = SessionName::new(&self.name).filter(|name| name.as_internal_id().is_none());
         Some(match () {
             () if has_client || self.users > 1 => {
                 "`script` replaces `client`, `costs`, `agents` and `users`; remove them"

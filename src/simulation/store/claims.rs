@@ -134,7 +134,8 @@ impl Claims {
         self.sequence += 1;
         let history = self.history(session).cloned();
         let history = history.map(|history| ownership.extend(history, self.sequence));
-        let history = history.map(|it| write.version().into_iter().fold(it, History::with_update));
+        let history =
+            history.map(|history| write.version().into_iter().fold(history, History::with_update));
 
         let outcome = match write {
             StorageWrite::Checkpoint { .. } | StorageWrite::Updates { .. } => {

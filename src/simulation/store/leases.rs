@@ -20,16 +20,22 @@ impl LeaseStore for MountedLeases {
     fn renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError> {
         let mut store = self.store.contents();
         let contents = store.connect(self.writer, Connection::Lease)?;
-        let (now, length) = (contents.clock.now(), contents.lease.unwrap_or_default());
+        let now = contents.clock.now();
+        let length = contents.lease.unwrap_or_default();
         let Writer { node, process } = self.writer;
         if contents.bug == Some(SeededBug::RenewsLeaseBehindData)
-            && contents.commits.iter().any(|it| it.node == node && it.position.completes_at > now)
+            && contents
+                .commits
+                .iter()
+                .any(|commit| commit.node == node && commit.position.completes_at > now)
         {
             return Err(StorageError::new("the renewal timed out"));
         }
         contents.reject_if_full_with(SeededBug::FullStoreRejectsRenewals)?;
-        let owned =
-            contents.sessions.values().filter(|it| it.owner == self.writer && !it.has_ended);
+        let owned = contents
+            .sessions
+            .values()
+            .filter(|entry| entry.owner == self.writer && !entry.has_ended);
         let lease =
             Lease { process, until: now.after(length), sessions: owned.count(), repaired_run };
         let previous = contents.leases.insert(node, lease);
@@ -38,7 +44,7 @@ impl LeaseStore for MountedLeases {
         contents.note_expired_lease(self.writer);
         contents.renewed_at.insert(self.writer, now);
 
-        let was_held = previous.is_some_and(|it| it.process == process && it.until > now);
+        let was_held = previous.is_some_and(|lease| lease.process == process && lease.until > now);
         let previous_run = std::mem::replace(&mut self.run_seen, contents.run);
         let peer = |(node, lease): (&NodeId, &Lease)| Peer {
             address: node_address(*node),
@@ -49,8 +55,10 @@ impl LeaseStore for MountedLeases {
             key: Some(Writer { node: *node, process: lease.process }.key()),
             repaired_run: lease.repaired_run,
         };
-        let others = contents.leases.iter().filter(|(other, it)| **other != node && it.until > now);
-        let (local, peers): (_, Vec<_>) = (peer((&node, &lease)), others.map(peer).collect());
+        let others =
+            contents.leases.iter().filter(|(other, lease)| **other != node && lease.until > now);
+        let local = peer((&node, &lease));
+        let peers: Vec<_> = others.map(peer).collect();
         Ok(LeaseRenewal {
             local,
             peers,

@@ -90,9 +90,9 @@ impl Store {
         let contents = self.contents();
         // The response may reach the client after the owner has rewritten the session.
         let is_recent = |at| Some(contents.clock.now().since(at)) < contents.lease;
-        let recent = contents.overlooked.get(&session).filter(|it| is_recent(it.0));
+        let recent = contents.overlooked.get(&session).filter(|(at, _)| is_recent(*at));
         let corrupted = contents.corrupted.contains(&session).then_some(LossCause::Corrupted);
-        corrupted.or(contents.erasure_cause(session)).or(recent.map(|it| it.1))
+        corrupted.or(contents.erasure_cause(session)).or(recent.map(|(_, cause)| *cause))
     }
 }
 
@@ -113,24 +113,26 @@ impl Contents {
         names: NameTable,
     ) {
         self.record_lost_names(names);
-        self.sessions.values_mut().for_each(|entry| entry.is_checkpoint_due = false);
+        for entry in self.sessions.values_mut() {
+            entry.is_checkpoint_due = false;
+        }
         for (session, entry) in sessions {
             if entry.has_ended {
                 self.record_lost_deletion(session);
                 continue;
             }
-            let surviving = self.sessions.get(&session).filter(|it| !it.snapshot.is_empty());
+            let surviving =
+                self.sessions.get(&session).filter(|survivor| !survivor.snapshot.is_empty());
             // An earlier loss may have removed the close marker.
             let was_closed = entry.is_closed()
-                || self
-                    .losses
-                    .iter()
-                    .any(|it| it.was_closed && it.session == session && it.epoch >= entry.epoch);
+                || self.losses.iter().any(|loss| {
+                    loss.was_closed && loss.session == session && loss.epoch >= entry.epoch
+                });
             self.losses.push(Loss {
                 session,
                 owner: entry.owner,
                 epoch: entry.epoch,
-                versions: surviving.map_or(0, |it| it.version + 1)..=entry.version,
+                versions: surviving.map_or(0, |survivor| survivor.version + 1)..=entry.version,
                 at: self.clock.now(),
                 was_closed,
                 first_reply_at: None,
@@ -198,7 +200,7 @@ impl Contents {
 
     /// Returns why the store has no records of a session, if its last owner has an excuse.
     fn erasure_cause(&self, session: SessionId) -> Option<LossCause> {
-        let is_erased = self.sessions.get(&session).is_none_or(|it| it.snapshot.is_empty());
+        let is_erased = self.sessions.get(&session).is_none_or(|entry| entry.snapshot.is_empty());
         // After losing a takeover, the store names a former owner, which no longer has the session.
         let is_of_last_owner = |loss: &&Loss| {
             loss.session == session && !self.given_up.contains(&(loss.owner, session))
@@ -223,8 +225,9 @@ impl Contents {
     /// Records that `writer` continues `session` in `epoch`, or from the stored records, so that no
     /// other state can return.
     pub(super) fn supersede(&mut self, session: SessionId, writer: Writer, epoch: Option<u64>) {
-        let is_other =
-            |it: &mut Loss| it.session == session && (it.owner, Some(it.epoch)) != (writer, epoch);
+        let is_other = |loss: &mut Loss| {
+            loss.session == session && (loss.owner, Some(loss.epoch)) != (writer, epoch)
+        };
         for loss in Vec::from_iter(self.losses.extract_if(.., is_other)) {
             let cause = self.excuse(&loss);
             let rollback =

@@ -79,7 +79,8 @@ impl Replication {
 
     fn disconnected_since(&self, now: Moment) -> Option<Moment> {
         let stalled_since = self.stall.contains(&now).then_some(self.stall.start);
-        let isolation = self.partition.as_ref().filter(|it| it.former_primary.is_none());
+        let isolation =
+            self.partition.as_ref().filter(|partition| partition.former_primary.is_none());
         let isolated_since = isolation.map(|partition| partition.since);
         stalled_since.into_iter().chain(isolated_since).min()
     }
@@ -187,7 +188,8 @@ impl Contents {
             return self;
         }
         let partition = self.replication.partition.as_mut();
-        let former_primary = partition.and_then(|it| it.former_primary.as_deref_mut());
+        let former_primary =
+            partition.and_then(|partition| partition.former_primary.as_deref_mut());
         former_primary.expect("the route leads to a former primary")
     }
 

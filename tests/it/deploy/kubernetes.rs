@@ -20,11 +20,13 @@ fn secrets_neither_revive_a_revoked_key_nor_lose_a_validator_list() {
     assert!(String::from_utf8(run(WORKFLOW).stderr).unwrap().contains("redis-password"));
     assert_eq!(run(WORKFLOW).stderr, b"");
 
-    let (list, notice) = (read("validators.json"), run(&edited(&[("replicas: 3", "replicas: 4")])));
+    let list = read("validators.json");
+    let notice = run(&edited(&[("replicas: 3", "replicas: 4")]));
     let notice = String::from_utf8(notice.stderr).unwrap();
     assert_eq!(read(notice.split_whitespace().last().unwrap()), list);
 
-    let (key, access) = (read("admin.key"), read("access.yaml"));
+    let key = read("admin.key");
+    let access = read("access.yaml");
     fs::remove_file(dir.path().join("admin.key")).unwrap();
     assert_eq!(run(WORKFLOW).status.code(), Some(2), "the old key would remain valid");
     fs::write(dir.path().join("admin.key"), &key).unwrap();

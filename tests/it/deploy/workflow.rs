@@ -24,9 +24,9 @@ fn explanation_covers_every_field() {
         let Some((name, _)) = line.trim_start_matches([' ', '-']).split_once(": ") else {
             continue;
         };
-        let is_explained = |it: &str| {
-            it.trim_start().starts_with(&format!("{} ", index + 1))
-                && it.contains(&format!("{name}: "))
+        let is_explained = |explained: &str| {
+            explained.trim_start().starts_with(&format!("{} ", index + 1))
+                && explained.contains(&format!("{name}: "))
         };
         assert!(explanation.lines().any(is_explained), "{line}");
     }
@@ -126,7 +126,8 @@ fn broken_workflow_is_reported_with_its_line() {
         let output = run_workflow(&text, &["--kubernetes"]);
         let error = String::from_utf8(output.stderr).unwrap();
         assert_eq!((output.status.code(), &output.stdout[..]), (Some(2), &[][..]), "{case:?}");
-        let is_located = |it: &str| it.starts_with(&format!("error: workflow.yaml:{line}: "));
+        let is_located =
+            |message: &str| message.starts_with(&format!("error: workflow.yaml:{line}: "));
         assert!(!error.is_empty() && error.lines().all(is_located), "{case:?}: {line}: {error}");
         error
     });
@@ -145,7 +146,8 @@ impl Settings {
     }
 
     fn command(&self, flags: &str) -> Command {
-        let (mut command, serve) = (weir(), "serve --port 0 --workflow workflow.yaml");
+        let mut command = weir();
+        let serve = "serve --port 0 --workflow workflow.yaml";
         command.current_dir(&self.0).args(serve.split(' ')).args(flags.split_whitespace());
         command
     }
@@ -172,7 +174,8 @@ fn send(server: &Process, line: &str, body: &str) -> Response {
 }
 
 fn log_of(mut server: Process) -> String {
-    let (mut stderr, mut log) = (server.stderr(), String::new());
+    let mut stderr = server.stderr();
+    let mut log = String::new();
     server.signal(Signal::TERM);
     stderr.read_to_string(&mut log).unwrap();
     log
@@ -217,13 +220,16 @@ fn verification_fields_are_the_defaults_of_requests() {
         let solve =
             |body: &str| Vec::from_iter(send(&server, "POST /api/v1/solve-stream", body).frames());
         let frames = solve(&poisson(30, "jacobi", options.clone()));
-        let checks = frames.iter().filter(|it| it["type"] == "verification_result").count();
+        let checks = frames.iter().filter(|frame| frame["type"] == "verification_result").count();
+
         let diverging = json!({"matrix": [[1, 2], [3, 1]], "vector": [1, 1], "method": "jacobi", "options": options});
         let end = solve(&diverging.to_string()).pop().unwrap();
+
         let session = send(&server, "POST /api/v1/sessions?wait_ms=10000", IDENTITY).json();
         let verify = json!({"session_id": session["session_id"]}).to_string();
         let probes =
             send(&server, "POST /api/v1/verify", &verify).json()["residual_components"].take();
+
         json!([
             checks.min(2),
             frames[0]["tolerance"],
@@ -231,8 +237,10 @@ fn verification_fields_are_the_defaults_of_requests() {
             probes.as_array().unwrap().len()
         ])
     };
+
     assert_eq!(observe(&[], json!({})), json!([2, 1e-8, "converged", 10]));
     assert_eq!(observe(&[("interval: 100", "interval: 100000")], json!({}))[0], 1);
+
     let edits = [
         ("enabled: true", "enabled: false"),
         ("1e-8", "0.01"),
@@ -295,7 +303,9 @@ fn identity_providers_are_used_only_with_the_integration() {
 fn fields_that_a_lone_node_cannot_honor_are_logged_with_their_lines() {
     let lines = |edits: &[(&str, &str)], flags: &str| {
         let log = log_of(Settings::new(edits, "").start(flags));
-        Vec::from_iter(log.split("workflow.yaml:").skip(1).map(|it| it[..2].parse::<u8>().unwrap()))
+        Vec::from_iter(
+            log.split("workflow.yaml:").skip(1).map(|rest| rest[..2].parse::<u8>().unwrap()),
+        )
     };
     assert_eq!(lines(&[], ""), [11, 48, 41, 51]);
     assert_eq!(lines(&[], "--otlp-endpoint http://127.0.0.1:1 --accept-tokens false"), [11, 41]);

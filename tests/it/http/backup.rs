@@ -26,17 +26,20 @@ use crate::support::http::systems::IDENTITY;
 
 #[test]
 fn damaged_backup_is_rejected_before_anything_changes() {
-    let (source, target, dir) =
-        (TestServer::start(), TestServer::start(), tempfile::tempdir().unwrap());
+    let source = TestServer::start();
+    let target = TestServer::start();
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("backup");
     create(source.address, "", GRID);
     create(source.address, "?session_id=other", IDENTITY);
     run("backup", &file, source.address, 0);
     let intact = fs::read(&file).unwrap();
+
     let restore = |bytes: &[u8], code| {
         fs::write(&file, bytes).unwrap();
         run("restore", &file, target.address, code)
     };
+
     let starts = Vec::from_iter(memchr::memchr_iter(b'\n', &intact).map(|end| end + 1));
     let [first, second, checksum, end] = starts[..] else { panic!("{starts:?}") };
     for position in [0, first - 5, first, first + 60, second - 1, second, checksum, end - 1] {
@@ -48,12 +51,14 @@ fn damaged_backup_is_rejected_before_anything_changes() {
     }
     restore(&[&intact[..first], &intact[second..]].concat(), 2);
     restore(&intact.repeat(2), 2);
+
     let mut future = BackupHeader::new(Timestamp::default());
     future.version += 1;
     let versions = format!("expected {BACKUP_VERSION}, found {}", future.version);
     assert!(restore(&to_export(&future, b"unknown layout"), 2).contains(&versions));
     assert_eq!(import(target.address, "", &intact).status, 400);
     assert_eq!(session_count(target.address), 0);
+
     // An existing session is reported and left alone, and the other one is restored.
     let existing = create(target.address, "", GRID);
     assert!(restore(&intact, 1).contains("default/grid"));
@@ -63,7 +68,8 @@ fn damaged_backup_is_rejected_before_anything_changes() {
 
 #[test]
 fn incomplete_backup_does_not_replace_the_previous_one() {
-    let (dir, unreadable) = (tempfile::tempdir().unwrap(), "00000000-0000-8000-8000-000000000001");
+    let dir = tempfile::tempdir().unwrap();
+    let unreadable = "00000000-0000-8000-8000-000000000001";
     let file = dir.path().join("backup");
     fs::write(&file, "previous").unwrap();
     let server = Process::start(&["--store", dir.path().to_str().unwrap()]);
@@ -77,8 +83,9 @@ fn incomplete_backup_does_not_replace_the_previous_one() {
 
 #[test]
 fn single_sessions_are_restored_and_an_empty_server_replaces_no_backup() {
-    let (source, target, dir) =
-        (TestServer::start(), TestServer::start(), tempfile::tempdir().unwrap());
+    let source = TestServer::start();
+    let target = TestServer::start();
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("backup");
     create(source.address, "", GRID);
     create(source.address, "", IDENTITY);
@@ -99,7 +106,9 @@ fn export_is_not_activity() {
     create(server.address, "?wait_ms=5000&verification_enabled=false", GRID);
     let last_activity = || read(server.address, "/grid").json()["last_activity"].take();
     let before = last_activity();
-    (0..10).for_each(|_| drop(read(server.address, "/grid/export").bytes()));
+    for _ in 0..10 {
+        drop(read(server.address, "/grid/export").bytes());
+    }
     assert_eq!(last_activity(), before);
 }
 
@@ -147,6 +156,7 @@ fn forged_session_with_a_valid_checksum_is_rejected() {
     let server = TestServer::start();
     let session = unnamed_grid(server.address);
     let feed = &session["feeds"][0];
+
     let forgeries = [
         ("/options/restart", json!(u64::MAX)),
         ("/options/method", json!("guess")),
@@ -171,6 +181,7 @@ fn forged_session_with_a_valid_checksum_is_rejected() {
         let response = import_forged(server.address, &forged.to_string());
         assert!([400, 422].contains(&response.status), "{pointer}: {}", response.text());
     }
+
     assert_eq!(session_count(server.address), 1);
     assert_eq!(import_forged(server.address, &session.to_string()).status, 201);
 }

@@ -125,7 +125,8 @@ fn full_queue_rejects_solves_and_entries_but_not_updates_until_clients_disconnec
 #[test]
 fn queries_factorize_again_only_after_the_matrix_has_changed() {
     let server = TestServer::start();
-    let (session, mut matrix) = (open_live(&server, MATRIX), MATRIX);
+    let session = open_live(&server, MATRIX);
+    let mut matrix = MATRIX;
     let post = |path: &str, body: Value| {
         let response = post_json(server.address, &format!("{session}/{path}"), &body.to_string());
         assert!(response.status == 200, "{}", response.text());
@@ -142,7 +143,8 @@ fn queries_factorize_again_only_after_the_matrix_has_changed() {
     check(matrix, 1.0, 2.0);
     post("costs", json!({ "delta_costs": { "indices": [1, 2], "values": [3, 1] } }));
     check(matrix, 2.0, 2.0);
-    (matrix[1][0], matrix[2][0]) = (12, 4);
+    matrix[1][0] = 12;
+    matrix[2][0] = 4;
     post("costs", json!({ "delta_matrix": { "rows": [1, 2], "cols": [0, 0], "values": [9, 3] } }));
     check(matrix, 0.5, 4.0);
 }

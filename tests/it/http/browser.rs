@@ -13,7 +13,7 @@ fn start_page_gets_every_module_of_the_package_but_no_webassembly() {
     while let Some(path) = paths.pop() {
         if path.is_dir() {
             paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
-        } else if path.extension().is_some_and(|it| it == "js") {
+        } else if path.extension().is_some_and(|extension| extension == "js") {
             let file = path.strip_prefix(&root).unwrap().display();
             let served = get(server.address, &format!("/client/{file}")).text();
             let source = std::fs::read_to_string(&path).unwrap();

@@ -27,7 +27,8 @@ fn check_header_timeout(server: SocketAddr) {
 
     let mut first = connect(server);
     first.write_all(PARTIAL_HEADERS).unwrap();
-    let (second, mut trickling) = (stalled(connect(server)), stalled(connect(server)));
+    let second = stalled(connect(server));
+    let mut trickling = stalled(connect(server));
     eventually("a connection that sends one byte at a time is closed", || {
         trickling.write_all(b"x").err()
     });
@@ -71,12 +72,19 @@ fn http2_pings_do_not_keep_a_connection_without_requests_open() {
     let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
         [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream], payload].concat()
     };
-    let (data, headers, settings, ping) = (0, 1, 4, 6);
+    let data = 0;
+    let headers = 1;
+    let settings = 4;
+    let ping = 6;
+
     let mut socket = connect(server.address);
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
     let get_livez = frame(headers, 0b101, 1, b"\x82\x86\x04\x06/livez\x01\x09localhost");
     socket.write_all(&[preface, frame(settings, 0, 0, b""), get_livez].concat()).unwrap();
-    let (mut head, mut pings, mut body) = ([0; 9], 0, vec![]);
+
+    let mut head = [0; 9];
+    let mut pings = 0;
+    let mut body = vec![];
     while socket.read_exact(&mut head).is_ok() {
         let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
         socket.read_exact(&mut payload).unwrap();
@@ -89,6 +97,7 @@ fn http2_pings_do_not_keep_a_connection_without_requests_open() {
             let _ = socket.write_all(&frame(ping, 1, 0, &payload));
         }
     }
+
     assert_eq!(body, b"yes\n");
     assert_closed(&socket);
 }
@@ -102,7 +111,9 @@ fn connections_per_address_are_limited_except_for_trusted_proxies() {
     let from = |host: u8| connect_from([127, 0, 0, host], server.address);
     let strangers = [(); 3].map(|()| stalled(from(2)));
     let clients = [(); 3].map(|()| authenticated(from(2)));
-    strangers.iter().for_each(assert_closed);
+    for stranger in &strangers {
+        assert_closed(stranger);
+    }
     let _proxied = [(); 10].map(|()| authenticated(from(3))).map(authenticated);
     authenticated(from(4));
 

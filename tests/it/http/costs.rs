@@ -35,6 +35,7 @@ fn pointers(problem: &Value) -> Vec<&str> {
 fn malformed_updates_report_the_invalid_fields() {
     let server = TestServer::start();
     let path = format!("/api/v1/swarm/costs?session_id={UNKNOWN_SESSION}");
+
     let cases: [(&str, u16, &str, &[&str]); 7] = [
         ("{", 400, "malformed-body", &[""]),
         ("{}", 422, "invalid-request", &["/delta_costs"]),
@@ -69,6 +70,7 @@ fn malformed_updates_report_the_invalid_fields() {
             &["/type", "/b_updates/0/new_value"],
         ),
     ];
+
     for (body, status, code, expected) in cases {
         let problem = post_rejected(&server, &path, body, status, code);
         assert_eq!(pointers(&problem), expected, "{problem}");
@@ -100,6 +102,7 @@ fn unknown_session_is_rejected_before_streaming_starts() {
 fn invalid_query_media_type_and_method_are_rejected() {
     let server = TestServer::start();
     let update = r#"{"matrix_updates": []}"#;
+
     for (query, pointer) in [
         ("session_id=a*b", "?session_id"),
         ("acknowledge=none", "?acknowledge"),
@@ -109,9 +112,11 @@ fn invalid_query_media_type_and_method_are_rejected() {
         let problem = post_rejected(&server, &path, update, 400, "invalid-query");
         assert_eq!(pointers(&problem), [pointer]);
     }
+
     let duplicate_id_path =
         format!("/api/v1/sessions/{UNKNOWN_SESSION}/costs?session_id={UNKNOWN_SESSION}");
     post_rejected(&server, &duplicate_id_path, update, 400, "invalid-query");
+
     let post = "POST /api/v1/swarm/costs";
     for headers in [
         &[("content-type", "text/plain")][..],
@@ -122,6 +127,7 @@ fn invalid_query_media_type_and_method_are_rejected() {
         assert_eq!(response.status, 415);
         assert_eq!(response.json()["type"], "/problems/unsupported-media-type");
     }
+
     let response = request(server.address, "GET /api/v1/swarm/costs", &[], b"");
     assert_eq!((response.status, response.header("allow")), (405, Some("POST")));
 }

@@ -20,7 +20,9 @@ fn anchors(document: &str) -> Vec<String> {
     let headings = document.lines().filter(|line| line.starts_with('#'));
     let anchor = |heading: &str| {
         let title = heading.trim_start_matches('#').trim().to_lowercase();
-        let slug = title.chars().filter(|it| it.is_alphanumeric() || [' ', '-', '_'].contains(it));
+        let slug = title
+            .chars()
+            .filter(|character| character.is_alphanumeric() || [' ', '-', '_'].contains(character));
         slug.collect::<String>().replace(' ', "-")
     };
     headings.map(anchor).collect()
@@ -62,7 +64,7 @@ fn links_between_documents_resolve() {
             if !anchor.is_empty() {
                 let found = anchors(&fs::read_to_string(&file).unwrap());
                 assert!(
-                    found.iter().any(|it| it == anchor),
+                    found.iter().any(|heading| heading == anchor),
                     "{document}: unknown anchor in {target}"
                 );
             }

@@ -62,6 +62,7 @@ fn server_drains_when_its_log_pipe_is_closed() {
 fn draining_server_reports_it_and_rejects_new_sessions() {
     let mut process = Process::start(&["--drain-timeout", "20s", "--stall-timeout", "15s"]);
     let address = process.address;
+
     // A subscriber that does not read delays the drain.
     let stalled = post_json(address, "/api/v1/solve-stream", &long_running(50));
     let session = stalled.header("weir-session-id").unwrap().to_owned();
@@ -71,11 +72,14 @@ fn draining_server_reports_it_and_rejects_new_sessions() {
             break;
         }
     }
+
     let live =
         post_json(address, "/api/v1/solve-stream", &poisson(2, "cg", json!({ "live": true })));
     let stream = format!("/api/v1/sessions/{}/stream", live.header("weir-session-id").unwrap());
+
     process.signal(Signal::TERM);
     let health = await_draining(address);
+
     // The stream continues after a restart, so resuming it must not report that it is complete.
     let next = live.frames().last().unwrap()["sequence"].as_u64().unwrap() + 1;
     assert_eq!(get(address, &format!("{stream}?from_sequence={next}")).status, 503);
@@ -83,9 +87,11 @@ fn draining_server_reports_it_and_rejects_new_sessions() {
         (&health["status"], &health["node"]["draining"]),
         (&"draining".into(), &true.into())
     );
+
     let response = post_json(address, "/api/v1/solve-stream", &long_running(2));
     assert_eq!((response.status, response.header("retry-after")), (503, Some("2")));
     assert_eq!(response.json()["type"], "/problems/draining");
+
     let last = stalled.frames().last().unwrap();
     assert_eq!(last["reason"], "draining");
     assert!(process.wait().unwrap().success());
@@ -99,17 +105,20 @@ fn updates_during_shutdown_are_accepted_or_rejected_as_draining() {
     let store = if is_relayed() { "none" } else { store.to_str().unwrap() };
     let mut process = Process::start(&["--store", store]);
     let address = process.address;
+
     // Large enough that the solve is on a worker most of the time.
     let system = poisson(150, "cg", json!({"live": true}));
     let opened = post_json(address, "/api/v1/sessions?wait_ms=20000", &system);
     let path = format!("{}/costs", opened.header("location").unwrap());
+
     let barrier = Barrier::new(5);
     let responses: Vec<Value> = std::thread::scope(|scope| {
         let senders: Vec<_> = (0..4)
             .map(|sender| {
                 let update = json!({"delta_costs": {"indices": [1_000 * sender], "values": [0.1]}})
                     .to_string();
-                let (path, barrier) = (&path, &barrier);
+                let path = &path;
+                let barrier = &barrier;
                 scope.spawn(move || {
                     let send = || try_post_json(address, path, &update);
                     let first = send();
@@ -122,6 +131,7 @@ fn updates_during_shutdown_are_accepted_or_rejected_as_draining() {
         process.signal(Signal::TERM);
         senders.into_iter().flat_map(|sender| sender.join().unwrap()).collect()
     });
+
     assert!(process.wait().unwrap().success());
     for response in responses {
         let is_expected =

@@ -23,7 +23,9 @@ fn oracle(system: &LinearSystem) -> Vec<f64> {
     let dense = (0..system.order()).map(|row| {
         let mut entries = vec![0.0; system.order()];
         let (cols, values) = rows.row(row);
-        cols.iter().zip(values).for_each(|(&col, value)| entries[col as usize] = *value);
+        for (&col, value) in cols.iter().zip(values) {
+            entries[col as usize] = *value;
+        }
         entries
     });
     dense_solution(&dense.collect(), system.b()).unwrap()
@@ -101,6 +103,7 @@ fn invalid_requests_report_the_invalid_field() {
     let server = TestServer::start();
     let system = r#""matrix": [[4, 1], [1, 3]], "vector": [1, 2]"#;
     let many = format!(r#""entries": [{}0]"#, "0,".repeat(1_000));
+
     let cases = [
         (r#""entries": [0, 2]"#, 422, "invalid-request", "/entries/1"),
         (r#""entries": [0, -1]"#, 422, "invalid-request", "/entries/1"),
@@ -119,6 +122,7 @@ fn invalid_requests_report_the_invalid_field() {
         assert_eq!(problem["type"], format!("/problems/{code}"), "{problem}");
         assert_eq!(problem["errors"][0]["pointer"], pointer, "{problem}");
     }
+
     let singular = r#"{"matrix": [[1, -1], [-1, 1]], "vector": [1, 0], "entries": [0]}"#;
     let response = post_json(server.address, "/api/v1/entries", singular);
     assert_eq!(response.status, 422);

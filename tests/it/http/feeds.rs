@@ -77,6 +77,7 @@ fn feed_and_its_rejections_survive_a_kill() {
         || Process::start(&["--store", dir.path().to_str().unwrap(), "--durability", "sync"]);
     let mut server = start();
     let session = open(server.address, "", json!(["prices"]));
+
     let stale =
         json!({"feed": "prices", "b_updates": [{"index": 0, "old_value": 3, "new_value": 1_000}]});
     for update in [increment("prices", 1, None), stale] {
@@ -84,16 +85,19 @@ fn feed_and_its_rejections_survive_a_kill() {
         assert_eq!(sum(server.address, &session), 1.0);
     }
     assert_eq!(problem_code(&first_error(server.address, &session)), "feed-update-rejected");
+
     // This makes the rejected update's `old_value` match, so replaying it after a restart would
     // change `b`.
     let direct = r#"{"delta_costs": {"indices": [0], "values": [2]}}"#;
     assert_eq!(post_json(server.address, &format!("{session}/costs"), direct).status, 200);
+
     for (status, before) in [("accepted", 3.0), ("duplicate", 7.0)] {
         server.kill();
         server = start();
         assert_eq!(sum(server.address, &session), before);
         assert_eq!(send(server.address, increment("prices", 4, Some(1)))["status"], status);
     }
+
     let cursor = &get(server.address, &session).json()["feeds"][0];
     assert_eq!([&cursor["rejected"], &cursor["gaps"]], [1, 0]);
 }
@@ -150,7 +154,10 @@ fn follower_that_is_up_to_date_continues_after_its_feed_is_deleted() {
     assert_eq!(feed_names(address), ["loads", "prices"]);
     assert_eq!(get(address, "/api/v1/feeds").json()["feeds"][1]["position"], published["position"]);
 
-    assert_eq!(["prices", "prices", "a%20b"].map(|it| delete_feed(address, it)), [204, 204, 404]);
+    assert_eq!(
+        ["prices", "prices", "a%20b"].map(|name| delete_feed(address, name)),
+        [204, 204, 404]
+    );
     assert_eq!(sum(address, &session), 1.0);
     assert_eq!(feed_names(address), ["loads"]);
     send(address, increment("prices", 2, None));
@@ -173,6 +180,7 @@ fn invalid_feed_requests_report_the_invalid_field() {
         "local_costs": {"indices": [0], "values": [1]},
     });
     let many = json!({"indices": vec![0; 32_769], "values": vec![1; 32_769]});
+
     for (path, body, pointer) in [
         (COSTS, update_with("feed", json!("a b")), "/feed"),
         (COSTS, update_with("feed", json!("a".repeat(65))), "/feed"),
@@ -185,13 +193,14 @@ fn invalid_feed_requests_report_the_invalid_field() {
         ("/api/v1/sessions", system_with_feeds(["same"; 9].into()), "/options/feeds"),
         (
             "/api/v1/sessions",
-            system_with_feeds((0..9).map(|it| it.to_string()).collect()),
+            system_with_feeds((0..9).map(|index| index.to_string()).collect()),
             "/options/feeds",
         ),
     ] {
         let problem = post_json(server.address, path, &body).json();
         assert_eq!(problem["errors"][0]["pointer"], pointer, "{problem}");
     }
+
     let others = (1..32).map(|feed| increment(&feed.to_string(), 1, None));
     assert_eq!(send(server.address, others.collect())["accepted"], 31);
     for (path, body) in [
@@ -200,5 +209,6 @@ fn invalid_feed_requests_report_the_invalid_field() {
     ] {
         assert_eq!(problem_code(&post_json(server.address, path, &body).json()), "too-many-feeds");
     }
+
     assert_eq!(sum(server.address, &session), 0.0);
 }

@@ -82,9 +82,11 @@ pub(crate) fn post_form(server: &TestServer, path: &str, parts: &[(&str, &[u8])]
 fn numpy_files_are_accepted_as_systems_and_updates() {
     let server = TestServer::start();
     let file = |name: &str| fs::read(case_path("numpy").join(name)).unwrap();
-    let (matrix, vector) = (file("csr.npz"), file("b.npy"));
+    let matrix = file("csr.npz");
+    let vector = file("b.npy");
     let parts = [("matrix", &matrix[..]), ("vector", &vector)];
     check_solved(post_form(&server, SOLVE, &parts), &[1.0, 2.0, 3.0, 4.0]);
+
     let opened = post_form(&server, "POST /api/v1/sessions?live=true&wait_ms=10000", &parts);
     let session = format!("/api/v1/sessions/{}", opened.json()["session_id"].as_str().unwrap());
     // The file adds 1 to `b[0]`, and sets `b[3]` to 8 and `A[2, 1]` to -1. The update is keyed, so
@@ -95,13 +97,16 @@ fn numpy_files_are_accepted_as_systems_and_updates() {
         let response = request(server.address, &costs, &headers, &file("changes.npz")).json();
         assert_eq!(response["status"], status, "{response}");
     }
+
     let solution = get(server.address, &format!("{session}/solution")).json();
     // Computed with `numpy.linalg.solve`.
     let expected = [1.2057416267942584, 1.8229665071770333, 2.0861244019138754, 2.5215311004784686];
     let x = solution["x"].as_array().unwrap().iter().map(|value| value.as_f64().unwrap());
     assert!(x.zip(expected).all(|(found, expected)| (found - expected).abs() < 1e-7), "{solution}");
+
     let rejected = request(server.address, &format!("POST {session}/costs"), &headers, &matrix);
-    let (status, problem) = (rejected.status, rejected.json());
+    let status = rejected.status;
+    let problem = rejected.json();
     assert_eq!((status, &problem["errors"][0]["pointer"]), (422, &"/_is_array".into()));
 }
 
@@ -139,7 +144,8 @@ fn unknown_column_of_an_edge_table_causes_a_warning() {
 #[test]
 fn invalid_network_is_rejected_by_part() {
     let server = TestServer::start();
-    let (edges, inject) = (("edges", example_edges()), ("inject", "battery=1"));
+    let edges = ("edges", example_edges());
+    let inject = ("inject", "battery=1");
     let long = "n".repeat(257);
     for (parts, status, pointer) in [
         (vec![edges], 422, "inject"),

@@ -54,8 +54,9 @@ fn read_until_settled(
     entries: &mut Entries,
     version: usize,
 ) -> Value {
-    let settled =
-        frames.inspect(|frame| apply(entries, frame)).find(|it| it["settled_version"] == version);
+    let settled = frames
+        .inspect(|frame| apply(entries, frame))
+        .find(|frame| frame["settled_version"] == version);
     settled.expect("the stream stays open")
 }
 
@@ -66,7 +67,8 @@ fn early_and_late_subscribers_hold_exactly_what_they_follow() {
     for method in ["direct", "cg"] {
         let server = TestServer::start();
         open(server.address, method);
-        let (mut subscribers, mut x) = (vec![], read_x(server.address));
+        let mut subscribers = vec![];
+        let mut x = read_x(server.address);
         for version in 0..8 {
             for (query, indices) in choices {
                 let frames = get(server.address, &format!("{PATH}/stream{query}")).frames();
@@ -111,7 +113,8 @@ fn subscriber_that_is_interrupted_anywhere_in_its_catch_up_resumes_exactly() {
     let states: Vec<Vec<f64>> = (0..3).map(|index| add(server.address, index, 1.0)).collect();
     let expected: Entries = states[2].iter().copied().enumerate().collect();
     for received in 1.. {
-        let (mut entries, mut next) = (Entries::new(), 0);
+        let mut entries = Entries::new();
+        let mut next = 0;
         for frame in get(server.address, &format!("{PATH}/stream")).frames().take(received) {
             apply(&mut entries, &frame);
             next = frame["sequence"].as_u64().unwrap() + 1;
@@ -123,8 +126,8 @@ fn subscriber_that_is_interrupted_anywhere_in_its_catch_up_resumes_exactly() {
             get(server.address, &format!("{PATH}/stream?from_sequence={next}")).frames();
         let settled = frames
             .by_ref()
-            .inspect(|it| apply(&mut entries, it))
-            .find_map(|it| it["settled_version"].as_u64());
+            .inspect(|frame| apply(&mut entries, frame))
+            .find_map(|frame| frame["settled_version"].as_u64());
         assert_eq!((settled, &entries), (Some(3), &expected), "after {received} frames");
     }
 }

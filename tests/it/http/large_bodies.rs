@@ -15,7 +15,8 @@ const ROWS: usize = 740_000;
 /// Writes a JSON array in HTTP chunks, so that the client never holds it in memory. Returns the
 /// number of body bytes sent.
 fn send_array(socket: &mut TcpStream, entries: usize, entry: impl Fn(usize) -> String) -> usize {
-    let (mut chunk, mut sent) = (String::from("["), 0);
+    let mut chunk = String::from("[");
+    let mut sent = 0;
     for position in 0..entries {
         if position > 0 {
             chunk.push(',');
@@ -39,6 +40,7 @@ fn send_large(socket: &mut TcpStream) -> usize {
     let head = "POST /api/v1/solve-stream HTTP/1.1\r\nhost: localhost\r\n\
                 content-type: application/json\r\ntransfer-encoding: chunked\r\n\r\n";
     socket.write_all(head.as_bytes()).unwrap();
+
     let entries = 2 * ROWS;
     let mut sent = send(
         socket,
@@ -58,6 +60,7 @@ fn send_large(socket: &mut TcpStream) -> usize {
     sent += send(socket, r#"}}, "vector": "#);
     sent += send_array(socket, ROWS, |_| "1".to_owned());
     sent += send(socket, "}");
+
     socket.write_all(b"0\r\n\r\n").unwrap();
     sent
 }
@@ -82,10 +85,12 @@ fn fifty_megabyte_body_is_read_in_bounded_memory_without_blocking_others() {
     let address = server.address;
     assert_eq!(get(address, "/api/v1/health").status, 200);
     let before = peak_bytes(server.id());
+
     let done = AtomicBool::new(false);
     let (sent, max_latency, health_checks) = std::thread::scope(|scope| {
         let poller = scope.spawn(|| {
-            let (mut max_latency, mut health_checks) = (Duration::ZERO, 0);
+            let mut max_latency = Duration::ZERO;
+            let mut health_checks = 0;
             while !done.load(Ordering::Relaxed) {
                 let start = Instant::now();
                 assert_eq!(get(address, "/api/v1/health").status, 200);
@@ -94,6 +99,7 @@ fn fifty_megabyte_body_is_read_in_bounded_memory_without_blocking_others() {
             }
             (max_latency, health_checks)
         });
+
         let mut socket = TcpStream::connect(address).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         let sent = send_large(&mut socket);
@@ -102,15 +108,18 @@ fn fifty_megabyte_body_is_read_in_bounded_memory_without_blocking_others() {
         let frames: Vec<_> = response.frames().collect();
         assert_eq!(frames[0]["analysis"]["nonzeros"], 2 * ROWS - 1);
         assert_eq!(frames.last().unwrap()["reason"], "max_iterations");
+
         done.store(true, Ordering::Relaxed);
         let (max_latency, health_checks) = poller.join().unwrap();
         (sent, max_latency, health_checks)
     });
+
     assert!((50_000_000..=50 << 20).contains(&sent), "{sent}");
     assert!(
         health_checks > 20 && max_latency < Duration::from_secs(1),
         "health checks: {health_checks}, maximum latency: {max_latency:?}"
     );
+
     let growth = peak_bytes(server.id()) - before;
     eprintln!(
         "sent {sent} bytes, peak memory grew by {growth} bytes, health checks: {health_checks}, \
@@ -139,7 +148,8 @@ fn densest_json_body_stays_within_the_memory_bound() {
     let before = peak_bytes(server.id());
     let first = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
     assert_eq!(first["analysis"]["nonzeros"], 4_000_000);
-    let (growth, sent) = (peak_bytes(server.id()) - before, body.len() as u64);
+    let growth = peak_bytes(server.id()) - before;
+    let sent = body.len() as u64;
     eprintln!("sent {sent} bytes, peak memory grew by {growth} bytes");
     // Each entry takes 2 bytes of text and 12 bytes in CSR form. Both are in memory at once, which
     // is 7 times the body size. Analyzing a symmetric matrix allocates nothing proportional to its
@@ -174,7 +184,8 @@ fn zeros_in_dense_rows_use_no_memory() {
     let before = peak_bytes(server.id());
     let first = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
     assert_eq!(first["analysis"]["nonzeros"], rows);
-    let (growth, sent) = (peak_bytes(server.id()) - before, body.len() as u64);
+    let growth = peak_bytes(server.id()) - before;
+    let sent = body.len() as u64;
     eprintln!("sent {sent} bytes, peak memory grew by {growth} bytes");
     // Storing the zeros would take 7 times the body size.
     assert!(growth < 4 * sent, "peak memory grew by {growth} bytes for a body of {sent} bytes");

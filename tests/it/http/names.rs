@@ -192,10 +192,12 @@ fn list_has_every_session_once_in_order_with_its_last_activity() {
     for name in names.iter() {
         assert_eq!(create(server.address, name, 0, live()).status, 201);
     }
+
     names.sort();
     for limit in [1, 3, 7, 100] {
         assert_eq!(list_names(server.address, limit), names);
     }
+
     let last_activity = || {
         let page = get(server.address, "/api/v1/sessions?limit=1").json();
         page["sessions"][0]["last_activity"].as_str().unwrap().to_owned()
@@ -206,6 +208,7 @@ fn list_has_every_session_once_in_order_with_its_last_activity() {
         assert_eq!(add(server.address, "s0").status, 200);
         (last_activity() > before).then_some(())
     });
+
     for query in ["limit=0", "limit=1001", "after=s1", "page=2"] {
         assert_eq!(
             get(server.address, &format!("/api/v1/sessions?{query}")).status,

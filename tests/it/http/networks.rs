@@ -121,11 +121,13 @@ fn outputs_and_limits_are_replaced_atomically() {
 fn labels_select_entries_and_rows() {
     let server = TestServer::start();
     let session = Session::open(server.address, &grid());
+
     let solution = session.get("/solution?indices=south,0&settled=1");
     assert_eq!(solution["indices"], json!([1, 0]));
     assert_eq!(solution["labels"], json!(["south", "north"]));
     assert!((solution["x"][0].as_f64().unwrap() - 0.03125).abs() < 1e-6, "{solution}");
     assert_problem(&session.get("/solution?labels=0"), "unknown-name", "");
+
     let post = |path: &str, field: &str, label: &str| {
         let body = json!({ "session_id": session.id(), field: [label, 1] });
         post_json(server.address, path, &body.to_string()).json()
@@ -134,6 +136,7 @@ fn labels_select_entries_and_rows() {
     assert_eq!(entries["entries"][0]["entry"], 1, "{entries}");
     let verified = post("/api/v1/verify", "rows", "south");
     assert_eq!(verified["rows_probed"], 1, "{verified}");
+
     for problem in [
         post("/api/v1/entries", "entries", "suoth"),
         post("/api/v1/verify", "rows", "suoth"),
@@ -187,6 +190,7 @@ fn invalid_networks_and_updates_are_located() {
         let problem = post_json(server.address, "/api/v1/sessions", &body.to_string()).json();
         assert_problem(&problem, code, pointer);
     }
+
     let session = Session::open(server.address, &grid());
     let costs = json!({ "indices": [0, "east"], "values": [1, 1] });
     let entries = json!([{ "row": 0, "col": 0, "new_value": 1 }]);
@@ -202,6 +206,7 @@ fn invalid_networks_and_updates_are_located() {
     ] {
         assert_problem(&session.update(update), code, pointer);
     }
+
     assert_eq!(session.get("")["system_version"], 0);
 }
 

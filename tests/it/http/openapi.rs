@@ -48,6 +48,7 @@ fn openapi_examples_are_accepted() {
                    "options": {"live": true}}"#;
     let live = post_json(server.address, "/api/v1/sessions", live).json();
     let session = live["session_id"].as_str().unwrap();
+
     let mut tried = 0;
     for (path, methods) in OPENAPI_DOCUMENT["paths"].as_object().unwrap() {
         let content = methods["post"]["requestBody"]["content"].as_object();
@@ -61,13 +62,15 @@ fn openapi_examples_are_accepted() {
             let headers = [("content-type", media_type)];
             let response = request(server.address, &format!("POST {path}"), &headers, &body);
             // The stream of a live session does not end.
-            let (status, is_endless) = (response.status, path.ends_with("/stream"));
+            let status = response.status;
+            let is_endless = path.ends_with("/stream");
             let text = if is_endless { response.lines().next().unwrap() } else { response.text() };
             assert!([200, 201].contains(&status), "{path}, {media_type}: {status} {text}");
             assert!(!text.contains(r#""rejected""#) || text.contains(r#""rejected":0"#), "{text}");
             tried += 1;
         }
     }
+
     assert_eq!(tried, 18, "every media type of every request body has an example");
 }
 

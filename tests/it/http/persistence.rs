@@ -99,7 +99,8 @@ fn sessions_and_streams_resume_after_graceful_restart() {
 
     let stream = format!("/api/v1/sessions/{session}/stream");
     let mut frames = get(server.address, &stream).frames();
-    let (mut sender, mut was_pending) = (Sender::new(0), false);
+    let mut sender = Sender::new(0);
+    let mut was_pending = false;
     for _ in 0..5 {
         let update = sender.random_update();
         let text = sender.request_body(&session, &update);
@@ -126,8 +127,12 @@ fn sessions_and_streams_resume_after_graceful_restart() {
     assert!(server.wait().unwrap().success());
 
     let mut server = Process::start(&args);
-    let stderr =
-        server.stderr().lines().map(Result::unwrap).find(|it| it.contains("store_loaded")).unwrap();
+    let stderr = server
+        .stderr()
+        .lines()
+        .map(Result::unwrap)
+        .find(|line| line.contains("store_loaded"))
+        .unwrap();
     assert!(
         stderr.contains("sessions restored: 1, expired: 0, unreadable (left in the store): 0"),
         "{stderr}"

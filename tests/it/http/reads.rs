@@ -56,21 +56,27 @@ fn settled_read_of_a_large_system_includes_prior_updates() {
     let session = open(&server, &poisson(SIDE, "hybrid", json!({"live": true, "tolerance": 1e-8})));
     let system = gallery::poisson_2d(SIDE, 0).unwrap();
     let order = SIDE * SIDE;
-    let (mut b, mut diagonal) = (vec![1.0; order], vec![4.0; order]);
+    let mut b = vec![1.0; order];
+    let mut diagonal = vec![4.0; order];
+
     for version in 1..=5_usize {
         let row = 9_973 * version;
         let update = json!({
             "delta_costs": {"indices": [row, row + 1], "values": [40, -7]},
             "matrix_updates": [{"row": row, "col": row, "old_value": 4, "new_value": 4.5}],
         });
-        (b[row], b[row + 1], diagonal[row]) = (41.0, -6.0, 4.5);
+        b[row] = 41.0;
+        b[row + 1] = -6.0;
+        diagonal[row] = 4.5;
         let accepted = send_update(&server, &session, "", &update);
         assert_eq!(accepted["system_version"], version);
+
         // With or without `at_least`, the first read must include the update.
         let at_least = format!("settled=1&at_least={version}");
         let query = if version % 2 == 0 { "settled=1" } else { &at_least };
         let state = read_solution(&server, &session, &format!("{query}&wait_ms=60000"));
         assert_eq!((&state["settled"], &state["settled_version"]), (&json!(true), &json!(version)));
+
         let x = numbers(&state["x"]);
         let residual = (0..order).map(|row| {
             let (cols, values) = system.rows().row(row);
@@ -321,6 +327,7 @@ fn selected_entries_after_a_local_change_carry_a_labeled_residual_bound() {
     let session = created.header("location").unwrap();
     let read =
         |query: &str| get(server.address, &format!("{session}/solution?settled=1{query}")).json();
+
     let mut b = vec![1.0; system.order()];
     let mut reads = (0..50).map(|step| {
         b[700 * step] += 0.5;
@@ -328,12 +335,14 @@ fn selected_entries_after_a_local_change_carry_a_labeled_residual_bound() {
         post_json(server.address, &format!("{session}/costs"), &update.to_string()).json();
         read("&indices=701,0")
     });
+
     let selected =
         reads.find(|read| read["residual_is_bound"] == true).expect("a read has a bound");
     let whole = read("");
     assert_eq!(selected["x"], json!([whole["x"][701], whole["x"][0]]));
     assert_eq!(whole["residual_is_bound"], json!(null));
     assert_eq!(selected["error_bound"]["kind"], "proven");
+
     let x: Vec<f64> = serde_json::from_value(whole["x"].clone()).unwrap();
     let mut product = vec![0.0; x.len()];
     system.rows().product(&x, &mut product);

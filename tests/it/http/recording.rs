@@ -13,6 +13,7 @@ fn foreign_file_is_rejected_and_damaged_recording_is_flagged() {
     let after_header = |line: &[u8]| [header, line].concat();
     let corrupt =
         br#"{"at_ns":1,"type":"latencies","operation":"iteration_update","histogram":"AAAA"}"#;
+
     for (text, code, expected) in [
         (vec![], 2, "the file is empty"),
         (b"{\"a\":1}\n".to_vec(), 2, "not the header of a recording"),
@@ -28,6 +29,7 @@ fn foreign_file_is_rejected_and_damaged_recording_is_flagged() {
         let (found, output) = report(&[path]);
         assert!(found == Some(code) && output.contains(expected), "{output}");
     }
+
     for arguments in [&[path, "-o", path][..], &[path, path], &[path, "--from", "1 h"]] {
         assert_eq!(report(arguments).0, Some(2), "{arguments:?}");
     }

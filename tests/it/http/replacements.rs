@@ -78,10 +78,12 @@ fn subscriber_follows_a_system_that_grows_and_shrinks() {
     let session = open(server.address, "&max_x_partial_entries=all", &diagonal(&[1.0, 2.0, 3.0]));
     let mut frames = get(server.address, &format!("{session}/stream")).frames();
     let mut x = numbers(&frames.find(|frame| frame["type"] == "solution").unwrap()["x"]);
+
     let solutions: [&[f64]; 3] = [&[1.0, 2.0, 7.0, 4.0, 5.0], &[1.0, 9.0], &[1.0, 9.0, 7.0, 0.0]];
     for (version, expected) in (1..).zip(solutions) {
         let ack = put(server.address, &session, "wait_ms=15000", &diagonal(expected)).json();
         assert_eq!((&ack["system_version"], &ack["settled"]), (&json!(version), &json!(true)));
+
         let replaced = frames.find(|frame| frame["type"] == "system_replaced").unwrap();
         assert_eq!(replaced["system_version"], version);
         x.resize(replaced["unknowns"].as_u64().unwrap() as usize, 0.0);
@@ -96,12 +98,14 @@ fn subscriber_follows_a_system_that_grows_and_shrinks() {
                 }
             }
         }
+
         assert_solution(server.address, &session, expected);
         assert_eq!(x, numbers(&get(server.address, &format!("{session}/solution")).json()["x"]));
         let verify = json!({"session_id": session.rsplit('/').next()}).to_string();
         let result = post_json(server.address, "/api/v1/verify", &verify).json();
         assert_eq!((&result["verified"], &result["unknowns"]), (&json!(true), &json!(x.len())));
     }
+
     let late = get(server.address, &format!("{session}/stream")).frames();
     let backlog = late.take_while(|frame| frame["type"] != "snapshot");
     let replaced = backlog.filter(|frame| frame["type"] == "system_replaced");
@@ -205,6 +209,7 @@ fn replacement_discards_the_values_that_agents_reported() {
 fn matrix_additions_precede_assignments_and_errors_point_at_them() {
     let server = TestServer::start();
     let session = open(server.address, "", &diagonal(&[1.0, 1.0]));
+
     let edits = json!({
         "matrix_updates": [{"row": 1, "col": 1, "old_value": 5, "new_value": 4}],
         "delta_matrix": {"rows": [0, 0, 1, 0], "cols": [0, 1, 1, 0], "values": [0.1, -1, 3, 0.2]},
@@ -212,6 +217,7 @@ fn matrix_additions_precede_assignments_and_errors_point_at_them() {
     assert_eq!(update(server.address, &session, &edits)["status"], "accepted");
     let values = numbers(&system(server.address, &session)["matrix"]["data"]["values"]);
     assert_eq!(values, [1.0 + 0.1 + 0.2, -1.0, 4.0]);
+
     for (rows, cols, values, expected) in [
         (json!([0]), json!([0, 1]), json!([1]), &["/delta_matrix/cols"][..]),
         (
@@ -232,7 +238,10 @@ fn matrix_additions_precede_assignments_and_errors_point_at_them() {
         });
         let problem = update(server.address, &session, &edits);
         let errors = problem["errors"].as_array().unwrap().iter();
-        assert_eq!(Vec::from_iter(errors.map(|it| it["pointer"].as_str().unwrap())), expected);
+        assert_eq!(
+            Vec::from_iter(errors.map(|error| error["pointer"].as_str().unwrap())),
+            expected
+        );
     }
 }
 
@@ -243,7 +252,8 @@ fn replacement_and_later_additions_survive_a_kill() {
     let flags = ["--store", store.to_str().unwrap(), "--durability", "sync"];
     let mut server = Process::start(&flags);
     let session = open(server.address, "", &diagonal(&[1.0]));
-    let (key, larger) = ("source_node=a&sequence=1", diagonal(&[1.0, 2.0, 4.0]));
+    let key = "source_node=a&sequence=1";
+    let larger = diagonal(&[1.0, 2.0, 4.0]);
     assert_eq!(put(server.address, &session, key, &larger).json()["durability"], "durable");
     let addition = json!({"delta_matrix": {"rows": [2], "cols": [2], "values": [1]}});
     update(server.address, &session, &addition);

@@ -66,6 +66,7 @@ fn invalid_report_is_rejected_by_field_and_changes_nothing() {
     let session = Session::open(server.address, None);
     join(server.address, "a", 1);
     session.assert_accepted(&report("a", 5, 3.0));
+
     let costs = |row: u32, value: Value| json!({"indices": [0, row], "values": [9, value]});
     for (field, value, problem, subpath) in [
         ("node_id", Value::Null, "422 invalid-request", ""),
@@ -87,6 +88,7 @@ fn invalid_report_is_rejected_by_field_and_changes_nothing() {
         let response = session.send(&with_field(report("a", 9, 9.0), field, value));
         assert_eq!(problem_summary(&response), format!("{problem} /{field}{subpath}"));
     }
+
     assert_eq!(session.send(&report("b", 1, 5.0))["system_version"], 2);
     session.assert_first_cost(4.0);
 }

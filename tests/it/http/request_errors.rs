@@ -32,6 +32,7 @@ fn invalid_bodies_report_the_invalid_field() {
     let spec_example = SPEC_EXAMPLE
         .replace("\"rows\": 3, \"cols\": 3", "\"rows\": 1000, \"cols\": 1000")
         .replace("[0, 1, 0, 1, 2, 1, 2]", "[0, 0, 1, 1, 1, 2, 2]");
+
     let cases: [(&str, u16, &str, &[&str]); 6] = [
         (&spec_example, 422, "invalid-system", &["/matrix/data/col_pointers", "/vector"]),
         ("{", 400, "malformed-body", &[""]),
@@ -50,6 +51,7 @@ fn invalid_bodies_report_the_invalid_field() {
             &["/method"],
         ),
     ];
+
     for (body, status, code, expected) in cases {
         for path in ["/api/v1/solve-stream", "/api/v1/sessions"] {
             let document = expect_problem(post_json(server.address, path, body), status, code);
@@ -190,6 +192,7 @@ fn get_health_with_hosts(address: std::net::SocketAddr, hosts: &[&str]) -> Respo
 fn dns_rebinding_is_rejected() {
     let server = TestServer::start();
     let port = server.address.port();
+
     for host in ["evil.example".to_owned(), format!("evil.example:{port}"), "192.0.2.1".to_owned()]
     {
         let document = expect_problem(
@@ -203,6 +206,7 @@ fn dns_rebinding_is_rejected() {
     {
         assert_eq!(get_health_with_hosts(server.address, &[&host]).status, 200, "{host}");
     }
+
     // A page on the rebound host name would look same-origin, so a matching `Origin` must not get
     // the request accepted or earn a CORS header.
     let mut socket = std::net::TcpStream::connect(server.address).unwrap();

@@ -81,6 +81,7 @@ impl Server {
     fn stall(&self, case: &Case) -> (TcpStream, String) {
         let mut socket = TcpStream::connect(self.process.address).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+
         let Case { line, body, content_type, expected, .. } = case;
         let is_socket = line.starts_with("GET") && !body.is_empty();
         let (headers, body) = if is_socket {
@@ -106,8 +107,12 @@ impl Server {
             key("greedy").header()
         );
         socket.write_all(&[head.as_bytes(), &body].concat()).unwrap();
-        let (mut text, mut buffer) = (String::new(), vec![0; 1 << 16]);
-        while ![expected, "nsufficient", "/problems/busy"].iter().any(|it| text.contains(*it))
+
+        let mut text = String::new();
+        let mut buffer = vec![0; 1 << 16];
+        while ![expected, "nsufficient", "/problems/busy"]
+            .iter()
+            .any(|marker| text.contains(*marker))
             && let Ok(count @ 1..) = socket.read(&mut buffer)
         {
             text += &String::from_utf8_lossy(&buffer[..count]);
@@ -135,13 +140,13 @@ impl Server {
                 .as_object()
                 .unwrap()
                 .keys()
-                .map(move |it| format!("{} {path}", it.to_uppercase()))
+                .map(move |method| format!("{} {path}", method.to_uppercase()))
         });
         let list = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/list" });
         let (socket, start) = self.stall(&Case::new("POST /mcp", list, "HTTP/1.1 200"));
         let mut lines = BufReader::new(start.as_bytes().chain(socket)).lines();
         let listed: Value =
-            lines.find_map(|it| it.unwrap().strip_prefix("data: ")?.parse().ok()).unwrap();
+            lines.find_map(|line| line.unwrap().strip_prefix("data: ")?.parse().ok()).unwrap();
         let tools = listed["result"]["tools"].as_array().unwrap().iter();
         endpoints.chain(tools.map(|tool| tool["name"].as_str().unwrap().to_owned())).collect()
     }
@@ -149,7 +154,8 @@ impl Server {
 
 #[test]
 fn every_endpoint_and_tool_stays_within_the_budget() {
-    let (server, cases) = (Server::start(&chains()), cases::all());
+    let server = Server::start(&chains());
+    let cases = cases::all();
     let covered = BTreeSet::from_iter(cases.iter().map(|case| case.operation.clone()));
     let operations = server.operations();
     let different = Vec::from_iter(operations.symmetric_difference(&covered));
@@ -175,7 +181,8 @@ fn every_endpoint_and_tool_stays_within_the_budget() {
 #[test]
 fn what_if_is_charged_for_the_labels_of_its_islands() {
     let server = Server::start(&chains());
-    let (before, body) = (server.reset_peak(), json!({ "cases": cut_all_chains(256) }).to_string());
+    let before = server.reset_peak();
+    let body = json!({ "cases": cut_all_chains(256) }).to_string();
     let send = || server.send("greedy", "POST /api/v1/sessions/grid/what-if", &body);
     let mut lines = send().unchecked().frames();
     assert_eq!(lines.nth(1).unwrap()["island_count"], 20);
@@ -189,11 +196,13 @@ fn watches_of_links_leave_memory_for_their_tenant_and_tenants_for_each_other() {
     let star = cases::star(3_000, 0.5);
     let server = Server::start(&star);
     server.open("polite", "grid", &star);
-    let (path, link) = ("/api/v1/sessions/grid/stream?outputs=limits", server.link());
+    let path = "/api/v1/sessions/grid/stream?outputs=limits";
+    let link = server.link();
     let before = server.reset_peak();
     let fill = |watch: &dyn Fn() -> Response| {
-        let watches =
-            Vec::from_iter((0..CLIENTS).map(|_| watch()).take_while(|it| it.status == 200));
+        let watches = Vec::from_iter(
+            (0..CLIENTS).map(|_| watch()).take_while(|response| response.status == 200),
+        );
         assert!((1..CLIENTS).contains(&watches.len()), "{} watches", watches.len());
         watches
     };
@@ -218,7 +227,7 @@ fn watch_reports_a_lack_of_memory_and_then_catches_up() {
     let mut reports = watch("grid")
         .unchecked()
         .frames()
-        .filter(|it| it["type"] == "outputs" || it["type"] == "error");
+        .filter(|frame| frame["type"] == "outputs" || frame["type"] == "error");
     assert_eq!(reports.next().unwrap()["outputs"], json!([]));
     let others = Vec::from_iter((0..64).map(|_| watch("violated")));
     let update = r#"{"delta_costs": {"indices": [0], "values": [3000]}}"#;
@@ -245,7 +254,8 @@ fn outputs_of_a_network_with_an_island_build_no_large_factor() {
     let neighbor = |edge: u64| (edge + 1 + edge.pow(3) % 1_000_003 % (NODES - 1)) % NODES;
     let from = (0..3 * NODES).map(|edge| edge % NODES).chain([0, NODES]);
     let to = (0..3 * NODES).map(|edge| Some(neighbor(edge))).chain([None, Some(NODES + 1)]);
-    let (from, to) = (Vec::from_iter(from), Vec::from_iter(to));
+    let from = Vec::from_iter(from);
+    let to = Vec::from_iter(to);
     let edges = json!({ "weight": vec![1; from.len()], "from": from, "to": to });
     let server = Server::start(&cases::star(1, 2.0));
     server.open(
@@ -253,7 +263,8 @@ fn outputs_of_a_network_with_an_island_build_no_large_factor() {
         "grid",
         &json!({ "edges": edges, "vector": vec![1; NODES as usize + 2] }),
     );
-    let (before, ground) = (server.reset_peak(), 3 * NODES);
+    let before = server.reset_peak();
+    let ground = 3 * NODES;
     let read = server
         .send("polite", &format!("GET /api/v1/sessions/grid/outputs?names={ground}"), "")
         .json();

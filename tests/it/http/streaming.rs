@@ -149,6 +149,7 @@ fn hundred_concurrent_streams_all_complete() {
 fn pipelined_requests_are_served_in_order_to_a_slow_reader() {
     const STREAM: &str = "POST /api/v1/solve-stream";
     const HEALTH: &str = "GET /api/v1/health";
+
     let server = TestServer::start();
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     // Shrinking the buffer after the handshake would make the kernel drop and retransmit segments.
@@ -156,6 +157,7 @@ fn pipelined_requests_are_served_in_order_to_a_slow_reader() {
     socket.connect(&server.address.into()).unwrap();
     let mut socket = TcpStream::from(socket);
     socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+
     let large = poisson(120, "hybrid", json!({}));
     let mut requests = String::new();
     for (line, body) in [(STREAM, &*large), (HEALTH, ""), (STREAM, SPEC_EXAMPLE), (HEALTH, "")] {
@@ -167,10 +169,13 @@ fn pipelined_requests_are_served_in_order_to_a_slow_reader() {
         );
     }
     socket.write_all(requests.as_bytes()).unwrap();
+
     let (first, health) = Response::read_from(STREAM, socket).read_next(HEALTH);
     let (health_body, second) = health.read_next(STREAM);
     let (second, health) = second.read_next(HEALTH);
-    assert!(String::from_utf8(health_body).unwrap().starts_with('{') && health.json().is_object());
+    assert!(String::from_utf8(health_body).unwrap().starts_with('{'));
+    assert!(health.json().is_object());
+
     for (stream, order) in [(first, 14_400), (second, 3)] {
         let text = String::from_utf8(stream).unwrap();
         let frames: Vec<Value> =

@@ -47,6 +47,7 @@ fn declared_but_unsent_body_uses_no_memory() {
     let server = Process::start(&["--store", "none"]);
     assert_eq!(get(server.address, "/api/v1/health").status, 200);
     let before = resident_bytes(&server);
+
     let connections: Vec<TcpStream> = (0..CONNECTIONS)
         .map(|_| {
             let mut socket = TcpStream::connect(server.address).unwrap();
@@ -60,6 +61,7 @@ fn declared_but_unsent_body_uses_no_memory() {
             socket
         })
         .collect();
+
     // By the time its threads have served these requests, the server has read all of the request
     // heads above.
     for _ in 0..10 {
@@ -74,7 +76,9 @@ fn declared_but_unsent_body_uses_no_memory() {
 fn trickle(mut socket: TcpStream, first: &[u8], more: &[u8], code: &[u8]) {
     socket.write_all(first).unwrap();
     socket.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
-    let (clock, mut buffer, mut received) = (Clock::system(), vec![0; 4_096], vec![]);
+    let clock = Clock::system();
+    let mut buffer = vec![0; 4_096];
+    let mut received = vec![];
     let start = clock.now();
     while memchr::memmem::find(&received, code).is_none() {
         // Writes may fail once the server has responded.
@@ -199,6 +203,7 @@ fn durability_recovers_after_full_disk() {
     let mut update_count = 0.0;
     let durability =
         |response: &Value| response["durability"].as_str().unwrap_or_default().to_owned();
+
     // A session that is too large to persist must not affect the others.
     limit_file_size(&server, Some(100_000));
     let large = crate::support::http::systems::poisson(120, "hybrid", json!({"live": true}));
@@ -207,12 +212,14 @@ fn durability_recovers_after_full_disk() {
         assert_eq!(durability(&post_update(server.address, &session, &add).1), "durable");
         update_count += 1.0;
     }
+
     limit_file_size(&server, Some(0));
     for _ in 0..20 {
         let (status, response) = post_update(server.address, &session, &add);
         assert_eq!((status, durability(&response).as_str()), (200, "not_durable"), "{response}");
         update_count += 1.0;
     }
+
     limit_file_size(&server, None);
     let clock = Clock::system();
     let start = clock.now();
@@ -227,6 +234,7 @@ fn durability_recovers_after_full_disk() {
             "durability did not recover: {response}"
         );
     }
+
     server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
     let server = Process::start(&args);
@@ -249,7 +257,8 @@ fn removed_store_files_are_reported_and_rewritten() {
     let add = json!({"delta_costs": {"indices": [0], "values": [1]}});
     let durability = || post_update(server.address, &session, &add).1["durability"].clone();
     assert_eq!(durability(), "durable");
-    let (clock, limit) = (Clock::system(), Duration::from_secs(60));
+    let clock = Clock::system();
+    let limit = Duration::from_secs(60);
     let await_durable = || {
         let start = clock.now();
         while durability() != "durable" {
@@ -283,6 +292,7 @@ fn idle_connections_leave_file_descriptors_for_the_store() {
     );
     let system = json!({"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"live": true}});
     let session = open(server.address, &system);
+
     let mut sender = TcpStream::connect(server.address).unwrap();
     let body = r#"{"delta_costs": {"indices": [0], "values": [1]}}"#;
     let request = format!(
@@ -290,6 +300,7 @@ fn idle_connections_leave_file_descriptors_for_the_store() {
          content-length: {}\r\n\r\n{body}",
         body.len()
     );
+
     let mut idle = vec![];
     for _ in 0..20 {
         idle.extend((0..2 * FILES / 20).map(|_| TcpStream::connect(server.address).unwrap()));
@@ -331,7 +342,8 @@ fn subscriber_reconnecting_after_restart_receives_gap() {
     let mut frames =
         request(server.address, &request_line, &[("last-event-id", &id)], b"").frames();
     // Every sequence number belongs either to a frame or to a gap.
-    let (mut seen, mut snapshot) = (vec![], Value::Null);
+    let mut seen = vec![];
+    let mut snapshot = Value::Null;
     let gap = loop {
         let frame = frames.next().unwrap();
         match frame["type"].as_str().unwrap() {
@@ -375,8 +387,10 @@ fn unneeded_body_is_not_read_to_the_end() {
 #[test]
 fn incomplete_messages_do_not_exhaust_body_budget() {
     let server = TestServer::with_config(|http, _| {
-        (http.max_body_bytes, http.max_total_body_bytes) = (1 << 20, 4 << 20);
+        http.max_body_bytes = 1 << 20;
+        http.max_total_body_bytes = 4 << 20;
     });
+
     let upgrade = "GET /ws/solver HTTP/1.1\r\nhost: localhost\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
                    sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
     let sockets = (0..20).map(|_| {
@@ -391,8 +405,10 @@ fn incomplete_messages_do_not_exhaust_body_budget() {
         socket
     });
     let _sockets: Vec<_> = sockets.collect();
+
     let system = json!({"matrix": [[4, 1], [1, 3]], "vector": [1, 2]}).to_string();
     assert_eq!(post_json(server.address, "/api/v1/sessions", &system).status, 201);
+
     // HTTP bodies that lack only their last byte must not block small requests either.
     let bodies = (0..5).map(|_| {
         let mut socket = TcpStream::connect(server.address).unwrap();
@@ -429,6 +445,7 @@ fn large_solutions_do_not_block_other_requests() {
     const SUBSCRIBERS: usize = 60;
     /// Bytes that each subscriber reads: less than one solution of 90,000 unknowns.
     const BYTES: usize = 1_350_000;
+
     let server = Process::start(&["--store", "none"]);
     let options = json!({"live": true, "max_x_partial_entries": "all"});
     let system = crate::support::http::systems::poisson(300, "hybrid", options);
@@ -437,16 +454,20 @@ fn large_solutions_do_not_block_other_requests() {
         "GET {}/stream HTTP/1.1\r\nhost: localhost\r\n\r\n",
         opened.header("location").unwrap()
     );
-    let (address, barrier) = (server.address, Barrier::new(SUBSCRIBERS + 1));
+
+    let address = server.address;
+    let barrier = Barrier::new(SUBSCRIBERS + 1);
     let subscribe = || {
         let mut socket = TcpStream::connect(address).unwrap();
         barrier.wait();
         socket.write_all(request.as_bytes()).unwrap();
-        let (mut chunk, mut bytes) = (vec![0; 1 << 16], 0);
+        let mut chunk = vec![0; 1 << 16];
+        let mut bytes = 0;
         while bytes < BYTES {
             bytes += socket.read(&mut chunk).unwrap();
         }
     };
+
     // Health checks must interleave with the solutions, however slow the machine is.
     let mut health_checks = 0;
     std::thread::scope(|scope| {
@@ -457,6 +478,7 @@ fn large_solutions_do_not_block_other_requests() {
             health_checks += 1;
         }
     });
+
     assert!(
         health_checks >= 8,
         "too few health checks ({health_checks}) while {SUBSCRIBERS} subscribers were served"

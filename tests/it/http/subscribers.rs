@@ -115,7 +115,9 @@ fn paused_subscriber_blocks_no_one_and_gets_conflated_updates() {
 
     let deleted = request(server.address, &format!("DELETE /api/v1/sessions/{session}"), &[], b"");
     assert_eq!(deleted.status, 204);
-    let (mut last_sequence, mut skipped, mut kinds) = (1, 0, vec![]);
+    let mut last_sequence = 1;
+    let mut skipped = 0;
+    let mut kinds = vec![];
     for frame in frames {
         let sequence = frame["sequence"].as_u64().unwrap();
         assert!(sequence > last_sequence, "{sequence} after {last_sequence}");
@@ -152,7 +154,8 @@ fn two_subscribers_get_the_same_first_and_last_frames() {
     let mut second = get(server.address, &stream).frames();
     assert_eq!(first.next().unwrap(), second.next().unwrap());
     assert_eq!(request(server.address, &format!("DELETE {location}"), &[], b"").status, 204);
-    let (first, second) = (first.last().unwrap(), second.last().unwrap());
+    let first = first.last().unwrap();
+    let second = second.last().unwrap();
     assert_eq!(first["reason"], "deleted");
     assert_eq!(first, second);
 }
@@ -206,7 +209,9 @@ fn resumed_stream_replays_history_or_reports_a_gap() {
         let solved = frames.find(|frame| frame["type"] == "solution").unwrap();
         let last_received = solved["sequence"].as_u64().unwrap();
         drop(frames);
-        (1..=20).for_each(|value| send_update(&server, &session, value));
+        for value in 1..=20 {
+            send_update(&server, &session, value);
+        }
         let status = await_status(server.address, &session, Duration::from_secs(20), |status| {
             status["state"] == "live" && status["system_version"] == 20
         });
@@ -240,7 +245,8 @@ fn resumed_stream_replays_history_or_reports_a_gap() {
             assert!(sequences.into_iter().eq(last_received + 1..=last), "no frame is missing");
             continue;
         }
-        assert!(sequences.is_sorted() && sequences[0] > last_received);
+        assert!(sequences.is_sorted());
+        assert!(sequences[0] > last_received);
         let gap = received.last().unwrap();
         let snapshot = received.iter().find(|frame| frame["type"] == "snapshot").unwrap();
         assert_eq!(

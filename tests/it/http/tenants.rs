@@ -153,12 +153,13 @@ fn session_that_outgrows_the_memory_quota_is_evicted_or_ends() {
     assert_eq!(greedy.x(&small), json!([0.0, 1.0]));
 
     let grid = poisson(40, "direct", json!({ "live": true }));
-    let (grown, expected) = (greedy.open(&grid), polite.x(&polite.open(&grid)));
+    let grown = greedy.open(&grid);
+    let expected = polite.x(&polite.open(&grid));
     eventually("the session is evicted", || (greedy.state(&grown) == "evicted").then_some(()));
     expect_quota(greedy.read(&grown), "memory", 550_000);
     settings.set_quotas("memory: off");
-    let (found, expected) =
-        (greedy.x(&grown)[820].as_f64().unwrap(), expected[820].as_f64().unwrap());
+    let found = greedy.x(&grown)[820].as_f64().unwrap();
+    let expected = expected[820].as_f64().unwrap();
     assert!((found - expected).abs() < 1e-6 * expected, "{found} {expected}");
 }
 
@@ -172,11 +173,13 @@ fn unfinished_bodies_of_a_link_or_a_tenant_leave_room_for_others() {
     let link = greedy.send(&format!("POST {}/link", sessions[0]), "").json()["link"].take();
     let query = format!("?link={}", link.as_str().unwrap());
     let holder = Client { address: server.address, authorization: None };
+
     let id = |session: &str| session.rsplit('/').next().unwrap().to_owned();
     let verify = |client: &Client, query: &str, session: &str| {
         let body = padded(&json!({ "session_id": id(session) }).to_string(), LENGTH);
         client.send(&format!("POST /api/v1/verify{query}"), &body).status
     };
+
     let mut stalled = vec![];
     let mut exhaust = |client: &Client, query: &str| {
         let small = ["/api/v1/entries".to_owned(), format!("{}/solve", sessions[0])];
@@ -193,6 +196,7 @@ fn unfinished_bodies_of_a_link_or_a_tenant_leave_room_for_others() {
         let entries = json!({ "matrix": [[2]], "vector": [1], "entries": [0] }).to_string();
         assert_eq!(client.send("POST /api/v1/entries", &entries).status, 200);
     };
+
     exhaust(&holder, &query);
     check_served(&greedy, &sessions[0]);
     exhaust(&greedy, "");
@@ -230,7 +234,7 @@ fn stored_bytes_quota_limits_a_tenants_feeds() {
         });
         client.send("POST /api/v1/swarm/costs", &update.to_string()).status
     };
-    let accepted = |client| (1..=20).take_while(|it| append(client, *it) == 200).count();
+    let accepted = |client| (1..=20).take_while(|number| append(client, *number) == 200).count();
     let [greedy, polite] = clients(server.address);
     assert!((1..6).contains(&accepted(&greedy)));
     assert_eq!((append(&greedy, 21), accepted(&polite)), (409, 20));
@@ -265,7 +269,8 @@ fn solves_of_one_tenant_do_not_purge_the_result_of_another() {
         let frames = client.solve(&poisson(20, "cg", json!({})));
         format!("/api/v1/sessions/{}", frames[0]["session_id"].as_str().unwrap())
     };
-    let (result, first) = (solve(&polite), solve(&greedy));
+    let result = solve(&polite);
+    let first = solve(&greedy);
     eventually("a session is purged", || {
         solve(&greedy);
         (greedy.read(&first).status == 404).then_some(())

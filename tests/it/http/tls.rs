@@ -18,10 +18,12 @@ use crate::support::http::tls::{Certificate, start, tunnel};
 
 #[test]
 fn invalid_certificate_prevents_startup() {
-    let (certificate, other) = (Certificate::first(), Certificate::second());
+    let certificate = Certificate::first();
+    let other = Certificate::second();
     let [path, key, foreign] = [&certificate.path, &certificate.key, &other.key];
     let missing = certificate.dir.path().join("missing.pem");
     let dir = certificate.dir.path().to_owned();
+
     for (path, key, blamed_path, reason) in [
         (&missing, key, &missing, "No such file"),
         (path, &missing, &missing, "No such file"),
@@ -49,7 +51,8 @@ fn invalid_certificate_prevents_startup() {
 fn stalled_handshakes_time_out_without_blocking_others() {
     let certificate = Certificate::first();
     let server = start(&certificate, |http, node| {
-        (node.event_loops, http.header_timeout) = (1, Duration::from_secs(3));
+        node.event_loops = 1;
+        http.header_timeout = Duration::from_secs(3);
     });
     let address = server.url("").replace("https://", "");
     let silent: Vec<TcpStream> = (0..100)

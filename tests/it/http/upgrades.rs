@@ -43,7 +43,8 @@ fn folder_that_is_recreated_while_in_use_is_marked_again() {
 fn feed_journal_of_another_format_is_not_deleted() {
     let folder = tempfile::tempdir().unwrap();
     let journal = || FolderStorage::open(&folder.path().join("feeds")).unwrap();
-    let (session, record) = (SessionId::from_bits(1), future_record());
+    let session = SessionId::from_bits(1);
+    let record = future_record();
     let write = StorageWrite::Checkpoint {
         session,
         epoch: 0,

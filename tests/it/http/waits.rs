@@ -57,8 +57,8 @@ fn link_holders_leave_slots_for_the_owner_of_the_session() {
     let key = ApiKey::new("owner", "grid", "solve");
     // A trusted proxy may open any number of connections.
     let server = AuthServer::behind_proxies(&["127.0.0.1"], &[&key], UNLIMITED);
-    let (address, session) =
-        (server.inner.address, format!("/api/v1/sessions/{}", server.open(&key)));
+    let address = server.inner.address;
+    let session = format!("/api/v1/sessions/{}", server.open(&key));
     let as_owner = |line: String| server.request(&line, Some(&key.header()), "");
     let link = as_owner(format!("POST {session}/link")).json();
     let path = format!("{session}/solution?at_least=1");

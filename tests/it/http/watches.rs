@@ -41,17 +41,19 @@ fn inject(address: SocketAddr, bus: &str, change: f64) {
 }
 
 fn put_outputs(address: SocketAddr, body: Value) {
-    let (line, headers) = (format!("PUT {PATH}/outputs"), [("content-type", "application/json")]);
+    let line = format!("PUT {PATH}/outputs");
+    let headers = [("content-type", "application/json")];
     assert_eq!(request(address, &line, &headers, body.to_string().as_bytes()).status, 200);
 }
 
 /// Summarizes an `outputs` frame as its version and each output's name, value and state.
 fn summary(frame: &Value) -> String {
-    let output = |it: &Value| {
-        let value = it["value"].as_f64().map_or("null".to_owned(), |it| format!("{it:.2}"));
-        format!(" {} {value} {}", it["name"], it["state"]).replace('"', "")
+    let describe = |output: &Value| {
+        let value =
+            output["value"].as_f64().map_or("null".to_owned(), |value| format!("{value:.2}"));
+        format!(" {} {value} {}", output["name"], output["state"]).replace('"', "")
     };
-    let outputs: String = frame["outputs"].as_array().unwrap().iter().map(output).collect();
+    let outputs: String = frame["outputs"].as_array().unwrap().iter().map(describe).collect();
     format!("{}:{outputs}", frame["system_version"])
 }
 
@@ -66,7 +68,8 @@ fn watch(address: SocketAddr, query: &str) -> impl FnMut() -> String + use<> {
 #[test]
 fn limits_watch_reports_only_changes_of_state() {
     let server = open();
-    let (address, mut next) = (server.address, watch(server.address, "outputs=limits"));
+    let address = server.address;
+    let mut next = watch(server.address, "outputs=limits");
     assert_eq!(next(), "0:");
     set_edge(address, "L1", 0.0);
     assert_eq!(next(), "1: L2 0.90 violated");
@@ -83,7 +86,8 @@ fn limits_watch_reports_only_changes_of_state() {
 #[test]
 fn unbalanced_island_is_undetermined_and_the_rest_is_still_watched() {
     let server = open();
-    let (address, mut next) = (server.address, watch(server.address, "outputs=limits"));
+    let address = server.address;
+    let mut next = watch(server.address, "outputs=limits");
     assert_eq!(next(), "0:");
     set_edge(address, "B1", 0.0);
     assert_eq!(next(), "1: G 0.90 violated B2 null undetermined");

@@ -59,7 +59,8 @@ fn frames_match_the_http_stream() {
     let mut socket = Socket::open(server.address);
     let subscribed = socket.request(&session_message("subscribe", &session));
     assert_eq!(subscribed["session_id"], session.as_str());
-    let (mut messages, mut longest) = (vec![], 0);
+    let mut messages = vec![];
+    let mut longest = 0;
     for _ in &lines {
         let (text, frames) = socket.message();
         longest = longest.max(frames);
@@ -90,7 +91,8 @@ fn frames_match_the_http_stream() {
 #[test]
 fn one_socket_subscribes_to_and_updates_many_sessions() {
     let server = TestServer::start();
-    let (one, other) = (live_session(&server), live_session(&server));
+    let one = live_session(&server);
+    let other = live_session(&server);
     let mut socket = Socket::open(server.address);
     for session in [&one, &other] {
         assert_eq!(socket.request(&session_message("subscribe", session))["type"], "subscribed");
@@ -101,7 +103,8 @@ fn one_socket_subscribes_to_and_updates_many_sessions() {
         socket.send_json(&update);
     }
     // Acknowledgements and states of different sessions may arrive in any order.
-    let (mut acknowledged, mut versions) = (vec![], std::collections::BTreeMap::new());
+    let mut acknowledged = vec![];
+    let mut versions = std::collections::BTreeMap::new();
     while acknowledged.len() < 3 || versions.get(&one) < Some(&2) || versions.get(&other) < Some(&1)
     {
         let message = socket.json();
@@ -126,7 +129,8 @@ fn one_socket_subscribes_to_and_updates_many_sessions() {
     );
     assert_eq!(socket.request(&cost_update(&one, 3, 7.0))["system_version"], 3);
     socket.send_json(&cost_update(&other, 3, 7.0));
-    let (mut is_acknowledged, mut is_solved) = (false, false);
+    let mut is_acknowledged = false;
+    let mut is_solved = false;
     while !(is_acknowledged && is_solved) {
         let message = socket.json();
         assert_ne!(
@@ -152,6 +156,7 @@ fn updates_are_applied_before_later_queries() {
     let server = TestServer::start();
     let session = live_session(&server);
     let mut socket = Socket::open(server.address);
+
     let mut bytes = vec![];
     for index in 0..1_000 {
         let update = cost_update(&session, index % 36, index as f64);
@@ -161,11 +166,13 @@ fn updates_are_applied_before_later_queries() {
         json!({"type": "verify", "session_id": session, "request_id": "v", "exhaustive": true});
     bytes.extend(masked(0x80 | TEXT, verify.to_string().as_bytes()));
     socket.send_bytes(&bytes);
+
     for version in 1..=1_000 {
         let response = socket.json();
         assert_eq!(response["system_version"], version, "{response}");
         assert_eq!(response["in_reply_to"], "cost_update");
     }
+
     let verified = socket.json();
     assert_eq!(verified["type"], "verification_result");
     assert_eq!(
@@ -182,6 +189,7 @@ fn errors_are_reported_and_socket_stays_open() {
     let server = TestServer::start();
     let session = live_session(&server);
     let mut socket = Socket::open(server.address);
+
     let cases = [
         (json!({"type": "subscribe"}), 422, "invalid-request"),
         (session_message("subscribe", UNKNOWN_SESSION), 404, "unknown-session"),
@@ -208,11 +216,13 @@ fn errors_are_reported_and_socket_stays_open() {
             "{response}"
         );
     }
+
     for text in ["nonsense", r#"{"type": "subscrbe"}"#, "[]", r#"{"type": "ping"} x"#] {
         socket.send(text);
         let response = socket.json();
         assert_eq!(response["type"], "error", "{text}: {response}");
     }
+
     let stale = json!({
         "type": "cost_update", "session_id": session, "request_id": 1,
         "b_updates": [{"index": 0, "old_value": 99, "new_value": 1}],
@@ -220,6 +230,7 @@ fn errors_are_reported_and_socket_stays_open() {
     let rejected = socket.request(&stale);
     assert_eq!((&rejected["status"], &rejected["request_id"]), (&json!("rejected"), &json!(1)));
     assert_eq!(rejected["problem"]["status"], 409);
+
     assert_eq!(socket.request(&session_message("subscribe", &session))["type"], "subscribed");
     assert_eq!(socket.request(&session_message("subscribe", &session))["problem"]["status"], 422);
     assert_eq!(socket.request(&json!({"type": "ping", "request_id": 5}))["type"], "pong");
@@ -250,7 +261,8 @@ fn cancel_notifies_subscribers() {
     assert_eq!(subscriber.next().unwrap()["type"], "session_opened");
     socket.send_json(&session_message("cancel", &session));
     // The response and the end of the stream may arrive in either order.
-    let (mut is_cancelled, mut has_ended) = (false, false);
+    let mut is_cancelled = false;
+    let mut has_ended = false;
     while !(is_cancelled && has_ended) {
         let message = socket.json();
         is_cancelled |= message["type"] == "cancelled";
@@ -281,11 +293,14 @@ fn solves_run_concurrently() {
     let options = json!({"max_iterations": 1_000_000_000u64, "damping": 1e-6, "tolerance": 1e-12});
     socket.send_json(&solve_request(&poisson(10, "jacobi", options), json!(30)));
     assert_eq!(socket.json()["type"], "subscribed");
+
     let body = poisson(40, "cg", json!({}));
     for number in 0..30 {
         socket.send_json(&solve_request(&body, json!(number)));
     }
-    let (mut request_ids, mut ended) = (vec![], 0);
+
+    let mut request_ids = vec![];
+    let mut ended = 0;
     while ended < 30 {
         let message = socket.json();
         match message["type"].as_str().unwrap() {
@@ -297,6 +312,7 @@ fn solves_run_concurrently() {
             _ => {}
         }
     }
+
     request_ids.sort_unstable();
     assert!(request_ids.into_iter().eq(0..30));
 }

@@ -124,13 +124,17 @@ fn each_edge_reports_violations_and_islands_of_the_current_version() {
     assert_eq!(lines[7], counts);
     assert_eq!(session.post("costs", &outage("L1")).status, 200);
     let started = &session.what_if(&json!({ "cases": "each_edge" }))[0];
-    assert_eq!(["system_version", "cases", "base_violations"].map(|it| &started[it]), [1, 5, 1]);
+    assert_eq!(
+        ["system_version", "cases", "base_violations"].map(|field| &started[field]),
+        [1, 5, 1]
+    );
 }
 
 #[test]
 fn invalid_cases_keep_their_place_across_chunks() {
     let server = TestServer::start();
     let session = Session::open(&server, &grid());
+
     let load = |k: usize| json!({ "delta_costs": { "indices": ["town"], "values": [k] } });
     let mut cases = Vec::from_iter((0..300).map(load));
     let many = json!({ "delta_costs": { "indices": vec![0; 65_537], "values": vec![0; 65_537] } });
@@ -149,14 +153,16 @@ fn invalid_cases_keep_their_place_across_chunks() {
     for (index, case, _) in invalid.iter() {
         cases[*index] = case.clone();
     }
+
     let body = json!({ "cases": cases, "report": { "outputs": ["spur"] } }).to_string();
     // With a charset, the test client does not require that the body matches its schema.
     let headers = [("content-type", "application/json; charset=utf-8")];
     let line = format!("POST {}/what-if", session.1);
     let lines = Vec::from_iter(request(server.address, &line, &headers, body.as_bytes()).frames());
+
     for (index, line) in lines[1..=300].iter().enumerate() {
         assert_eq!(line["index"], index);
-        let Some((.., code)) = invalid.iter().find(|it| it.0 == index) else {
+        let Some((.., code)) = invalid.iter().find(|(position, ..)| *position == index) else {
             assert_close(&numbers(&line["values"], "value"), &[0.25 - index as f64], 1e-9);
             continue;
         };
@@ -165,6 +171,7 @@ fn invalid_cases_keep_their_place_across_chunks() {
         let pointer = problem["errors"][0]["pointer"].as_str().unwrap();
         assert!(pointer.starts_with(&format!("/cases/{index}")), "{line}");
     }
+
     assert!(lines[1].to_string().contains("`spur`"), "{}", lines[1]);
     assert_eq!(lines[301]["failed"], invalid.len());
 }
@@ -173,7 +180,7 @@ fn invalid_cases_keep_their_place_across_chunks() {
 fn invalid_or_oversized_requests_get_typed_problems() {
     let server = TestServer::start();
     let [grid, matrix, chain] =
-        [grid(), matrix(), chain(4_097)].map(|it| Session::open(&server, &it));
+        [grid(), matrix(), chain(4_097)].map(|system| Session::open(&server, &system));
     let report = |report: Value| json!({ "cases": "each_edge", "report": report });
     for (session, path, body, code) in [
         (&grid, "what-if", json!({}), "invalid-request"),
@@ -218,7 +225,8 @@ fn stalled_response_holds_its_memory_but_delays_no_update_until_its_client_leave
 #[test]
 fn response_is_aborted_when_its_client_stalls_for_too_long() {
     let server = TestServer::with_config(|http, node| {
-        (node.max_request_memory_bytes, http.keep_alive) = (7 << 20, Duration::from_millis(500));
+        node.max_request_memory_bytes = 7 << 20;
+        http.keep_alive = Duration::from_millis(500);
     });
     let session = Session::open(&server, &chain(2_000));
     let stalled = session.stall();
@@ -234,7 +242,8 @@ fn sensitivities_match_finite_differences() {
     for (system, name, position) in [(grid(), "L2", 1), (matrix(), "spread", 0)] {
         let session = Session::open(&server, &system);
         let result = session.post("sensitivities", &json!({ "output": name, "largest": 2 })).json();
-        let (edges, entries) = (&result["edges"][0], &result["entries"][0]);
+        let edges = &result["edges"][0];
+        let entries = &result["entries"][0];
         let b = json!({ "indices": [result["b"][0]["unknown"]], "values": [STEP] });
         let mut changes = vec![(&result["b"], json!({ "delta_costs": b }))];
         changes.push(match system["edges"]["name"].as_array() {
@@ -278,23 +287,31 @@ fn command_prints_the_lines_of_the_endpoint_or_the_worst_cases() {
     ] {
         std::fs::write(directory.path().join(name), text).unwrap();
     }
+
     let run = |arguments: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
         command.arg("what-if").args(arguments.split(' ')).current_dir(&directory);
         let output = command.output().unwrap();
         (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
     };
-    let parse = |text: String| Vec::from_iter(text.lines().map(|it| it.parse::<Value>().unwrap()));
+    let parse =
+        |text: String| Vec::from_iter(text.lines().map(|line| line.parse::<Value>().unwrap()));
+
     let server = TestServer::start();
     let expected = Session::open(&server, &grid()).what_if(&json!({ "cases": "each_edge" }));
     assert_eq!(parse(run("grid.json --json").1)[1..], expected[1..]);
+
     let (code, text) = run("grid.json --worst 2");
-    let listed = Vec::from_iter(text.lines().skip(4).filter_map(|it| it.split_whitespace().next()));
+    let listed =
+        Vec::from_iter(text.lines().skip(4).filter_map(|line| line.split_whitespace().next()));
     assert_eq!((code, listed.len(), listed[0]), (0, 2, "L1"), "{text}");
+
     let lines = parse(run("edges.csv --ground c --inject a=1 --json").1);
-    assert_eq!(["cases", "with_islands"].map(|it| &lines.last().unwrap()[it]), [3, 1]);
+    assert_eq!(["cases", "with_islands"].map(|field| &lines.last().unwrap()[field]), [3, 1]);
+
     let (code, text) = run("A.mtx --cases cases.json --json");
     assert_eq!((code, &parse(text)[1]["values"][0]["value"]), (1, &json!(0.25)));
+
     for arguments in ["A.mtx", "missing.json", "grid.json --ground a", "grid.json --cases A.mtx"] {
         assert_eq!(run(arguments).0, 2, "{arguments}");
     }
@@ -310,14 +327,19 @@ fn command_reports_what_it_could_not_check() {
     ] {
         std::fs::write(directory.path().join(name), text).unwrap();
     }
+
     let run = |arguments: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
         let output = command.args(arguments.split(' ')).current_dir(&directory).output().unwrap();
         (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
     };
+
     let sound = "what-if limit.csv --ground a --ground c --inject b=-7";
     let (_, text) = run(sound);
-    assert!(text.contains("-7.0000") && !text.contains("warning") && !text.contains("not counted"));
+    assert!(text.contains("-7.0000"));
+    assert!(!text.contains("warning"));
+    assert!(!text.contains("not counted"));
+
     for (arguments, code, expected) in [
         ("what-if limit.csv --inject b=-1", 2, "--ground"),
         ("what-if limit.csv --ground a --inject d=-1", 0, "1 undetermined output"),

@@ -46,15 +46,19 @@ fn exposed_validators(outcome: &RunOutcome) -> Vec<&str> {
 fn assert_violation(outcome: &RunOutcome, detail: &str) {
     let violations = &outcome.findings.violations;
     let mut false_certificates =
-        violations.iter().filter(|it| it.invariant == Invariant::NoFalseCertificates);
-    assert!(false_certificates.any(|it| it.detail.contains(detail)), "{detail}: {violations:?}");
+        violations.iter().filter(|violation| violation.invariant == Invariant::NoFalseCertificates);
+    assert!(
+        false_certificates.any(|violation| violation.detail.contains(detail)),
+        "{detail}: {violations:?}"
+    );
 }
 
 #[test]
 fn invariants_hold_with_byzantine_minority() {
     let scenario = Scenario::from_yaml(BYZANTINE).unwrap();
-    let (mut injected, mut checked, mut sizes) =
-        (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut injected = BTreeSet::new();
+    let mut checked = BTreeSet::new();
+    let mut sizes = BTreeSet::new();
     for seed in (1..=24).chain([33]) {
         let outcome = runner::run(&scenario, seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");

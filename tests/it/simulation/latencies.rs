@@ -14,7 +14,8 @@ use crate::support::sweep::sample_or_full;
 fn percentiles_of_all_five_operations_match_the_raw_samples() {
     let samples = [samples(1), samples(2)].concat();
     for summary in LatencyHistograms::from_iter(samples.clone()).summarize() {
-        let (times, measured) = (sorted(&samples, summary.operation), summary.measured.unwrap());
+        let times = sorted(&samples, summary.operation);
+        let measured = summary.measured.unwrap();
         assert_eq!(measured.count, times.len() as u64);
         let named = [(50.0, measured.median), (99.0, measured.p99), (100.0, measured.slowest)];
         for (percentile, microseconds) in measured.curve.into_iter().skip(1).chain(named) {

@@ -80,7 +80,9 @@ fn traces_do_not_depend_on_delays_or_values() {
             node.cpu_costs.factor *= factor;
             let delays = [&mut link.latency_min, &mut link.between_nodes].into_iter();
             let delays = delays.chain(node.store.iter_mut().map(|store| &mut store.latency));
-            delays.for_each(|delay| delay.0 = delay.0.mul_f64(factor));
+            for delay in delays {
+                delay.0 = delay.0.mul_f64(factor);
+            }
             // A longer storm would have more updates.
             for fault in faults.iter_mut().filter(|fault| fault.storm().is_none()) {
                 fault.duration.0 += Duration::from_millis(seed);
@@ -96,7 +98,8 @@ fn traces_do_not_depend_on_delays_or_values() {
 fn dropping_or_swapping_any_message_changes_the_trace() {
     for name in PROTOCOLS {
         let lines = trace(&scenario(name), 1, None);
-        let (expected, text) = (to_text(&lines), |index: usize| to_text(&lines[index..=index]));
+        let expected = to_text(&lines);
+        let text = |index: usize| to_text(&lines[index..=index]);
         for index in (0..lines.len()).step_by(sample_or_full(17, 1)) {
             let mut dropped = lines.clone();
             dropped.remove(index);
@@ -141,7 +144,10 @@ fn replay_filters_and_times_messages() {
         "530.000 ms node-0 ! fault: crash [for 5 s]"
     });
     let text = replay("takeover", &["--source", "store", "--from", "0 s", "--to", "400 ms"]);
-    assert!(text.contains("checkpoint") && text.lines().all(|it| it.contains("store")), "{text}");
+    assert!(
+        text.contains("checkpoint") && text.lines().all(|line| line.contains("store")),
+        "{text}"
+    );
     assert!(replay("takeover", &["--show", "actors"]).contains("node-1/worker"));
     assert!(!replay("update", &["--show", "nodes"]).contains("worker"));
 }
@@ -152,7 +158,8 @@ fn diagrams_in_the_manual_are_up_to_date() {
     let sections = shown.map(|name| {
         let text = fs::read_to_string(path(name)).unwrap();
         let comment = Vec::from_iter(text.lines().filter_map(|line| line.strip_prefix("# ")));
-        let (title, diagram) = (scenario(name).name, replay(name, &["--format", "mermaid"]));
+        let title = scenario(name).name;
+        let diagram = replay(name, &["--format", "mermaid"]);
         format!(
             "\n## {title}\n\n{} Scenario: `{name}.yaml`.\n\n```mermaid\n{diagram}```\n",
             comment.join(" ")

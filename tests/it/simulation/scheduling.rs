@@ -33,7 +33,8 @@ async fn open(node: &Node, system: LinearSystem, method: MethodName) -> SessionI
 
 /// Returns the longest time in milliseconds that one of several reads and probes takes.
 async fn slowest_request(node: &Node, session: SessionId) -> f64 {
-    let (now, mut slowest) = (async || node.status(session).await.unwrap().elapsed_ms, 0.0);
+    let now = async || node.status(session).await.unwrap().elapsed_ms;
+    let mut slowest = 0.0;
     for request in 0..6 {
         let start = now().await;
         match request % 2 {
@@ -84,8 +85,10 @@ fn followed_entries_are_estimated_within_their_bounds_before_x_is_settled() {
     let exact = |version: u64, row: usize| {
         if row % STRIDE == 5 && version > 0 { 64f64.powi(version as i32) } else { 0.0 }
     };
+
     let update = move |version: u64| {
-        let (mut update, step) = (Update::new(), exact(version, 5) - exact(version - 1, 5));
+        let mut update = Update::new();
+        let step = exact(version, 5) - exact(version - 1, 5);
         for col in (5..N).step_by(STRIDE) {
             for (row, value) in [(col - 1, -1.0), (col, 2.125), (col + 1, -1.0)] {
                 update.edit_b(row, Change::Add(value * step), None);
@@ -97,28 +100,35 @@ fn followed_entries_are_estimated_within_their_bounds_before_x_is_settled() {
         }
         vec![SourcedUpdate::new(update, None)]
     };
+
     with_node(async move |node| {
         let mut a = sprs::TriMatI::<f64, u32>::new((N, N));
-        (0..N).for_each(|row| a.add_triplet(row, row, 2.125));
+        for row in 0..N {
+            a.add_triplet(row, row, 2.125);
+        }
         for (row, col) in (1..N).flat_map(|row| [(row, row - 1), (row - 1, row)]) {
             a.add_triplet(row, col, -1.0);
         }
         let system = LinearSystem::new(a.to_csr(), vec![0.0; N]).unwrap();
         let session = open(&node, system, MethodName::Jacobi).await;
         node.read(session, Some(SystemVersion(0)), Unknowns::ALL).await.unwrap();
+
         let subscribe = async |follow| {
             node.subscribe(session, follow, None, &ClientSocket::default()).await.unwrap()
         };
         let mut frames = subscribe(Follow::Entries([504, 505].into())).await;
         let _other = subscribe(Follow::Entries([7, 505].into())).await;
-        let (mut previous, mut latest) = (None, 0);
+
+        let mut previous = None;
+        let mut latest = 0;
         for version in 1..=4 {
-            let (node, update) = (node.clone(), update(version));
+            let node = node.clone();
+            let update = update(version);
             actix_rt::spawn(async move { node.apply_updates(session, update).await.unwrap() });
             while latest < version {
                 for frame in frames.next().await.unwrap().frames() {
-                    let settled = frame.update().and_then(|it| it.live?.settled);
-                    assert!(settled.is_none_or(|it| it.version.0 < version), "{version}");
+                    let settled = frame.update().and_then(|update| update.live?.settled);
+                    assert!(settled.is_none_or(|settled| settled.version.0 < version), "{version}");
                     let previous = previous.replace(frame.sequence);
                     let FrameBody::Estimates(found) = &frame.body else { continue };
                     latest = frame.system_version.0;
@@ -150,8 +160,9 @@ fn estimates_change_no_bit_of_the_solution() {
             let _frames = node.subscribe(session, follow, None, &ClientSocket::default()).await;
             for version in 1..=4 {
                 let rows = 0..6usize.pow(version);
-                let update =
-                    rows.fold(&mut Update::new(), |it, k| it.set_b(37 * k, version.into())).clone();
+                let update = rows
+                    .fold(&mut Update::new(), |update, k| update.set_b(37 * k, version.into()))
+                    .clone();
                 node.apply_updates(session, vec![SourcedUpdate::new(update, None)]).await.unwrap();
                 read(version.into()).await.unwrap();
             }

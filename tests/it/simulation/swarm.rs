@@ -19,7 +19,8 @@ use crate::support::sweep::sample_or_full;
 
 fn check_sweep(text: &str, seeds: u64) {
     let scenario = Scenario::from_yaml(text).unwrap();
-    let (mut injected, mut checked) = (BTreeSet::new(), BTreeSet::new());
+    let mut injected = BTreeSet::new();
+    let mut checked = BTreeSet::new();
     for seed in 1..=seeds {
         let outcome = runner::run(&scenario, seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
@@ -77,13 +78,16 @@ fn subscribers_are_exact_under_random_faults() {
 
 #[test]
 fn networks_are_watched_and_queried_correctly_during_evictions_and_failovers() {
-    let (mut checked, mut states, mut evictions) = (BTreeSet::new(), BTreeSet::new(), 0);
+    let mut checked = BTreeSet::new();
+    let mut states = BTreeSet::new();
+    let mut evictions = 0;
     for seed in 1..=sample_or_full(3, 50) {
         let outcome = run(include_str!("../../../scenarios/randomized/networks.yaml"), seed);
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
         checked.extend(outcome.findings.check_counts.into_keys());
         let events = events_of(&outcome.trace, "small");
-        evictions += events.filter(|it| matches!(it.event, Event::SessionEvicted { .. })).count();
+        evictions +=
+            events.filter(|record| matches!(record.event, Event::SessionEvicted { .. })).count();
         for (_, frame) in frames_of(&outcome.trace, "small") {
             let FrameBody::Outputs(watched) = &frame.body else { continue };
             states.extend(watched.outputs.iter().map(|output| output.state.as_str()));
@@ -110,7 +114,8 @@ fn cluster_invariants_hold_while_systems_are_replaced() {
     let scenario = include_str!("../../../scenarios/randomized/replacements.yaml");
     // Under interval durability, a failover loses acknowledged replacements.
     for text in [scenario, &scenario.replace("durability: sync", "durability: interval")] {
-        let (mut restores, mut sizes) = (0, BTreeSet::new());
+        let mut restores = 0;
+        let mut sizes = BTreeSet::new();
         for seed in 1..=sample_or_full(4, 100) {
             let outcome = run(text, seed);
             assert_eq!(outcome.findings.violations, [], "seed {seed}");
@@ -395,8 +400,10 @@ fn unused_routes_expire_and_are_found_again() {
             let system = weir_solver::gallery::poisson_2d(2, 1).unwrap();
             nodes[0].open(live_session(system, weir_solver::MethodName::Cg)).await.unwrap()
         };
-        let (unused, used) = (open().await, open().await);
-        let (mut heartbeats, mut unread) = (used.frames.unwrap(), unused.frames.unwrap());
+        let unused = open().await;
+        let used = open().await;
+        let mut heartbeats = used.frames.unwrap();
+        let mut unread = unused.frames.unwrap();
         actix_rt::spawn(async move { while unread.next().await.is_some() {} });
         nodes[1].status(unused.session).await.unwrap();
         assert!(nodes[1].can_locate(unused.session.into()).await);

@@ -13,7 +13,8 @@ use crate::support::storage::feeds::{NO_LIMIT, check_feed_contract, check_limits
 
 #[test]
 fn compaction_frees_the_space_of_a_deleted_feed() {
-    let (directory, prices) = (tempfile::tempdir().unwrap(), feed("a", "prices"));
+    let directory = tempfile::tempdir().unwrap();
+    let prices = feed("a", "prices");
     let storage = FolderStorage::open(directory.path()).unwrap();
     let mut log = storage.feeds(&Clock::system(), HOUR).unwrap();
     log.append(&prices, vec![entry(1, 1 << 20)], NO_LIMIT).unwrap();
@@ -22,7 +23,7 @@ fn compaction_frees_the_space_of_a_deleted_feed() {
 
     reopen_feeds(directory.path()).heads(&[prices]).unwrap();
     let files = std::fs::read_dir(directory.path().join("feeds")).unwrap();
-    assert!(files.map(|it| it.unwrap().metadata().unwrap().len()).sum::<u64>() < 1 << 18);
+    assert!(files.map(|file| file.unwrap().metadata().unwrap().len()).sum::<u64>() < 1 << 18);
 }
 
 #[test]
@@ -42,7 +43,8 @@ fn folder_satisfies_feed_log_contract() {
 
 #[test]
 fn corrupted_feed_reads_as_a_gap() {
-    let (directory, prices) = (tempfile::tempdir().unwrap(), feed("a", "prices"));
+    let directory = tempfile::tempdir().unwrap();
+    let prices = feed("a", "prices");
     let open = || reopen_feeds(directory.path());
     let start = open().append(&prices, vec![], NO_LIMIT).unwrap().head;
     open().append(&prices, vec![entry(1, 1_000)], NO_LIMIT).unwrap();

@@ -122,7 +122,8 @@ fn live_update() -> FrameBody {
 }
 
 pub(crate) fn verification_result() -> VerificationResult {
-    let (tolerance, x_max) = (1e-5, 1.0);
+    let tolerance = 1e-5;
+    let x_max = 1.0;
     let claim =
         Claim { order: 1_000, residual_threshold: 1e-6, tolerance, x_max, is_settled: true };
     let probe = |row| {
@@ -131,7 +132,10 @@ pub(crate) fn verification_result() -> VerificationResult {
             5 => (-2e-6, false),
             _ => (0.0, true),
         };
-        let (magnitude, b, norm, entries) = (1.0, 1.0, 1.0, 5);
+        let magnitude = 1.0;
+        let b = 1.0;
+        let norm = 1.0;
+        let entries = 5;
         RowProbe { row, residual, magnitude, b, norm, entries, is_tracked, is_intact: true }
     };
     let verdict = Verdict::from_probes(&claim, &[vec![3, 8], vec![5]], probe);
@@ -391,7 +395,8 @@ fn line(frame: &Frame) -> Vec<u8> {
 
 #[test]
 fn every_frame_is_one_line_of_json() {
-    let (mut lines, mut types) = (String::new(), BTreeSet::new());
+    let mut lines = String::new();
+    let mut types = BTreeSet::new();
     for (position, body) in all_bodies().enumerate() {
         let line = line(&frame(position as u64 + 1, body));
         let text = std::str::from_utf8(&line).unwrap();
@@ -595,10 +600,10 @@ fn chunked_labels_equal_the_whole_line() {
     let labels = Vec::from_iter((0..900).map(|index| format!("\"{index}")));
     for mut body in [solution(900), update(900)] {
         match &mut body {
-            FrameBody::Solution(it) => it.labels = Some(Arc::new(labels.clone())),
-            FrameBody::IterationUpdate(it) => {
-                (it.x_partial.unknowns, it.x_partial.labels) =
-                    (Some(900), (0..).zip(labels.clone()).collect())
+            FrameBody::Solution(solution) => solution.labels = Some(Arc::new(labels.clone())),
+            FrameBody::IterationUpdate(update) => {
+                update.x_partial.unknowns = Some(900);
+                update.x_partial.labels = (0..).zip(labels.clone()).collect();
             }
             _ => unreachable!(),
         }

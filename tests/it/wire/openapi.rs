@@ -11,7 +11,8 @@ fn operations() {
             let head = without(operation, &["parameters", "requestBody", "responses"]);
             lines.push(format!("\n{} {path} {}", method.to_uppercase(), compact(&head)));
             for parameter in operation["parameters"].as_array().into_iter().flatten() {
-                let (location, name) = (compact(&parameter["in"]), compact(&parameter["name"]));
+                let location = compact(&parameter["in"]);
+                let name = compact(&parameter["name"]);
                 let rest = compact(&without(parameter, &["in", "name"]));
                 lines.push(format!("  {location} {name}: {rest}"));
             }
@@ -34,7 +35,7 @@ fn schemas() {
         lines.push(format!("\n{name} {}", compact(&head)));
         for (field, property) in fields(&schema["properties"]) {
             let is_required =
-                schema["required"].as_array().into_iter().flatten().any(|it| it == field);
+                schema["required"].as_array().into_iter().flatten().any(|name| name == field);
             let mark = if is_required { "" } else { "?" };
             lines.push(format!("  {field}{mark}: {}", compact(property)));
         }

@@ -76,10 +76,12 @@ fn endpoints() -> String {
 fn frames() -> String {
     let mapping = fields(&schema("Frame")["discriminator"]["mapping"]);
     let frames = Vec::from_iter(mapping.map(|(name, path)| (name, schema(&text(path)))));
-    let is_common = |name: &str| frames.iter().all(|it| it.1["properties"].get(name).is_some());
+    let is_common =
+        |name: &str| frames.iter().all(|(_, frame)| frame["properties"].get(name).is_some());
     let common = fields(&frames[0].1["properties"]).filter(|(name, _)| is_common(name));
     let common = field_table(common.filter(|(name, _)| *name != "type"));
     let mut page = format!("\n## Common fields\n{common}");
+
     // A field is not described again if its nearest description above is the same.
     let mut nearest = BTreeMap::new();
     for (name, frame) in &frames {
@@ -88,6 +90,7 @@ fn frames() -> String {
             let previous = nearest.insert(name, describe(field));
             previous != Some(describe(field))
         });
+
         writeln!(page, "\n## `{name}` frame\n\n{}", text(&frame["description"])).unwrap();
         if !new.is_empty() {
             page += &field_table(new.into_iter());
@@ -125,7 +128,7 @@ fn problems() -> String {
 /// Tabulates the fields that have a description or enumerated values, and lists the rest by name.
 fn field_table<'a>(fields: impl Iterator<Item = (&'a String, &'a Value)>) -> String {
     let rows = fields.map(|(name, field)| [format!("`{name}`"), describe(field)]);
-    let (rest, rows): (Vec<_>, Vec<_>) = rows.partition(|[_, it]| it.is_empty());
+    let (rest, rows): (Vec<_>, Vec<_>) = rows.partition(|[_, description]| description.is_empty());
     let rest = Vec::from_iter(rest.into_iter().map(|[name, _]| name)).join(", ");
     match (rows.is_empty(), rest.is_empty()) {
         (true, _) => format!("\nFields: {rest}.\n"),
@@ -139,12 +142,16 @@ fn field_table<'a>(fields: impl Iterator<Item = (&'a String, &'a Value)>) -> Str
 fn describe(field: &Value) -> String {
     // An optional field is `anyOf` its type and null, and may inherit the description of that type.
     let optional = field.pointer("/anyOf/0").map(resolve);
-    let description = field.get("description").or(optional.and_then(|it| it.get("description")));
+    let description =
+        field.get("description").or(optional.and_then(|inner| inner.get("description")));
     let mut parts = Vec::from_iter(description.map(text));
     if let Some(values) = optional.unwrap_or(resolve(field))["enum"].as_array() {
-        parts.push(format!("Values: {}.", code_list(values.iter().filter(|it| !it.is_null()))));
+        parts.push(format!(
+            "Values: {}.",
+            code_list(values.iter().filter(|value| !value.is_null()))
+        ));
     }
-    parts.extend(field.get("default").map(|it| format!("Default: {}.", code_list([it]))));
+    parts.extend(field.get("default").map(|default| format!("Default: {}.", code_list([default]))));
     parts.join(" ")
 }
 
@@ -163,7 +170,7 @@ fn schema(name: &str) -> &'static Value {
 }
 
 fn resolve(value: &Value) -> &Value {
-    value["$ref"].as_str().map_or(value, |it| schema(it))
+    value["$ref"].as_str().map_or(value, |path| schema(path))
 }
 
 /// Returns a JSON string as one line.

@@ -149,6 +149,7 @@ fn missing_fields_and_the_first_mistyped_one_are_reported() {
     assert_problem("7", InvalidRequest, &[""]);
     assert_problem("{}", InvalidRequest, &["/matrix", "/vector"]);
     assert_problem(r#"{"matrix": 7, "vector": "b"}"#, InvalidRequest, &["/matrix"]);
+
     assert_problem(
         r#"{"matrix": {"rows": "2", "cols": 2.5, "data": {"values": [1, null]}}, "vector": [1, true]}"#,
         InvalidRequest,
@@ -164,6 +165,7 @@ fn missing_fields_and_the_first_mistyped_one_are_reported() {
         InvalidRequest,
         &["/matrix/data"],
     );
+
     assert_problem(&request_with_matrix("[]"), InvalidRequest, &["/matrix"]);
     assert_problem(&request_with_matrix("[1, 2]"), InvalidRequest, &["/matrix/0"]);
     assert_problem(&request_with_matrix("[[1, 2], [3]]"), InvalidRequest, &["/matrix/1"]);
@@ -173,6 +175,7 @@ fn missing_fields_and_the_first_mistyped_one_are_reported() {
         InvalidRequest,
         &["/matrix/rows"],
     );
+
     assert_problem(
         &request_with_matrix(
             r#"{"rows": 2, "cols": 2, "data": {"values": [1], "row_indices": [0]}}"#,
@@ -188,6 +191,7 @@ fn missing_fields_and_the_first_mistyped_one_are_reported() {
         InvalidRequest,
         &["/matrix/data/col_indices/1", "/matrix/nnz"],
     );
+
     assert_problem(
         r#"{"matrix": [[1]], "matrix": [[1]], "vector": [1]}"#,
         InvalidRequest,
@@ -241,6 +245,7 @@ fn invalid_system_errors_point_to_the_field() {
                 "col_pointers": {col_pointers}}}}}"#
         ))
     };
+
     assert_problem(
         &compressed("[1, 1]", "[0, 2]", "[0, 1, 2]"),
         InvalidSystem,
@@ -251,6 +256,7 @@ fn invalid_system_errors_point_to_the_field() {
         InvalidSystem,
         &["/matrix/data/col_pointers", "/matrix/data/col_pointers/1"],
     );
+
     assert_problem(
         &request_with_matrix("[[1, 2, 3], [3, 4, 5]]"),
         InvalidSystem,
@@ -331,8 +337,8 @@ fn other_topologies_fall_back_to_mesh_with_a_warning() {
         );
         let found = SolveRequest::from_json(body.as_bytes()).unwrap().warnings;
         assert_eq!(found.len(), warnings);
-        assert!(found.iter().all(|it| it.pointer == "/flow_nexus/swarm_topology"
-            && it.detail.contains("forwarded directly")));
+        assert!(found.iter().all(|warning| warning.pointer == "/flow_nexus/swarm_topology"
+            && warning.detail.contains("forwarded directly")));
     }
 }
 

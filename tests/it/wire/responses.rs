@@ -84,7 +84,8 @@ fn cost_outcomes() -> Vec<(Receipt, CostOutcome)> {
 
 #[test]
 fn acknowledgements() {
-    let (outcomes, mut text) = (cost_outcomes(), vec![]);
+    let outcomes = cost_outcomes();
+    let mut text = vec![];
     for (line, (receipt, outcome)) in (1..).zip(&outcomes) {
         write_acknowledgement(&mut text, Some(line), receipt, outcome);
         text.push(b'\n');
@@ -102,7 +103,8 @@ fn acknowledgements() {
 
 #[test]
 fn hand_written_acknowledgements_equal_the_derived_form() {
-    let (outcomes, mut array) = (cost_outcomes(), vec![]);
+    let outcomes = cost_outcomes();
+    let mut array = vec![];
     for (receipt, outcome) in &outcomes {
         let mut line = vec![];
         write_acknowledgement(&mut line, Some(1), receipt, outcome);
@@ -162,6 +164,7 @@ fn single_entries() {
         walks: 0,
         outcome: EntryOutcome::Reached,
     };
+
     let setup = EntrySetup { description: "an H-matrix".into(), touched_entries: 7 };
     let for_system = ComputedEntries {
         unknowns: 3,
@@ -176,6 +179,7 @@ fn single_entries() {
         elapsed,
         warnings: warnings(),
     };
+
     let system_version = SystemVersion(4);
     let mut for_session = ComputedEntries {
         source: EntriesSource::Session {
@@ -191,5 +195,6 @@ fn single_entries() {
         ..for_system.clone()
     };
     for_session.options.accuracy = AccuracyTarget::Absolute(1e-6);
+
     insta::assert_snapshot!(lines([entries::to_json(&for_system), entries::to_json(&for_session)]));
 }

@@ -138,12 +138,14 @@ impl Response {
             }
             lines.push(line);
         }
+
         let status = lines[0].split(' ').nth(1).unwrap().parse().unwrap();
         let headers: Vec<(String, String)> = lines[1..]
             .iter()
             .filter_map(|line| line.split_once(':'))
             .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))
             .collect();
+
         let find = |name: &str| headers.iter().find(|(found, _)| found == name).map(|(_, v)| v);
         let framing = match find("content-length") {
             Some(length) => Framing::Length(length.parse().unwrap()),
@@ -201,9 +203,13 @@ impl Read for Response {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         let bytes_read = self.read_body(buffer)?;
         if bytes_read > 0 {
-            self.checker.iter_mut().for_each(|checker| checker.feed(&buffer[..bytes_read]));
-        } else if !buffer.is_empty() {
-            self.checker.take().into_iter().for_each(BodyChecker::finish);
+            if let Some(checker) = &mut self.checker {
+                checker.feed(&buffer[..bytes_read]);
+            }
+        } else if !buffer.is_empty()
+            && let Some(checker) = self.checker.take()
+        {
+            checker.finish();
         }
         Ok(bytes_read)
     }
@@ -229,6 +235,7 @@ impl Response {
                 remaining
             }
         };
+
         let limit = buffer.len().min(*remaining);
         if limit == 0 {
             return Ok(0);
@@ -238,6 +245,7 @@ impl Response {
             return Err(std::io::Error::other("the response body is truncated"));
         }
         *remaining -= bytes_read;
+
         if let Framing::Chunked(0) = self.framing {
             let mut end = String::new();
             self.reader.read_line(&mut end)?;

@@ -45,11 +45,13 @@ pub(crate) fn check_response_head(
         let format = BodyFormat::Problem(validator("Problem"), codes.map(str::to_owned).to_vec());
         return media_type.map(|_| BodyChecker { context, format, text: vec![] });
     };
+
     let response = &operation["responses"][status.to_string()];
     assert!(response.is_object(), "{context} is not in the OpenAPI document");
     let media_type = media_type?;
     let content = &response["content"][media_type];
     assert!(content.is_object(), "{context} is not in the OpenAPI document");
+
     let schema = || compile_schema(&content["schema"]);
     let format = match media_type {
         "application/problem+json" => {
@@ -100,7 +102,9 @@ impl BodyChecker {
         }
         let text = std::mem::take(&mut self.text);
         let complete_len = text.iter().rposition(|&byte| byte == b'\n').map_or(0, |end| end + 1);
-        text[..complete_len].split(|&byte| byte == b'\n').for_each(|line| self.check_line(line));
+        for line in text[..complete_len].split(|&byte| byte == b'\n') {
+            self.check_line(line);
+        }
         self.text = text[complete_len..].to_vec();
     }
 
@@ -145,12 +149,14 @@ fn find_operation(request: &str) -> Option<&'static Value> {
     let (method, path) = request.split_once(' ')?;
     let path = path.split('?').next()?;
     let matches_template = |template: &str| {
-        let (mut found, mut parts) = (path.split('/'), template.split('/'));
+        let mut found = path.split('/');
+        let mut parts = template.split('/');
         let segments_match = parts
             .by_ref()
             .zip(found.by_ref())
             .all(|(part, found)| part == found || part.starts_with('{') && !found.is_empty());
-        let (found, expected) = (path.split('/').count(), template.split('/').count());
+        let found = path.split('/').count();
+        let expected = template.split('/').count();
         segments_match && (found == expected || found > expected && template.ends_with("{path}"))
     };
     let paths = ALL_ROUTES_DOCUMENT["paths"].as_object().unwrap();

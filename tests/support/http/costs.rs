@@ -41,7 +41,9 @@ pub(crate) fn open(server: &TestServer, system: &LinearSystem) -> String {
 }
 
 pub(crate) fn open_with(server: &TestServer, system: &LinearSystem, options: Value) -> String {
-    let (mut rows, mut cols, mut values) = (vec![], vec![], vec![]);
+    let mut rows = vec![];
+    let mut cols = vec![];
+    let mut values = vec![];
     for row in 0..system.order() {
         let (found_cols, found_values) = system.rows().row(row);
         rows.extend(found_cols.iter().map(|_| row));

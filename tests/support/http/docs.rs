@@ -13,7 +13,7 @@ pub(crate) fn pages(dir: &str) -> Vec<String> {
         let path = format!("{dir}/{}", entry.file_name().display());
         if entry.path().is_dir() {
             found.extend(pages(&path));
-        } else if entry.path().extension().is_some_and(|it| it == "md") {
+        } else if entry.path().extension().is_some_and(|extension| extension == "md") {
             found.push(path);
         }
     }

@@ -32,7 +32,7 @@ pub(crate) fn first_error(address: SocketAddr, session: &str) -> Value {
 pub(crate) fn feed_names(address: SocketAddr) -> Vec<String> {
     let list = get(address, "/api/v1/feeds").json();
     let feeds = list["feeds"].as_array().unwrap_or_else(|| panic!("{list}"));
-    feeds.iter().map(|it| it["feed"].as_str().unwrap().to_owned()).collect()
+    feeds.iter().map(|feed| feed["feed"].as_str().unwrap().to_owned()).collect()
 }
 
 pub(crate) fn delete_feed(address: SocketAddr, name: &str) -> u16 {

@@ -21,8 +21,8 @@ pub(crate) struct JsonLines {
 impl JsonLines {
     pub(crate) fn spawn(command: &mut Command) -> Self {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let (input, output) =
-            (child.stdin.take(), BufReader::new(child.stdout.take().unwrap()).lines());
+        let input = child.stdin.take();
+        let output = BufReader::new(child.stdout.take().unwrap()).lines();
         Self { input, output, process: Process::from_child(child) }
     }
 
@@ -38,6 +38,7 @@ impl JsonLines {
 
 /// Returns the arguments for a system whose solution is `[1, 2]`, with further `fields`.
 pub(crate) fn small_system(mut fields: Value) -> Value {
-    (fields["matrix"], fields["vector"]) = (json!([[4, 1], [1, 3]]), json!([6, 7]));
+    fields["matrix"] = json!([[4, 1], [1, 3]]);
+    fields["vector"] = json!([6, 7]);
     fields
 }

@@ -35,12 +35,15 @@ pub(crate) fn first_entry(address: SocketAddr, name: &str) -> Value {
 
 /// Returns the `session_id` of every session, reading `limit` at a time.
 pub(crate) fn list_names(address: SocketAddr, limit: usize) -> Vec<String> {
-    let (mut names, mut after) = (vec![], String::new());
+    let mut names = vec![];
+    let mut after = String::new();
     loop {
         let page = get(address, &format!("/api/v1/sessions?limit={limit}{after}")).json();
         let sessions = page["sessions"].as_array().unwrap();
         assert!(sessions.len() <= limit, "{page}");
-        names.extend(sessions.iter().map(|it| it["session_id"].as_str().unwrap().to_owned()));
+        names.extend(
+            sessions.iter().map(|session| session["session_id"].as_str().unwrap().to_owned()),
+        );
         let Some(next) = page["next"].as_str() else { return names };
         after = format!("&after={next}");
     }

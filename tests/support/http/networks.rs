@@ -43,7 +43,8 @@ impl Session {
     }
 
     fn send(&self, method: &str, path: &str, body: &Value) -> Response {
-        let (line, body) = (format!("{method} {}{path}", self.1), body.to_string());
+        let line = format!("{method} {}{path}", self.1);
+        let body = body.to_string();
         request(self.0, &line, &[("content-type", "application/json")], body.as_bytes())
     }
 

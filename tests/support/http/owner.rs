@@ -76,6 +76,7 @@ impl Owner {
             format!("{forwarded:?}"),
             "a test changes a setting that is not forwarded; add its flag here"
         );
+
         Self::start(&[
             &format!("--workers={}", node.workers),
             &format!("--http-threads={event_loops}"),

@@ -159,7 +159,9 @@ impl Sender {
             let expected = if response["status"] == "duplicate" { "duplicate" } else { "accepted" };
             self.record_ack(update, &response, expected);
         }
-        self.acknowledged.drain(..).for_each(|update| reference.apply(&update));
+        for update in self.acknowledged.drain(..) {
+            reference.apply(&update);
+        }
     }
 }
 
@@ -216,7 +218,8 @@ pub(crate) fn kill_under_load(args: &[&str]) {
 
         let address = server.address;
         let stop = AtomicBool::new(false);
-        let (session, stop) = (session.as_str(), &stop);
+        let session = session.as_str();
+        let stop = &stop;
         std::thread::scope(|scope| {
             for sender in &mut senders {
                 scope.spawn(move || sender.send(address, session, stop));

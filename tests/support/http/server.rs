@@ -55,6 +55,7 @@ impl TestServer {
         configure(&mut http, &mut node);
         let socket = bind(http.bind).unwrap();
         let address = socket.local_addr().unwrap().as_socket().unwrap();
+
         let owner = is_relayed().then(|| Owner::with_config(&node));
         let shared_storage = owner.as_ref().map(|owner| {
             node.max_running_sessions = 0;
@@ -62,6 +63,7 @@ impl TestServer {
             owner.storage(address, http.tls.is_some(), links.key())
         });
         let storage = shared_storage.or(storage);
+
         let (started_tx, started_rx) = mpsc::channel();
         let (stop, mut stopped) = unbounded_channel();
         let scheme = if http.tls.is_some() { "https" } else { "http" };
@@ -82,6 +84,7 @@ impl TestServer {
                 Outcome { opened_sessions, panics: panics.messages() }
             })
         });
+
         started_rx.recv().expect("the server failed to start");
         let origin = format!("{scheme}://{address}");
         Self { address, origin, stop: Some(stop), thread: Some(thread), owner }

@@ -17,6 +17,7 @@ fn solve_request(session_id: &str) -> String {
     columns[205].insert(0, (100, 1.5));
     let (row_indices, values): (Vec<usize>, Vec<f64>) = columns.concat().into_iter().unzip();
     let col_pointers: Vec<usize> = (0..=ORDER).map(|col| col + usize::from(col > 205)).collect();
+
     let request = json!({
         "type": "solve_request",
         "session_id": session_id,

@@ -33,7 +33,9 @@ pub(crate) fn long_running(side: usize) -> String {
 }
 
 fn triplets(matrix: &weir_solver::CsrMatrix) -> (Vec<u32>, Vec<u32>, Vec<f64>) {
-    let (mut rows, mut cols, mut values) = (vec![], vec![], vec![]);
+    let mut rows = vec![];
+    let mut cols = vec![];
+    let mut values = vec![];
     for (row, entries) in matrix.outer_iterator().enumerate() {
         for (col, &value) in entries.iter() {
             rows.push(row as u32);

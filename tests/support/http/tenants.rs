@@ -116,7 +116,7 @@ impl Client {
     /// Starts a request with a body of `length` bytes, and sends all but the last.
     pub(crate) fn stall(&self, path: &str, length: usize) -> TcpStream {
         let authorization =
-            self.authorization.as_ref().map(|it| format!("authorization: {it}\r\n"));
+            self.authorization.as_ref().map(|value| format!("authorization: {value}\r\n"));
         let request = format!(
             "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
              {}content-length: {length}\r\n\r\n{}",

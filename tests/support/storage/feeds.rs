@@ -29,7 +29,7 @@ pub(crate) fn read_all_after(
 ) -> Vec<Entry> {
     let mut all: Vec<Entry> = vec![];
     loop {
-        let page = log.read(feed, all.last().map_or(start, |it| it.position)).unwrap();
+        let page = log.read(feed, all.last().map_or(start, |entry| entry.position)).unwrap();
         if page.entries.is_empty() {
             return all;
         }
@@ -39,7 +39,8 @@ pub(crate) fn read_all_after(
 
 /// Checks the `FeedLog` contract. Every call to `open` must reopen the same log.
 pub(crate) fn check_feed_contract(open: impl Fn() -> Box<dyn FeedLog>) {
-    let (mut log, prices) = (open(), feed("a", "prices"));
+    let mut log = open();
+    let prices = feed("a", "prices");
     let start = log.append(&prices, vec![], NO_LIMIT).unwrap().head;
     let entries = vec![entry(1, 5), entry(2, 5), entry(1, 5), entry(2, 6)];
     let outcomes = log.append(&prices, entries, NO_LIMIT).unwrap().outcomes;
@@ -48,7 +49,8 @@ pub(crate) fn check_feed_contract(open: impl Fn() -> Box<dyn FeedLog>) {
     // Entries and idempotency keys survive a restart.
     let mut log = open();
     let [first, second]: [Entry; 2] = read_all_after(&mut *log, &prices, start).try_into().unwrap();
-    let (one, two) = (first.position, second.position);
+    let one = first.position;
+    let two = second.position;
     assert_eq!((first.previous, second.previous, second.record), (start, one, vec![2; 5]));
     use AppendOutcome::{Accepted, Conflict, Duplicate};
     assert_eq!(outcomes, [Accepted(one), Accepted(two), Duplicate(one), Conflict(two)]);
@@ -63,7 +65,7 @@ pub(crate) fn check_feed_contract(open: impl Fn() -> Box<dyn FeedLog>) {
         log.append(&prices, vec![entry(key, 5 << 20)], NO_LIMIT).unwrap();
     }
     let retained = read_all_after(&mut *log, &prices, two);
-    assert_eq!(retained.iter().map(|it| it.record[0]).collect::<Vec<_>>(), [5, 6, 7]);
+    assert_eq!(retained.iter().map(|entry| entry.record[0]).collect::<Vec<_>>(), [5, 6, 7]);
     assert!(retained[0].previous > two);
 
     // If a reader is ahead of the head, the log has lost entries. The head then moves past the
@@ -119,7 +121,8 @@ fn check_quota(log: &mut dyn FeedLog) {
 }
 
 fn check_tombstone_limit(log: &mut dyn FeedLog) {
-    let feeds = Vec::from_iter((0..=MAX_TOMBSTONES).map(|it| feed("churn", &format!("{it:03}"))));
+    let feeds =
+        Vec::from_iter((0..=MAX_TOMBSTONES).map(|number| feed("churn", &format!("{number:03}"))));
     for feed in &feeds {
         log.append(feed, vec![], NO_LIMIT).unwrap();
         log.delete(feed).unwrap();

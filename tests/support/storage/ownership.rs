@@ -235,7 +235,8 @@ pub(crate) fn renewal_reports_a_possible_loss_only_without_replicas<S: Replicate
 
         store.erase();
         let erased = first.leases.renew(None).unwrap();
-        assert!(erased.may_have_lost_writes && erased.was_erased);
+        assert!(erased.may_have_lost_writes);
+        assert!(erased.was_erased);
     }
 }
 

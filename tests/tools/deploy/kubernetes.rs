@@ -35,7 +35,10 @@ struct Objects(Vec<Value>);
 
 impl Objects {
     fn get(&self, kind: &str, name: &str) -> &Value {
-        let found = self.0.iter().find(|it| it["kind"] == kind && it["metadata"]["name"] == name);
+        let found = self
+            .0
+            .iter()
+            .find(|object| object["kind"] == kind && object["metadata"]["name"] == name);
         found.unwrap_or_else(|| panic!("there is no {kind} {name}"))
     }
 
@@ -47,9 +50,12 @@ impl Objects {
         root: &Path,
     ) -> (Vec<String>, BTreeMap<String, String>) {
         let spec = &workload["spec"]["template"]["spec"];
-        let (container, mut variables) = (&spec["containers"][0], BTreeMap::new());
+        let container = &spec["containers"][0];
+        let mut variables = BTreeMap::new();
+
         for variable in items(&container["env"]) {
-            let (source, secret) = (&variable["valueFrom"], &variable["valueFrom"]["secretKeyRef"]);
+            let source = &variable["valueFrom"];
+            let secret = &variable["valueFrom"]["secretKeyRef"];
             let value = match source {
                 Value::Null => text(&variable["value"]),
                 _ if source["fieldRef"]["fieldPath"] == "metadata.name" => pod,
@@ -59,6 +65,7 @@ impl Objects {
             };
             variables.insert(text(&variable["name"]).to_owned(), expand(value, &variables));
         }
+
         for mount in items(&container["volumeMounts"]) {
             let path = root.join(&text(&mount["mountPath"])[1..]);
             let files = self.volume(workload, &mount["name"]);
@@ -72,8 +79,10 @@ impl Objects {
                 fs::write(path.join(file), text(contents)).unwrap();
             }
         }
-        let relocate = |it: String| it.replace("=/", &format!("={}/", root.display()));
-        let arguments = items(&container["args"]).map(|it| relocate(expand(text(it), &variables)));
+
+        let relocate = |argument: String| argument.replace("=/", &format!("={}/", root.display()));
+        let arguments =
+            items(&container["args"]).map(|argument| relocate(expand(text(argument), &variables)));
         (arguments.collect(), variables)
     }
 
@@ -101,12 +110,13 @@ fn expand(text: &str, variables: &BTreeMap<String, String>) -> String {
 #[test]
 fn pods_form_a_cluster_that_certifies_and_fails_over() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, manifests) =
-        (|name: &str| dir.path().join(name), stdout(run_workflow(WORKFLOW, &["--kubernetes"])));
+    let path = |name: &str| dir.path().join(name);
+    let manifests = stdout(run_workflow(WORKFLOW, &["--kubernetes"]));
     let secrets_text = secrets(&path("secrets"));
     assert_eq!(secrets(&path("secrets")), secrets_text, "a second run replaces no key");
-    let documents = [&manifests, &secrets_text].into_iter().flat_map(|it| it.split("\n---\n"));
-    let objects = Objects(documents.map(|it| serde_saphyr::from_str(it).unwrap()).collect());
+    let documents = [&manifests, &secrets_text].into_iter().flat_map(|yaml| yaml.split("\n---\n"));
+    let objects =
+        Objects(documents.map(|document| serde_saphyr::from_str(document).unwrap()).collect());
 
     let redis_name = format!("{NAME}-redis");
     let redis = Redis::with_settings(
@@ -162,7 +172,7 @@ fn pods_form_a_cluster_that_certifies_and_fails_over() {
             ["verify-certificate", "response.json", "--validators", "secrets/validators.json"];
         stdout(weir().current_dir(&dir).args(verify).output().unwrap());
         let owner = send(&admin, &format!("GET {session}"), "").json()["owner"].take();
-        nodes[..3].iter().position(|it| owner == it.origin).expect("only solvers own sessions")
+        nodes[..3].iter().position(|node| owner == node.origin).expect("only solvers own sessions")
     };
     let owner = certify();
     let update =

@@ -18,7 +18,8 @@ use crate::support::wait::eventually;
 
 #[test]
 fn restoring_server_is_live_but_not_ready_and_holds_requests() {
-    let (redis, port) = (Redis::start(), reserve_port());
+    let redis = Redis::start();
+    let port = reserve_port();
     let address = port.local_addr().unwrap().as_socket().unwrap();
     let link = Proxy::start(([127, 0, 0, 1], 0).into(), redis.socket());
     let flags = ["--store", &format!("redis://{}", link.address()), "--durability", "sync"];

@@ -16,7 +16,8 @@ use crate::support::redis::Redis;
 
 #[test]
 fn sessions_move_to_a_cluster_and_back_with_their_state() {
-    let (dir, redis) = (tempfile::tempdir().unwrap(), Redis::start());
+    let dir = tempfile::tempdir().unwrap();
+    let redis = Redis::start();
     let file = dir.path().join("backup");
     let start = |store| Process::start(&["--store", dir.path().join(store).to_str().unwrap()]);
     let source = start("source");
@@ -63,7 +64,9 @@ fn sessions_move_to_a_cluster_and_back_with_their_state() {
 
 #[test]
 fn backup_has_another_tenants_session_that_no_node_has_loaded() {
-    let (dir, redis, target) = (tempfile::tempdir().unwrap(), Redis::start(), TestServer::start());
+    let dir = tempfile::tempdir().unwrap();
+    let redis = Redis::start();
+    let target = TestServer::start();
     let file = dir.path().join("backup");
     let mut owner = Node::start(&redis, LONG_LEASE);
     // A node with one slot takes over no session in the background.
@@ -77,7 +80,10 @@ fn backup_has_another_tenants_session_that_no_node_has_loaded() {
     run("restore", &file, target.address, 0);
     let page = read(target.address, "").json();
     let mut sessions = page["sessions"].as_array().unwrap().iter();
-    assert!(sessions.any(|it| it["tenant"] == "heat" && it["session_id"] == "grid"), "{page}");
+    assert!(
+        sessions.any(|session| session["tenant"] == "heat" && session["session_id"] == "grid"),
+        "{page}"
+    );
 }
 
 #[test]

@@ -31,6 +31,7 @@ np.savez('unnamed.npz', B)
 np.savez('cube.npz', b=np.ones((200, 2, 2)))
 np.savez_compressed('huge.npz', b=np.zeros((2000, 4000), np.uint8))",
     );
+
     let file = |name: &str| std::fs::read(dir.join(format!("{name}.npz"))).unwrap();
     let created = request(
         server.address,
@@ -39,11 +40,13 @@ np.savez_compressed('huge.npz', b=np.zeros((2000, 4000), np.uint8))",
         &file("A"),
     );
     let path = format!("{}/solve?transposed=true", created.header("location").unwrap());
+
     for name in ["c", "fortran", "vector"] {
         let response = post_archive(&server, &path, &file(name));
         assert_eq!((response.status, response.header("weir-system-version")), (200, Some("0")));
         std::fs::write(dir.join(format!("{name}_x.npz")), response.bytes()).unwrap();
     }
+
     run_python(
         dir,
         "
@@ -56,6 +59,7 @@ for name in ['c', 'fortran', 'vector']:
     assert set(result['error_bound_kinds']) <= {b'proven', b'estimated'}
     assert result['system_version'] == 0 and not result['iterative']",
     );
+
     for (name, status) in [("nan", 422), ("unnamed", 422), ("cube", 422), ("huge", 413)] {
         assert_eq!(post_archive(&server, &path, &file(name)).status, status, "{name}");
     }

@@ -75,6 +75,7 @@ pub(crate) fn check_restart(
     let mut server = Process::start(&arguments);
     let server_address = server.address;
     let address = proxy(server_address);
+
     let body = r#"{"matrix": [[4, 0, 0], [0, 4, 0], [0, 0, 4]], "vector": [4, 8, 8],
                    "options": {"live": true}}"#;
     let opened = post_json(address, "/api/v1/sessions", body).json();
@@ -84,6 +85,7 @@ pub(crate) fn check_restart(
         let response = post_json(address, &costs, update).json();
         assert_eq!(response["status"], "accepted", "{response}");
     };
+
     let mut node = Command::new("node")
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .args(["tests/browser/restart.mjs", &format!("{scheme}://{server_address}/"), session])
@@ -92,11 +94,13 @@ pub(crate) fn check_restart(
         .expect("cannot run node; install it with `.ci/run setup`");
     let mut lines = BufReader::new(node.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().as_deref(), Some("ready"));
+
     send_update(r#"{"b_updates": [{"index": 1, "new_value": 20}]}"#);
     server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
     let _server = Process::start_at(server_address, &arguments);
     send_update(r#"{"b_updates": [{"index": 0, "old_value": 4, "new_value": 12}]}"#);
+
     let observed: Value = serde_json::from_str(&lines.next().unwrap()).unwrap();
     assert!(node.wait().unwrap().success());
     for transport in ["source", "socket"] {
@@ -116,7 +120,7 @@ pub(crate) fn check_restart(
             .as_array()
             .unwrap()
             .iter()
-            .map(|it| it.as_u64().unwrap())
+            .map(|sequence| sequence.as_u64().unwrap())
             .collect();
         assert!(sequences.is_sorted(), "{transport}: {sequences:?}");
         for (found, expected) in observed["x"].as_array().unwrap().iter().zip([3.0, 5.0, 2.0]) {
@@ -177,6 +181,7 @@ fn start_page_interactions_update_the_system_and_its_picture() {
     assert_eq!(observed["errors"], json!([]));
     assert_eq!(observed["external_requests"], json!([]), "the page works offline");
     assert_eq!(observed["violations"], json!([]), "axe finds no accessibility violations");
+
     // The plotted values equal the server's solution exactly.
     for pointer in [
         "/initial_mismatch",
@@ -187,6 +192,7 @@ fn start_page_interactions_update_the_system_and_its_picture() {
     ] {
         assert_eq!(observed.pointer(pointer), Some(&json!(0)), "{pointer}: {observed}");
     }
+
     let pulled = &observed["drag"];
     assert!(number(&pulled["moved"]) > 0.05, "{pulled}");
     assert!(
@@ -196,21 +202,25 @@ fn start_page_interactions_update_the_system_and_its_picture() {
     assert_eq!(pulled["pixel"], pulled["expected_color"], "the node is drawn at its new position");
     let verdict = observed["status"].as_str().unwrap();
     assert!(verdict.starts_with("Re-solved in ") && verdict.ends_with("(proven)."), "{verdict}");
+
     for language in ["curl", "python", "javascript"] {
         let program = &observed["snippets"][language];
         let difference = number(&program["moved"]) - number(&pulled["moved"]);
         assert!(difference.abs() < 1e-6, "the {language} snippet reproduces the drag: {observed}");
         assert_eq!(program["printed_x"], true, "{language}");
     }
+
     let clicked = &observed["click"];
     assert!(number(&clicked["moved"]) > 1e-4, "{clicked}");
     assert!(number(&clicked["weight_before"]) > 0.0, "{clicked}");
     assert_eq!(clicked["weight_after"], 0);
+
     let keyboard = &observed["keyboard"];
     assert!(
         number(&keyboard["moved"]) > 1e-3 && number(&keyboard["moved_by_disconnect"]) > 1e-6,
         "{keyboard}"
     );
+
     let touched = &observed["touch"];
     assert!(number(&touched["moved"]) > 0.05, "{touched}");
     assert_eq!(touched["scrolled"], 0, "dragging a node by touch does not scroll the page");
@@ -240,6 +250,7 @@ fn start_page_lists_named_sessions_and_follows_one_to_its_end() {
     let server = Process::start(&["--store", store.to_str().unwrap()]);
     let observed = run_script("start_page_names.mjs", &[&format!("http://{}/", server.address)]);
     assert_eq!((&observed["errors"], &observed["violations"]), (&json!([]), &json!([])));
+
     let list = &observed["list"];
     assert_eq!(list["first"].as_array().unwrap().len(), 8, "{list}");
     assert_eq!(list["first"][0], "grid.v2");
@@ -249,12 +260,14 @@ fn start_page_lists_named_sessions_and_follows_one_to_its_end() {
     for snippet in observed["snippets"].as_array().unwrap() {
         assert!(snippet.as_str().unwrap().contains("grid.v2"), "{snippet}");
     }
+
     // Each pair is the number of unknowns and the followed entries.
     assert_eq!(observed["opened"], json!([120, "all"]));
     let replaced = &observed["replaced"];
     assert_eq!((&replaced[0], &replaced[2]), (&json!([192, "all"]), &json!([20, "all"])));
     assert!(number(&replaced[1][1]) <= 10_000.0, "only drawn entries are followed: {replaced}");
     assert_eq!(observed["editor_after"], json!({"enabled": true, "edits": 0}));
+
     assert_eq!(observed["deletions_before"], 0, "nothing is deleted without a confirmation");
     assert_eq!(observed["deletes_by_internal_id"], json!([true]));
     assert_eq!(observed["shows_x"], json!([false, false, false, false]));
@@ -303,18 +316,22 @@ fn start_page_static_build_solves_in_webassembly_without_requests() {
 #[test]
 fn status_page_shows_what_the_key_permits_and_recovers_from_an_outage() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, store) = (dir.path().join("access.yaml"), dir.path().join("sessions"));
+    let file = dir.path().join("access.yaml");
+    let store = dir.path().join("sessions");
     let file = file.to_str().unwrap();
     let operator = create_key(file, "operator", "metrics,solve");
     let monitor = create_key(file, "monitor", "metrics");
     let reader = create_key(file, "reader", "read");
+
     // With a store, the server is standalone in relayed mode too.
     let server = Process::start(&["--access", file, "--store", store.to_str().unwrap()]);
     let url = format!("http://{}/", server.address);
     let observed = run_script("status_page.mjs", &[&url, &operator, &monitor, &reader]);
+
     for problems in ["errors", "external_requests", "violations", "overflows"] {
         assert_eq!(observed[problems], json!([]), "{problems}");
     }
+
     let visible = json!({
         "signed_out": ["sign-in"],
         "reader": ["sign-in", "sessions", "session-table"],
@@ -324,16 +341,20 @@ fn status_page_shows_what_the_key_permits_and_recovers_from_an_outage() {
         "recovered": ["nodes", "latencies", "sessions", "session-table"],
     });
     assert_eq!(observed["visible"], visible);
-    let (node, session) = (&observed["nodes"][0], &observed["sessions"][0]);
+
+    let node = &observed["nodes"][0];
+    let session = &observed["sessions"][0];
     assert_eq!(observed["nodes"].as_array().unwrap().len(), 1, "{observed}");
     assert_eq!(node["Status"], "Healthy");
     assert_eq!(node["Version"], env!("CARGO_PKG_VERSION"));
     assert_eq!((&session["Name"], &session["Unknowns"]), (&json!("grid"), &json!("2")));
     assert_eq!(observed["linked_session"], "grid");
+
     assert_eq!(observed["latencies"].as_array().unwrap().len(), 4, "{observed}");
     let opening = &observed["latencies"][0];
     assert_eq!(opening["Target"], "100 ms");
     assert!(opening["Median"].as_str().unwrap().ends_with('s'), "{opening}");
+
     let troubled = &observed["troubled"];
     assert_eq!(troubled["verdict"], "Cluster unhealthy. 1 node unreachable, no quorum, 1 alert.");
     assert_eq!(troubled["injected_elements"], 0, "markup from the server is shown as text");

@@ -102,6 +102,7 @@ fn check_commands(path: &str, server: &Process) {
 fn check_blocks(path: &str, blocks: &[Block], server: &Process) {
     let dir = tempfile::tempdir().unwrap();
     symlink(Path::new(ROOT).join("scenarios"), dir.path().join("scenarios")).unwrap();
+
     let mut script = SHELL_PRELUDE.to_owned();
     let mut is_in_python = false;
     let mut is_streaming = false;
@@ -144,6 +145,7 @@ fn check_blocks(path: &str, blocks: &[Block], server: &Process) {
             write!(script, "\nprintf '{END_OF_BLOCK}'\n").unwrap();
         }
     }
+
     let binary = Path::new(env!("CARGO_BIN_EXE_weir"));
     let system_path = std::env::var("PATH").unwrap();
     let output = Command::new("sh")
@@ -152,11 +154,13 @@ fn check_blocks(path: &str, blocks: &[Block], server: &Process) {
         .env("PATH", format!("{}:{system_path}", binary.parent().unwrap().display()))
         .output()
         .unwrap();
+
     let output_text = String::from_utf8_lossy(&output.stdout);
     let printed: Vec<&str> = output_text.split(END_OF_BLOCK).collect();
     let errors = String::from_utf8_lossy(&output.stderr);
     let last_block = blocks.get(printed.len() - 1);
     assert!(output.status.success(), "{path}: this block failed: {last_block:#?}\n{errors}");
+
     for (index, block) in blocks.iter().enumerate().filter(|(_, block)| block.language == "text") {
         assert!(
             ["sh", "python"].contains(&blocks[index - 1].language.as_str()),
@@ -245,6 +249,6 @@ mod heavy {
         }
         let banner = run_script("power_grid_tutorial.mjs", &[&format!("{}/", server.origin)]);
         let banner = banner.as_str().unwrap();
-        assert!(["line 26", "line 28", "160"].iter().all(|it| banner.contains(it)), "{banner}");
+        assert!(["line 26", "line 28", "160"].iter().all(|part| banner.contains(part)), "{banner}");
     }
 }

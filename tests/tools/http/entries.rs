@@ -9,7 +9,8 @@ use crate::support::http::server::TestServer;
 fn uploaded_grid_is_solved_with_estimated_error_bounds() {
     let server = TestServer::start();
     let grid = "scenarios/systems/case9241pegase";
-    let (matrix, vector) = (format!("matrix=@{grid}.mtx"), format!("vector=@{grid}_b.mtx"));
+    let matrix = format!("matrix=@{grid}.mtx");
+    let vector = format!("vector=@{grid}_b.mtx");
     let options = r#"options={"entries": [0, 9000], "accuracy": {"absolute": 1e-6}}"#;
     let url = server.url("/api/v1/entries");
     let text = curl(&["-F", &matrix, "-F", &vector, "-F", options, &url]);

@@ -52,11 +52,11 @@ impl Client {
     }
 
     fn stdio(directory: impl AsRef<Path>) -> Self {
-        Self::connect(Sdk::TypeScript, REVISIONS[0], WEIR, |it| it.current_dir(directory))
+        Self::connect(Sdk::TypeScript, REVISIONS[0], WEIR, |command| command.current_dir(directory))
     }
 
     fn http(url: &str, key: &str) -> Self {
-        Self::connect(Sdk::TypeScript, REVISIONS[0], url, |it| it.env("BEARER", key))
+        Self::connect(Sdk::TypeScript, REVISIONS[0], url, |command| command.env("BEARER", key))
     }
 
     fn request(&mut self, request: Value) -> Value {
@@ -100,12 +100,13 @@ impl Client {
 
     /// Reads all pages of the resource `uri`.
     fn read_x(&mut self, uri: &Value) -> Vec<f64> {
-        let (mut x, mut uri) = (vec![], uri.clone());
+        let mut x = vec![];
+        let mut uri = uri.clone();
         while !uri.is_null() {
             let result = self.request(json!({ "uri": uri }));
             let text = result["contents"][0]["text"].as_str().unwrap_or_else(|| panic!("{result}"));
             let mut page: Value = serde_json::from_str(text).unwrap();
-            x.extend(page["x"].as_array().unwrap().iter().map(|it| it.as_f64().unwrap()));
+            x.extend(page["x"].as_array().unwrap().iter().map(|value| value.as_f64().unwrap()));
             uri = page["next"].take();
         }
         x
@@ -114,5 +115,10 @@ impl Client {
 
 /// Returns the values of a summary's entries.
 fn values(summary: &Value) -> Vec<f64> {
-    summary["entries"].as_array().unwrap().iter().map(|it| it["value"].as_f64().unwrap()).collect()
+    summary["entries"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|entry| entry["value"].as_f64().unwrap())
+        .collect()
 }

@@ -18,7 +18,8 @@ use crate::support::http::process::Process;
 
 /// Sends updates as one NDJSON stream, and returns their acknowledgements.
 fn send_lines(address: SocketAddr, session: &str, lines: &[String]) -> Vec<Value> {
-    let (line, body) = (format!("POST {session}/costs"), lines.join("\n"));
+    let line = format!("POST {session}/costs");
+    let body = lines.join("\n");
     let headers = [("content-type", "application/x-ndjson")];
     let replies = request(address, &line, &headers, body.as_bytes()).frames();
     replies.filter(|reply| reply["type"] != "end").collect()

@@ -38,7 +38,8 @@ impl Nginx {
     }
 
     fn with_config(upstreams: &[SocketAddr], config: &str) -> Self {
-        let servers = String::from_iter(upstreams.iter().map(|it| format!("server {it}; ")));
+        let servers =
+            String::from_iter(upstreams.iter().map(|address| format!("server {address}; ")));
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let config = include_str!("../../it/http/nginx.conf")
             .replace("MANUAL_CONFIG", &format!("upstream weir {{ {servers} }}\n{config}"))

@@ -26,6 +26,7 @@ fn redis_outage_is_reported_and_durability_recovers() {
     let opened = post_json(server.address, "/api/v1/sessions", &open_request(&system)).json();
     let session = opened["session_id"].as_str().unwrap().to_owned();
     let mut frames = get(server.address, &format!("/api/v1/sessions/{session}/stream")).frames();
+
     let mut sender = Sender::new(0);
     let mut send = || {
         let update = sender.random_update();
@@ -34,6 +35,7 @@ fn redis_outage_is_reported_and_durability_recovers() {
     };
     let health = || get(server.address, "/api/v1/health").json()["status"].clone();
     assert_eq!((send(), health()), ("durable".into(), "ok".into()));
+
     let open_another =
         || post_json(server.address, "/api/v1/sessions", &open_request(&system)).json();
     let delete = |session: &Value| {
@@ -45,6 +47,7 @@ fn redis_outage_is_reported_and_durability_recovers() {
         (&opened["durability"], &durable["durability"]),
         (&json!("durable"), &json!("durable"))
     );
+
     redis.kill();
     for _ in 0..2 {
         let problem = delete(&durable).json();
@@ -53,6 +56,7 @@ fn redis_outage_is_reported_and_durability_recovers() {
     // Another node could start and take over, so a lone node does not acknowledge the update either.
     assert_eq!((send(), health()), (Value::Null, "lease_expired".into()));
     assert_eq!(open_another()["type"], "/problems/lease-expired");
+
     redis.restart();
     for is_durable in [false, true] {
         let event = frames.find(|frame| frame["type"] == "durability").unwrap();
@@ -61,6 +65,7 @@ fn redis_outage_is_reported_and_durability_recovers() {
     crate::support::wait::eventually("the node is healthy", || (health() == "ok").then_some(()));
     assert_eq!(delete(&durable).status, 404);
     assert_eq!((send(), health()), ("durable".into(), "ok".into()));
+
     server.kill();
     let server = Process::start(&args);
     let sessions = get(server.address, "/api/v1/status").json()["sessions"].clone();

@@ -22,7 +22,8 @@ fn report_data(page: &Path) -> Value {
 #[test]
 fn server_recording_renders_as_a_report() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, page) = (dir.path().join("today.ndjson"), dir.path().join("today.html"));
+    let file = dir.path().join("today.ndjson");
+    let page = dir.path().join("today.html");
     let path = file.to_str().unwrap();
     let mut server = Process::start(&["--record", path, "--store", "none"]);
     let body = json!({

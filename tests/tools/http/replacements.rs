@@ -21,7 +21,8 @@ pub(crate) fn run_python(dir: &Path, script: &str) {
 
 #[test]
 fn scipy_reads_the_archive_and_put_accepts_it() {
-    let (server, dir) = (TestServer::start(), tempfile::tempdir().unwrap());
+    let server = TestServer::start();
+    let dir = tempfile::tempdir().unwrap();
     let body = json!({"matrix": [[4, 1], [0, 0.1]], "vector": [1, 0.3]});
     let session = open(server.address, "", &body);
     run_python(

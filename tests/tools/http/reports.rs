@@ -24,6 +24,7 @@ fn reports_are_accepted_in_arrays_ndjson_and_websockets() {
             session.id.clone(),
         )
     });
+
     let update = json!({"b_updates": [{"index": 0, "new_value": 100}]});
     let duplicate = with_field(in_array.clone(), "timestamp", "2025-09-19T19:26:51.605Z");
     let unknown = signed(&session, report("stranger", 1, 8.0), 9);
@@ -34,7 +35,9 @@ fn reports_are_accepted_in_arrays_ndjson_and_websockets() {
         "409 reported-costs /2/b_updates/0/index"
     );
     assert_eq!(problem_summary(&response["results"][3]["problem"]), "403 unknown-agent /3/node_id");
-    let (headers, line) = ([("content-type", "application/x-ndjson")], format!("{in_line}\n"));
+
+    let headers = [("content-type", "application/x-ndjson")];
+    let line = format!("{in_line}\n");
     request(server.address, "POST /api/v1/swarm/costs", &headers, line.as_bytes()).text();
     assert_eq!(Socket::open(server.address).request(&in_socket)["status"], "accepted");
     session.assert_first_cost(7.0);
@@ -45,6 +48,7 @@ fn agent_names_and_keys_map_one_to_one() {
     let server = TestServer::start();
     let session = Session::open(server.address, Some("sum"));
     let send = |body: Value| post_json(server.address, "/api/v1/swarm/join", &body.to_string());
+
     assert_eq!(
         send(with_field(with_field(agent("a/é", 1), "roles", ["reporter"]), "capacity", 8)).status,
         200
@@ -56,6 +60,7 @@ fn agent_names_and_keys_map_one_to_one() {
         problem_summary(&send(with_field(agent("b", 2), "public_key", "00".repeat(32))).json()),
         "422 invalid-request /public_key"
     );
+
     let first = signed(&session, report("a/é", 1, 3.0), 1);
     let renamed = signed(&session, report("b", 1, 4.0), 1);
     session.assert_accepted(&first);
@@ -63,6 +68,7 @@ fn agent_names_and_keys_map_one_to_one() {
         request(server.address, "DELETE /api/v1/swarm/agents/a%2F%C3%A9", &[], b"").status,
         204
     );
+
     join(server.address, "b", 1);
     assert_eq!(
         get(server.address, "/api/v1/swarm/agents").json()["agents"],
@@ -70,6 +76,7 @@ fn agent_names_and_keys_map_one_to_one() {
     );
     assert_eq!(problem_summary(&session.send(&renamed)), "409 agent-conflict /node_id");
     assert_eq!(problem_summary(&session.send(&first)), "403 unknown-agent /node_id");
+
     session.assert_accepted(&withdrawal("a/é"));
     session.assert_accepted(&renamed);
     session.assert_first_cost(4.0);
@@ -112,6 +119,7 @@ fn agent_list_prevents_forged_altered_and_replayed_reports() {
     let list = write_agent_list(dir.path(), json!([agent("é", 1), agent("b", 2)]));
     let server = Process::start(&["--store", "none", "--agents", &list]);
     let [session, other] = [(); 2].map(|()| Session::open(server.address, None));
+
     assert_eq!(join(server.address, "b", 2)["signature_required"], true);
     assert_eq!(problem_summary(&join(server.address, "c", 3)), "403 agent-list-read-only /node_id");
     assert_eq!(request(server.address, "DELETE /api/v1/swarm/agents/b", &[], b"").status, 403);
@@ -120,10 +128,12 @@ fn agent_list_prevents_forged_altered_and_replayed_reports() {
         "403 unknown-agent /node_id"
     );
     assert_eq!(problem_summary(&session.send(&report("c", 1, 9.0))), "403 unknown-agent /node_id");
+
     let costs = |indices: [u32; 2], last: f64| json!({"indices": indices, "values": [0.1, last]});
     let first =
         signed(&session, with_field(report("é", 7, 0.0), "local_costs", costs([1, 0], 3.0)), 1);
     session.assert_accepted(&first);
+
     for forged in [
         withdrawal("é"),
         signed(&session, report("é", 8, 9.0), 2),
@@ -142,11 +152,13 @@ fn agent_list_prevents_forged_altered_and_replayed_reports() {
             "{forged}"
         );
     }
+
     assert_eq!(session.send(&first)["status"], "duplicate");
     assert_eq!(
         problem_summary(&session.send(&signed(&session, report("é", 7, 9.0), 1))),
         "409 update-too-old /timestamp"
     );
+
     let renewal = with_field(report("é", 0, 3.0), "time_to_live_ms", 60_000);
     session.assert_accepted(&signed(&session, with_field(renewal, "timestamp", 7.25), 1));
     session.assert_accepted(&signed(&session, with_field(withdrawal("é"), "timestamp", 7.5), 1));

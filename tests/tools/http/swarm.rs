@@ -65,6 +65,7 @@ fn all_nodes_stop_serving_persisted_sessions_until_redis_is_back() {
     node.await_nodes(2);
     other.await_nodes(2);
     let session = node.open(IDENTITY);
+
     redis.kill();
     let clock = Clock::system();
     let start = clock.now();
@@ -74,10 +75,12 @@ fn all_nodes_stop_serving_persisted_sessions_until_redis_is_back() {
     assert!(waited < Duration::from_secs(10), "{waited:?}");
     let problem = get(node.address, &format!("{session}/solution")).json();
     assert_eq!(problem["type"], "/problems/lease-expired", "{problem}");
-    assert_eq!([&node, &other].map(|it| get(it.address, "/health").status), [503; 2]);
+    assert_eq!([&node, &other].map(|node| get(node.address, "/health").status), [503; 2]);
+
     // An unpersisted session is still served, because no other node can take it over.
     let unpersisted = node.open(&IDENTITY.replace("true", "false"));
     assert_eq!(get(node.address, &format!("{unpersisted}/solution")).status, 200);
+
     redis.restart();
     // The update with the unknown outcome was applied, and is durable by now.
     let response = node.retry_on_503(|| node.add(&session, idempotency_key(1))).json();
@@ -85,7 +88,7 @@ fn all_nodes_stop_serving_persisted_sessions_until_redis_is_back() {
         (&response["status"], &response["durability"]),
         (&"duplicate".into(), &"durable".into())
     );
-    assert_eq!([&node, &other].map(|it| it.get("/health").status), [200; 2]);
+    assert_eq!([&node, &other].map(|node| node.get("/health").status), [200; 2]);
 }
 
 /// Runs a server with `flags` until it exits, and returns its exit code and stderr.

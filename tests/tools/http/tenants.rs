@@ -18,7 +18,8 @@ fn join(settings: &Settings, redis: &Redis, flags: &str) -> Node {
 
 #[test]
 fn owner_applies_quotas_to_relayed_requests_and_a_takeover_loses_no_session() {
-    let (redis, limit) = (Redis::start(), 2 * IDENTITY_BYTES + 12);
+    let redis = Redis::start();
+    let limit = 2 * IDENTITY_BYTES + 12;
     let settings = Settings::with_quotas(&format!("sessions: 1, stored_bytes: {limit}B"));
     // Only the owner's file has quotas.
     let unlimited = Settings::with_quotas("");
@@ -36,14 +37,15 @@ fn owner_applies_quotas_to_relayed_requests_and_a_takeover_loses_no_session() {
         let opened = greedy.try_open(IDENTITY).json();
         opened["session_id"].as_str().map(|id| format!("/api/v1/sessions/{id}"))
     });
-    assert_eq!([&first, &second].map(|it| greedy.add_entry(it, 0, 1).status), [200; 2]);
+    assert_eq!([&first, &second].map(|session| greedy.add_entry(session, 0, 1).status), [200; 2]);
 
     let strict = Settings::with_quotas("sessions: 1, stored_bytes: 1B");
     let successor = join(&strict, &redis, "--evictable-after 1h");
     drop(relay);
     owner.drain();
     let [greedy, _] = clients(successor.address);
-    let mut responses = [&first, &second].map(|it| successor.retry_on_503(|| greedy.read(it)));
+    let mut responses =
+        [&first, &second].map(|session| successor.retry_on_503(|| greedy.read(session)));
     responses.sort_by_key(|response| response.status);
     let [restored, rejected] = responses;
     assert_eq!(restored.status, 200);
@@ -54,9 +56,11 @@ fn owner_applies_quotas_to_relayed_requests_and_a_takeover_loses_no_session() {
 
 #[test]
 fn reads_of_unknown_sessions_are_rate_limited_and_other_reads_are_not() {
-    let (redis, settings) = (Redis::start(), Settings::new("limits: {user: {requests: 6/1h}}"));
+    let redis = Redis::start();
+    let settings = Settings::new("limits: {user: {requests: 6/1h}}");
     let nodes = ["", ""].map(|flags| join(&settings, &redis, flags));
-    let ([at_owner, _], [greedy, polite]) = (clients(nodes[0].address), clients(nodes[1].address));
+    let [at_owner, _] = clients(nodes[0].address);
+    let [greedy, polite] = clients(nodes[1].address);
     let session = at_owner.open(IDENTITY);
     assert_eq!(greedy.read(&session).status, 200);
     let unknown = ["00000000-0000-4000-8000-000000000000", "missing"];
@@ -68,22 +72,26 @@ fn reads_of_unknown_sessions_are_rate_limited_and_other_reads_are_not() {
 
 #[test]
 fn link_holder_does_not_learn_the_address_of_an_unreachable_owner() {
-    let (redis, settings) = (Redis::start(), Settings::new(UNLIMITED));
+    let redis = Redis::start();
+    let settings = Settings::new(UNLIMITED);
     let owner = join(&settings, &redis, "");
     let flags = format!("--lease 500ms --access {}/access.yaml", settings.0.path().display());
     let isolated = Node::start(&redis, &flags);
     owner.partition_from(&isolated, PartitionMode::Disconnect);
-    let ([at_owner, _], [with_key, _]) = (clients(owner.address), clients(isolated.address));
+    let [at_owner, _] = clients(owner.address);
+    let [with_key, _] = clients(isolated.address);
     let session = at_owner.open(IDENTITY);
     let link = at_owner.send(&format!("POST {session}/link"), "").json()["link"].take();
-    let (link, address) = (link.as_str().unwrap(), owner.advertised.to_string());
+    let link = link.as_str().unwrap();
+    let address = owner.advertised.to_string();
     let without_key = Client { address: isolated.address, authorization: None };
-    let [solution, stream] = ["solution", "stream"].map(|it| format!("{session}/{it}"));
+    let [solution, stream] = ["solution", "stream"].map(|endpoint| format!("{session}/{endpoint}"));
     for (path, status) in [(&*solution, 503), (&*stream, 503), ("/api/v1/sessions", 200)] {
         let is_named = || with_key.send(&format!("GET {path}"), "").text().contains(&address);
         eventually("the holder of a key sees the address", || is_named().then_some(()));
         let response = without_key.send(&format!("GET {path}?link={link}"), "");
-        let (found, text) = (response.status, response.text());
+        let found = response.status;
+        let text = response.text();
         assert!(found == status && !text.contains(&address), "{path}: {text}");
     }
 }

@@ -70,7 +70,9 @@ impl Certificate {
 fn curl_reuses_connection_with_every_http_and_tls_version() {
     let certificate = Certificate::generate();
     let server = start(&certificate, |_, _| {});
-    let (solve, open) = (server.url("/api/v1/solve-stream"), server.url("/api/v1/sessions"));
+    let solve = server.url("/api/v1/solve-stream");
+    let open = server.url("/api/v1/sessions");
+
     for (flags, version) in [
         (["--http1.1", "--tlsv1.3"], "1.1"),
         (["--http1.1", "--tls-max=1.2"], "1.1"),
@@ -85,6 +87,7 @@ fn curl_reuses_connection_with_every_http_and_tls_version() {
         let summaries: Vec<&str> = text.lines().filter(|line| !line.starts_with('{')).collect();
         assert_eq!(summaries, [format!("{version} 1"), format!("{version} 0")], "{text}");
         assert_eq!(text.matches(r#""reason":"converged""#).count(), 2, "{text}");
+
         let opened =
             [&flags[..], &["-H", "accept: text/plain", "-H", JSON, "-d", SPEC_EXAMPLE, &open]];
         let session = certificate.curl(&opened.concat());
@@ -170,6 +173,7 @@ fn streams_survive_repeated_certificate_rotation() {
     let last_sequence = opened.json()["sequence"].as_u64().unwrap();
     let stream = format!("{path}/stream?from_sequence={}", last_sequence + 1);
     let streams: Vec<_> = (0..100).map(|_| get(server.address, &stream).frames()).collect();
+
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         // A client that skips certificate verification is served throughout the rotations.
@@ -187,6 +191,7 @@ fn streams_survive_repeated_certificate_rotation() {
         stop.store(true, Ordering::Relaxed);
         assert!(others.join().unwrap() > 10);
     });
+
     for mut frames in streams {
         let mut sequence = last_sequence;
         let mut is_last = |frame: &Value| {
@@ -200,7 +205,8 @@ fn streams_survive_repeated_certificate_rotation() {
 
 #[test]
 fn failed_reload_keeps_old_certificate_and_warns_once() {
-    let (certificate, other) = (Certificate::generate(), Certificate::generate());
+    let certificate = Certificate::generate();
+    let other = Certificate::generate();
     let mut server = Process::start(&[&["--store", "none"], &certificate.args()[..]].concat());
     let url = format!("https://{}/api/v1/health", server.address);
     let old = fs::read(&certificate.path).unwrap();
@@ -209,15 +215,18 @@ fn failed_reload_keeps_old_certificate_and_warns_once() {
     let check_health =
         || (0..3).for_each(|_| drop(curl(&["--cacert", trusted.to_str().unwrap(), &url])));
     check_health();
+
     fs::copy(&other.path, &certificate.path).unwrap();
     check_health();
     fs::remove_file(&certificate.path).unwrap();
     check_health();
     fs::write(&certificate.path, "nothing").unwrap();
     check_health();
+
     fs::copy(&other.path, &certificate.path).unwrap();
     fs::copy(&other.key, &certificate.key).unwrap();
     other.curl(&[&url]);
+
     server.signal(Signal::TERM);
     let stderr: Vec<String> = server.stderr().lines().map(Result::unwrap).collect();
     assert!(server.wait().unwrap().success());
@@ -269,13 +278,15 @@ fn browser_stream_resumes_after_restart() {
 
 #[test]
 fn https_nodes_relay_on_the_same_port_and_advertise_https() {
-    let (certificate, redis) = (Certificate::generate(), Redis::start());
+    let certificate = Certificate::generate();
+    let redis = Redis::start();
     let store = redis.address();
     let flags = [&["--store", &store], &certificate.args()[..]].concat();
     let [first, second] = [0, 1].map(|_| Process::start(&flags));
     let [first, second] = [&first, &second].map(|server| format!("https://{}", server.address));
     let options = json!({"live": true});
-    let (body, open) = (poisson(6, "hybrid", options), format!("{first}/api/v1/sessions"));
+    let body = poisson(6, "hybrid", options);
+    let open = format!("{first}/api/v1/sessions");
     let opened: Value =
         serde_json::from_str(&certificate.curl(&["-H", JSON, "-d", &body, &open])).unwrap();
     let session = format!("{second}/api/v1/sessions/{}", opened["session_id"].as_str().unwrap());

@@ -14,11 +14,10 @@ use crate::support::redis::Redis;
 
 #[test]
 fn server_marks_its_store_and_refuses_one_of_another_format() {
-    let (redis, folder) = (Redis::start(), tempfile::tempdir().unwrap());
-    let (marker, partial) = (
-        folder.path().join("format"),
-        folder.path().join(format!("{}.new", SessionId::from_bits(1))),
-    );
+    let redis = Redis::start();
+    let folder = tempfile::tempdir().unwrap();
+    let marker = folder.path().join("format");
+    let partial = folder.path().join(format!("{}.new", SessionId::from_bits(1)));
     let serve = || {
         [redis.address(), folder.path().display().to_string()].map(|store| {
             // PID 0 is not the server's parent, so the server exits as soon as it is listening.
@@ -30,13 +29,16 @@ fn server_marks_its_store_and_refuses_one_of_another_format() {
         [redis.command(&["GET", "weir:format"]), fs::read_to_string(&marker).unwrap()]
             .map(|text| text.trim().parse::<u8>().unwrap())
     };
+
     serve();
     assert_eq!(formats(), [FORMAT_VERSION; 2]);
+
     let next = (FORMAT_VERSION + 1).to_string();
     redis.command(&["FLUSHALL"]);
     redis.command(&["SET", "weir:format", &next]);
     fs::write(&marker, &next).unwrap();
     fs::write(&partial, "").unwrap();
+
     for output in serve() {
         assert_eq!(output.status.code(), Some(2));
         assert_names_both_formats(&String::from_utf8_lossy(&output.stderr));

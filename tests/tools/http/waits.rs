@@ -11,7 +11,8 @@ use crate::support::redis::Redis;
 
 #[test]
 fn cancelled_certificate_waits_do_not_prevent_the_idle_timeout() {
-    let (redis, validators) = (Redis::start(), ValidatorDir::new(1));
+    let redis = Redis::start();
+    let validators = ValidatorDir::new(1);
     let node = Node::start(&redis, &format!("{LONG_LEASE} --max-idle 2s {}", validators.flags(0)));
     let [by_http, by_socket] = [(); 2].map(|()| {
         // The update makes the system singular, so no certificate ever arrives.
@@ -19,6 +20,7 @@ fn cancelled_certificate_waits_do_not_prevent_the_idle_timeout() {
         node.add(&session, json!({"matrix_updates": [{"row": 1, "col": 1, "new_value": 0}]}));
         session
     });
+
     let reader =
         send_get(node.address, &format!("{by_http}/certificate?at_least=1&wait_ms=300000"));
     let mut socket = Socket::open(node.address);
@@ -26,11 +28,13 @@ fn cancelled_certificate_waits_do_not_prevent_the_idle_timeout() {
     socket.send_json(
         &json!({"type": "verify", "session_id": id, "certificate": true, "wait_ms": 300_000}),
     );
+
     // A newer session times out while the two waits keep their sessions alive.
     await_idle_timeout(node.address, &node.open(IDENTITY));
     for session in [&by_http, &by_socket] {
         assert_eq!(node.get(session).json()["state"], "live");
     }
+
     drop((reader, socket));
     await_idle_timeout(node.address, &by_http);
     await_idle_timeout(node.address, &by_socket);

@@ -56,6 +56,7 @@ fn propose(keys: &ValidatorDir, version: u64, b: f64, x: f64) -> ValidatorReques
         relative_residual_bound: 1e-9,
         nonce: String::new(),
     };
+
     let Hex(secret) = read("v1.key").trim().parse().unwrap();
     let signature =
         SigningKey::from_secret(secret).sign(&statement.signed_bytes(VoteKind::Proposed));
@@ -91,7 +92,8 @@ async fn run_steps(
 async fn validator_never_equivocates_across_restarts_and_reports_byzantine_owner() {
     const NUMBERS_PER_EPOCH: u64 = 10_000_000_000;
     let keys = ValidatorDir::new(2);
-    let (confirmed, superseded) = (Ok(Some(VoteKind::Confirmed)), Err(DeclineReason::Superseded));
+    let confirmed = Ok(Some(VoteKind::Confirmed));
+    let superseded = Err(DeclineReason::Superseded);
     let first_run = vec![
         (propose(&keys, 0, 4.0, 2.0), Err(DeclineReason::NoReplica)),
         (install_replica(0, 4.0), Ok(None)),
@@ -100,6 +102,7 @@ async fn validator_never_equivocates_across_restarts_and_reports_byzantine_owner
         (propose(&keys, 1, 6.0, 3.0), confirmed),
         (propose(&keys, 1, 6.0, 3.000_000_001), Ok(Some(VoteKind::Refuted))),
     ];
+
     let second_run = vec![
         (install_replica(1, 8.0), Ok(None)),
         (propose(&keys, 1, 8.0, 4.0), superseded),
@@ -112,6 +115,7 @@ async fn validator_never_equivocates_across_restarts_and_reports_byzantine_owner
         (install_replica(2, 6.0), Ok(None)),
         (propose(&keys, 2, 6.0, 3.0), superseded),
     ];
+
     for (steps, second_vote) in [(first_run, "refuted"), (second_run, "proposed")] {
         let fixture = Fixture::start_with(&format!("--lease 10s {}", keys.flags(0)));
         run_steps(fixture.link().await, steps).await;

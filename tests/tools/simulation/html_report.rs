@@ -12,7 +12,7 @@ use crate::support::simulation::{SCENARIOS, weir};
 fn report(text: &str, options: &[&str], code: i32) -> Value {
     let directory = tempfile::tempdir().unwrap();
     let [scenario, page] =
-        ["s.yaml", "r.html"].map(|it| format!("{}/{it}", directory.path().display()));
+        ["s.yaml", "r.html"].map(|name| format!("{}/{name}", directory.path().display()));
     fs::write(&scenario, text).unwrap();
     assert_eq!(
         weir(&[&["simulate", &scenario, "--report", &page], options].concat()).0,

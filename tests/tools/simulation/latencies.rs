@@ -27,10 +27,11 @@ fn independent_implementation_reads_logs_merged_across_seeds() {
     assert!(table.contains("Swarm consensus"), "{table}");
     assert_eq!(weir(&["report", &first, &rest, "--histograms", &all]).0, Some(0));
 
-    let (read, samples) = (read_with_javascript(&all), [1, 2, 3].map(samples).concat());
+    let read = read_with_javascript(&all);
+    let samples = [1, 2, 3].map(samples).concat();
     for operation in TimedOperation::ALL {
-        let (read, times) =
-            (&read[format!("server.{}", operation.as_str())], sorted(&samples, operation));
+        let read = &read[format!("server.{}", operation.as_str())];
+        let times = sorted(&samples, operation);
         assert_eq!(read["count"], times.len(), "{operation:?}");
         for (percentile, found) in read["percentiles"].as_object().unwrap() {
             assert_percentile(&times, percentile.parse().unwrap(), found.as_f64().unwrap());

@@ -29,7 +29,8 @@ const HOUR: Duration = Duration::from_secs(3_600);
 /// Opens sessions on the first node, subscribes and sends updates through the second, and returns
 /// the received frames.
 async fn run_workload(nodes: Vec<Node>) -> Vec<Value> {
-    let (owner, relay) = (&nodes[0], &nodes[1]);
+    let owner = &nodes[0];
+    let relay = &nodes[1];
     [stream_solve(owner, relay).await, update_costs(owner, relay).await].concat()
 }
 
@@ -50,8 +51,8 @@ async fn subscribe(node: &Node, session: SessionId) -> FrameReceiver {
 /// frame is conflated.
 async fn stream_solve(owner: &Node, relay: &Node) -> Vec<Value> {
     let mut request = new_session("cg".parse().unwrap());
-    (request.stream.live, request.stream.update_every) =
-        (false, UpdateEvery::Every(NonZeroU64::MIN));
+    request.stream.live = false;
+    request.stream.update_every = UpdateEvery::Every(NonZeroU64::MIN);
     let OpenedSession { session, frames } = owner.open(request).await.unwrap();
     read_until(&mut frames.unwrap(), "end").await;
     let received = read_until(&mut subscribe(relay, session).await, "end").await;
@@ -106,7 +107,9 @@ fn real_node(redis: &Redis) -> (Node, RunningServer) {
     let socket = bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = socket.local_addr().unwrap().as_socket().unwrap();
     let links = Arc::new(TlsLinks::generate());
-    let (host, key, lease) = (String::new(), links.key(), Duration::from_secs(10));
+    let host = String::new();
+    let key = links.key();
+    let lease = Duration::from_secs(10);
     let identity = NodeIdentity {
         name: address.to_string(),
         address,

@@ -32,7 +32,9 @@ impl Arrays {
 
     /// Returns the element size, address and length of each array, with the indices first.
     pub(crate) fn describe(&self) -> Vec<[usize; 3]> {
-        let indices = self.indices.iter().map(|it| [4, it.as_ptr() as usize, it.len()]);
-        indices.chain(self.floats.iter().map(|it| [8, it.as_ptr() as usize, it.len()])).collect()
+        let indices = self.indices.iter().map(|array| [4, array.as_ptr() as usize, array.len()]);
+        indices
+            .chain(self.floats.iter().map(|array| [8, array.as_ptr() as usize, array.len()]))
+            .collect()
     }
 }

@@ -36,7 +36,9 @@ impl Screening {
     ) -> Result<Self, Rejection> {
         let batch_size = BATCH_VALUES / snapshot.report_length(&report)?.max(1);
         let remaining = match cases {
-            Some(cases) => cases.into_iter().map(|it| (it.name, into_update(it.edits))).collect(),
+            Some(cases) => {
+                cases.into_iter().map(|case| (case.name, into_update(case.edits))).collect()
+            }
             None if snapshot.network().has_edges() => {
                 snapshot.each_edge().map(|(name, case)| (Some(name.to_owned()), case)).collect()
             }

@@ -120,8 +120,9 @@ pub(crate) enum Goal {
 
 impl Layout {
     pub(crate) fn take_matrix(self, size: usize, input: &mut Arrays) -> Matrix {
-        let (first, second, values) =
-            (input.take_indices(), input.take_indices(), input.take_floats());
+        let first = input.take_indices();
+        let second = input.take_indices();
+        let values = input.take_floats();
         match self {
             Self::Coo => Matrix::from_coo(size, first, second, values),
             Self::Csr => Matrix::from_csr(size, first, second, values),
@@ -139,8 +140,9 @@ impl ChangeKind {
     }
 
     pub(crate) fn take_update(self, input: &mut Arrays) -> Update {
-        let (values, rows, cols) =
-            (input.take_floats(), input.take_indices(), input.indices.pop_front());
+        let values = input.take_floats();
+        let rows = input.take_indices();
+        let cols = input.indices.pop_front();
         let mut update = Update::new();
         for (k, (row, value)) in rows.into_iter().zip(values).enumerate() {
             let change = self.of(value);

@@ -43,7 +43,8 @@ impl Systems {
             }
             Request::Open { size, layout, network, free_bytes, options, is_live } => {
                 let matrix = layout.map(|layout| layout.take_matrix(size, &mut input));
-                let (b, options) = (input.take_floats(), parse_options(&options)?);
+                let b = input.take_floats();
+                let options = parse_options(&options)?;
                 let network = network.map(Network::restore).transpose()?;
                 let system = match matrix {
                     Some(matrix) => matrix.into_system(b),
@@ -63,7 +64,8 @@ impl Systems {
                 return Ok(json!({"id": self.last_id}));
             }
             Request::Replace { id, size, layout, free_bytes } => {
-                let (matrix, system) = (layout.take_matrix(size, &mut input), self.get(id));
+                let matrix = layout.take_matrix(size, &mut input);
+                let system = self.get(id);
                 system.solver.replace(Some(matrix), Some(&input.take_floats()))?;
                 system.solver.limit_memory(free_bytes);
                 system.strategy = None;
@@ -111,7 +113,8 @@ impl Systems {
             }
             Request::StartQuery { id, cases, report } => {
                 self.last_id += 1;
-                let (query, system) = (self.last_id, self.get(id));
+                let query = self.last_id;
+                let system = self.get(id);
                 let screening = Screening::new(system.solver.what_if()?, cases, report)?;
                 let started = json!({
                     "query": query,
@@ -170,8 +173,9 @@ impl System {
     fn run(&mut self, slice: Duration, goal: &Goal) -> Value {
         /// Matrix entries between two looks at the clock, while there is no point to stop at.
         const IDLE_BUDGET: u64 = 100_000;
-        let (solver, deadline, mut result) =
-            (&mut self.solver, clock() + slice, Ok(Status::Solving));
+        let solver = &mut self.solver;
+        let deadline = clock() + slice;
+        let mut result = Ok(Status::Solving);
         while matches!(result, Ok(Status::Solving | Status::Settled)) && clock() < deadline {
             result = match (solver.is_settled(), goal) {
                 (true, Goal::Settled) => break,
@@ -181,8 +185,10 @@ impl System {
         }
         let work = std::mem::take(&mut solver.activity().work);
         let earlier = self.strategy.map_or(Duration::ZERO, |(_, elapsed)| elapsed);
-        self.strategy =
-            work.strategy.map(|it| (it.as_str(), earlier + work.elapsed)).or(self.strategy);
+        self.strategy = work
+            .strategy
+            .map(|strategy| (strategy.as_str(), earlier + work.elapsed))
+            .or(self.strategy);
         json!({
             "is_settled": solver.is_settled(),
             "is_idle": result == Ok(Status::Idle),
@@ -208,8 +214,9 @@ impl System {
 
     fn state(&mut self, indices: Option<Vec<u32>>, output: &mut Arrays) -> Value {
         let solver = &mut self.solver;
-        let (residual, bound, b_norm) =
-            (solver.residual_norm(), solver.error_bound(), solver.state().b_norm);
+        let residual = solver.residual_norm();
+        let bound = solver.error_bound();
+        let b_norm = solver.state().b_norm;
         output.floats.push_back(match indices {
             Some(indices) => solver.x_at(&indices),
             None => solver.iterate(),

@@ -119,9 +119,11 @@ impl Batch {
         let cache = cache.get();
         let first = self.first.bind(py).clone();
         let options = cache.options::<T>(&first, options)?;
+
         let data: PyReadonlyArray1<T> = self.data.extract(py)?;
         let data = &*arrays::elements(&data)?;
         let nonzeros = data.len() / self.count;
+
         memory::require(size_of::<R>() * len * self.count)?;
         let mut results = vec![R::from(f64::NAN); len * self.count];
         arrays::with_matrix::<T, _>(&first, |pattern| {

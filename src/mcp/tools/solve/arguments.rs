@@ -109,8 +109,8 @@ impl Arguments {
                 (None, _) => Err(no_system(call).into()),
             };
         };
-        let (options, selection) =
-            (self.request_options(call.access.defaults.options.clone())?, selection.clone());
+        let options = self.request_options(call.access.defaults.options.clone())?;
+        let selection = selection.clone();
         let mut memory = call.access.node.reservation(Purpose::Input);
         let prepare = move || {
             let request = read(options, &mut memory)?;
@@ -127,6 +127,7 @@ impl Arguments {
             [&mut self.labels, &mut self.edges, &mut self.outputs].map(Option::take);
         let has_network = labels.is_some() || edges.is_some() || outputs.is_some();
         let ground = self.ground.take();
+
         match (self.matrix.take(), self.vector.take(), self.matrix_file.take()) {
             (None, None, None)
                 if !has_b_file && !has_network && ground.is_none() && inject.is_none() =>
@@ -176,8 +177,9 @@ impl Arguments {
         options.extend(self.method.map(|method| ("method".to_owned(), method)));
         options.extend(self.session_id.map(|name| ("session_id".to_owned(), name.into())));
         options.insert("live".to_owned(), real_time.into());
-        options
-            .extend(verification_enabled.map(|it| ("verification_enabled".to_owned(), it.into())));
+        options.extend(
+            verification_enabled.map(|enabled| ("verification_enabled".to_owned(), enabled.into())),
+        );
         options.insert("swarm_enabled".to_owned(), swarm_coordination.into());
         defaults.with_json(Value::Object(options).to_string().as_bytes(), "options")
     }

@@ -170,7 +170,9 @@ struct AccessConfig {
 impl AccessConfig {
     fn parse(text: String, source: &KeySource) -> Result<Self, KeySourceError> {
         let mut settings = AccessSettings::with_defaults(&text, source.defaults)?;
-        source.key.iter().for_each(|key| settings.add_admin_key(key));
+        if let Some(key) = &source.key {
+            settings.add_admin_key(key);
+        }
         let issuers = JwtValidator::for_entries(&settings.issuers);
         let tokens =
             Cache::builder().max_capacity(MAX_CACHED_TOKENS).expire_after(TokenExpiry).build();
@@ -254,11 +256,13 @@ impl Authenticator {
         // Ignoring poison is safe: no panic can leave the state partially updated.
         let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
         let Some(file) = &self.source.file else { return Arc::clone(&state.config) };
+
         let version = FileVersion::read(file, &self.clock);
         if version.is_some() && state.version == version {
             return Arc::clone(&state.config);
         }
         drop(state);
+
         let contents = self.source.read();
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         state.version = version;
@@ -267,6 +271,7 @@ impl Authenticator {
             Ok(text) => AccessConfig::parse(text, &self.source).map(Arc::new),
             Err(error) => Err(error.into()),
         };
+
         let error = config.as_ref().err().map(ToString::to_string);
         let file = file.display();
         if let Some(error) = error.as_ref().filter(|_| state.last_error != error) {
@@ -277,6 +282,7 @@ impl Authenticator {
             );
         }
         state.last_error = error;
+
         if let Ok(config) = config
             && !Arc::ptr_eq(&config, &state.config)
         {
@@ -314,9 +320,11 @@ impl Authenticator {
             Credential::Link(text) => return Some(self.verify_link(config, text)),
             Credential::Bearer(token) => token,
         };
+
         let hash = KeyHash::from_key(token);
         if let Some(ApiKeyEntry { caller, limit }) = config.settings.keys.get(&hash) {
-            let (caller, limit) = (Arc::clone(caller), *limit);
+            let caller = Arc::clone(caller);
+            let limit = *limit;
             return Some(Ok(Identity { caller, limit, expires_s: None, key: Some(hash) }));
         }
         if token.starts_with(KEY_PREFIX) {
@@ -324,6 +332,7 @@ impl Authenticator {
                 "unknown API key; check the key, or ask the operator for a new one".to_owned(),
             )));
         }
+
         let found = config.tokens.get(&hash).await?;
         // Cache lifetimes are whole seconds, so an entry can outlive its token by up to one second.
         let is_expired =
@@ -373,9 +382,11 @@ impl Authenticator {
             SignedLink::verify(text, &self.link_secret.get()).ok_or_else(|| {
                 invalid("the link is not signed by this server; create a new link")
             })?;
+
         if expires_s <= self.unix_seconds() {
             return Err(invalid("the link has expired; create a new link"));
         }
+
         let tenant = Tenant::new(&tenant);
         let limit = match key {
             None => config.settings.limits.user,
@@ -390,6 +401,7 @@ impl Authenticator {
                     .limit
             }
         };
+
         let permissions = Permissions::from_iter([Permission::Read]);
         let caller = Arc::new(Caller {
             name: name.into(),
@@ -447,6 +459,7 @@ impl Authenticator {
             Some(credential) => self.identify_locally(&config, credential).await,
             None => None,
         };
+
         let identity = match found {
             Some(Ok(identity)) => identity,
             unverified => {
@@ -457,6 +470,7 @@ impl Authenticator {
                 }
             }
         };
+
         let charged = if is_rate_limited {
             self.charge_caller(config.settings.limits, &identity)
         } else {
@@ -479,6 +493,7 @@ impl Authenticator {
     ) -> Result<Identity, (Problem, Vec<QuotaState>)> {
         let quotas = Vec::from_iter(address.cloned().zip(config.settings.limits.address));
         let charged = self.charge(&quotas);
+
         let found = match (credential, rejection) {
             (None, _) => Err(missing_credential()),
             (Some(_), Some(error)) => Err(auth_problem(error)),
@@ -492,6 +507,7 @@ impl Authenticator {
                 self.verify_token(config, token).await.map_err(auth_problem)
             }
         };
+
         match (found, charged) {
             (Ok(identity), charged) => {
                 if charged.is_ok() {

@@ -81,7 +81,7 @@ impl AccessControl {
 
     /// Returns the URLs of the trusted token issuers.
     pub fn issuers(&self) -> Vec<String> {
-        self.authenticator.as_ref().map_or_else(Vec::new, |it| it.issuers())
+        self.authenticator.as_ref().map_or_else(Vec::new, |authenticator| authenticator.issuers())
     }
 
     /// Completes the context of a request that has been routed.
@@ -286,15 +286,19 @@ impl Access {
     }
 
     async fn for_request(request: &HttpRequest) -> Result<Self, Problem> {
-        let (control, state) =
-            (request.app_data::<Data<AccessControl>>(), request.app_data::<Data<AppState>>());
+        let control = request.app_data::<Data<AccessControl>>();
+        let state = request.app_data::<Data<AppState>>();
         let (control, state) =
             control.zip(state).expect("`AccessControl` and `AppState` are registered at startup");
         control.node.restored().await;
-        let (state, rule) = (state.clone(), AccessRule::for_request(request));
+
+        let state = state.clone();
+        let rule = AccessRule::for_request(request);
         let context = request.extensions().get::<Rc<RequestContext>>().cloned().unwrap_or_default();
         let routed = control.route(request, &context);
-        let (origin, client) = (Arc::clone(&routed.origin), routed.client);
+        let origin = Arc::clone(&routed.origin);
+        let client = routed.client;
+
         let Some(authenticator) = &control.authenticator else {
             if request.headers().contains_key("x-forwarded-for") {
                 static PROXY_WARNING: Once = Once::new();
@@ -312,6 +316,7 @@ impl Access {
             let decoder = decoder_for(&node, &state);
             return Ok(Self { node, decoder, state, rule, auth: None, request: context });
         };
+
         let header = request.headers().get(AUTHORIZATION);
         let credential = Credential::from_request_parts(header, request.query_string());
         let address = client.map(Subject::from_address);
@@ -324,6 +329,7 @@ impl Access {
             Err(problem) if problem.kind == ProblemKind::QuotaExceeded => return Err(problem),
             result => (credential?, result?),
         };
+
         let authenticator = Arc::clone(authenticator);
         context.set_caller(&identity.caller);
         let node = control.node.for_caller(Arc::clone(&identity.caller)).with_origin(origin);
@@ -352,7 +358,9 @@ impl Access {
         let (result, _) =
             authenticator.authenticate(Some(&credential), address.as_ref(), true).await;
         let identity = result?;
-        let (new_caller, old_caller) = (&identity.caller, &previous.caller);
+
+        let new_caller = &identity.caller;
+        let old_caller = &previous.caller;
         let is_same = match old_caller.session_scope {
             // A caller that connected with a link may switch to any credential that can access the
             // session.
@@ -366,8 +374,10 @@ impl Access {
             return Err(Problem::new(ProblemKind::InvalidCredentials, detail)
                 .with_hint("open a new WebSocket for this token"));
         }
+
         let node = self.node.for_caller(Arc::clone(&identity.caller));
-        let (authenticator, address) = (Arc::clone(authenticator), address.clone());
+        let authenticator = Arc::clone(authenticator);
+        let address = address.clone();
         let authenticated_at = self.clock.now();
         let auth = Some(Rc::new(AuthContext {
             authenticator,
@@ -443,7 +453,9 @@ impl Access {
     pub async fn revoked(self) -> Problem {
         let Some(auth) = &self.auth else { return pending().await };
         let AuthContext { authenticator, credential, identity, .. } = &**auth;
-        let (mut expires_s, mut validated_at) = (identity.expires_s, self.clock.now());
+        let mut expires_s = identity.expires_s;
+        let mut validated_at = self.clock.now();
+
         loop {
             let now = Duration::from_micros(self.clock.wall().unix_microseconds.unsigned_abs());
             let remaining = expires_s.map(|at| Duration::from_secs(at).saturating_sub(now));
@@ -452,9 +464,11 @@ impl Access {
                     remaining.min(REVALIDATION_INTERVAL)
                 }))
                 .await;
+
             match authenticator.identify(credential).await {
                 Ok(found) if found.caller == identity.caller => {
-                    (expires_s, validated_at) = (found.expires_s, self.clock.now());
+                    expires_s = found.expires_s;
+                    validated_at = self.clock.now();
                 }
                 Ok(_) => return permissions_changed(),
                 // Tolerate an issuer outage for the grace period, unless the token expires.

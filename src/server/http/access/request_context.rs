@@ -65,7 +65,8 @@ impl RoutedRequest {
             None => format!("{:016x}", rand::random::<u64>()),
         };
         let sampling = || AccessRule::find(request).map_or(Sampling::Never, sampling);
-        let span = telemetry.and_then(|it| it.request_span(|| (header(TRACEPARENT), sampling())));
+        let span = telemetry
+            .and_then(|telemetry| telemetry.request_span(|| (header(TRACEPARENT), sampling())));
         Self {
             origin: Arc::new(Origin {
                 request_id,

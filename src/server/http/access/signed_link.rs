@@ -56,7 +56,8 @@ mod tests {
     fn verify_rejects_wrong_secret_tampering_and_truncation() {
         let session = SessionId::from_random_bits(5);
         for key in [None, Some(KeyHash::from_key("weir_a"))] {
-            let (tenant, name) = ("grid".to_owned(), "dashboard".to_owned());
+            let tenant = "grid".to_owned();
+            let name = "dashboard".to_owned();
             let link = SignedLink { session, expires_s: 1_700_000_000, tenant, name, key };
             let text = link.sign(&[1; 32]);
             assert_eq!(SignedLink::verify(&text, &[1; 32]), Some(link));

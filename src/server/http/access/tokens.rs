@@ -124,7 +124,7 @@ impl JwtValidator {
         let mut validators: Vec<Arc<Self>> = vec![];
         for Issuer { url, .. } in entries {
             if validators.iter().all(|validator| validator.url != *url) {
-                let entries = entries.iter().filter(|it| it.url == *url).cloned().collect();
+                let entries = entries.iter().filter(|entry| entry.url == *url).cloned().collect();
                 let (keys, fetch_lock) = Default::default();
                 validators.push(Arc::new(Self { url: url.clone(), entries, keys, fetch_lock }));
             }
@@ -152,6 +152,7 @@ impl JwtValidator {
             ));
         }
         check_jwt_type(&header)?;
+
         let keys = self.keys_for(&header, clock).await?;
         let mut validation = Validation::new(header.alg);
         // The audience selects the entry, so `accept_claims` checks it.
@@ -159,6 +160,7 @@ impl JwtValidator {
         validation.set_issuer(&[&self.url]);
         validation.set_required_spec_claims(&["exp", "iss", "aud"]);
         validation.leeway = 0;
+
         let mut last_error = AuthError::invalid(
             "the issuer has no signing key that matches the token's `kid` and `alg`; get a new \
              token",
@@ -174,7 +176,8 @@ impl JwtValidator {
 
     /// Applies the first entry whose audience is among those of a token with a valid signature.
     fn accept_claims(&self, claims: &Value) -> Result<VerifiedToken, AuthError> {
-        let entry = self.entries.iter().find(|it| has_audience(&it.audience, claims.get("aud")));
+        let entry =
+            self.entries.iter().find(|entry| has_audience(&entry.audience, claims.get("aud")));
         validate_claims(&entry.ok_or_else(AuthError::wrong_audience)?.grant, claims)
     }
 
@@ -188,12 +191,14 @@ impl JwtValidator {
         if let Some((true, found)) = self.cached_keys(header, clock) {
             return Ok(found);
         }
+
         // Only cache misses wait for the lock.
         let arrived = clock.now();
         let mut last_fetch = Arc::clone(&self.fetch_lock).lock_owned().await;
         let is_cached = matches!(self.cached_keys(header, clock), Some((true, _)));
         if !is_cached && last_fetch.is_none_or(|at| at <= arrived) {
-            let (validator, clock) = (Arc::clone(self), clock.clone());
+            let validator = Arc::clone(self);
+            let clock = clock.clone();
             // In a task, so that a client that disconnects cannot cancel the fetch for all others.
             let fetch = actix_web::rt::spawn(async move {
                 if let Some(at) = *last_fetch {
@@ -204,9 +209,12 @@ impl JwtValidator {
             // The task is cancelled only at shutdown, which counts as a failed fetch.
             let _ = fetch.await;
         }
+
         // After a failed fetch, the keys are stale. They can still accept a token, but not reject one.
-        let is_fresh =
-            self.keys.read().is_ok_and(|keys| keys.as_ref().is_some_and(|it| it.0 >= arrived));
+        let is_fresh = self
+            .keys
+            .read()
+            .is_ok_and(|keys| keys.as_ref().is_some_and(|(fetched_at, _)| *fetched_at >= arrived));
         let found = self.cached_keys(header, clock).map(|(_, found)| found);
         found.filter(|found| is_fresh || !found.is_empty()).ok_or_else(|| {
             AuthError::Unavailable(
@@ -320,6 +328,7 @@ pub(crate) async fn introspect(
         request().send_form(&form).await
     };
     let response = receive_json(response, clock).await;
+
     let IntrospectionResponse { active, claims } = response.map_err(|error| {
         tracing::warn!(
             event = "issuer_failing",
@@ -330,6 +339,7 @@ pub(crate) async fn introspect(
             "the token introspection endpoint is unavailable; retry later".to_owned(),
         )
     })?;
+
     if !active {
         return Err(AuthError::invalid("the issuer reports the token as inactive; get a new one"));
     }
@@ -345,8 +355,9 @@ pub(crate) async fn introspect(
 /// Rejects an introspected token that may be a refresh token. Many issuers report those without a
 /// `token_type`, and some report no type at all, so the audience must then tell them apart.
 fn check_introspected_type(config: &Introspection, found: Option<&Value>) -> Result<(), AuthError> {
-    let is_bearer =
-        |name: &str| ["bearer", "access_token"].iter().any(|it| name.eq_ignore_ascii_case(it));
+    let is_bearer = |name: &str| {
+        ["bearer", "access_token"].iter().any(|bearer| name.eq_ignore_ascii_case(bearer))
+    };
     match found.and_then(Value::as_str) {
         Some(name) if is_bearer(name) => Ok(()),
         Some(_) => Err(AuthError::not_an_access_token("its `token_type` is not `Bearer`")),
@@ -386,6 +397,7 @@ fn has_audience(audience: &str, claim: Option<&Value>) -> bool {
 /// Checks a token's purpose and validity period, and maps its claims to a caller.
 fn validate_claims(grant: &Grant, claims: &Value) -> Result<VerifiedToken, AuthError> {
     check_purpose(claims)?;
+
     let seconds = |name: &str| match claims.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(at) => match at.as_f64() {
@@ -396,7 +408,9 @@ fn validate_claims(grant: &Grant, claims: &Value) -> Result<VerifiedToken, AuthE
             ))),
         },
     };
-    let (now, expires_s) = (jsonwebtoken::get_current_timestamp(), seconds("exp")?);
+
+    let now = jsonwebtoken::get_current_timestamp();
+    let expires_s = seconds("exp")?;
     if seconds("nbf")?.is_some_and(|not_before| not_before > now + MAX_CLOCK_SKEW_S) {
         return Err(AuthError::invalid(
             "the token is not valid yet (`nbf`); retry later, or check the clocks of the issuer \
@@ -406,6 +420,7 @@ fn validate_claims(grant: &Grant, claims: &Value) -> Result<VerifiedToken, AuthE
     if expires_s.is_some_and(|expiry| expiry <= now) {
         return Err(AuthError::invalid("the token has expired; get a new one"));
     }
+
     let caller = grant.caller(claims).map_err(AuthError::Invalid)?;
     Ok(VerifiedToken { caller, expires_s })
 }

@@ -93,8 +93,10 @@ async fn solve_block(
     let orientation = if transposed { Orientation::Transposed } else { Orientation::Normal };
     let access = access.at_least(version.at_least);
     let session = access.authorize_session(name).await?;
+
     let BlockJob { b, reservation, queue_permit } =
         access.decoder.read_block(&request, payload).await?;
+
     let cancel_guard = CancelOnDrop::default();
     let mut version = SystemVersion::default();
     // The snapshot is taken only when its turn has come, so that queued requests hold none.
@@ -103,15 +105,19 @@ async fn solve_block(
             access.node.reserved_system(session).await?;
         version = system_version;
         let cancel = cancel_guard.token();
-        let (unknowns, values) = (matrix.rows(), b.values.len());
+
+        let unknowns = matrix.rows();
+        let values = b.values.len();
         b.check_length(unknowns)?;
         memory
             .grow((BYTES_PER_VALUE * values + BYTES_PER_SOLUTION * (values / unknowns)) as u64)?;
-        let (cached, node) = (memory.cached::<Factorization>(session), access.node.clone());
+        let cached = memory.cached::<Factorization>(session);
+        let node = access.node.clone();
         let max_memory_bytes = access.decoder.reserve_solver(&mut memory, &matrix)?;
         Ok(move || {
             let _reservation = reservation;
-            let factorization = match cached.filter(|it| it.is_factorization_of(&matrix)) {
+
+            let factorization = match cached.filter(|cached| cached.is_factorization_of(&matrix)) {
                 Some(cached) => cached,
                 None => {
                     node.measure(Measurement::QueryFactorized);
@@ -123,12 +129,14 @@ async fn solve_block(
                     )
                 }
             };
+
             let solution = factorization
                 .solve_with_bounds(&b.values, orientation, &cancel)
                 .map_err(solver_problem)?;
             if !factorization.is_iterative() {
                 memory.cache(session, Arc::clone(&factorization), factorization.memory_bytes());
             }
+
             let warnings = b.warnings;
             let solved =
                 SolvedBlock { session: name, system_version, unknowns, solution, warnings };
@@ -136,8 +144,10 @@ async fn solve_block(
             Ok((body, memory, queue_permit))
         })
     };
+
     let (body, memory, queue_permit) = access.decoder.run_query(prepare).await?;
     access.revalidate().await?;
+
     let mut head = HttpResponse::Ok();
     head.content_type(format)
         .insert_header(("cache-control", "no-store"))

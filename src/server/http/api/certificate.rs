@@ -85,7 +85,7 @@ pub async fn certify(
     request: CertificateRequest,
 ) -> Result<Certification, HttpProblem> {
     let outcome = access.node.certify(session, request).await.map_err(HttpProblem::from);
-    let timed_out = matches!(&outcome, Err(it) if it.0.kind == ProblemKind::SolutionNotReady);
+    let timed_out = matches!(&outcome, Err(error) if error.0.kind == ProblemKind::SolutionNotReady);
     let unsolvable_reason = if timed_out {
         access.node.at_least(None).status(session).await?.unsolvable_reason
     } else {
@@ -108,7 +108,8 @@ fn unsolvable_problem(unsolvable_reason: &str) -> Problem {
 
 pub fn no_quorum_problem(outcome: &Certification) -> Problem {
     let Certification { signed, quorum, validators, .. } = outcome;
-    let (validators, unconfirmed) = (validators.len(), outcome.describe_unconfirmed());
+    let validators = validators.len();
+    let unconfirmed = outcome.describe_unconfirmed();
     let detail = format!(
         "{signed} of {validators} validators signed, but the quorum is {quorum}: {unconfirmed}"
     );

@@ -71,7 +71,8 @@ mod tests {
             chunks in prop::collection::vec(prop::collection::vec(0_u8..40, 1..3_000), 1..6),
         ) {
             let mut encoder = GzipEncoder::new();
-            let (mut text, mut stream) = (Vec::new(), Vec::new());
+            let mut text = Vec::new();
+            let mut stream = Vec::new();
             for chunk in &chunks {
                 text.extend_from_slice(chunk);
                 stream.extend(encoder.encode(chunk));

@@ -147,22 +147,26 @@ async fn handle_updates(
         access.node.require(Permission::Read)?;
     }
     let access = access.at_least(params.write.at_least);
+
     let (kind, encoding) = content_format(&request, &BodyKind::FOR_UPDATES)?;
     let session = params.session;
     if kind == BodyKind::Numpy {
         return handle_npz(&request, payload, &access, params).await;
     }
+
     if params.write.source.is_some() && !request.headers().contains_key(IDEMPOTENCY_KEY) {
         let detail = "the query parameters `source_node`, `sequence` and `update_id` apply only \
                       to NumPy archives; with JSON, set them in the update itself";
         return Err(Problem::new(ProblemKind::InvalidQuery, detail).into());
     }
+
     let misplaced_header = || {
         let detail =
             "the header `Idempotency-Key` applies only to a single update without a key of its own";
         Problem::new(ProblemKind::InvalidRequest, detail)
             .with_hint("remove it, and give each update a `source_node` and an `update_id`")
     };
+
     if kind == BodyKind::Ndjson {
         if params.write.source.is_some() {
             return Err(misplaced_header().into());
@@ -179,6 +183,7 @@ async fn handle_updates(
         let permit = access.acquire_stream_permit()?;
         return Ok(handle_ndjson(&request, payload, access, params, permit));
     }
+
     negotiate(&request, &["application/json"])?;
     let decode = move |body: &[u8]| read_body(body, session);
     let decoder = &access.decoder;
@@ -186,6 +191,7 @@ async fn handle_updates(
         decoder.read_and_decode(&request, payload, encoding, estimate_update_bytes, decode).await;
     let (received, memory) = received.inspect_err(|problem| count_unreadable(&access, problem))?;
     access.revalidate().await?;
+
     match received {
         CostBody::One(mut update @ CostUpdate { source: None, report: None, .. }) => {
             update.source.clone_from(&params.write.source);
@@ -270,6 +276,7 @@ async fn wait_until_settled(
     outcomes: &mut [(Receipt, CostOutcome)],
 ) {
     let Some(wait) = params.write.wait else { return };
+
     let accepted = |(receipt, outcome): &(Receipt, CostOutcome)| {
         Some((receipt.session.or(params.session)?, outcome.version()?))
     };
@@ -281,10 +288,12 @@ async fn wait_until_settled(
         let max_version = latest.entry(key(session, version)).or_insert(version);
         *max_version = version.max(*max_version);
     }
+
     let settled = latest.into_iter().map(|(key @ (session, _), version)| async move {
         (key, await_settled_version(access, session, version, wait).await)
     });
     let settled: BTreeMap<_, _> = join_all(settled).await.into_iter().collect();
+
     for outcome in outcomes {
         if outcome.0.feed.is_some() {
             let detail =

@@ -90,7 +90,8 @@ impl Download {
                 None => Some(Err(io::ErrorKind::TimedOut.into())),
             })
         });
-        let (clock, idle_timeout) = (access.clock.clone(), access.idle_timeout);
+        let clock = access.clock.clone();
+        let idle_timeout = access.idle_timeout;
         (Self { chunks, clock, idle_timeout, _guards: Box::new(guards) }, body)
     }
 

@@ -89,7 +89,8 @@ async fn entries(
         EntriesJob::System(query) => {
             access.node.require(Permission::Solve)?;
             let cancel_guard = CancelOnDrop::default();
-            let (clock, cancel) = (access.clock.clone(), cancel_guard.token());
+            let clock = access.clock.clone();
+            let cancel = cancel_guard.token();
             let compute = move |prepared, method_budget_bytes| {
                 compute_entries(prepared, method_budget_bytes, &clock, &cancel)
                     .map_err(entries_problem)
@@ -111,12 +112,14 @@ async fn query_session(
     let internal_id = access.node.resolve(Permission::Read, session).await?;
     let options = selection.options;
     let ids = std::mem::take(&mut selection.entries);
+
     let has_moved = |state: &EntriesResult| {
         let label = |place: usize| state.labels.as_ref().map(|labels| &labels[place]);
         ids.iter()
             .enumerate()
-            .any(|(place, id)| matches!(id, Id::Name(it) if Some(it) != label(place)))
+            .any(|(place, id)| matches!(id, Id::Name(name) if Some(name) != label(place)))
     };
+
     // An update can move a label between its lookup and the query.
     let result = loop {
         let indices = access.node.indices(internal_id, &ids).await?;
@@ -127,6 +130,7 @@ async fn query_session(
             break result;
         }
     };
+
     let state = match result {
         Ok(state) => state,
         Err(NodeError::OutOfRange { unknowns }) => {
@@ -139,6 +143,7 @@ async fn query_session(
         }
         Err(unavailable) => return Err(Problem::from(unavailable).into()),
     };
+
     let EntriesResult {
         system_version,
         unknowns,

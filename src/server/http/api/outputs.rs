@@ -112,19 +112,23 @@ async fn get_outputs(
     let name = parse_session_name(&path)?;
     let (selection, wait) = query(&request).read(OutputParams::validate)?;
     let session = access.authorize_session(name).await?;
+
     if wait.timeout().is_some() {
         check_not_expired(
             &wait_for_solution(&access, session, &wait, Unknowns::NONE).await?.0.status,
         )?;
     }
+
     // The length of the URL limits a list. Other responses grow with the network.
     let slot = match selection {
         OutputSelection::Listed(_) => None,
         OutputSelection::All | OutputSelection::Limited => Some(download_slot(&access).await?),
     };
+
     let (OutputsResult { system_version, converged, values }, mut memory) =
         access.node.at_least(wait.at_least).reserved_outputs(session, selection, None).await?;
     access.revalidate().await?;
+
     let encode = move || {
         memory.grow(BYTES_PER_OUTPUT * values.len() as u64)?;
         let outputs = values.into_iter().collect();
@@ -146,7 +150,8 @@ async fn replace_outputs(
 ) -> Result<HttpResponse, HttpProblem> {
     let put = PutRequest::authorize(&request, &path, access)?;
     let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
-    let (decoder, decode) = (&put.access.decoder, OutputsRequest::from_json);
+    let decoder = &put.access.decoder;
+    let decode = OutputsRequest::from_json;
     let estimate_bytes = decoded_bytes::<OutputsRequest>;
     let (update, memory) =
         decoder.read_and_decode(&request, payload, encoding, estimate_bytes, decode).await?;

@@ -61,8 +61,11 @@ async fn metadata(
 
 /// Adds the URL of the metadata of `/mcp` to a response's challenge, if an issuer is configured.
 pub fn add_to_challenge(request: &HttpRequest, response: &mut HttpResponse) {
-    let has_issuer =
-        || request.app_data::<Data<AccessControl>>().is_some_and(|it| !it.issuers().is_empty());
+    let has_issuer = || {
+        request
+            .app_data::<Data<AccessControl>>()
+            .is_some_and(|control| !control.issuers().is_empty())
+    };
     let Some(challenge) = response.headers_mut().get_mut(WWW_AUTHENTICATE).filter(|_| has_issuer())
     else {
         return;

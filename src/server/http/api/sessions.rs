@@ -83,11 +83,13 @@ async fn create(
     let mut options = query(&request);
     let own = options.split_off(&["wait_ms"]);
     let wait = own.read(|CreateParams { wait_ms }, _| Some(wait_ms.map(Duration::from)))?;
+
     access.authorize()?;
     let prepared = access.decoder.read_session(&request, payload, &options).await?;
     access.revalidate().await?;
     let (opened, creation) = open_session(&access, prepared, None).await?;
     let session = opened.session;
+
     let mut status = access.node.status(session).await.map_err(|error| match error {
         NodeError::UnknownSession(_) => {
             let detail = "the session was created, but another request has already deleted it";
@@ -101,6 +103,7 @@ async fn create(
             access.node.read_solved(session, SystemVersion::default(), wait, Unknowns::NONE).await;
         status = result.map_or(status, |result| result.status);
     }
+
     let path = format!("/api/v1/sessions/{}", status.session_id);
     let mut created = match creation {
         Creation::New => HttpResponse::Created(),

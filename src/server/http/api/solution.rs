@@ -125,7 +125,8 @@ pub async fn wait_for_solution(
     params: &WaitParams,
     unknowns: &Unknowns,
 ) -> Result<(ReadResult, bool), NodeError> {
-    let (node, at_least) = (access.node.at_least(params.at_least), params.at_least);
+    let at_least = params.at_least;
+    let node = access.node.at_least(at_least);
     Ok(match (params.timeout(), at_least) {
         (None, _) => with_settled_flag(node.read(session, None, unknowns).await?, None),
         (Some(wait), Some(version)) if !params.settled => {
@@ -156,9 +157,12 @@ pub async fn read_current(
     wait: Duration,
     unknowns: &Unknowns,
 ) -> Result<(ReadResult, bool), NodeError> {
-    let (node, clock) = (&access.node, &access.clock);
-    let (checked_node, started) = (node.at_least(at_least), clock.now());
+    let node = &access.node;
+    let clock = &access.clock;
+    let checked_node = node.at_least(at_least);
+    let started = clock.now();
     let remaining = || wait.saturating_sub(clock.now().since(started));
+
     loop {
         let mut status = node.status(session).await?;
         let follows_feeds = !status.feeds.is_empty() && status.end_reason.is_none();
@@ -168,6 +172,7 @@ pub async fn read_current(
                 None => return Ok((checked_node.read(session, None, unknowns).await?, false)),
             }
         }
+
         let version = status.system_version.max(at_least.unwrap_or_default());
         match checked_node.read_solved(session, version, remaining(), unknowns).await {
             // The caller did not ask for the lost version, so retry with the new epoch's current
@@ -199,6 +204,7 @@ fn response_with_headers(result: &ReadResult, is_settled: bool) -> HttpResponseB
         .insert_header(("weir-settled", is_settled.to_string()))
         .insert_header(("weir-system-version", status.system_version.0.to_string()))
         .insert_header(("weir-iteration", status.iteration.to_string()));
+
     if status.missed_feed_updates {
         response.insert_header(("weir-missed-feed-updates", "true"));
     }
@@ -208,6 +214,7 @@ fn response_with_headers(result: &ReadResult, is_settled: bool) -> HttpResponseB
     if let Some(reason) = status.end_reason {
         response.insert_header(("weir-end-reason", reason.as_str()));
     }
+
     if let Some(state) = state {
         response
             .insert_header(("weir-residual-norm", state.residual_norm.to_string()))
@@ -251,7 +258,9 @@ fn binary_response(
     let memory = access.node.reserve(Purpose::Response, size)?;
     let chunks = chunk_ranges(x.len()).map(move |range| {
         let mut chunk = Vec::with_capacity(8 * range.len());
-        x[range].iter().for_each(|value| chunk.extend_from_slice(&value.to_le_bytes()));
+        for value in &x[range] {
+            chunk.extend_from_slice(&value.to_le_bytes());
+        }
         chunk
     });
     response.content_type("application/octet-stream");
@@ -368,6 +377,7 @@ fn parse_ids(lists: Query, findings: &mut Findings) -> Option<Vec<Id>> {
             }
         }
     }
+
     if selected.as_ref().is_some_and(|ids| ids.len() > MAX_INDICES) {
         let expected =
             format!("at most {MAX_INDICES} indices (omit `indices` to get the whole solution)");

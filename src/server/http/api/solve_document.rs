@@ -33,8 +33,8 @@ struct SolveSummary {
 /// single solve.
 pub(crate) fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
     // The document has all of `x` or none of it.
-    if prepared.stream.follow.take().is_some_and(|it| {
-        matches!(it, Follow::Entries(_) | Follow::Labeled { .. } | Follow::Progress)
+    if prepared.stream.follow.take().is_some_and(|follow| {
+        matches!(follow, Follow::Entries(_) | Follow::Labeled { .. } | Follow::Progress)
     }) {
         prepared.warnings.push(Warning {
             pointer: "/options/follow".to_owned(),
@@ -44,11 +44,14 @@ pub(crate) fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
     if std::mem::take(&mut prepared.stream.live) {
         let follows_feeds = !std::mem::take(&mut prepared.stream.feeds).is_empty();
         let is_persistent = std::mem::take(&mut prepared.stream.persistent);
-        let option = match std::mem::take(&mut prepared.stream.swarm_enabled) {
-            true => "swarm_enabled",
-            false if is_persistent => "persistent",
-            false if follows_feeds => "feeds",
-            false => "live",
+        let option = if std::mem::take(&mut prepared.stream.swarm_enabled) {
+            "swarm_enabled"
+        } else if is_persistent {
+            "persistent"
+        } else if follows_feeds {
+            "feeds"
+        } else {
+            "live"
         };
         prepared.warnings.push(Warning {
             pointer: format!("/options/{option}"),
@@ -74,8 +77,11 @@ pub(crate) async fn respond(
 ) -> Result<HttpResponse, HttpProblem> {
     let mut summary = SolveSummary::default();
     while let Some(batch) = frames.next().await {
-        batch.frames().for_each(|frame| summary.record(&frame.body));
+        for frame in batch.frames() {
+            summary.record(&frame.body);
+        }
     }
+
     let Some(end) = summary.end.take() else {
         return Err(Problem::new(
             ProblemKind::Internal,
@@ -89,6 +95,7 @@ pub(crate) async fn respond(
             .with_hint(hint)
             .into());
     }
+
     let mut response = HttpResponse::Ok();
     response
         .insert_header(("cache-control", "no-store, no-transform"))
@@ -131,6 +138,7 @@ impl SolveSummary {
             (Some(_), Some((cause, _))) => cause,
             _ => &end.detail,
         };
+
         SolveResponse {
             session_id,
             converged: end.reason == EndReason::Converged,

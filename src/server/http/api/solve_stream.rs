@@ -88,16 +88,20 @@ async fn solve_stream(
         "text/event-stream" => Some(StreamFormat::Sse),
         _ => Some(StreamFormat::Ndjson),
     };
+
     access.authorize()?;
     let permit = access.acquire_stream_permit()?;
     let prepared = access.decoder.read_session(&request, payload, &query(&request)).await?;
     access.revalidate().await?;
+
     let prepared = if format.is_some() { prepared } else { disable_live(prepared) };
     let has_own_limit = prepared.solver.options().max_memory_bytes
         != access.defaults.options.solve.max_memory_bytes;
-    let (name, flush_interval) = (prepared.stream.name, prepared.stream.flush_interval);
+    let name = prepared.stream.name;
+    let flush_interval = prepared.stream.flush_interval;
     let (OpenedSession { session, frames }, _) =
         open_session(&access, prepared, Some(ClientSocket::default())).await?;
+
     let name = name.unwrap_or_else(|| session.into());
     let frames = frames.ok_or_else(|| {
         Problem::new(
@@ -105,6 +109,7 @@ async fn solve_stream(
             "the session was created without a subscriber; please report this bug",
         )
     })?;
+
     let Some(format) = format else {
         let pending_response = pin!(solve_document::respond(&access, name, frames, has_own_limit));
         return match select(pending_response, pin!(access.clone().revoked())).await {
@@ -112,6 +117,7 @@ async fn solve_stream(
             Either::Right((problem, _)) => Err(problem.into()),
         };
     };
+
     let subscription = FrameSubscription { session, name, frames, format, flush_interval, permit };
     Ok(stream_response(&request, subscription, &access))
 }

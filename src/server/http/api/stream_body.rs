@@ -86,6 +86,7 @@ pub(crate) fn stream_response(
         StreamFormat::Sse => ("text/event-stream", sse::STREAM_START),
         StreamFormat::Ndjson | StreamFormat::Messages => ("application/x-ndjson", &[][..]),
     };
+
     let connection = request.conn_data::<Connection>();
     let socket = frames.socket().clone();
     let source = FrameChunks {
@@ -110,6 +111,7 @@ pub(crate) fn stream_response(
         name,
     };
     let body = AbortableBody::new(source, socket, request, Framing::Chunked);
+
     let mut response = HttpResponse::Ok();
     if let Some(coding) = coding {
         response.insert_header((CONTENT_ENCODING, coding));
@@ -130,11 +132,14 @@ impl ChunkSource for FrameChunks {
             wake_after_io(context);
             return Poll::Pending;
         }
+
         if let Some(revoked) = &mut self.access_revoked
             && let Poll::Ready(end) = revoked.poll_unpin(context)
         {
-            (self.access_revoked, self.end) = (None, Some(end));
+            self.access_revoked = None;
+            self.end = Some(end);
         }
+
         loop {
             if let Some(shared_chunk) = self.shared_chunk.take() {
                 self.bytes_since_yield += shared_chunk.len() / SHARED_CHUNK_DISCOUNT;
@@ -184,16 +189,19 @@ impl FrameChunks {
             self.last_position = next.as_ref().map_or(self.last_position, frame_position);
             self.frame_encoder = next.map(|frame| FrameEncoder::new(frame, self.format));
         }
+
         if let Some(text) = &mut self.frame_encoder {
             if text.append(&mut self.buffer, CHUNK_BYTES) {
                 self.frame_encoder = None;
             }
             return true;
         }
+
         if let Some(end) = self.end.take() {
             self.write_end(end);
             return false;
         }
+
         let Some(published) = self.queue.pop_front() else { return false };
         if let Some(last) = published.frames().last() {
             self.last_position = frame_position(last);
@@ -203,6 +211,7 @@ impl FrameChunks {
                 self.permit = None;
             }
         }
+
         match shared_text(&published, self.format) {
             Some(text) if self.can_send_shared(text) => self.shared_chunk = Some(text.clone()),
             Some(text) => self.buffer.extend_from_slice(text),
@@ -215,14 +224,16 @@ impl FrameChunks {
     /// number, so a client that resumes misses no frame.
     fn write_end(&mut self, end: End) {
         let (sequence, system_version) = self.last_position;
-        let (session_id, timestamp) = (self.session, self.clock.wall());
+        let session_id = self.session;
+        let timestamp = self.clock.wall();
         let body = FrameBody::End(end);
         let frame =
             Frame { session_id, name: Some(self.name), sequence, timestamp, system_version, body };
         FrameEncoder::new(Arc::new(frame), self.format).append(&mut self.buffer, CHUNK_BYTES);
         self.queue.clear();
         self.large_frames.clear();
-        (self.ended, self.permit) = (true, None);
+        self.ended = true;
+        self.permit = None;
     }
 
     /// Returns whether `text` can be sent immediately as its own chunk, without copying.

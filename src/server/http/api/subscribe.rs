@@ -121,8 +121,8 @@ async fn subscribe(
     path: Path<String>,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let (format, name) =
-        (stream_format(&request, access.defaults.stream_format)?, parse_session_name(&path)?);
+    let format = stream_format(&request, access.defaults.stream_format)?;
+    let name = parse_session_name(&path)?;
     let is_sse_reconnect =
         format == StreamFormat::Sse && request.headers().contains_key("last-event-id");
     let options = parse_options(&request)?;
@@ -152,8 +152,8 @@ async fn subscribe_to_entries(
     payload: Payload,
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
-    let (format, name) =
-        (stream_format(&request, access.defaults.stream_format)?, parse_session_name(&path)?);
+    let format = stream_format(&request, access.defaults.stream_format)?;
+    let name = parse_session_name(&path)?;
     let options = parse_options(&request)?;
     access.authorize()?;
     let (_, encoding) = content_format(&request, &[BodyKind::Json])?;
@@ -204,7 +204,8 @@ async fn open_stream(
             };
         }
     }
-    let (socket, permit) = (ClientSocket::default(), access.acquire_stream_permit()?);
+    let socket = ClientSocket::default();
+    let permit = access.acquire_stream_permit()?;
     let SubscribeOptions { follow, watch, flush_interval, .. } = options;
     let frames = access.node.subscribe_with_watch(session, follow, watch, from, &socket).await?;
     let subscription = FrameSubscription { session, name, frames, format, flush_interval, permit };

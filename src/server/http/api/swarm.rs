@@ -52,7 +52,8 @@ async fn swarm(request: HttpRequest, access: Access) -> Result<HttpResponse, Htt
         [to_swarm_node(own, sessions, true)].into_iter().chain(others).collect()
     });
     let rejected_links = sessions.and(access.node.rejected_links());
-    let (validators, contradictions) = (access.node.validators(), access.node.contradictions());
+    let validators = access.node.validators();
+    let contradictions = access.node.contradictions();
     let status = SwarmStatus { nodes, validators, contradictions, rejected_links, outdated_ms };
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(status))
 }

@@ -115,17 +115,20 @@ async fn get_system(
     let session = parse_session_name(&path)?;
     let hint = format!("for an archive, send `Accept: {NPZ}`");
     let SystemParams { version } = params(&request).map_err(|problem| problem.with_hint(hint))?;
+
     let access = access.at_least(version.at_least);
     let session = access.authorize_session(session).await?;
     let slot = download_slot(&access).await?;
     let (snapshot, mut memory) = access.node.reserved_system(session).await?;
     access.revalidate().await?;
+
     let mut response = HttpResponse::Ok();
     response
         .content_type(format)
         .insert_header(("cache-control", "no-store"))
         .insert_header(("vary", "Accept"))
         .insert_header(("weir-system-version", snapshot.system_version.0.to_string()));
+
     if format == NPZ {
         // The archive is as large as the copy.
         memory.grow(memory.bytes())?;
@@ -133,7 +136,9 @@ async fn get_system(
         let (archive, memory) = encoded.map_err(|_| NodeError::Stopped)?;
         return Ok(reserved_response(&access, response, archive, memory, slot));
     }
-    let encode = move || snapshot.network_fields(&mut memory).map(|it| (it, snapshot, memory));
+
+    let encode =
+        move || snapshot.network_fields(&mut memory).map(|fields| (fields, snapshot, memory));
     let (fields, snapshot, memory) = web::block(encode).await.map_err(|_| NodeError::Stopped)??;
     let (download, body) = Download::new(&access, (slot, memory));
     actix_rt::spawn(async move { download.send(snapshot.json_chunks(fields)).await });

@@ -82,6 +82,7 @@ pub async fn run_verification(
 ) -> Result<VerifyResponse, Problem> {
     let VerifyRequest { session: name, selection, certificate, warnings } = query;
     let session = access.node.resolve(Permission::Read, name).await?;
+
     // Certify first, because certification waits for a solved state.
     let certification = match certificate {
         Some(request) => {
@@ -89,6 +90,7 @@ pub async fn run_verification(
         }
         None => None,
     };
+
     let challenge = match &selection {
         RowSelection::Probes(probes) => {
             Challenge::Random { probes: probes.unwrap_or(access.defaults.probe_count) }
@@ -100,6 +102,7 @@ pub async fn run_verification(
         }
         RowSelection::All => Challenge::Exhaustive,
     };
+
     let verification = match (access.node.verify(session, challenge.clone()).await, &challenge) {
         (Ok(verification), _) => verification,
         (Err(NodeError::OutOfRange { unknowns }), Challenge::Rows(rows)) => {
@@ -107,6 +110,7 @@ pub async fn run_verification(
         }
         (Err(unavailable), _) => return Err(unavailable.into()),
     };
+
     let result = VerificationResult::from(verification);
     Ok(VerifyResponse {
         r#type: VerifyResponse::TYPE,

@@ -168,21 +168,25 @@ pub(super) async fn query_snapshot<T: Send + 'static>(
 ) -> Result<T, Problem> {
     let cancel_guard = CancelOnDrop::default();
     let cancel = cancel_guard.token();
+
     // The snapshot is taken only when its turn has come, so that queued requests hold none.
     let prepare = async {
         let (SystemSnapshot { system_version, matrix, b, network }, mut memory) =
             access.node.reserved_system(session).await?;
-        let (cached, node) = (memory.cached::<WhatIf>(session), access.node.clone());
+        let cached = memory.cached::<WhatIf>(session);
+        let node = access.node.clone();
         let max_memory_bytes = access.decoder.reserve_solver(&mut memory, &matrix)?;
+
         Ok(move || {
             let options = Options { max_memory_bytes, ..Options::default() };
             let what_if =
                 WhatIf::with_previous(cached.as_deref(), (matrix, b), network, &options, &cancel);
             let what_if = Arc::new(what_if.map_err(|error| query_problem(&error, ""))?);
-            if !cached.is_some_and(|it| it.shares_factorization(&what_if)) {
+            if !cached.is_some_and(|cached| cached.shares_factorization(&what_if)) {
                 node.measure(Measurement::QueryFactorized);
             }
             memory.resize(what_if.memory_bytes())?;
+
             // Without a factor there is nothing to reuse, and the next request may have room for one.
             if !what_if.is_iterative() {
                 memory.cache(session, Arc::clone(&what_if), what_if.memory_bytes());

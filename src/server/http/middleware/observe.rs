@@ -37,8 +37,8 @@ pub(crate) async fn observe_request<B: MessageBody>(
     };
     request.extensions_mut().insert(Rc::clone(&observed.context));
     let mut response = next.call(request).await?;
-    (observed.status, observed.opens_stream) =
-        (response.status().as_u16(), opens_stream(&response));
+    observed.status = response.status().as_u16();
+    observed.opens_stream = opens_stream(&response);
     observed.problem = response.response().extensions().get().copied();
     let origin = &observed.control.route(response.request(), &observed.context).origin;
     let id = HeaderValue::from_str(&origin.request_id).expect("a request ID is ASCII");
@@ -63,8 +63,8 @@ impl Drop for Observed {
     fn drop(&mut self) {
         let Self { method, status, problem, opens_stream, .. } = *self;
         let Some(route) = self.context.routed().map(|routed| routed.route) else { return };
-        let (elapsed, requester) =
-            (self.state.clock.now().since(self.started), self.context.requester());
+        let elapsed = self.state.clock.now().since(self.started);
+        let requester = self.context.requester();
         let scope = self.context.scope();
         if opens_stream {
             self.control.record(&scope, Event::Measured(Measurement::StreamOpened { elapsed }));

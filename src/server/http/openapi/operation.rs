@@ -75,6 +75,7 @@ impl<'c> Operation<'c> {
         let mut operation = Self { json: json!({}), problems: vec![], components }
             .problems(&[HttpsRequired, HostNotAllowed, Internal, Draining, StoreUnavailable])
             .problems(&[NotSessionOwner, OwnerUnreachable, LeaseExpired, StoreFull]);
+
         if access.is_authenticated {
             let key = json!({ "key": access.permission.as_slice() });
             // A signed link can replace the API key for reading its session.
@@ -89,6 +90,7 @@ impl<'c> Operation<'c> {
                 .problems(&[AuthenticationRequired, InvalidCredentials, InsufficientPermissions])
                 .problems(&[QuotaExceeded, TenantOverQuota, IssuerUnavailable]);
         }
+
         for name in path.split(['{', '}']).skip(1).step_by(2) {
             let description = match name {
                 "id" => "The session's name or internal ID.",

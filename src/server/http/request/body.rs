@@ -252,7 +252,8 @@ pub async fn with_idle_timeout<T>(
     limits: &BodyLimits,
     future: impl Future<Output = T>,
 ) -> Result<T, Problem> {
-    let (future, timeout) = (pin!(future), pin!(limits.clock.sleep(limits.idle_timeout)));
+    let future = pin!(future);
+    let timeout = pin!(limits.clock.sleep(limits.idle_timeout));
     match select(future, timeout).await {
         Either::Left((output, _)) => Ok(output),
         Either::Right(_) => {
@@ -306,6 +307,7 @@ pub fn content_format(
         Problem::new(ProblemKind::UnsupportedMediaType, detail)
             .with_hint(format!("send {}", hints.join(", or ")))
     };
+
     let content_type = header(request, &CONTENT_TYPE).unwrap_or_default();
     let essence = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     let kind = BodyKind::from_content_type(&essence)
@@ -318,6 +320,7 @@ pub fn content_format(
             };
             unsupported(format!("unsupported content type {found}"))
         })?;
+
     let encoding =
         header(request, &CONTENT_ENCODING).unwrap_or_default().trim().to_ascii_lowercase();
     match (encoding.as_str(), kind) {
@@ -357,6 +360,7 @@ pub fn inflate(
     let max_members = BASE_GZIP_MEMBERS + GZIP_MEMBERS_PER_KIB * (body.len() >> 10);
     let mut inflated = Vec::with_capacity(body.len().saturating_mul(3).min(max_bytes));
     let mut rest = body;
+
     for _ in 0..max_members {
         let limit = (max_bytes - inflated.len()) as u64 + 1;
         let mut member = flate2::bufread::GzDecoder::new(rest).take(limit);
@@ -371,6 +375,7 @@ pub fn inflate(
         {
             memory.grow(count as u64)?;
         }
+
         if inflated.len() > max_bytes {
             return Err(too_large(max_bytes));
         }
@@ -379,6 +384,7 @@ pub fn inflate(
             return Ok(inflated);
         }
     }
+
     Err(malformed(format!(
         "the body has more than {max_members} gzip members; compress it as a single member"
     )))

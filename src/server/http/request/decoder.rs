@@ -138,21 +138,25 @@ impl RequestDecoder {
         prepare: fn(&[u8]) -> Result<T, Problem>,
     ) -> Result<(T, Reservation), Problem> {
         body::content_format(request, &[BodyKind::Export])?;
+
         let mut limits = self.pools.limits.clone();
         let mut bytes_per_value = MAX_BYTES_PER_VALUE;
         let mut body_memory = self.node.reservation(Purpose::Input);
         if self.node.require(Permission::Admin).is_ok() {
             bytes_per_value = USUAL_BYTES_PER_VALUE;
-            if let Some(length) = body::content_length(request).filter(|it| *it > limits.max_bytes)
+            if let Some(length) =
+                body::content_length(request).filter(|length| *length > limits.max_bytes)
             {
                 body_memory.grow(length as u64)?;
                 let kib = length.div_ceil(1_024);
-                (limits.max_bytes, limits.budget) =
-                    (length, Arc::new(FairSemaphore::new(kib, kib)));
+                limits.max_bytes = length;
+                limits.budget = Arc::new(FairSemaphore::new(kib, kib));
             }
         }
+
         let mut meter = BodyMeter::new(request, &limits, &self.node)?;
         let bytes = body::read_to_end(request, payload, &mut meter).await?;
+
         let body_bytes = body_memory.bytes();
         // With one reservation for both, an error says correctly whether a retry can succeed.
         let unpack = move |_: &mut Reservation| {

@@ -80,7 +80,9 @@ impl FairPermit {
 
     /// Adds the permits of `other`, which must belong to the same semaphore and share.
     pub fn merge(&mut self, other: Self) {
-        self.0.iter_mut().zip(other.0).for_each(|(permit, other)| permit.merge(other));
+        for (permit, other) in self.0.iter_mut().zip(other.0) {
+            permit.merge(other);
+        }
     }
 }
 
@@ -110,7 +112,8 @@ mod tests {
 
     #[test]
     fn oversized_request_takes_its_whole_share_and_delays_only_its_tenant() {
-        let (semaphore, a) = (FairSemaphore::new(8, 4), share("a", false));
+        let semaphore = FairSemaphore::new(8, 4);
+        let a = share("a", false);
         let oversized = semaphore.acquire(&a, usize::MAX).now_or_never().unwrap();
         let mut waiting = Box::pin(semaphore.acquire(&a, 3));
         assert!(waiting.as_mut().now_or_never().is_none());

@@ -118,6 +118,7 @@ impl Form {
             }
             None => query_options,
         };
+
         let Some(edges) = self.edges else {
             let initial_guess = self.initial_guess.take();
             let initial_guess = initial_guess
@@ -126,6 +127,7 @@ impl Form {
             let InflatedForm { matrix, vector, .. } = self.inflate(max_bytes, memory)?;
             return Ok(RawRequest::Files { matrix, vector, initial_guess, options });
         };
+
         if self.initial_guess.is_some() {
             return Err(invalid_part("initial_guess", "no such part with `edges`", "one"));
         }

@@ -175,8 +175,8 @@ pub fn base_url(request: &HttpRequest) -> String {
 /// 404 if no session can have this name.
 pub fn parse_session_name(path: &str) -> Result<SessionName, HttpProblem> {
     SessionName::new(path).ok_or_else(|| {
-        let (truncated, expected) =
-            (path.chars().take(80).collect::<String>(), SessionName::EXPECTED);
+        let truncated: String = path.chars().take(80).collect();
+        let expected = SessionName::EXPECTED;
         let detail = format!("`{truncated}` is not a session ID; expected {expected}");
         Problem::new(ProblemKind::UnknownSession, detail).into()
     })

@@ -227,7 +227,8 @@ mod tests {
     #[test]
     fn estimate_covers_densest_inputs() {
         let ones = |count: usize| vec!["1"; count].join(",");
-        let (flat, vector) = (ones(900), ones(30));
+        let flat = ones(900);
+        let vector = ones(30);
         let rows = vec![format!("[{}]", ones(30)); 30].join(",");
         for matrix in [
             format!("[{rows}]"),
@@ -246,6 +247,7 @@ mod tests {
                 RequestOptions::default(),
             ));
         }
+
         let entries: String = (2..=300).map(|row| format!("{row} 1\n")).collect();
         let header = "%%MatrixMarket matrix coordinate pattern symmetric\n300 300 299\n";
         check(RawRequest::Files {
@@ -254,6 +256,7 @@ mod tests {
             initial_guess: None,
             options: RequestOptions::default(),
         });
+
         // The strict lower triangle of a 9 × 9 matrix, at one byte per entry.
         let indices: String =
             (2..=9).flat_map(|from| from..=9).map(|row: u8| row.to_string()).collect();

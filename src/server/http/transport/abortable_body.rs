@@ -93,7 +93,9 @@ impl<P: ChunkSource + 'static> AbortableBody<P> {
         let source = Abortable(Rc::new(RefCell::new(Some(source))));
         let connection = request.conn_data::<Connection>();
         let watchdog = connection.map(|connection| {
-            let (connection, source, socket) = (connection.clone(), source.clone(), socket.clone());
+            let connection = connection.clone();
+            let source = source.clone();
+            let socket = socket.clone();
             AbortOnDrop(actix_web::rt::spawn(async move {
                 socket.aborted().await;
                 drop(source.0.take());
@@ -140,7 +142,8 @@ impl<P: ChunkSource + 'static> Stream for AbortableBody<P> {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Self { source, mode, .. } = &mut *self;
         if let WriteMode::DirectPending(connection, socket, framing) = mode {
-            let (head_flushed, connection) = (connection.flushed(), connection.clone());
+            let head_flushed = connection.flushed();
+            let connection = connection.clone();
             let writer = SocketWriter::new(source.clone(), connection, socket.clone(), *framing);
             *mode = WriteMode::Direct(AbortOnDrop(actix_web::rt::spawn(async move {
                 match head_flushed.await {

@@ -52,15 +52,19 @@ impl PortAcceptor {
     ) -> io::Result<(Transport, Protocol, Option<SocketAddr>)> {
         /// The start of the HTTP/2 connection preface (RFC 9113 §3.4), enough to identify it.
         const PREFACE: &[u8; 12] = b"PRI * HTTP/2";
+
         let peer = socket.peer_addr()?;
         let slot = self.limits.admit(peer.ip());
         let slot = slot.ok_or_else(|| io::Error::other("the address has too many connections"))?;
         let io = ConnectionIo::new(socket);
         let connection = io.connection();
         connection.supervise(slot, self.timeouts, &self.clock);
-        let (socket, mut first) = (connection.socket(), [0; PREFACE.len()]);
+
+        let socket = connection.socket();
+        let mut first = [0; PREFACE.len()];
         socket.peek(&mut first).await?;
         socket.set_nodelay(true)?;
+
         // Drop dead and stalled peers to free their connection slots.
         let options = socket2::SockRef::from(socket);
         options.set_tcp_keepalive(&TcpKeepalive::new().with_time(TCP_TIMEOUT))?;
@@ -69,6 +73,7 @@ impl PortAcceptor {
             options.set_tcp_user_timeout(Some(TCP_TIMEOUT))?;
             options.set_tcp_notsent_lowat(MAX_UNSENT_BYTES)?;
         }
+
         let supports_tls = self.tls.is_some() || self.links.is_some();
         let (transport, protocol) = match self.tls {
             _ if supports_tls && first[0] == TLS_HANDSHAKE_BYTE => self.tls_handshake(io).await?,
@@ -88,7 +93,8 @@ impl PortAcceptor {
         let handshake = LazyConfigAcceptor::new(Acceptor::default(), io).await?;
         match (&self.links, &self.tls) {
             (Some(links), _) if TlsLinks::is_peer_hello(&handshake.client_hello()) => {
-                let ((stream, key), node) = (links.accept(handshake).await?, self.node.clone());
+                let (stream, key) = links.accept(handshake).await?;
+                let node = self.node.clone();
                 connection.end_supervision();
                 actix_web::rt::spawn(async move {
                     node.restored().await;

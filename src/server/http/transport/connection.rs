@@ -81,8 +81,8 @@ impl Connection {
     /// Shuts down the connection when `slot` is evicted, or when the next request is overdue.
     pub fn supervise(&self, slot: ConnectionSlot, timeouts: Timeouts, clock: &Clock) {
         let watchdog = watch(Rc::downgrade(&self.0), slot.evicted(), clock.clone());
-        let (timer, watchdog) =
-            (RequestTimer::new(clock.clone(), timeouts), actix_web::rt::spawn(watchdog));
+        let timer = RequestTimer::new(clock.clone(), timeouts);
+        let watchdog = actix_web::rt::spawn(watchdog);
         self.0.supervision.replace(Some(Supervision { slot, timer, watchdog }));
     }
 

@@ -65,7 +65,9 @@ impl ConnectionLimits {
         max_per_address: usize,
         is_exempt: impl Fn(IpAddr) -> bool + Send + Sync + 'static,
     ) -> Arc<Self> {
-        let (is_exempt, clock, table) = (Box::new(is_exempt), Clock::system(), Mutex::default());
+        let is_exempt = Box::new(is_exempt);
+        let clock = Clock::system();
+        let table = Mutex::default();
         Arc::new(Self { capacity, max_per_address, is_exempt, clock, table })
     }
 
@@ -74,6 +76,7 @@ impl ConnectionLimits {
     pub(crate) fn admit(self: &Arc<Self>, peer: IpAddr) -> Option<ConnectionSlot> {
         let address = (!(self.is_exempt)(peer)).then(|| Subject::from_address(peer));
         let mut table = self.table();
+
         if let Some(ids) = address.as_ref().and_then(|address| table.by_address.get(address))
             && ids.len() >= self.max_per_address
         {
@@ -94,11 +97,13 @@ impl ConnectionLimits {
             });
             table.evict(oldest?);
         }
+
         while table.authenticated.len() > self.capacity / 2
             && let Some(oldest) = table.first_idle(table.authenticated.keys())
         {
             table.evict(oldest);
         }
+
         // A quarter of the remaining capacity stays free, so that accepting never has to pause.
         let max_unauthenticated = self.capacity.saturating_sub(table.authenticated.len()) * 3 / 4;
         while table.unauthenticated.len() >= max_unauthenticated
@@ -113,6 +118,7 @@ impl ConnectionLimits {
                 )
             });
         }
+
         let entry = Entry { address, evicted: Arc::default(), is_busy: Arc::default() };
         let id = table.insert(entry.clone());
         Some(ConnectionSlot { limits: Arc::clone(self), id, entry, is_authenticated: false })
@@ -220,14 +226,17 @@ mod tests {
         let peers = ["2001:db8:0:1::1", "2001:db8::1", "2001:db8::2", "2001:db8::3"];
         let mut slots = peers.map(|peer| admit(&limits, peer).unwrap());
         assert_eq!(slots.each_ref().map(is_evicted), [false, true, false, false]);
-        slots.iter_mut().for_each(ConnectionSlot::mark_authenticated);
+        for slot in &mut slots {
+            slot.mark_authenticated();
+        }
         for slot in &slots {
             slot.set_open_requests(1);
         }
         assert!(admit(&limits, "2001:db8::4").is_none());
         drop(slots);
         let table = limits.table();
-        assert!(table.by_address.is_empty() && table.unauthenticated.is_empty());
+        assert!(table.by_address.is_empty());
+        assert!(table.unauthenticated.is_empty());
         assert!(table.authenticated.is_empty());
     }
 
@@ -235,7 +244,9 @@ mod tests {
     fn idle_connections_give_way_before_a_few_new_ones() {
         let limits = ConnectionLimits::new(100, 8, |_| false);
         let mut idle = [(); 8].map(|()| admit(&limits, "10.0.0.1").unwrap());
-        idle.iter_mut().for_each(ConnectionSlot::mark_authenticated);
+        for slot in &mut idle {
+            slot.mark_authenticated();
+        }
         let new = [(); 4].map(|()| admit(&limits, "10.0.0.1").unwrap());
         assert_eq!(new.each_ref().map(is_evicted), [true, false, false, false]);
         assert_eq!(idle.iter().filter(|slot| is_evicted(slot)).count(), 3);

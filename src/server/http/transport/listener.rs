@@ -30,7 +30,8 @@ pub(crate) fn spawn<S: ServiceFactory<TcpStream, Config = ()> + 'static>(
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> oneshot::Receiver<io::Result<()>> {
     let senders = Vec::from_iter(event_loops.iter().map(|event_loop| {
-        let ((sender, sockets), service) = (mpsc::unbounded_channel(), service.clone());
+        let (sender, sockets) = mpsc::unbounded_channel();
+        let service = service.clone();
         event_loop.spawn(move || serve(service(), sockets));
         sender
     }));

@@ -66,7 +66,8 @@ impl<P: ChunkSource> SocketWriter<P> {
     /// Collects the chunks that are ready, up to about `MAX_WRITE_BYTES`. The returned flag is true
     /// if the source returned `Pending` and will wake this task.
     fn collect_chunks(&mut self, context: &mut Context<'_>) -> io::Result<(Vec<Bytes>, bool)> {
-        let (mut chunks, mut bytes) = (vec![], 0);
+        let mut chunks = vec![];
+        let mut bytes = 0;
         while bytes < MAX_WRITE_BYTES {
             match self.source.poll_chunk(context) {
                 Poll::Ready(Some(chunk)) => chunks.push(chunk?),
@@ -89,6 +90,7 @@ impl<P: ChunkSource> SocketWriter<P> {
         if bytes == 0 {
             return Ok(());
         }
+
         buffer.clear();
         if let Framing::Chunked = self.framing {
             write!(buffer, "{bytes:x}\r\n")?;
@@ -97,16 +99,19 @@ impl<P: ChunkSource> SocketWriter<P> {
             Framing::Chunked => &b"\r\n"[..],
             Framing::Raw => b"",
         };
+
         if bytes > MAX_COALESCED_BYTES {
             self.unsent.push_back(Bytes::copy_from_slice(buffer));
             self.unsent.extend(chunks);
             self.unsent.push_back(Bytes::from_static(end));
             return Ok(());
         }
+
         for chunk in &chunks {
             buffer.extend_from_slice(chunk);
         }
         buffer.extend_from_slice(end);
+
         let written = match self.connection.socket().try_write(buffer) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
             written => written?,
@@ -233,7 +238,8 @@ mod tests {
         client.set_recv_buffer_size(4 << 10).unwrap();
         let client = client.connect(listener.local_addr().unwrap());
         let (client, accepted) = join(client, listener.accept()).await;
-        let (client, (socket, _)) = (client.unwrap(), accepted.unwrap());
+        let client = client.unwrap();
+        let (socket, _) = accepted.unwrap();
         set_socket_send_buffer_size(&socket, 4 << 10).unwrap();
         (client, socket)
     }
@@ -248,7 +254,8 @@ mod tests {
         let connection = ConnectionIo::new(socket).connection();
         let writer = SocketWriter::new(source, connection, client_socket, Framing::Raw);
         let reading = async {
-            let (mut half, mut rest) = (vec![0; 1 << 19], vec![]);
+            let mut half = vec![0; 1 << 19];
+            let mut rest = vec![];
             client.read_exact(&mut half[..1 << 18]).await.unwrap();
             let early = watch.write_count();
             client.read_exact(&mut half[1 << 18..]).await.unwrap();

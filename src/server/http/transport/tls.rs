@@ -114,6 +114,7 @@ impl TlsAcceptor {
         let version = |file: &Path| FileVersion::read(file, &self.clock);
         let versions = version(&self.certificate).zip(version(&self.key));
         let versions = versions.map(<[FileVersion; 2]>::from);
+
         if versions.is_none() || state.file_versions != versions {
             state.file_versions = versions;
             match load(&self.certificate, &self.key) {
@@ -148,6 +149,7 @@ fn load(certificate: &Path, key: &Path) -> Result<(Arc<ServerConfig>, Leaf), Tls
         let chain: Vec<_> = CertificateDer::pem_slice_iter(text).collect::<Result<_, _>>()?;
         if chain.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(chain) }
     })?;
+
     let parsed =
         x509_cert::Certificate::from_der(&chain[0]).map_err(|error| TlsError::Unreadable {
             file: certificate.to_owned(),
@@ -157,6 +159,7 @@ fn load(certificate: &Path, key: &Path) -> Result<(Arc<ServerConfig>, Leaf), Tls
     let expiry = parsed.tbs_certificate().validity().not_after.to_unix_duration();
     let expires_at = Timestamp { unix_microseconds: expiry.as_micros() as i64 };
     let leaf = Leaf { der: chain[0].clone(), expires_at };
+
     let private_key =
         read_pem(key, "an unencrypted PEM private key", PrivateKeyDer::from_pem_slice)?;
     let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))

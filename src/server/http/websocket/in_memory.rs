@@ -38,13 +38,16 @@ pub(crate) async fn connect(
         .insert_header(("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="))
         .to_http_request();
     let (sender, mut sent) = mpsc::unbounded_channel();
-    let chunks = poll_fn(move |cx| sent.poll_recv(cx).map(|it| it.map(Ok::<_, PayloadError>)));
+    let chunks =
+        poll_fn(move |cx| sent.poll_recv(cx).map(|chunk| chunk.map(Ok::<_, PayloadError>)));
     let mut payload = actix_web::dev::Payload::Stream { payload: Box::pin(chunks) as _ };
     let payload = Payload::from_request(&request, &mut payload).await.ok()?;
     let access = Access::unrestricted(node, Data::new(state));
     let body = super::open(request, payload, access).await.ok()?.into_body();
-    let (sender, codec) = (MessageSender(sender), Codec::new().client_mode().max_size(usize::MAX));
-    let (buffer, pongs) = (BytesMut::new(), sender.clone());
+    let sender = MessageSender(sender);
+    let codec = Codec::new().client_mode().max_size(usize::MAX);
+    let buffer = BytesMut::new();
+    let pongs = sender.clone();
     Some((sender, MessageReceiver { body, buffer, codec, pongs, _draining: draining }))
 }
 

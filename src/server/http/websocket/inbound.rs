@@ -78,12 +78,13 @@ impl MessageDecoder {
     /// Returns the close reason if the client violates the protocol, or if a message is too large,
     /// too slow or not text.
     pub(crate) fn next_message(&mut self) -> Result<Option<Incoming>, CloseReason> {
-        let (waited, bytes_received) =
-            (std::mem::take(&mut self.waited), std::mem::take(&mut self.bytes_received));
+        let waited = std::mem::take(&mut self.waited);
+        let bytes_received = std::mem::take(&mut self.bytes_received);
         if let Some(meter) = &mut self.meter {
             let progress = meter.record_progress(bytes_received, waited);
             progress.map_err(|problem| (CloseCode::Policy, problem.detail))?;
         }
+
         loop {
             if let Some(header) = FrameHeader::parse(&self.bytes) {
                 self.check_frame_size(header)?;
@@ -93,6 +94,7 @@ impl MessageDecoder {
                     return Ok(None);
                 }
             }
+
             let Some(frame) = self.codec.decode(&mut self.bytes).map_err(protocol_error)? else {
                 return Ok(None);
             };
@@ -134,6 +136,7 @@ impl MessageDecoder {
                 Ok(())
             };
         }
+
         let max_bytes = self.decoder.max_bytes();
         let buffered = self.fragments.as_ref().map_or(0, Vec::len);
         let total =
@@ -146,6 +149,7 @@ impl MessageDecoder {
             );
             return Err((CloseCode::Size, detail).into());
         }
+
         let bytes_received = total.min(buffered + self.bytes.len());
         if bytes_received > UNMETERED_BYTES {
             let meter = self.meter.get_or_insert_with(|| self.decoder.new_meter());
@@ -181,7 +185,8 @@ struct FrameHeader {
 impl FrameHeader {
     /// Parses the header at the start of `bytes`. Returns `None` if the length field is incomplete.
     fn parse(bytes: &[u8]) -> Option<Self> {
-        let (first, second) = (*bytes.first()?, *bytes.get(1)?);
+        let first = *bytes.first()?;
+        let second = *bytes.get(1)?;
         let payload_bytes = match second & 0x7F {
             126 => u64::from(u16::from_be_bytes(bytes.get(2..4)?.try_into().ok()?)),
             127 => u64::from_be_bytes(bytes.get(2..10)?.try_into().ok()?),

@@ -91,13 +91,16 @@ async fn open(
                  `POST /api/v1/solve-stream`",
         )
     })?;
+
     if *access.draining.borrow() {
         let detail = "the server is shutting down; reconnect later or to another node";
         return Err(Problem::new(ProblemKind::Draining, detail).into());
     }
+
     let connection = request.conn_data::<Connection>();
     let (outgoing, receiver) = mpsc::channel(MAX_QUEUED_REPLIES);
-    let (socket, control_frames) = (ClientSocket::default(), Rc::<ControlFrames>::default());
+    let socket = ClientSocket::default();
+    let control_frames = Rc::<ControlFrames>::default();
     let flush = flush_interval_ms.map(|interval| FlushTimer::new(&access.clock, interval.into()));
     let permit = access.acquire_stream_permit()?;
     let ctx = Rc::new(SocketContext {
@@ -109,9 +112,11 @@ async fn open(
         outgoing,
         connection: connection.cloned(),
     });
+
     let reader = actix_web::rt::spawn(SocketReader::new(ctx, payload, permit).run());
     let stream_guard = connection.map(Connection::track_stream);
     let source = MessageEncoder::new(receiver, reader, control_frames, flush, stream_guard);
+
     let body = BodyStream::new(AbortableBody::new(source, socket, &request, Framing::Raw));
     let response = response.message_body(body).map_err(|error| {
         Problem::new(

@@ -272,6 +272,7 @@ impl MessageEncoder {
             let next = batch.large_frames.pop_front();
             self.frame_encoder = next.map(|next| FrameEncoder::new(next, StreamFormat::Messages));
         }
+
         let Some(frame_encoder) = &mut self.frame_encoder else { return false };
         self.text.clear();
         let is_last = frame_encoder.append(&mut self.text, CHUNK_BYTES);
@@ -319,7 +320,8 @@ impl MessageEncoder {
 
 /// Encodes each frame as one WebSocket text message.
 fn encode_messages(frames: &[Arc<Frame>]) -> Bytes {
-    let (mut messages, mut text) = (BytesMut::new(), vec![]);
+    let mut messages = BytesMut::new();
+    let mut text = vec![];
     for frame in frames {
         text.clear();
         let mut frame_encoder = FrameEncoder::new(Arc::clone(frame), StreamFormat::Messages);
@@ -346,6 +348,7 @@ impl ChunkSource for MessageEncoder {
             wake_after_io(context);
             return Poll::Pending;
         }
+
         let filled = self.fill_buffer(context);
         if let Some(shared_chunk) = self.shared_chunk.take() {
             self.bytes_since_yield += shared_chunk.len() / SHARED_CHUNK_DISCOUNT;
@@ -355,6 +358,7 @@ impl ChunkSource for MessageEncoder {
             self.bytes_since_yield += self.buffer.len();
             return self.take_chunk();
         }
+
         self.bytes_since_yield = 0;
         if self.buffer.is_empty() {
             if filled.is_ready()
@@ -365,6 +369,7 @@ impl ChunkSource for MessageEncoder {
             }
             return filled.map(|()| None);
         }
+
         let is_open = matches!(self.close_state, CloseState::Open);
         if self.flush.as_mut().is_some_and(|flush| is_open && flush.is_pending(context)) {
             Poll::Pending
@@ -406,7 +411,9 @@ mod tests {
         let (outgoing, receiver) = mpsc::channel(8);
         let reader = actix_web::rt::spawn(std::future::pending());
         let mut encoder = MessageEncoder::new(receiver, reader, Rc::default(), None, None);
-        let (subscriptions, socket) = (Subscriptions::default(), ClientSocket::default());
+        let subscriptions = Subscriptions::default();
+        let socket = ClientSocket::default();
+
         let mut senders = vec![];
         for session in [broken, other] {
             let (sender, frames) = frame_channel(&socket);
@@ -429,7 +436,9 @@ mod tests {
                 .await
                 .unwrap();
         }
-        let (mut bytes, mut texts) = (BytesMut::new(), vec![]);
+
+        let mut bytes = BytesMut::new();
+        let mut texts = vec![];
         while texts.len() < 2 {
             let chunk = poll_fn(|context| encoder.poll_chunk(context)).await.unwrap().unwrap();
             bytes.extend_from_slice(&chunk);
@@ -439,9 +448,11 @@ mod tests {
                 texts.push(String::from_utf8(text.to_vec()).unwrap());
             }
         }
+
         texts.sort_by_key(|text| text.contains("heartbeat"));
         assert!(texts[0].contains("panic") && texts[0].contains(&broken.to_string()), "{texts:?}");
         assert!(texts[1].contains(&other.to_string()), "{texts:?}");
-        assert!(!subscriptions.contains(broken) && subscriptions.contains(other));
+        assert!(!subscriptions.contains(broken));
+        assert!(subscriptions.contains(other));
     }
 }

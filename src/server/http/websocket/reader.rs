@@ -263,6 +263,7 @@ impl SocketReader {
         let Self { payload, tasks, draining, ping, partial_json_timer, access_revoked, .. } = self;
         let mut completed = pin!(self.costs.wait_for_batch());
         let mut drained = pin!(draining.wait_for(|draining| *draining));
+
         poll_fn(|context| {
             // Check revocation first, or a client that never pauses would starve it.
             if let Poll::Ready(problem) = access_revoked.poll_unpin(context) {
@@ -292,7 +293,8 @@ impl SocketReader {
 
     /// Buffers `chunk` and any chunks that have already arrived, up to about `READ_BATCH_BYTES`.
     fn read_chunks(&mut self, chunk: Option<Result<Bytes, PayloadError>>) -> Result<(), Exit> {
-        let (mut next, mut bytes_read) = (Some(chunk), 0);
+        let mut next = Some(chunk);
+        let mut bytes_read = 0;
         while let Some(chunk) = next {
             let Some(Ok(chunk)) = chunk else { return Err(Exit::Disconnected) };
             bytes_read += chunk.len();
@@ -343,6 +345,7 @@ impl SocketReader {
             Ok(parsed) => parsed,
             Err(problem) => return self.reject(&RequestEnvelope::default(), problem).await,
         };
+
         let error = match parsed {
             Ok((kind, envelope)) => {
                 if !self.partial_json.is_empty() {
@@ -352,17 +355,20 @@ impl SocketReader {
             }
             Err(error) => error,
         };
+
         let is_partial =
             error.1.kind == ProblemKind::MalformedBody || !self.partial_json.is_empty();
         if !is_partial || self.partial_json.len() + text.len() > MAX_PARTIAL_JSON_BYTES {
             let (envelope, problem) = error;
             return self.reject(&envelope, *problem).await;
         }
+
         if self.partial_json.push(&text) {
             let timeout = self.ctx.state.clock.sleep(PARTIAL_JSON_TIMEOUT);
             self.partial_json_timer = Some(Box::pin(timeout));
             return Ok(());
         }
+
         self.partial_json_timer = None;
         let complete = self.partial_json.take();
         match RequestEnvelope::read(&complete) {
@@ -403,6 +409,7 @@ impl SocketReader {
         if matches!(kind, MessageKind::CostUpdate | MessageKind::CostReport) {
             return self.queue_update(envelope, text, memory_permit).await;
         }
+
         // Apply queued updates first, to preserve the order of requests.
         self.finish_costs().await?;
         let ctx = Rc::clone(&self.ctx);
@@ -597,15 +604,18 @@ impl SocketContext {
         if let Err(problem) = self.check_subscription_limit() {
             return self.reject(&envelope, problem).await;
         }
+
         let access = self.access();
         let admitted = access.node.require(Permission::Solve).map_err(Problem::from);
         if let Err(error) = admitted.and_then(|()| access.check_rate_limit()) {
             return self.reject(&envelope, error).await;
         }
+
         let mut prepared = match access.decoder.prepare_from_json(text, memory_permit).await {
             Ok(prepared) => prepared,
             Err(problem) => return self.reject(&envelope, problem).await,
         };
+
         let mut warnings = vec![];
         if prepared.stream.flush_interval.is_some() {
             warnings.push(Warning {
@@ -617,7 +627,9 @@ impl SocketContext {
             });
         }
         prepared.warnings = drop_envelope_warnings(prepared.warnings);
-        let (name, subscriber) = (prepared.stream.name, Some(self.socket.clone()));
+
+        let name = prepared.stream.name;
+        let subscriber = Some(self.socket.clone());
         match solve_stream::open_session(&access, prepared, subscriber).await {
             Ok((OpenedSession { session, frames: Some(frames) }, _)) => {
                 let name = name.unwrap_or_else(|| session.into());
@@ -660,7 +672,8 @@ impl SocketContext {
             let SubscribeRequest { session: name, from_sequence, follow, watch, warnings } =
                 SubscribeRequest::read(text)?;
             let subscribe = async {
-                let (node, socket) = (&access.node, &self.socket);
+                let node = &access.node;
+                let socket = &self.socket;
                 let session = node.resolve(Permission::Read, name).await?;
                 let frames =
                     node.subscribe_with_watch(session, follow, watch, from_sequence, socket);
@@ -691,6 +704,7 @@ impl SocketContext {
             Either::Left((first, _)) => first,
             Either::Right(_) => None,
         };
+
         if self.subscriptions.contains(session) {
             let problem =
                 subscription_problem("a session that this socket is not subscribed to", name);
@@ -701,6 +715,7 @@ impl SocketContext {
                 )
                 .await;
         }
+
         // The first subscription uses the socket's own stream permit.
         let permit = match self.subscriptions.len() {
             0 => None,
@@ -709,6 +724,7 @@ impl SocketContext {
                 Err(problem) => return self.reject(envelope, problem).await,
             },
         };
+
         self.reply(envelope, &Reply::Subscribed { session_id: name }, warnings).await?;
         let stream = self.subscriptions.add(session, frames, first, permit);
         self.send(Outgoing::Subscription(stream)).await

@@ -122,7 +122,8 @@ impl Stream for BatchStream {
             (None, Some(frames)) => frames.poll_next(context),
         };
         polled.map(|batch| {
-            let (session, receiver) = (stream.guard.session, Rc::clone(&stream.frames));
+            let session = stream.guard.session;
+            let receiver = Rc::clone(&stream.frames);
             let large_frames = VecDeque::new();
             batch.map(|batch| Batch { session, published: batch.0.into(), large_frames, receiver })
         })

@@ -24,6 +24,7 @@ impl CoarseGraph {
         let nodes = graph.node_count();
         let mut fine_to_coarse = vec![UNMATCHED; nodes];
         let mut coarse_sizes: Vec<u32> = Vec::with_capacity(nodes / 2 + 1);
+
         let mut order: Vec<u32> = (0..nodes as u32).collect();
         order.sort_by_key(|&node| graph.neighbors(node as usize).len());
         for node in order.into_iter().map(|node| node as usize) {
@@ -36,11 +37,12 @@ impl CoarseGraph {
             let score = |(other, weight): (usize, u32)| f64::from(weight) / f64::from(sizes[other]);
             let best = unmatched.max_by(|one, other| score(*one).total_cmp(&score(*other)));
             if let Some((other, _)) = best {
-                (fine_to_coarse[node], fine_to_coarse[other]) =
-                    (coarse_sizes.len() as u32, coarse_sizes.len() as u32);
+                fine_to_coarse[node] = coarse_sizes.len() as u32;
+                fine_to_coarse[other] = coarse_sizes.len() as u32;
                 coarse_sizes.push(sizes[node] + sizes[other]);
             }
         }
+
         for node in 0..nodes {
             if fine_to_coarse[node] != UNMATCHED {
                 continue;
@@ -55,6 +57,7 @@ impl CoarseGraph {
                 None => coarse_sizes.push(sizes[node]),
             }
         }
+
         Self {
             graph: contract(graph, &fine_to_coarse, coarse_sizes.len()),
             fine_to_coarse,
@@ -76,10 +79,13 @@ impl CoarseGraph {
 fn contract(graph: &Graph, fine_to_coarse: &[u32], coarse: usize) -> Graph {
     let mut members: Vec<u32> = (0..graph.node_count() as u32).collect();
     members.sort_by_key(|&node| fine_to_coarse[node as usize]);
-    let (mut starts, mut neighbors, mut weights) = (vec![0u32], vec![], Vec::<u32>::new());
+    let mut starts = vec![0u32];
+    let mut neighbors = vec![];
+    let mut weights = Vec::<u32>::new();
     // Index of the edge from the current node to each coarse node. Stale entries are detected
     // below.
     let mut edge_index = vec![0usize; coarse];
+
     let mut members = members.into_iter().map(|node| node as usize).peekable();
     for node in 0..coarse as u32 {
         let first = neighbors.len();
@@ -99,5 +105,6 @@ fn contract(graph: &Graph, fine_to_coarse: &[u32], coarse: usize) -> Graph {
         }
         starts.push(neighbors.len() as u32);
     }
+
     Graph::from_parts(starts, neighbors, weights)
 }

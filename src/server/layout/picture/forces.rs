@@ -72,7 +72,8 @@ struct Cell {
 
 impl Quadtree {
     fn new(positions: &[Point]) -> Self {
-        let (mut min, mut max) = ([f64::MAX; 2], [f64::MIN; 2]);
+        let mut min = [f64::MAX; 2];
+        let mut max = [f64::MIN; 2];
         for position in positions {
             min = [0, 1].map(|axis| min[axis].min(position[axis]));
             max = [0, 1].map(|axis| max[axis].max(position[axis]));
@@ -99,6 +100,7 @@ impl Quadtree {
         let center = sum.map(|sum| sum / nodes.len() as f64);
         let count = nodes.len() as u32;
         self.cells.push(Cell { center, side, first: first as u32, count, next: 0 });
+
         if nodes.len() > MAX_CELL_NODES && depth < MAX_DEPTH {
             let half = side / 2.0;
             let quadrant_of = |node: u32| {
@@ -118,6 +120,7 @@ impl Quadtree {
                 first += members.len();
             }
         }
+
         self.cells[index].next = self.cells.len() as u32;
     }
 
@@ -131,6 +134,7 @@ impl Quadtree {
                 REPULSION * f64::from(count) / (distance_squared * distance_squared.sqrt());
             force = [force[0] + repulsion * offset[0], force[1] + repulsion * offset[1]];
         };
+
         let mut index = 0;
         while let Some(cell) = self.cells.get(index) {
             let offset = displacement(positions[node], cell.center);
@@ -146,7 +150,9 @@ impl Quadtree {
             if is_leaf {
                 let members = cell.first as usize..(cell.first + cell.count) as usize;
                 let others = self.order[members].iter().map(|&other| other as usize);
-                others.filter(|&other| other != node).for_each(|other| add(positions[other], 1));
+                for other in others.filter(|&other| other != node) {
+                    add(positions[other], 1);
+                }
             }
             index += 1;
         }

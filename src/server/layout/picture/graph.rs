@@ -36,10 +36,12 @@ impl Graph {
             ends[one] += 1;
             ends[other] += 1;
         }
+
         let mut total = 0;
         for end in &mut ends {
             total += std::mem::replace(end, total);
         }
+
         let mut neighbors = vec![0u32; total as usize];
         for (one, other) in pairs {
             for (node, neighbor) in [(one, other), (other, one)] {
@@ -47,8 +49,11 @@ impl Graph {
                 ends[node] += 1;
             }
         }
+
         // Sort and deduplicate each adjacency list in place.
-        let (mut starts, mut from, mut len) = (vec![0u32], 0, 0);
+        let mut starts = vec![0u32];
+        let mut from = 0;
+        let mut len = 0;
         for &end in &ends[..nodes] {
             neighbors[from..end as usize].sort_unstable();
             let first = len;
@@ -61,6 +66,7 @@ impl Graph {
             starts.push(len as u32);
             from = end as usize;
         }
+
         neighbors.truncate(len);
         neighbors.shrink_to_fit();
         Self { starts, weights: vec![1; len], neighbors }

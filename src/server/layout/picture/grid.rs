@@ -26,12 +26,15 @@ impl Grid {
             let next = (step..points).step_by(step);
             1 + next.take_while(|&point| is_connected(point - step, point)).count()
         };
+
         let width = run_length(1);
         let height = run_length(width);
         let depth = run_length(width * height);
         let grid = Self { shape: [width, height, depth] };
+
         let is_adjacent = |one: usize, other: usize| {
-            let (one, other) = (grid.coordinates(one), grid.coordinates(other));
+            let one = grid.coordinates(one);
+            let other = grid.coordinates(other);
             (0..3).all(|axis| one[axis].abs_diff(other[axis]) <= 1)
         };
         let is_local =
@@ -57,15 +60,18 @@ impl Grid {
         let fits = |step: &usize| sampled_shape(*step).0 * sampled_shape(*step).1 <= max_nodes;
         let step = (1..width.max(height)).find(fits).unwrap_or(width.max(height));
         let (across, down) = sampled_shape(step);
+
         let first = depth / 2 * width * height;
         let positions = (0..across * down).map(|node| [node % across, node / across]);
         let unknowns =
             positions.clone().map(|[across, down]| (first + step * (down * width + across)) as u32);
         let unknowns: Vec<u32> = unknowns.collect();
+
         let right = |node: usize| (node % across + 1 < across).then_some(node + 1);
         let below = |node: usize| (node + across < across * down).then_some(node + across);
         let is_connected = |node: usize, other: usize| {
-            let (row, col) = (unknowns[node], unknowns[other]);
+            let row = unknowns[node];
+            let col = unknowns[other];
             let has_entry =
                 |row: u32, col: u32| rows.cols(row as usize).binary_search(&col).is_ok();
             step > 1 || has_entry(row, col) || has_entry(col, row)
@@ -75,6 +81,7 @@ impl Grid {
             others.filter(move |&other| is_connected(node, other)).map(move |other| [node, other])
         });
         let edges = edges.map(|edge| edge.map(|node| node as u32)).collect();
+
         let positions = positions.map(|position| position.map(|side| side as f64)).collect();
         Picture { grid_shape: Some(self.shape), unknowns, positions, edges, entries: None }
     }

@@ -38,7 +38,9 @@ impl Layout {
         let mut positions = vec![[0.0; 2]; graph.node_count()];
         let mut components = connected_components(graph);
         components.sort_by_key(|nodes| std::cmp::Reverse(nodes.len()));
-        let (mut edge_lengths, mut distances) = (0.0, 0.0);
+
+        let mut edge_lengths = 0.0;
+        let mut distances = 0.0;
         let mut sizes = Vec::with_capacity(components.len());
         for nodes in &components {
             let component = subgraph(graph, nodes);
@@ -49,11 +51,11 @@ impl Layout {
             edge_lengths += component.edges().map(edge_length).sum::<f64>();
             distances += component.edge_count() as f64 * mean_distance(&local);
             sizes.push(move_to_origin(&mut local));
-            nodes
-                .iter()
-                .zip(local)
-                .for_each(|(&node, position)| positions[node as usize] = position);
+            for (&node, position) in nodes.iter().zip(local) {
+                positions[node as usize] = position;
+            }
         }
+
         for (nodes, corner) in components.iter().zip(pack_shelves(&sizes)) {
             for &node in nodes {
                 let position = &mut positions[node as usize];
@@ -75,7 +77,8 @@ fn mean_distance(positions: &[Point]) -> f64 {
 
 /// Returns the nodes of each connected component.
 fn connected_components(graph: &Graph) -> Vec<Vec<u32>> {
-    let (mut visited, mut components) = (vec![false; graph.node_count()], vec![]);
+    let mut visited = vec![false; graph.node_count()];
+    let mut components = vec![];
     let mut stack = vec![];
     for node in 0..graph.node_count() {
         let mut component = vec![];
@@ -100,7 +103,9 @@ fn subgraph(graph: &Graph, nodes: &[u32]) -> Graph {
         return graph.clone();
     }
     let mut local_index = vec![0; graph.node_count()];
-    nodes.iter().enumerate().for_each(|(index, &node)| local_index[node as usize] = index);
+    for (index, &node) in nodes.iter().enumerate() {
+        local_index[node as usize] = index;
+    }
     let pairs = nodes.iter().enumerate().flat_map(|(index, &node)| {
         graph.neighbors(node as usize).iter().map(move |&other| (index, other))
     });
@@ -145,16 +150,23 @@ fn align_principal_axis(positions: &mut [Point]) {
         .iter()
         .fold([0.0; 2], |sum, position| [sum[0] + position[0], sum[1] + position[1]]);
     let center = sum.map(|sum| sum / positions.len() as f64);
-    let (mut xx, mut yy, mut xy) = (0.0, 0.0, 0.0);
+
+    let mut xx = 0.0;
+    let mut yy = 0.0;
+    let mut xy = 0.0;
     for position in positions.iter() {
         let [x, y] = displacement(*position, center);
-        (xx, yy, xy) = (xx + x * x, yy + y * y, xy + x * y);
+        xx += x * x;
+        yy += y * y;
+        xy += x * y;
     }
+
     // The eigenvector for the larger eigenvalue of `[xx xy; xy yy]`.
     let half = (xx - yy) / 2.0;
     let root = length([half, xy]);
     let axis = if half > 0.0 { [half + root, xy] } else { [xy, root - half] };
     let length = length(axis);
+
     if length > 0.0 {
         let [cos, sin] = axis.map(|value| value / length);
         for position in positions {
@@ -184,13 +196,16 @@ fn pack_shelves(sizes: &[Point]) -> Vec<Point> {
     let sizes: Vec<Point> = sizes.iter().map(|size| size.map(|side| side + MARGIN)).collect();
     let area: f64 = sizes.iter().map(|size| size[0] * size[1]).sum();
     let width = sizes.iter().fold((ASPECT_RATIO * area).sqrt(), |width, size| width.max(size[0]));
-    let (mut corner, mut height) = ([0.0, 0.0], 0.0_f64);
+    let mut corner = [0.0, 0.0];
+    let mut height = 0.0_f64;
     let pack = |size: &Point| {
         if corner[0] + size[0] > width * (1.0 + 1e-9) {
-            (corner, height) = ([0.0, corner[1] + height], 0.0);
+            corner = [0.0, corner[1] + height];
+            height = 0.0;
         }
         let origin = corner;
-        (corner[0], height) = (corner[0] + size[0], height.max(size[1]));
+        corner[0] += size[0];
+        height = height.max(size[1]);
         origin
     };
     sizes.iter().map(pack).collect()

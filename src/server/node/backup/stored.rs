@@ -89,6 +89,7 @@ impl Node {
             Ok(replayed) => replayed.record,
             Err(error) => return Ok(Err(error)),
         };
+
         let mut backlog = vec![];
         for cursor in &record.stream.feeds {
             let feed = FeedId { tenant: record.tenant.clone(), name: cursor.feed.clone() };
@@ -97,6 +98,7 @@ impl Node {
         if backlog.iter().all(Vec::is_empty) {
             return Ok(Ok(record));
         }
+
         let now = environment.clock.now();
         let apply = move || {
             let _memory = memory;

@@ -70,7 +70,7 @@ impl Follower {
                 }
             }
             if is_idle {
-                select_all(tails.iter().map(|it| Box::pin(it.changed()))).await;
+                select_all(tails.iter().map(|tail| Box::pin(tail.changed()))).await;
             }
         }
     }

@@ -104,7 +104,8 @@ impl FeedHub {
         storage: Option<&dyn Storage>,
         max_session_duration: Duration,
     ) -> Self {
-        let (clock, time_to_live) = (&environment.clock, max_session_duration + TTL_GRACE_PERIOD);
+        let clock = &environment.clock;
+        let time_to_live = max_session_duration + TTL_GRACE_PERIOD;
         let durable_log = storage.and_then(|storage| storage.feeds(clock, time_to_live));
         let persistence = storage.map(|_| {
             if durable_log.is_some() { Persistence::Durable } else { Persistence::NotDurable }
@@ -223,7 +224,8 @@ impl FeedHub {
     /// Reads a feed's new updates into its cache whenever it is woken, until it has no follower.
     async fn fill_tail(self: Arc<Self>, feed: FeedId, followed: Arc<FollowedFeed>) {
         let clock = &self.environment.clock;
-        let (mut was_failing, mut kept_alive_at) = (false, clock.now());
+        let mut was_failing = false;
+        let mut kept_alive_at = clock.now();
         while !self.remove_if_unfollowed(&feed, &followed) {
             if clock.now().since(kept_alive_at) >= KEEP_ALIVE_INTERVAL {
                 let id = feed.clone();
@@ -231,6 +233,7 @@ impl FeedHub {
                     kept_alive_at = clock.now();
                 }
             }
+
             let end = followed.tail.borrow().end();
             let read = self.read(&feed, end).await;
             let is_first_failure = !std::mem::replace(&mut was_failing, read.is_err());
@@ -325,9 +328,9 @@ impl Log {
             // Sessions also remember idempotency keys, even after a feed is trimmed or lost. The
             // padded feed name prevents collisions with the keys of other feeds and with those of
             // direct updates, whose source names are shorter.
-            let scoped = |it: UpdateSource| UpdateSource {
-                node: format!("{:MAX_NAME_BYTES$} {}", feed.name.to_string(), it.node),
-                ..it
+            let scoped = |source: UpdateSource| UpdateSource {
+                node: format!("{:MAX_NAME_BYTES$} {}", feed.name.to_string(), source.node),
+                ..source
             };
             let update = feed_update_from_bytes(&record).ok();
             let update =
@@ -352,8 +355,9 @@ impl Tail {
 
     fn extend(&mut self, steps: Vec<FeedStep>) {
         const STEP_WEIGHT: usize = 8;
-        let weight =
-            |step: &FeedStep| STEP_WEIGHT + step.update.as_ref().map_or(0, |it| it.update.len());
+        let weight = |step: &FeedStep| {
+            STEP_WEIGHT + step.update.as_ref().map_or(0, |sourced| sourced.update.len())
+        };
         self.weight += steps.iter().map(weight).sum::<usize>();
         self.steps.extend(steps);
         while let Some(oldest) = self.steps.pop_front_if(|_| self.weight > MAX_TAIL_WEIGHT) {

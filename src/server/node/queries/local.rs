@@ -45,6 +45,7 @@ impl Node {
         if self.at_least.is_some() && request.is_immediate_read() {
             self.find_at_version(session).await?;
         }
+
         Ok(match request {
             SessionRequest::Query(query) => {
                 Response::Query(self.query_local(session, query).await?)
@@ -71,8 +72,11 @@ impl Node {
                         update.allowance = allowance;
                     }
                 }
-                let span =
-                    self.origin.as_ref().and_then(|it| it.span).filter(|_| !updates.is_empty());
+                let span = self
+                    .origin
+                    .as_ref()
+                    .and_then(|origin| origin.span)
+                    .filter(|_| !updates.is_empty());
                 Response::Verdicts(handle.apply_updates(updates, span).await?)
             }
             SessionRequest::Verify(challenge) => {
@@ -269,6 +273,7 @@ impl Node {
     ) -> Result<Certification, NodeError> {
         let clock = &self.inner.environment.clock;
         let deadline = clock.now().after(request.timeout);
+
         // The current version must include every update that the session's feeds have acknowledged.
         if !matches!(request.freshness, Freshness::AtLeast(Some(_)))
             && self.find(Permission::Read, session).await?.feeds.is_some()
@@ -278,6 +283,7 @@ impl Node {
                 .await
                 .ok_or(NodeError::NotCertifiedYet)??;
         }
+
         let send = |handle: Arc<SessionHandle>| {
             let (reply, response) = oneshot::channel();
             // The request is resent if the session is evicted, so pass only the remaining time.
@@ -353,9 +359,11 @@ impl Node {
             }
         };
         check_lease()?;
+
         // A restart must not revive a session that has a name or is persistent.
         let is_named = self.inner.names.is_owned(session);
         let store = self.inner.store.as_ref().filter(|store| is_named || store.flushes_deletes());
+
         loop {
             let is_unreadable = |store: &&StoreHandle| store.unreadable().contains(&session);
             let unreadable = self.inner.store.as_ref().filter(is_unreadable);
@@ -441,6 +449,7 @@ impl Node {
                 return Err(StorageError::new("the session cannot be taken over yet").into());
             }
         };
+
         if !self.flush_deletion(Some(store), FlushStore { session, deletes: true }).await? {
             return Ok(false);
         }

@@ -144,6 +144,7 @@ impl<'a> OwnerLookup<'a> {
         if let Ok(Some(_)) = node.inner.directory.send(GetEvictedStatus(session)).await {
             return Ok(Owner::ThisNode);
         }
+
         let mut queried = BTreeSet::new();
         loop {
             let error = match node.find_or_restore(session).await {
@@ -155,6 +156,7 @@ impl<'a> OwnerLookup<'a> {
                 Err(error @ NodeError::UnknownSession(_)) => error,
                 Err(error) => return Err(RelayError::Local(error)),
             };
+
             // Check the store again after each broadcast, because another node may have rejoined in
             // the meantime.
             let queried_before = queried.len();
@@ -224,8 +226,10 @@ impl<'a> OwnerLookup<'a> {
         if let RelayError::Remote(peer, _) | RelayError::NoResponse(peer) = failure
             && self.reached.insert(peer.key)
         {
-            (self.failing_since, self.backoff) = (None, Duration::ZERO);
+            self.failing_since = None;
+            self.backoff = Duration::ZERO;
         }
+
         let error = match failure {
             RelayError::Local(error) if error.has_moved() && !self.owner_lacks_links(&error) => {
                 error
@@ -252,11 +256,14 @@ impl<'a> OwnerLookup<'a> {
             | RelayError::NotSent(peer, _)
             | RelayError::NoResponse(peer) => NodeError::Unreachable { owner: peer.address },
         };
+
         relay.invalidate_route(session);
-        let (now, lease) = (relay.clock().now(), relay.link_context.lease);
+        let now = relay.clock().now();
+        let lease = relay.link_context.lease;
         if now.since(*self.failing_since.get_or_insert(now)) >= lease + lease / 10 {
             return Err(error);
         }
+
         if !self.backoff.is_zero() {
             relay.clock().sleep(self.backoff).await;
         }

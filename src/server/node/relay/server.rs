@@ -55,7 +55,8 @@ impl Node {
     /// Serves requests from a peer that has proven possession of `key`, until the connection
     /// closes. If no lease lists `key`, the connection is closed before anything is read.
     pub async fn serve_link(&self, stream: Box<dyn ByteStream>, key: PublicKey) {
-        let Some(relay) = self.inner.relay.as_ref().filter(|it| !it.closing.has_started()) else {
+        let Some(relay) = self.inner.relay.as_ref().filter(|relay| !relay.closing.has_started())
+        else {
             return;
         };
         let _guard = relay.closing.guard();
@@ -64,8 +65,8 @@ impl Node {
         };
         let handler = |Request { caller, hops, at_least, origin, operation }, responder| {
             let origin = origin.map(|origin| self.relayed_origin(origin));
-            let (node, relay) =
-                (Self { caller, hops, at_least, origin, ..self.clone() }, Arc::clone(relay));
+            let node = Self { caller, hops, at_least, origin, ..self.clone() };
+            let relay = Arc::clone(relay);
             actix_rt::spawn(async move { node.serve_call(&relay, operation, responder).await });
         };
         let error =
@@ -86,7 +87,8 @@ impl Node {
     async fn serve_call(&self, relay: &Relay, operation: Operation, responder: Responder) {
         let mut stream = None;
         let serve = async {
-            let (name, started) = (operation.client_request_name(), relay.clock().now());
+            let name = operation.client_request_name();
+            let started = relay.clock().now();
             let mut memory = None;
             let reply = self.execute(relay, operation, &mut stream, &mut memory).await;
             if let Some(operation) = name {

@@ -68,25 +68,29 @@ impl Node {
         else {
             return Err(error);
         };
-        let (memory_bytes, is_import) = (request.memory_bytes(), request.imported.is_some());
+
+        let memory_bytes = request.memory_bytes();
+        let is_import = request.imported.is_some();
         let OpenSession {
             tenant, imported, solver, stream, warnings, subscriber, checkpoint, ..
         } = *request;
         // The checkpoint was only needed for this node's store.
         drop(checkpoint);
+
         let _reserved = relay.transit_budget.reserve(memory_bytes).ok_or(overload)?;
         let peers = self.peers_with_capacity(relay, overload, memory_bytes).await;
         if peers.is_empty() {
             return Err(error);
         }
-        let (is_attached, opened_at) = (subscriber.is_some(), relay.clock().wall());
+
+        let is_attached = subscriber.is_some();
+        let opened_at = relay.clock().wall();
         let follow = stream.follow();
         let encode = move || {
-            let (session, options) = (SessionId::from_bits(0), solver.options().clone());
-            let (epochs, checkpoint) = (
-                EpochHistory::default(),
-                original_checkpoint(*solver, *imported.unwrap_or_default()),
-            );
+            let session = SessionId::from_bits(0);
+            let options = solver.options().clone();
+            let epochs = EpochHistory::default();
+            let checkpoint = original_checkpoint(*solver, *imported.unwrap_or_default());
             SessionRecord {
                 session,
                 tenant,
@@ -103,6 +107,7 @@ impl Node {
         let record =
             self.inner.environment.spawn_blocking(encode).await.map_err(|_| NodeError::Stopped)?;
         let record = Arc::new(ByteBuf::from(record));
+
         for peer in peers {
             let operation = Operation::Open {
                 record: Arc::clone(&record),
@@ -231,7 +236,8 @@ fn original_checkpoint(mut solver: Solver, imported: ImportedState) -> Checkpoin
     let x = solver.take_replaced_guess().unwrap_or_else(|| solver.iterate());
     let network = solver.network().cloned();
     let (matrix, b) = solver.into_parts();
-    let (version, ImportedState { accepted, reports }) = (Default::default(), imported);
+    let version = Default::default();
+    let ImportedState { accepted, reports } = imported;
     Checkpoint { matrix, b, network, x, version, accepted, reports }
 }
 

@@ -86,12 +86,14 @@ impl Node {
     ) -> FrameReceiver {
         let Some(relay) = self.inner.relay.clone() else { return frames };
         // Within a stream, the `restored` frame reports lost updates.
-        let (node, drain_guard) = (self.at_least(None), relay.draining.guard());
+        let node = self.at_least(None);
+        let drain_guard = relay.draining.guard();
         let position = StreamPosition::starting_at(subscription.from);
         let resume = move |position, subscriber| {
             let _drain_guard = &drain_guard;
-            let (node, task_relay, subscription) =
-                (node.clone(), Arc::clone(&relay), subscription.clone());
+            let node = node.clone();
+            let task_relay = Arc::clone(&relay);
+            let subscription = subscription.clone();
             relay.spawner.spawn(move || async move {
                 node.resume(&task_relay, subscription, position, subscriber).await
             });
@@ -161,8 +163,10 @@ impl Node {
         let environment = &self.inner.environment;
         let is_late = environment.has_seeded_bug(SeededBug::RelaysOneTooLate);
         let from = position.next.map(|next| if is_late { next.next() } else { next });
-        let (session, watch) = (original.session, subscriber.monitor());
+        let session = original.session;
+        let watch = subscriber.monitor();
         let subscription = Subscription { from, ..original };
+
         let is_known = |owner| relay.other_nodes().iter().any(|peer| peer.address == owner);
         let resumed = async {
             let reason = loop {
@@ -176,7 +180,7 @@ impl Node {
                     Err(NodeError::OwnedElsewhere { owner, .. }) if is_known(owner) => {
                         break EndReason::Moved;
                     }
-                    Err(NodeError::Overloaded(it)) if it.is_permanent() => {
+                    Err(NodeError::Overloaded(overload)) if overload.is_permanent() => {
                         break EndReason::MemoryBudget;
                     }
                     Err(_) if relay.is_draining() => break EndReason::Draining,
@@ -195,7 +199,8 @@ impl Relay {
     /// subscriber, and disconnects the subscriber if it stalls. The owner cannot detect a stall
     /// because it does not see the socket.
     async fn serve_segment(&self, session: SessionId, mut call: Call, subscriber: FrameSender) {
-        let (environment, watch) = (&self.link_context.environment, subscriber.monitor());
+        let environment = &self.link_context.environment;
+        let watch = subscriber.monitor();
         let forwarding = async {
             let forwarding = async {
                 self.forward_frames(session, &mut call, subscriber).await;

@@ -42,15 +42,15 @@ impl Batch {
     /// different node may turn out to own the session.
     fn clear_redirects(&mut self) {
         for (_, verdict) in &mut self.0 {
-            verdict.take_if(|it| matches!(it, UpdateVerdict::OwnedElsewhere(..)));
+            verdict.take_if(|verdict| matches!(verdict, UpdateVerdict::OwnedElsewhere(..)));
         }
     }
 
     /// Returns one verdict per update, in order, combining those decided on this node with those
     /// returned by the session's owner. Updates without a verdict get `OutcomeUnknown`.
     fn into_verdicts(self, from_owner: Option<UpdateVerdicts>) -> UpdateVerdicts {
-        let persistence = from_owner.as_ref().and_then(|it| it.persistence);
-        let mut owner_verdicts = from_owner.into_iter().flat_map(|it| it.verdicts);
+        let persistence = from_owner.as_ref().and_then(|reply| reply.persistence);
+        let mut owner_verdicts = from_owner.into_iter().flat_map(|reply| reply.verdicts);
         let verdicts = self.0.into_iter().map(|(_, slot)| {
             slot.or_else(|| owner_verdicts.next()).unwrap_or(UpdateVerdict::OutcomeUnknown)
         });
@@ -74,9 +74,10 @@ impl Node {
                     if let Owner::Peer(peer) = owner {
                         // Query the owner even if no updates remain, because the session may not be
                         // visible to this caller.
-                        batch.decide(&UpdateVerdict::OwnedElsewhere(session, peer.address), |it| {
-                            it.propagation == Propagation::LocalOnly
-                        });
+                        batch.decide(
+                            &UpdateVerdict::OwnedElsewhere(session, peer.address),
+                            |update| update.propagation == Propagation::LocalOnly,
+                        );
                     }
                     self.request_owner(
                         relay,
@@ -100,7 +101,7 @@ impl Node {
             };
             if matches!(failure, RelayError::NoResponse(_))
                 && !self.inner.environment.has_seeded_bug(SeededBug::RetriesUnkeyedUpdates)
-                && batch.decide(&UpdateVerdict::OutcomeUnknown, |it| it.source.is_none())
+                && batch.decide(&UpdateVerdict::OutcomeUnknown, |update| update.source.is_none())
             {
                 return Ok(batch.into_verdicts(None));
             }

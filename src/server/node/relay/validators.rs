@@ -55,8 +55,8 @@ impl ValidatorRegistry {
         environment: &Environment,
         placement: Placement,
     ) -> Option<Self> {
-        let (keys, evidence) =
-            (environment.keys.clone()?, Evidence::new(environment.recorder.clone()));
+        let keys = environment.keys.clone()?;
+        let evidence = Evidence::new(environment.recorder.clone());
         let local_validator = keys.signer.clone().map(|signer| {
             let local_validator = Validator::new(
                 environment.clone(),
@@ -88,8 +88,8 @@ impl Relay {
     /// Returns the keys, evidence record and callback that sessions need to collect validators'
     /// signatures on their solutions, or `None` if this node has no validator list.
     pub(crate) fn coordinator_context(self: &Arc<Self>) -> Option<CoordinatorContext> {
-        let (ValidatorRegistry { keys, evidence, .. }, relay) =
-            (self.validator_registry.as_ref()?, Arc::clone(self));
+        let ValidatorRegistry { keys, evidence, .. } = self.validator_registry.as_ref()?;
+        let relay = Arc::clone(self);
         let call_validator: CallValidator = Arc::new(move |validator, session, request| {
             let relay = Arc::clone(&relay);
             Box::pin(async move { relay.call_validator(validator, session, request).await })
@@ -106,8 +106,8 @@ impl Relay {
     /// Signs this node's connection key with its validator key, to prove to other nodes that it is
     /// that validator. Returns `None` if it is not a validator.
     pub(super) fn sign_identity(&self) -> Option<ValidatorSignature> {
-        let (registry, own) =
-            (self.validator_registry.as_ref()?, self.store.health.membership()?.own);
+        let registry = self.validator_registry.as_ref()?;
+        let own = self.store.health.membership()?.own;
         Some(registry.keys.signer.as_ref()?.sign(&registry.identity_message(own.key?)))
     }
 
@@ -135,11 +135,15 @@ impl Relay {
             .timeout(self.link_context.lease, self.request(peer, Operation::Identify))
             .await;
         let Some(Some(Response::Identity(signed))) = response else { return };
+
         let message = registry.identity_message(peer.key);
         let claims_validator = signed.is_some();
-        let verified = signed
-            .filter(|it| registry.keys.validators.verify(&it.validator, &message, &it.signature));
-        let (others, mut identities) = (self.other_nodes(), registry.identities());
+        let verified = signed.filter(|signed| {
+            registry.keys.validators.verify(&signed.validator, &message, &signed.signature)
+        });
+
+        let others = self.other_nodes();
+        let mut identities = registry.identities();
         identities.retain(|key, _| others.iter().any(|other| other.key == Some(*key)));
         let is_impostor = claims_validator && verified.is_none();
         if identities.insert(peer.key, verified.map(|signed| signed.validator)).is_none()
@@ -167,6 +171,7 @@ impl Relay {
             recorder.trace(session, || Some((Role::Validator, Role::Coordinator, reply.label())));
             return Some(reply);
         }
+
         if let Some(peer) = self.validator_contact(name) {
             match self.request(peer, Operation::Validator(session, request.clone())).await {
                 Some(Response::Validator(reply)) => return Some(reply),
@@ -175,6 +180,7 @@ impl Relay {
                 _ => registry.identities().remove(&peer.key),
             };
         }
+
         match self
             .request(self.discover_validator(name).await?, Operation::Validator(session, request))
             .await?
@@ -244,8 +250,9 @@ impl Node {
     /// Returns the validators that this node has seen sign contradictory votes. The votes are
     /// included only if the caller can read all tenants' sessions.
     pub fn contradictions(&self) -> Vec<Contradiction> {
-        let mut cases =
-            self.validator_registry().map_or_else(Vec::new, |(_, it)| it.evidence.contradictions());
+        let mut cases = self
+            .validator_registry()
+            .map_or_else(Vec::new, |(_, registry)| registry.evidence.contradictions());
         if !(self.caller.can_access_all() && self.caller.has_permission(Permission::Read)) {
             for case in &mut cases {
                 case.votes.clear();

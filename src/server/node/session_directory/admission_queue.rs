@@ -126,6 +126,7 @@ impl SessionDirectory {
             imported,
             checkpoint,
         } = open;
+
         let vector_bytes = SESSION_VECTORS * 8 * solver.order() as u64;
         // `hybrid` adapts to the free memory. An explicit method cannot, but a persisted session
         // can wait for capacity.
@@ -145,6 +146,7 @@ impl SessionDirectory {
             self.capacity.max_memory_bytes.saturating_sub(memory_bytes + vector_bytes);
         let node_bytes = free_bytes_in(&Pool::Node).max(alone_bytes.min(2 * memory_bytes));
         let max_solver_bytes = node_bytes.min(quota.as_ref().map_or(u64::MAX, free_bytes_in));
+
         let session = match &restored {
             Some(restored) => restored.session,
             None => SessionId::from_random_bits(self.session_ids.random()),
@@ -165,6 +167,7 @@ impl SessionDirectory {
             stored: stored.as_ref().map(Arc::downgrade).unwrap_or_default(),
         };
         let handle = Arc::new((self.start_session)(seed));
+
         self.opened_total += 1;
         let entry = Entry {
             handle,

@@ -48,7 +48,7 @@ pub(crate) struct EvictedEntry {
 impl EvictedEntry {
     fn scope(&self) -> Scope {
         let (tenant, session) =
-            self.status.as_ref().map(|it| (it.tenant.clone(), it.session_id)).unzip();
+            self.status.as_ref().map(|status| (status.tenant.clone(), status.session_id)).unzip();
         Scope { tenant, session, origin: None }
     }
 }
@@ -105,14 +105,16 @@ impl SessionDirectory {
             .recorder
             .record_in(&entry.handle.scope, Event::SessionEvicted { session, memory_bytes });
         self.remove_entry(session);
+
         if is_deleted {
             // The session was already evicting itself when the deletion arrived, so its records
             // remain.
-            return self
-                .delete_stored
-                .iter()
-                .for_each(|store| store.do_send(DeleteStored(session)));
+            if let Some(store) = &self.delete_stored {
+                store.do_send(DeleteStored(session));
+            }
+            return;
         }
+
         let EvictedSession { status, expires_after } = evicted;
         let expires = self.environment.clock.now().after(expires_after);
         // Remember the size that the session grew to, so that it is not restored until a node has
@@ -129,6 +131,7 @@ impl SessionDirectory {
                 overload,
             }
         });
+
         let status = Some(Box::new(status));
         self.evicted.insert(
             session,
@@ -181,6 +184,7 @@ impl SessionDirectory {
             };
             self.evicted.entry(session).or_insert_with(unknown);
         }
+
         let may_be_elsewhere = self.release_all.is_some() && self.is_draining;
         let Some(evicted) = self.evicted.get_mut(&session) else {
             return if may_be_elsewhere {
@@ -189,6 +193,7 @@ impl SessionDirectory {
                 SessionLookup::NotFound
             };
         };
+
         let is_new = evicted.restore_waiters.is_none();
         let claim = is_new.then(|| {
             RestoreClaim::new(session, evicted.shortfall.take(), ctx.address().recipient())
@@ -349,6 +354,7 @@ impl Handler<RestoreFailed> for SessionDirectory {
         let RestoreFailed { session, error } = message;
         let Some(evicted) = self.evicted.get_mut(&session) else { return };
         let waiters = evicted.restore_waiters.take();
+
         match &error {
             RestoreError::NoCapacity(shortfall) => evicted.shortfall = Some(shortfall.clone()),
             RestoreError::Rejected(_) | RestoreError::Store(_) => {}
@@ -363,7 +369,8 @@ impl Handler<RestoreFailed> for SessionDirectory {
             }
             RestoreError::Missing => {
                 let entry = self.evicted.remove(&session);
-                if let Some(entry) = entry.filter(|it| it.status.is_some() && !it.is_reported_lost)
+                if let Some(entry) =
+                    entry.filter(|entry| entry.status.is_some() && !entry.is_reported_lost)
                 {
                     self.environment
                         .recorder
@@ -376,6 +383,7 @@ impl Handler<RestoreFailed> for SessionDirectory {
                 self.names.disown(session);
             }
         }
+
         if let Some(waiters) = waiters {
             waiters.notify(&Err(error));
         }

@@ -29,8 +29,11 @@ impl Pool {
                 Overload::Quota(QuotaError { kind: QuotaKind::Sessions, limit, needed: 1 })
             }
             (Self::Tenant(_), Overload::Memory { needed_bytes, limit_bytes, .. }) => {
-                let (limit, needed) = (limit_bytes, needed_bytes);
-                Overload::Quota(QuotaError { kind: QuotaKind::Memory, limit, needed })
+                Overload::Quota(QuotaError {
+                    kind: QuotaKind::Memory,
+                    limit: limit_bytes,
+                    needed: needed_bytes,
+                })
             }
         }
     }

@@ -68,6 +68,7 @@ impl Handler<SyncName> for SessionStore {
         let names =
             self.names.upgrade().ok_or_else(|| StorageError::new("the node has stopped"))?;
         let before = self.complete_period();
+
         // No other session can have an internal ID as its name.
         let is_unique = key.name.as_internal_id().is_some();
         // A node that has handed its sessions over would undo the binding of their new owner.
@@ -81,6 +82,7 @@ impl Handler<SyncName> for SessionStore {
             NameChange::Release(_) => true,
         });
         let mut binding = self.apply_name(&key, change)?;
+
         // A binding that was found or repeated needs no renewal: an erasure would have removed it, and a
         // failover changes the connection. A former primary that is cut off makes the renewals fail.
         let is_found = binding.is_some() && !matches!(change, Some(NameChange::Bind { .. }));
@@ -92,11 +94,13 @@ impl Handler<SyncName> for SessionStore {
             }
             () => self.has_been_complete(before, ctx),
         };
+
         // The name may have been free only because the store has just lost it.
         if let Some(NameChange::Bind { binding: new, .. }) = change.filter(|_| !is_final) {
             change = Some(NameChange::Release(new.session));
             binding = self.apply_name(&key, change)?;
         }
+
         let lookup = NameLookup { binding, is_final };
         names.observe(&key, change, lookup);
         Ok(lookup)

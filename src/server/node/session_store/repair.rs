@@ -34,17 +34,20 @@ impl SessionStore {
         let changed = self.storage.verify_owned(ownership);
         self.report_discarded();
         let changed = changed.map_err(|error| self.classify_error(error))?;
+
         // This precedes the rewrites, so that no session is stored without its name.
         let repeated = self.repeat_deletions();
         let repeated = repeated.and_then(|()| self.confirm_deletions(ownership));
         let repeated = repeated.and_then(|()| self.rebind_names(&changed));
         self.report_changes(changed);
         repeated.map_err(|error| self.classify_error(error))?;
+
         self.is_verify_due = false;
         self.verified_at = self.now();
         if is_confirmed {
             self.health.with_lease(LeaseState::confirm_ownership);
         }
+
         let is_news = run.and_then(|run| self.health.with_lease(|state| state.record_repair(run)));
         // The other nodes are waiting for this renewal.
         if is_news == Some(true) && self.lease.as_ref().is_some_and(Lease::renew) {

@@ -42,8 +42,8 @@ impl UnwrittenCheckpoints {
     }
 
     pub(crate) fn retain(&mut self, checkpoint: StorageWrite) {
-        let retained = self.latest.values().filter_map(|it| it.checkpoint.as_ref());
-        if retained.map(|it| it.record().len()).sum::<usize>() >= MAX_BYTES {
+        let retained = self.latest.values().filter_map(|entry| entry.checkpoint.as_ref());
+        if retained.map(|write| write.record().len()).sum::<usize>() >= MAX_BYTES {
             self.forget(checkpoint.session());
         } else if let Some(entry) = self.latest.get_mut(&checkpoint.session()) {
             entry.checkpoint = Some(checkpoint);
@@ -52,7 +52,7 @@ impl UnwrittenCheckpoints {
 
     /// Returns whether the session has left memory with a checkpoint that is not stored yet.
     pub(crate) fn is_waiting(&self, session: SessionId) -> bool {
-        self.latest.get(&session).is_some_and(|it| it.close_marker.is_some())
+        self.latest.get(&session).is_some_and(|entry| entry.close_marker.is_some())
     }
 
     /// Takes the writes of all such sessions, for another attempt.

@@ -52,27 +52,31 @@ impl LimitStates {
         finality: Finality,
     ) -> Result<Option<WatchedOutputs>, MemoryError> {
         let values = shared.0.values.iter();
-        let new_alerts = values
-            .filter(|it| it.state != LimitState::Within && !self.alerts.contains_key(&it.name));
-        let alert_bytes = bytes(new_alerts.map(|it| &it.name).chain(self.alerts.keys()));
+        let new_alerts = values.filter(|output| {
+            output.state != LimitState::Within && !self.alerts.contains_key(&output.name)
+        });
+        let alert_bytes = bytes(new_alerts.map(|output| &output.name).chain(self.alerts.keys()));
         let frame_bytes = if self.reports_only_changes { alert_bytes } else { shared.1.bytes() };
         let mut memory = node.reserve(Purpose::Response, frame_bytes)?;
         self.alerts_memory.resize(alert_bytes)?;
         let outputs = self.update(shared, finality);
         self.alerts_memory.shrink_to(bytes(self.alerts.keys()));
         Ok(outputs.map(|outputs| {
-            memory.shrink_to(bytes(outputs.iter().map(|it| &it.name)));
+            memory.shrink_to(bytes(outputs.iter().map(|output| &output.name)));
             WatchedOutputs { outputs, memory: Some(Arc::new(memory)) }
         }))
     }
 
     fn update(&mut self, shared: &SharedOutputs, finality: Finality) -> Option<Vec<OutputValue>> {
-        let (result, previous) = (&shared.0, self.previous.replace(Arc::clone(shared)));
+        let result = &shared.0;
+        let previous = self.previous.replace(Arc::clone(shared));
         let mut remaining = std::mem::take(&mut self.alerts);
         // Otherwise every update could make all outputs uncertain for a moment.
         let defers_doubt =
             self.reports_only_changes && finality == Finality::Provisional && previous.is_some();
-        let (mut outputs, mut has_changed) = (vec![], false);
+
+        let mut outputs = vec![];
+        let mut has_changed = false;
         for output in &result.values {
             let before = remaining.remove(&output.name).unwrap_or(LimitState::Within);
             let state = match output.state_after(before, self.dead_band) {
@@ -87,12 +91,15 @@ impl LimitStates {
                 outputs.push(OutputValue { state, ..output.clone() });
             }
         }
+
         has_changed |= !remaining.is_empty();
         outputs.extend(
             remaining.into_keys().filter(|_| self.reports_only_changes).map(OutputValue::cleared),
         );
-        let is_repeated = previous.as_deref().is_some_and(|(it, _)| {
-            it.system_version == result.system_version && (it.converged || it == result)
+
+        let is_repeated = previous.as_deref().is_some_and(|(earlier, _)| {
+            earlier.system_version == result.system_version
+                && (earlier.converged || earlier == result)
         });
         let has_new_values = !self.reports_only_changes && !is_repeated;
         (previous.is_none() || has_changed || has_new_values).then_some(outputs)

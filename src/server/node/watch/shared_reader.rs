@@ -65,7 +65,9 @@ impl SharedReaders {
         let mut readers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         readers.retain(|reader| reader.strong_count() > 0);
         let mut query_slot = Arc::default();
-        for reader in readers.iter().filter_map(Weak::upgrade).filter(|it| it.session == session) {
+        for reader in
+            readers.iter().filter_map(Weak::upgrade).filter(|reader| reader.session == session)
+        {
             if reader.outputs == *outputs && reader.share == share {
                 return Ok(reader);
             }
@@ -101,7 +103,8 @@ impl SharedReader {
     /// Returns the result of a query that began after this call. The caller of `node` must already
     /// be authorized to read the session, because the query may be that of another caller.
     pub(crate) async fn read(&self, node: &Node) -> Result<SharedOutputs, NodeError> {
-        let (begun, clock) = (self.queries.load(Ordering::SeqCst), &node.inner.environment.clock);
+        let begun = self.queries.load(Ordering::SeqCst);
+        let clock = &node.inner.environment.clock;
         let mut latest = self.latest.lock().await;
         if let Some(reading) = &*latest {
             if reading.number >= begun {
@@ -113,7 +116,7 @@ impl SharedReader {
         let number = self.queries.fetch_add(1, Ordering::SeqCst);
         let node = node.at_least(None);
         let previous_bytes =
-            latest.as_ref().and_then(|it| Some(it.result.as_ref().ok()?.1.bytes()));
+            latest.as_ref().and_then(|reading| Some(reading.result.as_ref().ok()?.1.bytes()));
         let read = node.reserved_outputs(self.session, self.outputs.clone(), previous_bytes);
         let result = Box::pin(read).await.map(Arc::new);
         latest.insert(Reading { number, finished_at: clock.now(), result }).result.clone()

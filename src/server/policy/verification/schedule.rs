@@ -131,15 +131,24 @@ mod tests {
     #[test]
     fn interval_grows_on_success_and_shrinks_on_failure() {
         let mut schedule = Schedule::every(DEFAULT_INTERVAL, 1.0);
-        assert!(!schedule.is_due(99) && schedule.is_due(100));
+        assert!(!schedule.is_due(99));
+        assert!(schedule.is_due(100));
         schedule.record_check(103, true);
-        assert!(!schedule.is_due(212) && schedule.is_due(213));
-        (0..50).for_each(|_| schedule.record_check(1_000, true));
-        assert!(!schedule.is_due(1_199) && schedule.is_due(1_200));
-        (0..50).for_each(|_| schedule.record_check(2_000, false));
-        assert!(!schedule.is_due(2_049) && schedule.is_due(2_050));
+        assert!(!schedule.is_due(212));
+        assert!(schedule.is_due(213));
+        for _ in 0..50 {
+            schedule.record_check(1_000, true);
+        }
+        assert!(!schedule.is_due(1_199));
+        assert!(schedule.is_due(1_200));
+        for _ in 0..50 {
+            schedule.record_check(2_000, false);
+        }
+        assert!(!schedule.is_due(2_049));
+        assert!(schedule.is_due(2_050));
         schedule.record_check(2_050, true);
-        assert!(!schedule.is_due(2_104) && schedule.is_due(2_105));
+        assert!(!schedule.is_due(2_104));
+        assert!(schedule.is_due(2_105));
     }
 
     #[test]
@@ -154,7 +163,8 @@ mod tests {
 
     #[test]
     fn checks_stay_within_their_time_budget() {
-        let (mut budget, mut checks) = (CheckBudget::default(), 0u32);
+        let mut budget = CheckBudget::default();
+        let mut checks = 0u32;
         for _ in 0..10_000 {
             budget.record_work(Duration::from_micros(50));
             if budget.allows_check() {

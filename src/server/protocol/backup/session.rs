@@ -132,6 +132,7 @@ impl BackupSession {
             feeds: self.feeds.iter().map(BackupFeed::decode).collect::<Result<_, _>>()?,
             ..self.options.stream_options()?
         };
+
         let last_activity = parse_time(&self.last_activity)?;
         let mut reports = self.reports.decode()?;
         reports.members = decode_members(self.members, &reports, last_activity);
@@ -144,6 +145,7 @@ impl BackupSession {
             accepted: self.idempotency_keys.decode(),
             reports,
         };
+
         Ok(SessionRecord {
             session: self.internal_id.parse().map_err(BackupError::invalid)?,
             tenant: Tenant::new(&self.tenant),

@@ -38,8 +38,8 @@ impl LineBuffer {
     pub fn feed(&mut self, chunk: &[u8], mut on_line: impl FnMut(Line<'_>)) {
         let mut rest = chunk;
         while let Some(end) = memchr::memchr(b'\n', rest) {
-            let (text, after) = (&rest[..end], &rest[end + 1..]);
-            rest = after;
+            let text = &rest[..end];
+            rest = &rest[end + 1..];
             if self.partial.is_empty() && !self.overflowed {
                 self.line_count += 1;
                 emit(self.line_count, self.max_bytes, text, &mut on_line);
@@ -96,7 +96,8 @@ mod tests {
     type Lines = Vec<(u64, Option<String>)>;
 
     fn lines(max_bytes: usize, chunks: &[&[u8]]) -> Lines {
-        let (mut buffer, mut found) = (LineBuffer::new(max_bytes), vec![]);
+        let mut buffer = LineBuffer::new(max_bytes);
+        let mut found = vec![];
         let mut collect = |line: Line<'_>| {
             let text = line.text.map(|text| String::from_utf8_lossy(text).into_owned());
             found.push((line.number, text));

@@ -43,6 +43,7 @@ impl CostUpdate {
         let archive = Archive::open(archive).map_err(|error| malformed(&error))?;
         let mut arrays = NpzReader { archive, errors: FieldErrors::default(), edits: 0 };
         arrays.check_names();
+
         let edits = Edits::<()> {
             delta_costs: Some(arrays.read_vector(["delta_indices", "delta_values"])),
             set_costs: Some(arrays.read_vector(["b_indices", "b_values"]).into()),
@@ -59,6 +60,7 @@ impl CostUpdate {
         if !arrays.errors.is_empty() {
             return Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &arrays.errors));
         }
+
         // The lengths have been checked.
         let ((), delta, counts) = edits.validate(MAX_EDITS, &mut Findings::default());
         let key = source.as_ref().map(|source| source.key.clone());

@@ -54,6 +54,7 @@ impl Receipt {
         } else {
             ProblemKind::InvalidCosts
         };
+
         let mut field_errors = FieldErrors::default();
         for error in errors {
             field_errors.push(self.locate(error, values));
@@ -62,6 +63,7 @@ impl Receipt {
         for (entry, error) in problem.errors.iter_mut().zip(errors) {
             entry.current = current_value(&error.error).filter(|_| values == CurrentValues::Shown);
         }
+
         match (kind, values) {
             (ProblemKind::StaleCosts, CurrentValues::Hidden) => problem.with_hint(
                 "omit `old_value` to overwrite unconditionally, or use a key with the `read` \
@@ -80,6 +82,7 @@ impl Receipt {
         // A suggestion would let a caller who may not read the system enumerate its names.
         let closest = error.closest.clone().filter(|_| values == CurrentValues::Shown);
         let error = &NetworkError { closest, ..error.clone() };
+
         let index = error.index;
         let edit = match error.field {
             NetworkField::BEdits => self.locate_edit(UpdateField::B, index, "index"),
@@ -97,6 +100,7 @@ impl Receipt {
             NetworkField::AddEdges => "/add_edges".to_owned(),
             NetworkField::Selection => format!("/local_costs/indices/{index}"),
         };
+
         let pointer = format!("{}{edit}", self.pointer);
         let mut problem = Problem::from_network_error(ProblemKind::InvalidCosts, pointer, error);
         if error.field == NetworkField::AddEdges {
@@ -194,6 +198,7 @@ impl Receipt {
         let row = if *field == UpdateField::Entries { "row" } else { "index" };
         let pointer_to = |part: &str| self.locate_edit(*field, *index, part);
         let is_hidden = values == CurrentValues::Hidden;
+
         let (pointer, expected, found) = match error {
             EditError::Stale { expected, .. } if is_hidden => {
                 (pointer_to("old_value"), "the current value".to_owned(), expected.to_string())
@@ -275,6 +280,7 @@ mod tests {
         let row = EditError::RowOutOfRange { row: 9, order: 3 };
         let overflow = EditError::Overflow { current: f64::MAX, added: f64::MAX };
         let stale = EditError::Stale { current: 1.5, expected: 2.5 };
+
         let problem = receipt.edit_problem(
             &[
                 update_error(UpdateField::B, 1, row),
@@ -292,6 +298,7 @@ mod tests {
             ],
             CurrentValues::Shown,
         );
+
         assert_eq!(problem.kind, ProblemKind::InvalidCosts);
         assert_eq!(
             pointers(&problem),

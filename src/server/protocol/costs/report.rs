@@ -99,6 +99,7 @@ impl ReportBody {
         if self.signature.is_some() && self.timestamp.is_none() {
             findings.reject("/timestamp", "the timestamp covered by `signature`", "nothing");
         }
+
         let mut report = CostReport {
             agent: self.node_id,
             sent_at: self.timestamp.and_then(|time| to_microseconds(time, findings)),
@@ -108,6 +109,7 @@ impl ReportBody {
             time_to_live: self.time_to_live_ms.map(Duration::from),
             ..CostReport::default()
         };
+
         if let Some(text) = self.signature {
             report.signature = text.parse().ok().map(|signature: Signature| signature.0.into());
             if report.signature.is_none() {
@@ -115,6 +117,7 @@ impl ReportBody {
                 findings.reject("/signature", expected, describe_string(&text));
             }
         }
+
         match self.local_costs.map(|costs| (costs.check("local_costs", findings), costs)) {
             Some((count, _)) if count > MAX_EDITS => {
                 findings.reject("", format!("at most {MAX_EDITS} costs"), count.to_string());
@@ -238,7 +241,7 @@ impl Receipt {
             ReportError::Reported(entries) => self
                 .problem(
                     ProblemKind::ReportedCosts,
-                    entries.into_iter().map(|it| self.reported_entry_error(it)),
+                    entries.into_iter().map(|entry| self.reported_entry_error(entry)),
                 )
                 .with_hint(
                     "send a `cost_report`, or have these agents send one with `\"withdraw\": true`",

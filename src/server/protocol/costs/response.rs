@@ -104,6 +104,7 @@ impl<'a> CostAcknowledgement<'a> {
             Some(UpdateKey::Id(id)) => (None, Some(&**id)),
             None => (None, None),
         };
+
         let (status, position, persistence, problem) = match outcome {
             CostOutcome::Accepted(_, persistence) => ("accepted", None, *persistence, None),
             CostOutcome::Duplicate(_, persistence) => ("duplicate", None, *persistence, None),
@@ -119,6 +120,7 @@ impl<'a> CostAcknowledgement<'a> {
             Some(Persistence::NotDurable) => (Some("not_durable"), None),
             None => (None, None),
         };
+
         Self {
             r#type: "cost_acknowledgement",
             line,
@@ -156,6 +158,7 @@ impl<'a> CostAcknowledgement<'a> {
             settled,
             warnings,
         } = *self;
+
         let mut object = JsonObject::open(out);
         object.plain_text("type", r#type.as_bytes());
         line.map(|line| object.integer("line", line));

@@ -367,11 +367,13 @@ mod tests {
             ),
             (r#"{"matrix_updates": [], "propagation_depth": -1}"#, &["/propagation_depth"]),
         ];
+
         for (text, expected) in cases {
             let found = field_errors(text);
             let pointers: Vec<&str> = found.iter().map(|(pointer, _)| pointer.as_str()).collect();
             assert_eq!(pointers, expected, "{text}: {found:?}");
         }
+
         let problem = read_line(br#"{"matrix_updates": []}"#, None).unwrap_err().problem;
         assert_eq!(problem.errors[0].pointer, "/session_id");
         let problem = read_line(b"{\"\xff\": 1}", None).unwrap_err().problem;
@@ -391,7 +393,9 @@ mod tests {
 
     /// Encodes an update as JSON. Its additions must precede its assignments.
     fn to_json(delta: &Update) -> String {
-        let (mut indices, mut values, mut assignments) = (vec![], vec![], vec![]);
+        let mut indices = vec![];
+        let mut values = vec![];
+        let mut assignments = vec![];
         for edit in delta.b().iter() {
             match edit.change {
                 Change::Add(value) => {
@@ -403,6 +407,7 @@ mod tests {
                 })),
             }
         }
+
         let entries = delta.entries();
         let entries = entries.iter().map(|edit| match edit.change {
             Change::Set(value) => serde_json::json!({
@@ -412,6 +417,7 @@ mod tests {
             Change::Add(_) => unreachable!("the generator only assigns to matrix entries"),
         });
         let entries: Vec<_> = entries.collect();
+
         serde_json::json!({
             "delta_costs": {"indices": indices, "values": values},
             "b_updates": assignments,

@@ -273,7 +273,8 @@ impl EntrySelection {
     /// # Errors
     /// Returns a problem that lists the out-of-range entries by JSON pointer.
     pub fn check(&self, unknowns: usize) -> Result<Vec<usize>, Problem> {
-        let (mut indices, mut errors) = (vec![], FieldErrors::default());
+        let mut indices = vec![];
+        let mut errors = FieldErrors::default();
         for (index, entry) in self.entries.iter().enumerate() {
             if let &Id::Index(entry) = entry
                 && entry < unknowns

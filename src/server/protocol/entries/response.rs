@@ -124,9 +124,12 @@ pub fn to_json(result: &ComputedEntries) -> Vec<u8> {
             None,
         ),
         EntriesSource::System { ref setup, setup_elapsed } => {
-            let (touched_entries, elapsed_ms) =
-                (setup.touched_entries, milliseconds(setup_elapsed));
-            (None, Some(EntriesSetup { summary: &setup.description, touched_entries, elapsed_ms }))
+            let setup = EntriesSetup {
+                summary: &setup.description,
+                touched_entries: setup.touched_entries,
+                elapsed_ms: milliseconds(setup_elapsed),
+            };
+            (None, Some(setup))
         }
     };
     to_vec(&EntriesResponse {

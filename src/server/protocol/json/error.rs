@@ -42,7 +42,9 @@ impl FieldErrors {
 
     /// Turns the pointers into an object into those of query parameters.
     pub fn point_into_query(&mut self) {
-        self.list.iter_mut().for_each(|error| error.pointer = error.pointer.replacen('/', "?", 1));
+        for error in &mut self.list {
+            error.pointer = error.pointer.replacen('/', "?", 1);
+        }
     }
 
     pub fn is_empty(&self) -> bool {

@@ -59,6 +59,7 @@ impl Query {
                 }
                 continue;
             };
+
             let (_, rules) = &known.fields[position];
             match (&rules.array, &rules.string, object.entry(name).or_insert(Value::Null)) {
                 (Some(array), None, Value::Array(items)) => {

@@ -87,7 +87,9 @@ impl Rules {
         let types = one_or_more(&schema["type"]);
         if types.is_empty() {
             let choices = ["anyOf", "oneOf"].iter().flat_map(|name| one_or_more(&schema[name]));
-            choices.for_each(|choice| self.add(choice));
+            for choice in choices {
+                self.add(choice);
+            }
         }
         for name in types.iter().filter_map(Value::as_str) {
             match name {

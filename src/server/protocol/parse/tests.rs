@@ -92,11 +92,13 @@ fn syntax_errors_have_a_position() {
         "{} 2",
         r#"{"unknown": [{"a/b": [1, nul]}]}"#,
     ];
+
     let details = texts.map(|text| {
         let problem = parse(text).unwrap_err();
         assert_eq!(problem.kind, ProblemKind::MalformedBody, "{text}");
         format!("{}: {}", problem.errors[0].pointer, problem.detail)
     });
+
     insta::assert_snapshot!(details.join("\n"), @r#"
     : unexpected end of input while parsing a value at line 1, column 1
     : trailing comma, found `}` at line 1, column 13

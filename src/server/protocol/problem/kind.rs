@@ -388,7 +388,9 @@ mod tests {
 
     #[test]
     fn every_stop_reason_has_a_matching_problem_kind() {
-        let (method, iteration, evidence) = (MethodName::Cg, 1, String::new());
+        let method = MethodName::Cg;
+        let iteration = 1;
+        let evidence = String::new();
         let stops = [
             StopReason::IterationLimit { max_iterations: 1, residual_norm: 1.0 },
             StopReason::Breakdown { method, iteration, quantity: "" },
@@ -410,11 +412,13 @@ mod tests {
             StopReason::OutOfMemoryBudget { needed_bytes: 2, limit_bytes: 1 },
             StopReason::Corrupted { rows: 1, first_row: 0 },
         ];
+
         for stop in stops {
             let error = Error::from(Diagnosis::Stopped(stop));
             let kind = ProblemKind::from_solver_error(&error);
             assert_eq!(kind.code(), error.kind().code().replace('_', "-"));
         }
+
         let internal = EndReason::InternalError.as_str().replace('_', "-");
         assert_eq!(ProblemKind::Internal.code(), internal);
     }

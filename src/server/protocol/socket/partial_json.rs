@@ -62,6 +62,7 @@ mod tests {
         assert!(!text.push("}"));
         let whole = text.take();
         assert!(whole.starts_with("{\n") && whole.ends_with("}\n"), "{whole}");
-        assert!(text.is_empty() && !text.push("7"));
+        assert!(text.is_empty());
+        assert!(!text.push("7"));
     }
 }

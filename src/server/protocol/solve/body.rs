@@ -79,6 +79,7 @@ impl SolveBody {
                 "treated as `mesh`: updates are always forwarded directly to the session's owner";
             findings.warn("/flow_nexus/swarm_topology", detail);
         }
+
         let top_level = Options {
             session_id: self.session_id,
             persistent: self.persistent,
@@ -88,6 +89,7 @@ impl SolveBody {
             ..Options::default()
         };
         top_level.apply("", &mut options, findings);
+
         if self.matrix.is_some() && self.edges.is_some() {
             findings.reject("/edges", "either `matrix` or `edges`", "both");
         }
@@ -100,10 +102,12 @@ impl SolveBody {
             outputs: validate_outputs(self.outputs.unwrap_or_default(), findings),
             b: self.vector.0.0,
         };
+
         let matrix = match self.matrix {
             Some(matrix) => Some(matrix.validate(findings)?),
             None => None,
         };
+
         options.warnings.extend(findings.take_warnings());
         let initial_guess = self.initial_guess.map(|Vector(guess)| guess.0);
         Some(ParsedSystem { matrix, definition, initial_guess, options })

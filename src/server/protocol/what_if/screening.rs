@@ -57,7 +57,9 @@ impl Screening {
     ) -> Result<Self, Problem> {
         let mut memory_bytes = Self::setup_bytes(&what_if, &request);
         let WhatIfRequest { cases, report, .. } = request;
-        let values = what_if.report_length(&report).map_err(|it| query_problem(&it, "/report"))?;
+        let values =
+            what_if.report_length(&report).map_err(|error| query_problem(&error, "/report"))?;
+
         let cases = match cases {
             Cases::Listed(cases) => cases,
             Cases::EachEdge => each_edge(&what_if)?,
@@ -68,6 +70,7 @@ impl Screening {
             let hint = "report `limits`, `largest_moves` or fewer outputs, or split the cases";
             return Err(invalid("/report", expected, found).with_hint(hint));
         }
+
         let started = Started {
             session_id,
             system_version,
@@ -76,18 +79,20 @@ impl Screening {
             base_violations: what_if.count_base(LimitState::Violated),
             base_undetermined: what_if.count_base(LimitState::Undetermined),
         };
+
         let line_bytes = case_bytes(&what_if, values, |name| name.len() as u64);
         // A buffer of text is copied when it grows.
         let case_bytes =
             case_bytes(&what_if, values, |name| name.len() as u64 + 2 * string_bytes(name));
         let chunk_cases = chunk_cases(&what_if, CHUNK_BYTES.min(limit_bytes / 4) / case_bytes);
         memory_bytes += case_bytes * chunk_cases.min(cases.len()) as u64;
+
         let with_violations = (report == Report::Limits).then_some(0);
-        let (cases, counts) = (cases.into_iter(), Counts { with_violations, ..Counts::default() });
+        let counts = Counts { with_violations, ..Counts::default() };
         Ok(Self {
             what_if,
             report,
-            cases,
+            cases: cases.into_iter(),
             chunk_cases,
             started,
             counts,
@@ -136,12 +141,15 @@ impl Screening {
     /// # Errors
     /// Fails if `cancel` is triggered.
     pub fn next_chunk(&mut self, cancel: &CancelToken) -> Result<Vec<WhatIfLine>, Problem> {
-        let (mut updates, mut cases) = (vec![], vec![]);
+        let mut updates = vec![];
+        let mut cases = vec![];
         for Case { name, update, counts } in self.cases.by_ref().take(self.chunk_cases) {
             cases.push((name, update.map(|update| updates.push(update)), counts));
         }
+
         let results = self.what_if.evaluate(&updates, &self.report, cancel);
         let mut results = results.map_err(|error| query_problem(&error, "/report"))?.into_iter();
+
         let counts = &mut self.counts;
         let mut lines = Vec::with_capacity(cases.len() + 1);
         for (name, parsed, edit_counts) in cases {
@@ -165,6 +173,7 @@ impl Screening {
                 }
             });
         }
+
         self.is_ended = self.cases.len() == 0;
         lines.extend(self.is_ended.then_some(WhatIfLine::WhatIfEnded(self.counts)));
         Ok(lines)
@@ -198,7 +207,7 @@ fn case_bytes(what_if: &WhatIf, values: usize, name_bytes: fn(&String) -> u64) -
     let label_bytes =
         network.labels().unwrap_or_default().iter().map(name_bytes).fold(24, u64::max);
     let outputs = what_if.base(&OutputSelection::All).expect("this selection names no output");
-    let longest = outputs.iter().map(|it| name_bytes(&it.name)).fold(label_bytes, u64::max);
+    let longest = outputs.iter().map(|output| name_bytes(&output.name)).fold(label_bytes, u64::max);
     let island_unknowns =
         if network.has_edges() { network.order().min(MAX_ISLAND_UNKNOWNS) } else { 0 };
     BYTES_PER_CASE

@@ -58,13 +58,15 @@ impl TlsLinks {
         let key = presented(
             private
                 .public_key()
-                .and_then(|it| parse_spki(&it))
+                .and_then(|spki| parse_spki(&spki))
                 .expect("the generated key is Ed25519"),
         );
         let certified_key =
             Arc::new(CertifiedKey::new(vec![[SPKI_PREFIX, &key.0].concat().into()], private));
+
         let provider = Arc::new(default_provider());
         let verifier = Arc::new(RawKeyVerifier(provider.signature_verification_algorithms));
+
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
             .expect("ring supports TLS 1.3")
@@ -73,13 +75,17 @@ impl TlsLinks {
             .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(
                 Arc::clone(&certified_key),
             )));
-        (client.alpn_protocols, client.resumption) = (vec![ALPN.to_vec()], Resumption::disabled());
+        client.alpn_protocols = vec![ALPN.to_vec()];
+        client.resumption = Resumption::disabled();
+
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .expect("ring supports TLS 1.3")
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(certified_key)));
-        (server.alpn_protocols, server.send_tls13_tickets) = (vec![ALPN.to_vec()], 0);
+        server.alpn_protocols = vec![ALPN.to_vec()];
+        server.send_tls13_tickets = 0;
+
         Self { key, client: Arc::new(client), server: Arc::new(server) }
     }
 
@@ -236,7 +242,8 @@ mod tests {
 
     #[tokio::test]
     async fn handshake_requires_possession_of_the_expected_key() {
-        let (one, other) = (TlsLinks::generate(), TlsLinks::generate());
+        let one = TlsLinks::generate();
+        let other = TlsLinks::generate();
         let impostor = TlsLinks::with_presented_key(|_| other.key());
         assert_eq!(handshake(&one, &other, other.key()).await, (true, Some(one.key())));
         assert!(!handshake(&one, &TlsLinks::generate(), other.key()).await.0);

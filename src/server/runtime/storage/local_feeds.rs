@@ -142,10 +142,12 @@ impl LocalFeeds {
         let batch =
             JournalRecord { feed: id.clone(), head, status, written_at: self.now(), entries };
         let feed = self.feeds.entry(id.clone()).or_default();
+
         if let Some(journal) = &mut self.journal {
             let session = journal_key(id);
             let is_live = status == Status::Live;
-            let journaled = feed.journaled.take().filter(|it| is_live && *it < MAX_FEED_BYTES);
+            let journaled =
+                feed.journaled.take().filter(|bytes| is_live && *bytes < MAX_FEED_BYTES);
             let (journaled, write) = match journaled {
                 Some(before) => {
                     let record = journal_to_bytes(&batch);
@@ -179,6 +181,7 @@ impl LocalFeeds {
             commit(&mut **journal, write)?;
             feed.journaled = Some(journaled);
         }
+
         feed.apply(batch);
         Ok(())
     }
@@ -193,13 +196,18 @@ impl FeedLog for LocalFeeds {
     ) -> Result<AppendResult, FeedError> {
         self.load()?;
         self.remove_expired()?;
-        let (feed, now) = (self.feeds.get(id), self.now());
+
+        let feed = self.feeds.get(id);
+        let now = self.now();
         let others = || self.feeds_of(&id.tenant, Status::Live).filter(|(other, _)| *other != id);
         if feed.is_none_or(|feed| feed.status == Status::Deleted) && others().count() >= MAX_FEEDS {
             return Err(FeedError::TooMany(id.name.clone()));
         }
+
         let mut head = feed.map_or(FeedPosition(now), |feed| feed.head);
-        let (mut by_key, mut added, mut outcomes) = (BTreeMap::new(), vec![], vec![]);
+        let mut by_key = BTreeMap::new();
+        let mut added = vec![];
+        let mut outcomes = vec![];
         for entry in entries {
             let known =
                 feed.and_then(|feed| feed.by_key.get(&entry.key)).or(by_key.get(&entry.key));
@@ -217,12 +225,14 @@ impl FeedLog for LocalFeeds {
                 }
             });
         }
+
         let added_bytes: usize = added.iter().map(StoredEntry::bytes).sum();
         let bytes = MAX_FEED_BYTES.min(feed.map_or(0, |feed| feed.bytes) + added_bytes);
         let total = bytes + others().map(|(_, other)| other.bytes).sum::<usize>();
         if !added.is_empty() && total as u64 > max_bytes {
             return Err(FeedError::OverQuota { max_bytes });
         }
+
         self.append_batch(id, head, Status::Live, added)?;
         Ok(AppendResult { head, outcomes })
     }
@@ -235,8 +245,10 @@ impl FeedLog for LocalFeeds {
             self.append_batch(id, head, status, vec![])?;
             return Ok(Page { head, entries: vec![] });
         };
-        let (mut entries, mut bytes) = (vec![], 0);
-        for stored in feed.entries.range(feed.entries.partition_point(|it| it.position <= after)..)
+        let mut entries = vec![];
+        let mut bytes = 0;
+        for stored in
+            feed.entries.range(feed.entries.partition_point(|stored| stored.position <= after)..)
         {
             let record = stored.entry.record.clone();
             entries.push(Entry { previous: stored.previous, position: stored.position, record });
@@ -283,7 +295,8 @@ impl Feed {
     /// Rebuilds a feed from its journal records.
     fn restore(stored: &StoredSession) -> Result<(FeedId, Self), RecordError> {
         let checkpoint: JournalRecord = journal_from_bytes(&stored.checkpoint)?;
-        let (id, mut feed) = (checkpoint.feed.clone(), Self::default());
+        let id = checkpoint.feed.clone();
+        let mut feed = Self::default();
         feed.apply(checkpoint);
         for record in &stored.updates {
             feed.apply(journal_from_bytes(record)?);
@@ -295,7 +308,9 @@ impl Feed {
         if batch.status == Status::Deleted {
             *self = Self { journaled: self.journaled, ..Self::default() };
         }
-        (self.head, self.status, self.written_at) = (batch.head, batch.status, batch.written_at);
+        self.head = batch.head;
+        self.status = batch.status;
+        self.written_at = batch.written_at;
         for stored in batch.entries {
             self.bytes += stored.bytes();
             self.by_key.insert(stored.entry.key, (stored.position, stored.entry.content_digest));

@@ -274,8 +274,9 @@ impl RedisStorage {
         let takeover = takeover.filter(|_| state.is_complete);
         let Some(owner) = state.owner else { return takeover };
         if owner.address == own {
-            let is_alone = nodes.leases.keys().all(|it| *it == own);
-            let is_held = self.owned.get(&session).is_some_and(|it| it.0.epoch == state.epoch);
+            let is_alone = nodes.leases.keys().all(|address| *address == own);
+            let is_held =
+                self.owned.get(&session).is_some_and(|(claim, _)| claim.epoch == state.epoch);
             return takeover.filter(|_| !is_alone && !is_held);
         }
         match nodes.valid(owner.address).filter(|(lease, _)| lease.run == owner.run) {
@@ -284,8 +285,9 @@ impl RedisStorage {
                 Some(AcquireOutcome::RetryLater)
             }
             Some((lease, _)) => {
-                let (socket, is_encrypted) = (owner.address, lease.is_encrypted);
-                Some(AcquireOutcome::OwnedBy(NodeAddress { socket, is_encrypted }))
+                let address =
+                    NodeAddress { socket: owner.address, is_encrypted: lease.is_encrypted };
+                Some(AcquireOutcome::OwnedBy(address))
             }
             None => takeover,
         }
@@ -298,7 +300,8 @@ impl RedisStorage {
         claim: &Claim,
         parent: &History,
     ) -> Result<Option<Vec<u8>>, StorageError> {
-        let (mut log, mut count) = (vec![], 0);
+        let mut log = vec![];
+        let mut count = 0;
         // Registering first makes sure that a session is found if this node dies now.
         let mut commands = vec![register(claim.owner.address, claim.session)];
         loop {
@@ -323,7 +326,7 @@ impl RedisStorage {
             self.owned.remove(session);
         }
         let commands: Vec<Cmd> =
-            sessions.iter().map(|it| unregister(self.identity.address, *it)).collect();
+            sessions.iter().map(|session| unregister(self.identity.address, *session)).collect();
         // After a failure, `prune_own` removes them.
         let _ = self.connection.query_all(&commands);
         self.publish_count();
@@ -334,8 +337,9 @@ impl RedisStorage {
     fn prune_own(&mut self) -> Result<Vec<SessionId>, StorageError> {
         let address = self.identity.address;
         let listed = self.connection.query(cmd("SMEMBERS").arg(sessions_key(address)));
-        let (mut own, unheld): (Vec<_>, Vec<_>) =
-            parse_sessions(listed?)?.into_iter().partition(|it| self.owned.contains_key(it));
+        let (mut own, unheld): (Vec<_>, Vec<_>) = parse_sessions(listed?)?
+            .into_iter()
+            .partition(|session| self.owned.contains_key(session));
 
         let is_gone = |state: StoredState| {
             state.has_ended || state.owner.is_some_and(|owner| owner.address != address)
@@ -380,7 +384,8 @@ impl RedisStorage {
         let sample = parse_sessions(sample?)?;
         let mut cleanup = Vec::from_iter(sample.is_empty().then(|| Nodes::forget_command(address)));
         for (state, session) in self.states(&sample)?.into_iter().zip(sample) {
-            let is_its_own = |it: &StoredState| it.owner.is_some_and(|it| it.address == address);
+            let is_its_own =
+                |state: &StoredState| state.owner.is_some_and(|owner| owner.address == address);
             match state {
                 Some(state) if is_its_own(&state) && state.is_complete => {
                     orphans.stored.push(session);
@@ -442,8 +447,10 @@ impl Storage for RedisStorage {
         for (session, count, history) in sent {
             let reply = replies.next().expect("each command has a reply");
             let outcome = self.check_outcome(session, reply);
-            let outcome =
-                replies.by_ref().take(count - 1).fold(outcome, |all, it| all.and(it.map(drop)));
+            let outcome = replies
+                .by_ref()
+                .take(count - 1)
+                .fold(outcome, |all, reply| all.and(reply.map(drop)));
             match (&outcome, history) {
                 (Ok(()), Some(history)) => self.set_history(session, history),
                 (Ok(()), None) | (Err(StorageError::Fenced), _) => gone.push(session),
@@ -499,16 +506,17 @@ impl Storage for RedisStorage {
         loop {
             let commands = [StoredState::command(session), Nodes::read_command()];
             let mut replies = self.connection.query_all(&commands)?;
-            let (nodes, state) = (Nodes::parse(replies.remove(1))?, replies.remove(0));
-            let state = StoredState::parse(state)?;
+            let nodes = Nodes::parse(replies.remove(1))?;
+            let state = StoredState::parse(replies.remove(0))?;
             // The caller has not seen the leases of a primary that this call has moved to.
             let allow_takeover = allow_takeover && connects == self.connection.connects;
-            let refusal =
-                state.as_ref().and_then(|it| self.check_owner(session, it, &nodes, allow_takeover));
+            let refusal = state
+                .as_ref()
+                .and_then(|state| self.check_owner(session, state, &nodes, allow_takeover));
             if let Some(outcome) = refusal {
                 return Ok(outcome);
             }
-            let Some(state) = state.filter(|it| it.is_complete) else {
+            let Some(state) = state.filter(|state| state.is_complete) else {
                 self.disown(&[session]);
                 return Ok(AcquireOutcome::Missing);
             };
@@ -519,7 +527,7 @@ impl Storage for RedisStorage {
             let Some(log) = self.read_log(&claim, &state.history)? else { continue };
             self.owned.insert(session, (claim, 0));
             self.publish_count();
-            let former = state.owner.map(|it| it.address);
+            let former = state.owner.map(|owner| owner.address);
             let is_takeover = former != Some(own.address);
             if is_takeover {
                 let _ = self.connection.query(&unregister(former, session));

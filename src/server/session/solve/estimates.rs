@@ -35,7 +35,9 @@ impl Solve {
     pub(super) fn estimate_if_due(&mut self, stopwatch: &mut Stopwatch, reports: &mut Vec<Report>) {
         let Estimator { followed, version, work, debt, workspace } = &mut self.estimator;
         if followed.is_empty() || self.solver.is_settled() {
-            (*work, *debt, *workspace) = Default::default();
+            *work = 0;
+            *debt = 0;
+            *workspace = Default::default();
         }
         if *work < INTERVAL_ENTRIES + *debt || *version == self.solver.version() {
             return;
@@ -43,9 +45,12 @@ impl Solve {
         let Some(estimates) = self.solver.estimate(followed, PUSH_ENTRIES, workspace) else {
             return;
         };
-        (*work, *debt, *version) = (0, 2 * estimates.measured_entries, self.solver.version());
+        *work = 0;
+        *debt = 2 * estimates.measured_entries;
+        *version = self.solver.version();
         stopwatch.lap(Work { nonzeros: estimates.measured_entries + PUSH_ENTRIES, flops: 0 });
-        let entries = estimates.entries.into_iter().filter(|it| !self.changes.is_relabeled(it.0));
+        let entries =
+            estimates.entries.into_iter().filter(|entry| !self.changes.is_relabeled(entry.0));
         reports.push(Report::Estimates(entries.collect()));
     }
 }

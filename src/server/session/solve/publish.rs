@@ -116,12 +116,16 @@ impl Solve {
         let full_work = self.publish_work(progress);
         let bounds = self.bounds_to_publish(full_work);
         let solver = &mut self.solver;
-        let known_norm = measured.map(|it| it.residual_norm).or(bounds.map(|it| it.residual_norm));
+        let known_norm = measured
+            .map(|progress| progress.residual_norm)
+            .or(bounds.map(|bounds| bounds.residual_norm));
         let residual_norm = known_norm.unwrap_or_else(|| solver.residual_norm());
         let live = solver.state().is_live.then(|| {
-            let error_bound = bounds.map_or_else(|| solver.error_bound(), |it| it.error_bound);
+            let error_bound =
+                bounds.map_or_else(|| solver.error_bound(), |bounds| bounds.error_bound);
             solver.activity().has_run_ended = false;
-            let (is_settled, settlement) = (solver.is_settled(), solver.state().settlement);
+            let is_settled = solver.is_settled();
+            let settlement = solver.state().settlement;
             LiveReport {
                 work_stats: std::mem::take(&mut solver.activity().work),
                 error_bound,
@@ -129,14 +133,17 @@ impl Solve {
                 settlement,
             }
         });
+
         let changes = solver.take_changes(&mut self.changes);
         let work =
             bounds.map_or(full_work, |_| Work { nonzeros: changes.examined as u64, flops: 0 });
         self.notify_observer();
         self.flops += work.flops;
         stopwatch.lap(work);
+
         // One step of a live solve can take many iterations or sweeps.
-        let earlier = self.last_published.filter(|_| live.is_some()).map(|it| it.iteration);
+        let earlier =
+            self.last_published.filter(|_| live.is_some()).map(|published| published.iteration);
         let counted = earlier.map(|earlier| self.solver.iterations().saturating_sub(earlier));
         let iterations = counted.unwrap_or(self.since_publish.iterations);
         let iterations = u32::try_from(iterations).unwrap_or(u32::MAX).max(1);
@@ -150,6 +157,7 @@ impl Solve {
             flops: self.flops,
             live,
         }));
+
         self.last_published =
             Some(LastPublished { iteration: self.solver.iterations(), residual_norm });
         self.since_publish = SincePublished::default();
@@ -167,7 +175,7 @@ fn x_partial(changes: ChangedEntries, network: Option<&Network>) -> XPartial {
     let labels: Vec<_> = if is_whole {
         (0..).zip(all.iter().cloned()).collect()
     } else {
-        relabeled.into_iter().map(|it| (it, all[it as usize].clone())).collect()
+        relabeled.into_iter().map(|index| (index, all[index as usize].clone())).collect()
     };
     let unknowns = (!labels.is_empty()).then_some(all.len() as u32);
     XPartial { indices, values, unknowns, labels, truncated: is_truncated, largest, dense }

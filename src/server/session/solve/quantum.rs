@@ -158,7 +158,11 @@ impl SourcedUpdate {
             + network_edit_bytes(&self.update) / EDIT_BYTES
             + self.report.as_ref().map_or(0, |report| {
                 report.costs.len()
-                    + report.labels.values().map(|it| 1 + it.len() / EDIT_BYTES).sum::<usize>()
+                    + report
+                        .labels
+                        .values()
+                        .map(|label| 1 + label.len() / EDIT_BYTES)
+                        .sum::<usize>()
             })
     }
 }

@@ -125,7 +125,7 @@ impl Solve {
                 });
                 self.query_entries(query, progress, stopwatch, cancel);
                 let (_, result) =
-                    entries.take_if(|(_, it)| it.entries.len() == query.entries.len())?;
+                    entries.take_if(|(_, partial)| partial.entries.len() == query.entries.len())?;
                 Ok(QueryResult::Entries(Box::new(result)))
             }
             Query::Probes(sample) => {
@@ -169,7 +169,8 @@ impl Solve {
     }
 
     fn copy_system(&self, stopwatch: &mut Stopwatch) -> SystemSnapshot {
-        let (matrix, b) = (self.solver.matrix(), self.solver.b().to_vec());
+        let matrix = self.solver.matrix();
+        let b = self.solver.b().to_vec();
         stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
         let network = self.solver.network().cloned();
         SystemSnapshot { system_version: self.system_version(), matrix, b, network }
@@ -185,14 +186,16 @@ impl Solve {
         let values = self.solver.outputs_within(selection, max_bytes);
         stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 2 * self.copy_work() });
         let values = values?;
-        let (system_version, converged) = (self.system_version(), self.solver.is_settled());
+        let system_version = self.system_version();
+        let converged = self.solver.is_settled();
         Ok(OutputsResult { system_version, converged, values })
     }
 
     /// Recomputes the residuals of the sampled rows and checks the state against them.
     pub(super) fn probe(&mut self, sample: &RowSample, stopwatch: &mut Stopwatch) -> ProbeResult {
         let started = stopwatch.elapsed();
-        let (system_version, iteration) = (self.system_version(), self.solver.iterations());
+        let system_version = self.system_version();
+        let iteration = self.solver.iterations();
         let (claim, probe) = self.solver.probe();
         let verdict = evaluate_sample(&claim, sample, probe);
         let nonzeros = probe_work(verdict.rows, self.size());

@@ -29,13 +29,16 @@ impl Solve {
         let new_nodes = update.network_edits().map_or(0, |edits| edits.added_nodes().len());
         let added_bytes = self.added_bytes(update);
         let may_grow = update.edits_matrix() || added_bytes > 0;
-        if !may_grow || self.stored.upgrade().and_then(|it| it.limit()).is_none() {
+        if !may_grow || self.stored.upgrade().and_then(|stored| stored.limit()).is_none() {
             return Ok(());
         }
+
         let indexed = network.map(|network| network.index_edits(update));
-        let (mut added, mut at_new_nodes) = (BTreeSet::new(), 0);
+        let mut added = BTreeSet::new();
+        let mut at_new_nodes = 0;
         for edit in indexed.as_deref().unwrap_or(update).entries().iter() {
-            let (row, col) = (edit.position.row, edit.position.col);
+            let row = edit.position.row;
+            let col = edit.position.col;
             match edit.change {
                 Change::Set(0.0) | Change::Add(0.0) => {}
                 _ if row.max(col) >= order => at_new_nodes += usize::from(new_nodes > 0),
@@ -44,6 +47,7 @@ impl Solve {
                 }
             }
         }
+
         self.reserve(
             system_bytes(&self.solver)
                 + checkpoint_bytes(0, added.len() + at_new_nodes)
@@ -54,7 +58,7 @@ impl Solve {
     /// Checks that there is space for the idempotency keys and reports to grow. The last one that
     /// is accepted may exceed the quota.
     pub(super) fn reserve_for_history(&self) -> Result<(), UpdateVerdict> {
-        match self.stored.upgrade().and_then(|it| it.limit()) {
+        match self.stored.upgrade().and_then(|stored| stored.limit()) {
             Some(_) => self.reserve(self.history_bytes() + 1),
             None => Ok(()),
         }

@@ -71,12 +71,14 @@ impl Solve {
         let QuantumInput { now, agents, recording, .. } = batch.input;
         while let Some(mut update) = batch.remaining.next() {
             let _guard = batch.has_suggested.then(NoSuggestions::begin);
-            let (edits, order) = (update.edits() as u64, self.solver.order());
+            let edits = update.edits() as u64;
+            let order = self.solver.order();
             let mut work = Work { nonzeros: edits, flops: 2 * edits };
             let has_reported_values =
                 update.report.as_ref().is_some_and(|report| !report.costs.is_empty());
             let agent_state =
                 update.report.as_ref().and_then(|report| self.members().state(&report.agent));
+
             let result = match update.replacement.take() {
                 Some(replacement) => {
                     work += replacement.work();
@@ -100,18 +102,21 @@ impl Solve {
                     version
                 }),
             };
+
             batch.agent_reports += u64::from(has_reported_values && result.is_ok());
             batch.has_suggested |=
-                matches!(&result, Err(UpdateVerdict::Network(it)) if it.is_unknown_name);
+                matches!(&result, Err(UpdateVerdict::Network(error)) if error.is_unknown_name);
             batch.verdicts.push(result.map_or_else(
                 |verdict| verdict,
                 |system_version| UpdateVerdict::Accepted { system_version },
             ));
+
             stopwatch.lap(work);
             if batch.remaining.len() > 0 && budget.is_exhausted(stopwatch.elapsed(), false) {
                 return false;
             }
         }
+
         if !batch.verdicts.is_empty() {
             self.record_stored_size();
             batch.accepted = std::mem::take(&mut self.solver.activity().updates);
@@ -139,8 +144,9 @@ impl Solve {
 
     /// Predicts the work of making room for the nodes that `updates` add, if there is too little.
     pub fn growth_work(&self, updates: &[SourcedUpdate]) -> Option<Work> {
-        let edits = updates.iter().filter_map(|it| it.update.network_edits());
-        let growth = self.solver.network()?.growth(edits.map(|it| it.added_nodes().len()).sum());
+        let edits = updates.iter().filter_map(|sourced| sourced.update.network_edits());
+        let growth =
+            self.solver.network()?.growth(edits.map(|edits| edits.added_nodes().len()).sum());
         (growth > 0).then(|| self.rebuild_work())
     }
 
@@ -159,6 +165,7 @@ impl Solve {
         self.go_live();
         let is_growing = sourced.needs_allowance();
         let SourcedUpdate { update, mut report, source, allowance, .. } = sourced;
+
         // A merged report is valid by itself, but the offsets of edges can take it out of range.
         let has_edges = self.solver.network().is_some_and(|network| network.has_edges());
         let earlier_reports = (report.is_some() && has_edges).then(|| self.reports.clone());
@@ -174,6 +181,7 @@ impl Solve {
                 update
             }
         };
+
         let (translated, nodes) = match self.solver.apply_and_translate(&update) {
             Ok(Applied { edits: Cow::Owned(plain), nodes }) => (Some(plain), nodes),
             Ok(Applied { edits: Cow::Borrowed(_), nodes }) => (None, nodes),
@@ -188,6 +196,7 @@ impl Solve {
                 });
             }
         };
+
         let version = self.system_version();
         if let Some(source) = source.clone() {
             self.accepted.insert(source, AppliedUpdate::new(&update, version));
@@ -202,7 +211,7 @@ impl Solve {
         };
         let _guard = NoSuggestions::begin();
         for (index, id) in
-            update.network_edits().iter().flat_map(|it| it.removed_nodes()).enumerate()
+            update.network_edits().iter().flat_map(|edits| edits.removed_nodes()).enumerate()
         {
             if network.unknown(id).is_ok_and(|row| self.reports.is_reported(row)) {
                 let error =
@@ -223,8 +232,8 @@ impl Solve {
                 (None, Some(_)) => {
                     Err(NetworkError::new("an index (there are no labels)", "a label"))
                 }
-                (Some(it), None) if (*row as usize) < it.order() => {
-                    it.unknown(&Id::Index(*row as usize))
+                (Some(network), None) if (*row as usize) < network.order() => {
+                    network.unknown(&Id::Index(*row as usize))
                 }
                 (_, None) => continue,
             };

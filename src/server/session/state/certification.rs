@@ -91,7 +91,7 @@ impl CertificationState {
     pub(crate) fn add_agreement(&self, signal: &mut ConvergenceSignal, version: SystemVersion) {
         let agreement = self.consensus(version).agreement_level;
         signal.current_state.swarm_consensus = agreement;
-        signal.converged &= agreement.is_some_and(|it| it >= self.required_agreement);
+        signal.converged &= agreement.is_some_and(|level| level >= self.required_agreement);
     }
 
     /// Returns the signal for the last vote if it is due, and marks it as published. A failed vote
@@ -157,7 +157,8 @@ impl State {
         let Some(certification) = &mut self.certification else { return };
         certification.coordinator_has_state = false;
         if !updates.is_empty() {
-            let plain = updates.iter().map(|it| it.translated.as_ref().unwrap_or(&it.delta));
+            let plain =
+                updates.iter().map(|record| record.translated.as_ref().unwrap_or(&record.delta));
             let accepted = plain.cloned().collect();
             self.effects.push(Effect::Certify(ToCoordinator::Accepted(accepted)));
         }
@@ -167,8 +168,8 @@ impl State {
         let Some(certification) = &mut self.certification else { return };
         match message {
             FromCoordinator::WantsState => {
-                (certification.coordinator_wants_state, certification.coordinator_has_state) =
-                    (true, false)
+                certification.coordinator_wants_state = true;
+                certification.coordinator_has_state = false;
             }
             FromCoordinator::WantsNextState => certification.coordinator_wants_state = true,
             FromCoordinator::WantsNewEpoch => return self.start_new_epoch(),
@@ -194,6 +195,7 @@ impl State {
         if let Some(signal) = signal.and_then(CertificationState::take_signal) {
             self.publish(vec![FrameBody::ConvergenceSignal(signal)]);
         }
+
         let (Some(certification), Lifecycle::Local(solve)) =
             (&mut self.certification, &mut self.lifecycle)
         else {
@@ -202,13 +204,15 @@ impl State {
         if !solve.solver().is_settled() {
             return;
         }
+
         let version = solve.system_version();
         if may_publish && certification.published != certification.consensus(version) {
             solve.request_publish();
         }
+
         if certification.coordinator_wants_state && !certification.coordinator_has_state {
-            (certification.coordinator_wants_state, certification.coordinator_has_state) =
-                (false, true);
+            certification.coordinator_wants_state = false;
+            certification.coordinator_has_state = true;
             let residual_norm = match solve.solver().state().settlement {
                 Some(settlement) => settlement.residual_norm,
                 None => solve.residual_and_accuracy().0,
@@ -221,8 +225,11 @@ impl State {
 
     pub(super) fn on_certificate_request(&mut self, request: RequestCertificate) {
         self.record_activity();
-        let token =
-            self.certification.as_ref().map(|it| Arc::clone(&it.waiters)).unwrap_or_default();
+        let token = self
+            .certification
+            .as_ref()
+            .map(|certification| Arc::clone(&certification.waiters))
+            .unwrap_or_default();
         self.effects.push(Effect::Certify(ToCoordinator::Request(request, token)));
     }
 

@@ -71,6 +71,7 @@ impl State {
         if report.reports.iter().any(starts_new_run) {
             self.corrections.begin_run();
         }
+
         let states: Vec<Observation> = (report.reports.iter())
             .filter_map(|report| match report {
                 Report::State(state) => (!state.residual_is_bound).then_some(Observation {
@@ -90,6 +91,7 @@ impl State {
         if states.is_empty() && report.residual_gap == 0.0 {
             return;
         }
+
         self.effects.push(Effect::Observe(ResidualSamples {
             states,
             growth_means_divergence,
@@ -122,8 +124,8 @@ impl State {
     }
 
     fn record_drift(&mut self, drift: Drift) {
-        let (session, kind, severity) = (self.id, drift.kind, drift.severity);
-        self.record(Event::DriftDetected { session, kind, severity });
+        let Drift { kind, severity } = drift;
+        self.record(Event::DriftDetected { session: self.id, kind, severity });
         self.verification.count_drift();
         // Corrupted rows take priority: no other correction helps until they are repaired.
         let can_replace =
@@ -141,8 +143,7 @@ impl State {
         iteration: u64,
     ) -> FrameBody {
         let drift = self.corrections.in_flight.take();
-        let (session, kind) = (self.id, action);
-        self.record(Event::Corrected { session, correction: kind });
+        self.record(Event::Corrected { session: self.id, correction: action });
         let finite = |norm: f64| norm.is_finite().then_some(norm);
         FrameBody::Correction(Box::new(CorrectionApplied {
             iteration,

@@ -171,8 +171,8 @@ impl State {
             // After a forced eviction, a session may have to wait for longer than its idle timeout.
             self.remaining_lifetime().or(Some(self.duration_limit().0.max(self.eviction.max_idle)))
         };
-        let (sequence, expires_at) =
-            (self.published.sequence.next(), self.wall_time_after(expires_after));
+        let sequence = self.published.sequence.next();
+        let expires_at = self.wall_time_after(expires_after);
         let status = SessionStatus { sequence, expires_at, ..self.status() };
         EvictedSession { status, expires_after: expires_after.unwrap_or(Duration::MAX) }
     }

@@ -41,7 +41,9 @@ struct Batch {
 impl State {
     pub(super) fn on_feed(&mut self, ApplyFeed { cursor, steps, reply_to }: ApplyFeed) {
         let mut end = self.stream.feeds[cursor].position;
-        let (mut updates, mut positions, mut gaps) = (vec![], vec![], vec![]);
+        let mut updates = vec![];
+        let mut positions = vec![];
+        let mut gaps = vec![];
         for FeedStep { previous, position, update } in steps {
             if previous != end || update.is_none() {
                 gaps.push(end);
@@ -69,7 +71,8 @@ impl State {
         let count = batch.gaps.len() as u64;
         cursor.gaps += count;
         if count > 0 {
-            let (session, feed) = (self.id, cursor.feed.clone());
+            let session = self.id;
+            let feed = cursor.feed.clone();
             self.effects.push(Effect::Record(Event::FeedGap { session, feed, count }));
         }
         self.feed.errors.extend(batch.gaps.first().map(|after| gap_frame(&cursor.feed, *after)));

@@ -23,7 +23,9 @@ impl State {
     /// iteration updates.
     pub(super) fn publish_solved(&mut self) {
         let Some(state) = self.current_state() else { return };
-        self.lifecycle.solve_mut().into_iter().for_each(|solve| solve.mark_published(&state.x));
+        if let Some(solve) = self.lifecycle.solve_mut() {
+            solve.mark_published(&state.x);
+        }
         // Subscribers must have `x` when the signal says that it is settled.
         let mut bodies =
             vec![FrameBody::Solution(to_solution(&state, &self.summary.labels, &self.stream))];
@@ -49,7 +51,10 @@ impl State {
             criteria: ConvergenceCriteria {
                 residual_threshold: self.summary.residual_threshold,
                 consecutive_iterations: self.summary.consecutive_iterations.required,
-                swarm_agreement: self.certification.as_ref().map(|it| it.required_agreement()),
+                swarm_agreement: self
+                    .certification
+                    .as_ref()
+                    .map(|certification| certification.required_agreement()),
             },
             current_state: ConvergenceState {
                 residual_norm,
@@ -104,7 +109,8 @@ impl State {
                 FrameBody::IterationUpdate(Box::new(self.iteration_update(state)))
             }
             Report::Switched { switch, preconditioner, iteration } => {
-                let (from, to) = (switch.from, switch.to);
+                let from = switch.from;
+                let to = switch.to;
                 let event = Event::MethodSwitched { session: self.id, from, to };
                 self.record(event);
                 FrameBody::MethodChanged(MethodChanged {
@@ -145,6 +151,7 @@ impl State {
         let rate = self.convergence.observe(Observation { iteration, residual_norm });
         self.progress.rate = rate.or(self.progress.rate);
         self.progress.residual_is_bound = state.residual_is_bound;
+
         let is_settled = match &state.live {
             Some(live) => {
                 self.verification.count_state();
@@ -155,20 +162,24 @@ impl State {
         if is_settled {
             self.corrections.on_settled();
         }
+
         let verification = self.verification.last(is_settled);
         let update =
             self.summary.iteration_update(state, rate, self.memory_usage_mb(), &self.stream);
         let version = self.published.system_version;
-        let swarm_consensus =
-            self.certification.as_mut().map(|it| it.publish(version)).unwrap_or_default();
+        let swarm_consensus = self
+            .certification
+            .as_mut()
+            .map(|certification| certification.publish(version))
+            .unwrap_or_default();
         IterationUpdate { verification, swarm_consensus, ..update }
     }
 
     /// Publishes the `restored` frame. A session that was opened for a subscriber then ends unless
     /// one reconnects in time.
     pub(super) fn publish_restored(&mut self, restored: &RestoredState) {
-        let (durable_version, epoch) = (restored.durable_version, restored.epoch);
-        let (session, is_takeover) = (self.id, restored.is_takeover);
+        let RestoredState { durable_version, epoch, is_takeover, .. } = *restored;
+        let session = self.id;
         self.record(Event::SessionRestored { session, durable_version, epoch, is_takeover });
         let body = Restored { durable_version, epoch };
         self.publish(vec![FrameBody::Restored(body)]);

@@ -58,7 +58,8 @@ impl State {
 
     /// Traces the batch of updates that the log has just received.
     pub(super) fn trace_batch(&mut self, parent: SpanIds) {
-        let (number, traced) = (self.log.batches_received(), &mut self.latencies.traced);
+        let number = self.log.batches_received();
+        let traced = &mut self.latencies.traced;
         if traced.len() < MAX_TRACED_BATCHES {
             traced.push(TracedBatch { parent, number, arrival: self.now, version: None });
         }
@@ -95,6 +96,7 @@ impl State {
                 | Report::Stuck(_) => {}
             }
         }
+
         let method = self.summary.method;
         if iterations > 0 || each.is_some() {
             self.measure(Measurement::Iterations { method, count: iterations, each });
@@ -102,6 +104,7 @@ impl State {
         if self.has_solved {
             self.measure_solve("converged");
         }
+
         self.track_applied(updates);
         self.measure_settled();
         if reports.iter().any(|report| matches!(report, Report::Stuck(_))) {
@@ -112,7 +115,8 @@ impl State {
     /// Reports the outcome of the solve from scratch, unless it has already been reported.
     pub(super) fn measure_solve(&mut self, outcome: &'static str) {
         if !std::mem::replace(&mut self.latencies.has_reported_solve, true) {
-            let (method, elapsed) = (self.summary.method, self.now.since(self.opened));
+            let method = self.summary.method;
+            let elapsed = self.now.since(self.opened);
             self.measure(Measurement::Solve { method, outcome, elapsed });
         }
     }
@@ -127,7 +131,8 @@ impl State {
     }
 
     fn track_applied(&mut self, count: u64) {
-        let (version, dispatched) = (self.published.system_version, self.log.batches_dispatched());
+        let version = self.published.system_version;
+        let dispatched = self.log.batches_dispatched();
         let Latencies { unsettled, traced, .. } = &mut self.latencies;
         for batch in traced.iter_mut().filter(|batch| batch.number <= dispatched) {
             batch.version.get_or_insert(version);
@@ -144,10 +149,13 @@ impl State {
     }
 
     fn measure_settled(&mut self) {
-        let (settled, now) = (self.progress.settled_version, self.now);
+        let settled = self.progress.settled_version;
+        let now = self.now;
         let is_settled = |version| Some(version) <= settled;
         let mut has_settled = false;
-        while let Some(group) = self.latencies.unsettled.pop_front_if(|it| is_settled(it.version)) {
+        while let Some(group) =
+            self.latencies.unsettled.pop_front_if(|group| is_settled(group.version))
+        {
             has_settled = true;
             let elapsed = now.since(group.first_arrival);
             self.measure(Measurement::UpdatesSettled { count: group.count, elapsed });
@@ -156,7 +164,8 @@ impl State {
             let strategy = self.latencies.strategy;
             self.measure(Measurement::IncrementalSolve { strategy, is_solved: true });
         }
-        while self.latencies.traced.first().and_then(|it| it.version).is_some_and(is_settled) {
+        while self.latencies.traced.first().and_then(|batch| batch.version).is_some_and(is_settled)
+        {
             let TracedBatch { parent, arrival, .. } = self.latencies.traced.remove(0);
             self.measure(Measurement::TracedUpdateSettled { parent, elapsed: now.since(arrival) });
         }

@@ -173,7 +173,7 @@ impl State {
     /// Returns whether any client is waiting for the solution or for a certificate.
     pub(super) fn has_readers(&self) -> bool {
         self.readers.iter().any(|reader| !reader.reply_to.is_closed())
-            || self.certification.as_ref().is_some_and(|it| it.has_waiters())
+            || self.certification.as_ref().is_some_and(|certification| certification.has_waiters())
     }
 
     /// Replies to every waiting reader that can now be served.
@@ -274,6 +274,7 @@ impl State {
         let system_version = self.published.system_version;
         let settled_version = self.settled_version();
         let (state, end_reason) = self.session_state();
+
         SessionStatus {
             session_id: self.stream.name.unwrap_or_else(|| self.id.into()),
             internal_id: self.id,

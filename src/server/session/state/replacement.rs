@@ -19,7 +19,8 @@ impl State {
         replacement: &mut Replacement,
         allowance: &mut MemoryAllowance,
     ) {
-        let (unknowns, nonzeros) = (replacement.system.order(), replacement.system.nonzeros());
+        let unknowns = replacement.system.order();
+        let nonzeros = replacement.system.nonzeros();
         let bytes =
             checkpoint_bytes(unknowns, nonzeros) + network_bytes(replacement.network.as_deref());
         let stored = self.log.durability().map_or(0, |_| bytes);
@@ -38,7 +39,9 @@ impl State {
         self.run_costs = RunCostEstimator::default();
         self.stuck_reason = None;
         self.summary.labels = Labels::of(solve.solver().network());
-        self.stream.feeds.iter_mut().for_each(|cursor| cursor.gaps = 0);
+        for cursor in &mut self.stream.feeds {
+            cursor.gaps = 0;
+        }
         if let Some(checkpoint) = &report.checkpoint {
             self.send_replica(checkpoint, ToCoordinator::Replaced);
         }

@@ -189,7 +189,8 @@ impl State {
         residual_norm: Option<f64>,
         solution: Option<SolutionState>,
     ) {
-        let (session, iteration) = (self.id, self.progress.iteration);
+        let session = self.id;
+        let iteration = self.progress.iteration;
         self.measure_solve(reason.as_str());
         self.record(Event::SessionEnded { session, reason, iteration, residual_norm });
         self.cancel.cancel();
@@ -198,16 +199,21 @@ impl State {
         if self.setup.is_finished() {
             self.setup = PendingSetup::None;
         }
+
         let is_on_worker = self.lifecycle.is_on_worker();
         if !is_on_worker {
             let will_resume = reason == EndReason::Draining && self.log.survives_restart();
-            self.reject_pending(match will_resume {
-                true => NodeError::Draining,
+            let error = if will_resume {
+                NodeError::Draining
+            } else if reason == EndReason::Moved {
                 // The caller retries at the new owner.
-                false if reason == EndReason::Moved => NodeError::Evicted,
-                false => NodeError::Ended,
-            });
+                NodeError::Evicted
+            } else {
+                NodeError::Ended
+            };
+            self.reject_pending(error);
         }
+
         let last_state = match reason {
             // Only readers that are already waiting can still get the state.
             EndReason::Deleted | EndReason::Draining if self.has_readers() => self.current_state(),
@@ -227,6 +233,7 @@ impl State {
         self.lifecycle = Lifecycle::Ended { reason, solution, solve: remaining };
         self.serve_remaining_readers(last_state);
         self.end_certification();
+
         if !is_on_worker {
             self.memory_bytes = self.retained_bytes() + self.setup.bytes();
         }
@@ -272,7 +279,8 @@ impl State {
     /// and the requests for it receive the error.
     pub(super) fn report_quota(&mut self, error: QuotaError) {
         if self.is_running() && !self.log.is_stored() {
-            let (kind, hint) = (ProblemKind::TenantOverQuota, Some(error.hint()));
+            let kind = ProblemKind::TenantOverQuota;
+            let hint = Some(error.hint());
             let problem = StreamError { kind, detail: error.to_string(), hint };
             self.publish(vec![FrameBody::Error { problem }]);
         }
@@ -283,13 +291,14 @@ impl State {
         // Evict a persisted session instead of ending it when memory runs out: another node, or
         // this one later, may have capacity.
         let may_resume = matches!(reason, EndReason::MemoryBudget | EndReason::Evicted);
-        match may_resume && self.is_running() && self.log.is_stored() {
-            true if matches!(self.lifecycle, Lifecycle::OnWorker(WorkerTask::Iterations)) => {
-                self.must_evict = true
+        if may_resume && self.is_running() && self.log.is_stored() {
+            if matches!(self.lifecycle, Lifecycle::OnWorker(WorkerTask::Iterations)) {
+                self.must_evict = true;
+            } else {
+                self.evict_now();
             }
-            true => self.evict_now(),
-            false if reason == EndReason::Evicted => {}
-            false => self.request_end(reason),
+        } else if reason != EndReason::Evicted {
+            self.request_end(reason);
         }
         self.notify_stop_waiters();
     }

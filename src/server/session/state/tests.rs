@@ -42,7 +42,8 @@ fn id() -> SessionId {
 
 impl TestSession {
     fn with_system(system: LinearSystem, worker_panics: bool) -> Self {
-        let (analysis, options) = (Analysis::new(&system), Options::default());
+        let analysis = Analysis::new(&system);
+        let options = Options::default();
         let stream = StreamOptions { live: true, ..StreamOptions::default() };
         let mut prepared = PreparedSession::new(system, analysis, None, options, stream).unwrap();
         let checkpoint = Box::new(Checkpoint::from_solver(&mut prepared.solver));
@@ -56,7 +57,9 @@ impl TestSession {
         worker_panics: bool,
     ) -> Self {
         let PreparedSession { solver, stream, warnings } = prepared;
-        let (session, subscriber, checkpoint) = (id(), None, Some(checkpoint));
+        let session = id();
+        let subscriber = None;
+        let checkpoint = Some(checkpoint);
         let tenant = Tenant::default();
         let seed = SessionSeed {
             origin: None,
@@ -72,6 +75,7 @@ impl TestSession {
             max_solver_bytes: MAX_SOLVER_BYTES,
             stored: Default::default(),
         };
+
         let context = SessionContext {
             validators: None,
             now: Moment::default(),
@@ -82,6 +86,7 @@ impl TestSession {
             rng: ChaCha8Rng::seed_from_u64(1),
             was_live: false,
         };
+
         let mut session = Self {
             state: State::new(seed, context),
             now: Moment::default(),
@@ -151,7 +156,8 @@ impl TestSession {
             }));
         }
         let Quantum { mut solve, input, lane, budget, cancel, .. } = quantum;
-        let (queue, edits) = (QueueLength::default(), QueueLength::default());
+        let queue = QueueLength::default();
+        let edits = QueueLength::default();
         let budget = QuantumBudget { fair_share: budget, queue, edits, lane };
         let mut stopwatch = Stopwatch::start(&Clock::system(), WorkCost::Measured);
         let report = solve.run(input, &budget, &mut stopwatch, &cancel);
@@ -162,7 +168,8 @@ impl TestSession {
         match (write, &mut self.stored) {
             (StoreWrite::Checkpoint(record), stored) => {
                 let epoch = durability::epoch_of(record.checkpoint.version.0);
-                let (checkpoint, updates) = (record.to_bytes(), vec![]);
+                let checkpoint = record.to_bytes();
+                let updates = vec![];
                 *stored = Some(StoredSession {
                     epoch,
                     checkpoint,
@@ -296,7 +303,9 @@ fn updates_apply_during_and_after_failed_background_setup() {
 fn updates_are_accepted_during_cold_solve_setup() {
     let mut session = TestSession::with_system(grid(120), false);
     assert_eq!(session.setups.len(), 1, "the first setup runs in the background");
-    (0..3).for_each(|row| session.add_to(row));
+    for row in 0..3 {
+        session.add_to(row);
+    }
     assert_eq!(session.version(), 3);
     assert!(!session.is_solved());
     while !session.is_solved() {
@@ -352,7 +361,9 @@ fn replacement_discards_the_background_setup_of_the_old_system() {
 #[test]
 fn queries_see_the_system_that_was_current_when_they_arrived() {
     let mut session = TestSession::with_system(grid(3), false);
-    let (mut inputs, mut replies, mut acknowledgements) = (vec![], vec![], vec![]);
+    let mut inputs = vec![];
+    let mut replies = vec![];
+    let mut acknowledgements = vec![];
     // The first update sends the solve to a worker, so that everything else is queued.
     for update in [cost_update(0), replacement(grid(2), None)] {
         let (reply_to, acknowledgement) = oneshot::channel();
@@ -390,7 +401,8 @@ fn random_updates(rng: &mut ChaCha8Rng) -> Vec<SourcedUpdate> {
     let random_update = |rng: &mut ChaCha8Rng| {
         let mut update = Update::default();
         for _ in 0..rng.random_range(0..4) {
-            let (row, value) = (rng.random_range(0..UNKNOWNS), rng.random_range(-0.1..0.1));
+            let row = rng.random_range(0..UNKNOWNS);
+            let value = rng.random_range(-0.1..0.1);
             let expected = rng.random_bool(0.1).then(|| f64::from(rng.random_range(0..2)));
             match rng.random_range(0..4) {
                 0 => _ = update.edit_b(row, Change::Add(value), expected),
@@ -416,8 +428,8 @@ fn same_update_log_gives_bitwise_identical_system() {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let log: Vec<_> = (0..60).map(|_| random_updates(&mut rng)).collect();
         let system = || gallery::diagonally_dominant(UNKNOWNS, 50, seed).unwrap();
-        let (mut sequential, mut batched) =
-            (TestSession::with_system(system(), false), TestSession::with_system(system(), false));
+        let mut sequential = TestSession::with_system(system(), false);
+        let mut batched = TestSession::with_system(system(), false);
         let mut rest = &log[..];
         while !rest.is_empty() {
             let (next, later) = rest.split_at(rng.random_range(1..=rest.len().min(9)));

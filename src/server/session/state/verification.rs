@@ -71,7 +71,10 @@ impl VerificationState {
     /// Returns the last verification result, with `verified` cleared unless the current state meets
     /// its tolerance (`is_settled`).
     pub(crate) fn last(&self, is_settled: bool) -> LastVerification {
-        LastVerification { verified: self.last.verified.map(|it| it && is_settled), ..self.last }
+        LastVerification {
+            verified: self.last.verified.map(|verified| verified && is_settled),
+            ..self.last
+        }
     }
 
     /// Counts an iterate that a live session published as one iteration toward its next automatic

@@ -44,7 +44,10 @@ const USUAL_REJECTIONS: [ProblemKind; 7] = [
 
 /// Returns the methods that a solve can run, which excludes the automatic choice.
 pub(crate) fn methods() -> impl Iterator<Item = &'static str> {
-    MethodName::ALL.into_iter().filter(|it| *it != MethodName::Hybrid).map(MethodName::as_str)
+    MethodName::ALL
+        .into_iter()
+        .filter(|method| *method != MethodName::Hybrid)
+        .map(MethodName::as_str)
 }
 
 /// Defines [`Catalog`], with a field for each call to a [`Registrar`].

@@ -22,20 +22,26 @@ type Read = fn(&Gauges) -> f64;
 
 #[rustfmt::skip]
 const GAUGES: [(&str, Read, &str); 12] = [
-    ("weir_oldest_unsettled_update_age_seconds", |it| it.report.staleness_ms / 1e3,
+    ("weir_oldest_unsettled_update_age_seconds", |node| node.report.staleness_ms / 1e3,
         "Age of the oldest update whose solution is not settled, or 0. Unsolvable systems do not count."),
-    ("weir_sessions_limit", |it| it.max_sessions as f64, "Maximum number of active and idle sessions."),
-    ("weir_session_memory_bytes", |it| it.report.memory_bytes as f64, "Memory used by sessions."),
-    ("weir_session_memory_limit_bytes", |it| it.report.memory_limit_bytes as f64, "Memory limit for sessions."),
-    ("weir_agents", |it| it.report.agents as f64, "Active agents of the sessions in this node's memory."),
-    ("weir_subscribers", |it| it.report.subscribers as f64, "Streams that clients have open on this node."),
-    ("weir_subscribers_limit", |it| it.max_subscribers as f64, "Maximum number of streams."),
-    ("weir_draining", |it| it.is_draining.into(), "1 while the node is shutting down."),
-    ("weir_lease_expired", |it| it.has_lease_expired.into(),
+    ("weir_sessions_limit", |node| node.max_sessions as f64,
+        "Maximum number of active and idle sessions."),
+    ("weir_session_memory_bytes", |node| node.report.memory_bytes as f64,
+        "Memory used by sessions."),
+    ("weir_session_memory_limit_bytes", |node| node.report.memory_limit_bytes as f64,
+        "Memory limit for sessions."),
+    ("weir_agents", |node| node.report.agents as f64,
+        "Active agents of the sessions in this node's memory."),
+    ("weir_subscribers", |node| node.report.subscribers as f64,
+        "Streams that clients have open on this node."),
+    ("weir_subscribers_limit", |node| node.max_subscribers as f64, "Maximum number of streams."),
+    ("weir_draining", |node| node.is_draining.into(), "1 while the node is shutting down."),
+    ("weir_lease_expired", |node| node.has_lease_expired.into(),
         "1 while the node's lease has expired, so that it serves none of its persisted sessions."),
-    ("weir_peers", |it| it.peers as f64, "Other nodes that held a lease at this node's last renewal."),
-    ("weir_validators", |it| it.validators as f64, "Validators in the validator list."),
-    ("weir_validators_reachable", |it| it.reachable_validators as f64,
+    ("weir_peers", |node| node.peers as f64,
+        "Other nodes that held a lease at this node's last renewal."),
+    ("weir_validators", |node| node.validators as f64, "Validators in the validator list."),
+    ("weir_validators_reachable", |node| node.reachable_validators as f64,
         "Validators that hold a lease and have proved their identity to this node."),
 ];
 
@@ -59,6 +65,8 @@ impl GaugeMetrics {
         for (state, count) in states {
             self.sessions.with_label_values(&[state]).set(count as f64);
         }
-        self.others.iter().for_each(|(gauge, read)| gauge.set(read(gauges)));
+        for (gauge, read) in &self.others {
+            gauge.set(read(gauges));
+        }
     }
 }

@@ -43,7 +43,9 @@ impl Registrar {
         help: &str,
     ) -> IntCounterVec {
         let counters = self.counters(name, &[label], help);
-        values.into_iter().for_each(|value| drop(counters.with_label_values(&[value])));
+        for value in values {
+            drop(counters.with_label_values(&[value]));
+        }
         counters
     }
 

@@ -28,6 +28,7 @@ fn every_websocket_message_enforces_the_credential_table() {
     let other = ApiKey::new("other", "heat", "solve, change");
     let server = AuthServer::start(&[&owner, &read, &update, &other], UNLIMITED);
     let session = server.open(&owner);
+
     let mut solve: Value = serde_json::from_str(&poisson(4, "cg", json!({}))).unwrap();
     solve["type"] = "solve_request".into();
     let session_message = |kind: &str| json!({ "type": kind, "session_id": session });
@@ -35,6 +36,7 @@ fn every_websocket_message_enforces_the_credential_table() {
     costs["delta_costs"] = json!({ "indices": [3], "values": [0.5] });
     let report =
         json!({ "type": "cost_report", "session_id": session, "node_id": "a", "withdraw": true });
+
     const FORBIDDEN: &str = "insufficient-permissions";
     const UNKNOWN: &str = "unknown-session";
     // Another tenant's session must be indistinguishable from a nonexistent session.

@@ -43,14 +43,17 @@ fn sessions_keep_their_tenant_after_restart() {
     let args = ["--access", access.to_str().unwrap(), "--store", store.to_str().unwrap()];
     let args = [&args[..], &["--durability", "sync"]].concat();
     let send = |server: &Process, request_line: &str, key: &ApiKey, body: &str| {
-        let (bearer, json) = (key.header(), ("content-type", "application/json"));
+        let bearer = key.header();
+        let json = ("content-type", "application/json");
         request(server.address, request_line, &[("authorization", &bearer), json], body.as_bytes())
     };
+
     let mut server = Process::start(&args);
     let body = poisson(6, "hybrid", json!({ "live": true }));
     let opened = send(&server, "POST /api/v1/sessions", &owner, &body).json();
     let path = format!("/api/v1/sessions/{}", opened["session_id"].as_str().unwrap());
     server.kill();
+
     let server = Process::start(&args);
     for method in ["GET", "DELETE"] {
         assert_eq!(send(&server, &format!("{method} {path}"), &outsider, "").status, 404);

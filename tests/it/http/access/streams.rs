@@ -29,6 +29,7 @@ fn stream_ends_on_key_revocation_and_resumes_with_new_key() {
     let session = server.open(&next);
     let mut frames = stream(&server, &session, &old, 0).frames();
     post_update(&server, &session, &next);
+
     let mut last = 0;
     for frame in frames.by_ref() {
         last = frame["sequence"].as_u64().unwrap();
@@ -36,6 +37,7 @@ fn stream_ends_on_key_revocation_and_resumes_with_new_key() {
             break;
         }
     }
+
     server.set_keys(&[&next]);
     let request_line = format!("GET /api/v1/sessions/{session}");
     assert_eq!(
@@ -43,12 +45,14 @@ fn stream_ends_on_key_revocation_and_resumes_with_new_key() {
         401,
         "revocation must take effect immediately"
     );
+
     // Other frames may precede `end`, which repeats the sequence number of the last of them.
     let remaining: Vec<Value> = frames.collect();
     let (end, before) = remaining.split_last().unwrap();
     assert_eq!((&end["type"], &end["reason"]), (&json!("end"), &json!("access_ended")));
     last = before.last().map_or(last, |frame| frame["sequence"].as_u64().unwrap());
     assert_eq!(end["sequence"], last);
+
     post_update(&server, &session, &next);
     let mut resumed = stream(&server, &session, &next, last + 1).frames();
     assert_eq!(resumed.next().unwrap()["sequence"], last + 1);
@@ -63,6 +67,7 @@ fn socket_closes_on_key_revocation_unless_reauthorized() {
     let authorization = format!("authorization: {}\r\n", first.header());
     let (response, mut socket) = upgrade(server.inner.address, "/ws/solver", &authorization);
     assert!(response.starts_with("HTTP/1.1 101 "), "{response}");
+
     for (token, expected) in [
         (first.secret.as_str(), "authorized"),
         ("weir_unknown", "invalid-credentials"),
@@ -78,6 +83,7 @@ fn socket_closes_on_key_revocation_unless_reauthorized() {
         };
         assert_eq!(found, expected, "{token}: {response}");
     }
+
     // The reauthorized socket survives the revocation of the user's old key, and closes when the
     // new key is revoked.
     server.set_keys(&[&next]);
@@ -147,6 +153,7 @@ fn stream_quota_is_enforced_and_slots_are_released() {
     let key = ApiKey::new("operator", "grid", "solve");
     let server = AuthServer::start(&[&key], "limits: {user: {requests: off}}");
     let send = |request_line: &str| server.request(request_line, Some(&key.header()), "");
+
     for round in 0..100 {
         let session = server.open(&key);
         let request_line = format!("GET /api/v1/sessions/{session}/stream");
@@ -155,7 +162,8 @@ fn stream_quota_is_enforced_and_slots_are_released() {
             requests.into_iter().map(|opened| opened.join().unwrap()).collect()
         });
         let (served, rejected): (Vec<_>, Vec<_>) =
-            opened.into_iter().partition(|it| it.status == 200);
+            opened.into_iter().partition(|response| response.status == 200);
+
         assert_eq!((served.len(), rejected.len()), (10, 2), "round {round}");
         for rejected in rejected {
             assert_eq!((rejected.status, rejected.header("retry-after")), (429, Some("1")));
@@ -163,6 +171,7 @@ fn stream_quota_is_enforced_and_slots_are_released() {
             assert_eq!(problem_code(&problem), "quota-exceeded");
             assert_eq!(problem["violated-policies"], json!(["user-streams"]));
         }
+
         assert_eq!(send(&format!("DELETE /api/v1/sessions/{session}")).status, 204);
         for served in served {
             assert_eq!(served.frames().last().unwrap()["reason"], "deleted");
@@ -177,6 +186,7 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
     let extra_config = "limits: {user: {requests: 5/1h}, address: {requests: 8/1h}}";
     let server = AuthServer::start(&[&meter, &other, &root], extra_config);
     let status = |key: &ApiKey| server.request("GET /api/v1/status", Some(&key.header()), "");
+
     for remaining in (0..5).rev() {
         let response = status(&meter);
         assert_eq!(response.status, 200);
@@ -187,6 +197,7 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
     let rejected = status(&meter);
     assert_eq!((rejected.status, rejected.header("retry-after")), (429, Some("720")));
     assert_eq!(rejected.json()["violated-policies"], json!(["user"]));
+
     // The quota of the address counts only unauthenticated requests, and limits no others.
     let credentials = [None, Some("Bearer weir_wrong"), Some("Basic YTpi")].into_iter().cycle();
     for (expected, credential) in
@@ -195,6 +206,7 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
         assert_eq!(server.request("GET /api/v1/status", credential, "").status, expected);
     }
     assert_eq!(status(&other).status, 200);
+
     // Updates and solution reads are exempt from the rate limit, unless they fail authentication.
     let session = server.open(&root);
     for _ in 0..20 {
@@ -203,6 +215,7 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
         assert_eq!(server.request(&request_line, Some(&meter.header()), "").status, 200);
         assert_eq!(server.request(&request_line, None, "").status, 429);
     }
+
     // New limits take effect immediately, regardless of earlier usage.
     server.set_config(
         "limits: {user: {requests: 50/1h}, address: {requests: off}}",

@@ -27,7 +27,8 @@ impl Oracle {
         assert_eq!(entries.len(), indices.len(), "{response}");
         for (entry, &index) in entries.iter().zip(indices) {
             assert_eq!((&entry["entry"], &entry["end"]), (&json!(index), &json!("reached")));
-            let (bound, value) = (&entry["error_bound"], entry["value"].as_f64().unwrap());
+            let bound = &entry["error_bound"];
+            let value = entry["value"].as_f64().unwrap();
             assert_eq!(bound["kind"], "proven", "{entry}");
             let absolute = bound["absolute"].as_f64().unwrap();
             assert!((value - x[index]).abs() <= absolute + 1e-12, "{entry}, {}", x[index]);
@@ -43,15 +44,19 @@ fn entry_queries_reflect_previously_accepted_updates() {
     let system = dominant_system(200);
     let mut oracle = Oracle::new(&system);
     let session = open(&server, &system);
+
     let indices = [0, 199, 7, 7];
     let first =
         query_entries(server.address, &session, json!({"entries": indices, "accuracy": 1e-6}));
     oracle.check_entries(&first, &indices, 1e-6);
     assert_eq!((&first["session_id"], &first["system_version"]), (&json!(session), &json!(0)));
     assert_eq!((&first["unknowns"], &first["setup"]), (&json!(200), &Value::Null));
+
     // Change `A` and `b`, then query immediately, without waiting for the session to settle.
     for version in 1..=20 {
-        let (row, col, value) = (7 * version % 200, 11 * version % 200, 0.01 * version as f64);
+        let row = 7 * version % 200;
+        let col = 11 * version % 200;
+        let value = 0.01 * version as f64;
         let update = json!({
             "delta_costs": {"indices": [row], "values": [2.5]},
             "matrix_updates": [{"row": row, "col": col, "new_value": value}],
@@ -60,6 +65,7 @@ fn entry_queries_reflect_previously_accepted_updates() {
         oracle.dense[row][col] = value;
         let accepted = post_json(server.address, &costs_path(&session), &update.to_string());
         assert_eq!(accepted.json()["system_version"], version);
+
         let indices = [row, col];
         let response =
             query_entries(server.address, &session, json!({"entries": indices, "accuracy": 1e-4}));

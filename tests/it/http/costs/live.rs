@@ -39,7 +39,9 @@ fn post_update(server: &TestServer, session: &str, update: &Value) -> Value {
 #[test]
 fn spec_example_update_is_applied_at_the_acknowledged_version() {
     let order = 1_400;
-    let (mut rows, mut cols, mut values) = ((0..order).collect::<Vec<_>>(), vec![], vec![]);
+    let mut rows = (0..order).collect::<Vec<_>>();
+    let mut cols = vec![];
+    let mut values = vec![];
     cols.extend(0..order);
     values.extend(vec![10.0; order]);
     rows.push(100);
@@ -133,13 +135,16 @@ fn update_with_one_invalid_change_is_rejected_atomically() {
     let oracle = Oracle::new(&system);
     let session = open(&server, &system);
     let path = costs_path(&session);
-    let (current, order) = (oracle.dense[2][2], 20);
+
+    let current = oracle.dense[2][2];
+    let order = 20;
     let stale = json!({
         "delta_costs": {"indices": [1], "values": [5]},
         "matrix_updates": [{"row": 2, "col": 2, "old_value": current + 1.0, "new_value": 0}],
     });
     let problem = post_rejected(&server, &path, &stale.to_string(), 409, "stale-costs");
     assert_eq!(problem["errors"][0]["current"], current);
+
     let out_of_range = json!({
         "delta_costs": {"indices": [0, order], "values": [5, 5]},
         "b_updates": [{"index": 0, "new_value": 1}, {"index": 99, "new_value": 1}],
@@ -156,9 +161,11 @@ fn update_with_one_invalid_change_is_rejected_atomically() {
         "/matrix_updates/1/old_value",
     ];
     assert_eq!(pointers(&problem), expected);
+
     let huge = json!({"delta_costs": {"indices": [0, 0], "values": [1e100, 1e100]}});
     let problem = post_rejected(&server, &path, &huge.to_string(), 422, "invalid-costs");
     assert_eq!(pointers(&problem), ["/delta_costs/values/1"]);
+
     oracle.check(&server, &session, 0);
 }
 
@@ -198,6 +205,7 @@ fn reused_idempotency_key_with_different_changes_is_a_conflict() {
             r#"{{"delta_costs": {{"indices": [4], "values": [{value}]}}, "source_node": "a", {idempotency_key}}}"#
         )
     };
+
     for (idempotency_key, pointer) in
         [(r#""sequence": 1"#, "/sequence"), (r#""update_id": "x""#, "/update_id")]
     {
@@ -216,6 +224,7 @@ fn reused_idempotency_key_with_different_changes_is_a_conflict() {
         );
         assert_eq!(pointers(&problem), [pointer]);
     }
+
     oracle.b[4] += 2.0;
     oracle.check(&server, &session, 2);
 }
@@ -294,7 +303,9 @@ fn bulk_updates_are_applied_and_their_errors_are_located() {
             *value *= if row == col { 1.1 } else { 1.0 + 0.001 * f64::from(row) };
             values.push(*value);
         }
-        oracle.b.iter_mut().for_each(|value| *value += 1.0);
+        for value in oracle.b.iter_mut() {
+            *value += 1.0;
+        }
         let mut update = json!({
             "set_matrix": {"rows": rows, "cols": cols, "values": values},
             "set_costs": {"indices": Vec::from_iter(0..64), "values": oracle.b},

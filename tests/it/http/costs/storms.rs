@@ -40,6 +40,7 @@ fn rejected_lines_do_not_affect_other_lines() {
     let system = dominant_system(20);
     let mut oracle = Oracle::new(&system);
     let session = open(&server, &system);
+
     let current = oracle.dense[1][1];
     let stale = json!({
         "matrix_updates": [{"row": 1, "col": 1, "old_value": current + 1.0, "new_value": 1}],
@@ -51,6 +52,7 @@ fn rejected_lines_do_not_affect_other_lines() {
         let post = format!("POST {}{query}", costs_path(&session));
         request(server.address, &post, &NDJSON_HEADERS, body.as_bytes()).frames().collect()
     };
+
     let acks = send("");
     let statuses: Vec<&str> = acks.iter().filter_map(|ack| ack["status"].as_str()).collect();
     assert_eq!(statuses, ["accepted", "rejected", "rejected", "duplicate", "accepted"]);
@@ -58,6 +60,7 @@ fn rejected_lines_do_not_affect_other_lines() {
     oracle.b[3] += 1.0;
     oracle.b[4] += 2.0;
     oracle.check(&server, &session, 2);
+
     // With `acknowledge=rejected`, the response contains only the rejections and the totals.
     let acks = send("?acknowledge=rejected");
     let lines: Vec<u64> = acks.iter().filter_map(|ack| ack["line"].as_u64()).collect();
@@ -73,9 +76,11 @@ fn lines_are_routed_to_their_sessions() {
     let system = dominant_system(20);
     let mut oracles = [Oracle::new(&system), Oracle::new(&system)];
     let sessions = [open(&server, &system), open(&server, &system)];
+
     let mut body = String::new();
     for number in 0..200usize {
-        let (session_index, row) = (number % 2, number % 20);
+        let session_index = number % 2;
+        let row = number % 20;
         let update = json!({
             "session_id": sessions[session_index],
             "delta_costs": {"indices": [row], "values": [number]},
@@ -83,10 +88,12 @@ fn lines_are_routed_to_their_sessions() {
         body += &format!("{update}\n");
         oracles[session_index].b[row] += number as f64;
     }
+
     let acks: Vec<Value> =
         request(server.address, "POST /api/v1/swarm/costs", &NDJSON_HEADERS, body.as_bytes())
             .frames()
             .collect();
+
     for (number, ack) in acks[..200].iter().enumerate() {
         assert_eq!(ack["session_id"], sessions[number % 2], "{ack}");
         assert_eq!(ack["system_version"], number / 2 + 1, "{ack}");
@@ -101,6 +108,7 @@ fn sender_that_does_not_read_gets_backpressure_and_loses_nothing() {
     let server = TestServer::start();
     let session = open(&server, &dominant_system(20));
     let mut socket = start_chunked_request(&server, &costs_path(&session));
+
     // Long IDs make the acknowledgements long, so the response buffers fill up sooner.
     let id = "i".repeat(115);
     let mut sent = 0u64;
@@ -119,6 +127,7 @@ fn sender_that_does_not_read_gets_backpressure_and_loses_nothing() {
         }
         assert!(sent < 1_000_000, "the server applies no backpressure");
     }
+
     // Once the client starts reading, every update is acknowledged, including those not yet
     // written.
     let mut write_half = socket.try_clone().unwrap();
@@ -128,6 +137,7 @@ fn sender_that_does_not_read_gets_backpressure_and_loses_nothing() {
         write_half.write_all(&unwritten).unwrap();
         write_half.write_all(b"0\r\n\r\n").unwrap();
     });
+
     let mut expected = 0;
     let mut last = String::new();
     for ack in Response::read_from(POST_COSTS, socket).lines() {
@@ -135,6 +145,7 @@ fn sender_that_does_not_read_gets_backpressure_and_loses_nothing() {
         last = ack;
     }
     writer.join().unwrap();
+
     assert_eq!(expected, sent, "{last}");
     let end: Value = serde_json::from_str(&last).unwrap();
     assert_eq!((&end["accepted"], &end["rejected"]), (&json!(sent), &json!(0)));
@@ -162,7 +173,9 @@ fn acknowledged_updates_survive_a_client_disconnect() {
     let mut oracle = Oracle::new(&system);
     let session = open(&server, &system);
     let body: String = (1..=2_000).map(|number| line(number as usize % 20, 0.5, number)).collect();
-    (1..=2_000).for_each(|number: usize| oracle.b[number % 20] += 0.5);
+    for number in 1..=2_000_usize {
+        oracle.b[number % 20] += 0.5;
+    }
 
     let mut socket = start_chunked_request(&server, &costs_path(&session));
     socket.write_all(chunk(&body).as_bytes()).unwrap();

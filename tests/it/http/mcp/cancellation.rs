@@ -66,8 +66,10 @@ impl Wire {
     fn receive_until(&mut self, is_awaited: impl Fn(&Value) -> bool) -> Value {
         loop {
             let message = self.lines.receive().expect("the server is running");
-            let kinds =
-                ["result", "error", "method"].iter().filter(|it| message.get(it).is_some()).count();
+            let kinds = ["result", "error", "method"]
+                .iter()
+                .filter(|field| message.get(field).is_some())
+                .count();
             assert!(message["jsonrpc"] == "2.0" && kinds == 1, "{message}");
             if let Some(id) = message["id"].as_u64() {
                 assert!(self.unanswered.remove(&id), "unexpected response {message}");
@@ -83,6 +85,7 @@ impl Wire {
 fn a_thousand_calls_are_answered_or_cancelled_and_leave_no_solve_running() {
     let mut wire = Wire::start();
     wire.request(call(0, SOLVE, small_system(json!({ "session_id": "s" }))));
+
     let add = json!({ "session_id": "s", "delta_costs": { "indices": [0], "values": [1] } });
     for id in 1..=1_000 {
         match id % 10 {
@@ -105,6 +108,7 @@ fn a_thousand_calls_are_answered_or_cancelled_and_leave_no_solve_running() {
             }
         }
     }
+
     while !wire.unanswered.is_empty() {
         wire.receive_until(|_| true);
     }
@@ -143,11 +147,13 @@ fn closing_the_http_request_cancels_its_solve() {
     let session_count =
         || get(server.address, "/api/v1/sessions").json()["sessions"].as_array().unwrap().len();
     for wants_progress in [true, false] {
-        let (mut socket, mut call) = (TcpStream::connect(server.address).unwrap(), endless_call(1));
+        let mut socket = TcpStream::connect(server.address).unwrap();
+        let mut call = endless_call(1);
         if !wants_progress {
             call["params"]["_meta"] = json!({});
         }
-        let (body, accept) = (call.to_string(), "accept: application/json, text/event-stream");
+        let body = call.to_string();
+        let accept = "accept: application/json, text/event-stream";
         let head = format!(
             "POST /mcp HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n{accept}"
         );

@@ -25,8 +25,9 @@ fn compressed_file_that_exceeds_the_budget_is_rejected_before_it_is_loaded() {
     let small = gzip(b"%%MatrixMarket matrix coordinate real general\n1 1 1\n1 1 4\n");
     std::fs::write(directory.path().join("large.npy.gz"), array).unwrap();
     std::fs::write(directory.path().join("small.mtx.gz"), small).unwrap();
-    let mut wire =
-        Wire::start_with(|it| it.current_dir(&directory).env("WEIR_MAX_REQUEST_MEMORY", "64MiB"));
+    let mut wire = Wire::start_with(|command| {
+        command.current_dir(&directory).env("WEIR_MAX_REQUEST_MEMORY", "64MiB")
+    });
     let before = peak_bytes(wire.lines.process.id());
     for (tool, arguments, is_rejected) in [
         (SOLVE, json!({ "matrix_file": "large.npy.gz" }), true),
@@ -44,7 +45,7 @@ fn compressed_file_that_exceeds_the_budget_is_rejected_before_it_is_loaded() {
 
 #[test]
 fn message_that_exceeds_the_budget_is_rejected_before_it_is_parsed() {
-    let mut wire = Wire::start_with(|it| it.env("WEIR_MAX_REQUEST_MEMORY", "16MiB"));
+    let mut wire = Wire::start_with(|command| command.env("WEIR_MAX_REQUEST_MEMORY", "16MiB"));
     let before = peak_bytes(wire.lines.process.id());
     let response = wire.request(call(1, SOLVE, json!({ "matrix": vec![[[1]]; 100_000] })));
     let growth = peak_bytes(wire.lines.process.id()) - before;

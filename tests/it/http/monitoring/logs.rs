@@ -15,11 +15,13 @@ use crate::support::http::systems::IDENTITY;
 fn lifecycle_and_denials_have_their_session_tenant_and_request() {
     const FIELDS: [&str; 4] = ["level", "session", "tenant", "request_id"];
     let file = tempfile::NamedTempFile::new().unwrap();
-    let (key, reader) = (ApiKey::new("ada", "north", "solve"), ApiKey::new("bo", "north", "read"));
+    let key = ApiKey::new("ada", "north", "solve");
+    let reader = ApiKey::new("bo", "north", "read");
     std::fs::write(&file, access_yaml(&[&key, &reader], UNLIMITED)).unwrap();
     let flags = format!("--log-format json --max-idle 2s --access {}", file.path().display());
     let mut server = start(&flags, &[]);
-    let (address, mut lines) = (server.address, log_lines(&mut server));
+    let address = server.address;
+    let mut lines = log_lines(&mut server);
     let send = |line: &str, key: &ApiKey, id: &str, body: &str| {
         let bearer = key.header();
         let headers = [
@@ -55,7 +57,9 @@ fn lifecycle_and_denials_have_their_session_tenant_and_request() {
 fn repeated_lines_are_limited_and_accounted_for() {
     let mut server = start("--log-format json", &[("WEIR_KEY", "weir_0123456789abcdef0123456789")]);
     let lines = log_lines(&mut server);
-    (0..300).for_each(|_| assert!([401, 429].contains(&get(server.address, "/metrics").status)));
+    for _ in 0..300 {
+        assert!([401, 429].contains(&get(server.address, "/metrics").status));
+    }
     server.signal(Signal::TERM);
     let lines = Vec::from_iter(lines);
     let written = lines.iter().filter(|line| line["event"] == "request_denied").count() as u64;
@@ -66,7 +70,8 @@ fn repeated_lines_are_limited_and_accounted_for() {
 #[test]
 fn worker_panic_is_logged_with_its_backtrace() {
     let mut server = start("--log-format json", &[("WEIR_TEST_PANIC_AT_VERSION", "1")]);
-    let (mut lines, session) = (log_lines(&mut server), open(server.address, "grid"));
+    let mut lines = log_lines(&mut server);
+    let session = open(server.address, "grid");
     post_json(server.address, &format!("{session}/costs"), ADD_ONE);
     let line = next(&mut lines, "worker_panic", &["level", "session", "tenant", "backtrace"]);
     assert_eq!(line.as_array().unwrap()[..3], ["ERROR", "grid", "default"]);
@@ -96,7 +101,9 @@ fn unread_log_blocks_no_client_and_its_losses_are_counted() {
     while Scrape::of(server.address).sum(r#"weir_telemetry_dropped_total{destination="log"}"#)
         == 0.0
     {
-        (0..500).for_each(|_| assert_eq!(post_json(server.address, &costs, ADD_ONE).status, 200));
+        for _ in 0..500 {
+            assert_eq!(post_json(server.address, &costs, ADD_ONE).status, 200);
+        }
     }
 }
 

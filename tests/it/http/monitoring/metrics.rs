@@ -42,7 +42,8 @@ fn solves_are_counted_by_method_and_outcome() {
             post_json(server.address, "/api/v1/solve-stream", &poisson(20, method, options));
         frames.frames().last().unwrap()["iterations"].as_f64().unwrap()
     };
-    let (cg, jacobi) = (solve("cg", json!({})), solve("jacobi", json!({ "max_iterations": 7 })));
+    let cg = solve("cg", json!({}));
+    let jacobi = solve("jacobi", json!({ "max_iterations": 7 }));
     let scrape = Scrape::of(server.address);
     for (series, value) in [
         (r#"weir_solves_total{method="cg",outcome="converged"}"#, 1.0),
@@ -61,7 +62,8 @@ fn solves_are_counted_by_method_and_outcome() {
 fn staleness_grows_while_an_update_is_unsettled_but_not_for_a_singular_system() {
     const STALENESS: &str = "weir_oldest_unsettled_update_age_seconds";
     let server = start("", &[]);
-    let (address, session) = (server.address, open(server.address, "grid"));
+    let address = server.address;
+    let session = open(server.address, "grid");
     let singular = r#"{"matrix_updates": [{"row": 1, "col": 1, "new_value": 0}]}"#;
     assert_eq!(post_json(address, &format!("{session}/costs"), singular).status, 200);
     eventually("the system is unsolvable", || {
@@ -94,7 +96,8 @@ fn subscriber_that_stops_reading_is_slow_and_then_dropped() {
 
 #[test]
 fn scraping_needs_its_permission_is_not_rate_limited_and_counts_denials() {
-    let (scraper, reader) = (ApiKey::new("p", "ops", "metrics"), ApiKey::new("r", "grid", "read"));
+    let scraper = ApiKey::new("p", "ops", "metrics");
+    let reader = ApiKey::new("r", "grid", "read");
     let server = AuthServer::start(&[&scraper, &reader], "limits: {user: {requests: 3/1h}}");
     let status = |line: &str, header: Option<&str>| server.request(line, header, "").status;
     for line in ["GET /metrics", "GET /api/v1/cluster"] {
@@ -123,7 +126,8 @@ fn scraping_needs_its_permission_is_not_rate_limited_and_counts_denials() {
 fn hanging_disk_is_a_failing_store_and_an_abandoned_request_is_counted() {
     let dir = tempfile::tempdir().unwrap();
     let server = start(&format!("--store {} --durability sync", dir.path().display()), &[]);
-    let (address, session) = (server.address, open(server.address, "grid"));
+    let address = server.address;
+    let session = open(server.address, "grid");
     // Without its lock, the store reads its format again. Opening a pipe that has no writer blocks.
     let format = dir.path().join("format");
     std::fs::remove_file(&format).unwrap();

@@ -10,7 +10,8 @@ fn dashboard_and_rules_name_only_metrics_that_exist() {
     assert_eq!(get(server.address, "/livez").status, 200);
     let exported = Scrape::of(server.address).0;
     let text = format!("{DASHBOARD}{}", std::fs::read_to_string(RULES).unwrap());
-    let words = text.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+    let words =
+        text.split(|character: char| !character.is_ascii_alphanumeric() && character != '_');
     for name in words.filter(|word| word.starts_with("weir_") && !word.starts_with("weir_tls_")) {
         assert!(exported.keys().any(|series| series.split('{').next() == Some(name)), "{name}");
     }

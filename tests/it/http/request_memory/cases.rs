@@ -115,13 +115,14 @@ pub(crate) fn star(count: usize, limit: f64) -> Value {
 
 /// Returns the fields of a system in which six bytes of text make an edge.
 fn parallel_edges(count: usize) -> String {
-    let (zeros, ones) = (array("0", count), array("1", count));
+    let zeros = array("0", count);
+    let ones = array("1", count);
     format!(r#""vector": [0, 0], "edges": {{"from": {zeros}, "to": {ones}, "weight": {ones}}}"#)
 }
 
 /// Returns all cases. The last ones delete the sessions `star` and `grid`.
 pub(crate) fn all() -> Vec<Case> {
-    let others = WITHOUT_AMPLIFICATION.iter().map(|it| Case::new(it, "", "HTTP/1.1"));
+    let others = WITHOUT_AMPLIFICATION.iter().map(|operation| Case::new(operation, "", "HTTP/1.1"));
     reads().into_iter().chain(uploads()).chain(tools()).chain(others).collect()
 }
 
@@ -130,6 +131,7 @@ fn reads() -> Vec<Case> {
     let repeated = |count| json!({ "cases": [{}], "report": { "entries": vec![0; count] } });
     let indices = format!("GET /api/v1/sessions/{{id}}/solution?indices={}0", "0,".repeat(3_999));
     let all_rows = json!({ "session_id": "grid", "rows": Vec::from_iter(0..2_000) });
+
     vec![
         Case::new(&indices, "", OK),
         Case::new("GET /api/v1/sessions/{id}/system", "", OK),
@@ -161,7 +163,8 @@ fn reads() -> Vec<Case> {
 fn uploads() -> Vec<Case> {
     let system = format!("{{{}}}", parallel_edges(250_000));
     let message = format!(r#"{{"type": "solve_request", {}}}"#, parallel_edges(250_000));
-    let (outside, ones) = (array("9999", 32), array("1", 32));
+    let outside = array("9999", 32);
+    let ones = array("1", 32);
     let rejected = format!(
         r#"{{"session_id": "grid", "delta_costs": {{"indices": {outside}, "values": {ones}}}}}"#
     );
@@ -169,6 +172,7 @@ fn uploads() -> Vec<Case> {
     let terms = array("1", 400_000);
     let outputs =
         format!(r#"{{"outputs": [{{"name": "a", "indices": {terms}, "values": {terms}}}]}}"#);
+
     vec![
         Case::new("POST /api/v1/sessions", &system, TOO_LARGE),
         Case::new("POST /api/v1/solve-stream", &system, TOO_LARGE),
@@ -200,6 +204,7 @@ fn tools() -> Vec<Case> {
     let nested = array("[[[[1]]]]", 100_000);
     let row = array("1", 300);
     let edges = array(r#"{"from":"a","to":"b","weight":1}"#, 11_000);
+
     vec![
         // This fails only after the list has become columns, and those a network.
         Case::tool(

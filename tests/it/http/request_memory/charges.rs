@@ -23,14 +23,17 @@ fn decompressed_text_is_charged() {
     let mut encoder = GzEncoder::new(vec![], Compression::fast());
     encoder.write_all((" ".repeat(2 << 20) + IDENTITY).as_bytes()).unwrap();
     let headers = [("content-type", "application/json"), ("content-encoding", "gzip")];
-    let (server, body) = (start(1 << 20), encoder.finish().unwrap());
+    let server = start(1 << 20);
+    let body = encoder.finish().unwrap();
     assert_lacks_memory(request(server.address, "POST /api/v1/sessions", &headers, &body));
 }
 
 #[test]
 fn long_list_of_sessions_is_charged() {
     let server = start(0);
-    (0..200).for_each(|_| drop(post_json(server.address, "/api/v1/sessions", IDENTITY)));
+    for _ in 0..200 {
+        drop(post_json(server.address, "/api/v1/sessions", IDENTITY));
+    }
     assert_lacks_memory(get(server.address, "/api/v1/sessions?limit=1000"));
     assert_lacks_memory(get(server.address, "/api/v1/status"));
     assert_eq!(get(server.address, "/api/v1/sessions?limit=10").status, 200);
@@ -43,12 +46,13 @@ fn update_stream_continues_without_memory() {
     let headers = [("content-type", "application/x-ndjson")];
     let response =
         request(server.address, "POST /api/v1/sessions/a/costs", &headers, lines.as_bytes());
-    assert_eq!(response.frames().filter(|it| it["status"] == "accepted").count(), 500);
+    assert_eq!(response.frames().filter(|ack| ack["status"] == "accepted").count(), 500);
 }
 
 #[test]
 fn one_output_does_not_multiply_the_estimate_of_a_matrix() {
-    let (server, mut system) = (start(1 << 20), entries_of_diagonal(10_000));
+    let server = start(1 << 20);
+    let mut system = entries_of_diagonal(10_000);
     system["outputs"] = json!([{ "name": "first", "indices": [0], "values": [1] }]);
     assert_eq!(post_json(server.address, "/api/v1/sessions", &system.to_string()).status, 201);
 }

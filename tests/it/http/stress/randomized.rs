@@ -105,13 +105,20 @@ impl SessionModel {
 
     /// Generates an update of one to three distinct entries.
     fn random_update(&self, rng: &mut TestRng) -> TestUpdate {
-        let (mut matrix, mut b) = (self.matrix.clone(), self.b.clone());
-        let (mut entries, mut b_updates, mut rows, mut values) = (vec![], vec![], vec![], vec![]);
-        let (mut stale, mut too_large) = (0, 0);
+        let mut matrix = self.matrix.clone();
+        let mut b = self.b.clone();
+        let mut entries = vec![];
+        let mut b_updates = vec![];
+        let mut rows = vec![];
+        let mut values = vec![];
+        let mut stale = 0;
+        let mut too_large = 0;
+
         let positions: BTreeSet<usize> =
             (0..1 + rng.below(3)).map(|_| rng.below(ORDER * (ORDER + 1))).collect();
         for position in positions {
-            let (row, col) = (position % ORDER, position / ORDER);
+            let row = position % ORDER;
+            let col = position / ORDER;
             let new = random_value(rng);
             let current = if col == ORDER { &mut b[row] } else { &mut matrix[row][col] };
             if col == ORDER && rng.below(2) == 0 {
@@ -121,6 +128,7 @@ impl SessionModel {
                 values.push(new);
                 continue;
             }
+
             let old = match rng.below(8) {
                 0 => Some(*current),
                 1 => Some(if *current == 7.5 { 1.5 } else { 7.5 }),
@@ -137,6 +145,7 @@ impl SessionModel {
                     .push(json!({"row": row, "col": col, "new_value": new, "old_value": old})),
             }
         }
+
         let body = json!({
             "delta_costs": {"indices": rows, "values": values},
             "b_updates": b_updates,
@@ -226,11 +235,14 @@ impl StressTest {
             (Ok(_), Fault::Stop) => "updates during a shutdown",
             (Ok(_), Fault::FullDisk) => "updates on a full disk",
         });
+
         let model = &mut self.models[index];
         model.sent += 1;
         body["source_node"] = "client".into();
         body["sequence"] = model.sent.into();
-        let (path, body) = (format!("{}/costs", model.session), body.to_string());
+        let path = format!("{}/costs", model.session);
+        let body = body.to_string();
+
         let start = self.clock.now();
         let mut response = match fault {
             Fault::None => None,
@@ -244,6 +256,7 @@ impl StressTest {
                 response
             }
         };
+
         // A retry may be a duplicate: the update may have been applied although its response was
         // lost or it could not be persisted.
         let mut may_be_applied = fault != Fault::None && response.is_none();
@@ -260,6 +273,7 @@ impl StressTest {
             }
             assert!(self.clock.now().since(start) < TIMEOUT, "no response to {body}");
         };
+
         let model = &mut self.models[index];
         match outcome {
             Ok((matrix, b)) => {
@@ -267,7 +281,8 @@ impl StressTest {
                 let is_applied = status == "accepted" || status == "duplicate" && may_be_applied;
                 assert!(is_applied, "response to {body}: {response}");
                 assert_eq!(response["durability"], "durable", "{response}");
-                (model.matrix, model.b) = (matrix, b);
+                model.matrix = matrix;
+                model.b = b;
             }
             Err(status) => assert_eq!(response["status"], status, "response to {body}: {response}"),
         }
@@ -278,7 +293,8 @@ impl StressTest {
         reason = "the server is stopped after a random wall-clock delay"
     )]
     fn send_during_restart(&mut self, path: &str, body: &str, is_killed: bool) -> Option<Value> {
-        let (address, delay) = (self.server.address, self.rng.below(4_000) as u64);
+        let address = self.server.address;
+        let delay = self.rng.below(4_000) as u64;
         let server = &mut self.server;
         let response = std::thread::scope(|scope| {
             let sent = scope.spawn(move || try_post_json(address, path, body));
@@ -322,7 +338,11 @@ impl StressTest {
             }
             5 => self.corrupt_file(index),
             6..=8 => self.send(index, self.models[index].audit_update(), Fault::None),
-            9..=11 => (0..10).for_each(|_| self.send_mutated_request()),
+            9..=11 => {
+                for _ in 0..10 {
+                    self.send_mutated_request();
+                }
+            }
             _ => {
                 let update = self.models[index].random_update(&mut self.rng);
                 self.send(index, update, Fault::None);
@@ -367,6 +387,7 @@ impl StressTest {
               \x81\xc7\0\0\0\0{\"type\": \"solve_request\", \"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}",
             b"GET /api/v1/status/00000000-0000-4000-8000-000000000000?x=%zz HTTP/1.1\r\nhost: localhost\r\n\r\n",
         ];
+
         let rng = &mut self.rng;
         let mut bytes = REQUESTS[rng.below(REQUESTS.len())].to_vec();
         for _ in 0..1 + rng.below(6) {
@@ -382,12 +403,14 @@ impl StressTest {
                 }
             }
         }
+
         let mut socket = TcpStream::connect(self.server.address).unwrap();
         // The server may legitimately wait for more input instead of responding.
         socket.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
         let _ = socket.write_all(&bytes);
         let mut response = [0; 4_096];
         let read = socket.read(&mut response).unwrap_or(0);
+
         let head = String::from_utf8_lossy(&response[..read]);
         let status = head.split(' ').nth(1).unwrap_or_default();
         let is_server_error = status.starts_with('5') && !["501", "503", "505"].contains(&status);
@@ -452,7 +475,9 @@ fn sessions_match_client_model_under_random_faults() {
         println!("so far: {counts:?}; reproduce with STRESS_SEEDS={seed}");
         let dir = tempfile::tempdir().unwrap();
         let mut test = StressTest::new(seed, dir.path().join("store"));
-        (0..STEPS).for_each(|_| test.step());
+        for _ in 0..STEPS {
+            test.step();
+        }
         for (label, count) in test.finish() {
             *counts.entry(label).or_default() += count;
         }

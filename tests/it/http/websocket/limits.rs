@@ -155,7 +155,8 @@ fn stalled_client_is_disconnected_without_blocking_others() {
     let mut lines = get(server.address, &format!("/api/v1/sessions/{session}/stream")).frames();
     let mut other = Socket::open(server.address);
     assert_eq!(other.request(&session_message("subscribe", &session))["type"], "subscribed");
-    let (mut first_iteration, mut is_disconnected) = (None, false);
+    let mut first_iteration = None;
+    let mut is_disconnected = false;
     while !is_disconnected {
         for _ in 0..200 {
             let http_frame = lines.next().expect("the HTTP stream should continue");

@@ -138,7 +138,8 @@ impl Socket {
 
     /// Reads the next text message, and returns it with its number of fragments. Responds to pings.
     pub(crate) fn message(&mut self) -> (String, usize) {
-        let (mut text, mut frames) = (vec![], 0);
+        let mut text = vec![];
+        let mut frames = 0;
         loop {
             let frame =
                 self.frame().expect("the connection should stay open until a message arrives");

@@ -69,6 +69,7 @@ impl Operation {
             ("POST", "/api/v1/swarm/costs" | "/api/v1/sessions/{id}/costs") => update.to_string(),
             _ => String::new(),
         };
+
         let path = self
             .path
             .replace("/pages/{path}", "/pages/start/main.js")
@@ -102,10 +103,12 @@ impl Operation {
             let header = authorization.map(|value| format!("authorization: {value}\r\n"));
             let path = request_line.trim_start_matches("GET ");
             let (head, _) = upgrade(server.inner.address, path, &header.unwrap_or_default());
-            let code = match head.contains("www-authenticate: Bearer") {
-                true if head.contains("error=\"invalid_token\"") => "invalid-credentials",
-                true => "authentication-required",
-                false => "",
+            let code = if !head.contains("www-authenticate: Bearer") {
+                ""
+            } else if head.contains("error=\"invalid_token\"") {
+                "invalid-credentials"
+            } else {
+                "authentication-required"
             };
             return (head[9..12].parse().unwrap(), code.to_owned());
         }
@@ -172,8 +175,10 @@ fn every_operation_enforces_the_credential_table() {
     let keys_for_tenant = |tenant: &'static str| {
         permissions.map(|permission| ApiKey::new(permission, tenant, permission))
     };
-    let (grid, heat) = (keys_for_tenant("grid"), keys_for_tenant("heat"));
+    let grid = keys_for_tenant("grid");
+    let heat = keys_for_tenant("heat");
     let keys: Vec<&ApiKey> = [&owner].into_iter().chain(&grid).chain(&heat).collect();
+
     let issuer = &provider.issuer;
     let extra_config = format!(
         "issuers: [{{issuer: \"{issuer}\", audience: weir, tenant: grid, permissions: [read, change, solve, metrics]}}]\n{UNLIMITED}"
@@ -181,6 +186,7 @@ fn every_operation_enforces_the_credential_table() {
     let server = AuthServer::start(&keys, &extra_config);
     let token = provider
         .token(&TokenRequest { algorithm: Some(Algorithm::Rs256), ..TokenRequest::default() });
+
     let rejected: Vec<(&str, Option<String>, &str)> = [
         ("nothing", None, "authentication-required"),
         ("another scheme", Some("Basic YTpi".to_owned()), "invalid-credentials"),
@@ -199,6 +205,7 @@ fn every_operation_enforces_the_credential_table() {
             .map(|(name, token)| (name, Some(format!("Bearer {token}")), "invalid-credentials")),
     )
     .collect();
+
     let mut failures = vec![];
     for operation in operations() {
         let session = server.open(&owner);
@@ -212,6 +219,7 @@ fn every_operation_enforces_the_credential_table() {
             let joined = server.request("POST /api/v1/swarm/join", Some(&owner.header()), &join);
             assert_eq!(joined.status, 200);
         }
+
         let mut check = |name: &str, authorization: Option<&str>, expected: (u16, &str)| {
             let found = operation.send(&server, &session, authorization);
             let is_as_expected = match expected {
@@ -232,6 +240,7 @@ fn every_operation_enforces_the_credential_table() {
                 ));
             }
         };
+
         let Some(required) = &operation.permission else {
             check("nothing", None, (200, ""));
             check("an unknown key", Some("Bearer x"), (200, ""));
@@ -241,9 +250,10 @@ fn every_operation_enforces_the_credential_table() {
             let is_public = authorization.is_none() && operation.path.ends_with("/health");
             check(name, authorization.as_deref(), if is_public { (200, "") } else { (401, code) });
         }
+
         let (permission, insufficient) = sufficient_and_insufficient(required);
         let header_for = |keys: &[ApiKey; 5], permission: &str| {
-            keys[permissions.iter().position(|it| *it == permission).unwrap()].header()
+            keys[permissions.iter().position(|name| *name == permission).unwrap()].header()
         };
         if required != "any" {
             check(
@@ -262,5 +272,6 @@ fn every_operation_enforces_the_credential_table() {
             check("a token", Some(&format!("Bearer {token}")), (200, ""));
         }
     }
+
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

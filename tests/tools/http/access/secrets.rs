@@ -23,12 +23,15 @@ fn credentials_never_appear_in_logs_recordings_or_responses() {
     fs::write(&access, access_yaml(&[&key], UNLIMITED)).unwrap();
     let args = ["--access", access.to_str().unwrap(), "--record", recording.to_str().unwrap()];
     let mut server = Process::start_with_shell_prelude("export WEIR_LOG_LEVEL=trace", &args);
+
     let mut log = server.stderr();
     let log_reader = std::thread::spawn(move || {
         let mut log_text = String::new();
         log.read_to_string(&mut log_text).map(|_| log_text)
     });
-    let (mut outputs, address) = (vec![], server.address);
+
+    let mut outputs = vec![];
+    let address = server.address;
     let unknown = "weir_nobody-knows-this-one";
     let mut send = |request_line: &str, key: &str, body: &str| {
         let bearer = format!("Bearer {key}");
@@ -37,12 +40,14 @@ fn credentials_never_appear_in_logs_recordings_or_responses() {
         outputs.push(response.clone());
         response
     };
+
     let opened =
         send("POST /api/v1/sessions", &key.secret, &poisson(4, "cg", json!({ "live": true })));
     let opened: serde_json::Value = serde_json::from_str(&opened).unwrap();
     let path = format!("/api/v1/sessions/{}", opened["session_id"].as_str().unwrap());
     send(&format!("GET {path}"), unknown, "");
     send(&format!("POST {path}/costs?token={unknown}"), &key.secret, "{}");
+
     let bearer = format!("Bearer {}", key.secret);
     let request_line = format!("POST {path}/link");
     let link = request(address, &request_line, &[("authorization", &bearer)], b"").json();
@@ -54,6 +59,7 @@ fn credentials_never_appear_in_logs_recordings_or_responses() {
     ] {
         outputs.push(request(address, &request_line, &[], b"").text());
     }
+
     let header = format!("authorization: {bearer}\r\n");
     let (_, mut socket) = upgrade(address, "/ws/solver", &header);
     for message in [
@@ -64,16 +70,19 @@ fn credentials_never_appear_in_logs_recordings_or_responses() {
         socket.send_json(&message);
         outputs.push(socket.json().to_string());
     }
+
     // Also use HTTP/2, whose implementation logs what it receives.
     let url = format!("http://{address}/api/v1/status");
     let curl_args = ["-s", "-m", "10", "--http2-prior-knowledge", "-H", header.trim_end(), &url];
     let response = Command::new("curl").args(curl_args).output().unwrap();
     assert!(response.status.success());
+
     server.signal(Signal::TERM);
     let log_text = log_reader.join().unwrap().unwrap();
     assert!(server.wait().unwrap().success());
     // The trace events come from the solve, which in relayed mode runs on another node.
     assert!(log_text.contains(if is_relayed() { "DEBUG" } else { "TRACE" }), "{log_text}");
+
     outputs.extend([log_text, fs::read_to_string(recording).unwrap()]);
     for secret in [&key.secret, unknown, link] {
         for text in &outputs {

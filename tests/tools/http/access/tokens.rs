@@ -14,7 +14,8 @@ use crate::support::http::process::Process;
 
 /// Starts a server that verifies the provider's signed tokens and introspects all other tokens.
 fn start_server(provider: &OpenIdProvider) -> AuthServer {
-    let (issuer, introspection) = (&provider.issuer, provider.introspection_url());
+    let issuer = &provider.issuer;
+    let introspection = provider.introspection_url();
     let extra_config = format!(
         "issuers: [{{issuer: \"{issuer}\", audience: weir, tenant_claim: tenant, permissions: [read, solve]}}]
 introspection: {{url: \"{introspection}\", client_id: weir, client_secret: secret, tenant: grid, permissions: [read]}}
@@ -28,7 +29,8 @@ fn status(server: &AuthServer, token: &str) -> u16 {
 }
 
 fn signed_token(provider: &OpenIdProvider, algorithm: Algorithm) -> String {
-    let (algorithm, tenant) = (Some(algorithm), Some("grid"));
+    let algorithm = Some(algorithm);
+    let tenant = Some("grid");
     provider.token(&TokenRequest { algorithm, tenant, ..TokenRequest::default() })
 }
 
@@ -85,8 +87,8 @@ fn permissions_and_tenant_come_from_token_claims() {
         let response = server.request(&request_line, Some(&format!("Bearer {token}")), "");
         if response.status < 300 { String::new() } else { problem_code(&response.json()) }
     };
-    let (read, delete) =
-        (format!("GET /api/v1/sessions/{session}"), format!("DELETE /api/v1/sessions/{session}"));
+    let read = format!("GET /api/v1/sessions/{session}");
+    let delete = format!("DELETE /api/v1/sessions/{session}");
     assert_eq!(send(read.clone(), Some("heat"), None), "unknown-session");
     assert_eq!(send(read.clone(), None, None), "invalid-credentials");
     assert_eq!(send(delete.clone(), Some("grid"), Some("weir:read")), "insufficient-permissions");
@@ -154,7 +156,8 @@ impl Server {
     /// Sends all tokens at once, and returns the statuses.
     fn statuses(&self, tokens: &[String]) -> Vec<u16> {
         std::thread::scope(|scope| {
-            let threads = Vec::from_iter(tokens.iter().map(|it| scope.spawn(|| self.status(it))));
+            let threads =
+                Vec::from_iter(tokens.iter().map(|token| scope.spawn(|| self.status(token))));
             threads.into_iter().map(|thread| thread.join().unwrap()).collect()
         })
     }
@@ -207,7 +210,9 @@ fn unknown_key_ids_neither_hide_a_new_key_nor_flood_the_issuer() {
     let forged = Vec::from_iter((0..56).map(forge));
     let clock = Clock::system();
     let started = clock.now();
-    forged[..6].iter().for_each(|token| assert_eq!(server.status(token), 401));
+    for token in &forged[..6] {
+        assert_eq!(server.status(token), 401);
+    }
     assert_eq!(server.statuses(&forged[6..]), [401; 50]);
     provider.rotate_keys(KeyRotation { retain_old_keys: false, include_alg: true });
     assert_eq!(server.status(&signed_token(&provider, Algorithm::Es256)), 200);
@@ -220,6 +225,7 @@ fn unknown_key_ids_neither_hide_a_new_key_nor_flood_the_issuer() {
 fn only_bearer_access_tokens_with_a_tenant_are_accepted() {
     let provider = OpenIdProvider::start();
     let server = Server::start(&trusting(&provider, UNLIMITED));
+
     let logout = json!({ "http://schemas.openid.net/event/backchannel-logout": {} });
     for (typ, claims, expected) in [
         (json!("application/AT+JWT"), json!({ "tenant": "grid" }), 200),
@@ -234,6 +240,7 @@ fn only_bearer_access_tokens_with_a_tenant_are_accepted() {
             provider.forge(Signature::Valid(Algorithm::Es256), &json!({ "typ": typ }), &claims);
         assert_eq!(server.status(&token), expected, "{typ}, {claims}");
     }
+
     for (kind, fields, expected) in [
         ("AccessToken", json!({}), 200),
         ("RefreshToken", json!({}), 401),
@@ -274,7 +281,8 @@ fn audience_selects_among_the_entries_of_one_issuer() {
 #[test]
 fn token_with_a_new_key_is_not_rejected_while_the_keys_are_unavailable() {
     let provider = OpenIdProvider::start();
-    let (server, old) = (start_server(&provider), signed_token(&provider, Algorithm::ALL[0]));
+    let server = start_server(&provider);
+    let old = signed_token(&provider, Algorithm::ALL[0]);
     assert_eq!(status(&server, &old), 200);
     provider.rotate_keys(KeyRotation { retain_old_keys: true, include_alg: false });
     let new = signed_token(&provider, Algorithm::ALL[0]);

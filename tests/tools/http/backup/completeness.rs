@@ -113,12 +113,15 @@ fn backup_names_the_unreadable_sessions_in_redis_and_succeeds_once_they_are_dele
     let foreign = foreign["internal_id"].as_str().unwrap();
     let named = create(owner.address, "", GRID);
     let unnamed = create(owner.address, "", IDENTITY);
+
     owner.kill();
     for session in [foreign, &named, &unnamed] {
         damage(&redis, session);
     }
+
     let node = Node::start(&redis, LEASE);
     let errors = run("backup", &file, node.address, 1);
+
     // The first deletion finds its session unreadable, or this read does.
     assert_eq!(node.get("/api/v1/sessions/grid").status, 404);
     for session in [&unnamed, "grid", "intact?tenant=heat"] {
@@ -127,6 +130,7 @@ fn backup_names_the_unreadable_sessions_in_redis_and_succeeds_once_they_are_dele
     for name in ["heat/intact", "default/grid", &unnamed] {
         assert!(errors.contains(name), "{errors}");
     }
+
     run("backup", &file, node.address, 0);
     assert_eq!(listed_names(&file), ["default/intact"]);
     assert_eq!(node.get("/health").json()["status"], "ok");

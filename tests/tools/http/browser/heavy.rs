@@ -17,6 +17,7 @@ fn start_page_resumes_its_session_and_shows_other_sessions() {
     let arguments = ["--store", store.to_str().unwrap()];
     let mut server = Process::start(&arguments);
     let address = server.address;
+
     let mut node = Command::new("node")
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .args(["tests/browser/start_page_sessions.mjs", &format!("http://{address}/")])
@@ -25,12 +26,15 @@ fn start_page_resumes_its_session_and_shows_other_sessions() {
         .expect("cannot run node; install it with `.ci/run setup`");
     let mut lines = BufReader::new(node.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().as_deref(), Some("ready"));
+
     server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
     let _server = Process::start_at(address, &arguments);
+
     let observed: Value = serde_json::from_str(&lines.next().unwrap()).unwrap();
     assert!(node.wait().unwrap().success());
     assert_eq!(observed["errors"], json!([]));
+
     assert_eq!(observed["reloaded"], observed["edited"], "a reload resumes the session");
     assert_eq!(observed["sessions_after_reload"], 1, "a reload opens no second session");
     assert_eq!(
@@ -38,6 +42,7 @@ fn start_page_resumes_its_session_and_shows_other_sessions() {
         "the page resumes its session after a server restart"
     );
     assert!(number(&observed["restarted"]["x"]) > number(&observed["edited"]["x"]), "{observed}");
+
     let own: Vec<f64> = serde_json::from_value(observed["uploaded"]["x"].clone()).unwrap();
     assert!(
         own.iter().zip([2.5, 4.0, 3.5]).all(|(x, expected)| (x - expected).abs() < 1e-7),
@@ -45,6 +50,7 @@ fn start_page_resumes_its_session_and_shows_other_sessions() {
     );
     assert_eq!(observed["uploaded"]["editable"], true);
     assert!(observed["upload_error"].as_str().unwrap().contains("/vector/0"), "{observed}");
+
     let expected_foreign = json!({"x": [1, 2], "kind": "profile", "editable": false});
     assert_eq!(
         observed["other_viewed"], expected_foreign,
@@ -64,11 +70,13 @@ fn start_page_respects_key_and_link_permissions_and_survives_key_revocation() {
     let grants = [("first", "solve,change"), ("next", "solve,change"), ("reader", "read")];
     let keys = grants.map(|(name, permissions)| create_key(file, name, permissions));
     let meter = create_key(file, "meter", "change");
+
     // The default rate limits apply.
     let server = Process::start(&["--access", file]);
     let url = format!("http://{}/", server.address);
     let [first, next, reader] = &keys;
     let observed = run_script("start_page_access.mjs", &[&url, file, first, next, reader, &meter]);
+
     assert_eq!(observed["errors"], json!([]));
     assert_eq!(observed["violations"], json!([]), "axe finds no accessibility violations");
     assert_eq!(observed["rate_limited"], json!([]), "no interaction exceeds a rate limit");
@@ -77,14 +85,17 @@ fn start_page_respects_key_and_link_permissions_and_survives_key_revocation() {
         json!(["sign-in"]),
         "without an API key, only sign-in is shown"
     );
+
     assert!(number(&observed["updates"]["moved"]) > 1e-3, "{observed}");
     assert_eq!(observed["reloaded"], json!({"same_session": true, "prompts_for_key": false}));
     let shared =
         json!({"controls": ["screening", "editor", "history", "figure"], "editable": false});
     assert_eq!(observed["shared"], shared, "a signed link shows only its session, read-only");
+
     let ended = &observed["revoked"];
     assert_eq!(ended["picture_visible"], true);
     assert_eq!(ended["x"], ended["server_x"], "no update is missing");
+
     let read = &observed["reader"];
     assert_eq!(read["same_session"], true, "a read-only key can view existing sessions");
     let is_offered = |phase: &str, control: &str| {
@@ -99,6 +110,7 @@ fn start_page_respects_key_and_link_permissions_and_survives_key_revocation() {
         !is_offered("controls_after", "Power grid") && !is_offered("controls_after", "upload"),
         "{read}"
     );
+
     let program = observed["meter_snippet"].as_str().unwrap();
     assert!(program.contains("/costs") && !program.contains("/solution"), "{program}");
     assert_eq!(observed["linked_name"], "grid");

@@ -14,6 +14,7 @@ fn ten_thousand_lines_from_curl_are_acknowledged_in_order() {
     let system = dominant_system(50);
     let mut oracle = Oracle::new(&system);
     let session = open(&server, &system);
+
     let mut curl = Command::new("curl")
         .args(["--silent", "--show-error", "--no-buffer", "-T", ".", "-X", "POST"])
         .args(["-H", "content-type: application/x-ndjson", &server.url(&costs_path(&session))])
@@ -23,6 +24,7 @@ fn ten_thousand_lines_from_curl_are_acknowledged_in_order() {
         .expect("cannot run curl; check that it is installed");
     let mut stdin = curl.stdin.take().unwrap();
     let mut acks = BufReader::new(curl.stdout.take().unwrap()).lines();
+
     // The first line is acknowledged while the request is still open: with `-T .`, curl reads the
     // response while it waits for input.
     stdin.write_all(line(0, 1.0, 1).as_bytes()).unwrap();
@@ -30,6 +32,7 @@ fn ten_thousand_lines_from_curl_are_acknowledged_in_order() {
     let first: Value = serde_json::from_str(&acks.next().unwrap().unwrap()).unwrap();
     assert_eq!((&first["line"], &first["status"]), (&json!(1), &json!("accepted")));
     oracle.b[0] += 1.0;
+
     let mut rest = String::new();
     for number in 2..=10_000u64 {
         let row = number as usize % 50;
@@ -44,6 +47,7 @@ fn ten_thousand_lines_from_curl_are_acknowledged_in_order() {
     let acks: Vec<Value> = acks.map(|ack| serde_json::from_str(&ack.unwrap()).unwrap()).collect();
     writer.join().unwrap();
     assert!(curl.wait().unwrap().success());
+
     assert_eq!(acks.len(), 10_000);
     for (ack, number) in acks.iter().zip(2..=10_000u64) {
         assert_eq!(ack["line"], number, "{ack}");

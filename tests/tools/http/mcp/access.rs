@@ -117,8 +117,8 @@ fn challenge_leads_to_the_issuer_if_there_is_one() {
         provider.issuer
     );
     let server = AuthServer::start(&[], &issuers);
-    let (url, metadata_url) =
-        (server.inner.url("/mcp"), server.inner.url(&format!("{METADATA}/mcp")));
+    let url = server.inner.url("/mcp");
+    let metadata_url = server.inner.url(&format!("{METADATA}/mcp"));
     let response = post(&url, LIST, &[]);
     assert!(
         response.contains(&format!(r#"realm="weir", resource_metadata="{metadata_url}""#)),

@@ -36,7 +36,8 @@ fn grid_request() -> Value {
 /// Solves `system`, changes three loads, reads two entries and verifies. Calls `compare` with each
 /// summary while its version is current.
 fn run_task(client: &mut Client, mut system: Value, name: &str, compare: impl Fn(&Value)) {
-    (system["session_id"], system["entries"]) = (json!(name), json!(ENTRIES));
+    system["session_id"] = json!(name);
+    system["entries"] = json!(ENTRIES);
     let solved = client.call(SOLVE, system);
     assert!(solved["progress"][0].is_string(), "{solved}");
     let solved = &solved["structuredContent"];
@@ -66,9 +67,10 @@ fn check_over_http(sdk: Sdk) {
         node.await_nodes(2);
     }
     let proxy = Nginx::round_robin(&nodes.each_ref().map(|node| node.address));
+
     for name in REVISIONS {
         let mut client =
-            Client::connect(sdk, name, &format!("http://{}/mcp", proxy.address), |it| it);
+            Client::connect(sdk, name, &format!("http://{}/mcp", proxy.address), |command| command);
         let system = grid_request();
         let system = json!({ "matrix": system["matrix"], "vector": system["vector"] });
         run_task(&mut client, system, name, |summary| {
@@ -88,6 +90,7 @@ fn check_over_http(sdk: Sdk) {
         let x = client.read_x(&json!(format!("weir://sessions/{name}/x")));
         assert_eq!(json!(x), rest_solution(nodes[1].address, name, "")["x"]);
     }
+
     for node in &nodes {
         let served = r#"weir_http_requests_total{method="POST",route="/mcp",status="200"}"#;
         assert!(Scrape::of(node.address).sum(served) >= 10.0);
@@ -95,9 +98,11 @@ fn check_over_http(sdk: Sdk) {
 }
 
 fn check_over_stdio(sdk: Sdk) {
-    let (server, mut request) = (TestServer::start(), grid_request());
+    let server = TestServer::start();
+    let mut request = grid_request();
     request["session_id"] = json!("grid");
     assert_eq!(post_json(server.address, "/api/v1/sessions", &request.to_string()).status, 201);
+
     let before = rest_solution(server.address, "grid", "&indices=17,9000");
     post_json(
         server.address,
@@ -105,12 +110,13 @@ fn check_over_stdio(sdk: Sdk) {
         &json!({ "delta_costs": loads() }).to_string(),
     );
     let versions = [before, rest_solution(server.address, "grid", "&indices=17,9000")];
+
     for revision in REVISIONS {
-        let mut client = Client::connect(sdk, revision, WEIR, |it| it.current_dir(ROOT));
+        let mut client = Client::connect(sdk, revision, WEIR, |command| command.current_dir(ROOT));
         run_task(&mut client, json!({ "matrix_file": GRID }), "grid", |summary| {
             let rest = &versions[summary["system_version"].as_u64().unwrap() as usize];
             let bound: f64 = [summary, rest]
-                .map(|it| it["error_bound"]["absolute"].as_f64().unwrap())
+                .map(|solution| solution["error_bound"]["absolute"].as_f64().unwrap())
                 .iter()
                 .sum();
             assert!(bound < 1e-4, "{summary}");
@@ -146,7 +152,8 @@ fn python_client_completes_the_task_over_stdio() {
 
 #[test]
 fn swarm_coordination_returns_a_certificate_that_verifies_offline() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(4);
     let nodes = [0, 1, 2, 3].map(|index| dir.start(&redis, index, LONG_LEASE));
     nodes[0].await_nodes(4);
     let mut client = Client::http(&format!("http://{}/mcp", nodes[0].address), "");

@@ -14,7 +14,8 @@ const IDENTITY: &str = "%%MatrixMarket matrix coordinate real general\n2 2 2\n1 
 
 #[track_caller]
 fn assert_solution(summary: &Value, expected: &[f64]) {
-    let (found, bound) = (values(summary), summary["error_bound"]["absolute"].as_f64().unwrap());
+    let found = values(summary);
+    let bound = summary["error_bound"]["absolute"].as_f64().unwrap();
     let is_close =
         found.iter().zip(expected).all(|(found, expected)| (found - expected).abs() <= bound);
     assert!(is_close && found.len() == expected.len() && bound < 1e-6, "{summary}");
@@ -23,19 +24,27 @@ fn assert_solution(summary: &Value, expected: &[f64]) {
 fn check_schema(schema: &Value) {
     let keywords =
         schema.as_object().unwrap_or_else(|| panic!("the schema `{schema}` is not an object"));
-    assert!(!keywords.is_empty() && !keywords.keys().any(|it| it.starts_with('$')), "{schema}");
-    let fields = schema["properties"].as_object().into_iter().flat_map(|it| it.values());
-    let choices =
-        ["anyOf", "oneOf", "allOf"].into_iter().filter_map(|it| schema[it].as_array()).flatten();
-    let others = schema.get("additionalProperties").filter(|it| **it != false);
-    fields.chain(choices).chain(schema.get("items")).chain(others).for_each(check_schema);
+    assert!(
+        !keywords.is_empty() && !keywords.keys().any(|keyword| keyword.starts_with('$')),
+        "{schema}"
+    );
+    let fields =
+        schema["properties"].as_object().into_iter().flat_map(|properties| properties.values());
+    let choices = ["anyOf", "oneOf", "allOf"]
+        .into_iter()
+        .filter_map(|keyword| schema[keyword].as_array())
+        .flatten();
+    let others = schema.get("additionalProperties").filter(|additional| **additional != false);
+    for subschema in fields.chain(choices).chain(schema.get("items")).chain(others) {
+        check_schema(subschema);
+    }
 }
 
 #[test]
 fn tools_have_a_stable_order_and_self_contained_schemas() {
     let tools = Client::stdio(ROOT).tools;
     let listed = Value::from_iter(
-        tools.iter().map(|it| json!([it["name"], it["annotations"]["readOnlyHint"]])),
+        tools.iter().map(|tool| json!([tool["name"], tool["annotations"]["readOnlyHint"]])),
     );
     let expected = json!([
         [SOLVE, false],
@@ -63,22 +72,30 @@ fn network_is_screened_and_updated_by_name() {
     let mut grid = crate::support::http::what_if::grid();
     grid["session_id"] = "s".into();
     client.ok(SOLVE, grid);
+
     let screened = client.ok("what_if", json!({ "session_id": "s" }));
-    assert_eq!(["cases", "with_violations", "with_islands"].map(|it| &screened[it]), [6, 1, 2]);
+    assert_eq!(
+        ["cases", "with_violations", "with_islands"].map(|field| &screened[field]),
+        [6, 1, 2]
+    );
     assert_eq!(screened["worst"][0]["name"], "L1");
+
     let update = json!({ "session_id": "s", "edge_updates": [{ "edge": "L1", "weight": 0 }] });
     client.ok("update_session", update);
     let found = client.ok("sensitivities", json!({ "session_id": "s", "output": "L2" }));
     let flows = [&found["output"], &screened["worst"][0]["values"][0]];
-    let [flow, predicted] = flows.map(|it| it["value"].as_f64().unwrap());
+    let [flow, predicted] = flows.map(|flow| flow["value"].as_f64().unwrap());
     assert!((flow - predicted).abs() < 1e-12 && found["b"][0]["unknown"] == "north", "{found}");
+
     let load = |k: usize| json!({ "delta_costs": { "indices": ["town"], "values": [k] } });
     let cases = Vec::from_iter((0..300).map(load));
     let many = json!({ "session_id": "s", "cases": cases, "report": { "outputs": "all" } });
     let screened = client.ok("what_if", many);
-    assert!(screened.get("with_violations").is_none() && screened["base_undetermined"] == 0);
+    assert!(screened.get("with_violations").is_none());
+    assert_eq!(screened["base_undetermined"], 0);
     let worst = &screened["worst"];
     assert_eq!((&worst[0]["index"], worst.as_array().unwrap().len()), (&json!(299), 10));
+
     client.fails("sensitivities", json!({ "session_id": "s", "output": "spru" }), &["`spur`"]);
 }
 
@@ -109,12 +126,12 @@ fn session_is_solved_updated_analyzed_listed_and_deleted() {
     assert!(stale["error"]["message"].as_str().unwrap().contains("now at version 2"), "{stale}");
 
     let once = json!({ "real_time": false, "verification_enabled": false });
-    (0..45).for_each(|it| {
-        drop(client.ok(
+    for number in 0..45 {
+        client.ok(
             SOLVE,
-            small_system(json!({ "session_id": format!("{it:064}"), "stream_options": once })),
-        ))
-    });
+            small_system(json!({ "session_id": format!("{number:064}"), "stream_options": once })),
+        );
+    }
     let first = client.ok("list_sessions", json!({}));
     let second = client.ok("list_sessions", json!({ "after": first["next"] }));
     assert_eq!([&first, &second].map(|page| page["sessions"].as_array().unwrap().len()), [40, 6]);
@@ -124,7 +141,8 @@ fn session_is_solved_updated_analyzed_listed_and_deleted() {
 
 #[test]
 fn repeated_solve_warns_that_its_session_has_been_updated() {
-    let (mut client, system) = (Client::stdio(ROOT), small_system(json!({ "session_id": "s" })));
+    let mut client = Client::stdio(ROOT);
+    let system = small_system(json!({ "session_id": "s" }));
     client.ok(SOLVE, system.clone());
     assert_eq!(client.ok(SOLVE, system.clone())["warnings"], json!([]));
     let change = json!({ "indices": [0], "values": [1] });
@@ -175,6 +193,7 @@ fn bad_arguments_and_unsolvable_systems_are_results_that_explain() {
     ] {
         client.fails(SOLVE, arguments, parts);
     }
+
     client.ok(SOLVE, json!({ "session_id": "s", "matrix": [[1, 0], [0, 1]], "vector": [1, 1] }));
     let remove = json!([{ "row": 1, "col": 1, "new_value": 0 }]);
     client.fails("update_session", json!({ "session_id": "s" }), &["delta_costs"]);
@@ -190,6 +209,7 @@ fn bad_arguments_and_unsolvable_systems_are_results_that_explain() {
     );
     client.fails("read_entries", json!({ "session_id": "s" }), &["singular", "update_session"]);
     client.fails("solver_verification", json!({ "session_id": "s", "probe_count": 101 }), &["100"]);
+
     assert_eq!(client.call("solve", json!({}))["error"]["code"], -32602);
     assert_eq!(client.ok("list_sessions", json!({}))["sessions"].as_array().unwrap().len(), 1);
 }
@@ -211,6 +231,7 @@ fn files_are_read_in_every_format_but_only_below_the_directory() {
     ] {
         fs::write(root.join(name), text).unwrap();
     }
+
     for (target, link) in [
         ("../secret.mtx", "link.mtx"),
         ("..", "up"),
@@ -221,6 +242,7 @@ fn files_are_read_in_every_format_but_only_below_the_directory() {
         symlink(target, root.join(link)).unwrap();
     }
     assert!(Command::new("mkfifo").arg(root.join("pipe.mtx")).status().unwrap().success());
+
     let mut client = Client::stdio(&root);
     for path in ["sub/a.mtx", "sub/../inside.mtx", root.join("sub/a.mtx").to_str().unwrap()] {
         assert_solution(&client.ok(SOLVE, json!({ "matrix_file": path })), &[3.0, 4.0]);
@@ -233,15 +255,18 @@ fn files_are_read_in_every_format_but_only_below_the_directory() {
     );
     assert_solution(&client.ok(SOLVE, json!({ "matrix_file": "own.mtx" })), &[7.0, 8.0]);
     client.ok("analyze_matrix", json!({ "matrix_file": "leak.mtx" }));
+
     client.fails("analyze_matrix", json!({ "matrix_file": "net.csv" }), &["solve it first"]);
     client.fails(SOLVE, json!({ "matrix_file": "net.csv" }), &["`inject`", "amount"]);
     let inject = json!([{ "node": "a", "amount": 1 }]);
     let network = json!({ "matrix_file": "net.csv", "ground": ["c"], "inject": inject });
     assert_solution(&client.ok(SOLVE, network), &[5.0, 3.0]);
+
     for file in ["it/cases/numpy/coo.npz", "fuzz/corpus/matrix_market/harwell_boeing.rsa"] {
         fs::copy(format!("{ROOT}/tests/{file}"), root.join("copy")).unwrap();
         client.ok("analyze_matrix", json!({ "matrix_file": "copy" }));
     }
+
     let secret = outer.path().join("secret.mtx");
     for path in [
         "../secret.mtx",
@@ -273,7 +298,7 @@ fn results_stay_small_with_a_million_unknowns() {
     let mut client = Client::stdio(dir.path());
     let solved = client.ok(SOLVE, json!({ "session_id": "s", "matrix_file": "a.mtx", "stream_options": { "real_time": false } }));
     let indices =
-        solved["entries"].as_array().unwrap().iter().map(|it| it["index"].as_u64().unwrap());
+        solved["entries"].as_array().unwrap().iter().map(|entry| entry["index"].as_u64().unwrap());
     assert!(indices.eq((999_990..1_000_000).rev()), "{solved}");
     client.ok(
         "read_entries",

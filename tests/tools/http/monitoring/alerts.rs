@@ -49,7 +49,7 @@ impl Alertmanager {
         let url = format!("http://{}/api/v2/alerts?filter=alertname={name}", self.process.address);
         eventually(&format!("the alerts `{name}` are as expected"), || {
             Some(serde_json::from_str::<Vec<Value>>(&curl(&[&url])).unwrap())
-                .filter(|it| is_expected(it))
+                .filter(|alerts| is_expected(alerts))
         })
     }
 
@@ -91,10 +91,15 @@ fn check_panics_are_one_alert(count: usize) {
     let alertmanager = Alertmanager::start();
     let flags = format!("{} --log-level off", alertmanager.flag());
     let server = start(&flags, &[PANIC_ON_UPDATE, SHORT_INTERVAL]);
-    (0..count).for_each(|number| cause_panic(&server, &format!("grid-{number}")));
+    for number in 0..count {
+        cause_panic(&server, &format!("grid-{number}"));
+    }
     let occurrences = count.to_string();
     let has_all = |alert: &Value| alert["annotations"]["occurrences"] == occurrences;
-    assert_eq!(alertmanager.await_alerts("worker_panic", |it| it.iter().any(has_all)).len(), 1);
+    assert_eq!(
+        alertmanager.await_alerts("worker_panic", |alerts| alerts.iter().any(has_all)).len(),
+        1
+    );
     alertmanager.await_resolution("worker_panic");
 }
 
@@ -105,7 +110,8 @@ fn repeated_panics_are_one_alert_that_resolves() {
 
 #[test]
 fn store_outage_is_one_alert_that_resolves_with_it() {
-    let (alertmanager, mut redis) = (Alertmanager::start(), Redis::start());
+    let alertmanager = Alertmanager::start();
+    let mut redis = Redis::start();
     let flags = format!("{} --store {} {SHORT_LEASE}", alertmanager.flag(), redis.address());
     let server = start(&flags, &[]);
     redis.kill();
@@ -124,7 +130,9 @@ fn store_outage_is_one_alert_that_resolves_with_it() {
 
 #[test]
 fn lost_quorum_is_reported_until_a_validator_returns() {
-    let (alertmanager, redis, dir) = (Alertmanager::start(), Redis::start(), ValidatorDir::new(2));
+    let alertmanager = Alertmanager::start();
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(2);
     let owner = dir.start(&redis, 0, &alertmanager.flag());
     owner.open(&IDENTITY.replace("live", "swarm_enabled"));
     alertmanager.await_one("quorum_lost");
@@ -136,7 +144,8 @@ fn lost_quorum_is_reported_until_a_validator_returns() {
 
 #[test]
 fn expiring_tls_certificate_is_reported_until_it_is_replaced() {
-    let (alertmanager, certificate) = (Alertmanager::start(), Certificate::generate());
+    let alertmanager = Alertmanager::start();
+    let certificate = Certificate::generate();
     let flags = format!("{} {}", alertmanager.flag(), certificate.args().join(" "));
     let server = start(&flags, &[SHORT_INTERVAL]);
     let alert = alertmanager.await_one("tls_certificate_expiring");
@@ -160,8 +169,9 @@ mod heavy {
 
     #[test]
     fn lost_quorum_names_its_reason_and_ends_when_there_is_nothing_to_certify() {
-        let (alertmanager, redis, dir) =
-            (Alertmanager::start(), Redis::start(), ValidatorDir::new(2));
+        let alertmanager = Alertmanager::start();
+        let redis = Redis::start();
+        let dir = ValidatorDir::new(2);
         let owner = dir.start(&redis, 0, &alertmanager.flag());
         let session = owner.open(&IDENTITY.replace("live", "swarm_enabled"));
         let description =

@@ -33,10 +33,12 @@ mod heavy {
 
     #[test]
     fn store_outage_and_takeover_are_logged() {
-        let (mut redis, flags) = (Redis::start(), format!("{LONG_LEASE} --log-format json"));
+        let mut redis = Redis::start();
+        let flags = format!("{LONG_LEASE} --log-format json");
         let [mut owner, mut other] = [(); 2].map(|()| Node::start(&redis, &flags));
         other.await_nodes(2);
-        let (mut lines, session) = (log_lines(&mut other.process), open(owner.address, "grid"));
+        let mut lines = log_lines(&mut other.process);
+        let session = open(owner.address, "grid");
         owner.drain();
         other.solution(&session);
         assert_eq!(next(&mut lines, "session_taken_over", &["session"]), json!(["grid"]));

@@ -25,13 +25,16 @@ fn mixed_update(number: u64) -> Value {
 #[test]
 fn counters_equal_the_acknowledgements_of_100_000_updates_over_every_transport() {
     let server = start("", &[]);
-    let (address, session) = (server.address, open(server.address, "grid"));
-    let (mut updates, mut replies) = ((1..=100_000).map(mixed_update), vec![]);
+    let address = server.address;
+    let session = open(server.address, "grid");
+    let mut updates = (1..=100_000).map(mixed_update);
+    let mut replies = vec![];
     let post = |body: Value| post_json(address, &format!("{session}/costs"), &body.to_string());
     replies.extend(updates.by_ref().take(200).map(|update| post(update).json()));
     let mut socket = Socket::open(address);
     for mut update in updates.by_ref().take(200) {
-        (update["type"], update["session_id"]) = (json!("cost_update"), json!("grid"));
+        update["type"] = json!("cost_update");
+        update["session_id"] = json!("grid");
         socket.send_json(&update);
         replies.push(socket.json());
     }

@@ -50,7 +50,8 @@ fn storm(node: &Node, session: &str) -> usize {
 
 #[test]
 fn every_dashboard_query_has_samples_after_a_cost_storm_with_a_failover() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(4);
     let mut nodes = [0, 1, 2, 3].map(|index| dir.start(&redis, index, LONG_LEASE));
     for node in nodes.iter() {
         node.await_nodes(4);
@@ -87,7 +88,9 @@ fn every_dashboard_query_has_samples_after_a_cost_storm_with_a_failover() {
     // The first tile shows whether each node is up.
     await_value(&prometheus, &format!("count({} == 0)", queries[0]), 1.0);
     for expression in queries {
-        eventually(&expression, || query(&prometheus, &expression).filter(|it| !it.is_empty()));
+        eventually(&expression, || {
+            query(&prometheus, &expression).filter(|series| !series.is_empty())
+        });
     }
     check_with_promtool(&get(nodes[1].address, "/metrics").text());
 }

@@ -11,17 +11,20 @@ use crate::support::wait::eventually;
 
 #[test]
 fn status_covers_every_node_and_reports_one_that_does_not_respond() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(2));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(2);
     let [first, mut second] = [0, 1].map(|index| dir.start(&redis, index, LONG_LEASE));
     first.await_nodes(2);
     for (node, name) in [(&first, "north"), (&second, "south")] {
         let session = open(node.address, name);
-        (0..3).for_each(|_| assert_eq!(node.add(&session, json!({})).status, 200));
+        for _ in 0..3 {
+            assert_eq!(node.add(&session, json!({})).status, 200);
+        }
         node.solution(&session);
     }
     let url = first.address.to_string();
     let text = eventually("both validators are known", || {
-        Some(status(&[&url], "")).filter(|it| it.0 == 0)
+        Some(status(&[&url], "")).filter(|(code, _)| *code == 0)
     })
     .1;
     for part in ["Healthy", &first.name(), &second.name(), "2 of 2 reachable", "north", "south"] {
@@ -37,7 +40,7 @@ fn status_covers_every_node_and_reports_one_that_does_not_respond() {
     second.kill();
     let departure = format!("Node v1 ({}) has been down", second.name());
     let (code, text) = eventually("the node has left", || {
-        Some(status(&[&url], "")).filter(|it| it.1.contains(&departure))
+        Some(status(&[&url], "")).filter(|(_, text)| text.contains(&departure))
     });
     assert!(code == 1 && text.contains("no quorum"), "{text}");
 

@@ -39,20 +39,24 @@ impl Collector {
 
 #[test]
 fn spans_join_the_callers_trace_across_a_relay() {
-    let (mut collector, redis) = (Collector::start(), Redis::start());
+    let mut collector = Collector::start();
+    let redis = Redis::start();
     let node = |name, flags| {
         let headers = ("OTEL_EXPORTER_OTLP_HEADERS", "api-key=secret");
         let variables = [(ENDPOINT, &*collector.url), ("OTEL_SERVICE_NAME", name), headers];
         start(&format!("--store {} {LONG_LEASE} {flags}", redis.address()), &variables)
     };
-    let (_owner, relay) = (node("owner", ""), node("relay", "--max-sessions 0"));
+    let _owner = node("owner", "");
+    let relay = node("relay", "--max-sessions 0");
     let body = IDENTITY.replacen('{', r#"{"session_id": "grid", "#, 1);
     assert_eq!(traced_post(&relay, "/api/v1/sessions", &body, "01"), 201);
     assert_eq!(traced_post(&relay, "/api/v1/sessions/grid/costs", ADD_ONE, "01"), 200);
 
-    let (mut spans, mut received) = (vec![], collector.spans());
+    let mut spans = vec![];
+    let mut received = collector.spans();
     let ancestry = |spans: &[Value], name: &str| {
-        let (mut path, mut span) = (vec![], spans.iter().find(|span| span["name"] == name)?);
+        let mut path = vec![];
+        let mut span = spans.iter().find(|span| span["name"] == name)?;
         loop {
             assert_eq!([&span["trace"], &span["api_key"]], [TRACE, "secret"]);
             path.push(json!([span["service.name"], span["name"]]));
@@ -68,7 +72,8 @@ fn spans_join_the_callers_trace_across_a_relay() {
             break found;
         }
     };
-    let (create, costs) = ("POST /api/v1/sessions", "POST /api/v1/sessions/{id}/costs");
+    let create = "POST /api/v1/sessions";
+    let costs = "POST /api/v1/sessions/{id}/costs";
     assert_eq!(solve, json!([["owner", "solve"], ["owner", "relay open"], ["relay", create]]));
     assert_eq!(update, json!([["owner", "update"], ["owner", "relay update"], ["relay", costs]]));
 }
@@ -78,8 +83,12 @@ fn updates_are_sampled_unless_the_caller_decides_and_shutdown_sends_the_rest() {
     let mut collector = Collector::start();
     let mut server = start("", &[(ENDPOINT, &collector.url)]);
     let costs = format!("{}/costs", open(server.address, "grid"));
-    (0..3_000).for_each(|_| assert_eq!(post_json(server.address, &costs, ADD_ONE).status, 200));
-    (0..100).for_each(|_| assert_eq!(get(server.address, "/health").status, 200));
+    for _ in 0..3_000 {
+        assert_eq!(post_json(server.address, &costs, ADD_ONE).status, 200);
+    }
+    for _ in 0..100 {
+        assert_eq!(get(server.address, "/health").status, 200);
+    }
     assert_eq!(traced_post(&server, "/api/v1/sessions", IDENTITY, "00"), 201);
     assert_eq!(traced_post(&server, "/api/v1/last", "", "01"), 404);
     server.signal(Signal::TERM);

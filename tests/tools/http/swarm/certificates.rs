@@ -32,9 +32,9 @@ pub(crate) struct ValidatorDir(pub TempDir);
 impl ValidatorDir {
     pub(crate) fn new(validators: usize) -> Self {
         let dir = Self(tempfile::tempdir().unwrap());
-        (0..validators).for_each(|index| {
-            dir.assert_command(&format!("keygen v{index}.key --add validators.json"), 0, "")
-        });
+        for index in 0..validators {
+            dir.assert_command(&format!("keygen v{index}.key --add validators.json"), 0, "");
+        }
         dir
     }
 
@@ -80,7 +80,8 @@ fn validator_fields(response: &Value, field: &str) -> Value {
 
 #[test]
 fn certificate_verifies_offline_and_both_verifiers_detect_tampering() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(4);
     let nodes = [0, 1, 2, 3].map(|index| dir.start(&redis, index, LONG_LEASE));
     let session = nodes[0].open(SYSTEM);
     let response = request_certificate(
@@ -153,7 +154,8 @@ fn certificate_verifies_offline_and_both_verifiers_detect_tampering() {
 
 #[test]
 fn certification_waits_for_a_quorum() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(4);
     let [owner, other] = [0, 1].map(|index| dir.start(&redis, index, LONG_LEASE));
     // The impostor has a validator's name and access to the store, but a different signing key.
     let foreign_dir = ValidatorDir::new(4);
@@ -165,7 +167,7 @@ fn certification_waits_for_a_quorum() {
         json!(["confirmed", "confirmed", "unreachable", "unreachable"])
     );
     assert_eq!(
-        json!(["certified", "signed", "quorum", "certificate"].map(|it| &response[it])),
+        json!(["certified", "signed", "quorum", "certificate"].map(|field| &response[field])),
         json!([false, 2, 3, null])
     );
     dir.write("answer.json", &response);
@@ -228,7 +230,8 @@ fn start_four(redis: &Redis, dir: &ValidatorDir) -> [Node; 4] {
 
 #[test]
 fn signal_reports_the_agreement_of_its_own_version_with_two_of_four_validators_dead() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(4);
     let [owner, _other, mut third, mut fourth] = start_four(&redis, &dir);
     let session = owner.open(SYSTEM);
     let mut frames = owner.get(&format!("{session}/stream")).frames();
@@ -237,8 +240,9 @@ fn signal_reports_the_agreement_of_its_own_version_with_two_of_four_validators_d
     third.kill();
     fourth.kill();
     owner.add(&session, json!({}));
-    let is_update = |it: &Value| it["type"] == "iteration_update" && it["system_version"] == 1;
-    let settled = frames.find(|it| is_update(it) && it["settled_version"] == 1).unwrap();
+    let is_update =
+        |frame: &Value| frame["type"] == "iteration_update" && frame["system_version"] == 1;
+    let settled = frames.find(|frame| is_update(frame) && frame["settled_version"] == 1).unwrap();
     assert_eq!(
         settled["swarm_consensus"],
         json!({ "participating_nodes": null, "agreement_level": null, "certified_version": 0 })
@@ -255,7 +259,8 @@ fn signal_reports_the_agreement_of_its_own_version_with_two_of_four_validators_d
 
 #[test]
 fn subscriber_that_joins_after_the_vote_gets_its_signal() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(4);
     let [owner, ..] = &start_four(&redis, &dir);
     let stream = format!("{}/stream", owner.open(SYSTEM));
     let has_tally = |frame: &Value| frame["swarm_consensus"]["agreement_level"].is_number();
@@ -268,7 +273,8 @@ fn subscriber_that_joins_after_the_vote_gets_its_signal() {
 
 #[test]
 fn vote_that_times_out_is_signaled_and_delays_no_read() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(4);
     let [owner, .., paused] = &start_four(&redis, &dir);
     let session = owner.open(&SYSTEM.replace("true}", r#"true, "swarm_agreement": 0.95}"#));
     let mut frames = owner.get(&format!("{session}/stream")).frames();
@@ -277,11 +283,14 @@ fn vote_that_times_out_is_signaled_and_delays_no_read() {
     paused.process.signal(Signal::STOP);
     owner.add(&session, json!({}));
     // The quorum certifies version 1, while the vote still waits for the fourth validator.
-    let certified = frames.find(|it| it["swarm_consensus"]["certified_version"] == 1).unwrap();
+    let certified =
+        frames.find(|frame| frame["swarm_consensus"]["certified_version"] == 1).unwrap();
     assert_eq!(certified["swarm_consensus"]["agreement_level"], Value::Null);
     assert_eq!(owner.get(&format!("{session}/solution?settled=1")).json()["settled"], true);
     owner.add(&session, json!({}));
-    assert!(frames.any(|it| it["type"] == "iteration_update" && it["settled_version"] == 2));
+    assert!(
+        frames.any(|frame| frame["type"] == "iteration_update" && frame["settled_version"] == 2)
+    );
     assert_eq!(next_signal(&mut frames), json!([1, 0.95, 0.75, false]));
 }
 
@@ -297,7 +306,8 @@ impl ReferenceSystem {
     /// Magnitudes vary widely, so that the rounded sums depend on the order of the updates.
     fn random_update(&mut self) -> String {
         let Self(values, rng) = self;
-        let (row, col) = (rng.random_range(0..Self::ORDER), rng.random_range(0..Self::ORDER));
+        let row = rng.random_range(0..Self::ORDER);
+        let col = rng.random_range(0..Self::ORDER);
         let value = rng.random_range(-1.0..1.0) * 0.1f64.powi(rng.random_range(0..9));
         if row == col || rng.random_bool(0.8) {
             *values.entry((row, Self::ORDER)).or_default() += value;
@@ -356,10 +366,12 @@ impl ReferenceSystem {
 
 #[test]
 fn replicas_agree_after_many_updates_and_restarts() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(4);
     let mut nodes = [0, 1, 2, 3].map(|index| dir.start(&redis, index, LONG_LEASE));
-    let (indices, values) =
-        (Vec::from_iter(0..ReferenceSystem::ORDER), vec![50.0; ReferenceSystem::ORDER as usize]);
+
+    let indices = Vec::from_iter(0..ReferenceSystem::ORDER);
+    let values = vec![50.0; ReferenceSystem::ORDER as usize];
     let entries = indices
         .iter()
         .flat_map(|row| [((*row, *row), 50.0), ((*row, ReferenceSystem::ORDER), 50.0)]);
@@ -372,17 +384,20 @@ fn replicas_agree_after_many_updates_and_restarts() {
             .to_string(),
     );
     reference.check(&nodes[0], &session);
+
     reference.send(&nodes[0], &session, 45_000);
     nodes[3].kill();
     reference.send(&nodes[0], &session, 5_000);
     nodes[3].restart();
     reference.check(&nodes[0], &session);
+
     reference.send(&nodes[0], &session, 50_000);
     reference.check(&nodes[0], &session);
     // Rule out that the replicas only agree because they were fetched repeatedly.
     for node in &nodes {
         assert_eq!(node.get("/api/v1/health").json()["node"]["replicas_fetched_total"], 1);
     }
+
     nodes[0].kill();
     nodes[0].restart();
     reference.check(&nodes[1], &session);
@@ -390,7 +405,8 @@ fn replicas_agree_after_many_updates_and_restarts() {
 
 #[test]
 fn validator_evicts_replicas_and_reports_out_of_memory() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(1);
     let node = dir.start(&redis, 0, "--max-replica-memory 2KiB");
     let sessions = [SYSTEM; 2].map(|system| node.open(system));
     for session in sessions.iter() {
@@ -419,7 +435,8 @@ fn validator_evicts_replicas_and_reports_out_of_memory() {
 
 #[test]
 fn feed_updates_are_certified_when_owner_is_not_a_validator() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(1);
     let validator = dir.start(&redis, 0, LONG_LEASE);
     let owner = Node::start(
         &redis,
@@ -440,7 +457,8 @@ fn feed_updates_are_certified_when_owner_is_not_a_validator() {
 
 #[test]
 fn pending_certificate_request_prevents_idle_timeout() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(1);
     let node = dir.start(&redis, 0, "--max-idle 2s");
     // Bypass the regular test client, whose first request is slow.
     let opened =
@@ -455,7 +473,8 @@ fn pending_certificate_request_prevents_idle_timeout() {
 
 #[test]
 fn certificate_request_reports_why_system_is_unsolvable() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(1);
     let node = dir.start(&redis, 0, LONG_LEASE);
     let session = node.open(&SYSTEM.replace("[[4, 1], [1, 3]]", "[[1, 1], [1, 1]]"));
     let reason = eventually("the system is reported as unsolvable", || {
@@ -468,14 +487,15 @@ fn certificate_request_reports_why_system_is_unsolvable() {
 
 #[test]
 fn evicted_session_is_certified_after_restore() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(1);
     let node = dir.start(&redis, 0, "--max-sessions 1 --evictable-after 100ms");
     let first = node.open(SYSTEM);
     eventually("the first session is evicted", || {
         (post_json(node.address, "/api/v1/sessions", IDENTITY).status < 300).then_some(())
     });
     let restored = eventually("the session is restored", || {
-        Some(node.get(&format!("{first}/certificate"))).filter(|it| it.status == 200)
+        Some(node.get(&format!("{first}/certificate"))).filter(|response| response.status == 200)
     });
     assert!(restored.json()["statement"]["system_version"].as_u64() >= Some(NUMBERS_PER_EPOCH));
 }
@@ -485,7 +505,8 @@ fn evicted_session_is_certified_after_restore() {
 /// The validator has signed a version in `epoch`, but the session is now back in epoch 1. Also
 /// returns the session's path.
 fn node_after_data_loss(epoch: u64) -> (Node, String, Redis, ValidatorDir) {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(1);
     let mut node = dir.start(&redis, 0, LONG_LEASE);
     let session = node.open(SYSTEM);
     let key = Redis::session_key(&session);
@@ -512,7 +533,7 @@ fn node_after_data_loss(epoch: u64) -> (Node, String, Redis, ValidatorDir) {
 fn session_that_repeats_signed_versions_is_certified_in_a_new_epoch() {
     let (node, session, _redis, _dir) = node_after_data_loss(2);
     let mut frames = node.get(&format!("{session}/stream")).frames();
-    let certified = frames.find_map(|it| it["swarm_consensus"]["certified_version"].as_u64());
+    let certified = frames.find_map(|frame| frame["swarm_consensus"]["certified_version"].as_u64());
     assert_eq!(certified, Some(3 * NUMBERS_PER_EPOCH));
 }
 
@@ -540,10 +561,12 @@ fn session_without_validators_is_live_and_warns() {
 
 #[test]
 fn invalid_validator_list_or_key_prevents_startup() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(2));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(2);
     let serve = |flags: &str, text| {
         dir.assert_command(&format!("serve --port 0 --parent 0 {flags}"), 2, text)
     };
+
     let list: Value =
         serde_json::from_slice(&fs::read(dir.0.path().join("validators.json")).unwrap()).unwrap();
     for (field, value, text) in [
@@ -558,6 +581,7 @@ fn invalid_validator_list_or_key_prevents_startup() {
         dir.write("wrong.json", invalid);
         serve("--validators wrong.json", text);
     }
+
     dir.assert_command("keygen stranger.key", 0, "");
     let _running = dir.start(&redis, 0, "");
     dir.write("v1.key.ledger", "altered");
@@ -570,5 +594,6 @@ fn invalid_validator_list_or_key_prevents_startup() {
     ] {
         serve(&format!("--validators validators.json --key {key}"), text);
     }
+
     dir.assert_command("cluster --validators --port 0", 2, "validators listed: 2; --nodes: 4");
 }

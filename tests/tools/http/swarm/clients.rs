@@ -187,8 +187,8 @@ struct SequenceChecker {
 
 impl SequenceChecker {
     fn check(&mut self, frame: &Value) {
-        let (kind, sequence) =
-            (frame["type"].as_str().unwrap(), frame["sequence"].as_u64().unwrap());
+        let kind = frame["type"].as_str().unwrap();
+        let sequence = frame["sequence"].as_u64().unwrap();
         let is_numbered = !["snapshot", "gap", "heartbeat", "end"].contains(&kind);
         assert!(sequence >= self.last + u64::from(is_numbered), "after {}: {frame}", self.last);
         self.missing += sequence.saturating_sub(self.last + 1);

@@ -76,7 +76,8 @@ fn await_durable(node: &Node, session: &str) {
 
 #[test]
 fn lost_update_fails_every_request_that_requires_it() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(1));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(1);
     let flags = format!("--lease 1s --durability-interval 1s {}", dir.flags(0));
     let (mut owner, proxy) = behind_proxy(&redis, &flags);
     let relay = Node::start(&redis, "--lease 1s --max-sessions 0");
@@ -154,8 +155,8 @@ fn node_that_cannot_store_a_new_session_does_not_acknowledge_it() {
 #[test]
 fn owner_cut_off_from_redis_stops_serving_and_marks_its_streams() {
     let redis = Redis::start();
-    let ((owner, proxy), other) =
-        (behind_proxy(&redis, SHORT_LEASE), Node::start(&redis, SHORT_LEASE));
+    let (owner, proxy) = behind_proxy(&redis, SHORT_LEASE);
+    let other = Node::start(&redis, SHORT_LEASE);
     owner.await_nodes(2);
     let session = owner.open(IDENTITY);
     let [mut local, mut relayed] =

@@ -49,7 +49,8 @@ fn refused_connection_triggers_takeover_before_lease_expires() {
     add(&other, &session, 1);
     // Extend the owner's lease, so that it cannot expire during the test.
     owner.process.signal(Signal::STOP);
-    let (nodes, address) = ("weir:{nodes}", owner.advertised.to_string());
+    let nodes = "weir:{nodes}";
+    let address = owner.advertised.to_string();
     let lease = format!("9{}", redis.command(&["HGET", nodes, &address]).trim());
     assert_eq!(redis.command(&["HSET", nodes, &address, &lease]).trim(), "0");
     owner.kill();
@@ -94,7 +95,8 @@ fn subscriber_of_draining_relay_resumes_at_next_frame() {
     let [mut local, mut relayed] = [&owner, &relay].map(|node| subscribe(node, &session));
     add(&owner, &session, 1);
     let is_accepted = |frame: Value| frame["type"] == "costs_accepted";
-    assert!(local.any(is_accepted) && relayed.any(is_accepted));
+    assert!(local.any(is_accepted));
+    assert!(relayed.any(is_accepted));
     assert_eq!(relay.drain(), Some(0));
     add(&owner, &session, 2);
     let mut received: Vec<Value> = relayed.collect();
@@ -107,7 +109,8 @@ fn subscriber_of_draining_relay_resumes_at_next_frame() {
 #[test]
 fn unfrozen_node_relays_to_new_owner() {
     for durability in ["sync", "interval"] {
-        let (redis, flags) = (Redis::start(), format!("--durability {durability} --lease 300ms"));
+        let redis = Redis::start();
+        let flags = format!("--durability {durability} --lease 300ms");
         let [first, second] = [&flags; 2].map(|flags| Node::start(&redis, flags));
         first.await_nodes(2);
         let [subscribed, deleted] = [IDENTITY; 2].map(|body| first.open(body));
@@ -169,8 +172,8 @@ fn full_node_opens_session_at_node_with_most_capacity() {
 #[test]
 fn relayed_stream_resumes_at_owner_that_is_at_its_stream_limit() {
     let redis = Redis::start();
-    let (mut owner, relay) =
-        (Node::start(&redis, LONG_LEASE), node_with_capacity(&redis, LONG_LEASE, 0));
+    let mut owner = Node::start(&redis, LONG_LEASE);
+    let relay = node_with_capacity(&redis, LONG_LEASE, 0);
     let successor = Node::start(&redis, &format!("{SHORT_LEASE} --max-streams 1"));
     let _only_slot = subscribe(&successor, &successor.open(IDENTITY));
     let session = owner.open(IDENTITY);
@@ -195,8 +198,8 @@ fn full_node_delegates_takeover_of_orphaned_session() {
 #[test]
 fn orphaned_session_is_not_reloaded_per_request_when_cluster_is_full() {
     let redis = Redis::start();
-    let (mut owner, full) =
-        (Node::start(&redis, LONG_LEASE), node_with_capacity(&redis, SHORT_LEASE, 0));
+    let mut owner = Node::start(&redis, LONG_LEASE);
+    let full = node_with_capacity(&redis, SHORT_LEASE, 0);
     let [retained, deleted] = [IDENTITY; 2].map(|body| owner.open(body));
     owner.drain();
     assert!((0..50).all(|_| full.get(&retained).status == 429));
@@ -233,8 +236,8 @@ fn session_tied_to_subscriber_survives_loss_of_relay() {
 fn node_that_advertises_a_closed_port_keeps_its_sessions() {
     let redis = Redis::start();
     let flags = format!("{LONG_LEASE} --advertise 127.0.0.1:1 --store {}", redis.address());
-    let (owner, other) =
-        (Process::start(&Vec::from_iter(flags.split(' '))), Node::start(&redis, SHORT_LEASE));
+    let owner = Process::start(&Vec::from_iter(flags.split(' ')));
+    let other = Node::start(&redis, SHORT_LEASE);
     let opened = post_json(owner.address, "/api/v1/sessions", IDENTITY);
     for _ in 0..2 {
         let problem = get(other.address, opened.header("location").unwrap()).json();

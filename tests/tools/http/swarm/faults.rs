@@ -97,16 +97,21 @@ impl Cluster {
         let nodes: Vec<Node> = (0..NODES).map(|_| Node::start(&redis, &flags)).collect();
         let balancer = Arc::new(LoadBalancer::new(nodes.iter().map(|node| node.address).collect()));
         let system = gallery::diagonally_dominant(ORDER, 1_000, 5).unwrap();
-        let (mut sessions, mut clients, mut seed) = (vec![], Clients::default(), 0);
+
+        let mut sessions = vec![];
+        let mut clients = Clients::default();
+        let mut seed = 0;
         for node in &nodes {
             node.await_nodes(NODES);
             let path = node.open(&open_request(&system));
             let session = Arc::new(Session { path, ..Session::default() });
             let mut run = |role: fn(Client)| {
                 seed += 1;
-                let (rng, version) = (TestRng::seeded(seed), Arc::<AtomicU64>::default());
-                let (balancer, session, shared_version) =
-                    (balancer.clone(), session.clone(), version.clone());
+                let rng = TestRng::seeded(seed);
+                let version = Arc::<AtomicU64>::default();
+                let balancer = balancer.clone();
+                let session = session.clone();
+                let shared_version = version.clone();
                 let thread = std::thread::spawn(move || {
                     role(Client {
                         balancer: &balancer,
@@ -117,10 +122,15 @@ impl Cluster {
                 });
                 ClientThread { thread, version }
             };
-            clients.senders.extend([run(|it| it.send_keyed()), run(|it| it.send_unkeyed())]);
-            clients.subscribers.extend([run(|it| it.subscribe()), run(|it| it.subscribe())]);
+            clients
+                .senders
+                .extend([run(|client| client.send_keyed()), run(|client| client.send_unkeyed())]);
+            clients
+                .subscribers
+                .extend([run(|client| client.subscribe()), run(|client| client.subscribe())]);
             sessions.push(session);
         }
+
         Self { nodes, redis, system, balancer, sessions, clients, rng: TestRng::seeded(0) }
     }
 
@@ -196,7 +206,9 @@ impl Cluster {
     /// to finish.
     fn finish(&mut self) {
         self.balancer.is_closed.store(true, SeqCst);
-        self.clients.senders.drain(..).for_each(ClientThread::join);
+        for client in self.clients.senders.drain(..) {
+            client.join();
+        }
         for (session, deleter) in self.sessions.iter().zip(&self.nodes) {
             for node in &self.nodes {
                 session.outcomes.lock().unwrap().check(&self.system, &node.solution(&session.path));
@@ -207,26 +219,30 @@ impl Cluster {
                 204
             );
         }
-        self.clients.subscribers.drain(..).for_each(ClientThread::join);
+        for client in self.clients.subscribers.drain(..) {
+            client.join();
+        }
     }
 
     fn report(&self) {
         let update_total = |count: fn(&Outcomes) -> usize| -> usize {
-            self.sessions.iter().map(|it| count(&it.outcomes.lock().unwrap())).sum()
+            self.sessions.iter().map(|session| count(&session.outcomes.lock().unwrap())).sum()
         };
         let stream_total = |count: fn(&StreamStats) -> usize| -> usize {
-            self.sessions.iter().map(|it| count(&it.stream_stats.lock().unwrap())).sum()
+            self.sessions.iter().map(|session| count(&session.stream_stats.lock().unwrap())).sum()
         };
-        let (durable, duplicates) =
-            (update_total(|it| it.durable.len()), update_total(|it| it.duplicates));
-        let (unknown, rejected) =
-            (update_total(|it| it.unknown.len()), update_total(|it| it.rejected));
+        let durable = update_total(|outcomes| outcomes.durable.len());
+        let duplicates = update_total(|outcomes| outcomes.duplicates);
+        let unknown = update_total(|outcomes| outcomes.unknown.len());
+        let rejected = update_total(|outcomes| outcomes.rejected);
         println!(
             "updates: {durable} durable ({duplicates} as duplicates), {unknown} unknown, \
              {rejected} rejected"
         );
-        let (streams, frames) = (stream_total(|it| it.streams), stream_total(|it| it.frames));
-        let (restored, gaps) = (stream_total(|it| it.restored), stream_total(|it| it.gaps));
+        let streams = stream_total(|stats| stats.streams);
+        let frames = stream_total(|stats| stats.frames);
+        let restored = stream_total(|stats| stats.restored);
+        let gaps = stream_total(|stats| stats.gaps);
         println!("{streams} streams: {frames} frames, {restored} restored, {gaps} gaps");
     }
 }
@@ -240,7 +256,10 @@ impl Clients {
             let before: Vec<u64> = all().map(|client| client.version.load(SeqCst)).collect();
             for (number, (client, before)) in all().zip(before).enumerate() {
                 eventually(&format!("client {number} advances past version {before}"), || {
-                    assert!(!all().any(|it| it.thread.is_finished()), "a client thread has failed");
+                    assert!(
+                        !all().any(|other| other.thread.is_finished()),
+                        "a client thread has failed"
+                    );
                     (client.version.load(SeqCst) > before).then_some(())
                 });
             }

@@ -28,7 +28,10 @@ fn feed_updates_apply_once_and_in_order_across_failovers() {
     // Without `sync`, a killed owner has applied more updates than it has persisted.
     let mut nodes = ["--lease 500ms", "--lease 500ms", "--lease 500ms --durability sync"]
         .map(|flags| Node::start(&redis, flags));
-    let (mut rng, mut total, mut sequence) = (TestRng::seeded(36), 0, 0);
+
+    let mut rng = TestRng::seeded(36);
+    let mut total = 0;
+    let mut sequence = 0;
     // Each session is paired with the running total at the time it was opened.
     let mut sessions = vec![];
     for victim in [0, 1, 2] {
@@ -41,6 +44,7 @@ fn feed_updates_apply_once_and_in_order_across_failovers() {
             (nodes[victim].get(&session).json()["durability"] == "durable").then_some(())
         });
         sessions.push((session, total));
+
         for step in 0..30 {
             if step == 20 {
                 nodes[victim].kill();
@@ -58,6 +62,7 @@ fn feed_updates_apply_once_and_in_order_across_failovers() {
             total += amounts[0] + amounts[1];
             sequence += 1;
         }
+
         let survivor = &nodes[(victim + 1) % 3];
         for (session, before) in &sessions {
             assert_eq!(survivor.additions(session), total - before);
@@ -125,7 +130,7 @@ fn redis_outage_and_feed_loss_are_reported() {
     let mut redis = Redis::start();
     let node = Node::start(&redis, LONG_LEASE);
     let session = node.open(&system_with_feeds(json!(["prices"])));
-    let [first, second] = [1, 2].map(|it| increment("prices", it, Some(it as u64)));
+    let [first, second] = [1, 2].map(|number| increment("prices", number, Some(number as u64)));
     send(&node, &first);
     assert_eq!(node.additions(&session), 1);
 
@@ -161,7 +166,7 @@ fn idle_feeds_cost_one_command_per_poll() {
     let redis = Redis::start();
     let node = Node::start(&redis, LONG_LEASE);
     for first in [0, 8, 16, 24] {
-        let feeds = (first..first + 8).map(|it| it.to_string()).collect();
+        let feeds = (first..first + 8).map(|number| number.to_string()).collect();
         node.solution(&node.open(&system_with_feeds(feeds)));
     }
     let uptime_ms = || node.get("/api/v1/status").json()["node"]["uptime_ms"].as_u64().unwrap();
@@ -253,7 +258,8 @@ fn missed_feed_updates_are_reported_until_the_system_is_replaced() {
     assert_marker(&owner, true);
 
     let system = br#"{"matrix": [[1, 0], [0, 1]], "vector": [3, 1]}"#;
-    let (line, headers) = (format!("PUT {session}/system"), [("content-type", "application/json")]);
+    let line = format!("PUT {session}/system");
+    let headers = [("content-type", "application/json")];
     assert_eq!(owner.retry_on_503(|| request(owner.address, &line, &headers, system)).status, 200);
     assert_marker(&owner, false);
     owner.kill();

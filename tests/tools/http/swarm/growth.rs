@@ -40,8 +40,8 @@ fn check_solution(node: &Node, (session, x): &(String, Vec<f64>)) {
 #[test]
 fn sessions_that_outgrow_their_node_move_to_one_with_capacity() {
     let redis = Redis::start();
-    let (small, large) =
-        (node_with_memory(&redis, LONG_LEASE, "1000KiB"), Node::start(&redis, LONG_LEASE));
+    let small = node_with_memory(&redis, LONG_LEASE, "1000KiB");
+    let large = Node::start(&redis, LONG_LEASE);
     let (_, x) = open_updated_grid(&large, "direct");
     let sessions = [(); 4].map(|()| (open_updated_grid(&small, "direct").0, x.clone()));
     eventually("a session moves to the large node", || {
@@ -49,7 +49,7 @@ fn sessions_that_outgrow_their_node_move_to_one_with_capacity() {
             check_solution(&small, session);
         }
         let mut statuses = sessions.iter().map(|(session, _)| small.get(session).json());
-        statuses.find(|it| it["owner"] == large.name() && it["system_version"] != 1)
+        statuses.find(|status| status["owner"] == large.name() && status["system_version"] != 1)
     });
 }
 
@@ -62,7 +62,7 @@ fn drain_loses_no_session_when_successor_is_short_of_memory() {
     let sessions: Vec<_> = ["hybrid", "direct"]
         .repeat(4)
         .into_iter()
-        .map(|it| open_updated_grid(&owner, it))
+        .map(|method| open_updated_grid(&owner, method))
         .collect();
     owner.drain();
     for (session, _) in &sessions {
@@ -79,8 +79,8 @@ fn drain_loses_no_session_when_successor_is_short_of_memory() {
 #[test]
 fn oversized_session_reports_error_and_waits_for_a_larger_node() {
     let redis = Redis::start();
-    let (mut owner, tiny) =
-        (Node::start(&redis, LONG_LEASE), node_with_memory(&redis, SHORT_LEASE, "400KiB"));
+    let mut owner = Node::start(&redis, LONG_LEASE);
+    let tiny = node_with_memory(&redis, SHORT_LEASE, "400KiB");
     let session = open_updated_grid(&owner, "hybrid");
     let frames = tiny.get(&format!("{}/stream", session.0)).frames();
     owner.drain();
@@ -122,8 +122,8 @@ fn oversized_session_is_restored_when_memory_is_freed() {
     let (first, x) = open_updated_grid(&node, "direct");
     let second = node.open(&grid("direct"));
     let (waiting, staying) = eventually("one session is out of memory", || {
-        [(&first, &second), (&second, &first)].into_iter().find(|(it, _)| {
-            node.add(it, idempotency_key(1)).json()["type"] == "/problems/insufficient-memory"
+        [(&first, &second), (&second, &first)].into_iter().find(|(session, _)| {
+            node.add(session, idempotency_key(1)).json()["type"] == "/problems/insufficient-memory"
         })
     });
     // A browser's `EventSource` does not reconnect after an error status.

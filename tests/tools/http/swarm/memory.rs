@@ -24,8 +24,8 @@ fn stalled_readers_stay_within_documented_relay_memory() {
     let _ = disable_transparent_huge_pages(true);
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
-    let (redis, flags) =
-        (Redis::start(), format!("{LONG_LEASE} --stall-timeout 1h --max-streams 2000"));
+    let redis = Redis::start();
+    let flags = format!("{LONG_LEASE} --stall-timeout 1h --max-streams 2000");
     let [owner, relay] = [&flags; 2].map(|flags| Node::start(&redis, flags));
     let options = json!({
         "tolerance": 1e-12, "max_iterations": 100_000_000u64, "update_every": 1, "damping": 0.01,

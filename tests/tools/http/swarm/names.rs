@@ -24,9 +24,11 @@ fn nodes_that_create_one_name_at_once_produce_one_session() {
     let redis = Redis::start();
     let nodes: [Node; 2] = cluster(&redis, "--durability sync");
     let names: Vec<String> = (0..30).map(|round| format!("s{round:02}")).collect();
+
     for (round, name) in names.iter().enumerate() {
         // In every other round the two systems differ.
-        let (barrier, firsts) = (Barrier::new(2), [0, round as i64 % 2]);
+        let barrier = Barrier::new(2);
+        let firsts = [0, round as i64 % 2];
         let race = |index: usize| {
             barrier.wait();
             let send = || create(nodes[index].address, name, firsts[index], persistent());
@@ -34,8 +36,11 @@ fn nodes_that_create_one_name_at_once_produce_one_session() {
             (response.status, firsts[index], response.json()["internal_id"].clone())
         };
         let mut outcomes = std::thread::scope(|scope| {
-            [0, 1].map(|index| scope.spawn(move || race(index))).map(|it| it.join().unwrap())
+            [0, 1]
+                .map(|index| scope.spawn(move || race(index)))
+                .map(|thread| thread.join().unwrap())
         });
+
         outcomes.sort_by_key(|outcome| outcome.0 != 201);
         let [(created, first, winner), (other, _, loser)] = outcomes;
         assert_eq!((created, other), (201, [200, 409][round % 2]));
@@ -44,6 +49,7 @@ fn nodes_that_create_one_name_at_once_produce_one_session() {
             assert_eq!(first_entry(node.address, name), first as f64);
         }
     }
+
     assert_eq!(list_names(nodes[0].address, 7), names);
 }
 

@@ -13,13 +13,16 @@ fn network_spills_over_and_survives_two_crashes() {
     let mut owner = Node::start(&redis, LONG_LEASE);
     let full = Node::start(&redis, &format!("{LONG_LEASE} --max-sessions 0"));
     let session = Session(full.address, full.open(&grid().to_string()));
+
     let mut update = set_edge("L1", 0.0);
     update["delta_costs"] = json!({ "indices": ["north"], "values": [1] });
-    (update["source_node"], update["sequence"]) = (json!("a"), json!(1));
+    update["source_node"] = json!("a");
+    update["sequence"] = json!(1);
     assert_eq!(session.update(update.clone())["durability"], "durable");
     let outputs = json!([{ "name": "level", "indices": ["south"], "values": [32], "max": 2 }]);
     session.put("/outputs", json!({ "outputs": outputs }));
     let before = session.get("/system");
+
     // The first restore replays the log, and the second reads the checkpoint that the first wrote.
     for _ in 0..2 {
         owner.kill();
@@ -36,7 +39,8 @@ fn network_spills_over_and_survives_two_crashes() {
 
 #[test]
 fn validators_certify_the_system_that_edge_updates_produce() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(4);
     let nodes = [0, 1, 2, 3].map(|index| dir.start(&redis, index, LONG_LEASE));
     let path = nodes[0].open(&grid().to_string().replace("live", "swarm_enabled"));
     assert_eq!(request_certificate(&nodes[1], &path, json!({}))["certified"], true);

@@ -46,5 +46,5 @@ impl Outcomes {
 }
 
 fn amounts(additions: &[Addition], row: usize) -> impl Iterator<Item = i64> {
-    additions.iter().filter(move |it| it.row == row).map(|it| it.amount)
+    additions.iter().filter(move |addition| addition.row == row).map(|addition| addition.amount)
 }

@@ -73,7 +73,8 @@ enum Direction {
 impl Proxy {
     #[allow(clippy::disallowed_methods, reason = "the proxy threads exit when their sockets close")]
     pub(crate) fn start(address: SocketAddr, node: SocketAddr) -> Self {
-        let (listener, gate) = (TcpListener::bind(address).unwrap(), Arc::<Gate>::default());
+        let listener = TcpListener::bind(address).unwrap();
+        let gate = Arc::<Gate>::default();
         let proxy = Self { listener: listener.try_clone().unwrap(), gate: gate.clone() };
         std::thread::spawn(move || {
             while let Ok((client, _)) = listener.accept() {
@@ -86,7 +87,8 @@ impl Proxy {
                 });
                 gate.connections.lock().unwrap().push(Arc::downgrade(&connection));
                 for direction in [Direction::Upstream, Direction::Downstream] {
-                    let (gate, connection) = (gate.clone(), connection.clone());
+                    let gate = gate.clone();
+                    let connection = connection.clone();
                     std::thread::spawn(move || connection.forward(direction, &gate));
                 }
             }
@@ -115,7 +117,8 @@ impl Proxy {
 
     /// Limits the total rate of all connections, and delays data by `latency` in each direction.
     pub(crate) fn throttle(&self, bytes_per_second: f64, latency: Duration) {
-        let (clock, busy_until) = (Clock::system(), Moment::default());
+        let clock = Clock::system();
+        let busy_until = Moment::default();
         *self.gate.throttle.lock().unwrap() =
             Some(Throttle { bytes_per_second, latency, clock, busy_until, sends: 0 });
     }
@@ -141,7 +144,9 @@ impl Proxy {
     /// Closes all open connections, discarding any data held back.
     pub(crate) fn break_connections(&self) {
         let connections = self.gate.connections.lock().unwrap();
-        connections.iter().filter_map(Weak::upgrade).for_each(|connection| connection.close());
+        for connection in connections.iter().filter_map(Weak::upgrade) {
+            connection.close();
+        }
     }
 }
 
@@ -161,12 +166,15 @@ impl Gate {
     #[allow(clippy::disallowed_methods, reason = "a slow link takes wall-clock time")]
     fn delay(&self, bytes: usize, direction: Direction) {
         let delay = self.throttle.lock().unwrap().as_mut().map(|link| {
-            let (now, seconds) = (link.clock.now(), bytes as f64 / link.bytes_per_second);
+            let now = link.clock.now();
+            let seconds = bytes as f64 / link.bytes_per_second;
             link.sends += u64::from(matches!(direction, Direction::Upstream));
             link.busy_until = link.busy_until.max(now).after(Duration::from_secs_f64(seconds));
             link.busy_until.since(now) + link.latency
         });
-        delay.into_iter().for_each(std::thread::sleep);
+        if let Some(delay) = delay {
+            std::thread::sleep(delay);
+        }
     }
 
     /// Blocks while the partition holds data back. Returns `true` to forward the data, `false` to
@@ -235,7 +243,9 @@ impl Connection {
             .socket_name
             .get_or_init(|| (0..5).find_map(|_| self.find_socket_name()).unwrap_or_default());
         let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-        files.flat_map(|file| fs::read_link(file.path())).any(|it| it.to_str() == Some(socket_name))
+        files
+            .flat_map(|file| fs::read_link(file.path()))
+            .any(|target| target.to_str() == Some(socket_name))
     }
 
     fn find_socket_name(&self) -> Option<String> {

@@ -32,7 +32,8 @@ fn start_nodes(store: &str) -> [Node; 2] {
 /// so that the second has to restore its session from Redis.
 fn check_under_updates(mut nodes: [Node; 2], disturb: impl FnOnce(&[Node; 2], &dyn Fn())) {
     let sessions = nodes.each_ref().map(|node| node.open(IDENTITY));
-    let (counts, is_done) = ([0, 0].map(AtomicU64::new), AtomicBool::new(false));
+    let counts = [0, 0].map(AtomicU64::new);
+    let is_done = AtomicBool::new(false);
     let write = |node: &Node, session: &str, count: &AtomicU64| {
         while !is_done.load(SeqCst) {
             let response = eventually("the update is acknowledged", || {
@@ -44,9 +45,12 @@ fn check_under_updates(mut nodes: [Node; 2], disturb: impl FnOnce(&[Node; 2], &d
             pause();
         }
     };
+
     std::thread::scope(|scope| {
         let writers = [0, 1].map(|index| {
-            let (node, session, count) = (&nodes[1 - index], &sessions[index], &counts[index]);
+            let node = &nodes[1 - index];
+            let session = &sessions[index];
+            let count = &counts[index];
             scope.spawn(move || write(node, session, count))
         });
         let await_progress = || {
@@ -63,6 +67,7 @@ fn check_under_updates(mut nodes: [Node; 2], disturb: impl FnOnce(&[Node; 2], &d
         disturb(&nodes, &await_progress);
         await_progress();
     });
+
     nodes[0].kill();
     for (session, count) in sessions.iter().zip(&counts) {
         assert_eq!(nodes[1].additions(session), count.load(SeqCst) as i64);
@@ -118,7 +123,8 @@ fn nodes_reconnect_to_the_new_primary_after_the_listed_one_is_gone() {
 #[test]
 fn writes_resume_when_a_name_moves_to_another_primary() {
     let mut primary = Redis::start();
-    let (replica, port) = (primary.start_replica(), reserve_port());
+    let replica = primary.start_replica();
+    let port = reserve_port();
     let name = port.local_addr().unwrap().as_socket().unwrap();
     let mut proxy = Some(Proxy::start(name, primary.socket()));
     check_under_updates(start_nodes(&format!("redis://{name}")), |_, await_progress| {
@@ -150,12 +156,14 @@ fn restarted_node_leaves_a_session_to_the_owner_whose_takeover_was_lost() {
     let session = first.open(IDENTITY);
     let is_replicated = || replica.command(&["EXISTS", &Redis::session_key(&session)]) == "1\n";
     eventually("the replica has the session", || is_replicated().then_some(()));
+
     replica.command(&["REPLICAOF", "127.0.0.1", "1"]);
     first.kill();
     for sequence in 1..=10 {
         let response = second.retry_on_503(|| second.add(&session, idempotency_key(sequence)));
         assert_eq!(response.json()["durability"], "durable");
     }
+
     // The pause lets the restarted node reach the new primary first.
     second.process.signal(Signal::STOP);
     primary.kill();
@@ -166,6 +174,7 @@ fn restarted_node_leaves_a_session_to_the_owner_whose_takeover_was_lost() {
         eventually("the node restores its sessions", || has_listed().then_some(()));
         second.process.signal(Signal::CONT);
     });
+
     assert_eq!([&first, &second].map(|node| node.additions(&session)), [10; 2]);
 }
 
@@ -191,7 +200,7 @@ fn nodes_leave_a_running_primary_that_sentinel_has_replaced() {
 fn writes_resume_after_the_seed_of_a_redis_cluster_dies() {
     let mut servers = Redis::start_cluster(Some(0));
     let nodes = start_nodes(&format!("{}?replicas=0", servers[0].address()));
-    let seeds: Vec<String> = servers.iter().map(|it| it.socket().to_string()).collect();
+    let seeds: Vec<String> = servers.iter().map(|server| server.socket().to_string()).collect();
     check_under_updates(nodes, |_, await_progress| {
         servers[0].kill();
         await_role(&servers[3], "master");
@@ -203,7 +212,8 @@ fn writes_resume_after_the_seed_of_a_redis_cluster_dies() {
 /// Returns the request for a live session whose solution is all ones. Its record has about 32 bytes
 /// per unknown.
 fn diagonal_system(order: usize) -> String {
-    let (indices, values) = (Vec::from_iter(0..order), vec![2; order]);
+    let indices = Vec::from_iter(0..order);
+    let values = vec![2; order];
     let data = json!({"row_indices": indices, "col_indices": indices, "values": values});
     let matrix = json!({"rows": order, "cols": order, "format": "coo", "data": data});
     json!({"matrix": matrix, "vector": values, "options": {"live": true}}).to_string()
@@ -222,7 +232,8 @@ fn delete(address: SocketAddr, path: &str) -> u16 {
 fn full_redis_rejects_writes_and_can_be_emptied() {
     let redis = Redis::start();
     let [mut owner, other] = start_nodes(&redis.address());
-    let (large, small) = (owner.open(&diagonal_system(100_000)), owner.open(IDENTITY));
+    let large = owner.open(&diagonal_system(100_000));
+    let small = owner.open(IDENTITY);
     let limit = redis.statistic("used_memory:") - 1_000_000;
     redis.command(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
     let is_full = |problem: Value| (problem["type"] == "/problems/store-full").then_some(());
@@ -295,8 +306,10 @@ fn lost_records_of_a_failed_node_and_an_erased_store_are_counted() {
 
 #[test]
 fn signed_link_works_on_a_node_that_starts_after_redis_was_erased() {
-    let (redis, dir) = (Redis::start(), tempfile::tempdir().unwrap());
-    let (key, file) = (ApiKey::new("maker", "ours", "solve, read"), dir.path().join("access.yaml"));
+    let redis = Redis::start();
+    let dir = tempfile::tempdir().unwrap();
+    let key = ApiKey::new("maker", "ours", "solve, read");
+    let file = dir.path().join("access.yaml");
     std::fs::write(&file, access_yaml(&[&key], UNLIMITED)).unwrap();
     let start = || Node::start(&redis, &format!("{FLAGS} --access {}", file.display()));
     let owner = start();
@@ -312,7 +325,8 @@ fn signed_link_works_on_a_node_that_starts_after_redis_was_erased() {
     redis.command(&["FLUSHALL"]);
     let is_stored = || redis.command(&["EXISTS", &Redis::session_key(&session)]) == "1\n";
     eventually("the owner has written the session again", || is_stored().then_some(()));
-    let (newcomer, url) = (start(), format!("{session}?link={}", link.as_str().unwrap()));
+    let newcomer = start();
+    let url = format!("{session}?link={}", link.as_str().unwrap());
     for node in [&newcomer, &owner] {
         assert_eq!(node.retry_on_503(|| get(node.address, &url)).status, 200);
     }

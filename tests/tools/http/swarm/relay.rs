@@ -19,7 +19,8 @@ fn every_node_lists_its_peers_and_reports_session_owner() {
         assert_eq!(node.get(&session).json()["owner"], owner.name());
         assert_eq!(node.get("/api/v1/status").json()["sessions"][0]["owner"], owner.name());
         let listed = node.await_nodes(2);
-        let listed: Value = listed.iter().map(|it| json!([it["address"], it["is_self"]])).collect();
+        let listed: Value =
+            listed.iter().map(|member| json!([member["address"], member["is_self"]])).collect();
         assert_eq!(listed, json!([[node.name(), true], [peer.name(), false]]));
     }
 }
@@ -53,7 +54,7 @@ fn unreachable_live_owner_is_reported_and_keeps_its_session() {
     for mode in [PartitionMode::Blackhole, PartitionMode::Disconnect] {
         let redis = Redis::start();
         let [owner, isolated, third] =
-            [LONG_LEASE, SHORT_LEASE, LONG_LEASE].map(|it| Node::start(&redis, it));
+            [LONG_LEASE, SHORT_LEASE, LONG_LEASE].map(|flags| Node::start(&redis, flags));
         owner.partition_from(&isolated, mode);
         let session = owner.open(IDENTITY);
         let reads =
@@ -129,7 +130,8 @@ fn relay_enforces_tenants_permissions_and_signed_links() {
     let creator = ApiKey::new("maker", "ours", "solve, read, change");
     let reader = ApiKey::new("reader", "ours", "read");
     let outsider = ApiKey::new("stranger", "theirs", "solve, read, change");
-    let (redis, dir) = (Redis::start(), tempfile::tempdir().unwrap());
+    let redis = Redis::start();
+    let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("access.yaml");
     std::fs::write(&file, access_yaml(&[&creator, &reader, &outsider], UNLIMITED)).unwrap();
     let [owner, other] = [LONG_LEASE, &format!("{SHORT_LEASE} --max-sessions 0")]

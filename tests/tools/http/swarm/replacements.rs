@@ -36,7 +36,8 @@ fn relayed_replacement_survives_a_failover() {
 
 #[test]
 fn validators_certify_the_new_system_and_later_additions() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(4);
     let nodes = [0, 1, 2, 3].map(|index| dir.start(&redis, index, LONG_LEASE));
     let session = nodes[0].open(&IDENTITY.replace("live", "swarm_enabled"));
     assert_eq!(request_certificate(&nodes[1], &session, json!({}))["certified"], true);
@@ -56,7 +57,8 @@ fn validators_certify_the_new_system_and_later_additions() {
 
 #[test]
 fn validators_follow_nodes_that_arrive_and_leave() {
-    let (redis, dir) = (Redis::start(), ValidatorDir::new(4));
+    let redis = Redis::start();
+    let dir = ValidatorDir::new(4);
     let nodes = [0, 1, 2, 3].map(|index| dir.start(&redis, index, LONG_LEASE));
     let system = json!({"matrix": [[2]], "vector": [4], "labels": ["a"], "options": {"swarm_enabled": true}});
     let session = nodes[0].open(&system.to_string());

@@ -161,6 +161,7 @@ impl PendingUpdates {
                 (receipt, weight, Some(CostOutcome::Rejected(Box::new(problem))))
             }
         };
+
         let bytes = max_outcome_bytes + BYTES_PER_EDIT * weight as u64;
         self.weight += weight;
         self.bytes += bytes;
@@ -310,7 +311,7 @@ impl PendingUpdates {
             self.send(|target, updates| deliver(access.clone(), target, updates, timeout));
             if self.in_flight.is_empty() {
                 let completed = self.take_completed();
-                count_outcomes(access, completed.iter().map(|it| &it.2));
+                count_outcomes(access, completed.iter().map(|(_, _, outcome)| outcome));
                 return completed;
             }
             self.wait_for_batch().await;
@@ -320,7 +321,8 @@ impl PendingUpdates {
 
 /// Adds the outcomes that a client is about to receive to the metrics.
 pub fn count_outcomes<'o>(access: &Access, outcomes: impl IntoIterator<Item = &'o CostOutcome>) {
-    let (mut accepted, mut duplicate) = (0, 0);
+    let mut accepted = 0;
+    let mut duplicate = 0;
     for outcome in outcomes {
         match outcome {
             CostOutcome::Accepted(..) | CostOutcome::Published(..) => accepted += 1,
@@ -363,7 +365,8 @@ pub async fn apply_with_retry(
     updates: Vec<SourcedUpdate>,
     timeout: Duration,
 ) -> Verdicts {
-    let (node, clock) = (&access.node, &access.clock);
+    let node = &access.node;
+    let clock = &access.clock;
     let _permit =
         if node.has_route_to(session) { None } else { Some(access.lookup_permit().await) };
     let session = node.resolve(Permission::Change, session).await?;
@@ -519,13 +522,15 @@ mod tests {
             (pending.slots.len(), memory)
         };
         let [first, second] = std::array::from_fn(fill);
-        assert!(first.0 > 16_000 && first.1.bytes() < 33 << 20);
+        assert!(first.0 > 16_000);
+        assert!(first.1.bytes() < 33 << 20);
         assert_eq!(second.0, MAX_PENDING_UPDATES);
     }
 
     #[tokio::test]
     async fn wait_for_batch_is_cancel_safe() {
-        let (mut pending, mut sessions) = (PendingUpdates::default(), FakeSessions::default());
+        let mut pending = PendingUpdates::default();
+        let mut sessions = FakeSessions::default();
         push(&mut pending, 1, 7);
         push(&mut pending, 2, 8);
         pending.send(|session, updates| sessions.deliver(session, &updates));
@@ -538,7 +543,8 @@ mod tests {
 
     #[tokio::test]
     async fn slow_session_does_not_block_others() {
-        let (mut pending, mut sessions) = (PendingUpdates::default(), FakeSessions::default());
+        let mut pending = PendingUpdates::default();
+        let mut sessions = FakeSessions::default();
         for (line, session) in [(1, 7), (2, 8), (3, 7), (4, 7)] {
             push(&mut pending, line, session);
             pending.send(|session, updates| sessions.deliver(session, &updates));
@@ -589,8 +595,11 @@ mod tests {
 
     #[tokio::test]
     async fn early_reply_is_seen_while_last_batch_is_pending() {
-        let (mut pending, mut sessions) = (PendingUpdates::default(), FakeSessions::default());
-        (1..=2).for_each(|line| push(&mut pending, line, line.into()));
+        let mut pending = PendingUpdates::default();
+        let mut sessions = FakeSessions::default();
+        for line in 1..=2 {
+            push(&mut pending, line, line.into());
+        }
         pending.send(|session, updates| sessions.deliver(session, &updates));
         let responder = async {
             tokio::task::yield_now().await;

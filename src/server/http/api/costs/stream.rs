@@ -107,6 +107,7 @@ fn start(
         stream_guard: connection.as_ref().map(Connection::track_stream),
         connection,
     };
+
     let task = AbortOnDrop(actix_web::rt::spawn(cost_stream.serve()));
     stream::unfold((receiver, task), |(mut receiver, task)| async move {
         receiver.recv().await.map(|chunk| (chunk, (receiver, task)))
@@ -211,7 +212,8 @@ impl CostStream {
             if self.is_body_finished && self.pending.is_empty() {
                 return Ok(None);
             }
-            let (started, can_read) = (self.access.clock.now(), self.can_read());
+            let started = self.access.clock.now();
+            let can_read = self.can_read();
             let event = self.next_event(started, can_read).await;
             if can_read {
                 self.waited += self.access.clock.now().since(started);
@@ -254,7 +256,7 @@ impl CostStream {
     /// permanently rejects updates, if any.
     async fn flush_pending(&mut self) -> Result<Option<Problem>, Disconnected> {
         let completed = self.pending.take_completed();
-        count_outcomes(&self.access, completed.iter().map(|it| &it.2));
+        count_outcomes(&self.access, completed.iter().map(|(_, _, outcome)| outcome));
         self.acknowledge(completed).await?;
         let access = &self.access;
         self.pending
@@ -272,10 +274,13 @@ impl CostStream {
     /// out or the caller loses access. Reads from the body only if more updates can be queued.
     async fn next_event(&mut self, started: Moment, can_read: bool) -> Event {
         let is_idle = self.pending.is_empty();
-        let (clock, idle) = (&self.access.clock, &mut self.idle);
+        let clock = &self.access.clock;
+        let idle = &mut self.idle;
         let mut completed = pin!(self.pending.wait_for_batch());
         let unread = &mut self.unread;
-        let (payload, access_revoked) = (&mut self.payload, &mut self.access_revoked);
+        let payload = &mut self.payload;
+        let access_revoked = &mut self.access_revoked;
+
         poll_fn(|context| {
             if let Poll::Ready(problem) = access_revoked.poll_unpin(context) {
                 return Poll::Ready(Event::AccessRevoked(problem));
@@ -306,7 +311,8 @@ impl CostStream {
         &mut self,
         chunk: Option<Result<Bytes, PayloadError>>,
     ) -> Result<(), Problem> {
-        let (mut next, mut bytes_read) = (Some(chunk), 0);
+        let mut next = Some(chunk);
+        let mut bytes_read = 0;
         while let Some(chunk) = next {
             let Some(chunk) = chunk else {
                 self.is_body_finished = true;
@@ -316,13 +322,15 @@ impl CostStream {
                 Problem::new(ProblemKind::MalformedBody, format!("the request body was interrupted: {error}; resend the unacknowledged updates"))
             })?;
             bytes_read += chunk.len();
+
             // One line at a time, because the error for a line can be 500 times as large.
             while !chunk.is_empty() && self.can_read() {
-                let end = memchr::memchr(b'\n', &chunk).map_or(chunk.len(), |it| it + 1);
+                let end = memchr::memchr(b'\n', &chunk).map_or(chunk.len(), |newline| newline + 1);
                 self.read_line_part(Some(&chunk.split_to(end))).await?;
                 tokio::task::coop::consume_budget().await;
             }
             self.unread = chunk;
+
             if bytes_read >= READ_BATCH_BYTES || !self.unread.is_empty() || !self.can_read() {
                 tokio::task::yield_now().await;
                 break;
@@ -354,6 +362,7 @@ impl CostStream {
             Some(chunk) => self.buffer.feed(chunk, on_line),
             None => self.buffer.finish(on_line),
         }
+
         if let Some((number, parsed)) = completed {
             let parsed = match parsed {
                 SplitLine::Parsed(parsed) => parsed,
@@ -368,7 +377,9 @@ impl CostStream {
             };
             self.pending.push(Some(number), parsed);
         }
-        let (buffered, waited) = (self.buffer.buffered_bytes(), std::mem::take(&mut self.waited));
+
+        let buffered = self.buffer.buffered_bytes();
+        let waited = std::mem::take(&mut self.waited);
         if buffered <= READ_BATCH_BYTES {
             self.meter = None;
         } else {

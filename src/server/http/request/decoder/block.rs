@@ -33,9 +33,11 @@ impl RequestDecoder {
     ) -> Result<BlockJob, Problem> {
         let (kind, encoding) = body::content_format(request, &[BodyKind::Json, BodyKind::Numpy])?;
         let is_archive = kind == BodyKind::Numpy;
+
         let mut meter = self.body_meter(request)?;
         let bytes = body::read_to_end(request, payload, &mut meter).await?;
         let queue_permit = self.query_queue_permit()?;
+
         let max_bytes = self.pools.limits.max_bytes;
         let unpack = move |memory: &mut Reservation| {
             let body = decompress(bytes, encoding, max_bytes, memory)?;
@@ -49,13 +51,16 @@ impl RequestDecoder {
                 decoded_bytes::<BlockSolveRequest>(body)
             }
         };
-        let prepare = move |body: Vec<u8>| match is_archive {
-            true => RightHandSides::from_npz(&body),
-            false if max_json_items(&body) > max_bytes as u64 / 8 => {
+        let prepare = move |body: Vec<u8>| {
+            if is_archive {
+                RightHandSides::from_npz(&body)
+            } else if max_json_items(&body) > max_bytes as u64 / 8 {
                 Err(body::too_large(max_bytes))
+            } else {
+                RightHandSides::from_json(&body)
             }
-            false => RightHandSides::from_json(&body),
         };
+
         let (b, reservation) = self.decode_with(meter, unpack, estimate_bytes, prepare).await?;
         Ok(BlockJob { b, reservation, queue_permit })
     }

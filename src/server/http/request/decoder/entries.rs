@@ -45,6 +45,7 @@ impl RequestDecoder {
         let (kind, encoding) = body::content_format(request, &[BodyKind::Json, BodyKind::Form])?;
         let mut meter = self.body_meter(request)?;
         let max_bytes = self.pools.limits.max_bytes;
+
         let ((prepared, reservation), queue_permit) = match kind {
             // Only JSON can occur here: `content_format` has rejected the others.
             BodyKind::Json

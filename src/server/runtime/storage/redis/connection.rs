@@ -272,7 +272,8 @@ type RoundTrip = RedisResult<Vec<RedisResult<Value>>>;
 async fn send(link: Link, commands: Vec<Cmd>, wait: Option<Wait>) -> RoundTrip {
     let replies: Vec<RedisResult<Value>> = match link.transport {
         Transport::Primary(mut connection) => {
-            let (mut pipeline, count) = (Pipeline::new(), commands.len());
+            let mut pipeline = Pipeline::new();
+            let count = commands.len();
             for command in commands {
                 pipeline.add_command(command);
             }
@@ -289,14 +290,20 @@ async fn send(link: Link, commands: Vec<Cmd>, wait: Option<Wait>) -> RoundTrip {
         Transport::Cluster(connection) if let Some(wait) = wait => {
             // A pipeline goes to one primary as a whole, so `WAIT` covers its command.
             let query = async |command: Cmd| {
-                let (mut pipeline, key) = (Pipeline::new(), mark_key(&command));
+                let mut pipeline = Pipeline::new();
+                let key = mark_key(&command);
                 pipeline.add_command(command).cmd("EVAL").arg(MARK).arg(1).arg(key).ignore();
                 pipeline.add_command(wait.command());
                 pipeline.query_async::<(Value, u32)>(&mut connection.clone()).await
             };
             let results = join_all(commands.into_iter().map(query)).await;
-            let fewest = results.iter().flatten().map(|it| it.1).min().unwrap_or(wait.replicas);
-            let replies = results.into_iter().map(|result| result.map(|it| it.0));
+            let fewest = results
+                .iter()
+                .flatten()
+                .map(|(_, replicas)| *replicas)
+                .min()
+                .unwrap_or(wait.replicas);
+            let replies = results.into_iter().map(|result| result.map(|(reply, _)| reply));
             replies.chain([Ok(Value::Int(fewest.into()))]).collect()
         }
         Transport::Cluster(connection) => {
@@ -344,9 +351,9 @@ fn block_on<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static)
     static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("a process can create an event loop at startup");
-        let (handle, thread) = (runtime.handle().clone(), std::thread::Builder::new());
+        let handle = runtime.handle().clone();
         let run = move || runtime.block_on(std::future::pending::<()>());
-        thread
+        std::thread::Builder::new()
             .name("redis".to_owned())
             .spawn(run)
             .expect("a process can start a thread at startup");
@@ -383,7 +390,8 @@ pub(crate) fn parse_reply<T: FromRedisValue>(reply: Value) -> Result<T, StorageE
 
 /// Returns whether Redis reported `code`. Redis 6 wraps the errors of a script in `ERR`.
 fn has_code(error: &RedisError, code: &str) -> bool {
-    error.code() == Some(code) || error.detail().is_some_and(|it| it.contains(&format!("-{code} ")))
+    error.code() == Some(code)
+        || error.detail().is_some_and(|detail| detail.contains(&format!("-{code} ")))
 }
 
 fn to_storage_error(error: RedisError) -> StorageError {
@@ -416,7 +424,8 @@ fn is_transient(error: &RedisError) -> bool {
         ["BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "NOREPLICAS", "READONLY", "TRYAGAIN"];
 
     // A failed TLS handshake is reported as invalid data.
-    let source = error.source().and_then(|it| it.downcast_ref::<Arc<dyn Error + Send + Sync>>());
+    let source =
+        error.source().and_then(|source| source.downcast_ref::<Arc<dyn Error + Send + Sync>>());
     let kind = source.and_then(|source| source.downcast_ref::<io::Error>()).map(io::Error::kind);
     let is_unreachable = error.is_io_error() && kind != Some(io::ErrorKind::InvalidData);
 

@@ -176,7 +176,7 @@ impl Endpoint {
     fn learn(&self, addresses: Vec<ConnectionAddr>) {
         let hosts = &self.url.hosts;
         let unlisted =
-            addresses.into_iter().filter(|it| hosts.iter().all(|host| host.addr() != it));
+            addresses.into_iter().filter(|address| hosts.iter().all(|host| host.addr() != address));
         *self.learned() = unlisted.map(|address| hosts[0].clone().set_addr(address)).collect();
     }
 

@@ -80,7 +80,8 @@ impl RedisStorage {
     }
 
     fn name_command(&self, NameKey { tenant, name }: &NameKey, change: Option<NameChange>) -> Cmd {
-        let (key, mut script) = (names_key(tenant), cmd("EVAL"));
+        let key = names_key(tenant);
+        let mut script = cmd("EVAL");
         script.arg(APPLY).arg(2).arg(&key).arg(format!("{key}:{name}")).arg(name.as_str());
         match change {
             None => script.arg("read"),

@@ -210,9 +210,10 @@ impl Write<'_> {
     /// Sends all parts but the last through `send`, one at a time, and returns the command that
     /// completes the write.
     pub(crate) fn stage(&self, mut send: impl FnMut(&Cmd) -> Reply) -> Result<Cmd, StorageError> {
-        let (mut part, mut count) = (vec![], 0);
+        let mut part = vec![];
+        let mut count = 0;
         let lengths: Vec<[u8; 8]> =
-            self.records.iter().map(|it| (it.len() as u64).to_le_bytes()).collect();
+            self.records.iter().map(|record| (record.len() as u64).to_le_bytes()).collect();
         for mut bytes in
             lengths.iter().zip(&self.records).flat_map(|(length, record)| [length, *record])
         {
@@ -227,11 +228,12 @@ impl Write<'_> {
             }
             part.extend_from_slice(bytes);
         }
+
         let (previous, time_to_live) = match self.kind {
-            WriteKind::Replace(time) => (None, time.map(|it| it.as_millis() as u64)),
+            WriteKind::Replace(time) => (None, time.map(|time| time.as_millis() as u64)),
             WriteKind::Append(previous) => (Some(previous), None),
         };
-        let text = |number: Option<u64>| number.map_or(String::new(), |it| it.to_string());
+        let text = |number: Option<u64>| number.map_or(String::new(), |number| number.to_string());
         let mut command = self.claim.script(COMMIT, Some(self.staging_key()));
         command.arg(self.sequence).arg(text(previous)).arg(count).arg(text(time_to_live)).arg(part);
         Ok(command)

@@ -43,14 +43,17 @@ impl RedisUrl {
         let (user, rest) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
         let (hosts, path) = rest.split_once('/').unwrap_or((rest, ""));
         let (replicas, sentinel_user) = parse_query(query)?;
+
         let parse = |scheme: &str, user: &str, host: &str, database: &str| {
             let url = format!("{scheme}://{user}{host}/{database}");
             url.into_connection_info().map_err(|_| malformed())
         };
+
         let Some(scheme) = scheme.strip_suffix("+sentinel") else {
             let hosts = hosts.split(',').map(|host| parse(scheme, user, host, path));
             return Ok(Self { hosts: hosts.collect::<Result<_, _>>()?, sentinel: None, replicas });
         };
+
         let (name, database) = path.split_once('/').unwrap_or((path, ""));
         if name.is_empty() {
             return Err(malformed());
@@ -58,6 +61,7 @@ impl RedisUrl {
         if replicas.is_none() {
             return Err(missing_replicas("Sentinel"));
         }
+
         let sentinels = hosts.split(',').map(|host| {
             let has_port = !host.ends_with(']') && host.contains(':');
             let port = if has_port { "" } else { ":26379" };
@@ -73,7 +77,7 @@ impl RedisUrl {
 fn parse_query(query: &str) -> Result<(Option<u32>, String), StorageError> {
     let mut replicas = None;
     let mut sentinel_user = String::new();
-    for parameter in query.split('&').filter(|it| !it.is_empty()) {
+    for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
         match parameter.split_once('=') {
             Some(("replicas", count)) => {
                 let expected = "invalid `replicas` in the Redis URL: expected a whole number";
