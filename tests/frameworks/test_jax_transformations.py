@@ -179,6 +179,21 @@ def test_shard_map_over_one_argument_matches_the_dense_solve(argument):
     assert_close(found, jax.jit(value_and_gradients(jax.vmap(with_dense, axes)))(*arguments), "float64")
 
 
+def test_logdet_in_a_batched_cond_in_shard_map_matches_the_dense_one():
+    def logdet(data):
+        return weir.jax.logdet(data, INDICES, INDPTR)
+
+    def dense_logdet(data):
+        return jnp.linalg.slogdet(dense(data, INDICES, INDPTR)).logabsdet
+
+    def batched(function):
+        return jax.vmap(lambda data: jax.lax.cond(data[0] > 0, function, jnp.sum, data))
+
+    batch = np.outer([1.0, -1.0, 0.5, 2.0], DATA)
+    own = jax.shard_map(batched(logdet), mesh=mesh(), in_specs=P("devices"), out_specs=P("devices"))
+    assert_close(jax.jit(own)(batch), jax.jit(batched(dense_logdet))(batch), "float64")
+
+
 @pytest.mark.parametrize("axis_type", [AxisType.Auto, AxisType.Explicit], ids=str)
 @pytest.mark.parametrize("spec", [P("devices"), P(None, "devices")], ids=["batch", "entries"])
 def test_sharded_arguments_match_the_dense_solve(spec, axis_type):

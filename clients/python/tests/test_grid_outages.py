@@ -199,6 +199,24 @@ def test_generators_replace_a_slack_that_is_cut_off(
     assert_flows(grid.restore(failed).outputs[:], new_england, "restored")
 
 
+@pytest.mark.parametrize("demand", ["shunt", "sgen"])
+def test_island_keeps_running_for_any_kind_of_load(pp: Any, demand: str) -> None:
+    net = pp.create_empty_network()
+    pp.create_buses(net, 3, 110)
+    pp.create_lines_from_parameters(net, [0, 1], [1, 2], 1, 0, 0.4, 0, KA_FOR_100_MW)
+    pp.create_ext_grid(net, 0, slack_weight=1)
+    pp.create_gen(net, 1, 40, slack_weight=1)
+    if demand == "shunt":
+        pp.create_shunt(net, 2, q_mvar=0, p_mw=50)
+    else:
+        pp.create_sgen(net, 2, -50)
+
+    grid = weir.from_pandapower(net)
+    cases = [weir.Case().outage(failed, slack="distributed") for failed in ("line 0", "bus 0", "ext_grid 0", "line 1")]
+    assert [case.lost_load_mw for case in grid.what_if(cases)] == pytest.approx([0, 0, 0, 50])
+    assert grid.outage("line 0", slack="distributed").outputs["gen 0"].value == pytest.approx(50)
+
+
 def test_island_needs_a_load_and_a_generator_with_a_share(new_england: Any) -> None:
     grid = weir.from_pandapower(new_england)
     slacks = "distributed", {"gen 2": 1}, {"gen 0": 1}, "single"

@@ -186,6 +186,12 @@ def test_table_that_may_be_misread_gets_a_warning_or_an_error() -> None:
         ["index", "payee"],
         ["dst", "src"],
         ["to_id", "from_id"],
+        ["TargetID", "SourceID"],
+        ["ToNodeId", "FromNodeId"],
+        ["toNode", "fromNode"],
+        ["dstId", "srcId"],
+        ["DSTNode", "SRCNode"],
+        ["target1", "source1"],
     ],
     ids=str,
 )
@@ -195,3 +201,9 @@ def test_ambiguous_columns_are_rejected_wherever_edges_are_read(columns: list[An
     for read in lambda edges: weir.pagerank(edges, **options), ranks.add_edges_from, ranks.remove_edges_from:
         with pytest.raises(weir.errors.InvalidOption):
             read(frame)
+
+
+@pytest.mark.parametrize("columns", [["SourceID", "TargetID"], ["node1", "node2"], ["TOPIC", "Fromage"]], ids=str)
+def test_columns_whose_names_fit_their_order_are_read_by_position(columns: list[str]) -> None:
+    edges = [(1, 2), (1, 3), (1, 4)]
+    assert dict(weir.pagerank(pd.DataFrame(edges, columns=columns))) == pytest.approx(dict(weir.pagerank(edges)))

@@ -3,6 +3,7 @@
 import ast
 import multiprocessing
 import os
+import py_compile
 import subprocess
 import sys
 import venv
@@ -63,6 +64,20 @@ def test_code_runs_as_with_python() -> None:
     code = "-1; import sys; x: int = 1; print(sys.argv, sys.path[0], __name__, __annotations__, '__file__' in dir())"
     expected = subprocess.run([sys.executable, "-c", code, "-a"], capture_output=True, text=True, check=True)
     assert run("-c", code, "-a").stdout == expected.stdout
+
+
+@pytest.mark.parametrize("target", [["a.py"], ["a.pyc"], ["-"], ["-u", "-"]], ids=" ".join)
+def test_source_bytecode_and_standard_input_run_as_with_python(target: list[str], tmp_path: Path) -> None:
+    code = f"{WORK}\nsolve(1); import sys; print(sys.argv, sys.path[0], __file__, __spec__, type(__loader__))"
+    (tmp_path / "a.py").write_text(code)
+    py_compile.compile(str(tmp_path / "a.py"), str(tmp_path / "a.pyc"))
+
+    def launch(*launcher: str) -> subprocess.CompletedProcess[str]:
+        command = sys.executable, *launcher, *target, "-a"
+        return subprocess.run(command, cwd=tmp_path, input=code, capture_output=True, text=True, check=True)
+
+    result = launch("-m", "weir", "--report")
+    assert (result.stdout, count_calls(result.stderr)) == (launch().stdout, 1)
 
 
 @pytest.mark.parametrize("parent_calls", [0, 1])

@@ -9,9 +9,10 @@ import os
 import pkgutil
 import runpy
 import sys
+from importlib.machinery import BuiltinImporter, SourceFileLoader, SourcelessFileLoader
 from time import perf_counter
 from types import ModuleType
-from typing import TYPE_CHECKING, NamedTuple, NoReturn
+from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from weir._patch.startup import _weir_hook
 
@@ -20,6 +21,9 @@ if TYPE_CHECKING:
 
 INTERPRETER_FLAGS = "bBdEiIOPqRsSuv"
 """The letters of Python's options that take no value."""
+
+STDIN = "-"
+"""The name of a script that is read from standard input."""
 
 INCOMPLETE = "weir: calls of worker processes may be missing, because their files in TMPDIR were unwritable or damaged"
 
@@ -53,7 +57,7 @@ def split_arguments(arguments: list[str]) -> CommandLine:
     interpreter: list[str] = []
     own: list[str] = []
     rest = list(arguments)
-    while rest and rest[0].startswith("-") and own[-1:] not in (["-m"], ["-c"]):
+    while rest and rest[0].startswith("-") and rest[0] != STDIN and own[-1:] not in (["-m"], ["-c"]):
         argument = rest.pop(0)
         option = argument[:2]
         attached = argument[2:]
@@ -90,7 +94,7 @@ def parse_options(command_line: CommandLine) -> argparse.Namespace:
 
     if not command_line.program:
         parser.error("expected a script, -m and a module, or -c and code")
-    if not (options.m or options.c or os.path.exists(command_line.program[0])):
+    if not (options.m or options.c or command_line.program[0] == STDIN or os.path.exists(command_line.program[0])):
         parser.error(f"cannot open {command_line.program[0]}: no such file")
     return options
 
@@ -166,6 +170,7 @@ def run_program(options: argparse.Namespace) -> None:
     module = sys.modules["__main__"] = ModuleType("__main__")
     variables = vars(module)
     variables["__builtins__"] = builtins
+    variables["__loader__"] = BuiltinImporter
     run_module = runpy._run_module_as_main  # type: ignore[attr-defined]
     has_first_folder = not (sys.flags.isolated or getattr(sys.flags, "safe_path", False))
     target = sys.argv[0]
@@ -176,17 +181,32 @@ def run_program(options: argparse.Namespace) -> None:
         if has_first_folder:
             sys.path[0] = ""
         exec(compile(target, "<string>", "exec", dont_inherit=True), variables)
+    elif target == STDIN:
+        if has_first_folder:
+            sys.path[0] = ""
+        variables.update(__file__="<stdin>", __cached__=None)
+        exec(compile(sys.stdin.buffer.read(), "<stdin>", "exec", dont_inherit=True), variables)
     elif pkgutil.get_importer(target):  # A directory or a zip file.
         sys.path.insert(0, target)
         run_module("__main__", alter_argv=False)
     else:
         if has_first_folder:
             sys.path[0] = os.path.dirname(os.path.realpath(target))
-        variables["__file__"] = os.path.abspath(target)
-        variables["__cached__"] = None
-        with open(target, "rb") as script:
-            code = compile(script.read(), variables["__file__"], "exec", dont_inherit=True)
-        exec(code, variables)
+        run_script(os.path.abspath(target), variables)
+
+
+def run_script(path: str, variables: dict[str, Any]) -> None:
+    """Run a file of source code or bytecode."""
+    variables.update(__file__=path, __cached__=None)
+    if path.endswith(".pyc"):
+        variables["__loader__"] = SourcelessFileLoader("__main__", path)
+        code = variables["__loader__"].get_code("__main__")
+    else:
+        # This loader's `get_code` would write the bytecode to `__pycache__`.
+        variables["__loader__"] = SourceFileLoader("__main__", path)
+        with open(path, "rb") as script:
+            code = compile(script.read(), path, "exec", dont_inherit=True)
+    exec(code, variables)
 
 
 if __name__ == "__main__":

@@ -100,8 +100,8 @@ def logdet(data: Any, indices: Any, indptr: Any) -> Any:
     """
     data = _as_array(data, "data")
     data, indices, indptr = _as_matrix(data, indices, indptr)
-    matrix = _varying_together(data.astype(_floating_type(data)), indices, indptr, _rows(indices, indptr))
-    return _checked(_logdet(*matrix), data)
+    result = _logdet(data.astype(_floating_type(data)), indices, indptr, _rows(indices, indptr))
+    return _checked(result, data)
 
 
 def _register_handlers() -> None:
@@ -213,7 +213,10 @@ def _replicated(array: Any) -> Any:
 
 
 def _varying_together(*arrays: Any) -> list[Any]:
-    """Mark each array as varying over all axes of a `shard_map` over which one varies, as the result will."""
+    """Mark each array as varying over all axes of a `shard_map` over which one varies, as the result will.
+
+    Call it only under `jit`. JAX fails to mark a NumPy array in a branch of a batched `cond`.
+    """
     types = [jax.typeof(array) for array in arrays]
     # JAX has renamed both the attribute and the function.
     own_axes = [kind.manual_axis_type.varying if hasattr(kind, "manual_axis_type") else kind.vma for kind in types]
@@ -240,15 +243,20 @@ def _spsolve(data: Any, indices: Any, indptr: Any, rows: Any, b: Any) -> Any:
     )
 
 
-@jax.custom_jvp
 @jax.jit
 def _logdet(data: Any, indices: Any, indptr: Any, rows: Any) -> Any:
+    return _native_logdet(*_varying_together(data, indices, indptr, rows))
+
+
+@jax.custom_jvp
+@jax.jit
+def _native_logdet(data: Any, indices: Any, indptr: Any, rows: Any) -> Any:
     return _call("weir_logdet", data.real.sum(keepdims=True), data, indices, indptr)[0]
 
 
-@_logdet.defjvp
-def _logdet_jvp(primals: tuple[Any, ...], tangents: tuple[Any, ...]) -> tuple[Any, Any]:
-    return _logdet(*primals), (_transposed_inverse(*primals) * tangents[0]).real.sum()
+@_native_logdet.defjvp
+def _native_logdet_jvp(primals: tuple[Any, ...], tangents: tuple[Any, ...]) -> tuple[Any, Any]:
+    return _native_logdet(*primals), (_transposed_inverse(*primals) * tangents[0]).real.sum()
 
 
 @jax.custom_jvp

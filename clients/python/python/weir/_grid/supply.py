@@ -69,11 +69,22 @@ class Supply:
         injections = self.state.devices.injections
         island = islands[injections.bus]
         is_inside = self.is_on & (island >= 0)
-        is_load = is_inside & (injections.factor < 0) & ~injections.is_link
 
-        is_eligible = is_inside & (weights > 0) & np.isin(island, island[is_load])
+        is_eligible = is_inside & (weights > 0) & np.isin(island, islands[self._has_load() & (islands >= 0)])
         is_eligible[is_eligible] = [device.startswith("gen ") for device in injections.device[is_eligible]]
         return _first_in_group(is_eligible, island)
+
+    def _has_load(self) -> Array:
+        """Return for each bus whether it has anything that `Losses` would count as load.
+
+        A device that normally consumes counts at any setpoint, because a time series may change that.
+        """
+        state = self.state
+        injections = state.devices.injections
+        consumes = (injections.factor < 0) | (injections.factor * state.p < 0)
+        has_load: Array = state.added < state.devices.buses.shunt
+        has_load[injections.bus[self.is_on & consumes & ~injections.is_link]] = True
+        return has_load
 
     def running_islands(self, base: Supply) -> list[Array]:
         """Return the buses of each area that keeps running although it has lost the slacks that it has in `base`."""

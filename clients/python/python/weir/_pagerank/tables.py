@@ -24,6 +24,8 @@ _COLUMNS_HINT = "name the columns with `source`, `target` and `weight`, or pass 
 _NOT_SOURCES = re.compile(r"(target|to|dst|dest|destination)([_ ].*)?|index|unnamed: \d+", re.IGNORECASE)
 _NOT_TARGETS = re.compile(r"(source|from|src|origin)([_ ].*)?|index|unnamed: \d+|weights?", re.IGNORECASE)
 """Names that contradict the position of a column. pandas gives "index" and "Unnamed: 0" to row numbers."""
+_WORD_BOUNDARY = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])|(?<=[A-Za-z])(?=\d)")
+"""A change of case or the start of a number, as in "toNode", "DSTNode" and "target1"."""
 
 
 @dataclass(frozen=True)
@@ -135,7 +137,8 @@ def _end_names(names: list[Any], schema: Schema) -> list[Any]:
     if len(candidates) > 2:
         detail = f"source, target: any two of the columns {candidates} may have the ends of the edges"
         raise InvalidOption(detail, "invalid_request", _COLUMNS_HINT)
-    if _NOT_SOURCES.fullmatch(str(candidates[0])) or _NOT_TARGETS.fullmatch(str(candidates[1])):
+    first, second = (_WORD_BOUNDARY.sub("_", str(name)) for name in candidates)
+    if _NOT_SOURCES.fullmatch(first) or _NOT_TARGETS.fullmatch(second):
         detail = f"the columns {candidates} would be the sources and the targets, in this order"
         raise InvalidOption(detail, "invalid_request", _COLUMNS_HINT)
     return candidates
