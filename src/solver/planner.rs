@@ -71,7 +71,7 @@ impl Costs {
 ///
 /// An iteration gives way once it has spent what the alternative costs, unless it is about to
 /// finish. Its rate alone does not end it earlier, because Krylov methods often start slowly.
-pub(crate) fn stake(spent: f64, remaining: f64) -> f64 {
+pub(crate) fn break_even_cost(spent: f64, remaining: f64) -> f64 {
     spent.min((spent + remaining) / GRACE)
 }
 
@@ -105,7 +105,7 @@ mod tests {
     /// that predicts `remaining(spent)` more. The alternative is a factor that costs `price`.
     fn race(total: u32, price: u32, remaining: impl Fn(f64) -> f64) -> f64 {
         let gives_way = |spent: &f64| {
-            let iteration = stake(*spent, remaining(*spent));
+            let iteration = break_even_cost(*spent, remaining(*spent));
             costs(iteration, f64::INFINITY, f64::from(price) - 1.0).plan() != Plan::Iterate
         };
         let abandoned = (0..total).map(f64::from).find(gives_way);

@@ -205,6 +205,7 @@ impl ChangeTracker {
         let mut largest = LargestChanges::new(count.unwrap_or(0));
         let mut indices = Vec::new();
         let mut values = Vec::new();
+
         let was_in_sync = std::mem::replace(&mut self.is_in_sync, true);
         let state = Arc::make_mut(&mut self.previous);
         state.resize(self.order, 0.0);
@@ -213,6 +214,7 @@ impl ChangeTracker {
         for &position in &relabeled {
             state[position as usize] = f64::NAN;
         }
+
         for (index, current) in entries {
             let previous = &mut state[index];
             examined += 1;
@@ -222,6 +224,7 @@ impl ChangeTracker {
                 values.push(current);
             }
         }
+
         let largest = count.map(|_| largest.into_indices());
         ChangedEntries {
             indices,

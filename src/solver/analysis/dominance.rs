@@ -184,14 +184,17 @@ impl DominanceCounts {
             LineDominance::Strict | LineDominance::Violated => sum.gap(),
             LineDominance::Equal => 0.0,
         };
+
         self.lines += 1;
         if gap < self.min_gap {
             self.min_gap = gap;
             self.min_gap_line = line;
         }
+
         let scale = sum.diagonal.abs().max(sum.off_diagonal);
         let relative = if scale > 0.0 { (gap / scale).clamp(-1.0, 1.0) } else { 0.0 };
         self.min_relative_gap = self.min_relative_gap.min(relative);
+
         match dominance {
             LineDominance::Strict => self.strict += 1,
             LineDominance::Equal => self.rounded += usize::from(sum.gap() != 0.0),

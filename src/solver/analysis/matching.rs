@@ -133,6 +133,7 @@ impl<'a> Matching<'a> {
         for &row in &frontier {
             self.layer[row as usize] = 0;
         }
+
         let mut depth = 0;
         while !frontier.is_empty() {
             depth += 1;

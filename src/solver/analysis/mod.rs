@@ -271,6 +271,7 @@ impl Analysis {
         let order = rows.count();
         let nonzeros = rows.values().len();
         let MatrixScan { symmetry, components, columns, mut stats } = scan_matrix(rows);
+
         // The graph of a symmetric matrix is undirected, so connected implies strongly connected.
         let is_strongly_connected = symmetry.values && components.count == 1;
         // Explicit zeros are not edges, so symmetric values imply a symmetric graph.
@@ -290,6 +291,7 @@ impl Analysis {
                 graph::connectivity(reverse(), forward, &stats.column_dominances)
             }
         });
+
         let h_matrix = h_matrix_proof(&stats, row_dominance.kind, column_dominance.kind);
         let rank = matching::structural_rank(rows, &stats.diagonals);
         let structure = std::mem::take(&mut stats.empty).into_structure(rank);
@@ -298,6 +300,7 @@ impl Analysis {
             && stats.signs.z_matrix
             && stats.diagonal.negatives == 0
             && stats.diagonal.zeros == 0;
+
         let mut analysis = Self {
             order,
             nonzeros,

@@ -109,6 +109,7 @@ pub(crate) fn compute(rows: Rows<'_>, columns: &Columns<'_>) -> MatrixStats {
     let mut row_dominances = vec![LineDominance::Equal; n];
     let mut column_dominances = vec![LineDominance::Equal; n];
     let mut diagonals = vec![0.0; n];
+
     let scan_block = |block: usize,
                       row_dominances: &mut [LineDominance],
                       column_dominances: &mut [LineDominance],
@@ -124,6 +125,7 @@ pub(crate) fn compute(rows: Rows<'_>, columns: &Columns<'_>) -> MatrixStats {
         }
         stats
     };
+
     let parts = row_dominances
         .chunks_mut(BLOCK_ROWS)
         .zip(column_dominances.chunks_mut(BLOCK_ROWS))
@@ -136,6 +138,7 @@ pub(crate) fn compute(rows: Rows<'_>, columns: &Columns<'_>) -> MatrixStats {
     } else {
         parts.map(scan).collect()
     };
+
     let mut stats = blocks.into_iter().fold(MatrixStats::new(), MatrixStats::merged);
     stats.row_dominances = row_dominances;
     stats.column_dominances = column_dominances;
@@ -255,6 +258,7 @@ impl MatrixStats {
         self.row_counts.merge(later.row_counts);
         self.column_counts.merge(later.column_counts);
         self.symmetric_part_gap = self.symmetric_part_gap.min(later.symmetric_part_gap);
+
         self.diagonal = Diagonal {
             zeros: self.diagonal.zeros + later.diagonal.zeros,
             first_zero: self.diagonal.first_zero.or(later.diagonal.first_zero),
@@ -279,6 +283,7 @@ impl MatrixStats {
             columns: self.empty.columns + later.empty.columns,
             first_column: self.empty.first_column.or(later.empty.first_column),
         };
+
         self.max_row_entries = self.max_row_entries.max(later.max_row_entries);
         self.max_column_entries = self.max_column_entries.max(later.max_column_entries);
         self.norm_infinity = self.norm_infinity.max(later.norm_infinity);

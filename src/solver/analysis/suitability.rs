@@ -79,9 +79,11 @@ fn stationary(analysis: &Analysis, method: MethodName) -> Assessment {
         let reason = format!("requires a nonzero diagonal, but entry ({row}, {row}) is zero");
         return (Verdict::Impossible, reason);
     }
+
     if let Some(proof) = analysis.stable_h_matrix_proof() {
         return (Verdict::Certain, h_matrix_reason(analysis, proof, method));
     }
+
     let one_sign =
         analysis.diagonal.negatives == 0 || analysis.diagonal.negatives == analysis.order;
     if analysis.symmetry.values && one_sign && analysis.definiteness.is_refuted() {
@@ -92,6 +94,7 @@ fn stationary(analysis: &Analysis, method: MethodName) -> Assessment {
         );
         return (Verdict::Impossible, reason);
     }
+
     if analysis.h_matrix.is_some() {
         return (Verdict::Possible, UNSTABLE_TRIANGULAR_REASON.to_owned());
     }
@@ -110,6 +113,7 @@ fn h_matrix_reason(analysis: &Analysis, proof: HMatrixProof, method: MethodName)
     let any_damping = method == MethodName::GaussSeidel
         && matches!(analysis.definiteness, Definiteness::Positive | Definiteness::Negative);
     let limit = if any_damping { "" } else { "; damping must not exceed 1" };
+
     let property = match proof {
         HMatrixProof::Triangular => UNSTABLE_TRIANGULAR_REASON.to_owned(),
         HMatrixProof::StrictRows if analysis.row_dominance.min_relative_gap > 0.0 => format!(
@@ -184,6 +188,7 @@ fn gmres(analysis: &Analysis) -> Assessment {
                 .to_owned(),
         );
     }
+
     if analysis.definiteness == Definiteness::Positive {
         return (
             Verdict::Possible,
@@ -193,6 +198,7 @@ fn gmres(analysis: &Analysis) -> Assessment {
                 .to_owned(),
         );
     }
+
     let reason = if analysis.is_nonsingular() {
         "the matrix is nonsingular, so a restart length of n converges in exact arithmetic; \
              shorter lengths may stagnate"

@@ -242,6 +242,7 @@ impl Solver {
     ) -> Result<usize, Error> {
         let a = a.map(Matrix::into_csr).transpose().map_err(Diagnosis::System)?;
         let order = a.as_ref().map_or(self.order(), CsrMatrix::rows);
+
         if let Some(network) = self.network() {
             if network.has_edges() && a.is_some() {
                 return Err(matrix_edit_error().into());
@@ -254,6 +255,7 @@ impl Solver {
                 return Err(Diagnosis::System(errors).into());
             }
         }
+
         if let Some(network) = self.network().filter(|network| network.has_vacancies()) {
             if let Some(b) = b {
                 network.check_vacant_b(b)?;
@@ -262,6 +264,7 @@ impl Solver {
                 network.check_vacant_entries(a)?;
             }
         }
+
         if let Some(network) = self.network()
             && let Some(injection) = network.b()
         {
@@ -273,6 +276,7 @@ impl Solver {
             }
             return self.apply(&update).map(|_| update.len());
         }
+
         let mut count = a.as_ref().map_or(0, CsrMatrix::nnz) + order;
         if order == self.order() {
             let (replacement, changed) = Replacement::new(self.live_driver()?, a.as_ref(), b);
@@ -289,6 +293,7 @@ impl Solver {
                 Replacement::Restart => {}
             }
         }
+
         let a = a.expect("only a new matrix changes the order or the pattern");
         let system = LinearSystem::new(a, b.unwrap_or(self.b()).to_vec());
         let options = self.options().clone();

@@ -90,12 +90,14 @@ impl Solver {
         let indices = self.network().unwrap_or(&empty).select(selection)?;
         let edges = self.network().and_then(|network| network.edges.as_ref());
         let islands = &edges.map(|edges| Islands::find(edges, changes)).unwrap_or_default();
+
         let has_edges = edges.is_some();
         let is_provable = edges.is_some_and(|edges| edges.negative_count() == 0);
         let bound = if is_provable { ErrorBound::NONE } else { self.error_bound() };
         let is_vague = !is_provable
             && self.is_settled()
             && (self.driver.last_factor().is_some() || !bound.is_tight());
+
         if has_edges && (!islands.groups.is_empty() || is_vague || self.driver.failure().is_some())
         {
             match self.what_if_within(max_bytes) {
@@ -105,6 +107,7 @@ impl Solver {
                 Err(_) => {}
             }
         }
+
         let mut x = self.iterate();
         let is_reliable = self.is_settled() || bound.kind == BoundKind::Proven;
         let ErrorBound { kind, absolute, .. } = if is_reliable { bound } else { ErrorBound::NONE };
@@ -112,6 +115,7 @@ impl Solver {
         let mut errors =
             Errors { flow: None, estimated_flow: f64::INFINITY, x: absolute, x_kind: kind };
         x.push(0.0);
+
         if let Some(edges) = &network.edges {
             let x = x.as_chunks().0;
             let r = &mut vec![[0.0]; x.len()];
@@ -126,6 +130,7 @@ impl Solver {
                 Errors { x: absolute.max(x_error()), x_kind: BoundKind::Estimated, ..errors }
             };
         }
+
         let reading = Reading { network, changes, islands, x: &|node| x[node as usize], errors };
         Ok(indices.into_iter().map(|index| reading.value(index)).collect())
     }

@@ -34,6 +34,7 @@ impl<'a> Replacement<'a> {
         let b = b.unwrap_or_default();
         let mut update = Update::new();
         let rows = count_changes(driver.b(), b);
+
         if a.is_some() {
             driver.merged();
         }
@@ -45,6 +46,7 @@ impl<'a> Replacement<'a> {
         let new_entries = update.len();
         let entries = count_changes(stored.values(), &values);
         let count = new_entries + entries + rows;
+
         let max_new_fraction = match growth {
             None => MAX_NEW_FRACTION,
             Some(growth) if growth > MAX_WORK_GROWTH => 0.0,
@@ -55,11 +57,13 @@ impl<'a> Replacement<'a> {
         {
             return (Self::Restart, count);
         }
+
         // As edits, values that are out of range get their error.
         let is_valid = |values: &[f64]| kernel::max_abs(values) <= MAX_VALUE;
         if driver.is_bulk(entries + rows) && new_entries == 0 && is_valid(&values) && is_valid(b) {
             return (Self::Bulk((entries > 0).then_some(values)), count);
         }
+
         for slot in changes(stored.values(), &values).take(entries) {
             let row = stored.pointers().partition_point(|&start| start as usize <= slot) - 1;
             update.edit_entry(

@@ -134,6 +134,7 @@ impl<'a> PinnedSystem<'a> {
         if pins.is_final || !fits || !(1..=MAX_NUMERICAL_PINS).contains(&guessed.len()) {
             return None;
         }
+
         let added = |&Pin { row, col }| {
             self.pinned.value_at(row, col as u32) - rows.value_at(row, col as u32)
         };
@@ -142,6 +143,7 @@ impl<'a> PinnedSystem<'a> {
         let left =
             guessed.iter().map(|pin| self.solve(Orientation::Transposed, [(pin.col, added(pin))]));
         let left: Vec<_> = left.collect::<Option<_>>()?;
+
         let capacitance = Mat::from_fn(guessed.len(), guessed.len(), |row, col| {
             f64::from(row == col) - added(&guessed[row]) * right[col][guessed[row].col]
         });
@@ -152,12 +154,14 @@ impl<'a> PinnedSystem<'a> {
             }
             sum
         };
+
         let essential = null_space::find_dense_pins(
             &capacitance,
             pins.is_symmetric,
             |z| residual::distance_to_singular(rows, &combine(z, &right)),
             |w, z| residual::bilinear_backward_error(rows, &combine(w, &left), &combine(z, &right)),
         );
+
         let pin =
             |&(row, col): &(usize, usize)| Pin { row: guessed[row].row, col: guessed[col].col };
         let certain = pins.list.iter().filter(|(_, kind)| !kind.is_tentative()).cloned();
@@ -274,6 +278,7 @@ impl<'a> PinnedSystem<'a> {
         };
         let rows = self.original.rows();
         let count = found().count();
+
         // Scaling by the size of its row gives each pin the same influence.
         let weights = |seed| {
             let sizes = found().map(|pin| convergence::row_norm(self.pinned, pin.row));
@@ -285,6 +290,7 @@ impl<'a> PinnedSystem<'a> {
                 self.solve(Orientation::Transposed, found().map(|pin| pin.col).zip(weights(2)))?;
             Some(residual::bilinear_backward_error(rows, &w, &z) <= EXACT_SINGULARITY)
         };
+
         let has_zero_sum = |&row: &u32| {
             let terms = rows.entries(row as usize).map(|(_, value)| (value, 1.0));
             kernel::error_free::subtract_products(0.0, terms) == 0.0
@@ -293,6 +299,7 @@ impl<'a> PinnedSystem<'a> {
             PinKind::Floating(part) => part.iter().all(has_zero_sum),
             PinKind::Isolated | PinKind::Structural | PinKind::Numerical => true,
         };
+
         pins.list.iter().all(is_exact) && (count == 0 || test().unwrap_or(false))
     }
 }

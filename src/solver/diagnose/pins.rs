@@ -141,6 +141,7 @@ fn structural_pins(rows: Rows, analysis: &Analysis) -> Vec<(Pin, PinKind)> {
         analysis.symmetry.values
             || component.iter().all(|row| floating::is_balance_equation(rows, *row as usize))
     };
+
     let mut search = ClosedClassSearch::default();
     let floating = floating.into_iter().filter(has_known_dependency).map(|component| {
         let index = match (analysis.symmetry.values, analysis.symmetry.pattern) {
@@ -160,6 +161,7 @@ fn structural_pins(rows: Rows, analysis: &Analysis) -> Vec<(Pin, PinKind)> {
         let index = index as usize;
         (Pin { row: index, col: index }, PinKind::Floating(component))
     });
+
     let missing = match analysis.structure.rank {
         StructuralRank::Deficient { .. } => missing_entries(rows),
         StructuralRank::Full | StructuralRank::AtLeast { .. } => vec![],
@@ -170,6 +172,7 @@ fn structural_pins(rows: Rows, analysis: &Analysis) -> Vec<(Pin, PinKind)> {
         let kind = if is_isolated { PinKind::Isolated } else { PinKind::Structural };
         (Pin { row, col }, kind)
     });
+
     floating.chain(missing).collect()
 }
 

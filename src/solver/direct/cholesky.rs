@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::condition::Verdict;
+use super::condition::FactorVerdict;
 use super::static_lu::{Asymmetry, StaticLu, find_asymmetry};
 use super::{Factor, FactorError, FactorWorkspace, KernelError};
 use crate::sparse::view::MatrixView;
@@ -98,11 +98,13 @@ impl Factor {
         }
 
         let row = match computed.map(|()| self.judge(matrix, &mut workspace.test)) {
-            Ok(Verdict::Trusted(condition)) => {
+            Ok(FactorVerdict::Trusted(condition)) => {
                 self.condition = Some(condition);
                 return Ok(());
             }
-            Ok(Verdict::Singular | Verdict::Unstable) => self.most_cancelled_row(matrix),
+            Ok(FactorVerdict::Singular | FactorVerdict::Unstable) => {
+                self.most_cancelled_row(matrix)
+            }
             Err(KernelError::NotPositive { node, .. }) => node as usize,
             Err(error) => {
                 return Err(self

@@ -20,6 +20,10 @@ const MAX_BACKWARD_ERROR: f64 = 1e-8;
 /// checked by its componentwise backward error.
 const MAX_REFINABLE_ERROR: f64 = 1e-6;
 
+/// The largest backward error of a factor that may be used without refinement. Another right-hand side can have
+/// hundreds of times the error of the test.
+const MAX_UNREFINED_ERROR: f64 = 1e-10;
+
 /// A matrix is clearly nonsingular if the errors of its factor change `x` by less than this
 /// fraction.
 const WELL_CONDITIONED: f64 = 1e-5;
@@ -130,6 +134,8 @@ pub(crate) struct Condition {
     pub(super) typical: f64,
     /// The relative change of `x` that rounding the entries of `A` typically causes.
     pub(super) sensitivity: f64,
+    /// Whether the test has shown that a substitution alone has a small backward error.
+    pub is_factor_accurate: bool,
 }
 
 impl Condition {
@@ -179,7 +185,8 @@ struct Peak {
     size: f64,
 }
 
-pub(super) enum Verdict {
+/// Whether a factor can be used, according to its test solves.
+pub(super) enum FactorVerdict {
     Trusted(Condition),
     /// The factor has a zero pivot or a large backward error.
     Unstable,
@@ -208,9 +215,17 @@ impl Factor {
 
     /// Tests the factor of `matrix` by one solve and two passes over `A`. Estimating the condition
     /// number costs a second solve. If that is deferred, it happens only if the first solution is large.
-    pub(super) fn assess(&self, matrix: MatrixView, workspace: &mut TestWorkspace) -> Verdict {
+    pub(super) fn assess(
+        &self,
+        matrix: MatrixView,
+        workspace: &mut TestWorkspace,
+    ) -> FactorVerdict {
         if !self.passes_saddle_point_test(matrix, workspace) {
-            return if self.has_best_pivots() { Verdict::Singular } else { Verdict::Unstable };
+            return if self.has_best_pivots() {
+                FactorVerdict::Singular
+            } else {
+                FactorVerdict::Unstable
+            };
         }
 
         let n = matrix.real_order();
@@ -248,7 +263,7 @@ impl Factor {
             MAX_BACKWARD_ERROR
         };
         if !z_max.is_finite() || !(self.has_best_pivots() || backward_error <= limit) {
-            return Verdict::Unstable;
+            return FactorVerdict::Unstable;
         }
 
         let sensitivity = f64::EPSILON * z_max;
@@ -256,7 +271,7 @@ impl Factor {
         // A replaced pivot can hide a null vector among the small entries of `z`, unless the test of the
         // regularization has ruled that out.
         if is_perturbed && !is_clear && !self.is_regularized() {
-            return Verdict::Unstable;
+            return FactorVerdict::Unstable;
         }
         if !is_clear && !self.options.is_nonsingular && self.level != Level::Regular {
             // `A` is nonsingular if refinement with its factor `F` contracts: `‖I − F⁻¹ A‖ < 1`. `z`
@@ -272,10 +287,18 @@ impl Factor {
             }
         }
 
+        // If `z` is nearly a null vector, it shows the errors of the factor in only that direction.
+        let is_factor_accurate = is_clear && !is_perturbed && backward_error <= MAX_UNREFINED_ERROR;
+
         // A random probe reaches about 1 / √n of the condition number.
         let is_suspicious = PROBE_SAFETY_FACTOR * (n as f64).sqrt() * z_max > NEARLY_SINGULAR;
         if self.options.defers_condition && !is_suspicious {
-            return Verdict::Trusted(Condition { skeel: None, typical: z_max, sensitivity });
+            return FactorVerdict::Trusted(Condition {
+                skeel: None,
+                typical: z_max,
+                sensitivity,
+                is_factor_accurate,
+            });
         }
         // One step of Hager's method gives the row of `A⁻¹` that either right-hand side has excited most.
         let row = z;
@@ -296,12 +319,17 @@ impl Factor {
         };
         let skeel = weighted_sum(norms);
         let typical = skeel.min(weighted_sum(sizes) / z_max);
-        Verdict::Trusted(Condition { skeel: Some(skeel), typical, sensitivity })
+        FactorVerdict::Trusted(Condition {
+            skeel: Some(skeel),
+            typical,
+            sensitivity,
+            is_factor_accurate,
+        })
     }
 
     /// Returns the verdict after a failed test with this `backward_error`, unless only the units of the
     /// unknowns have caused the failure. They can also hide an inaccurate pivot.
-    fn confirm_failure(&self, matrix: MatrixView, backward_error: f64) -> Option<Verdict> {
+    fn confirm_failure(&self, matrix: MatrixView, backward_error: f64) -> Option<FactorVerdict> {
         let mut is_accurate = backward_error <= MAX_ACCURATE_ERROR;
         // A live system needs the condition in its own units, so it solves a scaled copy instead.
         if self.options.defers_condition {
@@ -311,7 +339,7 @@ impl Factor {
             }
             is_accurate &= errors.backward <= MAX_SCALED_ERROR;
         }
-        Some(if is_accurate { Verdict::Singular } else { Verdict::Unstable })
+        Some(if is_accurate { FactorVerdict::Singular } else { FactorVerdict::Unstable })
     }
 
     /// Overwrites `z` with `A⁻¹ z`, and returns the largest entry of `A⁻¹ norms`, from the same pass over the

@@ -46,6 +46,7 @@ impl Factor {
             retains_ordering: false,
             ..self.options
         };
+
         let invert = |factor: &Self, used_bytes: u64| {
             let Some(kernel) = factor.static_lu() else { return Ok(None) };
             options.check_memory(used_bytes + kernel.inversion_bytes(matrix))?;
@@ -55,6 +56,7 @@ impl Factor {
         if let Some(values) = invert(self, 0)? {
             return Ok(Some(values));
         }
+
         let levels = [Level::Diagonal, Level::Matched];
         let has_diagonal_failed = self.level > Level::Diagonal || self.is_regularized();
         for level in levels.into_iter().skip(usize::from(has_diagonal_failed)) {

@@ -64,6 +64,7 @@ impl LastTest {
             skeel: None,
             typical,
             sensitivity,
+            ..tested
         })
     }
 }

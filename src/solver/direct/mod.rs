@@ -46,7 +46,7 @@ pub(crate) use cancellable::run_cancellable;
 pub(crate) use cholesky::CholeskyError;
 pub use cholesky::EliminationOrder;
 pub(crate) use condition::{Condition, InverseNorm, estimated_error, random_probe};
-use condition::{TestWorkspace, Verdict};
+use condition::{FactorVerdict, TestWorkspace};
 use escalation::Escalation;
 pub use fill::FactorCost;
 use fill::FillEstimate;
@@ -319,6 +319,7 @@ impl Factor {
         if self.drift.is_none() {
             self.changes = NetChanges::new(kernel.negative_eigenvalues());
         }
+
         let had_one_side = kernel.has_one_side();
         let drift = kernel.update(changes, rows, &mut self.changes);
         if had_one_side && !kernel.is_symmetric() {
@@ -326,12 +327,13 @@ impl Factor {
             fill.peak_bytes *= 2;
             fill.flops *= 2.0;
         }
+
         if !self.options.defers_condition && drift.is_some_and(|drift| self.scale_condition(drift))
         {
             return;
         }
         match drift.map(|_| self.judge(rows.into(), &mut TestWorkspace::default())) {
-            Some(Verdict::Trusted(condition)) if !condition.is_ill_conditioned() => {
+            Some(FactorVerdict::Trusted(condition)) if !condition.is_ill_conditioned() => {
                 self.condition = Some(condition);
                 self.drift = Some(0.0);
                 self.changes.clear();

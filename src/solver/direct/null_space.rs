@@ -101,6 +101,7 @@ pub(crate) fn find_dense_pins(
     let vector = |basis: &Mat<f64>, index: usize| -> Vec<f64> {
         (0..n).map(|row| basis[(row, index)]).collect()
     };
+
     let is_zero = |index: &usize| {
         values[*index] <= ZERO_SINGULAR_VALUE
             || (values[*index] <= SMALL_SINGULAR_VALUE
@@ -113,6 +114,7 @@ pub(crate) fn find_dense_pins(
     if nullity == 0 || !has_gap(values[n - nullity]) {
         return vec![];
     }
+
     let vectors = |basis| (n - nullity..n).map(|index| vector(basis, index)).collect();
     let rows = if is_symmetric { &v } else { &u };
     let found = pair_null_vectors(vectors(&v), vectors(rows), &vec![1.0; n]);
@@ -165,6 +167,7 @@ fn null_space_basis(
         let term = |(col, a): (u32, f64)| a * c[col as usize] * v[col as usize];
         (0..n).map(|row| r[row] * rows.entries(row).map(term).sum::<f64>()).collect()
     };
+
     let basis_for = |block_size: usize| {
         let random = (0..block_size as u64).map(|seed| uniform_vector(n, seed));
         let mut random: Vec<Vec<f64>> = random.collect();
@@ -182,6 +185,7 @@ fn null_space_basis(
         }
         basis
     };
+
     let mut block_size = INITIAL_BLOCK_SIZE;
     let mut basis = basis_for(block_size);
     while basis.len() == block_size
@@ -205,6 +209,7 @@ fn orthonormalize(mut vectors: Vec<Vec<f64>>, min_norm: f64) -> Vec<Vec<f64>> {
     if vectors.iter().flatten().any(|v| !v.is_finite()) {
         return basis;
     }
+
     while let Some((index, norm)) = vectors
         .iter()
         .map(|v| kernel::norm2(v))
@@ -220,6 +225,7 @@ fn orthonormalize(mut vectors: Vec<Vec<f64>>, min_norm: f64) -> Vec<Vec<f64>> {
         {
             break;
         }
+
         let mut unit = vectors.swap_remove(index);
         for v in &mut unit {
             *v /= norm;
@@ -338,6 +344,7 @@ fn reduce_to_echelon(vectors: &mut [Vec<f64>]) -> Vec<usize> {
         let norms: Vec<f64> = (0..rest[0].len()).map(norm_at).collect();
         let max = kernel::max_abs(&norms);
         let position = norms.iter().position(|norm| *norm >= PIVOT_THRESHOLD * max).unwrap_or(0);
+
         let coefficients: Vec<f64> = rest.iter().map(|v| v[position] / norms[position]).collect();
         let mut direction = vec![0.0; norms.len()];
         coefficients
@@ -349,6 +356,7 @@ fn reduce_to_echelon(vectors: &mut [Vec<f64>]) -> Vec<usize> {
             .zip(&mut rest)
             .for_each(|(coefficient, v)| kernel::add_scaled(v, -coefficient, &direction));
         positions.push(position);
+
         let magnitude = |v: &Vec<f64>| v[position].abs();
         let largest = (index..vectors.len())
             .max_by(|&i, &j| magnitude(&vectors[i]).total_cmp(&magnitude(&vectors[j])));

@@ -195,10 +195,12 @@ impl Factor {
         let Block { matrix, orientation, b } = system;
         let contraction = self.expected_contraction();
         let correction = aligned_block::<K>(&mut workspace.correction, x.len());
+
         refine(refinements.each_ref().map(Refinement::convergence), max_steps, |is_active| {
             cancellable::check_cancelled();
             matrix.accurate_residual(orientation, b, x, correction, &mut workspace.scratch);
             self.solve_with(correction, orientation, &mut workspace.scratch);
+
             let mut x_max = [0.0; K];
             let mut largest = [0.0; K];
             // The sum makes a NaN visible, which `larger` ignores.
@@ -210,6 +212,7 @@ impl Factor {
                     sum[lane] += 0.0 * (x[lane] + step[lane]);
                 }
             }
+
             let mut is_applied = [false; K];
             for lane in (0..K).filter(|&lane| is_active[lane]) {
                 let refinement = &mut refinements[lane];
@@ -217,6 +220,7 @@ impl Factor {
                 refinement.assume_contraction(contraction, x_max[lane]);
                 is_applied[lane] = !refinement.has_stalled() && sum[lane] == 0.0;
             }
+
             for (x, step) in x.iter_mut().zip(&*correction) {
                 (0..K).for_each(|lane| x[lane] += if is_applied[lane] { step[lane] } else { 0.0 });
             }

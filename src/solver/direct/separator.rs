@@ -113,6 +113,7 @@ fn widest_slice<I: Iterator<Item = u32>>(
     let mut second_seen = vec![UNVISITED; count];
     let mut sets = DisjointSets::new(count);
     let mut widest = 0;
+
     for start in 0..count as u32 {
         if seen[start as usize] != UNVISITED {
             continue;
@@ -122,6 +123,7 @@ fn widest_slice<I: Iterator<Item = u32>>(
             widest = widest.max(first.widest_level());
             continue;
         }
+
         let peripheral = first.order[first.order.len() - 1];
         let second = match second_seen[peripheral as usize] {
             UNVISITED => Some(LevelStructure::bfs(peripheral, &mut second_seen, &neighbors)),
@@ -132,6 +134,7 @@ fn widest_slice<I: Iterator<Item = u32>>(
             Some(second) if second.order.len() >= first.order.len() => (second, &second_seen),
             Some(_) | None => (first, &seen),
         };
+
         let widest_level = levels.widest_level();
         widest = widest.max(if widest_level < cutoff {
             widest_level

@@ -2,7 +2,7 @@
 //! both again with better pivots if the test fails.
 
 use super::cancellable::{Cancelled, run_cancellable};
-use super::condition::{TestWorkspace, Verdict, random_values};
+use super::condition::{FactorVerdict, TestWorkspace, random_values};
 use super::fill::FillEstimate;
 use super::pivoted_lu::PivotedLu;
 use super::static_lu::{Plan, StaticLu, is_symmetric};
@@ -246,24 +246,26 @@ impl Factor {
                 self.kernel = None;
                 return Ok(Step::Mismatch);
             }
-            Err(error) => self.fatal_error(error).map_or(Ok(Verdict::Unstable), Err)?,
+            Err(error) => self.fatal_error(error).map_or(Ok(FactorVerdict::Unstable), Err)?,
         };
+
         let name = self.kernel().name();
         let better = match verdict {
-            Verdict::Trusted(condition) => {
+            FactorVerdict::Trusted(condition) => {
                 self.condition = Some(condition);
                 if let Some((_, fill)) = &self.kernel {
                     self.escalation.record_success(fill.kernel_work());
                 }
                 return Ok(Step::Ready);
             }
-            Verdict::Singular if self.options.skips_null_space => None,
-            Verdict::Singular if !self.is_pivoted() => Some(self.at_level(Level::Pivoted)),
-            Verdict::Singular => self.with_better_pivots(matrix),
-            Verdict::Unstable => {
+            FactorVerdict::Singular if self.options.skips_null_space => None,
+            FactorVerdict::Singular if !self.is_pivoted() => Some(self.at_level(Level::Pivoted)),
+            FactorVerdict::Singular => self.with_better_pivots(matrix),
+            FactorVerdict::Unstable => {
                 self.with_better_pivots(matrix).or_else(|| self.with_better_scaling())
             }
         };
+
         match better {
             Some(better) => *self = better,
             None if self.options.skips_null_space || self.level == Level::Regular => {
@@ -283,15 +285,19 @@ impl Factor {
     }
 
     /// Tests the values that were just computed, unless the last test shows that to be needless.
-    pub(super) fn judge(&mut self, matrix: MatrixView, workspace: &mut TestWorkspace) -> Verdict {
+    pub(super) fn judge(
+        &mut self,
+        matrix: MatrixView,
+        workspace: &mut TestWorkspace,
+    ) -> FactorVerdict {
         if !self.options.defers_condition || self.is_perturbed() {
             return self.assess(matrix, workspace);
         }
         if let Some(condition) = self.last_test.infer_condition(self, workspace) {
-            return Verdict::Trusted(condition);
+            return FactorVerdict::Trusted(condition);
         }
         let verdict = self.assess(matrix, workspace);
-        if let (Verdict::Trusted(condition), Some((kernel, _))) = (&verdict, &self.kernel) {
+        if let (FactorVerdict::Trusted(condition), Some((kernel, _))) = (&verdict, &self.kernel) {
             self.last_test.record(kernel, workspace.probe(matrix.real_order()), *condition);
         }
         verdict
@@ -323,6 +329,7 @@ impl Factor {
                 return Err(self.fatal_error(error).unwrap_or(FactorError::Singular(vec![])));
             }
         }
+
         let real_form = (matrix.field() == Field::Complex).then(|| matrix.to_real_form());
         let rows = real_form.as_ref().map(Rows::from_matrix).or(matrix.real_rows());
         let rows = rows.expect("a matrix is real or has a real form");
@@ -336,6 +343,7 @@ impl Factor {
             )
         };
         let pairs = run_cancellable(cancel, search).map_err(|Cancelled| FactorError::Cancelled)?;
+
         if pairs.is_empty() {
             self.raise_pivoted_level(Level::Regular);
             return Ok(Step::NoNullVector);

@@ -34,6 +34,7 @@ impl Driver {
         if !self.is_method_failure() {
             return AlternativeMethod::None;
         }
+
         let Options { method, preconditioner, .. } = *self.options();
         let mut entries_left = MAX_TRIAL_ENTRIES;
         let unpreconditioned = Options { preconditioner: None, ..self.options().clone() };
@@ -46,6 +47,7 @@ impl Driver {
                 TrialOutcome::Failed | TrialOutcome::OverBudget => {}
             }
         }
+
         if method == MethodName::Hybrid {
             return AlternativeMethod::None;
         }
@@ -92,10 +94,13 @@ impl Driver {
             return TrialOutcome::Failed;
         };
         trial.set_cancel_token(self.cancel_token().clone());
-        match trial.run_within(entries_left, || true) {
-            true if trial.is_settled() => TrialOutcome::Solved(trial.selection().method),
-            true => TrialOutcome::Failed,
-            false => TrialOutcome::OverBudget,
+        let has_ended = trial.run_within(entries_left, || true);
+        if !has_ended {
+            TrialOutcome::OverBudget
+        } else if trial.is_settled() {
+            TrialOutcome::Solved(trial.selection().method)
+        } else {
+            TrialOutcome::Failed
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::types::outcome::StopReason;
 #[derive(Debug, Clone)]
 pub(super) struct Attempt {
     pub version: u64,
-    pub demand: Demand,
+    pub requirements: Requirements,
     pub ladder: Ladder,
     /// Whether a step was taken. Later updates then wait in the backlog.
     pub is_started: bool,
@@ -22,12 +22,12 @@ pub(super) struct Attempt {
     pub iterative_work: u64,
     /// How the engine has ended, until its result is judged.
     pub end: Option<Result<(), Halt>>,
-    pub setbacks: Setbacks,
+    pub failures: FailureHistory,
 }
 
 /// What a version asks for. A version that replaces an unfinished one inherits it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Demand {
+pub(super) struct Requirements {
     pub goal: Goal,
     /// Whether no version was solved with this storage. This one is refined to full precision.
     pub is_first: bool,
@@ -37,9 +37,9 @@ pub(super) struct Demand {
 
 /// Why the rungs so far have not solved the version.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Setbacks {
+pub(super) struct FailureHistory {
     /// How the last rung has ended, until the next one has begun and a switch of methods is reported.
-    pub latest: Option<Setback>,
+    pub latest: Option<SwitchReason>,
     /// The last failure of any method, which is reported if the version fails.
     pub last_failure: Option<StopReason>,
     /// Why the factor has failed. This explains more than the failures of later iterations.
@@ -50,7 +50,7 @@ pub(super) struct Setbacks {
 
 /// Why a method was abandoned.
 #[derive(Debug, Clone)]
-pub(super) struct Setback {
+pub(super) struct SwitchReason {
     pub text: String,
     /// `None` if the method was abandoned because of its cost.
     pub cause: Option<StopReason>,
@@ -67,20 +67,20 @@ pub(super) struct IterationCount {
 impl Attempt {
     pub(crate) fn new(
         version: u64,
-        demand: Demand,
+        requirements: Requirements,
         iterations: IterationCount,
         rung: Rung,
     ) -> Self {
         Self {
             version,
-            demand,
+            requirements,
             ladder: Ladder::starting_at(rung),
             is_started: false,
             iterations,
             work: 0,
             iterative_work: 0,
             end: None,
-            setbacks: Setbacks::default(),
+            failures: FailureHistory::default(),
         }
     }
 
@@ -92,11 +92,11 @@ impl Attempt {
     pub(crate) fn may_factorize(&self, settings: &Settings) -> bool {
         self.rung() < Rung::LastResort(0)
             && settings.allows_factor()
-            && self.setbacks.factor_failure.is_none()
+            && self.failures.factor_failure.is_none()
     }
 }
 
-impl Demand {
+impl Requirements {
     pub(crate) fn new(goal: Goal) -> Self {
         Self { goal, is_first: false, edited_entries: 0 }
     }
@@ -108,16 +108,16 @@ impl Demand {
     }
 }
 
-impl Setbacks {
+impl FailureHistory {
     /// Records that a method has failed for this `reason`.
     pub(crate) fn record_failure(&mut self, reason: StopReason) {
         let text = format!("{reason}; the solve recovers automatically");
-        self.latest = Some(Setback { text, cause: Some(reason.clone()) });
+        self.latest = Some(SwitchReason { text, cause: Some(reason.clone()) });
         self.last_failure = Some(reason);
     }
 }
 
-impl Setback {
+impl SwitchReason {
     /// Explains why the planner has abandoned `method`.
     pub(crate) fn of_cost(method: MethodName) -> Self {
         let text = if method == MethodName::Direct {

@@ -23,6 +23,7 @@ impl Driver {
         if !self.is_bulk(assignments.len()) {
             return None;
         }
+
         let b = scatter::onto_b(assignments, self.b())?;
         let changed_rows = count_changes(self.b(), &b);
         let (values, changed_entries) = match assignments.entries() {
@@ -32,12 +33,14 @@ impl Driver {
         if !self.is_bulk(changed_rows + changed_entries) {
             return None;
         }
+
         let b = (changed_rows > 0).then_some(b);
         let values = (changed_entries > 0).then_some(values);
         if !self.is_busy() {
             self.overwrite(values.as_deref(), b.as_deref());
             return Some(());
         }
+
         self.count_update(assignments.b().len(), assignments.entries().len());
         self.hide_current();
         if let Some(b) = b {
@@ -75,25 +78,28 @@ impl Driver {
 
     /// Writes new arrays to the system, and starts to solve the result.
     pub(super) fn write_bulk(&mut self, values: Option<&[f64]>, b: Option<&[f64]>) {
-        let mut demand = self.begin_version();
+        let mut requirements = self.begin_version();
         let changes = self.system.residual_changes(values, b);
         if self.system.is_connected() {
-            self.limit_part(&mut demand.goal, self.system.total_change(&changes));
+            self.limit_part(&mut requirements.goal, self.system.total_change(&changes));
         } else {
-            self.limit_residual(&mut demand.goal, &Vec::from_iter(changes.into_iter().enumerate()));
+            self.limit_residual(
+                &mut requirements.goal,
+                &Vec::from_iter(changes.into_iter().enumerate()),
+            );
         }
         self.system.overwrite(values, b);
         self.ledger.set_b_norm(kernel::norm2(self.system.storage().b()));
         self.knowledge.residual_moves();
         if let Some(values) = values {
-            demand.edited_entries += values.len();
+            requirements.edited_entries += values.len();
             self.system.restore_redundancy();
             self.matrix_changed(values.len(), Deviation::Unsuitable);
             self.analysis = OnceLock::new();
             self.direct.invalidate();
             self.iterative.expire_setup();
         }
-        self.start_attempt(demand);
+        self.start_attempt(requirements);
     }
 }
 

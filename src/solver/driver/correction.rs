@@ -88,6 +88,7 @@ impl Driver {
         if has_ended && correction != Correction::Repair {
             return Ok(None);
         }
+
         self.catch_up();
         if has_ended {
             return self
@@ -95,10 +96,12 @@ impl Driver {
                 .find_corruption()
                 .map_or(Ok(None), |reason| Err(self.revoke(reason)));
         }
+
         let tracked_norm =
             self.iterative.tracked_norm().unwrap_or(self.system.last_measurement().norm);
         self.finish_run();
         let repaired_rows = self.system.repair().map_err(|reason| self.revoke(reason))?;
+
         if self.surrogate.is_none() {
             self.apply_correction(correction);
         } else if !self.is_live() {
@@ -106,17 +109,20 @@ impl Driver {
             let _ = self.surrogate_mut().driver.correct(correction);
             self.mirror_surrogate();
         }
+
         if repaired_rows > 0 {
             self.direct.invalidate();
             self.iterative.expire_setup();
             self.system.rescan();
         }
+
         let norm = self.system.measure().norm;
         if norm.is_nan() || norm > self.b_norm() {
             self.system.x_mut().fill(0.0);
         }
         self.restart();
         self.activity.residual_gap = 0.0;
+
         let working = self.working();
         let is_damped =
             !self.is_live() && working.active_candidate().is_some_and(Candidate::is_relaxation);
@@ -154,6 +160,7 @@ impl Driver {
             Correction::Restart | Correction::SwitchMethod => self.direct.invalidate(),
             Correction::Damp | Correction::Precondition => {}
         }
+
         self.iterative.discard_setup();
         self.background.cancel_method();
     }

@@ -1,7 +1,7 @@
 //! The costs that the planner receives on each rung, and what follows from its plan.
 
 use super::Driver;
-use super::ladder::{Engine, Outcome, Rung};
+use super::ladder::{Engine, Rung, RungOutcome};
 use super::selection::prediction;
 use crate::direct::FactorCost;
 use crate::planner::{self, Costs, Plan};
@@ -17,14 +17,16 @@ impl Driver {
         let size = self.system.size();
         let costs = |iteration| self.direct.costs(size, iteration);
         match self.attempt.rung() {
-            Rung::Factor(_) if self.attempt.setbacks.is_at_floor => {
+            Rung::Factor(_) if self.attempt.failures.is_at_floor => {
                 costs(prediction::general_krylov(size))
             }
             Rung::Factor(_) => costs(f64::INFINITY),
             Rung::Push | Rung::CheapFactor(_) if self.attempt.may_factorize(&self.settings) => {
                 Costs { credit: self.direct.credit(), ..costs(self.iteration_cost()) }
             }
-            Rung::Iteration(_) if self.attempt.may_factorize(&self.settings) => costs(self.stake()),
+            Rung::Iteration(_) if self.attempt.may_factorize(&self.settings) => {
+                costs(self.break_even_cost())
+            }
             _ => Costs {
                 iteration: self.iteration_cost(),
                 credit: 0.0,
@@ -41,18 +43,18 @@ impl Driver {
     }
 
     /// Returns the cost of the cheapest factor to which the iterations of this version give way.
-    fn stake(&self) -> f64 {
+    fn break_even_cost(&self) -> f64 {
         let spent = self.attempt.iterative_work as f64;
         if self.is_method_untried() {
             return spent + self.iteration_cost();
         }
-        let stake = planner::stake(spent, self.iterative.remaining_work());
+        let break_even_cost = planner::break_even_cost(spent, self.iterative.remaining_work());
         let limit = self.settings.options.max_iterations;
         if limit < MIN_RESCUED_LIMIT || self.attempt.iterations.of_version() < limit / 2 {
-            return stake;
+            return break_even_cost;
         }
         let iteration = self.iterative.iteration_work(&self.problem()).nonzeros as f64;
-        stake
+        break_even_cost
             .max(Options::default().max_iterations as f64 * iteration)
             .max(prediction::NEGLIGIBLE_WORK)
     }
@@ -68,7 +70,7 @@ impl Driver {
     }
 
     /// Returns the outcome with which the current rung ends before its engine does, if there is one.
-    pub(super) fn reason_to_leave(&self) -> Option<Outcome> {
+    pub(super) fn reason_to_leave(&self) -> Option<RungOutcome> {
         match self.attempt.rung() {
             Rung::Push | Rung::Surrogate(_) => None,
             Rung::CheapFactor(_) => {
@@ -76,18 +78,18 @@ impl Driver {
                 let would_wait = self.iterative.cost().is_some()
                     && !self.background.is_idle()
                     && self.direct.needs_setup(self.system.size());
-                (would_wait || !self.prefers_factor()).then_some(Outcome::Declined)
+                (would_wait || !self.prefers_factor()).then_some(RungOutcome::Declined)
             }
             // Even a factor that has failed before is tried: only here does its failure lead to a diagnosis.
-            Rung::Factor(_) => (!self.settings.allows_factor()).then_some(Outcome::Declined),
+            Rung::Factor(_) => (!self.settings.allows_factor()).then_some(RungOutcome::Declined),
             Rung::Iteration(_) | Rung::LastResort(_) => {
                 if self.selector.iterative().is_none() {
-                    Some(Outcome::Declined)
+                    Some(RungOutcome::Declined)
                 } else if self.prefers_factor() {
                     // The run is given up only for a known price. Until then, the next setup is an ordering.
-                    self.direct.is_ordered().then_some(Outcome::Declined)
+                    self.direct.is_ordered().then_some(RungOutcome::Declined)
                 } else {
-                    self.gives_way_to_successor().then_some(Outcome::Failed)
+                    self.gives_way_to_successor().then_some(RungOutcome::Failed)
                 }
             }
         }
@@ -101,10 +103,11 @@ impl Driver {
         else {
             return false;
         };
-        let stake = planner::stake(self.attempt.work as f64, self.iterative.remaining_work());
+        let break_even_cost =
+            planner::break_even_cost(self.attempt.work as f64, self.iterative.remaining_work());
         !current.is_single
             && successor.preconditioner != current.preconditioner
-            && stake > successor.work
+            && break_even_cost > successor.work
     }
 
     /// Returns the work of the cheapest engine that works on all rows.
@@ -119,19 +122,19 @@ impl Driver {
     /// Records the work of the current rung, which has just solved a version.
     pub(super) fn record_cost(&mut self) {
         let work = self.attempt.work;
-        let demand = self.attempt.demand;
+        let requirements = self.attempt.requirements;
         let size = self.system.size();
         match self.engine() {
             Engine::Push => self.push.record_success(work),
             Engine::Direct => {
-                self.direct.earn_credit(size, self.iteration_cost(), demand.edited_entries);
+                self.direct.earn_credit(size, self.iteration_cost(), requirements.edited_entries);
             }
             // An exact guess shows nothing about the method.
             Engine::Iterative if !self.iterative.has_method() => {}
             Engine::Iterative => {
                 self.iterative.record_cost(work);
                 let rent = self.attempt.iterative_work.max(work);
-                self.direct.earn_credit(size, rent as f64, demand.edited_entries);
+                self.direct.earn_credit(size, rent as f64, requirements.edited_entries);
             }
             Engine::Surrogate => {}
         }

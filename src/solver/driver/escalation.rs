@@ -1,8 +1,8 @@
 //! Carries out what the ladder decides: prepares the next rung, or ends the version.
 
-use super::attempt::{Attempt, Demand, IterationCount, Setback};
+use super::attempt::{Attempt, IterationCount, Requirements, SwitchReason};
 use super::estimate::Origin;
-use super::ladder::{Action, Engine, Outcome, Rung};
+use super::ladder::{Action, Engine, Rung, RungOutcome};
 use super::selection::Deviation;
 use super::{ConsecutiveIterations, Driver, Failure, Settlement, State, Step};
 use crate::types::options::MethodName;
@@ -10,20 +10,20 @@ use crate::types::outcome::{MethodSwitch, StopReason, Work};
 
 impl Driver {
     /// Starts to solve the current version, on the lowest rung that applies. O(1).
-    pub(super) fn start_attempt(&mut self, demand: Demand) {
+    pub(super) fn start_attempt(&mut self, requirements: Requirements) {
         let rung = if self.surrogate.is_some() {
             Rung::Surrogate(0)
-        } else if self.may_push(&demand) {
+        } else if self.may_push(&requirements) {
             Rung::Push
         } else {
             Rung::FIRST_GLOBAL
         };
-        self.start_attempt_at(rung, demand);
+        self.start_attempt_at(rung, requirements);
     }
 
-    pub(super) fn start_attempt_at(&mut self, rung: Rung, demand: Demand) {
+    pub(super) fn start_attempt_at(&mut self, rung: Rung, requirements: Requirements) {
         let iterations = IterationCount::after(self.iterations());
-        self.attempt = Attempt::new(self.version(), demand, iterations, rung);
+        self.attempt = Attempt::new(self.version(), requirements, iterations, rung);
         self.state = State::Solving;
         self.begin_rung();
         // No step reports a switch of methods between versions. Callers read the selection.
@@ -36,8 +36,8 @@ impl Driver {
         let iterations = self.attempt.iterations;
         let is_cold = self.is_cold();
         self.knowledge.x_moves();
-        let demand = self.begin_version();
-        self.start_attempt(demand);
+        let requirements = self.begin_version();
+        self.start_attempt(requirements);
         if is_cold {
             self.attempt.iterations = iterations;
             if let Some(surrogate) = &mut self.surrogate {
@@ -48,17 +48,17 @@ impl Driver {
 
     /// A method that was requested by name does all the work itself, but a push is a form of
     /// Gauss-Seidel.
-    fn may_push(&self, demand: &Demand) -> bool {
+    fn may_push(&self, requirements: &Requirements) -> bool {
         matches!(self.settings.options.method, MethodName::Hybrid | MethodName::GaussSeidel)
             && self.knowledge.origin() >= Origin::Solved
-            && !demand.goal.is_near_floor
+            && !requirements.goal.is_near_floor
             && self.system.has_proof()
             && self.push.is_promising(self.version(), self.system.order())
     }
 
     /// Ends the current rung if there is an `outcome`, and climbs until a rung has work to do or the
     /// version ends. Returns the report of the `step` that has led here.
-    pub(super) fn follow_ladder(&mut self, mut outcome: Option<Outcome>, step: Step) -> Step {
+    pub(super) fn follow_ladder(&mut self, mut outcome: Option<RungOutcome>, step: Step) -> Step {
         // Every pass raises the rung, or leaves the loop.
         while let Some(ending) = outcome.take().or_else(|| self.immediate_outcome()) {
             let ended = self.attempt.rung();
@@ -82,7 +82,7 @@ impl Driver {
     }
 
     /// Returns the outcome of a rung that has nothing to do. That is not known before the selection.
-    fn immediate_outcome(&self) -> Option<Outcome> {
+    fn immediate_outcome(&self) -> Option<RungOutcome> {
         if self.needs_selection() { None } else { self.reason_to_leave() }
     }
 
@@ -95,23 +95,23 @@ impl Driver {
 
     /// Changes the engines and the selection, so that the next rung does not repeat the `outcome` with
     /// which `engine` has ended.
-    fn apply_remedy(&mut self, engine: Engine, outcome: Outcome) {
+    fn apply_remedy(&mut self, engine: Engine, outcome: RungOutcome) {
         match (engine, outcome) {
-            (Engine::Direct, Outcome::InheritedError) if self.direct.is_updated() => {
+            (Engine::Direct, RungOutcome::InheritedError) if self.direct.is_updated() => {
                 self.direct.invalidate();
             }
-            (Engine::Direct, Outcome::UnstablePivots) => self.direct.require_pivoting(),
-            (Engine::Direct, Outcome::Failed) => {
-                self.attempt.setbacks.factor_failure = self.attempt.setbacks.last_failure.clone();
+            (Engine::Direct, RungOutcome::UnstablePivots) => self.direct.require_pivoting(),
+            (Engine::Direct, RungOutcome::Failed) => {
+                self.attempt.failures.factor_failure = self.attempt.failures.last_failure.clone();
                 self.direct.discard_factor();
             }
-            (Engine::Direct, Outcome::Outdated) => self.selector.degrade(Deviation::Refuted),
-            (Engine::Iterative, Outcome::Outdated) => {
+            (Engine::Direct, RungOutcome::Outdated) => self.selector.degrade(Deviation::Refuted),
+            (Engine::Iterative, RungOutcome::Outdated) => {
                 self.selector.degrade(Deviation::Refuted);
                 self.iterative.expire_setup();
             }
-            (Engine::Iterative, Outcome::Failed) => self.replace_failed_method(),
-            (Engine::Iterative, Outcome::Declined) => self.yield_to_factor(),
+            (Engine::Iterative, RungOutcome::Failed) => self.replace_failed_method(),
+            (Engine::Iterative, RungOutcome::Declined) => self.yield_to_factor(),
             _ => {}
         }
     }
@@ -119,7 +119,12 @@ impl Driver {
     /// Moves on to the next iterative method. With `auto_correction`, those of `hybrid` follow a method
     /// that was requested by name, unless the failure shows that the request does not suit the matrix.
     fn replace_failed_method(&mut self) {
-        let cause = self.attempt.setbacks.latest.as_ref().and_then(|setback| setback.cause.clone());
+        let cause = self
+            .attempt
+            .failures
+            .latest
+            .as_ref()
+            .and_then(|switch_reason| switch_reason.cause.clone());
         let is_numerical = matches!(
             cause,
             Some(
@@ -142,10 +147,10 @@ impl Driver {
             self.iterative.record_cost((self.attempt.iterative_work as f64 + factor) as u64);
             return;
         }
-        let reason = if self.attempt.setbacks.is_at_floor {
+        let reason = if self.attempt.failures.is_at_floor {
             "the iteration reached the rounding floor, where extra-precise iterative refinement is more \
              accurate"
-        } else if self.attempt.setbacks.last_failure.is_some() {
+        } else if self.attempt.failures.last_failure.is_some() {
             "the iterative methods did not succeed"
         } else if self.attempt.iterative_work > 0 {
             "the iterative method converges too slowly"
@@ -173,9 +178,10 @@ impl Driver {
             }
             Engine::Iterative => self.selector.report_iterative(),
         };
-        let setback = self.attempt.setbacks.latest.take();
+        let switch_reason = self.attempt.failures.latest.take();
         is_news.then(|| {
-            let Setback { text, cause } = setback.unwrap_or_else(|| Setback::of_cost(from));
+            let SwitchReason { text, cause } =
+                switch_reason.unwrap_or_else(|| SwitchReason::of_cost(from));
             MethodSwitch { from, to: self.selection().method, cause, reason: text }
         })
     }
@@ -184,10 +190,12 @@ impl Driver {
     fn settle(&mut self, work: Work) -> Step {
         self.attempt.work += work.nonzeros;
         self.record_cost();
+
         let engine = self.engine();
         let residual_norm = self.system_norm();
         let measured = *self.system.last_measurement();
-        let residual_threshold = self.attempt.demand.goal.threshold(&measured).max(residual_norm);
+        let residual_threshold =
+            self.attempt.requirements.goal.threshold(&measured).max(residual_norm);
         let origin = match engine {
             Engine::Direct if measured.is_backward_stable() => Origin::Stable,
             Engine::Push | Engine::Direct | Engine::Iterative => Origin::Solved,
@@ -198,12 +206,14 @@ impl Driver {
         let settlement =
             Settlement { version, residual_norm, residual_threshold, consecutive_iterations };
         self.knowledge.settle(settlement, origin);
+
         if self.settings.options.method == MethodName::GaussSeidel
-            && (engine != Engine::Iterative || self.attempt.demand.is_first)
+            && (engine != Engine::Iterative || self.attempt.requirements.is_first)
         {
             // Its vectors are a fifth of a live system, and take one pass to set up again.
             self.iterative.discard_setup();
         }
+
         self.end(State::Settled);
         Step::Settled(residual_norm, work)
     }
@@ -224,19 +234,20 @@ impl Driver {
     }
 
     /// Returns the reason that best explains why the version fails with `outcome`.
-    fn failure_reason(&mut self, outcome: Outcome) -> StopReason {
-        let cause = self.attempt.setbacks.last_failure.take();
-        let factor_failure = self.attempt.setbacks.factor_failure.take();
+    fn failure_reason(&mut self, outcome: RungOutcome) -> StopReason {
+        let cause = self.attempt.failures.last_failure.take();
+        let factor_failure = self.attempt.failures.factor_failure.take();
         let reason = match (&cause, &factor_failure) {
             _ if self.engine() == Engine::Surrogate => cause,
             // More iterations would not help if a factorization has found the matrix singular.
             (Some(StopReason::IterationLimit { .. }), Some(StopReason::Singular { .. })) => {
                 factor_failure
             }
-            _ if outcome == Outcome::Hopeless => cause,
+            _ if outcome == RungOutcome::Hopeless => cause,
             _ => factor_failure.or(cause),
         };
         let reason = reason.unwrap_or_else(|| self.precision_limit());
+
         let residual_norm = self.system_norm();
         let measured = self.system.last_measurement();
         let factor = self.direct.ready_factor().filter(|_| self.selector.is_direct());

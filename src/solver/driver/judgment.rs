@@ -1,13 +1,14 @@
-//! The [`Outcome`] of a rung whose engine has ended, or whose setup has failed.
+//! The [`RungOutcome`] of a rung whose engine has ended, or whose setup has failed. The result of a
+//! surrogate is judged in `surrogate.rs`.
 
-use super::attempt::Setback;
-use super::ladder::{Engine, Outcome};
+use super::attempt::SwitchReason;
+use super::ladder::{Engine, RungOutcome};
 use super::selection::{Deviation, prediction};
 use super::{Driver, Step};
 use crate::direct::FactorError;
 use crate::planner::Plan;
 use crate::sparse::iterate::Halt;
-use crate::system::{Scope, Verdict};
+use crate::system::{ResidualVerdict, Scope};
 use crate::types::outcome::{StopReason, Work};
 
 impl Driver {
@@ -38,7 +39,7 @@ impl Driver {
         let reason = error.stop_reason();
         if !self.is_solving() || self.engine() != Engine::Direct {
             // The iteration continues, and does not ask for a factor that has failed again.
-            self.attempt.setbacks.factor_failure = reason;
+            self.attempt.failures.factor_failure = reason;
             return Step::Continued(work);
         }
         if let FactorError::Singular(pins) = error
@@ -53,61 +54,64 @@ impl Driver {
         )
     }
 
-    fn verdict(&mut self, scope: Scope) -> Verdict {
-        self.system.judge(&self.attempt.demand.goal, scope)
+    fn verdict(&mut self, scope: Scope) -> ResidualVerdict {
+        self.system.judge(&self.attempt.requirements.goal, scope)
     }
 
-    fn judge_push(&mut self, end: Result<(), Halt>) -> Outcome {
-        if end.is_ok() && self.verdict(Scope::Local) == Verdict::Solved {
-            return Outcome::Solved;
+    fn judge_push(&mut self, end: Result<(), Halt>) -> RungOutcome {
+        if end.is_ok() && self.verdict(Scope::Local) == ResidualVerdict::Solved {
+            return RungOutcome::Solved;
         }
         self.push.record_failure();
-        Outcome::Declined
+        RungOutcome::Declined
     }
 
-    fn judge_direct(&mut self, end: Result<(), Halt>) -> Outcome {
+    fn judge_direct(&mut self, end: Result<(), Halt>) -> RungOutcome {
         let verdict = self.verdict(Scope::Global);
         // The corrections of a good factor shrink, whatever the residual says.
         let has_stalled =
             self.direct.refinement().is_some_and(|refinement| refinement.has_stalled());
         if has_stalled && self.direct.is_updated() {
-            return Outcome::InheritedError;
+            return RungOutcome::InheritedError;
         }
         if has_stalled && !self.direct.has_best_pivots() {
-            return Outcome::UnstablePivots;
+            return RungOutcome::UnstablePivots;
         }
+
         let reason = match (verdict, end) {
-            (Verdict::Solved | Verdict::AtFloor, _) => return Outcome::Solved,
-            (Verdict::RowsSolved, Ok(())) if !has_stalled => return Outcome::Solved,
+            (ResidualVerdict::Solved | ResidualVerdict::AtFloor, _) => return RungOutcome::Solved,
+            (ResidualVerdict::RowsSolved, Ok(())) if !has_stalled => return RungOutcome::Solved,
             // An earlier `x` or factor leaves rounding errors in rows of a much smaller scale.
             (_, Ok(())) if self.direct.is_updated() || !self.direct.is_from_zero() => {
-                return Outcome::InheritedError;
+                return RungOutcome::InheritedError;
             }
             (_, Ok(())) => self.precision_limit(),
-            (_, Err(Halt::TooExpensive(_))) => return Outcome::Declined,
+            (_, Err(Halt::TooExpensive(_))) => return RungOutcome::Declined,
             (_, Err(Halt::Failed(reason))) => reason,
         };
+
         let outcome = match reason {
-            StopReason::IterationLimit { .. } => Outcome::Hopeless,
-            _ if self.selector.deviation() > Deviation::None => Outcome::Outdated,
+            StopReason::IterationLimit { .. } => RungOutcome::Hopeless,
+            _ if self.selector.deviation() > Deviation::None => RungOutcome::Outdated,
             // No iteration is more accurate, unless it has solved this system or a similar one.
             StopReason::PrecisionLimit { .. }
-                if self.iterative.cost().is_none() && !self.attempt.setbacks.is_at_floor =>
+                if self.iterative.cost().is_none() && !self.attempt.failures.is_at_floor =>
             {
-                Outcome::Hopeless
+                RungOutcome::Hopeless
             }
-            _ => Outcome::Failed,
+            _ => RungOutcome::Failed,
         };
-        self.attempt.setbacks.record_failure(reason);
+        self.attempt.failures.record_failure(reason);
         outcome
     }
 
     /// Returns `None` if another round follows on the same rung.
-    fn judge_round(&mut self, end: Result<(), Halt>) -> Option<Outcome> {
+    fn judge_round(&mut self, end: Result<(), Halt>) -> Option<RungOutcome> {
         self.finish_run();
         let verdict = self.verdict(Scope::Global);
         let measured = *self.system.last_measurement();
-        let is_below_threshold = measured.norm <= self.attempt.demand.goal.threshold(&measured);
+        let is_below_threshold =
+            measured.norm <= self.attempt.requirements.goal.threshold(&measured);
         self.iterative.finish_round(verdict, is_below_threshold);
 
         // No iteration can change an exact solution.
@@ -115,14 +119,18 @@ impl Driver {
             && measured.norm > 0.0
             && !self.iterative.is_confirmed(&self.settings);
         match (verdict, end) {
-            (Verdict::Solved, _) if needs_confirmation && self.has_no_iterations_left() => {
+            (ResidualVerdict::Solved, _) if needs_confirmation && self.has_no_iterations_left() => {
                 Some(self.judge_halt(self.settings.iteration_limit()))
             }
-            (Verdict::Solved, _) if needs_confirmation && self.iterative.can_confirm() => None,
-            (Verdict::Solved, _) => Some(Outcome::Solved),
+            (ResidualVerdict::Solved, _) if needs_confirmation && self.iterative.can_confirm() => {
+                None
+            }
+            (ResidualVerdict::Solved, _) => Some(RungOutcome::Solved),
             (_, Ok(())) => None,
-            (Verdict::AtFloor, Err(halt)) => Some(self.judge_floor(&halt)),
-            (Verdict::RowsSolved | Verdict::Unsolved, Err(halt)) => Some(self.judge_halt(halt)),
+            (ResidualVerdict::AtFloor, Err(halt)) => Some(self.judge_floor(&halt)),
+            (ResidualVerdict::RowsSolved | ResidualVerdict::Unsolved, Err(halt)) => {
+                Some(self.judge_halt(halt))
+            }
         }
     }
 
@@ -132,52 +140,53 @@ impl Driver {
 
     /// Judges an iteration that has halted at its rounding floor. `x` is acceptable, so only an affordable
     /// factor is worth its extra digits.
-    fn judge_floor(&mut self, halt: &Halt) -> Outcome {
+    fn judge_floor(&mut self, halt: &Halt) -> RungOutcome {
         let size = self.system.size();
         let is_affordable =
             self.direct.costs(size, prediction::general_krylov(size)).plan() != Plan::Iterate;
         let has_iterations_left = !matches!(halt, Halt::Failed(StopReason::IterationLimit { .. }));
         if !(is_affordable && has_iterations_left && self.attempt.may_factorize(&self.settings)) {
-            return Outcome::Solved;
+            return RungOutcome::Solved;
         }
         let reason = self.precision_limit();
-        self.attempt.setbacks.latest =
-            Some(Setback { text: reason.to_string(), cause: Some(reason) });
-        self.attempt.setbacks.is_at_floor = true;
-        Outcome::Declined
+        self.attempt.failures.latest =
+            Some(SwitchReason { text: reason.to_string(), cause: Some(reason) });
+        self.attempt.failures.is_at_floor = true;
+        RungOutcome::Declined
     }
 
     /// Judges an iteration that has halted with an `x` that is not acceptable.
-    fn judge_halt(&mut self, halt: Halt) -> Outcome {
+    fn judge_halt(&mut self, halt: Halt) -> RungOutcome {
         let is_single = self.selector.iterative().is_some_and(|candidate| candidate.is_single);
         let is_outdated = self.selector.deviation() > Deviation::None;
         let may_factorize = self.attempt.may_factorize(&self.settings);
-        let setbacks = &mut self.attempt.setbacks;
+        let failures = &mut self.attempt.failures;
+
         let outcome = match halt {
             Halt::Failed(reason @ StopReason::IterationLimit { .. }) => {
-                setbacks.record_failure(reason);
-                return Outcome::Hopeless;
+                failures.record_failure(reason);
+                return RungOutcome::Hopeless;
             }
             Halt::TooExpensive(text) => {
-                setbacks.latest = Some(Setback { text, cause: None });
-                Outcome::Failed
+                failures.latest = Some(SwitchReason { text, cause: None });
+                RungOutcome::Failed
             }
             Halt::Failed(_) if is_single => {
                 let text = "the corrections in single precision have stagnated".to_owned();
-                setbacks.latest = Some(Setback { text, cause: None });
-                Outcome::Failed
+                failures.latest = Some(SwitchReason { text, cause: None });
+                RungOutcome::Failed
             }
             // Only a factor is more accurate.
             Halt::Failed(reason @ StopReason::PrecisionLimit { .. }) => {
-                setbacks.record_failure(reason);
-                if may_factorize { Outcome::Declined } else { Outcome::Hopeless }
+                failures.record_failure(reason);
+                if may_factorize { RungOutcome::Declined } else { RungOutcome::Hopeless }
             }
             Halt::Failed(reason) => {
-                setbacks.record_failure(reason);
-                Outcome::Failed
+                failures.record_failure(reason);
+                RungOutcome::Failed
             }
         };
-        if is_outdated { Outcome::Outdated } else { outcome }
+        if is_outdated { RungOutcome::Outdated } else { outcome }
     }
 
     pub(super) fn precision_limit(&mut self) -> StopReason {

@@ -1,7 +1,7 @@
 //! The escalation ladder: what a solve tries next, and why it ends.
 //!
 //! Every version climbs the [`Rung`]s in their order, and may skip some. When a rung ends with an
-//! [`Outcome`], [`escalate`] settles the version, fails it, or names a higher rung. There are finitely
+//! outcome, [`escalate`] settles the version, fails it, or names a higher rung. There are finitely
 //! many rungs, so every version ends, because whatever repeats on one rung has a limit:
 //!
 //! | what repeats | what ends it |
@@ -16,6 +16,10 @@
 //! | factor updates that fail | the refactorization that follows leaves nothing to update |
 //! | lost background jobs | the second try runs in the foreground |
 //! | steps of a surrogate | its own ladder |
+//!
+//! `Driver::restart` begins a new ladder for the same version, but no [`RungOutcome`] leads to it. It runs
+//! once for each correction that the caller requests, and when a pass over all rows finds that memory was
+//! corrupted and a settled `x` no longer meets its goal.
 
 /// The number of iterative methods that may be tried before the factorization, and again after it.
 /// Automatic selection lists fewer.
@@ -65,7 +69,7 @@ pub(super) enum Engine {
 
 /// How a rung has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum RungOutcome {
     /// `x` meets the goal, or is as close to it as rounding allows.
     Solved,
     /// The rung leaves the work to another engine, which is predicted to be cheaper or more accurate, or it
@@ -93,11 +97,11 @@ pub(super) enum Action {
 }
 
 /// Returns what follows when `rung` ends with `outcome`. A rung that it names is higher than `rung`.
-fn escalate(rung: Rung, outcome: Outcome) -> Action {
+fn escalate(rung: Rung, outcome: RungOutcome) -> Action {
     use Action::{Climb, Fail, Settle};
     use FactorStage::{Pivoted, Recomputed, Reused};
-    use Outcome::*;
     use Rung::*;
+    use RungOutcome::*;
 
     match (rung, outcome) {
         (_, Solved) => Settle,
@@ -170,7 +174,7 @@ impl Ladder {
     }
 
     /// Ends the current rung with `outcome`, and moves to the next one if there is one.
-    pub(crate) fn climb(&mut self, outcome: Outcome) -> Action {
+    pub(crate) fn climb(&mut self, outcome: RungOutcome) -> Action {
         let action = escalate(self.rung, outcome);
         if let Action::Climb(next) = action {
             assert!(next > self.rung, "the rung only rises");
@@ -185,10 +189,10 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::FactorStage::*;
-    use super::Outcome::*;
+    use super::RungOutcome::*;
     use super::*;
 
-    const OUTCOMES: [Outcome; 8] = [
+    const OUTCOMES: [RungOutcome; 8] = [
         Solved,
         Declined,
         Failed,
@@ -211,7 +215,7 @@ mod tests {
         rungs
     }
 
-    fn climb_from_push(outcomes: impl IntoIterator<Item = Outcome>) -> Vec<Action> {
+    fn climb_from_push(outcomes: impl IntoIterator<Item = RungOutcome>) -> Vec<Action> {
         let mut ladder = Ladder::starting_at(Rung::Push);
         outcomes.into_iter().map(|outcome| ladder.climb(outcome)).collect()
     }

@@ -3,7 +3,7 @@
 //! ```text
 //! apply(update)   edit A and b; recompute r in the edited rows; start an attempt     update.rs
 //! step()          do the next task of the current rung:
-//!                     select the methods, if A has changed too much                  select.rs
+//!                     select the methods, if A has changed too much                  reselection.rs
 //!                     leave the rung, if another method costs less                   costs.rs
 //!                     build the setup that the rung's engine lacks                   setup/
 //!                     let the engine improve x                                       improve.rs
@@ -28,8 +28,8 @@ mod improve;
 mod judgment;
 mod ladder;
 mod report;
+mod reselection;
 pub(crate) mod scaling_search;
-mod select;
 mod selection;
 mod settings;
 mod setup;
@@ -44,19 +44,19 @@ use crate::diagnose::Scaling;
 use crate::sparse::csr::LinearSystem;
 use crate::sparse::iterate::Problem;
 use crate::sparse::{huge_pages, kernel};
-use crate::system::{Scope, System, Verdict};
+use crate::system::{ResidualVerdict, Scope, System};
 use crate::types::cancel::CancelToken;
 use crate::types::options::Options;
 use crate::types::outcome::{MethodError, StopReason, Work};
 
 pub(crate) use alternatives::AlternativeMethod;
-use attempt::{Attempt, Demand, IterationCount};
+use attempt::{Attempt, IterationCount, Requirements};
 pub(crate) use backlog::CurrentSystem;
 use backlog::{Backlog, View};
 pub(crate) use bulk::count_changes;
 use engines::{DirectEngine, IterativeEngine, PushEngine};
 use estimate::Knowledge;
-use ladder::{Engine, Outcome};
+use ladder::{Engine, RungOutcome};
 pub use report::{
     Activity, ConsecutiveIterations, Mode, NextStep, Settlement, Strategy, TrackedBounds,
     UpdateStats, WorkStats,
@@ -116,7 +116,7 @@ enum State {
 enum Task {
     Select,
     /// Ends the rung before its engine has ended.
-    Leave(Outcome),
+    Leave(RungOutcome),
     Setup(SetupKind),
     Improve,
     Judge,
@@ -239,10 +239,15 @@ impl Driver {
         }
         let guess = validate_guess(guess, system.order())?;
         let has_guess = guess.is_some();
+
         let may_scale = settings.mode != Mode::Restored && settings.role == Role::Main;
         let scaling = Scaling::for_system(&system).filter(|_| may_scale);
         let x = guess.unwrap_or_else(|| huge_pages::zeros(system.order()));
-        let demand = Demand { is_first: true, ..Demand::new(settings.first_goal(system.order())) };
+        let requirements = Requirements {
+            is_first: true,
+            ..Requirements::new(settings.first_goal(system.order()))
+        };
+
         let mut driver = Self {
             ledger: Ledger::new(&system, &settings.options),
             settings,
@@ -251,7 +256,12 @@ impl Driver {
             view: View::default(),
             analysis: analysis.map(OnceLock::from).unwrap_or_default(),
             state: State::Solving,
-            attempt: Attempt::new(0, demand, IterationCount::default(), ladder::Rung::FIRST_GLOBAL),
+            attempt: Attempt::new(
+                0,
+                requirements,
+                IterationCount::default(),
+                ladder::Rung::FIRST_GLOBAL,
+            ),
             knowledge: Knowledge::default(),
             selector: Selector::new(),
             push: PushEngine::default(),
@@ -263,15 +273,17 @@ impl Driver {
             activity: Activity::default(),
             replaced_guess: None,
         };
+
         let remark = has_guess.then(|| driver.discard_useless_guess()).flatten();
         match scaling {
             Some(scaling) => driver.prepare_scaled(scaling)?,
             None => driver.select()?,
         }
-        driver.start_attempt(demand);
+        driver.start_attempt(requirements);
         if let Some(remark) = remark {
             driver.selector.add_remark(remark);
         }
+
         driver.system.measure();
         if has_guess || driver.b_norm() == 0.0 {
             driver.accept_exact_guess();
@@ -301,11 +313,11 @@ impl Driver {
             Engine::Push | Engine::Iterative => true,
             Engine::Surrogate => false,
         };
-        let goal = self.attempt.demand.goal;
+        let goal = self.attempt.requirements.goal;
         let measurement = self.system.measure();
         if may_skip
             && measurement.norm <= goal.aim * goal.threshold(&measurement)
-            && self.system.judge(&goal, Scope::Global) == Verdict::Solved
+            && self.system.judge(&goal, Scope::Global) == ResidualVerdict::Solved
         {
             self.attempt.end = Some(Ok(()));
         }

@@ -45,11 +45,13 @@ impl Driver {
         {
             self.direct.invalidate();
         }
-        let iteration = match self.selector.is_direct() {
+        let iteration = if !self.selector.is_direct() {
+            self.iterative.cost().unwrap_or(0) as f64
+        } else if self.attempt.requirements.is_first && self.is_solving() {
             // Before the first solve, an ordering may still show that the factor is too expensive.
-            true if self.attempt.demand.is_first && self.is_solving() => self.iteration_cost(),
-            true => f64::INFINITY,
-            false => self.iterative.cost().unwrap_or(0) as f64,
+            self.iteration_cost()
+        } else {
+            f64::INFINITY
         };
         let least = MIN_SOLVE_PASSES * self.system.size().pass();
         let worth = (solves * iteration.max(least)).max(prediction::NEGLIGIBLE_WORK);
@@ -87,7 +89,7 @@ impl Driver {
     pub(crate) fn iterate_first(&mut self, cost: FactorCost) {
         self.selector.prefer_iteration();
         self.direct.raise_prediction(cost);
-        self.start_attempt(self.attempt.demand);
+        self.start_attempt(self.attempt.requirements);
     }
 
     /// Returns whether the iterative method is set up and idle.

@@ -2,7 +2,7 @@
 //! result is mapped back and judged here. A pinned copy serves later versions while only `b`
 //! changes.
 
-use super::ladder::{Engine, Outcome};
+use super::ladder::{Engine, RungOutcome};
 use super::settings::{PinnedSolver, Role};
 use super::{Driver, NextStep, Step};
 use crate::accuracy::Goal;
@@ -10,7 +10,7 @@ use crate::analysis;
 use crate::diagnose::{PinnedSystem, Pins, Scaling, Singularity};
 use crate::direct::{Pin, run_cancellable};
 use crate::sparse::{convergence, kernel};
-use crate::system::{Scope, Verdict};
+use crate::system::{ResidualVerdict, Scope};
 use crate::types::error_bound::{BoundKind, ErrorBound};
 use crate::types::outcome::{MethodError, Preparation, Progress, StopReason, Work};
 
@@ -143,7 +143,7 @@ impl Driver {
         pins: Pins,
         solver: PinnedSolver,
     ) -> Result<(), MethodError> {
-        let keeps_guess = solver == PinnedSolver::Any && self.attempt.demand.is_first;
+        let keeps_guess = solver == PinnedSolver::Any && self.attempt.requirements.is_first;
         let guess = keeps_guess.then(|| self.system.x().to_vec());
         let system = pins.apply(self.system.merged());
         self.surrogate = None;
@@ -201,7 +201,7 @@ impl Driver {
     /// Moves on to the surrogate that has just been created, and reports its `description`.
     pub(super) fn climb_to_surrogate(&mut self, description: String, work: Work) -> Step {
         self.follow_ladder(
-            Some(Outcome::NeedsSurrogate),
+            Some(RungOutcome::NeedsSurrogate),
             Step::Prepared(Preparation { description, work }),
         )
     }
@@ -211,6 +211,7 @@ impl Driver {
         if std::mem::take(&mut surrogate.has_old_b) && !surrogate.is_scaled() {
             surrogate.driver.overwrite(None, Some(self.system.storage().b()));
         }
+
         let step = match surrogate.driver.step(false) {
             Step::Iterated(progress) => {
                 let residual_norm = surrogate.unscale_norm(progress.residual_norm);
@@ -222,6 +223,7 @@ impl Driver {
             }
             step => step,
         };
+
         let found = match &mut surrogate.driver.settings.role {
             Role::Pinned { found, .. } => std::mem::take(found),
             Role::Main => vec![],
@@ -246,6 +248,7 @@ impl Driver {
                 return Step::Continued(Work::default());
             }
         };
+
         let inner = &self.surrogate().driver.direct;
         let is_accurate = inner.refinement().is_some_and(|refinement| refinement.has_converged());
         // An `x` that is as accurate as possible shows the imbalance.
@@ -259,6 +262,7 @@ impl Driver {
         if !shows_imbalance {
             singularity.discard_imbalances();
         }
+
         let failure = singularity.stop_reason().filter(|_| !has_overflowed(&x)).or(failure);
         if kernel::max_abs(&x).is_finite() {
             *self.system.x_mut() = x;
@@ -266,9 +270,10 @@ impl Driver {
         self.knowledge.set_singularity(singularity);
         self.knowledge.x_moves();
         self.activity.has_run_ended |= self.is_live();
+
         let is_solved = self.accepts_mapped_x(is_exact, is_accurate) && failure.is_none();
-        self.attempt.setbacks.last_failure = failure;
-        let outcome = if is_solved { Outcome::Solved } else { Outcome::Hopeless };
+        self.attempt.failures.last_failure = failure;
+        let outcome = if is_solved { RungOutcome::Solved } else { RungOutcome::Hopeless };
         self.follow_ladder(Some(outcome), Step::Continued(work))
     }
 
@@ -276,8 +281,11 @@ impl Driver {
     /// refined to full precision.
     fn accepts_mapped_x(&mut self, is_exact: bool, is_accurate: bool) -> bool {
         let goal = Goal::new(self.options().tolerance, 1.0);
-        let verdict =
-            if is_exact { Verdict::Solved } else { self.system.judge(&goal, Scope::Global) };
+        let verdict = if is_exact {
+            ResidualVerdict::Solved
+        } else {
+            self.system.judge(&goal, Scope::Global)
+        };
         let is_pinned = !self.surrogate().is_scaled();
         let measured = self.system.measure();
         // A pinned row collects the rounding errors of all others, so only the norm shows its floor.
@@ -289,9 +297,9 @@ impl Driver {
             && measured.rounding > measured.b_norm;
         match verdict {
             _ if hides_b => false,
-            Verdict::Solved | Verdict::AtFloor => true,
-            Verdict::RowsSolved => is_pinned && (is_accurate || is_at_floor),
-            Verdict::Unsolved => false,
+            ResidualVerdict::Solved | ResidualVerdict::AtFloor => true,
+            ResidualVerdict::RowsSolved => is_pinned && (is_accurate || is_at_floor),
+            ResidualVerdict::Unsolved => false,
         }
     }
 
@@ -300,10 +308,12 @@ impl Driver {
         let mut x = surrogate.x();
         let inner = &surrogate.driver;
         let failure = inner.stop_reason().map(|reason| surrogate.unscale_reason(reason.clone()));
+
         let pins = match &surrogate.mapping {
             Mapping::Scaled(scaling) => return Ok(unscale(*scaling, inner, x, failure)),
             Mapping::Pinned(pins) => pins,
         };
+
         let options = &self.settings.options;
         let original = self.system.merged();
         let factor = inner.direct.current_factor().map(|factor| &**factor);
@@ -315,6 +325,7 @@ impl Driver {
                 convergence::row_limit(norm, original.b()[row], x_max, options.tolerance);
             residual.abs() <= threshold.min(row_limit)
         };
+
         let diagnose = || match pinned.essential_pins(pins, options.max_memory_bytes) {
             Some(fewer) => Err(Retry::FewerPins(fewer)),
             None => Ok(pinned.release(pins, &mut x, is_negligible)),

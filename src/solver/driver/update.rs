@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use super::attempt::{Demand, IterationCount};
+use super::attempt::{IterationCount, Requirements};
 use super::estimate::Origin;
 use super::ladder::Rung;
 use super::selection::Deviation;
@@ -13,7 +13,7 @@ use crate::accuracy::Goal;
 use crate::analysis::SYMMETRY_ROUNDING;
 use crate::sparse::csr::{LinearSystem, Rows};
 use crate::sparse::{floating, kernel};
-use crate::system::{Edits, MAX_ENTRIES, ResidualChange, Scope, Verdict};
+use crate::system::{Edits, MAX_ENTRIES, ResidualChange, ResidualVerdict, Scope};
 use crate::types::options::Options;
 use crate::types::update::{EditError, EntryIndex, Update, UpdateError, UpdateField};
 
@@ -138,18 +138,21 @@ impl Driver {
         if update.as_assignments().and_then(|assignments| self.assign(assignments)).is_some() {
             return Ok(());
         }
+
         let entry = |row, col| self.entry(row, col);
         let mut edits = Edits::plan(update, self.b(), entry, self.nonzeros(), self.max_entries())?;
         self.count_update(edits.b.len(), edits.entries.len());
         self.activity.updates.new_entries +=
             edits.entries.iter().filter(|edit| !edit.slot).count() as u64;
         edits.retain_changes();
+
         let squares =
             edits.b.iter().map(|edit| (edit.value - edit.current) * (edit.value + edit.current));
         self.ledger.b_norm = (self.b_norm().powi(2) + squares.sum::<f64>()).max(0.0).sqrt();
         if !edits.entries.is_empty() {
             self.analysis = OnceLock::new();
         }
+
         match self.state {
             _ if self.is_busy() => {
                 self.hide_current();
@@ -189,9 +192,9 @@ impl Driver {
         };
         Edits::plan(update, &b, entry, nonzeros, max_entries)?;
         self.catch_up();
-        let demand = self.begin_version();
+        let requirements = self.begin_version();
         self.rebuild(order);
-        self.start_attempt(Demand { is_first: true, ..demand });
+        self.start_attempt(Requirements { is_first: true, ..requirements });
         Ok(())
     }
 
@@ -248,42 +251,44 @@ impl Driver {
 
     /// Writes `edits` to the system, and starts to solve the result.
     fn commit(&mut self, edits: &Edits) {
-        let mut demand = self.begin_version();
+        let mut requirements = self.begin_version();
         let x = self.system.x();
         let of_b = edits.b.iter().map(|edit| (edit.position.row, edit.value - edit.current));
         let of_entries = (edits.entries.iter())
             .map(|edit| (edit.position.row, (edit.value - edit.current) * x[edit.position.col]));
-        self.limit_residual(&mut demand.goal, &Vec::from_iter(of_b.chain(of_entries)));
+        self.limit_residual(&mut requirements.goal, &Vec::from_iter(of_b.chain(of_entries)));
+
         let indices = self.system.write(edits);
         self.push.enqueue(edits.rows(), self.system.order());
         if !edits.entries.is_empty() {
-            demand.edited_entries += edits.entries.len();
+            requirements.edited_entries += edits.entries.len();
             self.iterative.record_edits(edits, &indices, self.system.nonzeros());
             self.direct.record_edits(edits, self.system.nonzeros());
             self.matrix_changed(edits.entries.len(), self.deviation_after(edits));
             self.system.compact();
             if self.has_many_deleted_entries() {
                 self.rebuild(self.order());
-                demand.is_first = true;
+                requirements.is_first = true;
             }
         }
-        if self.is_still_solved(&demand) {
-            self.start_attempt_at(Rung::Push, demand);
+
+        if self.is_still_solved(&requirements) {
+            self.start_attempt_at(Rung::Push, requirements);
             self.attempt.end = Some(Ok(()));
         } else {
-            self.start_attempt(demand);
+            self.start_attempt(requirements);
         }
     }
 
     /// Returns whether `x` meets the tolerance after edits of `b`, and nothing more is asked.
-    fn is_still_solved(&mut self, demand: &Demand) -> bool {
+    fn is_still_solved(&mut self, requirements: &Requirements) -> bool {
         let limit = self.options().tolerance * self.b_norm();
         let is_small = |row: &u32| self.system.r()[*row as usize].abs() <= limit;
         self.options().update_tolerance == 0.0
             && self.knowledge.origin() >= Origin::Solved
-            && demand.edited_entries == 0
+            && requirements.edited_entries == 0
             && self.push.waiting().iter().all(is_small)
-            && self.system.judge(&demand.goal, Scope::Local) == Verdict::Solved
+            && self.system.judge(&requirements.goal, Scope::Local) == ResidualVerdict::Solved
     }
 
     /// Returns the current system without an overlay, and solves that version from now on.
@@ -298,9 +303,9 @@ impl Driver {
         self.system.storage().compressed().rows()
     }
 
-    /// Closes the last attempt, and returns the demand of the next one before its edits. It inherits that
-    /// of an unfinished one.
-    pub(super) fn begin_version(&mut self) -> Demand {
+    /// Closes the last attempt, and returns the requirements of the next one before its edits. It inherits
+    /// those of an unfinished one.
+    pub(super) fn begin_version(&mut self) -> Requirements {
         self.finish_run();
         self.knowledge.begin_version();
         self.background.trust();
@@ -310,11 +315,11 @@ impl Driver {
             (None, State::Solving | State::Settled) => {}
         }
         if self.is_solving() {
-            return self.attempt.demand;
+            return self.attempt.requirements;
         }
         let used =
             self.settlement().map_or(1.0, |last| last.residual_norm / last.residual_threshold);
-        Demand::new(Goal { headroom: 1.0 - used, ..self.settings.goal() })
+        Requirements::new(Goal { headroom: 1.0 - used, ..self.settings.goal() })
     }
 
     /// Lowers the limit of `goal` for an update that makes these `changes` of residuals, each a
@@ -365,6 +370,7 @@ impl Driver {
             }
             get(row, row) == 0.0 || floating::is_zero_sum(sum, magnitude, count)
         };
+
         let mut deviation = Deviation::Changed;
         for edit in &edits.entries {
             let EntryIndex { row, col } = edit.position;

@@ -84,6 +84,7 @@ pub(super) fn push_and_walk<S: EntrySource>(
             ..proven_estimate(query, &push)
         };
     };
+
     let should_stop = |push: &BackwardPush<S>| {
         let (value, remainder) = push.current_estimate();
         let ratio = remainder / query.accuracy.max_error_at(value);
@@ -97,6 +98,7 @@ pub(super) fn push_and_walk<S: EntrySource>(
             || (walks + MIN_WALKS as f64) * entries_per_walk
                 <= WALK_COST_RATIO * push.touched_entries as f64
     };
+
     match push.run(should_stop) {
         PushStop::OverBudget => {
             EntryEstimate { outcome: EntryOutcome::OverBudget, ..proven_estimate(query, &push) }
@@ -158,12 +160,14 @@ fn finish_with_walks<S: EntrySource>(
     if is_reached(query, &pushed) {
         return pushed;
     }
+
     let PushBounds { estimate, remainder, slack } = push.bounds();
     let starts = StartDistribution::new(query, push);
     let plan = WalkPlan::new(query, push, &starts, failure_probability);
     let mut stats = WalkStats::default();
     let mut remaining = plan.entries;
     let mut best = pushed;
+
     for check in 0..plan.checks {
         let walks = MIN_WALKS << check;
         if is_reached(query, &best)
@@ -171,6 +175,7 @@ fn finish_with_walks<S: EntrySource>(
         {
             break;
         }
+
         let range = query.quotient;
         let spread = stats.half_width(range, plan.failure_per_check) + stats.slack(range);
         // The second term covers the rounding error of `starts.total`.
@@ -185,6 +190,7 @@ fn finish_with_walks<S: EntrySource>(
             best = EntryEstimate { value, bound, failure_probability, standard_error, ..best };
         }
     }
+
     let touched_entries = push.touched_entries + (plan.entries - remaining);
     let outcome = if is_reached(query, &best) {
         EntryOutcome::Reached
@@ -231,6 +237,7 @@ impl WalkPlan {
         let walks = 2.0 * ratio * ratio * (4.0 * f64::from(MAX_CHECKS) / failure_probability).ln();
         let doublings = (walks / MIN_WALKS as f64).log2().ceil();
         let checks = 1 + doublings.clamp(0.0, f64::from(MAX_CHECKS - 1)) as u32;
+
         // Transitions use rounded probabilities. `bias` bounds the probability that any draw would
         // differ under exact probabilities, and is deducted from the failure probability.
         let bias_per_entry = 8.0 * f64::EPSILON;
@@ -239,6 +246,7 @@ impl WalkPlan {
         let max_walks = ((MIN_WALKS << (checks - 1)) as f64).min(entries as f64);
         let start_bias = 2.0 * f64::EPSILON * max_walks * (starts.rows.len() + 8) as f64;
         let bias = bias_per_entry * entries as f64 + start_bias;
+
         let failure_per_check = (failure_probability - bias) / f64::from(checks);
         let is_possible = starts.total > 0.0 && starts.total.is_finite() && failure_per_check > 0.0;
         Self { checks: if is_possible { checks } else { 0 }, failure_per_check, entries }

@@ -141,6 +141,7 @@ impl FullSolve {
             (false, _, EntryOutcome::Reached) => EntryOutcome::PrecisionLimit,
             (false, _, outcome) => outcome,
         };
+
         // Without a bound, a value is reported only if the solve converged.
         let is_known = kind != BoundKind::None || self.outcome == EntryOutcome::Reached;
         let selection = self.solve.selection();
@@ -151,6 +152,7 @@ impl FullSolve {
         );
         let undetermined =
             self.solve.singularity().undetermined.iter().filter(|part| part.may_contain(entry));
+
         EntryResult {
             entry,
             value: is_known.then_some(self.x[entry]),

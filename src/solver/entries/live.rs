@@ -85,6 +85,7 @@ impl LiveEntrySolver<'_> {
             solve.outcome = EntryOutcome::Reached;
             return Some(solve);
         }
+
         let mut end = EntryOutcome::Unknown;
         if let Some(found) = self.push(entry, entries_left) {
             solve.touched_entries += found.touched_entries;
@@ -93,9 +94,11 @@ impl LiveEntrySolver<'_> {
             end = found.outcome;
             keep_tighter(&mut solve, &found);
         }
+
         if !self.is_accurate_enough(&solve) {
             end = self.correct(&mut solve).unwrap_or(end);
         }
+
         solve.outcome = if self.is_accurate_enough(&solve) {
             EntryOutcome::Reached
         } else if solve.kind == BoundKind::None {
@@ -131,6 +134,7 @@ impl LiveEntrySolver<'_> {
         if entry >= self.driver.order() {
             return None;
         }
+
         let (value, bound) = self.driver.read(entry);
         let kind = BoundKind::from(bound.kind);
         let reason = match kind {
@@ -142,6 +146,7 @@ impl LiveEntrySolver<'_> {
             self.driver.singularity().undetermined.iter().filter(|part| part.may_contain(entry));
         let reasons =
             std::iter::once(reason).chain(undetermined.map(ToString::to_string)).collect();
+
         Some(EntryResult {
             entry,
             value: Some(value),
@@ -166,6 +171,7 @@ impl LiveEntrySolver<'_> {
         let share = self.push_budget / entries_left.max(1) as u64;
         let max_entries =
             share.min(self.remaining_budget()).min(solve.unwrap_or(u64::MAX) / PUSH_BUDGET_DIVISOR);
+
         let system = &*self.driver.current();
         let query = EntryQuery {
             source: LiveSource::new(system),
@@ -177,6 +183,7 @@ impl LiveEntrySolver<'_> {
             relaxation: 1.0,
             deadline: self.deadline,
         };
+
         let workspace = self.workspace.get_or_insert_default();
         let EntryOptions { failure_probability, seed, .. } = self.options;
         let seed = seed ^ (entry as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
@@ -185,6 +192,7 @@ impl LiveEntrySolver<'_> {
         } else {
             push(&query, workspace)
         };
+
         let found = found.ok()?;
         self.push_budget = self.push_budget.saturating_sub(found.touched_entries);
         self.touched_entries += found.touched_entries;

@@ -190,6 +190,7 @@ fn check_query<S: EntrySource>(query: &EntryQuery<S>) -> Result<(), EntryQueryEr
     if !query.scaling.is_valid() {
         return Err(EntryQueryError::InvalidScaling { rows: query.scaling.violated_rows() });
     }
+
     let check_option = |field, expected, found, is_valid| {
         if is_valid { Ok(()) } else { Err(EntryQueryError::Option { field, expected, found }) }
     };

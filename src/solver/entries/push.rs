@@ -183,17 +183,20 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
         let v = self.query.scaling.v();
         nodes[row].is_queued = false;
         let Some(diagonal) = source.diagonal(row) else { return };
+
         let step = self.query.relaxation * nodes[row].s / diagonal;
         // Skip subnormal steps: they are negligible, and their relative rounding error is
         // unbounded.
         if !step.is_normal() {
             return;
         }
+
         let b = source.b(row);
         let term = step * b.value;
         self.estimate += term;
         self.estimate_magnitude += term.abs();
         self.b_slack += step.abs() * b.slack;
+
         let mut entries = 0;
         for (col, value) in source.row(row) {
             entries += 1;
@@ -215,6 +218,7 @@ impl<'a, S: EntrySource> BackwardPush<'a, S> {
                 queue.push(col);
             }
         }
+
         self.pushes += 1;
         self.touched_entries += entries;
     }

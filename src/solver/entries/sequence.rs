@@ -302,6 +302,7 @@ impl<'a> EntrySolver<'a> {
         else {
             return Ok(None);
         };
+
         let share = push_context.push_budget / remaining_queries.max(1) as u64;
         let query = EntryQuery {
             source: CsrSource { rows: system.rows(), b: system.b() },
@@ -313,6 +314,7 @@ impl<'a> EntrySolver<'a> {
             relaxation: 1.0,
             deadline: self.deadline,
         };
+
         let EntryOptions { failure_probability, seed, .. } = self.options;
         let seed = seed ^ (entry as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         let estimate = if failure_probability > 0.0 {
@@ -320,6 +322,7 @@ impl<'a> EntrySolver<'a> {
         } else {
             push(&query, &mut push_context.workspace)?
         };
+
         push_context.push_budget -= estimate.touched_entries;
         Ok(Some(estimate))
     }

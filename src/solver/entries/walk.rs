@@ -31,11 +31,13 @@ pub(super) fn walk<S: EntrySource>(
     let source = query.source;
     let v = query.scaling.v();
     let mut sign = 1.0;
+
     loop {
         *remaining = remaining.checked_sub(source.row_len(row) as u64)?;
         let diagonal = source.diagonal(row)?;
         let total = diagonal.abs() * v[row];
         let draw = uniform(rng) * total;
+
         let mut off_diagonal = 0.0;
         let mut next = None;
         for (col, value) in source.row(row) {
@@ -46,6 +48,7 @@ pub(super) fn walk<S: EntrySource>(
                 break;
             }
         }
+
         let Some((col, value)) = next else {
             return Some(terminal_sample(
                 query,

@@ -25,7 +25,6 @@ const EASY_PASS_FRACTION: f64 = 0.5;
 /// in the substitution. They need only absolute accuracy. That leaves room for a host that flushes subnormal
 /// numbers to 0.
 const NEGLIGIBLE_FRACTION: f64 = 1e-250;
-const MIN_NEGLIGIBLE: f64 = 1e3 * UNDERFLOW;
 
 /// If all unknowns are larger than this, the room for underflow changes no bit of a check.
 const MAX_UNDERFLOWING: f64 = NEGLIGIBLE_FRACTION / (f64::EPSILON * f64::EPSILON);
@@ -50,12 +49,6 @@ pub(super) struct Solved<'a, const K: usize> {
     pub checks: [Check; K],
 }
 
-impl<'a, const K: usize> Solved<'a, K> {
-    fn unchecked(x: &'a [[f64; K]]) -> Self {
-        Self { x, residual: &[], checks: [Check::default(); K] }
-    }
-}
-
 /// The room that a check leaves for underflow.
 #[derive(Clone, Copy)]
 struct Underflow<'a, const K: usize> {
@@ -76,8 +69,9 @@ impl<'a, const K: usize> Underflow<'a, K> {
         row_norms.resize(x.len(), 0.0);
         block.matrix.row_norms(block.orientation, row_norms);
 
+        // The normwise backward error stays small, even if the whole solution is near the threshold.
         let negligible =
-            |largest: f64| (NEGLIGIBLE_FRACTION * largest.min(1.0)).max(MIN_NEGLIGIBLE);
+            |largest: f64| (NEGLIGIBLE_FRACTION * largest.min(1.0)).max(UNDERFLOW).min(largest);
         Some(Self { row_norms, negligible: column_maxima(x).map(negligible) })
     }
 
@@ -138,9 +132,8 @@ impl<const K: usize> Block<'_, K> {
         }
         factor.solve_with(x, self.orientation, &mut workspace.refinement.scratch);
         let extra_steps = match refine {
-            // Only refinement makes a regularized factor a solver for `A`.
-            Refine::None if !factor.is_regularized() => return Solved::unchecked(x),
-            Refine::None | Refine::Auto | Refine::Lenient => [0; K],
+            Refine::None => return Solved { x, residual: &[], checks: [Check::default(); K] },
+            Refine::Auto | Refine::Lenient => [0; K],
             Refine::Extra => self.refine_extra(factor, x, &mut workspace.refinement),
         };
 
@@ -163,9 +156,6 @@ impl<const K: usize> Block<'_, K> {
         if checks.iter().any(Check::needs_refinement) {
             let mut refiner = Refiner { block: self, x, residual, scratch, underflow };
             checks = refiner.run(factor, checks, &mut workspace.refiner);
-        }
-        if refine == Refine::None {
-            return Solved::unchecked(x);
         }
         (0..K).for_each(|lane| checks[lane].refinements += extra_steps[lane]);
         Solved { x, residual, checks }
@@ -268,11 +258,13 @@ impl<const K: usize> Refiner<'_, K> {
         let allowances = &mut workspace.allowances;
         allowances.clear();
         steps.copy_from_slice(self.residual);
+
         let states = checks.map(|check| check.convergence(&Check::WORST));
         refine(states, MAX_REFINEMENTS, |is_active| {
             let corrected = column_maxima(steps);
             factor.solve_with(steps, self.block.orientation, self.scratch);
             correct(self.x, steps, is_active, denoised);
+
             let mut next =
                 self.block.check(self.x, self.residual, self.scratch, self.underflow, |_| 1.0);
             let mut remaining = [0.0; K];
@@ -285,6 +277,7 @@ impl<const K: usize> Refiner<'_, K> {
                 self.find_significant_residuals(allowances, steps);
                 remaining = column_maxima(steps);
             }
+
             let states = std::array::from_fn(|lane| {
                 // Rows that are far smaller than the others improve only after those.
                 let has_reached_smaller_rows = remaining[lane] < NOISE_FRACTION * corrected[lane];
@@ -296,6 +289,7 @@ impl<const K: usize> Refiner<'_, K> {
             }
             states
         });
+
         checks
     }
 

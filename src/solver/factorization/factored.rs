@@ -193,9 +193,18 @@ impl Factored {
             x.copy_from_slice(&self.iterate(Start::default(), b, options.orientation, cancel)?.x);
             return Ok(SolveReport { is_iterative: self.is_iterative(), ..SolveReport::default() });
         };
+        // Even an unchecked solve must be a solve with `A`. Only a `b` that is not finite is passed through.
+        let is_checked = options.refine != Refine::None;
+        let needs_check = !is_checked
+            && !factors.first().condition().is_factor_accurate
+            && kernel::max_abs(b).is_finite();
+        let options =
+            if needs_check { SolveOptions { refine: Refine::Lenient, ..options } } else { options };
+
         let mut columns = Columns { factors, options, workspace, cancel, bounds: None };
         let worst = columns.solve(self.view(), b, x)?;
-        let is_acceptable = worst.backward_error <= MAX_RETURNED_ERROR
+        let is_acceptable = !is_checked
+            || worst.backward_error <= MAX_RETURNED_ERROR
             || options.refine == Refine::Lenient
                 && normwise_error(self.view(), options.orientation, b, x) <= MAX_RETURNED_ERROR;
         if !is_acceptable {
@@ -204,7 +213,7 @@ impl Factored {
             return Err(Diagnosis::Stopped(StopReason::Singular { evidence }).into());
         }
         Ok(SolveReport {
-            backward_error: (options.refine != Refine::None).then_some(worst.backward_error),
+            backward_error: is_checked.then_some(worst.backward_error),
             refinements: worst.refinements,
             is_iterative: false,
         })
@@ -262,6 +271,7 @@ impl Inverse {
         if matrix.order() == 0 {
             return Self::Iterative(None);
         }
+
         let mut shared = earlier.unwrap_or_default();
         if let Some(restarted) = shared.restarted(matrix.into()) {
             shared = Arc::new(restarted);
@@ -269,6 +279,7 @@ impl Inverse {
         let factor = Arc::make_mut(&mut shared);
         factor.options = options.for_factor();
         factor.invalidate();
+
         let completed = if factor.is_cholesky() {
             factor.complete_cholesky(matrix, workspace, cancel)
         } else {
@@ -277,6 +288,7 @@ impl Inverse {
                 completed => completed.map(drop).map_err(CholeskyError::Factor),
             }
         };
+
         match completed {
             Ok(()) => Self::Direct(Factors::new(shared)),
             Err(CholeskyError::Factor(FactorError::Cancelled)) => {
@@ -371,6 +383,7 @@ impl Columns<'_> {
         // Spare lanes repeat the last column.
         let b = std::array::from_fn(|lane| &b[lane.min(count - 1) * n..][..n]);
         let block = Block::<K> { matrix, orientation: self.options.orientation, b };
+
         let bounds = self.bounds.as_ref().map(|(bounds, _)| *bounds);
         let mut measured = [(0.0, ErrorBound::NONE); K];
         let accept = |solved: &Solved<K>, is_better: [bool; K]| {
@@ -384,6 +397,7 @@ impl Columns<'_> {
                 }
             }
         };
+
         let checks =
             self.factors.solve(block, self.options.refine, self.workspace, self.cancel, accept)?;
         for (check, (residual_norm, bound)) in checks.into_iter().zip(measured).take(count) {

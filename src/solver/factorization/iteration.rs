@@ -82,12 +82,14 @@ impl Iteration<'_> {
         if let Some(cost) = self.factor_cost {
             driver.iterate_first(cost);
         }
+
         let mut solve = |driver: &mut Driver| driver.run_within(budget, || true);
         let lender = self.lender.as_deref_mut().filter(|lender| lender.has_method());
         let has_ended = match lender.or(self.previous.as_mut()) {
             Some(lender) => driver.borrow_method(lender, solve),
             None => solve(&mut driver),
         };
+
         match driver.failure() {
             Some(failure) => return Err(Error::from_failure(failure, AlternativeMethod::None)),
             None if !has_ended => return Err(Diagnosis::Cancelled.into()),
@@ -117,6 +119,7 @@ impl Iteration<'_> {
         let mut error = None;
         let mut shortfall = Shortfall::Inaccurate;
         x.fill(0.0);
+
         let [state] = refine([Convergence::Improving], MAX_ROUNDS, |_| {
             let mut step = BlockSolution::default();
             if let Err(error) = self.solve(&r, None, budget, &mut step) {
@@ -125,10 +128,12 @@ impl Iteration<'_> {
                 }
                 return [Convergence::Stalled];
             }
+
             let first_error = step.error_bounds[0].absolute;
             error = Some(error.map_or(first_error, |error| error + kernel::max_abs(&step.x)));
             kernel::add_scaled(x, 1.0, &step.x);
             residual::accurate_residual(rows, [b], x.as_chunks().0, r.as_chunks_mut().0);
+
             let mut has_passed = true;
             for (r, size) in r.iter_mut().zip(residual::row_sizes(rows, b, x)) {
                 has_passed &= r.abs() <= TARGET_BACKWARD_ERROR * size;
@@ -138,6 +143,7 @@ impl Iteration<'_> {
             }
             [if has_passed { Convergence::Converged } else { Convergence::Improving }]
         });
+
         error.filter(|_| state == Convergence::Converged).ok_or(shortfall)
     }
 }
@@ -156,6 +162,7 @@ pub(super) fn solve(
     });
     // `direct` is what does not fit.
     let method = if method == MethodName::Direct { MethodName::Hybrid } else { method };
+
     let matrix = &matrix.to_real_form();
     let transposed =
         (orientation == Orientation::Transposed).then(|| Rows::from_matrix(matrix).transposed());
@@ -173,6 +180,7 @@ pub(super) fn solve(
         lender: owner.filter(|_| transposed.is_none()),
         previous: None,
     };
+
     let mut result = BlockSolution { is_iterative: true, ..BlockSolution::default() };
     let mut guesses = x0.unwrap_or_default().chunks(matrix.rows()).map(<[f64]>::to_vec);
     for column in b.chunks(matrix.rows()) {

@@ -290,6 +290,7 @@ impl From<Matrix> for MatrixRef<'_> {
             };
             Input { structure, values: values.into(), field: Field::Real }
         };
+
         let input = arrays.map(|arrays| match arrays {
             MatrixArrays::CompressedRows { row_pointers, col_indices, values } => {
                 to_input(Format::Csr, row_pointers, col_indices, values)

@@ -63,6 +63,7 @@ impl StoredMatrix {
             let found = rows.max(count).to_string();
             return Err(vec![SystemError::new(SystemField::Values, expected, found)]);
         }
+
         let assemble = |structure: &Structure| {
             let real_parts = match field {
                 Field::Real => input.values.to_vec(),
@@ -73,6 +74,7 @@ impl StoredMatrix {
                 _ => assembly::assemble(rows, cols, structure.with_values(real_parts)),
             }
         };
+
         let mut matrix = Self::from_csr(assemble(structure)?);
         matrix.layout.field = *field;
         if let Some(triangle) = structure.triangle.filter(|_| rows > 0) {
@@ -82,6 +84,7 @@ impl StoredMatrix {
             let scatter = Scatter::new(structure.to_static(), matrix.layout.pattern.lists());
             matrix.layout.scatter = Some(Arc::new(scatter));
         }
+
         match field {
             Field::Real => Ok(matrix),
             Field::Complex => matrix.layout.with_values(&input.values),
@@ -168,6 +171,7 @@ impl StoredMatrix {
         for (value, &entry) in self.values.chunks(parts).zip(&union.entries) {
             values[parts * entry as usize..][..parts].copy_from_slice(value);
         }
+
         let scatter = match self.layout.scatter.as_deref() {
             Some(Scatter { structure, entries, sources }) => Scatter {
                 structure: structure.clone(),
@@ -180,6 +184,7 @@ impl StoredMatrix {
                 sources: None,
             },
         };
+
         let pattern = known.unwrap_or_else(|| {
             let shape = (own.count(), own.count());
             let units = vec![(); union.indices.len()];
@@ -257,6 +262,7 @@ impl Layout {
             sources.extend_from_slice(&[source; 2][..copies]);
             source += 1;
         });
+
         let shape @ (n, _) = structure.shape;
         let positions = Structure {
             shape,
@@ -267,6 +273,7 @@ impl Layout {
         };
         let zeros = assembly::assemble(n, n, positions.with_values(vec![0.0; sources.len()]))?;
         let layout = StoredMatrix::from_csr(zeros).layout;
+
         let entries = Scatter::new(positions, layout.pattern.lists()).entries;
         let scatter =
             Scatter { structure: structure.to_static(), entries, sources: Some(sources.into()) };
@@ -339,12 +346,12 @@ pub(super) fn check_finite(
 pub(super) fn check_lengths(matrix: MatrixView, b_len: usize, x_len: usize) -> Result<(), Error> {
     let b_len = b_len / matrix.field().parts();
     let x_len = x_len / matrix.field().parts();
-    let expected = match b_len.is_multiple_of(matrix.order()) {
-        true if b_len == x_len => return Ok(()),
-        true => format!("{x_len} values (`b` and `x` must have the same length)"),
-        false => {
-            format!("a multiple of {} values (one per row and right-hand side)", matrix.order())
-        }
+    let expected = if !b_len.is_multiple_of(matrix.order()) {
+        format!("a multiple of {} values (one per row and right-hand side)", matrix.order())
+    } else if b_len != x_len {
+        format!("{x_len} values (`b` and `x` must have the same length)")
+    } else {
+        return Ok(());
     };
     let error = SystemError::new(SystemField::B, expected, b_len.to_string());
     Err(Diagnosis::System(vec![error]).into())
@@ -412,6 +419,7 @@ impl Union {
         let mut pointers = vec![0];
         let mut indices = Vec::with_capacity(max_len);
         let mut entries = Vec::with_capacity(first.indices.len());
+
         for row in 0..first.count() {
             let mut others = second.cols(row).iter().copied().peekable();
             for &col in first.cols(row) {
@@ -425,6 +433,7 @@ impl Union {
             }
             indices.extend(others);
             pointers.push(indices.len() as u32);
+
             let remaining =
                 |lists: Adjacency| lists.indices.len() - lists.pointers[row + 1] as usize;
             if indices.len() + remaining(first).max(remaining(second)) > max_len {

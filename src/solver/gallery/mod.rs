@@ -153,6 +153,7 @@ pub fn diagonally_dominant(
     check_integer_range(KIND, "order", order, 1, MAX_ENTRIES)?;
     let max_entries = order.saturating_mul(order).min(MAX_ENTRIES);
     check_integer_range(KIND, "entries", entries, order, max_entries)?;
+
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut builder = CooBuilder::with_diagonal(order, entries, 0.0);
     for _ in order..entries {
@@ -164,6 +165,7 @@ pub fn diagonally_dominant(
         }
     }
     let mut matrix = builder.build(order);
+
     let diagonals: Vec<f64> = (0..order)
         .map(|row| {
             let (_, values) = Rows::from_matrix(&matrix).row(row);
@@ -173,6 +175,7 @@ pub fn diagonally_dominant(
         })
         .collect();
     set_diagonal(&mut matrix, &diagonals);
+
     Ok(build_system(matrix, (0..order).map(|_| uniform_signed(&mut rng)).collect()))
 }
 
@@ -192,6 +195,7 @@ pub fn page_rank(scale: u32, links: usize, seed: u64) -> Result<LinearSystem, Ga
     check_integer_range(KIND, "scale", scale as usize, 1, MAX_PAGE_RANK_SCALE)?;
     let pages = 1usize << scale;
     check_integer_range(KIND, "links", links, 0, MAX_ENTRIES - pages)?;
+
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut builder = CooBuilder::with_diagonal(pages, pages + links, 1.0);
     for _ in 0..links {
@@ -201,6 +205,7 @@ pub fn page_rank(scale: u32, links: usize, seed: u64) -> Result<LinearSystem, Ga
         }
     }
     let graph = builder.build(pages);
+
     let rows = Rows::from_matrix(&graph);
     let mut values = Vec::with_capacity(rows.values().len());
     for page in 0..pages {
@@ -208,6 +213,7 @@ pub fn page_rank(scale: u32, links: usize, seed: u64) -> Result<LinearSystem, Ga
         let share = ALPHA / (targets.len() - 1).max(1) as f64;
         values.extend(targets.iter().map(|&to| if to as usize == page { 1.0 } else { -share }));
     }
+
     let arrays = MatrixArrays::CompressedColumns {
         col_pointers: rows.pointers().to_vec(),
         row_indices: rows.indices().to_vec(),

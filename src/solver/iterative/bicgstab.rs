@@ -86,6 +86,7 @@ impl Bicgstab {
         if !alpha.is_finite() {
             return self.restart_after_breakdown(problem, "r̂ · A M⁻¹ p");
         }
+
         // From here on, `iterate.r` holds `s = r − α v`.
         let half_square = match preconditioner {
             Preconditioner::Jacobi(inverse) => {
@@ -98,6 +99,7 @@ impl Bicgstab {
             }
         };
         let half_norm = kernel::norm_from_square(half_square, &iterate.r);
+
         let s_hat = match preconditioner {
             Preconditioner::Identity => &iterate.r,
             Preconditioner::Jacobi(_) => &self.s_hat,
@@ -111,6 +113,7 @@ impl Bicgstab {
             let [s_t, t_t] = problem.product_two_dots(s_hat, &iterate.r, &mut self.t);
             omega = s_t / t_t;
         }
+
         if omega == 0.0 || !omega.is_finite() {
             kernel::add_scaled(&mut iterate.x, alpha, p_hat);
             iterate.track(half_norm);
@@ -120,6 +123,7 @@ impl Bicgstab {
                 self.restart_after_breakdown(problem, "s · A M⁻¹ s")
             };
         }
+
         let [square, rho_next] = self.finish_step(preconditioner, alpha, omega, iterate);
         iterate.track(kernel::norm_from_square(square, &iterate.r));
         self.previous = Some(Coefficients { rho, alpha, omega, rho_next: Some(rho_next) });
@@ -134,6 +138,7 @@ impl Bicgstab {
             .previous
             .as_ref()
             .map(|previous| previous.rho_next.unwrap_or_else(|| kernel::dot(&self.shadow, r)));
+
         if let (Some(previous), Some(rho)) = (&self.previous, current_rho)
             && rho.abs() > MIN_SHADOW_COSINE * self.shadow_norm * iterate.norm
         {
@@ -159,6 +164,7 @@ impl Bicgstab {
             self.just_restarted = false;
             return rho;
         }
+
         self.shadow.copy_from_slice(r);
         match preconditioner {
             Preconditioner::Jacobi(inverse) => {
@@ -186,6 +192,7 @@ impl Bicgstab {
         let p_hat = if is_unpreconditioned { &self.p } else { &self.p_hat };
         let Self { s_hat, t, shadow, .. } = self;
         let entries = 3 * self.p.len();
+
         kernel::fold_chunks_pair(&mut iterate.x, &mut iterate.r, entries, |start, x, r| {
             let range = start..start + x.len();
             let p = &p_hat[range.clone()];
@@ -203,6 +210,7 @@ impl Bicgstab {
                     r[i] -= omega * t[i];
                 }
             }
+
             let r = &*r;
             let square = chunk_sum(r.len(), |i| r[i] * r[i]);
             [square, chunk_sum(r.len(), |i| shadow[i] * r[i])]

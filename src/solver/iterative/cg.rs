@@ -88,11 +88,13 @@ impl Cg {
             (Preconditioner::Identity, None) => kernel::dot(r, r),
             (Preconditioner::Jacobi(inverse), None) => weighted_square(r, inverse),
         };
+
         let beta = match (self.rho, preconditioner.is_variable()) {
             (None, _) => 0.0,
             (Some(previous_rho), false) => rho / previous_rho,
             (Some(_), true) => -kernel::dot(&self.z, &self.q) / self.curvature,
         };
+
         let entries = 2 * r.len();
         match preconditioner {
             Preconditioner::Identity => update_direction(&mut self.p, beta, entries, |i| r[i]),

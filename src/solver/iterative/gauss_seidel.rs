@@ -75,6 +75,7 @@ impl GaussSeidel {
             problem.rows.count() == n
                 && [scaled_inverse_diagonal.len(), states.len(), r.len()] == [n; 3]
         );
+
         let mut squares = 0.0;
         for (chunk_index, chunk) in r.chunks_mut(CHUNK).enumerate() {
             let mut square = 0.0;
@@ -86,6 +87,7 @@ impl GaussSeidel {
             }
             squares += square;
         }
+
         if *sweep == Sweep::Symmetric {
             for i in (0..n).rev() {
                 // SAFETY: `i < n`, and all vectors have length n.
@@ -175,6 +177,7 @@ mod tests {
             Iterate { x: start.clone(), r, norm: f64::INFINITY, is_true_residual: false };
         let mut expected = start;
         let mut method = GaussSeidel::new(weight, sweep, system.rows());
+
         for step in 1..=6 {
             if step == 4 {
                 method.restart();

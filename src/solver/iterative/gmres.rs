@@ -112,6 +112,7 @@ impl Gmres {
         if self.triangle.is_empty() {
             self.begin_cycle(iterate);
         }
+
         let column = self.triangle.len();
         let slot = if preconditioner.is_variable() { column } else { 0 };
         if self.corrections.len() == slot {
@@ -119,12 +120,14 @@ impl Gmres {
         }
         let correction = &mut self.corrections[slot];
         preconditioner.apply(&self.basis[column], correction);
+
         if self.basis.len() == column + 1 {
             self.basis.push(huge_pages::zeros(problem.order()));
         }
         let (previous, next) = self.basis.split_at_mut(column + 1);
         let w = &mut next[0];
         problem.product(correction, w);
+
         let mut projections = vec![0.0; column + 1];
         let Norms { before, mut after } = orthogonalize(previous, w, &mut projections);
         if after < REORTHOGONALIZATION_THRESHOLD * before {
@@ -137,6 +140,7 @@ impl Gmres {
         } else {
             normalize(w, after);
         }
+
         self.apply_givens(projections, after, before);
         let Some(&last) = self.rotated_b.last() else { return true };
         iterate.track(last.abs());

@@ -101,6 +101,7 @@ impl Method {
             let method = Self { kind, preconditioner: Preconditioner::Identity };
             return Ok((method, Preparation { description, work }));
         }
+
         let order = problem.order();
         let gmres = |used_bytes| {
             Gmres::new(
@@ -116,6 +117,7 @@ impl Method {
         } else if name == MethodName::Jacobi {
             wanted.name = PreconditionerName::Jacobi;
         }
+
         let (preconditioner, mut preparation) = Preconditioner::build(wanted, name, problem)
             .map_err(|reason| reason.map(Halt::Failed))?;
         let kind = match name {

@@ -84,10 +84,12 @@ impl StallDetector {
             let to = if norm.is_finite() { norm } else { f64::MAX };
             StopReason::Diverged { method: self.method, iteration: context.iteration, from, to }
         };
+
         // The comparison alone would miss NaN.
         if !norm.is_finite() || norm > MAX_TOTAL_GROWTH * self.initial {
             return Some(diverged(self.initial));
         }
+
         self.best = self.best.min(norm);
         self.peak = self.peak.max(norm);
         let (start, best_at_start) = self.window_start;
@@ -95,6 +97,7 @@ impl StallDetector {
         if window < self.window_len {
             return None;
         }
+
         let peak = std::mem::replace(&mut self.peak, norm);
         self.window_start = (context.iteration, self.best);
         let ratio = self.best / best_at_start;
@@ -103,9 +106,11 @@ impl StallDetector {
             self.descents = 0;
             return None;
         }
+
         if norm > MAX_WINDOW_GROWTH * self.best {
             return Some(diverged(self.best));
         }
+
         let stalled = ratio > 1.0 - f64::from(MIN_REDUCTION_PERCENT) / 100.0;
         if !stalled {
             self.descents = 0;

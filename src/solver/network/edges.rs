@@ -180,10 +180,12 @@ impl Topology {
         let mut items = Vec::from_iter(items);
         items.sort_unstable();
         let mut has_lost_max = false;
+
         for group in items.chunk_by(|(node, _), (next, _)| node == next) {
             let (node, _) = group[0];
             let mut list = self.adjacent(node).to_vec();
             edit(&mut list, group.iter().map(|&(_, item)| item).collect(), &self.terminals);
+
             let node = node as usize;
             let mut start = self.ranges[node].start as usize;
             let degree = self.ranges[node].len();
@@ -193,11 +195,13 @@ impl Topology {
             }
             self.adjacent[start..][..list.len()].copy_from_slice(&list);
             self.ranges[node] = start as u32..(start + list.len()) as u32;
+
             if node + 1 < self.ranges.len() {
                 has_lost_max |= degree == self.max_degree && list.len() < degree;
                 self.max_degree = self.max_degree.max(list.len());
             }
         }
+
         if has_lost_max && !self.degrees().any(|degree| degree == self.max_degree) {
             self.max_degree = self.degrees().max().unwrap_or(0);
         }
@@ -310,6 +314,7 @@ impl Edges {
             row.push((node, 1.0));
             return self.topology.potential(node).unwrap_or(0.0);
         }
+
         let mut diagonal = AccurateSum::default();
         let mut b = AccurateSum::default();
         b.add(self.injection_after(changes, node));
@@ -332,6 +337,7 @@ impl Edges {
                 row.push((neighbor, coupling.value()));
             }
         }
+
         row.insert(row.partition_point(|&(col, _)| col < node), (node, diagonal.value()));
         b.value()
     }
@@ -387,6 +393,7 @@ impl Edges {
         let mut changed = Vec::from_iter(changed.map(|&(edge, _)| edge as usize).chain([count]));
         changed.sort_unstable();
         changed.dedup();
+
         let (norm, scale) = vectorized(
             #[inline(always)]
             || {
@@ -417,6 +424,7 @@ impl Edges {
                 (norm, scale)
             },
         );
+
         let degree = self.topology.max_degree;
         from_fn(|lane| {
             // Each flow enters two sums of at most `degree` terms.

@@ -94,6 +94,7 @@ impl Islands {
         if count > MAX_SEARCHES || touched.any(|node| self.of(node).is_some()) {
             return Cow::Owned(Self::find(edges, changes));
         }
+
         for &(edge, _) in switched.filter(|(_, values)| !values.is_in_service()) {
             match search.smaller_side(edges, changes, ends(edge)) {
                 None => {}
@@ -170,10 +171,12 @@ impl Search {
         for node in self.queues.iter_mut().flat_map(|queue| queue.drain(..)) {
             self.sides[node as usize] = 0;
         }
+
         for (side, end) in ends.into_iter().enumerate() {
             self.sides[end as usize] = side as u8 + 1;
             self.queues[side].push(end);
         }
+
         for step in 0.. {
             let side = step % 2;
             let Some(&node) = self.queues[side].get(step / 2) else {

@@ -140,10 +140,12 @@ impl Network {
             check_value(value).map_err(|error| error.at(NetworkField::B, index))?;
         }
         self.check_vacant_b(&injection).map_err(|error| in_field(error, NetworkField::B))?;
+
         let mut topology = Topology::default();
         topology.is_fixed = (0..=self.order).map(|node| self.is_vacant(node)).collect();
         self.edges = Some(Edges { topology: Arc::new(topology), values: vec![], injection });
         self.ground_nodes(ground, |_| true)?;
+
         let mut names = vec![];
         let mut terminals = vec![];
         let mut values = vec![];
@@ -155,6 +157,7 @@ impl Network {
             self.limits.push(edge.limits);
             names.push(edge.name);
         }
+
         let edges = self.edges.as_mut().expect("they were just created");
         let topology = Arc::make_mut(&mut edges.topology);
         topology.names = Names::new(names).map_err(|error| in_field(error, NetworkField::Edges))?;
@@ -265,6 +268,7 @@ impl Network {
             offset: *offset,
             limits: self.limits[index],
         };
+
         let count = self.edge_count();
         let potentials = self.edges.iter().flat_map(|edges| &edges.topology.potentials);
         let ground = |(&node, &potential)| Ground { node: Id::Index(node as usize), potential };

@@ -178,6 +178,7 @@ impl Reading<'_> {
             |&(node, coefficient): &(u32, f64)| Some((self.islands.of(node)?, coefficient));
         let mut in_islands = Vec::from_iter(nonzero.filter_map(in_island));
         in_islands.sort_by_key(|&(group, _)| group);
+
         for terms in in_islands.chunk_by(|(group, _), (next, _)| group == next) {
             let mut sum = 0.0;
             let mut norm = 0.0;
@@ -192,6 +193,7 @@ impl Reading<'_> {
                 return None;
             }
         }
+
         let mut value = offset;
         let mut magnitude = offset.abs();
         let mut norm = 0.0;

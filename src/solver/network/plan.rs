@@ -65,6 +65,7 @@ impl Network {
             self.restructure(&edits.structure, keeps_outputs, journal)?;
             field = edits.structure.first_field();
         }
+
         let mut plan = self.plan_outputs(update)?;
         let edits = match &self.edges {
             Some(edges) => {
@@ -98,6 +99,7 @@ impl Network {
         };
         let b = |row| if is_new(row) { 0.0 } else { target.b()[row] };
         let changes = self.changes(update, b, entry)?;
+
         let mut edits = Update::new();
         let removed =
             Vec::from_iter(nodes.iter().copied().filter(|&node| self.is_vacant(node as usize)));
@@ -106,11 +108,13 @@ impl Network {
             let row = node as usize;
             (EntryIndex { row, col: row }, f64::from(self.is_vacant(row)))
         };
+
         let entries =
             cleared.into_iter().map(|position| (position, 0.0)).chain(nodes.iter().map(diagonal));
         for (EntryIndex { row, col }, value) in entries.chain(changes.entries) {
             edits.edit_entry(row, col, Change::Set(value), None);
         }
+
         let b = removed.into_iter().map(|node| (node, 0.0)).chain(changes.b);
         for (row, value) in b {
             edits.set_b(row as usize, value);
@@ -153,6 +157,7 @@ impl Network {
         let update = self.resolve_labels(update)?;
         let order = self.order;
         let mut errors = vec![];
+
         let check_row =
             |row| if row < order { Ok(()) } else { Err(EditError::RowOutOfRange { row, order }) };
         let check_entry = |EntryIndex { row, col }| {
@@ -161,6 +166,7 @@ impl Network {
         };
         let check_b = |BIndex { row }| check_row(row);
         let find_b = |BIndex { row }| ((), b(row));
+
         let b = plan_edits(UpdateField::B, &update.b(), check_b, find_b, &mut errors);
         let find_entry = |position| ((), entry(position));
         let entries = plan_edits(
@@ -173,6 +179,7 @@ impl Network {
         if !errors.is_empty() {
             return Err(Diagnosis::Update(errors).into());
         }
+
         let b = b.iter().map(|edit| (edit.position.row as u32, edit.value));
         let b = b.filter(|&(node, _)| self.potential(node).is_none()).collect();
         let entries = entries.iter().map(|edit| (edit.position, edit.value)).collect();
@@ -193,6 +200,7 @@ impl Network {
         let Some(edits) = update.network_edits() else { return Ok(Changes::default()) };
         let mut changed = BTreeMap::new();
         let mut shifts = BTreeMap::new();
+
         let mut apply = |id: &Id, EdgeChange { weight, shift, offset }| {
             let direction = offset.or(shift).map_or(Direction::Either, |_| Direction::Given);
             let edges = self.require_edges()?;
@@ -207,11 +215,13 @@ impl Network {
             }
             Ok(())
         };
+
         for (index, &(ref id, weight, offset)) in edits.edges.iter().enumerate() {
             let shift = lookup(&edits.shifts, index as u32);
             apply(id, EdgeChange { weight, shift, offset })
                 .map_err(|error: NetworkError| error.at(NetworkField::EdgeEdits, index))?;
         }
+
         Ok(Changes {
             edges: Vec::from_iter(changed),
             shifts: Vec::from_iter(shifts),
@@ -323,11 +333,13 @@ fn translate(
     }
     nodes.sort_unstable();
     nodes.dedup();
+
     let positions = pairs.iter().flat_map(|&[i, j]| [(i, i), (i, j), (j, i), (j, j)]);
     let mut positions = Vec::from_iter(positions.filter(|&(i, j)| i.max(j) != edges.ground()));
     positions.sort_unstable();
     positions.dedup();
     let mut positions = positions.into_iter().peekable();
+
     let field =
         if changes.edges.is_empty() { NetworkField::BEdits } else { NetworkField::EdgeEdits };
     let assignment =
@@ -335,6 +347,7 @@ fn translate(
     let mut update = Update::new();
     let row = &mut vec![];
     let unchanged = Changes::default();
+
     for node in nodes.into_iter().filter(|&node| node != edges.ground()) {
         let old = edges.row(&unchanged, node, row);
         let new = edges.row(changes, node, row);

@@ -90,6 +90,7 @@ impl Network {
             self.edge(id, Direction::Either)
         })?;
         let nodes = self.removable_nodes(&edits.remove_nodes, keeps_outputs)?;
+
         let count = edits.add_nodes.len();
         let mut positions = Vec::from_iter(self.vacant_positions().take(count));
         if positions.len() < count {
@@ -98,6 +99,7 @@ impl Network {
             self.grow(self.growth(count));
             positions = self.vacant_positions().take(count).collect();
         }
+
         edges.extend(self.edges.iter().flat_map(|edges| edges.topology.incident(&nodes)));
         for node in nodes {
             journal.nodes.push(self.exchange_node(NodeRecord::new(node, String::new())));
@@ -107,6 +109,7 @@ impl Network {
             checked.map_err(|error| error.at(NetworkField::AddNodes, index))?;
             journal.nodes.push(self.exchange_node(NodeRecord::new(node, label.clone())));
         }
+
         self.ground_nodes(&edits.ground, |node| positions.binary_search(&node).is_ok())?;
         let added = self.new_edges(&edits.add_edges, &edges)?;
         journal.edges = self.exchange_edges(self.fill_gaps(edges, added));
@@ -199,6 +202,7 @@ impl Network {
         let Some(edges) = self.edges.as_mut().filter(|_| take.len() + put.len() > 0) else {
             return inverse;
         };
+
         let topology = Arc::make_mut(&mut edges.topology);
         let old = edges.values.len();
         let count = old + put.len() - take.len();
@@ -206,11 +210,13 @@ impl Network {
         for &edge in &take {
             topology.names.replace(edge, String::new());
         }
+
         topology.names.resize(count);
         topology.ends.resize(count, [0; 2]);
         edges.values.resize(count, EdgeValues::default());
         topology.terminals.resize(count, Terminals::default());
         self.limits.splice(count.min(old)..old, (old..count).map(|_| Limits::default()));
+
         for (edge, EdgeRecord { name, terminals, values, limits }) in put {
             topology.names.replace(edge, name);
             let edge = edge as usize;

@@ -46,6 +46,7 @@ pub(crate) fn has_weakly_held_region(rows: Rows) -> bool {
     let n = rows.count();
     let mut parents = Vec::from_iter(0..n as u32);
     let mut grounded_rows = vec![];
+
     for row in 0..n as u32 {
         let noise = noise_of_row(row_norm(rows, row as usize));
         let mut sum = 0.0;
@@ -62,6 +63,7 @@ pub(crate) fn has_weakly_held_region(rows: Rows) -> bool {
             grounded_rows.push(row);
         }
     }
+
     let mut is_grounded = vec![false; n];
     for row in grounded_rows {
         is_grounded[find_root(&mut parents, row) as usize] = true;
@@ -188,6 +190,7 @@ impl ClosedClassSearch {
         self.lowlink.resize(rows.count(), 0);
         let mut path = vec![(start, 0)];
         self.visit(start);
+
         loop {
             let (node, next) =
                 path.last_mut().expect("the search returns before the path becomes empty");
@@ -207,6 +210,7 @@ impl ClosedClassSearch {
                 *parent = lowlink.min(*parent);
                 continue;
             };
+
             *next += skipped + 1;
             match self.preorder[to as usize] {
                 0 => {

@@ -239,6 +239,7 @@ impl<'a> MatrixView<'a> {
         sums.fill([0.0; K]);
         let (residuals, sizes) = sums.split_at_mut(P * n);
         let residuals = &mut residuals.as_chunks_mut::<P>().0[..sizes.len()];
+
         self.pattern.for_each_row(
             0..n,
             self.values.as_chunks::<P>().0,
@@ -251,6 +252,7 @@ impl<'a> MatrixView<'a> {
                 }
             },
         );
+
         for row in 0..n {
             let b = gather::<P, K>(&b, row);
             let b_size = lanes::magnitudes(b);
@@ -287,11 +289,13 @@ impl<'a> MatrixView<'a> {
         if let (Some(rows), Orientation::Normal) = (self.real_rows(), orientation) {
             return residual::accurate_residual(rows, b, x, residual);
         }
+
         let errors = aligned_block::<K>(scratch, x.len());
         errors.fill([0.0; K]);
         for (row, sum) in residual.iter_mut().enumerate() {
             *sum = gather::<1, K>(&b, row)[0];
         }
+
         kernel::vectorized(
             #[inline(always)]
             || {
@@ -307,6 +311,7 @@ impl<'a> MatrixView<'a> {
                 );
             },
         );
+
         for (sum, error) in residual.as_flattened_mut().iter_mut().zip(errors.as_flattened()) {
             *sum += error;
         }

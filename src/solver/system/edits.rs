@@ -33,9 +33,11 @@ impl Edits {
         let mut errors = vec![];
         let check_row =
             |row| if row < order { Ok(()) } else { Err(EditError::RowOutOfRange { row, order }) };
+
         let check = |BIndex { row }| check_row(row);
         let find = |BIndex { row }| ((), b[row]);
         let b = plan_edits(UpdateField::B, &update.b(), check, find, &mut errors);
+
         let check = |EntryIndex { row, col }| match check_row(row) {
             Ok(()) if col >= order => Err(EditError::ColOutOfRange { col, order }),
             checked => checked,
@@ -45,6 +47,7 @@ impl Edits {
         let mut entries =
             plan_edits(UpdateField::Entries, &update.entries(), check, find, &mut errors);
         entries.retain(|edit| edit.slot || edit.value != 0.0);
+
         let mut new = entries.iter().filter(|edit| !edit.slot);
         if let Some(excess) = new.nth(max_entries.saturating_sub(nonzeros)) {
             let index = update.entries().iter().position(|edit| edit.position == excess.position);

@@ -29,7 +29,7 @@ pub(crate) enum Scope {
 
 /// Whether `x` meets a goal.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum ResidualVerdict {
     Solved,
     /// Every row is solved, and only rounding errors keep the norm above the threshold.
     AtFloor,
@@ -114,6 +114,7 @@ impl Inputs<'_> {
         assert!(self.x.len() == rows.count());
         let pointers = &rows.pointers()[first..=first + r.len()];
         assert!(slacks.len() == r.len());
+
         match self.slices.filter(|_| BATCH == BATCH_ROWS) {
             _ if self.is_x_zero => (0..r.len()).for_each(|i| {
                 r[i] = b[i];
@@ -135,6 +136,7 @@ impl Inputs<'_> {
                 *slacks.get_unchecked_mut(i) = magnitude;
             }),
         }
+
         let mut added = [0; BATCH];
         for entry in self.storage.overlay().rows(first..first + r.len()) {
             let i = entry.row as usize - first;
@@ -143,6 +145,7 @@ impl Inputs<'_> {
             slacks[i] += term.abs();
             added[i] += 1;
         }
+
         for (((slack, start), end), added) in
             slacks.iter_mut().zip(pointers).zip(&pointers[1..]).zip(&added)
         {
@@ -216,6 +219,7 @@ impl System {
             }
             Stale::Sums | Stale::Residual => self.is_stale_leaf.fill(false),
         }
+
         let is_local = matches!(stale, Stale::Leaves(_)) && self.tree.is_some();
         let r = &mut self.r;
         let x = &self.x[..];
@@ -229,6 +233,7 @@ impl System {
             row_margins: self.scaling.as_ref().map_or(&[], |scaling| scaling.w()),
             column_margins: &self.column_margins,
         };
+
         let sums = match (stale, &mut self.tree) {
             (Stale::Leaves(mut leaves), Some(tree)) => {
                 leaves.sort_unstable();
@@ -263,6 +268,7 @@ impl System {
                 MeasurementTree::total(&parts)
             }
         };
+
         self.is_measured_in_full = !is_local;
         self.measurement = Measurement::new(sums, &self.r, self.storage.b());
         self.measurement
@@ -347,16 +353,18 @@ impl System {
 
     /// Measures the residual, and compares it with `goal`. If `b` is 0, sets `x` to 0 first: no
     /// iteration reaches that solution to a relative tolerance.
-    pub(crate) fn judge(&mut self, goal: &Goal, scope: Scope) -> Verdict {
+    pub(crate) fn judge(&mut self, goal: &Goal, scope: Scope) -> ResidualVerdict {
         let mut m = self.measure();
         if m.b_norm == 0.0 && (m.x_max > 0.0 || m.norm != 0.0) {
             self.x_mut().fill(0.0);
             m = self.measure();
         }
+
         let is_resolved = scope == Scope::Local || m.excess <= goal.update_limit;
         if !(is_resolved && m.norm.is_finite() && m.scaled_max <= goal.row_limit(m.x_max)) {
-            return Verdict::Unsolved;
+            return ResidualVerdict::Unsolved;
         }
+
         if scope == Scope::Global
             && !m.is_backward_stable()
             && self.components.as_ref().is_none_or(|parents| !parents.is_empty())
@@ -364,18 +372,19 @@ impl System {
         {
             let limits = self.row_limits(goal);
             if self.r.iter().zip(limits).any(|(r, limit)| r.abs() > limit) {
-                return Verdict::Unsolved;
+                return ResidualVerdict::Unsolved;
             }
         }
+
         let threshold = goal.threshold(&m);
         let sqrt_order = (self.order() as f64).sqrt();
         if m.norm <= threshold {
-            Verdict::Solved
+            ResidualVerdict::Solved
         } else if m.excess <= threshold / sqrt_order && m.rounding <= m.b_norm {
             // If rounding can exceed `‖b‖₂`, `x` is no better than zero.
-            Verdict::AtFloor
+            ResidualVerdict::AtFloor
         } else {
-            Verdict::RowsSolved
+            ResidualVerdict::RowsSolved
         }
     }
 

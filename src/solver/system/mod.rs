@@ -21,7 +21,7 @@ use crate::types::error_bound::{BoundKind, ErrorBound};
 use crate::types::update::PlannedEdit;
 
 pub(crate) use edits::{Edits, MAX_ENTRIES};
-pub(crate) use measure::{ResidualChange, Scope, Verdict};
+pub(crate) use measure::{ResidualChange, ResidualVerdict, Scope};
 use profile::Columns;
 pub(crate) use profile::{Profile, STRONG_DOMINANCE_GAP};
 pub(crate) use push::Push;
@@ -206,6 +206,7 @@ impl System {
                 floating::join(parents, position.row as u32, position.col as u32);
             }
         }
+
         if !self.digests.is_empty() {
             for PlannedEdit { position, current, value, .. } in &edits.b {
                 self.digests[position.row].update_b(*current, *value);
@@ -214,15 +215,18 @@ impl System {
                 self.digests[position.row].update_entry(position.col, *current, *value);
             }
         }
+
         for row in edits.rows() {
             self.storage.prefetch_line(row);
             kernel::prefetch(&self.r, row);
             kernel::prefetch(self.scaling.as_ref().map_or(&[], ScalingVector::w), row);
         }
+
         for edit in &edits.b {
             self.storage.b_mut()[edit.position.row] = edit.value;
             self.refresh_residual(edit.position.row);
         }
+
         let mut indices = Vec::with_capacity(edits.entries.len());
         for group in edits.entries.chunk_by(|a, b| a.position.row == b.position.row) {
             let row = group[0].position.row;

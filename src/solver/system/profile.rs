@@ -52,6 +52,7 @@ pub(super) fn scan(rows: Rows, columns: Columns) -> Scan {
         diagonal[row] = sum.diagonal;
         inverse_norms[row] = sum.off_diagonal;
     });
+
     let (row_margins, mut gap) =
         margins((0..n).map(|row| {
             LineSum::from_parts(diagonal[row], inverse_norms[row], rows.cols(row).len())
@@ -60,6 +61,7 @@ pub(super) fn scan(rows: Rows, columns: Columns) -> Scan {
         .iter_mut()
         .zip(&diagonal)
         .for_each(|(sum, diagonal)| *sum = inverse_norm(diagonal.abs() + *sum));
+
     let mut column_margins = vec![];
     if columns == Columns::Scan && gap < STRONG_DOMINANCE_GAP && !diagonal.contains(&0.0) {
         let sums = columns::sums(rows).into_iter().zip(&diagonal);
@@ -67,6 +69,7 @@ pub(super) fn scan(rows: Rows, columns: Columns) -> Scan {
         column_margins = margins;
         gap = gap.max(column_gap);
     }
+
     let has_positive_diagonal = diagonal.iter().all(|value| *value > 0.0);
     let is_z_matrix =
         has_positive_diagonal && rows.values().iter().filter(|value| **value > 0.0).count() == n;

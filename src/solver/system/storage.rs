@@ -230,12 +230,14 @@ impl Storage {
         if self.overlay.is_empty() {
             return self.compressed.clone();
         }
+
         let n = self.order();
         let rows = self.compressed.rows();
         let mut indices = huge_pages::with_capacity(self.nonzeros());
         let mut values = huge_pages::with_capacity(self.nonzeros());
         let mut added = self.overlay.entries().filter(|entry| entry.value != 0.0).peekable();
         let mut pointers = vec![0];
+
         for row in 0..n {
             let (mut cols, mut stored) = rows.row(row);
             while let Some(new) = added.next_if(|new| new.row == row as u32) {
@@ -249,6 +251,7 @@ impl Storage {
             values.extend_from_slice(stored);
             pointers.push(indices.len() as u32);
         }
+
         let matrix = CsrMatrix::new((n, n), pointers, indices, values);
         LinearSystem::new_unchecked(matrix, self.b().to_vec())
     }

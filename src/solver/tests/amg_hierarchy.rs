@@ -160,9 +160,11 @@ fn iteration_count_is_nearly_independent_of_n() {
             assert_converges(&format!("convection {convection}"), &system, General, 11);
         }
     }
+
     for side in [10, 20, 40] {
         assert_converges("poisson 3d", &gallery::poisson_3d(side, 1).unwrap(), Symmetric, 14);
     }
+
     for n in [1_000, 10_000, 50_000] {
         assert_converges("graph", &graph(n, 3, 1e-3), Symmetric, 25);
     }
@@ -415,6 +417,7 @@ fn unsuitable_matrices_give_typed_errors() {
         }
         triplets.into_system()
     };
+
     for symmetry in [Symmetry::Symmetric, Symmetry::General] {
         let zero_diagonal = chain(|i| if i == 77 { 0.0 } else { 2.5 }, -1.0);
         assert_eq!(
@@ -430,8 +433,10 @@ fn unsuitable_matrices_give_typed_errors() {
         let found = build_error(&positive, symmetry);
         assert!(matches!(found, AmgError::PositiveOffDiagonals { fraction: 1.0, .. }), "{found}");
     }
+
     let found = build_error(&chain(|_| 0.5, -1.0), Symmetry::Symmetric);
     assert!(matches!(found, AmgError::LargeOffDiagonal { row: 0, col: 1, .. }), "{found}");
+
     // The Poisson matrix, shifted by a value between its two smallest eigenvalues.
     let mut triplets = Triplets::new(900);
     let plain = gallery::poisson_2d(30, 1).unwrap();

@@ -99,6 +99,7 @@ fn setup_and_vectors_count_against_memory_budget() {
         };
         assert!(limit_bytes == 1_000_000 && needed_bytes > limit_bytes);
     }
+
     // GMRES shortens its restart length to stay within the memory limit.
     let limit = 12_000_000;
     let options = Options { max_memory_bytes: limit, restart: 300, ..amg_options(Gmres) };
@@ -137,6 +138,7 @@ fn unsuitable_matrix_gives_typed_error_and_hybrid_falls_back() {
     // are not near the null space, as multigrid assumes.
     let shifted = shifted_grid(30, 0.04);
     let positive = system_from_dense(&tridiagonal(400, 2.5, 1.0), noise(400));
+
     for (system, cg_code, other_code) in [
         (&shifted, "indefinite", "unsuitable_preconditioner"),
         (&positive, "unsuitable_preconditioner", "unsuitable_preconditioner"),
@@ -153,6 +155,7 @@ fn unsuitable_matrix_gives_typed_error_and_hybrid_falls_back() {
         assert_eq!(outcome_code(&result.outcome), "converged");
         assert!(result.has_switched());
     }
+
     let mut zero_diagonal = tridiagonal(400, 2.5, -1.0);
     zero_diagonal[77][77] = 0.0;
     let zero_diagonal = system_from_dense(&zero_diagonal, noise(400));
@@ -218,6 +221,7 @@ fn hybrid_avoids_amg_on_expander_graph() {
         cols.push(col as u32);
         values.push(value);
     };
+
     let mut state = 1_u64;
     for node in 0..n {
         push(node, node, 1e-3);
@@ -233,6 +237,7 @@ fn hybrid_avoids_amg_on_expander_graph() {
             }
         }
     }
+
     let arrays =
         crate::advanced::MatrixArrays::Coordinates { row_indices: rows, col_indices: cols, values };
     let system = LinearSystem::assemble(n, n, arrays, noise(n)).unwrap();

@@ -214,6 +214,7 @@ proptest! {
             let inverse = inverse(&dense).unwrap();
             prop_assert!(inverse.iter().flatten().all(|a| *a > -1e-9));
         }
+
         let negated: Dense = dense.iter().map(|row| row.iter().map(|a| -a).collect()).collect();
         match found.definiteness {
             Definiteness::Positive => prop_assert!(is_positive_definite(&dense)),
@@ -224,12 +225,14 @@ proptest! {
             Definiteness::NotSymmetric => prop_assert!(dense != transposed(&dense)),
             Definiteness::Unknown => {}
         }
+
         if let StructuralRank::Deficient { .. } = found.structure.rank {
             prop_assert!(inverse(&dense).is_none());
         }
         if found.is_nonsingular() {
             prop_assert!(inverse(&dense).is_some());
         }
+
         for method in [MethodName::Jacobi, MethodName::GaussSeidel] {
             match found.suitability_for(method).verdict {
                 Verdict::Certain => prop_assert!(stationary_error(&dense, method) < 0.5, "{method}"),
@@ -290,6 +293,7 @@ proptest! {
         let at = |row: u32, col: u32| {
             stored.iter().find(|&&(i, j, _)| (i, j) == (row, col)).map(|&(.., value)| value)
         };
+
         let mut pattern = true;
         let mut largest = 0.0_f64;
         let mut first = None;
@@ -310,6 +314,7 @@ proptest! {
                 }
             }
         }
+
         prop_assert_eq!((found.pattern, found.values), (pattern, first.is_none()));
         prop_assert_eq!(found.holds_up_to_rounding(), is_rounding);
         let reported = found.max_relative_difference;

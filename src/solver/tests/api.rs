@@ -120,8 +120,10 @@ fn island_is_diagnosed_and_solver_recovers() {
             .add_entry(1, 0, -g)
             .clone()
     };
+
     let mut solver = Solver::new(triplets(&a), b, Options::default()).unwrap();
     solver.settle().unwrap();
+
     solver.apply(&line(-1.0)).unwrap();
     let live = solver.settle().unwrap_err();
     assert_eq!(solver.settle(), Err(live.clone()), "the error must persist until the next update");
@@ -133,6 +135,7 @@ fn island_is_diagnosed_and_solver_recovers() {
         assert_eq!(island.excess, 1.5);
         assert!(format!("{error:#}").ends_with(error.hint().unwrap()));
     }
+
     solver.apply(&line(1.0)).unwrap();
     solver.settle().unwrap();
     assert_within_bound(&mut solver, &a, &b);
@@ -342,6 +345,7 @@ proptest! {
         let mut a = to_dense(&system);
         let mut b = system.b().to_vec();
         let mut solver = Solver::new(system.matrix(), b.clone(), Options::default()).unwrap();
+
         for version in 1..=5 {
             for _ in 0..rng.below(4) {
                 solver.step(0).unwrap();
@@ -357,6 +361,7 @@ proptest! {
             let mut update = Update::new().add_b(row, value).add_entry(row, row, diagonal).clone();
             prop_assert_eq!(solver.apply(update.add_entry(row, col, value)), Ok(version));
         }
+
         solver.settle().unwrap();
         assert_within_bound(&mut solver, &a, &b);
         // A row with tiny entries can make `x` as large as 1e5.
@@ -374,11 +379,13 @@ fn small_update_next_to_a_large_row_is_resolved_without_a_correction_solve() {
     let entries: Vec<(usize, usize, f64)> = diagonal.chain(ring).collect();
     let mut b = vec![1e-3; n];
     b[0] = 4.0;
+
     let a = Matrix::from_triplets(n, entries.iter().copied());
     let options =
         Options { max_memory_bytes: 1 << 10, update_tolerance: 1e-6, ..Options::default() };
     let mut solver = Solver::new(a, b.clone(), options).unwrap();
     solver.settle().unwrap();
+
     for row in 1..50 {
         b[row] += 1e-5;
         solver.apply(Update::new().set_b(row, b[row])).unwrap();

@@ -72,6 +72,7 @@ fn solves_singular_block_with_dense_border() {
         triplets.push(i, j, -weight);
         triplets.push(j, i, -weight);
     };
+
     for i in 0..n - 1 {
         if i % side + 1 < side {
             add_edge(i, i + 1, 1.0 + (i % 3) as f64);
@@ -80,10 +81,12 @@ fn solves_singular_block_with_dense_border() {
             add_edge(i, i + side, 1.0);
         }
     }
+
     for i in 0..n - 1 {
         triplets.push(n - 1, i, 1.0 + (i % 2) as f64);
         triplets.push(i, n - 1, 1.0);
     }
+
     let x: Vec<f64> = (0..n).map(|i| (i * 7 % 11) as f64 - 5.0).collect();
     let options = Options { tolerance: 1e-12, ..Options::default() };
     assert_solution(&solve(triplets.with_solution(&x), None, options).unwrap(), &x);
@@ -99,6 +102,7 @@ fn bordered(n: usize, rows: usize, cols: usize, samples: &[u32]) -> (LinearSyste
     let step = (n / 3..).find(|step| gcd(*step, n) == 1).unwrap();
     let permute = |row: usize| (row * step + samples[0] as usize) % n;
     let borders = rows.max(cols);
+
     let mut triplets = Triplets::default();
     for i in 0..n {
         triplets.push(permute(i), i, 24.0);
@@ -108,6 +112,7 @@ fn bordered(n: usize, rows: usize, cols: usize, samples: &[u32]) -> (LinearSyste
             triplets.push(permute(parent), i, small(i, 3) / 64.0);
         }
     }
+
     for border in 0..borders {
         for i in (0..n).filter(|&i| i != border) {
             if border < rows {
@@ -118,6 +123,7 @@ fn bordered(n: usize, rows: usize, cols: usize, samples: &[u32]) -> (LinearSyste
             }
         }
     }
+
     let x: Vec<f64> = (0..n).map(|i| small(i, 99)).collect();
     (triplets.with_solution(&x), x)
 }

@@ -71,6 +71,7 @@ fn one_factorization_serves_updates_block_solves_and_what_if_queries() {
     let factor = Factorization::new(system.matrix()).unwrap();
     let mut solver = unsolved(&system, options);
     let mut reports = run(&mut solver);
+
     let before = solver.memory_bytes();
     for row in [7, 4_000, 7_999] {
         solver.apply(Update::new().add_b(row, 1.0)).unwrap();
@@ -80,6 +81,7 @@ fn one_factorization_serves_updates_block_solves_and_what_if_queries() {
         assert!(!block.is_iterative && residual_norm(&system, &block.x) < 1e-10);
         assert!(!solver.what_if().unwrap().is_iterative());
     }
+
     reports.extend(run(&mut solver));
     let inverse = &solver.inverse.as_ref().unwrap().factorization;
     for other in [solver.factorization.as_ref().unwrap(), inverse] {
@@ -88,6 +90,7 @@ fn one_factorization_serves_updates_block_solves_and_what_if_queries() {
             solver.driver.last_factor().unwrap()
         ));
     }
+
     let growth = solver.memory_bytes() - before;
     let factor_bytes = factor.memory_bytes();
     assert!(growth < factor_bytes, "{growth} more bytes; a factor takes {factor_bytes}");
@@ -227,11 +230,13 @@ fn block_solve_iterates_where_the_factor_would_be_large() {
             b[row] += a * x[col];
         }
     }
+
     let a = Matrix::from_triplets(n, entries);
     let mut solver = Solver::new(a, vec![0.15 / n as f64; n], Options::default()).unwrap();
     solver.settle().unwrap();
     let block = solver.solve_block(&b, None, Orientation::Normal).unwrap();
     assert!(block.is_iterative);
+
     for (column, (x, b)) in block.x.chunks(n).zip(b.chunks(n)).enumerate() {
         let system = LinearSystem::new(solver.matrix(), b.to_vec()).unwrap();
         assert!(residual_norm(&system, x) <= 1e-8 * residual_norm(&system, &vec![0.0; n]));
@@ -253,6 +258,7 @@ fn assert_updates_stay_local(system: &LinearSystem) {
     let mut rng = TestRng::seeded(3);
     let mut solver = unsolved(system, Options::default());
     solver.settle().unwrap();
+
     for step in 0..=2_000 {
         let row = rng.below(n);
         let size = 10f64.powf(3.0 * rng.number() - 3.0);
@@ -270,6 +276,7 @@ fn assert_updates_stay_local(system: &LinearSystem) {
             "step {step}, size {size:e}: {touched} entries"
         );
     }
+
     let options = Options { tolerance: 1e-13, ..Options::default() };
     let fresh = crate::solve(solver.matrix(), solver.b(), options).unwrap();
     let error = max_difference(&solver.iterate(), &fresh.x);
@@ -451,6 +458,7 @@ fn free_solid_beam(length: usize, height: usize) -> LinearSystem {
     let poisson_ratio = 0.3;
     let modulus = 2.1e11 / (1.0 - poisson_ratio * poisson_ratio);
     let gradients = [[-1.0 / dx, -1.0 / dy], [1.0 / dx, 0.0], [0.0, 1.0 / dy]];
+
     let mut entries = vec![];
     for cell in (0..(length - 1) * height).filter(|cell| (cell + 1) % height != 0) {
         let far = cell + height + 1;
@@ -468,6 +476,7 @@ fn free_solid_beam(length: usize, height: usize) -> LinearSystem {
             }
         }
     }
+
     let a = Matrix::from_triplets(2 * length * height, entries);
     a.into_system([0.0, -9.81 * 4.7].repeat(length * height)).unwrap()
 }
@@ -492,6 +501,7 @@ fn ordinary_newton_step_gets_no_accuracy_warning() {
     let laplacian = gallery::poisson_3d(28, 1).unwrap();
     let n = laplacian.order();
     let mut solver = live_solver(&laplacian, Options::default());
+
     for asymmetry in [0.0, 0.02] {
         // The reaction term of the Bratu problem, and the derivative of a nonlinear coefficient.
         let u = |row: usize| (0.37 * row as f64).sin();
@@ -506,6 +516,7 @@ fn ordinary_newton_step_gets_no_accuracy_warning() {
         let tiny = tiny.into_iter().flat_map(|(i, a)| [(i, i + 2, a), (i + 2, i, a)]);
         let entries = Vec::from_iter(jacobian.chain(tiny));
         let a = || Matrix::from_triplets(n, entries.iter().copied());
+
         solver.replace(Some(a()), None).unwrap();
         solver.settle().unwrap();
         let cold = crate::solve(a(), laplacian.b(), Options::default()).unwrap();

@@ -55,6 +55,7 @@ impl Case {
         let Shape { nodes, links, size } = shape;
         // The last node may lack unknowns.
         let n = nodes * size - rng.below(size);
+
         let mut entries = BTreeMap::new();
         for (a, link) in (0..nodes).flat_map(|a| (0..=links).map(move |link| (a, link))) {
             let b = if link == 0 { a } else { rng.below(nodes) };
@@ -69,10 +70,12 @@ impl Case {
                 }
             }
         }
+
         for i in 0..n {
             let count = entries.range((i, 0)..(i, n)).count();
             entries.insert((i, i), (64.0 + 8.0 * count as f64).copysign(rng.number()));
         }
+
         let shift = if kind == Kind::Permuted { n / 3 } else { 0 };
         Self {
             n,
@@ -130,6 +133,7 @@ impl Case {
             );
             assert!(b.iter().map(spread).eq(block), "a column depends on its neighbors");
         }
+
         let col = rng.below(self.n);
         let mut b = vec![[0.0; 2]; self.n];
         let column = self.entries.iter().filter(|&(&(_, j), _)| j == col);
@@ -385,6 +389,7 @@ fn determinants_match_dense_elimination() {
     let rng = &mut TestRng::seeded(3);
     let options = &Options::default();
     let cancel = &CancelToken::new();
+
     for (shape, kind) in SHAPES[..6].iter().flat_map(|&shape| KINDS.map(|kind| (shape, kind))) {
         let real = Case::random(rng, shape, kind);
         let n = real.n;
@@ -392,6 +397,7 @@ fn determinants_match_dense_elimination() {
         let check = |sign: Complex64, log_abs: f64, expected: Complex64| {
             assert!((sign * (log_abs - expected).exp() - 1.0).norm() < 1e-10, "{shape:?} {kind:?}");
         };
+
         let expected = dense_log_determinant(n, real.dense().into_iter().map(Into::into).collect());
         let mut pivoted = new_factor();
         pivoted.require_pivoting();
@@ -402,6 +408,7 @@ fn determinants_match_dense_elimination() {
                 .unwrap();
             check(found.sign.into(), found.log_abs, expected);
         }
+
         let parts = real.dense().into_iter().zip(imaginary.dense());
         let expected = dense_log_determinant(n, parts.map(|(p, q)| Complex64::new(p, q)).collect());
         let pattern = real.matrix();
@@ -411,6 +418,7 @@ fn determinants_match_dense_elimination() {
             MatrixRef::from_csr(n, pattern.indptr().into_raw_storage(), pattern.indices(), &values);
         let found = crate::slogdet(a).unwrap();
         check(found.sign, found.log_abs, expected);
+
         let found = Factorization::new_with(&real.real_form().matrix(), options, cancel)
             .unwrap()
             .slogdet()
@@ -425,15 +433,18 @@ fn hundred_thousand_outages_and_restorations_do_not_drift() {
     let n = b.len() as u32;
     let rng = &mut TestRng::seeded(1);
     let get = |i: u32, j: u32| *a.get(i as usize, j as usize).unwrap_or(&0.0);
+
     // The outage of a line in a triangle leaves no island.
     let is_meshed = |&(i, j): &(u32, u32)| {
         i < j && (0..n).filter(|&k| get(i, k) * get(j, k) != 0.0).count() > 2
     };
     let lines = Vec::from_iter(a.iter().map(|(_, position)| position).filter(is_meshed));
+
     let options = Options { method: MethodName::Direct, ..Options::default() };
     let mut solver = Solver::new(&a, b, options).unwrap();
     solver.settle().unwrap();
     let first = solver.iterate();
+
     for _ in 0..100_000 {
         let (i, j) = lines[rng.below(lines.len())];
         for change in [get(i, j), 0.0] {

@@ -462,6 +462,7 @@ fn assert_true_residuals(system: &LinearSystem, guess: Option<Vec<f64>>, options
     let Ok(mut cold) = Solver::open(system.clone(), None, guess, options, Mode::Once) else {
         return;
     };
+
     let mut last = None;
     loop {
         let norm = cold.residual_norm();
@@ -470,11 +471,13 @@ fn assert_true_residuals(system: &LinearSystem, guess: Option<Vec<f64>>, options
         let b_norm = cold.state().b_norm;
         let relative = if b_norm > 0.0 { norm / b_norm } else { norm };
         assert!(relative.is_finite(), "{name}: ‖r‖ = {norm}, ‖b‖ = {b_norm}, {last:?}");
+
         let (measured, size) = scaled_residual(system, &x);
         let slack = 1e-9 * measured + 1e-12 * size;
         let is_beyond_range = !measured.is_finite() && norm == f64::MAX;
         let is_accurate = is_beyond_range || (norm - measured).abs() <= slack;
         assert!(is_accurate, "{name}: reported {norm:e}, measured {measured:e}, {last:?}");
+
         if let Some(StepReport::Finished { outcome, .. }) = last {
             if let Outcome::Converged { residual_norm }
             | Outcome::Stopped(StopReason::IterationLimit { residual_norm, .. }) = outcome
@@ -515,6 +518,7 @@ fn overflowing_guess_is_replaced_by_zero_and_reported() {
         (vec![vec![1e-300]], vec![1e-300], vec![1e300]),
         (vec![vec![1e200, 0.0], vec![1e200, 1e200]], vec![1.0, 1.0], vec![1e300, 0.0]),
     ];
+
     for (dense, b, guess) in huge {
         let system = system_from_dense(&dense, b);
         for method in [Jacobi, Gmres, Direct, Hybrid] {
@@ -536,6 +540,7 @@ fn overflowing_guess_is_replaced_by_zero_and_reported() {
             assert_true_residuals(&system, Some(guess.clone()), options_for(method));
         }
     }
+
     let system = system_from_dense(&chain(3, 1.0), vec![1.0; 3]);
     let moderate = Some(vec![1e9; 3]);
     let cold = Solver::open(system, None, moderate, options_for(Cg), Mode::Once).unwrap();
@@ -617,6 +622,7 @@ fn gmres_shortens_restart_to_fit_memory_budget() {
         max_memory_bytes: vectors * vector_bytes,
         ..options_for(Gmres)
     };
+
     let mut cold = cold_solver(&system, options(22));
     let before = cold.memory_bytes();
     let StepReport::Prepared { preparation, .. } = step(&mut cold) else {
@@ -627,6 +633,7 @@ fn gmres_shortens_restart_to_fit_memory_budget() {
     run(&mut cold);
     let small = 8 * 20 * 21;
     assert!(cold.memory_bytes() <= before + 22 * vector_bytes + small);
+
     let result = solve(system.clone(), None, options(6)).unwrap();
     let limit_bytes = 6 * vector_bytes;
     let needed_bytes = 7 * vector_bytes;
@@ -645,6 +652,7 @@ fn setup_memory_matches_prediction_and_respects_budget() {
         let arrays = MatrixArrays::Coordinates { row_indices, col_indices, values };
         LinearSystem::assemble(400, 400, arrays, vec![1.0; 400]).unwrap()
     };
+
     let grid = gallery::poisson_2d(20, 1).unwrap();
     let cases = [(Cg, &grid), (Bicgstab, &grid), (Gmres, &grid), (Bicgstab, &triangular)];
     for ((method, system), preconditioner) in cases
@@ -661,6 +669,7 @@ fn setup_memory_matches_prediction_and_respects_budget() {
         };
         let new_solve = |bytes| cold_solver(system, options(bytes));
         let name = format!("{method} with {preconditioner}");
+
         let mut rejected = new_solve(1);
         let baseline_bytes = rejected.memory_bytes();
         let Outcome::Stopped(StopReason::OutOfMemoryBudget { needed_bytes, .. }) =
@@ -672,6 +681,7 @@ fn setup_memory_matches_prediction_and_respects_budget() {
             rejected.memory_bytes() <= baseline_bytes,
             "{name} allocated memory despite the rejection"
         );
+
         let mut allowed = new_solve(needed_bytes);
         assert!(matches!(step(&mut allowed), StepReport::Prepared { .. }), "{name}");
         assert_eq!(allowed.memory_bytes() - baseline_bytes, needed_bytes, "{name}");
@@ -756,6 +766,7 @@ fn hybrid_factorizes_large_branching_graph() {
     let side = 10_usize;
     let n = 1 + count * side * side;
     let index = |grid: usize, i: usize, j: usize| 1 + (grid * side + i) * side + j;
+
     let mut pairs = vec![];
     for (grid, i, j) in (0..n - 1).map(|cell| (cell / 100, cell / 10 % 10, cell % 10)) {
         let weight = if (grid + i * j) % 3 == 0 { 1e-4 } else { 1.0 };
@@ -769,6 +780,7 @@ fn hybrid_factorizes_large_branching_graph() {
             pairs.push((index(grid, 0, 0), 0, 1.0));
         }
     }
+
     let mut diagonal = vec![1e-6; n];
     let mut entries = vec![];
     for &(i, j, weight) in &pairs {
@@ -778,12 +790,14 @@ fn hybrid_factorizes_large_branching_graph() {
     }
     diagonal[5] -= 4.0;
     entries.extend(diagonal.iter().enumerate().map(|(i, &value)| (i, i, value)));
+
     let col_indices = entries.iter().map(|&(_, j, _)| j as u32).collect();
     let values = entries.iter().map(|&(.., value)| value).collect();
     let row_indices = entries.into_iter().map(|(i, ..)| i as u32).collect();
     let arrays = MatrixArrays::Coordinates { row_indices, col_indices, values };
     let b = (0..n).map(|i| f64::from((i % 7) as u32) - 3.0).collect();
     let system = LinearSystem::assemble(n, n, arrays, b).unwrap();
+
     let result = solve(system, None, options_for(Hybrid)).unwrap();
     assert!(matches!(result.outcome, Outcome::Converged { .. }), "{:?}", result.outcome);
     assert!(
@@ -822,6 +836,7 @@ fn reference_system(shift: f64, bands: &[(isize, f64)]) -> (Dense, Vec<f64>) {
             }
         }
     }
+
     for (i, row) in dense.iter_mut().enumerate() {
         row[i] = 0.001 - row.iter().sum::<f64>() + shift;
     }
@@ -832,6 +847,7 @@ fn reference_system(shift: f64, bands: &[(isize, f64)]) -> (Dense, Vec<f64>) {
             }
         }
     }
+
     let b = (0..n).map(|i| ((37 * i) % 101) as f64 / 10.0 - 5.0).collect();
     (dense, b)
 }
@@ -1039,12 +1055,14 @@ fn overflow_in_empty_column_is_not_exposed() {
         (8, 2, 0.809967199529809),
         (8, 8, -0.2971885949484118),
     ];
+
     let mut dense = vec![vec![0.0; 9]; 9];
     for &(row, col, value) in &entries {
         dense[row][col] = value * 1e-160;
     }
     let b = vec![2.0, 0.0, 0.0, 0.0, 0.0, -0.8303576827800806, 0.0, 0.0, 0.49354570772107853];
     let guess = b.iter().map(|b| b * 1e150).collect();
+
     let options = Options {
         tolerance: 1e-9,
         max_iterations: 400,

@@ -20,6 +20,7 @@ fn change_matrix(a: &mut Dense, rng: &mut TestRng, is_symmetric: bool) {
             row.resize(n, 0.0);
         }
     }
+
     let n = a.len();
     for _ in 0..[3, 1, n, 0, 0, 0][kind] {
         a[rng.below(n)][rng.below(n)] = rng.number();
@@ -27,9 +28,11 @@ fn change_matrix(a: &mut Dense, rng: &mut TestRng, is_symmetric: bool) {
     for value in a.iter_mut().flatten().filter(|value| kind >= 3 && **value != 0.0) {
         *value = if kind == 3 && rng.below(5) == 0 { 0.0 } else { rng.number() };
     }
+
     for row in (0..n).filter(|_| is_symmetric) {
         (0..row).for_each(|col| a[row][col] = a[col][row]);
     }
+
     let others = |i: usize| {
         let line = (0..n).filter(|j| *j != i).map(|j| if by_rows { a[i][j] } else { a[j][i] });
         line.map(f64::abs).sum::<f64>()

@@ -147,6 +147,7 @@ pub(super) fn check_edits(n: usize, steps: usize) {
     let mut edges = rings(rng, n, 1);
     // A factor does not fit, so every version iterates.
     let options = Options { max_memory_bytes: 1_000 * n as u64, ..Options::default() };
+
     for expected in [SWEEPS, SSOR] {
         let mut next = || {
             links[rng.below(n)].push(rng.below(n));
@@ -157,6 +158,7 @@ pub(super) fn check_edits(n: usize, steps: usize) {
                 _ => Case::laplacian(rng, n, &edges, &[1.0]),
             }
         };
+
         let mut case = next();
         let mut setups = 0;
         let mut solver = live_solver(&case.system(), options.clone());
@@ -168,6 +170,7 @@ pub(super) fn check_edits(n: usize, steps: usize) {
             finish(&mut fresh);
             assert!(solver.iterations() - before <= fresh.iterations() * 5 / 4 + 2, "{expected:?}");
         }
+
         assert_eq!(method(&solver), expected);
         assert!(setups <= 1 + steps / 20, "{setups} setups");
     }

@@ -243,6 +243,7 @@ impl Options {
                 errors.push(OptionError { field, expected, found: found.to_string() });
             }
         };
+
         let Self {
             tolerance,
             update_tolerance,
@@ -253,6 +254,7 @@ impl Options {
             max_memory_bytes,
             ..
         } = *self;
+
         check(
             "tolerance",
             "greater than 0 and less than 1",

@@ -97,6 +97,7 @@ impl Undetermined {
         if let more @ 1.. = count.saturating_sub(MAX_NAMED_UNKNOWNS) {
             names += &format!(" and {more} more");
         }
+
         match (freedom, self.is_balanced()) {
             (Freedom::Constant, true) => {
                 format!(

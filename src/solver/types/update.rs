@@ -685,6 +685,7 @@ pub(crate) fn plan_edits<Position: Ord + Copy, Slot>(
         order.extend(0..edits.len());
         order.sort_by_key(|&i| edits[i].position);
     }
+
     let mut planned: Vec<PlannedEdit<Position, Slot>> = Vec::with_capacity(edits.len());
     for step in 0..edits.len() {
         let index = order.get(step).copied().unwrap_or(step);
@@ -697,6 +698,7 @@ pub(crate) fn plan_edits<Position: Ord + Copy, Slot>(
             let (slot, current) = find(edit.position);
             planned.push(PlannedEdit { position: edit.position, slot, current, value: current });
         }
+
         let last = planned.last_mut().expect("the edit's position was just planned");
         match edit.evaluate(field, last.value) {
             Ok(value) if value.abs() <= MAX_VALUE => last.value = value,

@@ -67,14 +67,17 @@ impl Inverse {
         {
             return Ok(Arc::clone(same));
         }
+
         let norms = convergence::row_norms(Rows::from_matrix(&a));
         let sizes =
             Vec::from_iter(norms.into_iter().map(|norm| if has_edges { 1.0 } else { norm }));
+
         let earlier = previous.and_then(|previous| previous.factorization.factor().cloned());
         let factorization = match shared(&a)? {
             Some(factor) => Factorization::from_factor(a, Some(factor), options.max_memory_bytes),
             None => Factorization::factorize(a, earlier, options.max_memory_bytes, cancel)?,
         };
+
         let mut failure = None;
         let norm = InverseNorm::estimate(&sizes, ESTIMATOR_STEPS, |x, orientation| {
             match factorization.solve_with_bounds(x, orientation, cancel) {
@@ -82,6 +85,7 @@ impl Inverse {
                 Err(error) => failure = Some(error),
             }
         });
+
         // The largest entry of the scaled inverse is the norm that goes with a 1-norm of the
         // residual.
         let gain =
@@ -137,14 +141,17 @@ impl Base {
             pin_weight = if total > 0.0 { total / edges.values.len() as f64 } else { 1.0 };
             islands.pins().for_each(|pin| a[[pin as usize; 2]] += pin_weight);
         }
+
         let inverse = Inverse::new(a, network.has_edges(), previous, shared, options, cancel)?;
         let mut x = inverse.factorization.solve_with_bounds(&b, Orientation::Normal, cancel)?.x;
         x.push(0.0);
         let b = network.b().map_or(b, <[f64]>::to_vec);
         let residual = Residual::default();
+
         let negative = network.edges.as_ref().filter(|_| negative_count > 0);
         let flow_gain = negative.map(|edges| FlowGain::new(edges, &inverse.factorization, cancel));
         let flow_gain = flow_gain.transpose()?.unwrap_or_default();
+
         let mut base = Self {
             network,
             b,
@@ -170,10 +177,12 @@ impl Base {
             let r = r.as_chunks_mut().0;
             base.measure::<1>([(&unchanged, &base.islands)], x, r, |_, _| {})[0]
         };
+
         self.residual = measure(self, &self.x, &mut r);
         let target = TOLERANCE * self.residual.scale;
         let state = Convergence::of(self.residual.norm, f64::INFINITY, target);
         let mut result = Ok(());
+
         refine([state], MAX_REFINEMENTS, |_| {
             let factorization = &self.inverse.factorization;
             let step = match factorization.solve_with_bounds(&r[..n], Orientation::Normal, cancel) {
@@ -183,6 +192,7 @@ impl Base {
                     return [Convergence::Stalled];
                 }
             };
+
             let x = Vec::from_iter(self.x.iter().zip(step).map(|(x, step)| x + step).chain([0.0]));
             let residual = measure(self, &x, &mut r);
             let state = Convergence::of(residual.norm, self.residual.norm, target);
@@ -210,6 +220,7 @@ impl Base {
         if let Some(edges) = &self.network.edges {
             return edges.measure(cases, x, r, visit);
         }
+
         let rows = self.rows();
         kernel::vectorized(
             #[inline(always)]
@@ -223,6 +234,7 @@ impl Base {
                 }
             },
         );
+
         let mut norm = [0.0; K];
         let mut scale = [0.0; K];
         for (lane, (changes, _)) in cases.iter().enumerate() {
@@ -235,6 +247,7 @@ impl Base {
                 scale[lane] += self.inverse.row_weights[row] * magnitude;
             }
         }
+
         for ((r, x), weight) in r.iter().zip(x).zip(&self.inverse.row_weights) {
             (0..K).for_each(|lane| norm[lane] += weight * r[lane].abs());
             (0..K).for_each(|lane| scale[lane] += x[lane].abs());

@@ -51,6 +51,7 @@ impl Compensation {
         if size > MAX_RANK {
             return None;
         }
+
         let position = |node| unknowns.binary_search(&node);
         let mut delta = vec![0.0; size * size];
         let mut residual = vec![0.0; size];
@@ -64,6 +65,7 @@ impl Compensation {
             }
             Err(_) => true,
         });
+
         let z = base
             .inverse
             .factorization
@@ -73,6 +75,7 @@ impl Compensation {
         (0..size).for_each(|index| capacitance[index * (size + 1)] += 1.0);
         let inverse = invert(capacitance, size)?;
         source.extend(unknowns.iter().copied().zip(multiply(&inverse, &residual, size)));
+
         // For a network, the maximum principle places the largest change of `A⁻¹` on `R × R`.
         let weights = unknowns.iter().map(|&node| base.inverse.row_weights[node as usize]).cycle();
         let changed = multiply(&z, &inverse, size).into_iter().zip(&z).zip(weights);
@@ -84,6 +87,7 @@ impl Compensation {
         if !is_moderate {
             return None;
         }
+
         if !base.network.has_edges() {
             // In general `A⁻¹` changes by `A⁻¹[:, R] (I + Δ Z)⁻¹ Δ A⁻¹[R, :]`.
             let core = multiply(&inverse, &delta, size).into_iter().enumerate();
@@ -125,6 +129,7 @@ fn differences(
     let x = |node: u32| base.x[node as usize];
     let b = changes.b.iter().map(|&(node, value)| (node, value - base.b[node as usize]));
     let mut source = Vec::from_iter(b);
+
     for &(position, value) in &changes.entries {
         let row = position.row as u32;
         let col = position.col as u32;
@@ -132,6 +137,7 @@ fn differences(
         entries.push((row, col, change));
         source.push((row, -change * x(col)));
     }
+
     if let Some(edges) = &base.network.edges {
         for &(edge, new) in &changes.edges {
             let [i, j] = edges.topology.ends[edge as usize];
@@ -147,6 +153,7 @@ fn differences(
         entries.retain(|&(row, col, _)| row.max(col) != edges.ground());
         source.retain(|&(node, _)| node != edges.ground());
     }
+
     for (pin, _) in islands.pins_missing_from(&base.islands) {
         entries.push((*pin, *pin, base.pin_weight));
     }

@@ -271,6 +271,7 @@ impl WhatIf {
     ) -> Result<Vec<Result<CaseFlows, Error>>, Error> {
         check_length(NetworkField::Selection, ranges.len(), self.network().edge_count())?;
         let mut results = vec![Ok(CaseFlows::default()); cases.len()];
+
         let select = |Solved { reading, suspects, is_restructured, .. }: Solved| {
             let flow = |index: usize| {
                 let edge = if is_restructured {
@@ -291,6 +292,7 @@ impl WhatIf {
             let island_count = reading.islands.new_since(&self.base.islands).count();
             CaseFlows { flows: edges.filter_map(flow).collect(), island_count }
         };
+
         let visit: &mut Visitor = &mut |index, case| results[index] = case.map(select);
         self.solve_cases(cases, ranges, cancel, visit)?;
         Ok(results)
@@ -305,6 +307,7 @@ impl WhatIf {
     ) -> Result<(), Error> {
         let mut lanes = vec![];
         let workspace = &mut Workspace::default();
+
         let is_structural = |index: usize| {
             cases[index]
                 .network_edits()
@@ -320,6 +323,7 @@ impl WhatIf {
         };
         let from_scratch =
             |changes: &Changes| self.base.with_changes(changes, &self.options, cancel);
+
         for (index, case) in cases.iter().enumerate() {
             if is_structural(index) {
                 visit_base(index, self.base.restructured(case, &self.options, cancel), visit);
@@ -380,6 +384,7 @@ impl WhatIf {
         let n = self.network().order();
         let x = aligned_block::<BLOCK_WIDTH>(&mut workspace.x, n + 1);
         let r = aligned_block::<BLOCK_WIDTH>(&mut workspace.r, n + 1);
+
         // Spare lanes repeat the last case.
         let block: [_; BLOCK_WIDTH] = std::array::from_fn(|slot| &lanes[slot.min(lanes.len() - 1)]);
         let sources = block.map(|lane| &lane.compensation.source[..]);
@@ -387,6 +392,7 @@ impl WhatIf {
         for (lane, entries) in sources.iter().enumerate() {
             entries.iter().for_each(|&(row, value)| x[row as usize][lane] += value);
         }
+
         let source_rows = sources.into_iter().flatten().map(|&(row, _)| row);
         base.inverse.factor().solve_sparse(source_rows, &mut x[..n]);
         vectorized(
@@ -397,6 +403,7 @@ impl WhatIf {
                     .for_each(|(x, base)| x.iter_mut().for_each(|x| *x += base))
             },
         );
+
         let mut suspects: [Vec<usize>; BLOCK_WIDTH] = Default::default();
         let residuals = base.measure(
             block.map(|lane| (&lane.changes, &*lane.islands)),
@@ -410,6 +417,7 @@ impl WhatIf {
                 }
             },
         );
+
         let mut unconverged = vec![];
         for (slot, lane) in lanes.iter().enumerate() {
             let column =

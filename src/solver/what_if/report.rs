@@ -247,6 +247,7 @@ impl Screen {
         let after = case.output(index)?;
         let [min, max] = limits.range();
         let [low, high] = self.accepted_range(index, limits);
+
         let severity = |value: f64| {
             let above = value - max;
             let below = min - value;
@@ -258,6 +259,7 @@ impl Screen {
             };
             excess / scale
         };
+
         let is_new = match after.state(limits) {
             LimitState::Violated => after.value <= low || after.value >= high,
             LimitState::Uncertain => {
@@ -312,6 +314,7 @@ impl Screen {
             (is_same_node && base.islands.of(index as u32).is_none()).then(|| base.x[index])
         };
         let entry = |&index: &usize| OutputValue { base: entry_before(index), ..case.entry(index) };
+
         let network = case.network;
         let mut violation_counts = ViolationCounts::default();
         let values = match selected {
@@ -339,6 +342,7 @@ impl Screen {
                 largest(moves.collect(), *count).iter().map(output).collect()
             }
         };
+
         let new_islands = || case.islands.new_since(&base.islands);
         let labeled = |island: &Island<u32>| {
             let Island { count, imbalance, is_balanced, .. } = *island;
@@ -347,6 +351,7 @@ impl Screen {
             Island { unknowns, count, imbalance, is_balanced }
         };
         let islands = new_islands().take(MAX_LISTED).map(labeled).collect();
+
         let island_count = new_islands().count();
         let violations = violation_counts.new + violation_counts.worse;
         CaseResult { values, violations, violation_counts, islands, island_count, method }

@@ -78,18 +78,21 @@ impl WhatIf {
         let index = network.output(output)?;
         let output = base.read(|reading| reading.value(index));
         let count = if output.value.is_some() { count } else { 0 };
+
         let mut z = base
             .inverse
             .factorization
             .solve_with_bounds(&self.gradient(index)[..n], Orientation::Transposed, cancel)?
             .x;
         z.push(0.0);
+
         let nodes = || (0..n).filter(|&node| !network.is_vacant(node));
         let grounded = nodes().filter(|&node| base.islands.of(node as u32).is_none());
         let b = top(grounded, count, |node| z[node]);
         let b =
             b.map(|(index, derivative)| BSensitivity { unknown: network.label(index), derivative });
         let mut result = Sensitivities { output, b: b.collect(), edges: vec![], entries: vec![] };
+
         if let Some(edges) = &network.edges {
             let derivative = |edge: usize| {
                 let [from, to] = edges.topology.ends[edge].map(|node| node as usize);

@@ -19,16 +19,19 @@ pub(super) fn order(graph: Adjacency) -> Vec<u32> {
     // Nodes of the components that remain, the peripheral ones on top.
     let mut starts = Vec::from_iter(0..n as u32);
     let mut order = Vec::with_capacity(n);
+
     while let Some(&start) = starts.last() {
         if search.marks[start as usize] == NONE {
             starts.pop();
             continue;
         }
+
         let peripheral = search.run(start);
         starts.push(search.run(peripheral));
         let Search { marks, nodes, levels, .. } = &mut search;
         let first = order.len();
         let count = levels[levels.len() - 1];
+
         let balanced = levels.windows(3).filter(|bounds| {
             let before = bounds[0];
             let after = count - bounds[1];
@@ -40,6 +43,7 @@ pub(super) fn order(graph: Adjacency) -> Vec<u32> {
             let after = count - bounds[1];
             separator as f64 / (before as f64 * after as f64)
         };
+
         match balanced.min_by(|a, b| cost(a).total_cmp(&cost(b))) {
             Some(&[begin, end, next]) => {
                 // A node without a neighbor in the next level separates nothing.
@@ -53,6 +57,7 @@ pub(super) fn order(graph: Adjacency) -> Vec<u32> {
         }
         order[first..].iter().for_each(|&node| marks[node as usize] = NONE);
     }
+
     order.reverse();
     order
 }
@@ -76,11 +81,13 @@ impl Search<'_> {
         let mark = self.mark;
         let marks = &mut self.marks[..];
         let nodes = &mut self.nodes[..];
+
         nodes[0] = start;
         marks[start as usize] = mark;
         self.levels.clear();
         let mut level = 0..0;
         let mut count = 1;
+
         while level.end < count {
             level = level.end..count;
             self.levels.push(level.start);
@@ -95,6 +102,7 @@ impl Search<'_> {
             }
         }
         self.levels.push(count);
+
         let degree = |node: &u32| {
             graph
                 .cols(*node as usize)

@@ -65,9 +65,11 @@ pub(super) fn column_counts(graph: &Permuted, parents: &[u32], widths: &[u32]) -
     let width = |node: usize| i64::from(widths[node]);
     let mut delta: Vec<i64> =
         (0..n).map(|node| width(node) * i64::from(first[node] == node as u32)).collect();
+
     let mut leaf_limit = vec![NONE; n];
     let mut last_leaf = vec![NONE; n];
     let mut sets: Vec<u32> = (0..n as u32).collect();
+
     for node in 0..n as u32 {
         let parent = parents[node as usize];
         if parent != NONE {
@@ -90,6 +92,7 @@ pub(super) fn column_counts(graph: &Permuted, parents: &[u32], widths: &[u32]) -
             sets[node as usize] = parent;
         }
     }
+
     for node in 0..n {
         if parents[node] != NONE {
             delta[parents[node] as usize] += delta[node];

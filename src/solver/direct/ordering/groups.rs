@@ -31,6 +31,7 @@ pub(super) fn find(rows: Adjacency) -> Option<(Graph, Graph)> {
     if n < MIN_ORDER {
         return None;
     }
+
     let groups = match BLOCK_SIZES.into_iter().find(|&size| has_blocks(rows, size)) {
         Some(size) => (0..n).map(|row| (row / size) as u32).collect(),
         None if may_have_equal_rows(rows) => equal_rows(rows),
@@ -40,6 +41,7 @@ pub(super) fn find(rows: Adjacency) -> Option<(Graph, Graph)> {
     if 4 * count > MAX_GROUP_QUARTERS * n {
         return None;
     }
+
     let members = Graph::from_edges(count, &groups, 0..n as u32);
     let mut marks = vec![NONE; count];
     let quotient = Graph::from_lists(count, |group, list| {

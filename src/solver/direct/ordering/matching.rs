@@ -51,6 +51,7 @@ fn search<'a>(rows: Rows<'a>, cancel: &CancelToken) -> Option<Search<'a>> {
         queue: BinaryHeap::new(),
         budget: MAX_PASSES.saturating_mul(rows.values().len()),
     };
+
     let mut unmatched = vec![];
     for row in 0..n as u32 {
         // Ties favor a free column, and then the diagonal, which preserves a symmetric pattern.
@@ -66,6 +67,7 @@ fn search<'a>(rows: Rows<'a>, cancel: &CancelToken) -> Option<Search<'a>> {
             _ => unmatched.push(row),
         }
     }
+
     for row in unmatched {
         search.augment(row)?;
         if cancel.is_cancelled() {
@@ -137,6 +139,7 @@ impl<'a> Search<'a> {
         let mut next = Some((start, 0));
         let mut shortest = INFINITE;
         let mut end = None;
+
         while let Some((row, offset)) = next.take() {
             self.budget = self.budget.checked_sub(self.rows.cols(row as usize).len())?;
             for entry in self.entries(row) {
@@ -164,11 +167,13 @@ impl<'a> Search<'a> {
                 next = row.map(|row| (row, distance - self.cost(self.row_entries[row as usize])));
             }
         }
+
         end?;
         while let Some((row, entry)) = end.map(|col| self.sources[col]) {
             end = (row != start).then(|| self.col(self.row_entries[row as usize]));
             self.assign(row, entry);
         }
+
         self.queue.clear();
         for col in self.reached.drain(..) {
             let distance = std::mem::replace(&mut self.distances[col], INFINITE);

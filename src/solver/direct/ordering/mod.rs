@@ -99,6 +99,7 @@ impl Ordering {
         let directed = quotient.as_ref().map_or(rows, Graph::lists);
         let (graph, stages) = symmetrize(directed, quotient.is_none().then_some(rows));
         let is_nearly_symmetric = graph.neighbors.len() <= directed.indices.len() + stages.len();
+
         let by_degree = if fill::has_no_fill(graph.lists()) {
             ((0..stages.len() as u32).collect(), 0.0)
         } else {
@@ -108,6 +109,7 @@ impl Ordering {
         let group_size = n as f64 / stages.len() as f64;
         let (order, parents) =
             candidates::best(&graph, &stages, by_degree, group_size, relative_cost, options)?;
+
         let this = Self {
             layout: Layout::Pairs,
             supernodes: vec![],

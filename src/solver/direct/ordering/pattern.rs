@@ -82,11 +82,13 @@ impl Ordering {
                 self.order.iter().flat_map(|&group| members.cols(group as usize)).copied().collect()
             }
         };
+
         let mut pattern = Pattern::without_rows(&self.supernodes, &order, self.layout);
         let Pattern { starts, nodes, parents, owners, stage_ends, .. } = &mut pattern;
         let mut ends = Vec::from_iter(
             starts.iter().zip(&self.supernodes).map(|(start, shape)| start + shape.width),
         );
+
         // The first supernode of each group that has been visited, and the last row of each list.
         let mut leaves = vec![NONE; widths.len()];
         let mut marks = vec![NONE; ends.len()];
@@ -113,6 +115,7 @@ impl Ordering {
                 stage_ends.push(owner + 1);
             }
         }
+
         for (at, shape) in self.supernodes.iter().enumerate() {
             assert!(
                 ends[at] == starts[at] + shape.width + shape.below,

@@ -26,6 +26,7 @@ pub(super) fn stages(rows: Adjacency) -> Vec<u32> {
     // The nodes whose component is incomplete. A lowlink is an index into this stack.
     let mut open = vec![];
     let mut path = vec![];
+
     for root in 0..rows.count() {
         let mut next = Some(root).filter(|_| stages[root] == NONE);
         loop {
@@ -57,5 +58,6 @@ pub(super) fn stages(rows: Adjacency) -> Vec<u32> {
             }
         }
     }
+
     stages
 }

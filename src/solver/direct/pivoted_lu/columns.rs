@@ -140,6 +140,7 @@ fn fill_bound(
         qr::column_counts_aat_scratch::<u32>(n, n),
     ]));
     let stack = MemStack::new(&mut memory);
+
     let mut tree = vec![0_u32; n];
     let mut postorder = vec![0_u32; n];
     let mut upper = vec![0_u32; n];
@@ -148,6 +149,7 @@ fn fill_bound(
     qr::postorder(&mut postorder, tree, stack);
     let rows = pattern(rows);
     qr::column_counts_ata(&mut upper, &mut first_cols, rows, Some(order), tree, &postorder, stack);
+
     let mut lower = vec![0_u32; n];
     for &col in first_cols.iter().filter(|&&col| (col as usize) < n) {
         lower[col as usize] += 1;
@@ -157,6 +159,7 @@ fn fill_bound(
             lower[parent] = lower[parent].saturating_add(lower[col].saturating_sub(1));
         }
     }
+
     let mut lower_entries = 0.0;
     let mut upper_entries = 0.0;
     let mut flops = 0.0;

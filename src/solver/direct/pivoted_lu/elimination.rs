@@ -86,6 +86,7 @@ impl PivotedLu {
     ) -> Result<(), KernelError> {
         let n = self.columns.count();
         let values = aligned_block::<W>(&mut workspace.values, P * n);
+
         self.factors.reset(n);
         let (row_scales, piece_scales) = self.factors.row_scales.split_at_mut(matrix.order());
         if self.scales_by_matching {
@@ -95,6 +96,7 @@ impl PivotedLu {
         for (scale, &origin) in piece_scales.iter_mut().zip(self.columns.origins()) {
             *scale = row_scales[origin as usize];
         }
+
         values.fill([0.0; W]);
         workspace.structure.reset(n);
         let mut panel = Panel::<P, W> {
@@ -103,6 +105,7 @@ impl PivotedLu {
             values: values.as_chunks_mut().0,
             structure: &mut workspace.structure,
         };
+
         kernel::vectorized(
             #[inline(always)]
             || {
@@ -198,6 +201,7 @@ impl<const P: usize, const W: usize> Panel<'_, P, W> {
         self.factors.pivot_rows.push(pivot_row);
         self.factors.inverse_pivots.extend(inverse);
         self.factors.steps[pivot_row as usize] = step as u32;
+
         for index in 0..self.structure.lower_rows.len() {
             let row = self.structure.lower_rows[index];
             if self.has_entry(row, lane) {
@@ -205,6 +209,7 @@ impl<const P: usize, const W: usize> Panel<'_, P, W> {
             }
         }
         self.factors.lower.end_column();
+
         for index in 0..self.structure.upper_rows.len() {
             let row = self.structure.upper_rows[index];
             if self.has_entry(row, lane) {
@@ -215,6 +220,7 @@ impl<const P: usize, const W: usize> Panel<'_, P, W> {
             }
         }
         self.factors.upper.end_column();
+
         self.apply(step);
         Ok(())
     }

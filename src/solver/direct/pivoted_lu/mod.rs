@@ -295,6 +295,7 @@ impl PivotedLu {
         if self.is_replayed {
             return Ok(());
         }
+
         let overhead = self.cost(0.0, 0.0).peak_bytes;
         let affordable = max_bytes.saturating_sub(overhead) / (4 + 8 * P as u64);
         let affordable = affordable.try_into().unwrap_or(usize::MAX);
@@ -307,6 +308,7 @@ impl PivotedLu {
                 let _ = triangle.values.try_reserve_exact(P * entries);
             }
         }
+
         self.eliminate::<P, W>(matrix, affordable, workspace, cancel)?;
         if is_first {
             for triangle in [&mut self.factors.lower, &mut self.factors.upper] {

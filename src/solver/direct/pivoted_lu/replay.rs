@@ -23,6 +23,7 @@ impl PivotedLu {
             &mut self.factors;
         let column = aligned_block::<P>(scratch, self.columns.count());
         column.fill([0.0; P]);
+
         for (step, &pivot_row) in pivot_rows.iter().enumerate() {
             for (row, value) in self.columns.entries(step, matrix.values().as_chunks().0) {
                 column[row] = value;
@@ -37,9 +38,11 @@ impl PivotedLu {
                     (0..P).for_each(|part| column[row][part] -= product[part]);
                 }
             }
+
             let pivot = std::mem::replace(&mut column[pivot_row as usize], [0.0; P]);
             let Some(inverse) = invert(pivot) else { return false };
             inverse_pivots.as_chunks_mut().0[step] = inverse;
+
             let range = lower.range(step);
             let values = &mut lower.values.as_chunks_mut::<P>().0[range.clone()];
             let mut largest = 0.0;
@@ -48,6 +51,7 @@ impl PivotedLu {
                 *value = lanes::product(inverse, entry);
                 largest = larger(largest, lanes::magnitude(*value) * row_scales[row as usize]);
             }
+
             if REPLAY_THRESHOLD * largest > row_scales[pivot_row as usize] || cancel.is_cancelled()
             {
                 return false;

@@ -305,6 +305,7 @@ impl StaticLu {
         if matrix.field() != self.field || matrix.real_order() != real_order {
             return None;
         }
+
         let lists = matrix.lists();
         let has_one_side = self.has_one_side();
         let known = self.placement.as_ref().filter(|placement| {
@@ -313,6 +314,7 @@ impl StaticLu {
         if known.is_some() {
             return known.cloned();
         }
+
         let stages = self.stages_of_places();
         let all = Entries { matrix, places: self.places.as_ref(), stages: &[] };
         // A kernel with one side ignores the upper triangle, so it would not notice the mirror image
@@ -320,6 +322,7 @@ impl StaticLu {
         if has_one_side && !stages.is_empty() {
             all.try_for_each(|_, row, col| (stages[row] >= stages[col]).then_some(()))?;
         }
+
         self.couplings = Couplings::find(all, &stages, self.pattern.stage_ends().len());
         with_kernel!(&mut self.kernel, kernel => kernel.place(Entries { stages: &stages, ..all }))?;
         let matched_entry =

@@ -37,6 +37,7 @@ fn scan<const P: usize>(matrix: MatrixView, cursors: &mut [u32]) -> Option<Asymm
                 || difference <= SYMMETRY_ROUNDING * diagonal_scale(matrix, entry)
         })
     };
+
     for row in 0..lists.count() {
         for entry in cursors[row] as usize..lists.pointers[row + 1] as usize {
             let col = lists.indices[entry] as usize;
@@ -83,6 +84,7 @@ mod tests {
     fn symmetry_matches_a_dense_comparison() {
         let rng = &mut TestRng::seeded(1);
         let mut counts = [0; 2];
+
         for round in 0..2_000 {
             let n = 1 + round % 7;
             let mut dense = vec![vec![0.0; n]; n];
@@ -99,12 +101,14 @@ mod tests {
                     triplets.add_triplet(row, col, value);
                 }
             }
+
             let expected = (0..n).all(|row| (0..n).all(|col| dense[row][col] == dense[col][row]));
             let matrix = triplets.to_csr();
             let found = is_symmetric(Rows::from_matrix(&matrix).into(), &mut vec![]);
             assert_eq!(found, expected, "{dense:?}");
             counts[usize::from(expected)] += 1;
         }
+
         assert!(counts.iter().all(|&count| count > 200));
     }
 }

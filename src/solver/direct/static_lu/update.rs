@@ -167,6 +167,7 @@ impl StaticLu {
             };
             changes.iter().map(term).collect()
         });
+
         let mut applied = terms.clone();
         match &mut self.kernel {
             Kernel::Scalars(kernel) => kernel.update(&mut applied)?,
@@ -174,6 +175,7 @@ impl StaticLu {
             Kernel::Real(kernel) => kernel.update(&mut applied)?,
             Kernel::Complex(_) => return None,
         }
+
         for (before, after) in terms.iter().zip(applied) {
             // This is the determinant before the term divided by the one after it.
             let ratio = Some(after.alpha / before.alpha).filter(|ratio| ratio.is_normal())?;

@@ -12,7 +12,7 @@ use crate::driver::settings::Settings;
 use crate::planner::{Costs, Plan};
 use crate::sparse::size::MatrixSize;
 use crate::sparse::{huge_pages, kernel};
-use crate::system::{Edits, Scope, System, Verdict};
+use crate::system::{Edits, ResidualVerdict, Scope, System};
 use crate::types::orientation::Orientation;
 use crate::types::outcome::Work;
 
@@ -268,27 +268,28 @@ impl DirectEngine {
         settings: &Settings,
         edited: Option<&[u32]>,
     ) -> u64 {
-        let demand = attempt.demand;
+        let requirements = attempt.requirements;
         let order = system.order();
-        if demand.is_routine(order) {
+        if requirements.is_routine(order) {
             system.build_slices();
         }
-        let needs_full_precision = demand.is_first || demand.goal.aim < 1.0;
+        let needs_full_precision = requirements.is_first || requirements.goal.aim < 1.0;
         let may_reuse_x = attempt.rung().may_reuse_x();
         let edited = edited
             .filter(|rows| may_reuse_x && rows.len() <= MIN_SPARSE_ROWS + order / SPARSE_DIVISOR);
-        let keeps_guess =
-            needs_full_precision && may_reuse_x && has_good_guess(system, demand.goal.tolerance);
+        let keeps_guess = needs_full_precision
+            && may_reuse_x
+            && has_good_guess(system, requirements.goal.tolerance);
         let mut refinement =
             if keeps_guess { Refinement::INITIAL } else { substitute(factor, system, edited) };
         self.last_solve =
             LastSolve { is_from_zero: !keeps_guess && edited.is_none(), refinement: None };
 
         let may_skip_refinement =
-            !needs_full_precision && !demand.goal.is_near_floor && !refinement.is_done;
+            !needs_full_precision && !requirements.goal.is_near_floor && !refinement.is_done;
         let is_accurate = may_skip_refinement
             && has_small_error(factor, system)
-            && system.judge(&demand.goal, Scope::Global) == Verdict::Solved;
+            && system.judge(&requirements.goal, Scope::Global) == ResidualVerdict::Solved;
         if !is_accurate && system.storage().b().iter().any(|b| *b != 0.0) {
             let left = attempt.iterations.left(settings.options.max_iterations);
             let max_steps =

@@ -15,7 +15,7 @@ use crate::driver::{Mode, Step};
 use crate::iterative::{EntryEdit, Method, Run, RunTarget};
 use crate::sparse::iterate::{Halt, Problem};
 use crate::sparse::kernel;
-use crate::system::{Edits, System, Verdict};
+use crate::system::{Edits, ResidualVerdict, System};
 use crate::types::memory_fault::MemoryFault;
 use crate::types::options::MethodName;
 use crate::types::outcome::{Progress, StopReason, Work};
@@ -83,7 +83,7 @@ enum Staleness {
 struct Rounds {
     finished: u32,
     /// The verdict on the last finished round.
-    verdict: Verdict,
+    verdict: ResidualVerdict,
     /// The number of rounds that have not reduced the norm as expected.
     strikes: u32,
     /// The norm with which the last round has started, unless the preconditioner was rebuilt since.
@@ -252,6 +252,7 @@ impl IterativeEngine {
             work += Work::from_entries(system.measure_cost().min(system.size().pass() as u64));
             attempt.end = self.start_round(system, attempt, settings, selector);
         }
+
         let mut progress = None;
         if let (Some(run), Some(method)) = (&mut self.run, &mut self.method) {
             let corrections = system.storage().corrections();
@@ -282,12 +283,14 @@ impl IterativeEngine {
                 }
             }
         }
+
         attempt.work += work.nonzeros;
         attempt.iterative_work += work.nonzeros;
         self.rounds.work += work.nonzeros;
         if self.is_running() {
             attempt.end = self.end_of_run(work, attempt.work);
         }
+
         progress.map_or(Step::Continued(work), |progress| {
             // The residual of a correction is that of `x` only if `x` was zero.
             let is_true_residual = progress.is_true_residual && self.rounds.is_from_zero;
@@ -327,9 +330,9 @@ impl IterativeEngine {
         selector: &Selector,
     ) -> Option<Result<(), Halt>> {
         let candidate = selector.iterative().expect("the rung has a method");
-        let goal = attempt.demand.goal;
+        let goal = attempt.requirements.goal;
         let is_first_round = self.rounds.finished == 0;
-        if attempt.demand.is_routine(system.order()) && candidate.is_single {
+        if attempt.requirements.is_routine(system.order()) && candidate.is_single {
             system.build_slices();
         }
         let mut measured = system.norms();
@@ -342,10 +345,11 @@ impl IterativeEngine {
         self.rounds.is_from_zero = is_first_round && system.x().iter().all(|x| *x == 0.0);
         self.rounds.work = 0;
         self.rounds.threshold = goal.threshold(&measured);
-        self.rounds.is_confirming = !is_first_round && self.rounds.verdict == Verdict::Solved;
+        self.rounds.is_confirming =
+            !is_first_round && self.rounds.verdict == ResidualVerdict::Solved;
         self.rounds.has_iterated = false;
 
-        let is_only_version = settings.mode != Mode::Live && attempt.demand.is_first;
+        let is_only_version = settings.mode != Mode::Live && attempt.requirements.is_first;
         let fraction = if is_only_version && is_first_round { 1.0 } else { TARGET_FRACTION };
         let has_alternative = attempt.may_factorize(settings);
         let mut target = RunTarget {
@@ -411,7 +415,7 @@ impl IterativeEngine {
     }
 
     /// Records the measured result of a round, which overrules the norm that the method has tracked.
-    pub(crate) fn finish_round(&mut self, verdict: Verdict, is_below_threshold: bool) {
+    pub(crate) fn finish_round(&mut self, verdict: ResidualVerdict, is_below_threshold: bool) {
         let rounds = &mut self.rounds;
         rounds.finished += 1;
         rounds.verdict = verdict;
@@ -461,7 +465,7 @@ impl Rounds {
             return false;
         }
         self.strikes += 1;
-        self.verdict == Verdict::AtFloor || self.strikes > MAX_STRIKES
+        self.verdict == ResidualVerdict::AtFloor || self.strikes > MAX_STRIKES
     }
 }
 
@@ -470,7 +474,7 @@ impl Rounds {
 fn masked_residual(
     system: &mut System,
     goal: &Goal,
-    verdict: Verdict,
+    verdict: ResidualVerdict,
     target: &mut RunTarget,
 ) -> Vec<f64> {
     let limits = system.row_limits(goal);
@@ -480,8 +484,11 @@ fn masked_residual(
         let limit = limit.max(goal.row_limit(storage.b()[row].abs())).min(goal.update_limit);
         let r = system.r()[row];
         // At the floor, the noise is all that is left to work on.
-        let floor =
-            if verdict == Verdict::AtFloor { 0.0 } else { storage.residual(row, system.x()).slack };
+        let floor = if verdict == ResidualVerdict::AtFloor {
+            0.0
+        } else {
+            storage.residual(row, system.x()).slack
+        };
         if r.abs() <= floor.max(MASK_FRACTION * limit.min(share)) {
             return 0.0;
         }

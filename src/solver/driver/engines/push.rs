@@ -77,7 +77,7 @@ impl PushEngine {
         let budget = alternative >> self.failures.min(MAX_HALVINGS);
         let entries_left = budget.saturating_sub(attempt.work) / PUSH_WEIGHT;
         let max_entries = entries_left.clamp(1, SLICE_ENTRIES / PUSH_WEIGHT);
-        let entries = self.queue.run(system, &attempt.demand.goal, b_norm, max_entries);
+        let entries = self.queue.run(system, &attempt.requirements.goal, b_norm, max_entries);
         if attempt.work == 0 {
             // A push counts as one iteration, and not against the limit of the method after it.
             attempt.iterations = IterationCount::after(attempt.iterations.total() + 1);

@@ -83,6 +83,7 @@ impl Driver {
         if is_tight && self.direct.current_factor().is_some() {
             return error;
         }
+
         // Without dominance, `A` may have tiny eigenvalues that no iteration detects.
         let was_dominant = self.selector.class().is_dominant;
         let is_suspect = !self.system.has_proof()
@@ -93,6 +94,7 @@ impl Driver {
         let needs_solve = is_doubtful(hidden);
         // An iterative solve for the error shrinks the hidden part with the residual.
         let needs_factor = is_doubtful(SAFETY_FACTOR * ERROR_TOLERANCE * hidden);
+
         let worth = if needs_factor {
             prediction::general_krylov(self.system.size())
         } else if is_suspect || order <= MAX_CHECKED_ORDER {

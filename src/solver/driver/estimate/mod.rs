@@ -11,7 +11,7 @@ use super::selection::Deviation;
 use super::{Driver, Settlement, TrackedBounds};
 use crate::diagnose::Singularity;
 use crate::sparse::kernel;
-use crate::system::{Scope, Verdict};
+use crate::system::{ResidualVerdict, Scope};
 use crate::types::error_bound::{Accuracy, BoundKind, ErrorBound};
 use crate::types::outcome::Work;
 
@@ -65,7 +65,8 @@ impl Driver {
             let relative = gap / self.residual_threshold().max(f64::MIN_POSITIVE);
             self.activity.residual_gap = self.activity.residual_gap.max(relative);
             if self.is_settled()
-                && self.system.judge(&self.attempt.demand.goal, Scope::Local) != Verdict::Solved
+                && self.system.judge(&self.attempt.requirements.goal, Scope::Local)
+                    != ResidualVerdict::Solved
             {
                 self.restart();
             }
@@ -130,6 +131,7 @@ impl Driver {
         if self.is_solving() {
             return Accuracy::from_bound(self.bound_while_solving());
         }
+
         let FinalBound { bound, sensitivity } = self.final_bound();
         let singularity = self.singularity();
         let is_balanced = singularity.undetermined.iter().all(|part| part.is_balanced());
@@ -141,6 +143,7 @@ impl Driver {
         } else {
             Accuracy::accuracy_warning(bound.relative.unwrap_or(f64::INFINITY), sensitivity)
         };
+
         let threshold = self.options().tolerance * self.b_norm();
         let accuracy = Accuracy {
             error_bound: bound,
@@ -172,7 +175,7 @@ impl Driver {
     /// An estimate needs an `‖A⁻¹‖` that is known for this matrix, or for one close to it.
     fn bound_while_solving(&mut self) -> ErrorBound {
         let is_known = self.is_live()
-            && !self.attempt.demand.is_first
+            && !self.attempt.requirements.is_first
             && self.surrogate.is_none()
             && self.selector.deviation() < Deviation::Exhausted
             && !self.backlog.has_entries();
@@ -180,7 +183,7 @@ impl Driver {
         if proven.kind != BoundKind::None || !is_known {
             return proven;
         }
-        let error = match self.attempt.demand.edited_entries {
+        let error = match self.attempt.requirements.edited_entries {
             0 => self.error_from_norm(),
             _ => self.error_from_condition(),
         };

@@ -32,6 +32,7 @@ pub(super) fn portfolio(analysis: &Analysis, rows: Rows, options: &Options) -> P
     let size = MatrixSize::from(rows);
     let is_weakly_dominant = class.is_dominant && dominance_gap(analysis) < STRONG_DOMINANCE_GAP;
     let shape = is_weakly_dominant.then(|| Shape::new(rows));
+
     let mut candidates = if size.order > MAX_ALWAYS_DIRECT_ORDER {
         specialized_methods(analysis, rows, class, shape)
     } else {
@@ -41,6 +42,7 @@ pub(super) fn portfolio(analysis: &Analysis, rows: Rows, options: &Options) -> P
     // The sort is stable, so it keeps the order of preference among equal costs.
     candidates.sort_by(|a, b| a.work.total_cmp(&b.work));
     candidates.extend(general_methods(size, class));
+
     if let Some(requested) = options.preconditioner {
         use_preconditioner(&mut candidates, requested, class);
     }
@@ -50,6 +52,7 @@ pub(super) fn portfolio(analysis: &Analysis, rows: Rows, options: &Options) -> P
         let none = PreconditionerName::None;
         candidates.push(Candidate::new(MethodName::GaussSeidel, none, reason, f64::INFINITY));
     }
+
     Portfolio {
         factor_cost: shape.and_then(Shape::factor_cost),
         candidates: candidates.into(),
@@ -68,11 +71,15 @@ pub(super) fn for_dominant(profile: Profile, rows: Rows, options: &Options) -> O
     {
         return None;
     }
-    let class = MatrixClass::strictly_dominant(match analysis::is_symmetric(rows) {
-        true if profile.has_positive_diagonal => SymmetryClass::SymmetricPositiveDiagonal,
-        true => SymmetryClass::Symmetric,
-        false => SymmetryClass::General,
-    });
+
+    let symmetry = if !analysis::is_symmetric(rows) {
+        SymmetryClass::General
+    } else if profile.has_positive_diagonal {
+        SymmetryClass::SymmetricPositiveDiagonal
+    } else {
+        SymmetryClass::Symmetric
+    };
+    let class = MatrixClass::strictly_dominant(symmetry);
     Some(Portfolio {
         candidates: [relaxation(profile.dominance_gap, rows.into(), class)].into(),
         is_partial: true,
@@ -100,6 +107,7 @@ fn specialized_methods(
     let gap = dominance_gap(analysis);
     let krylov = if class.may_be_definite() { MethodName::Cg } else { MethodName::Bicgstab };
     let mut candidates = vec![];
+
     if gap >= STRONG_DOMINANCE_GAP {
         let work = prediction::relaxation(size);
         candidates.push(relaxation(gap, size, class));
@@ -118,6 +126,7 @@ fn specialized_methods(
         let work = shape.incomplete_factor();
         candidates.push(Candidate::new(krylov, PreconditionerName::Ilu, reason, work));
     }
+
     if suits_multigrid(analysis, rows, class) {
         let reason = "the matrix has a positive diagonal and mostly negative off-diagonal entries, so \
                       multigrid is predicted to be fastest";
@@ -203,6 +212,7 @@ fn direct_reason(analysis: &Analysis, class: MatrixClass) -> String {
     if n <= MAX_ALWAYS_DIRECT_ORDER {
         return format!("the system is small (n = {n}), so a factorization is fastest");
     }
+
     let description = match (class.symmetry, &analysis.definiteness) {
         (SymmetryClass::SymmetricPositiveDiagonal, _) => {
             "the matrix is symmetric with a positive diagonal".to_owned()
@@ -225,6 +235,7 @@ fn direct_reason(analysis: &Analysis, class: MatrixClass) -> String {
             "the matrix is nonsymmetric and not strongly diagonally dominant".to_owned()
         }
     };
+
     let factorization = if class.is_symmetric() { "LDLᵀ" } else { "LU" };
     format!(
         "{description}, so an {factorization} factorization is tried unless its predicted fill-in \

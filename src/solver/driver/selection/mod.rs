@@ -196,6 +196,7 @@ impl Selector {
         let candidates = &mut self.portfolio.candidates;
         let Some(failed) = candidates.front().cloned() else { return };
         let ilu = PreconditionerName::Ilu;
+
         match reason {
             Some(StopReason::Unsuitable { preconditioner, .. })
                 if *preconditioner == ilu && options.preconditioner != Some(ilu) =>

@@ -76,6 +76,7 @@ fn validate_method(analysis: &Analysis, rows: Rows, options: &Options) -> Result
         MethodName::Cg | MethodName::Bicgstab | MethodName::Gmres => false,
         MethodName::Direct | MethodName::Hybrid => false,
     };
+
     let is_supported = match preconditioner {
         PreconditionerName::None => true,
         PreconditionerName::Jacobi => method != MethodName::Direct,
@@ -86,6 +87,7 @@ fn validate_method(analysis: &Analysis, rows: Rows, options: &Options) -> Result
     if !is_supported {
         return Err(MethodError::UnsupportedPreconditioner { method, preconditioner });
     }
+
     if method == MethodName::Cg {
         validate_cg(analysis, rows)?;
     }
@@ -118,6 +120,7 @@ fn validate_relaxation(
     if suitability.verdict == Verdict::Impossible {
         return wrong_class(suitability.reason.clone());
     }
+
     let Definiteness::RefutedByDiagonal { row, value } = analysis.definiteness else {
         return Ok(());
     };
@@ -125,6 +128,7 @@ fn validate_relaxation(
     if is_h_matrix || !analysis.symmetry.values {
         return Ok(());
     }
+
     let limits = SearchLimits {
         max_entries: MAX_REFUTATION_PRODUCTS * rows.values().len() as u64,
         max_memory_bytes: options.max_memory_bytes,

@@ -102,6 +102,7 @@ impl Setup {
             work = preparation.work;
             preparation.description
         };
+
         let output = match self {
             Self::Method(spec) => {
                 let result = Method::build(spec, problem);
@@ -127,6 +128,7 @@ impl Setup {
                 )
             }
         };
+
         SetupResult { output, work }
     }
 }

@@ -109,10 +109,12 @@ impl IncompleteFactor {
         // `col`.
         let mut row_values = vec![0.0; n];
         let mut stamps = vec![u32::MAX; n];
+
         for i in 0..n {
             if is_scattered {
                 factor.prefetch_rows(rows, i);
             }
+
             let (cols, values) = rows.row(i);
             let mut largest = 0.0_f64;
             for (&col, &value) in cols.iter().zip(values) {
@@ -123,6 +125,7 @@ impl IncompleteFactor {
             if stamps[i] != i as u32 {
                 return Err(PivotError { row: i, value: 0.0 });
             }
+
             row_values[i] += shift * row_values[i];
             factor.eliminate(i, cols, &mut row_values, &stamps);
             let pivot = row_values[i];
@@ -135,6 +138,7 @@ impl IncompleteFactor {
             }
             factor.push_row(i, cols, &row_values, pivot);
         }
+
         factor.lower.pad();
         factor.upper.pad();
         Ok(factor)
@@ -407,10 +411,14 @@ mod tests {
 
     /// Asserts that ILU(0) is exact on a pattern that causes no fill-in.
     fn check_exact(n: usize, has_entry: impl Fn(usize, usize) -> bool) {
-        let entry = |i: usize, j: usize| match i == j {
-            true => 4.0 * n as f64,
-            false if has_entry(i, j) => 1.0 + ((3 * i + 5 * j) % 7) as f64 / 3.0,
-            false => 0.0,
+        let entry = |i: usize, j: usize| {
+            if i == j {
+                4.0 * n as f64
+            } else if has_entry(i, j) {
+                1.0 + ((3 * i + 5 * j) % 7) as f64 / 3.0
+            } else {
+                0.0
+            }
         };
         let values = (0..n * n).map(|k| entry(k / n, k % n)).collect();
         let b: Vec<f64> = (0..n).map(|i| 1.0 + i as f64).collect();

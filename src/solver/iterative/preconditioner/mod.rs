@@ -58,10 +58,12 @@ impl Preconditioner {
         let vectors_bytes = work_vector_count(method, name) * 8 * problem.order() as u64;
         let preparation_for =
             |description: &str, work| Preparation { description: description.to_owned(), work };
+
         // Multigrid reserves its memory incrementally.
         if name != PreconditionerName::Amg {
             spec.check_memory(vectors_bytes, problem)?;
         }
+
         match (name, method) {
             (PreconditionerName::None, _) => {
                 Ok((Self::Identity, preparation_for("no preconditioner", Work::default())))

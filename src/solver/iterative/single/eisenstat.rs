@@ -85,6 +85,7 @@ impl Eisenstat {
     pub(crate) fn new(problem: &Problem) -> Result<Self, SetupError> {
         let rows = problem.rows;
         let n = problem.order();
+
         let colors = greedy_colors(rows);
         let mut lengths = vec![[0; 2]; n];
         let mut sums = vec![0.0; n];
@@ -104,6 +105,7 @@ impl Eisenstat {
         if !is_proper {
             return Err(SetupError::Pattern);
         }
+
         let class = |length: u32| {
             length.min(LOG_CLASS_OFFSET + (length | 1).ilog2()).min(LENGTH_CLASSES - 1)
         };
@@ -113,6 +115,7 @@ impl Eisenstat {
         });
         let layout = Layout::new(keys.collect(), |_| ());
         let matrix = SlicedMatrix::new(problem, layout, |row| lengths[row], RESERVED_VECTORS)?;
+
         let mut labels = floating::component_roots(rows);
         let mut components = vec![];
         for row in 0..n {
@@ -125,6 +128,7 @@ impl Eisenstat {
             }
             components[labels[row] as usize].energy += sums[row];
         }
+
         let vectors = Vectors::zeros(&matrix.layout);
         Ok(Self { matrix, labels, components, is_edited: true, vectors, square: 0.0, rho: 0.0 })
     }
@@ -171,10 +175,12 @@ impl Eisenstat {
             self.square = 0.0;
             return self.load(residual, norm, None);
         }
+
         let matrix = &self.matrix;
         let r = &mut self.vectors.r[..];
         matrix.layout.load(residual, norm, r);
         self.vectors.d.fill([0.0; LANES]);
+
         let square = Simd::run(
             #[inline(always)]
             move |simd| {
@@ -187,6 +193,7 @@ impl Eisenstat {
                 total(square)
             },
         );
+
         let growth = last_norm
             .map(|last_norm| last_norm / norm)
             .filter(|growth| square <= MAX_DRIFT * growth * growth * self.square);

@@ -84,6 +84,7 @@ impl Layout {
         for &key in &keys {
             next[key as usize] += 1;
         }
+
         let mut len = LANES;
         let mut ranges = vec![];
         for group in next.chunks_mut(GROUP_KEYS as usize) {
@@ -95,11 +96,13 @@ impl Layout {
             }
             len = len.next_multiple_of(LANES);
         }
+
         let mut rows = huge_pages::filled(u32::MAX, len);
         for (row, &key) in keys.iter().enumerate() {
             rows[next[key as usize]] = row as u32;
             next[key as usize] += 1;
         }
+
         for range in ranges {
             arrange(&mut rows[range.clone()]);
             range.for_each(|position| keys[rows[position] as usize] = position as u32);
@@ -200,6 +203,7 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
             let parts = ranges[layout.block(row)].iter_mut().zip(lengths(row));
             parts.for_each(|(range, length)| range.end = range.end.max(length));
         }
+
         // Slice 0 receives the diagonal entries, which saves a branch.
         let mut len = 1;
         for part in 0..PARTS {
@@ -214,12 +218,14 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
         {
             return Err(SetupError::Memory);
         }
+
         let mut slices = huge_pages::filled(Slice::default(), len as usize);
         let mut diagonal = huge_pages::filled([1.0; LANES], blocks);
         layout.scale = kernel::power_of_two_below(kernel::max_abs(rows.values()));
         let positions = &layout.positions[..];
         let factor = layout.scale.recip();
         let all = &mut slices[..];
+
         rows.for_each_row(0..rows.count(), |row, cols, values| {
             let own = positions[row];
             let block = own as usize / LANES;
@@ -238,6 +244,7 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
             }
             diagonal[block][lane] = std::mem::take(&mut all[0].values[lane]);
         });
+
         let is_in_range = diagonal.as_flattened().iter().all(|value| value.abs() >= RANGE.recip());
         if !is_in_range {
             return Err(SetupError::Range);
@@ -260,10 +267,12 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
         let value = (value / scale) as f32;
         let block = own as usize / LANES;
         let lane = own as usize % LANES;
+
         if row == col {
             self.diagonal[block][lane] = value;
             return (RANGE.recip()..RANGE).contains(&value.abs());
         }
+
         let range = &mut self.ranges[block][usize::from(position > own).min(PARTS - 1)];
         let old = range.start as usize..range.end as usize;
         let slices = &mut self.slices[old.clone()];
@@ -271,6 +280,7 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
         let mut nearby = index.saturating_sub(1)..slices.len().min(index + NEARBY_SLICES);
         let found = nearby.find(|&at| slices[at].positions[lane] == position);
         let col_of = |slice: &Slice| rows[slice.positions[lane] as usize];
+
         match found.map_or_else(|| slices.binary_search_by_key(&(col as u32), col_of), Ok) {
             Ok(index) => slices[index].values[lane] = value,
             Err(index) => {

@@ -78,6 +78,7 @@ impl Sweeps {
         for &col in rows.indices() {
             readers[col as usize] = readers[col as usize].saturating_add(1);
         }
+
         let length = |row: usize| rows.pointers()[row + 1] - rows.pointers()[row] - 1;
         let group = |row: usize| u32::from(length(row) > 0) * (1 + u32::from(readers[row] == 1));
         let class = |length: u32| {
@@ -85,6 +86,7 @@ impl Sweeps {
         };
         let keys = (0..n).map(|row| group(row) * GROUP_KEYS + class(length(row)));
         let layout = Layout::new(keys.collect(), separate_neighbors);
+
         let blocks_in_group = |wanted: u32| {
             let first_rows = (1..).zip(layout.rows[LANES..].iter().step_by(LANES));
             first_rows
@@ -94,6 +96,7 @@ impl Sweeps {
         };
         let coupled = blocks_in_group(1);
         let unread = blocks_in_group(2);
+
         let matrix = SlicedMatrix::new(problem, layout, |row| [length(row)], Self::VECTORS)?;
         let b = matrix.layout.zeros();
         let d = matrix.layout.zeros();
@@ -205,6 +208,7 @@ impl Sweeps {
         self.used = HISTORY.min(self.used + 1);
         let Self { history, gram, coupled, schedule, d, .. } = self;
         let first = HISTORY - self.used;
+
         gram.rotate_left(1);
         for row in gram.iter_mut() {
             row.rotate_left(1);
@@ -214,10 +218,12 @@ impl Sweeps {
             gram[k][LAST] = product;
             gram[LAST][k] = product;
         }
+
         let weights = least_norm_weights(*gram, first);
         if first == LAST || !weights.iter().all(|weight| weight.is_finite()) {
             return;
         }
+
         let values: [_; HISTORY] =
             std::array::from_fn(|k| &history[k.max(first)].values[..coupled.len()]);
         let blocks = loaded(schedule).coupled.iter().flat_map(|stretch| stretch.blocks.clone());

@@ -154,6 +154,7 @@ fn sum_duplicates(mut rows: CompressedArrays) -> Result<CompressedArrays, Vec<Sy
     if rows.is_canonical() {
         return Ok(rows);
     }
+
     let mut scratch = vec![];
     let mut nnz = 0;
     for row in 0..rows.pointers.len() - 1 {
@@ -175,6 +176,7 @@ fn sum_duplicates(mut rows: CompressedArrays) -> Result<CompressedArrays, Vec<Sy
         // The row's range has already been read, so its pointer can be overwritten.
         rows.pointers[row] = row_start as u32;
     }
+
     *rows.pointers.last_mut().expect("there is always at least one row pointer") = nnz as u32;
     rows.indices.truncate(nnz);
     rows.values.truncate(nnz);

@@ -14,6 +14,7 @@ pub(crate) const MAX_EMPTY_ROWS: usize = 1_000_000;
 pub fn matrix_errors(rows: usize, cols: usize, arrays: &MatrixArrays) -> Vec<SystemError> {
     use SystemField as M;
     let mut errors = shape_errors(rows, cols);
+
     match arrays {
         MatrixArrays::CompressedRows { row_pointers, col_indices, values } => {
             let shape = CompressedShape { major_dim: rows, minor_dim: cols, major_name: "row" };
@@ -119,11 +120,13 @@ impl CompressedShape {
                 format!("{} pointers", pointers.len()),
             ));
         }
+
         if let Some(&first) = pointers.first()
             && first != 0
         {
             errors.push(SystemError::at(field, 0, "0".to_owned(), first.to_string()));
         }
+
         if let Some(position) = pointers.windows(2).position(|pair| pair[0] > pair[1]) {
             errors.push(SystemError::at(
                 field,
@@ -132,6 +135,7 @@ impl CompressedShape {
                 pointers[position + 1].to_string(),
             ));
         }
+
         if let Some(&last) = pointers.last()
             && last as usize != entries
         {

@@ -125,11 +125,13 @@ pub(crate) fn dots_and_square(vectors: &[Vec<f64>], w: &[f64]) -> (Vec<f64>, f64
         sums.push(chunk_sum(w.len(), |i| w[i] * w[i]));
         sums
     };
+
     let parts: Vec<Vec<f64>> = if !is_parallel(vectors.len() * w.len()) {
         w.chunks(CHUNK).enumerate().map(chunk).collect()
     } else {
         parallel::map(w.chunks(CHUNK).enumerate(), chunk)
     };
+
     let mut sums = vec![0.0; vectors.len() + 1];
     for part in parts {
         sums.iter_mut().zip(part).for_each(|(sum, part)| *sum += part);

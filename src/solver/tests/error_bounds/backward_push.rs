@@ -189,6 +189,7 @@ fn check_coverage(
     let mut failed = 0;
     let mut squares = 0.0;
     let mut expected_squares = 0.0;
+
     for seed in 0..seeds {
         let estimate = estimate(seed, &mut workspace);
         let error = exact::error(exact, estimate.value).to_f64();
@@ -200,12 +201,14 @@ fn check_coverage(
         squares += error * error;
         expected_squares += estimate.standard_error.powi(2);
     }
+
     // Allow four standard deviations of the binomial distribution.
     let mean = seeds as f64 * failure_probability;
     assert!(
         failed as f64 <= mean + 4.0 * mean.sqrt(),
         "the bound failed for {failed} of {seeds} seeds"
     );
+
     // The observed RMS error must match the reported standard error, which also shows that the
     // walks are unbiased.
     let ratio = (squares / expected_squares).sqrt();

@@ -45,6 +45,7 @@ fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
     let mut rng = ChaCha8Rng::seed_from_u64(3);
     let mut states = 0;
     let mut underestimates = 0;
+
     for _ in 0..systems {
         let mut a = random_matrix(&mut rng, is_symmetric);
         let n = a.len();
@@ -53,6 +54,7 @@ fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
         let Some(mut live) = with_estimate(&system, MethodName::Direct) else {
             continue;
         };
+
         for _ in 0..10 {
             // The update is not settled, so the error stems from the residuals of one to four rows.
             let mut update = Update::default();
@@ -79,6 +81,7 @@ fn count_underestimates(is_symmetric: bool, systems: usize) -> (u32, u32) {
             underestimates += u32::from(error > bound.absolute);
         }
     }
+
     (states, underestimates)
 }
 

@@ -89,6 +89,7 @@ fn entry_bound_holds_with_unsettled_updates() {
     let mut rng = ChaCha8Rng::seed_from_u64(5);
     let mut proven = 0;
     let mut pushed = 0;
+
     for _ in 0..150 {
         let system = random_system(&mut rng);
         let n = system.order();
@@ -117,6 +118,7 @@ fn entry_bound_holds_with_unsettled_updates() {
             assert_eq!(live.version(), version, "a query must not change the version");
         }
     }
+
     assert!(proven > 1_000 && pushed > 200, "{proven} bounds proven, {pushed} by backward push");
 }
 

@@ -38,6 +38,7 @@ impl Model {
         let mut matrix = vec![0.0; n * n];
         let row_scale = random_scale(rng, exponents);
         let b_scale = random_scale(rng, exponents);
+
         for i in 0..n {
             let row_scale =
                 if uniform(rng) < 0.1 { random_scale(rng, exponents) } else { row_scale };
@@ -53,6 +54,7 @@ impl Model {
             let decoupled_diagonal = if off_diagonal == 0.0 { row_scale } else { 0.0 };
             matrix[i * n + i] = sign * (off_diagonal / v[i] * (1.0 + gap) + decoupled_diagonal);
         }
+
         let b = (0..n).map(|_| uniform_signed(rng) * b_scale).collect();
         let mut model = Self { n, matrix, b, x: vec![0.0; n] };
         model.solve(rng);

@@ -31,6 +31,7 @@ fn check_warm_loops<T: Number>() {
         ("stages", Problem::random(rng, 300, triangular, 30.0)),
         ("partial pivoting", super::pivoting::cancelling_chain()),
     ];
+
     for (name, mut problem) in problems {
         let mut lu = Factorization::new(problem.matrix()).unwrap();
         let b = problem.right_hand_sides(rng, 11);
@@ -41,6 +42,7 @@ fn check_warm_loops<T: Number>() {
             problem.rescale(rng, spread);
             problem.values.clone()
         });
+
         let mut run = || {
             for values in [&original, &sequence[0], &sequence[1]] {
                 x.copy_from_slice(&b);
@@ -51,6 +53,7 @@ fn check_warm_loops<T: Number>() {
                 lu.solve_transpose_in_place(block).unwrap();
             }
         };
+
         run();
         let allocations = allocation_counter::measure(run);
         if name == "large fronts" && dense_products_allocate() {

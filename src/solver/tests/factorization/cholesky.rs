@@ -233,14 +233,17 @@ fn unmirrored_zero_of_an_earlier_matrix_does_not_hide_a_later_entry() {
         }
         problem
     };
+
     let options = &Options::default();
     let cancel = &CancelToken::new();
+
     for (links, zero) in
         [2, 40].into_iter().flat_map(|links| [(links, (0, 60, 0.0)), (links, (60, 0, 0.0))])
     {
         let block = definite(rng, 60, links);
         let earlier = with_entries(&block, &[zero]);
         let later = with_entries(&block, &[(0, 60, 1.0), (60, 0, 1.0)]);
+
         let cache = FactorizationCache::new(u64::MAX);
         for problem in [&earlier, &later] {
             let cached = cache.cholesky(problem.matrix(), &EliminationOrder::Auto, options, cancel);

@@ -40,9 +40,11 @@ fn check_inverse<T: Number>(
         let error = (found.into() - inverse[row][col]).norm();
         assert!(error <= 1e-9 * largest * largest, "({row}, {col}): {error:e} of {largest:e}");
     };
+
     let diagonal = lu.inverse_diagonal_with(options, cancel).unwrap();
     assert_eq!(diagonal.values.len(), problem.n);
     diagonal.values.iter().enumerate().for_each(|(row, &value)| check(value, row, row));
+
     let mut used_solves = diagonal.used_solves;
     for orientation in [Orientation::Normal, Orientation::Transposed] {
         let check = |value: T, row: usize, col: usize| match orientation {
@@ -58,6 +60,7 @@ fn check_inverse<T: Number>(
         matrix.iter().for_each(|(&value, (row, col))| check(value, row as usize, col as usize));
         used_solves |= selected.used_solves();
     }
+
     used_solves
 }
 

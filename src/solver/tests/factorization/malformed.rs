@@ -78,17 +78,20 @@ fn call_factorizations<T: Number>(rng: &mut TestRng, cache: &FactorizationCache)
         1 => MatrixRef::from_csc(*n, pointers, indices, values),
         _ => MatrixRef::from_coo(*n, indices, indices, values),
     };
+
     let options = &Options::default();
     let cancel = &CancelToken::new();
     let refine = [Refine::Auto, Refine::Extra, Refine::None][rng.below(3)];
     let orientation = [Orientation::Normal, Orientation::Transposed][rng.below(2)];
     let mut b = arrays.vector(rng);
     let mut x = if rng.below(4) == 0 { arrays.vector(rng) } else { b.clone() };
+
     let _ = slogdet(a.clone());
     let _ = cache.solve(a.clone(), &b, &mut x, refine, options, cancel);
     if let Ok(symbolic) = SymbolicFactorization::analyze(a.clone()) {
         let _ = symbolic.factorize(&arrays.vector(rng));
     }
+
     let Ok(mut lu) = Factorization::new(a) else { return false };
     let mut new = Arrays { n: *n, pointers: vec![0], indices: vec![], values: values.clone() };
     new.damage(rng);
@@ -114,14 +117,17 @@ fn call_cholesky(rng: &mut TestRng, cache: &FactorizationCache) -> bool {
     }
     let a = MatrixRef::from_csr(arrays.n, &arrays.pointers, &arrays.indices, &arrays.values);
     let a = a.symmetric_from([Triangle::Lower, Triangle::Upper][rng.below(2)]);
+
     let mut permutation = Vec::from_iter((0..arrays.n.min(100) as u32).rev());
     if rng.below(4) == 0 {
         replace_one(rng, &mut permutation, 5);
     }
     let orders = [EliminationOrder::Auto, EliminationOrder::Given(permutation.into())];
+
     let cancel = &CancelToken::new();
     let cached = cache.cholesky(a, &orders[rng.below(2)], &Options::default(), cancel);
     let Ok(mut cholesky) = cached.map(|cached| cached.value) else { return false };
+
     arrays.damage(rng);
     let _ = cholesky.refactorize(&arrays.values);
     let b = arrays.vector(rng);

@@ -4,7 +4,7 @@ use super::problem::Problem;
 use crate::tests::oracle::TestRng;
 use crate::{
     CancelToken, Cholesky, EliminationOrder, ErrorKind, Factorization, FactorizationCache,
-    FactorizationOptions, Matrix, Orientation,
+    FactorizationOptions, Matrix, Orientation, Refine, SolveOptions,
 };
 
 fn natural() -> FactorizationOptions {
@@ -108,4 +108,26 @@ fn exactly_singular_or_indefinite_matrix_is_rejected_even_so() {
             .unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Indefinite);
     }
+}
+
+#[test]
+fn unchecked_solve_with_an_inaccurate_factor_is_refined() {
+    // The first pivot is small enough to cost eight digits, but passes the test.
+    let problem = Problem {
+        n: 2,
+        rows: vec![0, 0, 1, 1],
+        cols: vec![0, 1, 0, 1],
+        values: vec![1.3e-9, 0.7, 0.9, 1.1],
+    };
+    let lu = Factorization::new(problem.matrix()).unwrap();
+    let options = SolveOptions { refine: Refine::None, ..SolveOptions::default() };
+
+    let b = [0.3, 1.7];
+    let mut x = b;
+    lu.solve_in_place_with(&mut x, options).unwrap();
+    assert!(problem.backward_error(Orientation::Normal, &b, &x) < 1e-14);
+
+    let mut x = [f64::NAN, 1.0];
+    lu.solve_in_place_with(&mut x, options).unwrap();
+    assert!(x[0].is_nan());
 }

@@ -43,9 +43,11 @@ fn check<T: Number>(factor: &mut Factor, problem: &Problem<T>, rng: &mut TestRng
     let field = if size_of::<T>() == 8 { Field::Real } else { Field::Complex };
     let view =
         MatrixView::new(SquarePattern::of(&matrix), bytemuck::cast_slice(matrix.data()), field);
+
     factor.invalidate();
     let steps =
         factor.complete(view, &mut FactorWorkspace::default(), &CancelToken::new()).unwrap();
+
     let b = problem.right_hand_sides(rng, 1);
     for orientation in [Orientation::Normal, Orientation::Transposed] {
         // A transposed solve is one with the conjugate transpose.
@@ -55,6 +57,7 @@ fn check<T: Number>(factor: &mut Factor, problem: &Problem<T>, rng: &mut TestRng
                 parts.iter_mut().skip(1).step_by(2).for_each(|part| *part = -*part);
             }
         };
+
         let mut x = b.clone();
         conjugate(&mut x);
         let parts: &mut [f64] = bytemuck::cast_slice_mut(&mut x);
@@ -62,6 +65,7 @@ fn check<T: Number>(factor: &mut Factor, problem: &Problem<T>, rng: &mut TestRng
         factor.solve::<1>(parts.as_chunks_mut().0, orientation);
         factor.solve(&mut block, orientation);
         assert!(block.iter().zip(&*parts).all(|(row, &part)| row[..3] == [part, -2.0 * part, 0.0]));
+
         conjugate(&mut x);
         let error = problem.backward_error(orientation, &b, &x);
         assert!(error < 1e-10, "{error:e}");

@@ -2,6 +2,7 @@
 
 use proptest::prelude::*;
 
+use super::problem::Problem;
 use crate::{Factorization, Matrix, Orientation, SolveOptions};
 
 const ORDER: usize = 1_000;
@@ -38,4 +39,17 @@ proptest! {
         prop_assert_eq!(report.refinements, 0);
         prop_assert!(report.backward_error <= Some(1e-14));
     }
+}
+
+#[test]
+fn solution_that_is_tiny_as_a_whole_is_still_refined() {
+    // The first pivot costs eight digits.
+    let values = [1.3e-9, 0.7, 0.9, 1.1].map(|value| 1e300 * value);
+    let problem =
+        Problem { n: 2, rows: vec![0, 0, 1, 1], cols: vec![0, 1, 0, 1], values: values.to_vec() };
+    let b = [300.0, 1_700.0];
+
+    let mut x = b;
+    Factorization::new(problem.matrix()).unwrap().solve_in_place(&mut x).unwrap();
+    assert!(problem.backward_error(Orientation::Normal, &b, &x) < 1e-13);
 }

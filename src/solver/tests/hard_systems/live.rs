@@ -53,6 +53,7 @@ impl Grid {
         let old_a = self.a.clone();
         let old_b = self.b.clone();
         let bus = rng.below(self.b.len());
+
         match rng.below(6) {
             0 | 1 => {
                 let line = rng.below(self.lines.len());
@@ -75,6 +76,7 @@ impl Grid {
             }
             _ => self.b[bus] += rng.integer(8) / 8.0,
         }
+
         self.a = self.matrix();
         let mut update = Update::default();
         for row in 0..self.b.len() {
@@ -111,6 +113,7 @@ fn compare_with_cold(live: &mut Solver, a: &Dense, b: &[f64], context: &str) -> 
     let cold = solve(system_from_dense(a, b.to_vec()), Options::default());
     let is_solved = matches!(cold.outcome, Outcome::Converged { .. });
     assert_eq!(live.is_settled(), is_solved, "{context}, {:?}", cold.outcome);
+
     let summarize = |parts: &[crate::Undetermined]| {
         let parts = parts.iter();
         let parts =
@@ -118,6 +121,7 @@ fn compare_with_cold(live: &mut Solver, a: &Dense, b: &[f64], context: &str) -> 
         parts.collect::<Vec<_>>()
     };
     assert_eq!(summarize(&undetermined(live)), summarize(&cold.undetermined), "{context}");
+
     if is_solved {
         let bound = live.error_bound().absolute;
         assert!(

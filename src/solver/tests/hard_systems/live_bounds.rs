@@ -69,15 +69,18 @@ fn check(
     let mut b: Vec<f64> = (0..n).map(|_| rng.integer(8) / 8.0).collect();
     let options = Options { method, ..Options::default() };
     let mut live = live_solve(&a, &b, options.clone());
+
     for round in 0..8 {
         let update = random_update(&mut rng, &mut a, &mut b, is_symmetric);
         live.apply(&update).unwrap();
         drop(settle(&mut live));
+
         let context = format!("{method}, symmetric {is_symmetric}, seed {seed}, round {round}");
         let cold = super::solve(system_from_dense(&a, b.clone()), options.clone());
         if !live.is_settled() || !cold.error_bound.is_finite() {
             continue;
         }
+
         let bound = live.error_bound();
         assert_ne!(
             bound.kind,

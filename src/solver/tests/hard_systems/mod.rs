@@ -203,6 +203,7 @@ fn tree_potentials(lines: &[(usize, f64)], ground: f64, b: &[f64]) -> Vec<f64> {
 fn iterative_bounds_hold_with_huge_conductances() {
     let mut solved = 0;
     let mut tight = 0;
+
     for seed in 0..150 {
         let mut rng = TestRng::seeded(8_000 + seed);
         let n = 201 + rng.below(40);
@@ -221,12 +222,14 @@ fn iterative_bounds_hold_with_huge_conductances() {
         a[0][0] += ground;
         let mut b: Vec<f64> = (0..n).map(|_| rng.integer(8) / 8.0).collect();
         b[0] += if is_pinned { switch_conductance } else { 0.0 };
+
         let method = [MethodName::Cg, MethodName::Bicgstab, MethodName::Gmres][seed as usize % 3];
         let options = Options { method, max_iterations: 1_000, ..Default::default() };
         let result = solve(system_from_dense(&a, b.clone()), options);
         if !matches!(result.outcome, Outcome::Converged { .. }) {
             continue;
         }
+
         let exact = tree_potentials(&lines, ground, &b);
         let error =
             result.x.iter().zip(&exact).map(|(x, exact)| (x - exact).abs()).fold(0.0, f64::max);
@@ -240,6 +243,7 @@ fn iterative_bounds_hold_with_huge_conductances() {
         solved += 1;
         tight += u32::from(result.error_bound <= 1e-3 * max_abs(&exact));
     }
+
     assert!(solved > 30 && tight > 20, "{solved} solved, {tight} with a tight bound");
 }
 
@@ -429,6 +433,7 @@ fn known_matrices_report_each_undetermined_part() {
             assert_eq!(reported, expected, "{a:?}");
         }
     };
+
     check(&[&[2.0, 1.0], &[1.0, 1.0]], &[]);
     check(&[&[1.0, 2.0, 3.0], &[4.0, 5.0, 6.0], &[7.0, 8.0, 9.0]], &[&[0, 1, 2]]);
     let islands: [&[f64]; 4] = [
@@ -440,6 +445,7 @@ fn known_matrices_report_each_undetermined_part() {
     check(&islands, &[&[0, 1], &[2, 3]]);
     check(&[&[1.0, 1.0, 0.0], &[1.0, 1.0, 0.0], &[1.0, 0.0, 0.0]], &[&[2]]);
     check(&[&[0.0, 0.0], &[0.0, 0.0]], &[&[0], &[1]]);
+
     // Each diagonal entry is the rounded sum of the off-diagonal magnitudes in its row.
     let chain: [&[f64]; 3] = [
         &[1.1, -1.1, 0.0],
@@ -447,6 +453,7 @@ fn known_matrices_report_each_undetermined_part() {
         &[0.0, -1_000_000.278_2, 1_000_000.278_2],
     ];
     check(&chain, &[&[0, 1, 2]]);
+
     // A nearly singular matrix must not be reported as singular.
     check(&[&[1.0, 1.0], &[1.0, 1.0 + 1e-12]], &[]);
     let from_fn = |n: usize, entry: &dyn Fn(usize, usize) -> f64| -> Dense {

@@ -35,6 +35,7 @@ fn random_block(rng: &mut TestRng) -> Dense {
     let size = [5 + rng.below(60), 20 + rng.below(60), 3 + rng.below(6), 2 + rng.below(6)];
     let n = size.get(kind).copied().unwrap_or(1);
     let mut a = vec![vec![0.0; n]; n];
+
     match kind {
         0 | 1 => {
             (1..n).for_each(|bus| connect(&mut a, (bus, rng.below(bus)), rng.eighths()));

@@ -222,6 +222,7 @@ impl Session {
 fn random_updates_are_solved_with_delayed_setups() {
     let mut settled = 0;
     let mut stopped = 0;
+
     for seed in 20..26 {
         let mut rng = TestRng::seeded(seed);
         let system = dominant(20 + 2 * (seed - 20) as usize, &mut rng);
@@ -246,6 +247,7 @@ fn random_updates_are_solved_with_delayed_setups() {
             check_bound(&mut session.solver, &model, &context);
         }
     }
+
     assert!(settled > 1_200 && stopped < 250, "{settled} settled, {stopped} stopped");
 }
 

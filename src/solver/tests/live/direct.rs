@@ -64,6 +64,7 @@ fn shaped_matrix(shape: Shape, n: usize, symmetric: bool, indefinite: bool, seed
     let mut rng = TestRng::seeded(seed);
     let mut permutation: Vec<usize> = (0..n).collect();
     (1..n).for_each(|i| permutation.swap(i, rng.below(i + 1)));
+
     let mut dense = vec![vec![0.0; n]; n];
     for (a, b) in edges(shape, n, &mut rng) {
         let a = permutation[a];
@@ -79,6 +80,7 @@ fn shaped_matrix(shape: Shape, n: usize, symmetric: bool, indefinite: bool, seed
             dense[b][a] = rng.number();
         }
     }
+
     for (row, entries) in dense.iter_mut().enumerate() {
         let off_diagonal: f64 = entries.iter().map(|value| value.abs()).sum();
         let sign = if indefinite && rng.below(3) == 0 { -1.0 } else { 1.0 };
@@ -187,9 +189,11 @@ fn matrices_that_need_pivoting_are_solved() {
     // Without pivoting, the tiny diagonal entries cost about seven digits.
     let mut grid = shaped_matrix(Shape::Grid, 36, false, true, 11);
     (0..36).step_by(7).for_each(|row| grid[row][row] = 1e-7);
+
     for a in [swap, growing, grid] {
         let (mut solver, model) = start_direct(&with_random_b(&a, 11));
         check_close(&mut solver, &model.solution(), 1e-13);
+
         // Reach the same matrix by updating one that needs no pivoting.
         let mut shifted = a.clone();
         (0..a.len()).for_each(|row| shifted[row][row] = 10.0);

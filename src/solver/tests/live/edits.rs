@@ -111,6 +111,7 @@ fn invalid_update_changes_nothing() {
     let system = gallery::diagonally_dominant(50, 250, 5).unwrap();
     let (mut solver, mut model) = start(&system, Options::default());
     let before = solver.solution();
+
     let mut update = Update::new().add_b(3, 1.0).clone();
     update.edit_entry(4, 4, Change::Set(9.0), Some(model.entry(4, 4)));
     update.edit_entry(7, 9, Change::Set(2.0), None);
@@ -122,6 +123,7 @@ fn invalid_update_changes_nothing() {
     };
     let value = f64::INFINITY;
     let col = usize::MAX;
+
     for (invalid, field, index, error) in [
         (valid().set_b(50, 0.0), B, 1, EditError::RowOutOfRange { row: 50, order: 50 }),
         (valid().set_entry(0, col, 0.0), Entries, 2, EditError::ColOutOfRange { col, order: 50 }),
@@ -143,6 +145,7 @@ fn invalid_update_changes_nothing() {
         assert_eq!((solver.version(), solver.is_settled()), (0, true), "{error}");
         assert_eq!(solver.solution(), before, "{error}");
     }
+
     model.update(&mut solver, update);
     assert_same_system(&solver, &model);
 }

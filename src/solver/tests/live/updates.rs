@@ -12,6 +12,7 @@ fn random_updates_are_solved_or_give_typed_errors() {
     let mut settled = 0;
     let mut proven = 0;
     let mut stopped = 0;
+
     for seed in 0..6 {
         let mut rng = TestRng::seeded(seed);
         let system = dominant(20 + 4 * seed as usize, &mut rng);
@@ -32,6 +33,7 @@ fn random_updates_are_solved_or_give_typed_errors() {
             proven += usize::from(solver.error_bound().kind == BoundKind::Proven);
         }
     }
+
     assert!(
         settled > 2_000 && proven > 500 && stopped < 300,
         "{settled} settled, {proven} proven, {stopped} stopped"

@@ -79,6 +79,7 @@ fn invalid_definitions_name_their_element() {
     fn edge(definition: &mut NetworkDefinition) -> &mut Edge {
         &mut definition.edges.as_mut().unwrap()[1]
     }
+
     let damages: [(Damage, NetworkField, usize); 10] = [
         (
             |definition| definition.labels.as_mut().unwrap()[1] = "n0".into(),
@@ -99,6 +100,7 @@ fn invalid_definitions_name_their_element() {
             0,
         ),
     ];
+
     for (damage, field, index) in damages {
         let mut definition = two_lines().definition();
         damage(&mut definition);
@@ -135,12 +137,14 @@ fn matrix_system_takes_labels_outputs_and_limits() {
         Options::default(),
     )
     .unwrap();
+
     let labels = two_lines().definition().labels;
     solver
         .set_network(
             Network::new(NetworkDefinition { order: 2, labels, ..Default::default() }).unwrap(),
         )
         .unwrap();
+
     let mut update = Update::new().set_b(1, 4.0).clone();
     let mut later = Update::new();
     later.edit_b("n0", Change::Add(4.0), None);
@@ -149,6 +153,7 @@ fn matrix_system_takes_labels_outputs_and_limits() {
     later.set_limits("spread", Limits { min: None, max: Some(0.5) });
     update.merge(later);
     assert_eq!(solver.apply(&update), Ok(1));
+
     solver.settle().unwrap();
     let output = solver.outputs(&OutputSelection::Limited).unwrap().remove(0);
     assert!((output.value.unwrap() - 1.0).abs() <= output.error_bound && output.error_bound < 1e-6);

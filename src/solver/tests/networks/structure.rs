@@ -52,6 +52,7 @@ impl Graph {
             }
             update.remove_node(node);
         }
+
         let node = format!("n{}", random.below(2 * size));
         if !self.injections.contains_key(&node) {
             self.injections.insert(node.clone(), 0.0);
@@ -62,6 +63,7 @@ impl Graph {
             }
             update.add_node(node);
         }
+
         for name in (0..random.below(4)).map(|index| format!("{step}.{index}")) {
             let u = self.node(random);
             let v = self.node(random);
@@ -73,6 +75,7 @@ impl Graph {
             }
             self.edges.insert(name, (u, v, weight));
         }
+
         let node = self.node(random);
         let value = random.eighths();
         *self.injections.get_mut(&node).unwrap() += value;
@@ -97,11 +100,13 @@ impl Graph {
         }
         let x =
             oracle::dense_solution(&a, &Vec::from_iter(self.injections.values().copied())).unwrap();
+
         solver.settle().unwrap();
         for (label, expected) in self.injections.keys().zip(&x) {
             let (value, bound) = solver.entry(label.as_str()).unwrap();
             assert!((value - expected).abs() <= bound.absolute.min(1e-6) + 1e-13, "{label}");
         }
+
         let flows = solver.outputs(&OutputSelection::All).unwrap();
         assert_eq!(flows.len(), if self.has_edges { n + self.edges.len() } else { 0 });
         for (flow, (u, v, weight)) in

@@ -245,12 +245,14 @@ fn sensitivities_match_finite_differences() {
     let table = Table { offsets: vec![0.2, 0.0, -0.1, 0.0, 0.0, 0.3, 0.0], ..triangle() };
     let what_if = table.solver().what_if().unwrap();
     let found = what_if.sensitivities(&"e1".into(), 100, &CancelToken::new()).unwrap();
+
     let flow = |table: &Table| table.exact_flows().unwrap()[1].to_f64();
     let slope = |change: &dyn Fn(&mut Table)| {
         let mut changed = table.clone();
         change(&mut changed);
         (flow(&changed) - flow(&table)) / 1e-7
     };
+
     assert_eq!((found.b.len(), found.edges.len()), (5, 7));
     assert!(found.edges.is_sorted_by(|a, b| a.derivative.abs() >= b.derivative.abs()));
     for sensitivity in &found.b {
@@ -259,6 +261,7 @@ fn sensitivities_match_finite_differences() {
             (slope(&|table| table.injection[index] += 1e-7) - sensitivity.derivative).abs() < 1e-6
         );
     }
+
     for sensitivity in &found.edges {
         let index = number(&sensitivity.edge);
         let scale = |table: &mut Table| {
@@ -336,11 +339,13 @@ fn large_cases_are_refined_or_factorized() {
     loads.weights[20] = 0.0;
     loads.injection.iter_mut().for_each(|load| *load *= 1.1);
     lines.weights.iter_mut().step_by(2).for_each(|weight| *weight *= 2.0);
+
     let scaled = Update::new().set_b_range(0, &loads.injection).clone();
     let mut reinforced = Update::new();
     for (edge, &weight) in lines.weights.iter().enumerate() {
         reinforced.set_edge(edge, weight);
     }
+
     let cases = [scaled.clone().set_edge(20, 0.0).clone(), reinforced, scaled];
     let results = evaluate(&table.solver().what_if().unwrap(), &cases, &ALL);
     let methods = Vec::from_iter(results.iter().map(|result| result.method));
@@ -348,6 +353,7 @@ fn large_cases_are_refined_or_factorized() {
         methods,
         [CaseMethod::Refinement, CaseMethod::FromScratch, CaseMethod::Compensation]
     );
+
     for (result, after) in
         results.iter().zip([loads.clone(), lines, Table { injection: loads.injection, ..table }])
     {

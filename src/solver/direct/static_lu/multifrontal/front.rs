@@ -112,6 +112,7 @@ impl<'a, const P: usize> Front<'a, P> {
         let start = stack.len() - self.sides * P * 8 * tiles.len() * (tiles.len() + 1);
         let mut source = stack[start..].as_ptr();
         let values = self.values.as_mut_ptr();
+
         for plane in 0..self.sides * P {
             for (first, cols) in tiles.iter().enumerate() {
                 let rows = &tiles[first..];
@@ -136,6 +137,7 @@ impl<'a, const P: usize> Front<'a, P> {
                 }
             }
         }
+
         stack.truncate(start);
     }
 
@@ -195,6 +197,7 @@ impl<'a, const P: usize> Front<'a, P> {
             terms.resize(P * columns.len(), Term::default());
         }
         let terms = &mut terms[..P * columns.len()];
+
         for plane in 0..self.sides * P {
             let own = plane / P * P;
             let other = (self.sides - 1 - plane / P) * P;
@@ -207,6 +210,7 @@ impl<'a, const P: usize> Front<'a, P> {
                     terms[part] = ((own + part) * shape.len + column, multiples[part]);
                 }
             }
+
             let targets = array!(j < 4 => shape.column(plane, col + j));
             let mut row = col;
             let values = quads.as_mut_ptr().cast::<f64>();
@@ -241,6 +245,7 @@ impl<'a, const P: usize> Front<'a, P> {
         let start = shape.column(0, col);
         let height = shape.size - (col & !(shape.strip - 1));
         let index = |side, part, j| ((side * P + part) * shape.len + start + j * height + col) / 4;
+
         // The inverse pivots, and each side's first tile before its columns are divided by them.
         let mut inverses = [[0.0; P]; 4];
         let mut unscaled = [[[[0.0; 4]; P]; 4]; 2];
@@ -272,6 +277,7 @@ impl<'a, const P: usize> Front<'a, P> {
                 }
             }
         }
+
         for (side, stream) in streams[..sides].iter_mut().enumerate() {
             let panel = stream.split_off_mut(..P * panel_len(4 - first, 4 * (tiles - 1)));
             let mut output = panel.expect("the stream has room for every panel").as_mut_ptr();
@@ -329,6 +335,7 @@ impl<'a, const P: usize> Front<'a, P> {
             sources[plane] = source;
             later[plane] = rest;
         }
+
         let mut targets =
             later.into_iter().take(sides * P).enumerate().flat_map(|(plane, mut rest)| {
                 (strip.end..shape.size).step_by(WIDE_STRIP).map(move |first| {
@@ -343,6 +350,7 @@ impl<'a, const P: usize> Front<'a, P> {
                     }
                 })
             });
+
         let columns = &self.scratch.columns[..];
         let update = |target: &mut Strip, scaled: &mut [Vec<Quad>; 2]| {
             pivoting.check_cancelled()?;
@@ -370,6 +378,7 @@ impl<'a, const P: usize> Front<'a, P> {
             }
             Ok(())
         };
+
         if shape.size - strip.end < MIN_LARGE_ROWS as usize || parallel::current_num_threads() == 1
         {
             let scaled = &mut self.scratch.multiples;

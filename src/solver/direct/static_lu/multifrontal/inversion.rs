@@ -75,11 +75,13 @@ impl<const P: usize> Multifrontal<P> {
         let pattern = &*self.pattern;
         let (located, by_supernode) = self.locate(entries, 2);
         let first_children = self.first_children();
+
         let mut values = vec![0.0; entries.count()];
         let mut indices = vec![0; pattern.owners().len()];
         let mut stack = huge_pages::with_capacity(self.inversion_stack_len(&first_children));
         let mut buffer = huge_pages::filled(T::zeroed(), self.longest_list.pow(2));
         let mut factors = vec![T::zeroed(); 2 * BLOCK_WIDTH * self.longest_list];
+
         for at in (0..pattern.count()).rev() {
             let list = pattern.list(at);
             let front = &mut buffer[..list.len().pow(2)];
@@ -89,6 +91,7 @@ impl<const P: usize> Multifrontal<P> {
                     stack.truncate(start);
                 }
             }
+
             for end in (1..=pattern.width(at)).rev().step_by(BLOCK_WIDTH) {
                 if cancel.is_cancelled() {
                     return Err(KernelError::Cancelled);
@@ -96,6 +99,7 @@ impl<const P: usize> Multifrontal<P> {
                 let cols = end.saturating_sub(BLOCK_WIDTH)..end;
                 self.invert_columns(at, cols, scale, front, &mut factors);
             }
+
             number_nodes(list, &mut indices);
             for &id in by_supernode.lists().cols(at) {
                 let Located { entry, row, col, plane } = located[id as usize];
@@ -109,6 +113,7 @@ impl<const P: usize> Multifrontal<P> {
                 let parts: &[f64] = bytemuck::cast_slice(&front[index..=index]);
                 values[entry as usize] = parts[plane as usize % P];
             }
+
             if first_children[at] != NONE {
                 stack.extend_from_slice(front);
             }

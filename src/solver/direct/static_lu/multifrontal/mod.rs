@@ -26,7 +26,7 @@ use crate::sparse::huge_pages;
 
 use front::Shape;
 pub(crate) use tree::FrontWorkspace;
-use tree::{Demand, Task};
+use tree::{Task, WorkspaceSize};
 
 #[derive(Debug, Clone)]
 pub(super) struct Multifrontal<const P: usize> {
@@ -37,7 +37,7 @@ pub(super) struct Multifrontal<const P: usize> {
     relative: Vec<u32>,
     tasks: Vec<Task>,
     /// The memory of a factorization on one thread.
-    demand: Demand,
+    workspace_size: WorkspaceSize,
     longest_list: usize,
     /// The entries of `A` that belong to each supernode, and the index of each in its front.
     entries: Graph,
@@ -97,9 +97,10 @@ impl<const P: usize> Multifrontal<P> {
                 }
             }
         }
+
         Self {
             tasks: Task::plan(&pattern),
-            demand: Demand::of(&[Task::Sequence(0..pattern.count())], &pattern),
+            workspace_size: WorkspaceSize::of(&[Task::Sequence(0..pattern.count())], &pattern),
             longest_list: (0..pattern.count()).map(|at| pattern.list(at).len()).max().unwrap_or(0),
             pattern,
             offsets,
@@ -121,7 +122,7 @@ impl<const P: usize> Multifrontal<P> {
         let sides = self.sides() as u64;
         let indices = 12 * count as u64 + 4 * self.relative.len() as u64;
         let entries = 6 * sides * (nonzeros + self.pattern.owners().len() as u64);
-        let workspace = 8 * sides * P as u64 * Demand::of(&self.tasks, &self.pattern).peak;
+        let workspace = 8 * sides * P as u64 * WorkspaceSize::of(&self.tasks, &self.pattern).peak;
         (8 * sides * self.offsets[count] as u64 + indices + entries, workspace.max(2 * entries))
     }
 

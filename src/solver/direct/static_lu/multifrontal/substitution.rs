@@ -58,6 +58,7 @@ impl<const P: usize> Multifrontal<P> {
         let stream =
             self.streams[side as usize % self.sides()][..offsets[pattern.count()]].as_ptr();
         let x = x.as_mut_ptr();
+
         // SAFETY: the stream has all panels, `x` has a row for each node, and `gathered` has one for
         // each node of the list. The rows after a panel are a multiple of four.
         Simd::run(

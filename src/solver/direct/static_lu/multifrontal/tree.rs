@@ -67,7 +67,7 @@ impl Task {
 
 /// The memory of a worker, in values per plane.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Demand {
+pub(super) struct WorkspaceSize {
     /// The parent of each Schur complement on the stack, and the height of the stack with it.
     pending: Vec<(u32, u64)>,
     front: u64,
@@ -76,11 +76,11 @@ pub(super) struct Demand {
     pub peak: u64,
 }
 
-impl Demand {
+impl WorkspaceSize {
     pub(crate) fn of(tasks: &[Task], pattern: &Pattern) -> Self {
-        let mut demand = Self::default();
-        demand.add(tasks, pattern);
-        demand
+        let mut workspace_size = Self::default();
+        workspace_size.add(tasks, pattern);
+        workspace_size
     }
 
     fn add(&mut self, tasks: &[Task], pattern: &Pattern) {
@@ -127,16 +127,20 @@ pub(crate) struct FrontWorkspace {
 }
 
 impl FrontWorkspace {
-    /// Empties the stack, and makes room for `planes` times the `demand`.
-    fn prepare(&mut self, demand: &Demand, planes: usize) -> Result<(), KernelError> {
-        if self.stack.capacity() < planes * demand.stack as usize {
-            self.stack = allocate(planes * demand.stack as usize)?;
+    /// Empties the stack, and makes room for `planes` times the `workspace_size`.
+    fn prepare(
+        &mut self,
+        workspace_size: &WorkspaceSize,
+        planes: usize,
+    ) -> Result<(), KernelError> {
+        if self.stack.capacity() < planes * workspace_size.stack as usize {
+            self.stack = allocate(planes * workspace_size.stack as usize)?;
         }
         self.stack.clear();
         self.pending.clear();
 
         // The extra values let a front start at a cache line.
-        let front_len = planes * demand.front as usize + 8;
+        let front_len = planes * workspace_size.front as usize + 8;
         if self.front.len() < front_len {
             self.front = allocate(front_len)?;
         }
@@ -155,7 +159,7 @@ pub(super) fn factorize<const P: usize>(
     if kernel.tasks.len() > 1 && parallel::current_num_threads() > 1 {
         return worker.start(&kernel.tasks, &mut streams);
     }
-    worker.workspace.prepare(&kernel.demand, P * kernel.sides())?;
+    worker.workspace.prepare(&kernel.workspace_size, P * kernel.sides())?;
     worker.run(&[Task::Sequence(0..kernel.pattern.count())], &mut streams)
 }
 
@@ -171,7 +175,7 @@ struct Worker<'a, const P: usize> {
 impl<const P: usize> Worker<'_, P> {
     fn start(&mut self, tasks: &[Task], streams: &mut Streams) -> Result<(), KernelError> {
         self.workspace
-            .prepare(&Demand::of(tasks, &self.kernel.pattern), P * self.kernel.sides())?;
+            .prepare(&WorkspaceSize::of(tasks, &self.kernel.pattern), P * self.kernel.sides())?;
         self.run(tasks, streams)
     }
 

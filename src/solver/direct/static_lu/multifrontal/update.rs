@@ -36,6 +36,7 @@ impl Multifrontal<1> {
     fn climb<const SIDES: usize>(&mut self, simd: Simd, terms: &mut [RankOne]) -> Option<()> {
         let pattern = &*self.pattern;
         let mut spare = vec![];
+
         // The terms that have reached each supernode, with their vectors in its rows.
         let mut waiting = BTreeMap::<usize, Vec<(usize, [Vec<f64>; SIDES])>>::new();
         for (id, term) in terms.iter().enumerate() {
@@ -47,6 +48,7 @@ impl Multifrontal<1> {
             });
             waiting.entry(at).or_default().push((id, vectors));
         }
+
         while let Some((at, mut active)) = waiting.pop_first() {
             let width = pattern.width(at);
             let size = pattern.list(at).len();
@@ -63,6 +65,7 @@ impl Multifrontal<1> {
                 }
                 start += panel_len(cols.len(), size - cols.end);
             }
+
             if pattern.parents()[at] != NONE {
                 let parent = pattern.parents()[at] as usize;
                 let indices = &self.relative[pattern.range(at)];
@@ -110,6 +113,7 @@ fn update_panel<const SIDES: usize>(
             weights[side][i] = term.alpha * inverse * heads[SIDES - 1 - side][i];
         }
     }
+
     for side in 0..SIDES {
         let tiles =
             streams[side][start + panel_len(width, 0)..].as_chunks_mut().0.chunks_exact_mut(width);

@@ -53,10 +53,12 @@ impl<const B: usize> Simplicial<B> {
         let len = self.pattern.nodes().len();
         let factors = [self.side(Side::M), self.side(Side::L)];
         let mut targets = self.targets.iter().rev().map(|&target| target as usize);
+
         for column in (0..self.pattern.count()).rev() {
             if cancel.is_cancelled() {
                 return Err(KernelError::Cancelled);
             }
+
             let diagonal = self.pattern.range(column).start;
             let rows = diagonal + 1..self.pattern.range(column).end;
             for a in rows.clone().rev() {
@@ -73,6 +75,7 @@ impl<const B: usize> Simplicial<B> {
                     }
                 }
             }
+
             let mut block = array!(j < B => array!(i < B => scale * factors[0][diagonal][j][i]));
             for a in rows {
                 let mirrored = transpose(inverse[(SIDES - 1) * len + a]);

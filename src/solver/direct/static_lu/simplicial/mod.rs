@@ -96,15 +96,18 @@ impl<const B: usize> Simplicial<B> {
     fn find_targets(&self) -> Vec<u32> {
         let pattern = &*self.pattern;
         let mut targets = vec![0; self.target_count() as usize];
+
         // Where the targets of each column start, and the index of each row in the parent's list.
         let mut offsets = vec![targets.len(); pattern.count() + 1];
         let mut indices = vec![];
+
         for column in (0..pattern.count()).rev() {
             let rows = &pattern.list(column)[1..];
             offsets[column] = offsets[column + 1] - rows.len() * (rows.len() + 1) / 2;
             if rows.is_empty() {
                 continue;
             }
+
             let parent = pattern.parents()[column] as usize;
             let list = pattern.list(parent);
             let mut index = 0;
@@ -115,6 +118,7 @@ impl<const B: usize> Simplicial<B> {
                 }
                 index
             }));
+
             let mut next = offsets[column];
             for &b in &indices {
                 targets[next] = pattern.starts()[parent] + b as u32;
@@ -142,6 +146,7 @@ impl<const B: usize> Simplicial<B> {
             self.targets = Arc::new(self.find_targets());
             self.values = huge_pages::with_capacity(2 * len + 1);
         }
+
         self.values.clear();
         self.values.resize(2 * len + 1, [[0.0; B]; B]);
         let scalars = self.values.as_flattened_mut().as_flattened_mut();
@@ -154,6 +159,7 @@ impl<const B: usize> Simplicial<B> {
         for column in self.padded.iter().map(|&node| self.pattern.owners()[node as usize]) {
             self.values[self.pattern.starts()[column as usize] as usize][B - 1][B - 1] = 1.0;
         }
+
         Simd::run(
             #[inline(always)]
             |simd| {
@@ -203,6 +209,7 @@ impl<const B: usize> Simplicial<B> {
         let len = nodes.len();
         let values = self.values[..2 * len].as_mut_ptr();
         let mut target = self.targets.as_ptr();
+
         for ends in starts.windows(2) {
             let start = ends[0] as usize;
             let end = ends[1] as usize;
@@ -271,6 +278,7 @@ impl<const B: usize> Simplicial<B> {
         let nodes = self.pattern.nodes().as_ptr();
         let lower = self.side(side).as_ptr();
         let upper = self.side(side.other()).as_ptr();
+
         // Most columns are short, and as long as the next. With a constant length, they need no loop.
         macro_rules! sweep {
             ($kernel:ident, $values:ident, $columns:expr) => {{
@@ -287,6 +295,7 @@ impl<const B: usize> Simplicial<B> {
                 }
             )*};
         }
+
         // SAFETY: each side has one value per entry of the pattern, and `x` one per node.
         Simd::run(
             #[inline(always)]
@@ -309,6 +318,7 @@ impl<const B: usize> Simplicial<B> {
             self.is_symmetric = false;
             self.values.copy_within(..len, len);
         }
+
         let sides = 2 - usize::from(self.is_symmetric);
         let mut spare = vec![];
         for term in terms {
@@ -318,6 +328,7 @@ impl<const B: usize> Simplicial<B> {
             for (side, k) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
                 vectors[indices[k]][side][term.places[k] as usize % B] += term.vectors[side][k];
             }
+
             loop {
                 let range = pattern.range(column);
                 let heads = vectors[0];
@@ -339,6 +350,7 @@ impl<const B: usize> Simplicial<B> {
                         *entry = array!(j < B => array!(i < B => entry[j][i] + vector[side][i] * weights[j]));
                     }
                 }
+
                 if range.len() == 1 {
                     break;
                 }

@@ -103,6 +103,7 @@ impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
         budget.reserve(marker_bytes)?;
         let mut workspaces: Vec<Workspace<T>> =
             (0..threads).map(|_| Workspace::new(cols)).collect();
+
         let mut blocks: Vec<Block<T>> = Vec::with_capacity(rows.div_ceil(BLOCK_ROWS));
         let mut entries = 0;
         for batch_start in (0..rows).step_by(BATCH_BLOCKS * BLOCK_ROWS) {
@@ -116,6 +117,7 @@ impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
             };
             let bounds: Vec<Vec<u32>> = ranges.iter().map(bound).collect();
             let totals = || bounds.iter().map(|rows| total(rows));
+
             // Reserve the upper bound for the blocks, plus one block of scratch space per thread.
             let max_entries: usize = totals().sum();
             let max_scratch_entries = threads * totals().max().unwrap_or(0);
@@ -123,6 +125,7 @@ impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
                 * (max_entries + max_scratch_entries) as u64
                 + 4 * (ranges.len() * (BLOCK_ROWS + 1)) as u64;
             budget.reserve(bound_bytes)?;
+
             let blocks_per_thread = ranges.len().div_ceil(threads);
             let shares = ranges.chunks(blocks_per_thread).zip(bounds.chunks(blocks_per_thread));
             let computed: Vec<Vec<Block<T>>> = parallel::map(
@@ -134,6 +137,7 @@ impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
                         .collect()
                 },
             );
+
             let first_new = blocks.len();
             let bytes: u64 = computed.iter().flatten().map(Block::bytes).sum();
             budget.release(bound_bytes - bytes);
@@ -141,6 +145,7 @@ impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
             entries += blocks[first_new..].iter().map(|block| block.cols.len() as u64).sum::<u64>();
             check_entries(entries)?;
         }
+
         budget.release(marker_bytes);
         Ok(Self { blocks })
     }

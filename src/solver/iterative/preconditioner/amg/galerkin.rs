@@ -43,6 +43,7 @@ pub(super) fn triple_product(
         },
         |_| Ok(()),
     )?;
+
     let restriction_rows = &restriction.rows;
     let coarse = BlockedRows::<f64>::compute(
         coarse_rows,
@@ -69,6 +70,7 @@ pub(super) fn triple_product(
         },
         check_entries,
     )?;
+
     budget.release(product.bytes());
     Ok(coarse)
 }

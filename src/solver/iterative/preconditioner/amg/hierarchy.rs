@@ -131,12 +131,14 @@ impl Hierarchy {
         let (mut matrix, scale) = LevelMatrix::scaled(rows, symmetry, &mut budget)?;
         budget.reserve(8 * matrix.rows() as u64)?;
         let mut v: Vec<f64> = scale.iter().map(|scale| 1.0 / scale).collect();
+
         let mut level_sizes = vec![LevelSize::from_matrix(&matrix)];
         let max_entries = MAX_OPERATOR_COMPLEXITY * matrix.entries() as u64;
         let (strength, relative) = match symmetry {
             Symmetry::Symmetric => (STRENGTH_THRESHOLD, RELATIVE_THRESHOLD),
             Symmetry::General => (STRENGTH_THRESHOLD_GENERAL, RELATIVE_THRESHOLD_GENERAL),
         };
+
         let mut levels = vec![];
         let coarsest = loop {
             let depth = levels.len();
@@ -147,6 +149,7 @@ impl Hierarchy {
                 budget.release(matrix.bytes());
                 break Some(factor);
             }
+
             let threshold = strength * STRENGTH_DECAY.powi(depth as i32);
             budget.reserve(8 * matrix.rows() as u64)?;
             let thresholds = thresholds(&matrix, threshold, relative);
@@ -155,6 +158,7 @@ impl Hierarchy {
                 levels.push(Level::new(matrix, None, &mut budget)?);
                 break None;
             }
+
             let coarse_rows = aggregates.count;
             let smoothed = |matrix: &LevelMatrix, budget: &mut MemoryBudget| {
                 let (by_rows, coarse_v) =
@@ -178,6 +182,7 @@ impl Hierarchy {
                     Some(restriction)
                 }
             };
+
             let finer_entries: u64 = level_sizes.iter().map(|size| size.entries as u64).sum();
             let check = |entries: u64| {
                 if finer_entries + entries > max_entries {
@@ -199,6 +204,7 @@ impl Hierarchy {
             drop(by_rows);
             budget.release(by_rows_bytes);
             budget.release(16 * matrix.rows() as u64);
+
             let (coarse, coarse_scale) =
                 LevelMatrix::from_product(&product, aggregates.count, depth + 1, &mut budget)?;
             budget.release(product.bytes() + 8 * coarse_scale.len() as u64);
@@ -207,11 +213,13 @@ impl Hierarchy {
                 restriction.scale_columns(&coarse_scale);
             }
             v = std::iter::zip(coarse_v, coarse_scale).map(|(v, scale)| v / scale).collect();
+
             level_sizes.push(LevelSize::from_matrix(&coarse));
             let transfers = Some(Transfers { prolongation, restriction });
             levels.push(Level::new(matrix, transfers, &mut budget)?);
             matrix = coarse;
         };
+
         let coarsest_rows = match &coarsest {
             Some(factor) => factor.rows(),
             None => 0,
@@ -219,6 +227,7 @@ impl Hierarchy {
         budget.release(8 * v.len() as u64);
         let max_level_rows = levels.first().map_or(0, |level: &Level| level.x.len());
         budget.reserve(4 * max_level_rows as u64)?;
+
         Ok(Self {
             scale,
             levels,
@@ -263,6 +272,7 @@ impl Hierarchy {
         if !largest.is_finite() {
             return z.fill(f64::NAN);
         }
+
         let (scale_down, scale_up) = power_of_two_scales(largest);
         let Self { scale, levels, residual, coarsest, coarsest_b, coarsest_x, .. } = self;
         let input = |i: usize| (r[i] * scale[i] * scale_down) as f32;
@@ -271,6 +281,7 @@ impl Hierarchy {
                 *b = input(i);
             }
         }
+
         for depth in 0..levels.len() {
             let (finer, coarser) = levels.split_at_mut(depth + 1);
             let Level { matrix, transfers, b, x } = &mut finer[depth];
@@ -291,9 +302,11 @@ impl Hierarchy {
                 cycle::restrict(restriction.as_ref().unwrap_or(prolongation), residual, coarse_b);
             }
         }
+
         if let Some(factor) = coarsest {
             factor.solve(coarsest_b, coarsest_x);
         }
+
         for depth in (0..levels.len()).rev() {
             let (finer, coarser) = levels.split_at_mut(depth + 1);
             let Level { matrix, transfers, b, x } = &mut finer[depth];
@@ -308,6 +321,7 @@ impl Hierarchy {
                 _ => cycle::sweep_backward(matrix, b, x, |_, _| {}),
             }
         }
+
         if levels.is_empty() {
             for (i, z) in z.iter_mut().enumerate() {
                 *z = f64::from(coarsest_x[i]) * scale[i] * scale_up;

@@ -162,12 +162,14 @@ impl LevelMatrix {
             }
             scale.push(inverse_sqrt);
         }
+
         let upper = rows.values().len() - n - lower;
         budget.reserve(SparseRows::bytes(n, lower) + SparseRows::bytes(n, upper))?;
         let mut matrix = Self {
             lower: SparseRows::with_capacity(n, lower),
             upper: SparseRows::with_capacity(n, upper),
         };
+
         let limit = match symmetry {
             Symmetry::Symmetric => MAX_DEFINITE_ENTRY,
             Symmetry::General => MAX_GENERAL_ENTRY,
@@ -195,6 +197,7 @@ impl LevelMatrix {
             }
             matrix.end_row();
         }
+
         let fraction = if positive > 0.0 { positive / (positive + negative) } else { 0.0 };
         if fraction > MAX_POSITIVE_FRACTION {
             return Err(AmgError::PositiveOffDiagonals { fraction, limit: MAX_POSITIVE_FRACTION });
@@ -230,12 +233,14 @@ impl LevelMatrix {
             lower += diagonal_index;
             scale.push(1.0 / pivot.sqrt());
         }
+
         let upper = product.entries() - n - lower;
         budget.reserve(SparseRows::bytes(n, lower) + SparseRows::bytes(n, upper))?;
         let mut matrix = Self {
             lower: SparseRows::with_capacity(n, lower),
             upper: SparseRows::with_capacity(n, upper),
         };
+
         for row in 0..n {
             let (cols, values) = product.row(row);
             for (&col, &value) in cols.iter().zip(values) {

@@ -80,6 +80,7 @@ impl SparseRows {
         budget.reserve(bytes + 16 * aggregates.count as u64)?;
         let tentative = TentativeProlongator::new(aggregates, v);
         let aggregate_of = &aggregates.by_row;
+
         let blocks = BlockedRows::<f32>::compute(
             n,
             aggregates.count,
@@ -104,6 +105,7 @@ impl SparseRows {
             },
             |_| Ok(()),
         )?;
+
         let prolongation = Self::from_blocks(n, &blocks, budget)?;
         budget.release(blocks.bytes() + bytes + 8 * aggregates.count as u64);
         Ok((prolongation, tentative.coarse))

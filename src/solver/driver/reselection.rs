@@ -1,6 +1,6 @@
 //! When the methods are selected, and from which analysis.
 
-use super::ladder::{Engine, Outcome};
+use super::ladder::{Engine, RungOutcome};
 use super::selection::{Deviation, Portfolio};
 use super::settings::{PinnedSolver, Role};
 use super::{Driver, Failure, State, Step};
@@ -57,7 +57,7 @@ impl Driver {
             self.end(State::Failed(failure.clone()));
             return Step::Failed(failure, work);
         }
-        let outcome = self.surrogate.is_some().then_some(Outcome::NeedsSurrogate);
+        let outcome = self.surrogate.is_some().then_some(RungOutcome::NeedsSurrogate);
         self.follow_ladder(outcome, Step::Continued(work))
     }
 
