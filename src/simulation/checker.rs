@@ -14,7 +14,7 @@ use weir_protocol::certificate::Digest;
 use weir_protocol::frame::{EndReason, Frame, FrameBody};
 use weir_protocol::keys::Hex;
 use weir_session::query::SolutionState;
-use weir_session::solve::SourcedUpdate;
+use weir_session::solve::{SourcedUpdate, UpdateContent};
 use weir_solver::advanced::{Edit, LinearSystem};
 use weir_solver::{BoundKind, Change, ErrorBound, Update};
 
@@ -71,15 +71,23 @@ impl ReferenceModel {
     /// Applies an update or a replacement. Returns `false`, and changes nothing, if an index is out
     /// of range, as it can be after a replacement was lost.
     pub fn apply_sent(&mut self, sent: &SourcedUpdate) -> bool {
-        if let Some(replacement) = &sent.replacement {
-            *self = Self::new(&replacement.system, self.tolerance);
-            return true;
-        }
-        let is_in_range = sent.update.b().iter().all(|edit| edit.position.row < self.order())
-            && (sent.update.entries().iter())
+        let update = match &sent.content {
+            UpdateContent::Edits(update) => update,
+            // The merged values of a report are known only to the session.
+            UpdateContent::Report(_) => &Update::default(),
+            UpdateContent::Replacement(replacement) => {
+                *self = Self::new(&replacement.system, self.tolerance);
+                return true;
+            }
+        };
+
+        let is_in_range = update.b().iter().all(|edit| edit.position.row < self.order())
+            && update
+                .entries()
+                .iter()
                 .all(|edit| edit.position.row.max(edit.position.col) < self.order());
         if is_in_range {
-            self.apply(&sent.update);
+            self.apply(update);
         }
         is_in_range
     }

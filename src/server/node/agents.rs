@@ -24,7 +24,7 @@ use weir_protocol::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 use weir_session::error::NodeError;
 use weir_session::query::GetStatus;
-use weir_session::solve::SourcedUpdate;
+use weir_session::solve::{SourcedUpdate, UpdateContent};
 
 use crate::Node;
 use crate::messages::SyncRoster;
@@ -172,7 +172,8 @@ impl Node {
         };
         let now = self.inner.environment.clock.wall();
         let identify = move || {
-            for report in updates.iter_mut().filter_map(|update| update.report.as_deref_mut()) {
+            for update in &mut updates {
+                let UpdateContent::Report(report) = &mut update.content else { continue };
                 let clock_skew = report.sent_at.map_or(Duration::ZERO, |unix_microseconds| {
                     Timestamp { unix_microseconds }.duration_since(now)
                 });
@@ -257,7 +258,7 @@ impl Node {
 }
 
 fn reports(updates: &[SourcedUpdate]) -> impl Iterator<Item = &CostReport> {
-    updates.iter().filter_map(|update| update.report.as_deref())
+    updates.iter().filter_map(|update| update.content.as_report())
 }
 
 fn is_signed_by(key: PublicKey, session: SessionId, report: &CostReport) -> bool {

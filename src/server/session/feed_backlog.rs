@@ -9,8 +9,7 @@ use weir_solver::advanced::{LinearSystem, NoSuggestions};
 use crate::messages::FeedStep;
 use crate::prepared::PreparedSession;
 use crate::restore::RecoveryError;
-use crate::solve::AgentRules;
-use crate::solve::Solve;
+use crate::solve::{Solve, SourcedUpdate, UpdateContent};
 
 /// An export must not omit an update because of its memory. The caller has reserved that.
 const UNLIMITED: MemoryAllowance =
@@ -39,11 +38,10 @@ pub fn apply_backlog(
         for FeedStep { previous, position, update } in steps {
             cursor.gaps += u64::from(previous != cursor.position || update.is_none());
             cursor.position = position;
-            if let Some(mut update) = update {
-                update.allowance = UNLIMITED;
-                // As in a running session, a rejected update is skipped.
-                // A feed carries no reports of agents.
-                let _ = solve.apply_update(update, AgentRules::default(), now);
+            // A feed carries only edits. As in a running session, a rejected update is skipped.
+            if let Some(SourcedUpdate { content: UpdateContent::Edits(edits), source, .. }) = update
+            {
+                let _ = solve.apply_edits(edits, source, UNLIMITED, now);
             }
         }
     }

@@ -11,6 +11,7 @@ mod quantum;
 mod queries;
 mod replacement;
 mod report;
+mod sourced_update;
 mod stored_size;
 mod updates;
 
@@ -21,13 +22,13 @@ use std::time::Duration;
 use estimates::Estimator;
 use growth::InitialSize;
 pub use quantum::{
-    AgentRules, FinishedSetup, Quantum, QuantumInput, RecordOptions, SourcedUpdate, UpdateVerdict,
-    WorkerFailure,
+    AgentRules, FinishedSetup, Quantum, QuantumInput, RecordOptions, UpdateVerdict, WorkerFailure,
 };
 use queries::QueryBatch;
 pub use replacement::{Replacement, ReplacementError};
 use report::LastPublished;
 pub use report::{LiveReport, QuantumReport, Report, StateReport};
+pub use sourced_update::{SourcedUpdate, UpdateContent};
 use updates::UpdateBatch;
 use weir_policy::idempotency::IdempotencyTable;
 use weir_policy::ids::{SessionId, SystemVersion};

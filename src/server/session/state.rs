@@ -62,7 +62,8 @@ use crate::effect::{Effect, Input, Timer};
 use crate::messages::{RestoredState, SessionSeed, Subscribe, ToCoordinator};
 use crate::query::Query;
 use crate::solve::{
-    Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedUpdate, Stage, WorkerFailure,
+    Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedUpdate, Stage, UpdateContent,
+    WorkerFailure,
 };
 use crate::state::feeds::PendingFeed;
 pub use crate::state::queries::MAX_PENDING_QUERIES;
@@ -544,8 +545,8 @@ impl State {
         let mut updates = if must_wait { vec![] } else { self.log.dispatch() };
         let growth = solve.growth_work(&updates);
         let mut lane = solve.lane().max(growth.map_or(Lane::Short, scheduling::lane_for_step));
-        for SourcedUpdate { replacement, allowance, .. } in &mut updates {
-            let Some(replacement) = replacement else { continue };
+        for SourcedUpdate { content, allowance, .. } in &mut updates {
+            let UpdateContent::Replacement(replacement) = content else { continue };
             self.budget_replacement(replacement, allowance);
             lane = lane.max(scheduling::lane_for_step(replacement.work()));
         }
@@ -725,7 +726,7 @@ impl State {
 fn request_workload(solve: &Solve, updates: &[SourcedUpdate], queries: &[Query]) -> Workload {
     // The number of entries that a withdrawal changes is not known in advance.
     let withdraws =
-        |update: &SourcedUpdate| update.report.as_ref().is_some_and(|report| report.withdraws);
+        |update: &SourcedUpdate| update.content.as_report().is_some_and(|report| report.withdraws);
     let has_only_probes = queries.iter().all(|query| matches!(query, Query::Probes(_)));
     if solve.has_work() || !has_only_probes || updates.iter().any(withdraws) {
         return Workload::Other;

@@ -39,7 +39,11 @@ impl CostSender {
     /// Returns whether an update has overwritten others, so that their order matters.
     pub(super) fn has_replacements(&self) -> bool {
         let overwrites = |sent: &SourcedUpdate| {
-            sent.is_replacement() || sent.update.parts().assignments.is_some()
+            sent.is_replacement()
+                || sent
+                    .content
+                    .as_edits()
+                    .is_some_and(|update| update.parts().assignments.is_some())
         };
         self.sent.iter().any(|sent| overwrites(&sent.update))
     }

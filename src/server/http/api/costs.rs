@@ -30,6 +30,7 @@ use weir_session::query::Unknowns;
 
 use crate::access::{Access, AccessRule};
 use crate::api::costs::params::{CostParams, SessionParams, SwarmParams};
+use crate::api::costs::pending_updates::apply_single;
 pub(crate) use crate::api::costs::pending_updates::{CompletedUpdate, deliver};
 pub use crate::api::costs::pending_updates::{
     PendingUpdates, apply_with_retry, count_outcomes, session_outcome,
@@ -195,12 +196,12 @@ async fn handle_updates(
     match received {
         CostBody::One(mut update @ CostUpdate { source: None, report: None, .. }) => {
             update.source.clone_from(&params.write.source);
-            handle_single(&access, Ok(update), params).await
+            handle_single(&access, update, params).await
         }
         CostBody::One(_) | CostBody::Array(_) if params.write.source.is_some() => {
             Err(misplaced_header().into())
         }
-        CostBody::One(update) => handle_single(&access, Ok(update), params).await,
+        CostBody::One(update) => handle_single(&access, update, params).await,
         CostBody::Array(updates) => handle_array(&access, updates, params, memory).await,
     }
 }
@@ -226,7 +227,7 @@ async fn handle_npz(
     let update = decoder.read_archive(request, payload, estimate_npz_update_bytes, decode).await;
     let (update, _memory) = update.inspect_err(|problem| count_unreadable(access, problem))?;
     access.revalidate().await?;
-    handle_single(access, Ok(update), params).await
+    handle_single(access, update, params).await
 }
 
 /// Counts a body that cannot be decoded as one rejected update.
@@ -244,21 +245,18 @@ async fn check_accepts_updates(access: &Access, session: SessionName) -> Result<
 
 async fn handle_single(
     access: &Access,
-    update: ParsedUpdate,
+    update: CostUpdate,
     params: CostParams,
 ) -> Result<HttpResponse, HttpProblem> {
-    let mut pending = PendingUpdates::default();
-    pending.push(None, update);
-    let completed = pending.apply_all(access, Duration::ZERO).await;
-    let mut outcomes = strip_line_numbers(completed).collect::<Vec<_>>();
+    let mut outcomes = [apply_single(access, update, Duration::ZERO).await];
     wait_until_settled(access, &params, &mut outcomes).await;
-    let mut body = vec![];
-    for (receipt, outcome) in outcomes {
-        if let CostOutcome::Rejected(problem) = outcome {
-            return Err(HttpProblem(problem));
-        }
-        write_acknowledgement(&mut body, None, &receipt, &outcome);
+
+    let [(receipt, outcome)] = outcomes;
+    if let CostOutcome::Rejected(problem) = outcome {
+        return Err(HttpProblem(problem));
     }
+    let mut body = vec![];
+    write_acknowledgement(&mut body, None, &receipt, &outcome);
     Ok(json_response(body))
 }
 

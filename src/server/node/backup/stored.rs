@@ -26,7 +26,8 @@ const BYTES_PER_EDIT: u64 = 128;
 
 /// Estimates the memory of a feed update, and of the nodes and edges that it adds.
 fn update_bytes(sourced: &SourcedUpdate) -> u64 {
-    let added_bytes = sourced.update.network_edits().map_or(0, NetworkEdits::added_bytes);
+    let network_edits = sourced.content.as_edits().and_then(|update| update.network_edits());
+    let added_bytes = network_edits.map_or(0, NetworkEdits::added_bytes);
     BYTES_PER_EDIT * sourced.edits() as u64 + REPLAY_EXPANSION * added_bytes
 }
 

@@ -305,10 +305,13 @@ impl Log {
         updates: &[SourcedUpdate],
         max_bytes: u64,
     ) -> Result<AppendResult, FeedError> {
-        let entries = updates.iter().map(|update| NewEntry {
-            key: update.source.as_ref().map_or_else(|| self.key_rng.random(), idempotency_key),
-            content_digest: idempotency::Content::digest(&update.update),
-            record: feed_update_to_bytes(&update.update, update.source.as_ref()),
+        let entries = updates.iter().map(|update| {
+            let edits = update.content.edits_or_empty();
+            NewEntry {
+                key: update.source.as_ref().map_or_else(|| self.key_rng.random(), idempotency_key),
+                content_digest: idempotency::Content::digest(&*edits),
+                record: feed_update_to_bytes(&edits, update.source.as_ref()),
+            }
         });
         let mut appended = self.entries.append(feed, entries.collect(), max_bytes)?;
         for (verdict, update) in appended.outcomes.iter_mut().zip(updates) {
@@ -356,7 +359,8 @@ impl Tail {
     fn extend(&mut self, steps: Vec<FeedStep>) {
         const STEP_WEIGHT: usize = 8;
         let weight = |step: &FeedStep| {
-            STEP_WEIGHT + step.update.as_ref().map_or(0, |sourced| sourced.update.len())
+            let edits = step.update.as_ref().and_then(|sourced| sourced.content.as_edits());
+            STEP_WEIGHT + edits.map_or(0, |edits| edits.len())
         };
         self.weight += steps.iter().map(weight).sum::<usize>();
         self.steps.extend(steps);

@@ -59,7 +59,7 @@ impl Node {
                 Response::Residuals(handle.residuals.send(GetResiduals(session)).await?)
             }
             SessionRequest::Update(mut updates) => {
-                if updates.iter().any(|update| update.report.is_some()) {
+                if updates.iter().any(|update| update.content.as_report().is_some()) {
                     updates = Box::pin(self.authenticate_reports(session, updates)).await?;
                 }
                 let handle = self.find_consistent(Permission::Change, session).await?;

@@ -1,29 +1,26 @@
 //! The input of a quantum, which is one time slice of a solve on a worker, and the verdicts on its
 //! updates.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_policy::admission::{MemoryAllowance, Overload};
+use weir_policy::admission::Overload;
 use weir_policy::cost_merge::CostAggregation;
 use weir_policy::idempotency::Watermark;
-use weir_policy::ids::{SessionId, SystemVersion, UpdateSource};
+use weir_policy::ids::{SessionId, SystemVersion};
+use weir_policy::reports::ReportError;
 use weir_policy::reports::membership::DEFAULT_MAX_AGENTS;
-use weir_policy::reports::{CostReport, ReportError};
 use weir_policy::scheduling::{Lane, QueueLength};
-use weir_policy::stored_bytes::network_edit_bytes;
 use weir_policy::tenant_quota::QuotaError;
-use weir_protocol::costs::Propagation;
 use weir_protocol::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 use weir_runtime::storage::NodeAddress;
-use weir_solver::advanced::{Correction, LinearSystem, SetupResult, UpdateError};
-use weir_solver::{CancelToken, Network, NetworkError, Update};
+use weir_solver::advanced::{Correction, SetupResult, UpdateError};
+use weir_solver::{CancelToken, NetworkError};
 
 use crate::query::Query;
-use crate::solve::Solve;
-use crate::solve::replacement::{Replacement, ReplacementError};
+use crate::solve::replacement::ReplacementError;
+use crate::solve::{Solve, SourcedUpdate};
 
 /// A request to run a solve on a worker for one time slice. It carries the solve itself.
 ///
@@ -83,87 +80,6 @@ impl Default for AgentRules {
             max_agents: DEFAULT_MAX_AGENTS,
             now: Timestamp::default(),
         }
-    }
-}
-
-/// An update, an agent's report or a replacement, with its sender and idempotency key.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct SourcedUpdate {
-    pub update: Update,
-    /// An agent's values for entries of `b`, to be merged with those of other agents. If present,
-    /// it replaces `update` and `source`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub report: Option<Box<CostReport>>,
-    /// A system that replaces the session's. If present, `update` is empty.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replacement: Option<Box<Replacement>>,
-    /// The sender and idempotency key. Without them, a retry cannot be distinguished from a new
-    /// update.
-    pub source: Option<UpdateSource>,
-    #[serde(skip)]
-    pub propagation: Propagation,
-    /// The memory that the session can use. Its owner sets this if the update
-    /// [needs it](Self::needs_allowance).
-    #[serde(skip)]
-    pub allowance: MemoryAllowance,
-}
-
-impl SourcedUpdate {
-    /// Creates an update that may be forwarded to the session's owner.
-    pub fn new(update: Update, source: Option<UpdateSource>) -> Self {
-        Self {
-            update,
-            report: None,
-            replacement: None,
-            source,
-            propagation: Propagation::ToOwner,
-            allowance: MemoryAllowance::default(),
-        }
-    }
-
-    /// Wraps an agent's report, which may be forwarded to the session's owner.
-    pub fn from_report(report: CostReport) -> Self {
-        Self { report: Some(Box::new(report)), ..Self::new(Update::default(), None) }
-    }
-
-    /// Wraps a replacement of the whole system, which may be forwarded to the session's owner.
-    pub fn from_system(system: LinearSystem, source: Option<UpdateSource>) -> Self {
-        let replacement = Some(Box::new(Replacement::new(system)));
-        Self { replacement, ..Self::new(Update::default(), source) }
-    }
-
-    /// Gives the system of a replacement its labels, edges and outputs.
-    pub fn with_network(mut self, network: Option<Network>) -> Self {
-        if let Some(replacement) = &mut self.replacement {
-            replacement.network = network.map(Arc::new);
-        }
-        self
-    }
-
-    pub fn is_replacement(&self) -> bool {
-        self.replacement.is_some()
-    }
-
-    /// Returns whether this replaces the system, or adds nodes, edges or outputs to it.
-    pub fn needs_allowance(&self) -> bool {
-        self.is_replacement()
-            || self.update.network_edits().is_some_and(|edits| edits.added_bytes() > 0)
-    }
-
-    /// Returns the number of edits in the update or report. Long names and outputs count as further
-    /// edits, so that a limit on edits also limits memory.
-    pub fn edits(&self) -> usize {
-        const EDIT_BYTES: usize = 48;
-        self.update.len()
-            + network_edit_bytes(&self.update) / EDIT_BYTES
-            + self.report.as_ref().map_or(0, |report| {
-                report.costs.len()
-                    + report
-                        .labels
-                        .values()
-                        .map(|label| 1 + label.len() / EDIT_BYTES)
-                        .sum::<usize>()
-            })
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use weir_policy::admission::MemoryAllowance;
 use weir_policy::idempotency::{AppliedUpdate, Content, KeyStatus};
 use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::reports::CostReport;
@@ -16,7 +17,10 @@ use weir_solver::advanced::{Applied, Diagnosis, NoSuggestions, SolverExt, Update
 use weir_solver::{Id, NetworkError, NetworkField, Update};
 
 use crate::solve::replacement::ANALYSIS_PASSES;
-use crate::solve::{AgentRules, QuantumInput, Report, Solve, SourcedUpdate, UpdateVerdict};
+use crate::solve::sourced_update::grows_network;
+use crate::solve::{
+    AgentRules, QuantumInput, Report, Solve, SourcedUpdate, UpdateContent, UpdateVerdict,
+};
 
 /// The progress of a quantum's updates. If they take longer than its time slice, the solve returns to
 /// the queue of the workers with them. To the session, all slices are one quantum, so that a batch
@@ -68,42 +72,12 @@ impl Solve {
         budget: &QuantumBudget,
         stopwatch: &mut Stopwatch,
     ) -> bool {
-        let QuantumInput { now, agents, recording, .. } = batch.input;
-        while let Some(mut update) = batch.remaining.next() {
+        while let Some(update) = batch.remaining.next() {
             let _guard = batch.has_suggested.then(NoSuggestions::begin);
             let edits = update.edits() as u64;
-            let order = self.solver.order();
             let mut work = Work { nonzeros: edits, flops: 2 * edits };
-            let has_reported_values =
-                update.report.as_ref().is_some_and(|report| !report.costs.is_empty());
-            let agent_state =
-                update.report.as_ref().and_then(|report| self.members().state(&report.agent));
+            let result = self.apply_update(update, batch, &mut work);
 
-            let result = match update.replacement.take() {
-                Some(replacement) => {
-                    work += replacement.work();
-                    self.replace(*replacement, update.source, update.allowance, now)
-                        .inspect(|_| batch.is_replaced = true)
-                }
-                None => self.apply_update(update, agents, now).map(|(record, nodes)| {
-                    if self.solver.order() > order {
-                        self.changes.resize(self.solver.order());
-                        work += self.rebuild_work();
-                        batch.has_grown = true;
-                    }
-                    self.changes.relabel(&nodes);
-                    batch.nodes.extend(nodes);
-                    if let Some(report) = &record.report {
-                        batch.reports.extend(self.agent_change(&report.agent, agent_state));
-                    }
-                    let version = record.version;
-                    self.observe(&record);
-                    batch.records.extend(recording.updates.then_some(record));
-                    version
-                }),
-            };
-
-            batch.agent_reports += u64::from(has_reported_values && result.is_ok());
             batch.has_suggested |=
                 matches!(&result, Err(UpdateVerdict::Network(error)) if error.is_unknown_name);
             batch.verdicts.push(result.map_or_else(
@@ -125,6 +99,52 @@ impl Solve {
         true
     }
 
+    /// Applies one update of `batch`, and returns its version. Adds the cost of building a new
+    /// solver to `work`. If the update is a duplicate or is rejected, the error is its verdict.
+    fn apply_update(
+        &mut self,
+        update: SourcedUpdate,
+        batch: &mut UpdateBatch,
+        work: &mut Work,
+    ) -> Result<SystemVersion, UpdateVerdict> {
+        let SourcedUpdate { content, source, allowance, .. } = update;
+        let QuantumInput { now, agents, recording, .. } = batch.input;
+        let order = self.solver.order();
+
+        let (record, nodes) = match content {
+            UpdateContent::Edits(update) => self.apply_edits(update, source, allowance, now)?,
+            UpdateContent::Report(report) => {
+                let previous_state = self.members().state(&report.agent);
+                let has_values = !report.costs.is_empty();
+                let (record, nodes) = self.apply_report(report, source, agents)?;
+                batch.agent_reports += u64::from(has_values);
+                if let Some(report) = &record.report {
+                    batch.reports.extend(self.agent_change(&report.agent, previous_state));
+                }
+                (record, nodes)
+            }
+            UpdateContent::Replacement(replacement) => {
+                *work += replacement.work();
+                let version = self.replace(*replacement, source, allowance, now)?;
+                batch.is_replaced = true;
+                return Ok(version);
+            }
+        };
+
+        if self.solver.order() > order {
+            self.changes.resize(self.solver.order());
+            *work += self.rebuild_work();
+            batch.has_grown = true;
+        }
+        self.changes.relabel(&nodes);
+        batch.nodes.extend(nodes);
+
+        let version = record.version;
+        self.observe(&record);
+        batch.records.extend(recording.updates.then_some(record));
+        Ok(version)
+    }
+
     /// Shows an applied update to the simulation, if there is one.
     fn observe(&self, record: &UpdateRecord) {
         let Some((session, observer)) = &self.observer else { return };
@@ -144,7 +164,8 @@ impl Solve {
 
     /// Predicts the work of making room for the nodes that `updates` add, if there is too little.
     pub fn growth_work(&self, updates: &[SourcedUpdate]) -> Option<Work> {
-        let edits = updates.iter().filter_map(|sourced| sourced.update.network_edits());
+        let edits =
+            updates.iter().filter_map(|sourced| sourced.content.as_edits()?.network_edits());
         let growth =
             self.solver.network()?.growth(edits.map(|edits| edits.added_nodes().len()).sum());
         (growth > 0).then(|| self.rebuild_work())
@@ -154,41 +175,59 @@ impl Solve {
         Work { nonzeros: ANALYSIS_PASSES * self.copy_work(), flops: 0 }
     }
 
-    /// Applies one update or agent report. Returns its record for the log, and the positions whose
-    /// nodes it has changed. If it is a duplicate or is rejected, the error is its verdict.
-    pub(crate) fn apply_update(
+    /// Checks and applies a client's edits. Returns the same as [`Self::commit`].
+    pub(crate) fn apply_edits(
         &mut self,
-        sourced: SourcedUpdate,
-        agents: AgentRules,
+        update: Update,
+        source: Option<UpdateSource>,
+        allowance: MemoryAllowance,
         now: Moment,
     ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
         self.go_live();
-        let is_growing = sourced.needs_allowance();
-        let SourcedUpdate { update, mut report, source, allowance, .. } = sourced;
+        self.check_key(&update, source.as_ref(), now)?;
+        self.check_unreported(&update)?;
+        if grows_network(&update) {
+            self.admit_growth(&update, allowance)?;
+        }
+        self.reserve_for_update(&update)?;
+        self.commit(update, None, source)
+    }
+
+    /// Merges an agent's report into `b`. Returns the same as [`Self::commit`].
+    fn apply_report(
+        &mut self,
+        mut report: Box<CostReport>,
+        source: Option<UpdateSource>,
+        agents: AgentRules,
+    ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
+        self.go_live();
 
         // A merged report is valid by itself, but the offsets of edges can take it out of range.
         let has_edges = self.solver.network().is_some_and(|network| network.has_edges());
-        let earlier_reports = (report.is_some() && has_edges).then(|| self.reports.clone());
-        let update = match &mut report {
-            Some(report) => self.merge_report(report, agents)?,
-            None => {
-                self.check_key(&update, source.as_ref(), now)?;
-                self.check_unreported(&update)?;
-                if is_growing {
-                    self.admit_growth(&update, allowance)?;
-                }
-                self.reserve_for_update(&update)?;
-                update
-            }
-        };
+        let earlier_reports = has_edges.then(|| self.reports.clone());
+        let update = self.merge_report(&mut report, agents)?;
 
+        let result = self.commit(update, Some(report), source);
+        if result.is_err()
+            && let Some(reports) = earlier_reports
+        {
+            self.reports = reports;
+        }
+        result
+    }
+
+    /// Applies `update` to the solver, and remembers its idempotency key. Returns its record for
+    /// the log, and the positions whose nodes it has changed.
+    fn commit(
+        &mut self,
+        update: Update,
+        report: Option<Box<CostReport>>,
+        source: Option<UpdateSource>,
+    ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
         let (translated, nodes) = match self.solver.apply_and_translate(&update) {
             Ok(Applied { edits: Cow::Owned(plain), nodes }) => (Some(plain), nodes),
             Ok(Applied { edits: Cow::Borrowed(_), nodes }) => (None, nodes),
             Err(error) => {
-                if let Some(reports) = earlier_reports {
-                    self.reports = reports;
-                }
                 return Err(match error.diagnosis() {
                     Diagnosis::Update(errors) => UpdateVerdict::Rejected(errors.clone()),
                     Diagnosis::Network(error) => UpdateVerdict::Network(Box::new(error.clone())),

@@ -30,7 +30,7 @@ use weir_runtime::measurement::Measurement;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_session::error::NodeError;
 use weir_session::messages::UpdateVerdicts;
-use weir_session::solve::{SourcedUpdate, UpdateVerdict};
+use weir_session::solve::{SourcedUpdate, UpdateContent, UpdateVerdict};
 
 use crate::access::Access;
 use crate::api::costs::{feeds, max_outcome_bytes, outcome_bytes};
@@ -143,9 +143,8 @@ impl PendingUpdates {
         let number = self.first_number + self.slots.len() as u64;
         let max_outcome_bytes = max_outcome_bytes(&parsed);
         let (receipt, weight, outcome) = match parsed {
-            Ok(CostUpdate { target, delta, report, source, propagation, receipt }) => {
-                let update =
-                    SourcedUpdate { report, propagation, ..SourcedUpdate::new(delta, source) };
+            Ok(update) => {
+                let (target, update, receipt) = split_update(update);
                 let weight = update.edits();
                 let queue = self.queues.entry(target.clone()).or_default();
                 if queue.updates.is_empty() && !queue.is_in_flight {
@@ -317,6 +316,36 @@ impl PendingUpdates {
             self.wait_for_batch().await;
         }
     }
+}
+
+/// Applies one update without queuing it, and returns its outcome. While its session's queue is
+/// full, it is retried until `timeout`.
+pub(super) async fn apply_single(
+    access: &Access,
+    update: CostUpdate,
+    timeout: Duration,
+) -> (Receipt, CostOutcome) {
+    let (target, update, receipt) = split_update(update);
+    let outcome = match deliver(access.clone(), target, vec![update], timeout).await {
+        BatchResult::Session(Ok(UpdateVerdicts { verdicts, persistence }), values) => {
+            session_outcome(&receipt, verdicts.into_iter().next(), persistence, values)
+        }
+        BatchResult::Session(Err(error), _) => CostOutcome::Rejected(Box::new(error.into())),
+        BatchResult::Feed(published) => feeds::feed_outcome(&receipt, 0, &published),
+    };
+    count_outcomes(access, [&outcome]);
+    (receipt, outcome)
+}
+
+/// Splits a client's update into its target, what is sent there, and what its acknowledgement needs.
+fn split_update(update: CostUpdate) -> (Target, SourcedUpdate, Receipt) {
+    let CostUpdate { target, delta, report, source, propagation, receipt } = update;
+    let content = match report {
+        Some(report) => UpdateContent::Report(report),
+        None => UpdateContent::Edits(delta),
+    };
+    let update = SourcedUpdate { propagation, ..SourcedUpdate::from_content(content, source) };
+    (target, update, receipt)
 }
 
 /// Adds the outcomes that a client is about to receive to the metrics.
