@@ -75,12 +75,14 @@ fn sparsity_pattern_renders_as_svg_and_png() {
         assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     }
     let svg = std::fs::read_to_string(directory.path().join("pattern.svg")).unwrap();
-    assert!(svg.starts_with("<svg") && svg.contains("n = 117   463 nonzeros"));
+    assert!(svg.starts_with("<svg"));
+    assert!(svg.contains("n = 117   463 nonzeros"));
     let png = std::fs::File::open(directory.path().join("pattern.png")).unwrap();
     let mut reader = png::Decoder::new(std::io::BufReader::new(png)).read_info().unwrap();
     let mut pixels = vec![0; reader.output_buffer_size().unwrap()];
     let frame = reader.next_frame(&mut pixels).unwrap();
-    assert!(frame.width > 700 && frame.height > 700);
+    assert!(frame.width > 700);
+    assert!(frame.height > 700);
     assert!(pixels.iter().any(|channel| *channel < 0x30), "the image has no dark pixels");
 }
 

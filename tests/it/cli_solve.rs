@@ -12,6 +12,7 @@ use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
 use crate::support::residual_norm;
+use crate::support::wait::eventually;
 
 fn weir(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_weir"))
@@ -171,10 +172,10 @@ fn interrupted_solve_writes_its_last_iterate() {
         .unwrap();
 
     let pid = child.id();
-    while !has_sigint_handler(pid) {
+    eventually("the solve handles SIGINT", || {
         assert_eq!(child.try_wait().unwrap(), None, "the solve must run until it is interrupted");
-        std::thread::yield_now();
-    }
+        has_sigint_handler(pid).then_some(())
+    });
     kill_process(Pid::from_child(&child), Signal::INT).unwrap();
 
     let output = child.wait_with_output().unwrap();

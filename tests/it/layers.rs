@@ -80,14 +80,14 @@ fn layers_have_no_import_cycles() {
 }
 
 #[test]
-fn solver_names_its_bindings_and_makes_one_per_statement() {
+fn layers_name_their_closure_parameters_and_make_one_binding_per_statement() {
+    let vague_parameters =
+        [("|", "|"), ("|&", "|"), ("|", ":"), ("|", ","), (" ", "|"), (" ", ")|")]
+            .map(|(before, after)| format!("{before}it{after}"));
     let mut violations = Vec::new();
-    for source in sources().into_iter().filter(|source| source.layer == "solver") {
+    for source in sources() {
         for (number, line) in source.lines() {
-            if ["|it|", "|&it|", "|it:", "|it,", " it|", " it)|"]
-                .iter()
-                .any(|name| line.contains(name))
-            {
+            if vague_parameters.iter().any(|parameter| line.contains(parameter)) {
                 violations.push(source.violation(number, "calls a closure parameter `it`"));
             }
             if line.trim_start().starts_with("let (")

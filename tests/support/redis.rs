@@ -194,10 +194,11 @@ impl Redis {
                 .args(["--tls-key-file".as_ref(), key.as_os_str()]),
         };
         self.server = Some(command.spawn().expect("redis-server is installed"));
-        while !self.is_ready() {
+        eventually("redis-server is ready", || {
             let exit_status = self.server.as_mut().unwrap().try_wait().unwrap();
             assert!(exit_status.is_none(), "redis-server exited: {exit_status:?}");
-        }
+            self.is_ready().then_some(())
+        });
     }
 
     /// Returns whether the server has loaded its data and answers `PING`, possibly with `NOAUTH`.

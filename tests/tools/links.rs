@@ -24,6 +24,7 @@ use weir_swarm::message::{
 use crate::support::http::client::{get, post_json};
 use crate::support::http::process::Process;
 use crate::support::redis::Redis;
+use crate::support::wait::eventually;
 
 /// A running node, and a fake peer whose key is registered with a lease in the same Redis.
 struct Fixture {
@@ -64,8 +65,10 @@ impl Fixture {
         };
         let mut storage = RedisStorage::open(&redis.address(), hour, identity).unwrap();
         let mut lease = storage.take_leases().unwrap();
-        let mut leases = std::iter::repeat_with(|| lease.renew(None).unwrap().peers).flatten();
-        Self { node, node_key: leases.next().unwrap().key.unwrap(), peer, redis }
+        let node_lease = eventually("the node has a lease", || {
+            lease.renew(None).unwrap().peers.into_iter().next()
+        });
+        Self { node, node_key: node_lease.key.unwrap(), peer, redis }
     }
 
     /// Connects as `peer` with the given protocol version. Returns `None` if the node closes the
@@ -88,7 +91,10 @@ impl Fixture {
 
     /// Waits until the node has rejected `count` links for `reason`.
     fn wait_for_rejections(&self, reason: &str, count: usize) {
-        while get(self.node.address, "/api/v1/swarm").json()["rejected_links"][reason] != count {}
+        eventually(&format!("{count} links are rejected for `{reason}`"), || {
+            let swarm = get(self.node.address, "/api/v1/swarm").json();
+            (swarm["rejected_links"][reason] == count).then_some(())
+        });
     }
 }
 

@@ -84,7 +84,9 @@ fn redis_reconnects_and_abandoned_sessions_expire() {
     let mut storage = RedisStorage::open(&redis.address(), short_ttl, identity(2, 1)).unwrap();
     let session = SessionId::from_random_bits(2);
     storage.commit(&[checkpoint_write(session, 0)]).unwrap();
-    while storage.acquire(session, true).unwrap() != AcquireOutcome::Missing {}
+    eventually("the session expires", || {
+        (storage.acquire(session, true).unwrap() == AcquireOutcome::Missing).then_some(())
+    });
     assert_eq!(storage.sessions().unwrap(), []);
 }
 
@@ -172,7 +174,8 @@ fn settings_that_can_lose_acknowledged_writes_cause_a_warning() {
 
     let _replica = redis.start_replica();
     assert!(running.renew(None).unwrap().warnings.concat().contains("no majority"));
-    assert!(warnings("").contains("?replicas") && warnings("?replicas=1").is_empty());
+    assert!(warnings("").contains("?replicas"));
+    assert!(warnings("?replicas=1").is_empty());
     for [enabled, policy] in [["yes", "everysec"], ["no", "always"]] {
         redis.command(&["CONFIG", "SET", "appendonly", enabled, "appendfsync", policy]);
         assert!(warnings("?replicas=1").contains("appendfsync always"));

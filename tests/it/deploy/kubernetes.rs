@@ -34,5 +34,6 @@ fn secrets_neither_revive_a_revoked_key_nor_lose_a_validator_list() {
     fs::write(dir.path().join("access.yaml"), revoked.join("\n")).unwrap();
     assert_eq!(run(WORKFLOW).status.code(), Some(2), "the key has been revoked");
     fs::remove_file(dir.path().join("admin.key")).unwrap();
-    assert!(run(WORKFLOW).status.success() && read("admin.key") != key);
+    assert!(run(WORKFLOW).status.success());
+    assert_ne!(read("admin.key"), key);
 }

@@ -203,7 +203,8 @@ fn streaming_monitoring_and_rate_limits_take_effect() {
     assert_eq!(rejected("POST /api/v1/sessions"), "tenant-over-quota");
     assert_eq!(rejected("POST /api/v1/solve-stream"), "quota-exceeded");
     let text = stream.text();
-    assert!(text.contains("heartbeat") && text.contains(r#""reason":"expired""#));
+    assert!(text.contains("heartbeat"));
+    assert!(text.contains(r#""reason":"expired""#));
 
     let fetch = |path, headers: &[_]| get_undocumented(server.address, path, headers).text();
     let key = user().header();

@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::support::http::client::{Response, get, post_json, try_post_json};
+use crate::support::http::client::{get, post_json, try_post_json};
 use crate::support::http::owner::is_relayed;
 use crate::support::http::process::Process;
 use crate::support::http::systems::{long_running, poisson};
+use crate::support::wait::eventually;
 
 /// Checks that `signal` ends all streams with reason `draining`, and that the process then exits
 /// promptly.
@@ -66,12 +67,10 @@ fn draining_server_reports_it_and_rejects_new_sessions() {
     // A subscriber that does not read delays the drain.
     let stalled = post_json(address, "/api/v1/solve-stream", &long_running(50));
     let session = stalled.header("weir-session-id").unwrap().to_owned();
-    loop {
+    eventually("the solve reaches iteration 1,000", || {
         let status = get(address, &format!("/api/v1/status/{session}")).json();
-        if status["iteration"].as_u64() >= Some(1_000) {
-            break;
-        }
-    }
+        (status["iteration"].as_u64() >= Some(1_000)).then_some(())
+    });
 
     let live =
         post_json(address, "/api/v1/solve-stream", &poisson(2, "cg", json!({ "live": true })));
@@ -141,12 +140,10 @@ fn updates_during_shutdown_are_accepted_or_rejected_as_draining() {
 }
 
 fn await_draining(address: std::net::SocketAddr) -> Value {
-    loop {
-        let health: Response = get(address, "/api/v1/health");
-        if health.status == 503 {
-            return health.json();
-        }
-    }
+    eventually("the server is draining", || {
+        let health = get(address, "/api/v1/health");
+        (health.status == 503).then(|| health.json())
+    })
 }
 
 #[test]

@@ -35,7 +35,8 @@ fn diverging_solve_is_corrected_and_reports_its_corrections() {
     for correction in corrections {
         let kind = correction["cause"]["kind"].as_str().unwrap();
         assert!(["residual_trend", "divergence"].contains(&kind), "{correction}");
-        assert!(correction["action"].is_string() && correction["iteration"].is_u64());
+        assert!(correction["action"].is_string());
+        assert!(correction["iteration"].is_u64());
         let effect = &correction["effect"];
         assert!(effect["method"].is_string() && effect["residual_norm"].is_f64(), "{effect}");
     }

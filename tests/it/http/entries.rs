@@ -43,7 +43,8 @@ fn check_entries(response: &Value, x: &[f64], indices: &[usize], tolerance: f64,
         assert!((value - x[index]).abs() <= bound + rounding, "{entry}, {}", x[index]);
         assert!(bound <= tolerance * x[index].abs() * (1.0 + 1e-9), "{entry}");
         assert!(entry["error_bound"]["relative"].as_f64().unwrap() <= tolerance * (1.0 + 1e-9));
-        assert!(entry["touched_entries"].as_u64().unwrap() > 0 && entry["elapsed_ms"].is_number());
+        assert!(entry["touched_entries"].as_u64().unwrap() > 0);
+        assert!(entry["elapsed_ms"].is_number());
         assert!(!entry["reasons"].as_array().unwrap().is_empty());
     }
 }
@@ -57,9 +58,10 @@ fn entries_of_a_dominant_system_have_proven_bounds() {
     let response = query_entries(&server, &system, json!({"entries": indices, "accuracy": 1e-4}));
     check_entries(&response, &x, &indices, 1e-4, 1e-12);
     assert_eq!(response["accuracy"], json!({"relative": 1e-4}));
-    assert!(response["entries"].as_array().unwrap().iter().all(|entry| {
-        entry["error_bound"]["kind"] == "proven" && entry["error_bound"]["confidence"].is_null()
-    }));
+    for entry in response["entries"].as_array().unwrap() {
+        assert_eq!(entry["error_bound"]["kind"], "proven");
+        assert!(entry["error_bound"]["confidence"].is_null(), "{entry}");
+    }
     assert_eq!((&response["unknowns"], &response["warnings"]), (&json!(300), &json!([])));
 }
 
@@ -80,7 +82,8 @@ fn confidence_allows_probabilistic_bounds_reproducible_by_seed() {
     assert!((first["value"].as_f64().unwrap() - reference).abs() <= bound, "{first}, {reference}");
     let again = first_entry(query_entries(&server, &system, fields(json!(0.999), 1)));
     let other = first_entry(query_entries(&server, &system, fields(json!(0.999), 2)));
-    assert!(first["value"] == again["value"] && first["value"] != other["value"]);
+    assert_eq!(first["value"], again["value"]);
+    assert_ne!(first["value"], other["value"]);
     let proven = first_entry(query_entries(&server, &system, fields(Value::Null, 1)));
     assert_eq!(proven["error_bound"]["kind"], "proven", "{proven}");
 }

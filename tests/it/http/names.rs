@@ -162,7 +162,8 @@ fn retry_with_an_idempotency_key_header_is_applied_once() {
     };
     let update = json!({"delta_costs": {"indices": [0], "values": [1]}});
     assert_eq!(["a", "a", "b"].map(|key| send(key, &update)), [200; 3]);
-    assert!(send("c", &json!([update])) >= 400 && send("", &update) >= 400);
+    assert!(send("c", &json!([update])) >= 400);
+    assert!(send("", &update) >= 400);
     assert_eq!(first_entry(server.address, "grid"), 7.0);
 }
 

@@ -25,6 +25,7 @@ use crate::support::http::process::Process;
 use crate::support::http::server::TestServer;
 use crate::support::http::websocket::client::Socket;
 use crate::support::http::websocket::live_session;
+use crate::support::wait::eventually;
 
 fn path_str(path: &Path) -> &str {
     path.to_str().unwrap()
@@ -166,7 +167,10 @@ fn sessions_and_streams_resume_after_graceful_restart() {
 }
 
 fn await_live(address: SocketAddr, session: &str) {
-    while get(address, &format!("/api/v1/status/{session}")).json()["state"] != "live" {}
+    eventually("the session is live", || {
+        let status = get(address, &format!("/api/v1/status/{session}")).json();
+        (status["state"] == "live").then_some(())
+    });
 }
 
 #[test]

@@ -40,7 +40,8 @@ fn json_system_round_trips_bit_for_bit() {
     let session = open(server.address, "", &body);
     let read = system(server.address, &session);
     assert_eq!(read["system_version"], 0);
-    assert!(read["matrix"]["data"] == body["matrix"]["data"] && read["vector"] == body["vector"]);
+    assert_eq!(read["matrix"]["data"], body["matrix"]["data"]);
+    assert_eq!(read["vector"], body["vector"]);
 
     update(server.address, &session, &json!({"b_updates": [{"index": 0, "new_value": -0.0}]}));
     let text = get(server.address, &format!("{session}/system?at_least=1")).text();

@@ -266,9 +266,8 @@ fn sensitivities_match_finite_differences() {
             let after = outputs_after(&server, &system, &update)[position];
             let slope = (after - result["output"]["value"].as_f64().unwrap()) / STEP;
             assert_close(&derivatives[..1], &[slope], 1e-4);
-            assert!(
-                derivatives.len() == 2 && derivatives[0].abs() >= derivatives[1].abs().max(0.01)
-            );
+            assert_eq!(derivatives.len(), 2);
+            assert!(derivatives[0].abs() >= derivatives[1].abs().max(0.01));
         }
     }
 }

@@ -74,7 +74,8 @@ fn damaged_log_is_rejected_or_loses_whole_histograms() {
         let mut read = LatencyLog::default();
         let is_ok = read.merge_bytes(&log[..length]).is_ok();
         for (found, expected) in read.server.summarize().iter().zip(&expected) {
-            assert!(found == expected || found.measured.is_none() && length < log.len());
+            let is_truncated = found.measured.is_none() && length < log.len();
+            assert!(found == expected || is_truncated, "the first {length} bytes of the log");
         }
         assert!(is_ok || length < log.len());
     }

@@ -99,7 +99,8 @@ fn storm_without_a_session_updates_all_of_them_through_all_nodes() {
         "{ at: 500 ms, kind: cost_storm, rate: 1000, senders: 3, entries: 2, duration: 100 ms }";
     let outcome = run(&cluster(storm), 1);
     assert_eq!(updates(&outcome).len(), 100);
-    assert!(outcome.trace.contains("relayed") && outcome.trace.contains(": 0 costs, 2 entries"));
+    assert!(outcome.trace.contains("relayed"));
+    assert!(outcome.trace.contains(": 0 costs, 2 entries"));
 
     let applied = ["grid-1", "grid-2"].map(|session| applied(&outcome, session));
     assert!(

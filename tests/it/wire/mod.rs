@@ -7,3 +7,4 @@ mod openapi;
 pub(crate) mod reference;
 mod requests;
 mod responses;
+mod schema_keywords;

@@ -337,8 +337,10 @@ fn other_topologies_fall_back_to_mesh_with_a_warning() {
         );
         let found = SolveRequest::from_json(body.as_bytes()).unwrap().warnings;
         assert_eq!(found.len(), warnings);
-        assert!(found.iter().all(|warning| warning.pointer == "/flow_nexus/swarm_topology"
-            && warning.detail.contains("forwarded directly")));
+        for warning in &found {
+            assert_eq!(warning.pointer, "/flow_nexus/swarm_topology");
+            assert!(warning.detail.contains("forwarded directly"), "{}", warning.detail);
+        }
     }
 }
 

@@ -15,6 +15,7 @@ use crate::support::http::client::{get, post_json, try_post_json};
 use crate::support::http::process::Process;
 use crate::support::sweep::sample_or_full;
 use crate::support::to_dense;
+use crate::support::wait::eventually;
 
 pub(crate) const ORDER: usize = 200;
 pub(crate) const TOLERANCE: f64 = 1e-10;
@@ -173,13 +174,11 @@ pub(crate) fn open_request(system: &LinearSystem) -> String {
 
 /// Waits for a converged solution and checks its residual against the reference system.
 pub(crate) fn check_solution(address: SocketAddr, session: &str, reference: &ReferenceSystem) {
-    let x = loop {
+    let state = eventually("the solution converges", || {
         let state = get(address, &format!("/api/v1/sessions/{session}/solution")).json();
-        if state["converged"] == true {
-            break state["x"].as_array().unwrap().iter().map(|x| x.as_f64().unwrap()).collect();
-        }
-    };
-    let x: Vec<f64> = x;
+        (state["converged"] == true).then_some(state)
+    });
+    let x: Vec<f64> = state["x"].as_array().unwrap().iter().map(|x| x.as_f64().unwrap()).collect();
     let residual = reference.relative_residual(&x);
     assert!(residual <= 1.01 * TOLERANCE, "{residual:e}");
 }

@@ -14,6 +14,7 @@ use crate::support::http::process::Process;
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::poisson;
 use crate::support::http::websocket::client::Socket;
+use crate::support::wait::eventually;
 
 /// An nginx process that proxies requests to its servers in turn. Killed on drop.
 pub(crate) struct Nginx {
@@ -52,10 +53,11 @@ impl Nginx {
             .arg(dir.path())
             .spawn()
             .expect("cannot run nginx; install it with `.ci/run setup`");
-        while TcpStream::connect(address).is_err() {
+        eventually("nginx accepts connections", || {
             let exit_status = child.try_wait().unwrap();
             assert!(exit_status.is_none(), "nginx exited during startup: {exit_status:?}");
-        }
+            TcpStream::connect(address).is_ok().then_some(())
+        });
         Self { address, _process: Process::from_child(child), _dir: dir }
     }
 }

@@ -1,9 +1,10 @@
 //! Tests `weir serve --record` and the HTML report that `weir report` generates from a recording.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 use crate::http::browser::run_script;
 use crate::simulation::latencies::read_with_javascript;
@@ -19,8 +20,20 @@ fn report_data(page: &Path) -> Value {
     serde_json::from_str(data).unwrap()
 }
 
-#[test]
-fn server_recording_renders_as_a_report() {
+/// The recording of a server that has exited.
+struct Recording {
+    dir: TempDir,
+    file: PathBuf,
+    /// Where `weir report` writes the report.
+    page: PathBuf,
+    /// The ID of the live session.
+    session: String,
+    /// The server's Prometheus metrics after the last request.
+    metrics: String,
+}
+
+/// Records a live session with five updates and a verification, and one streamed solve.
+fn record() -> Recording {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("today.ndjson");
     let page = dir.path().join("today.html");
@@ -54,18 +67,30 @@ fn server_recording_renders_as_a_report() {
     let metrics = get(server.owner_address(), "/metrics").text();
     server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
+    Recording { dir, file, page, session, metrics }
+}
 
-    let log = dir.path().join("today.hlog");
-    let (code, text) = report(&[path, "--histograms", log.to_str().unwrap()]);
+#[test]
+fn server_recording_renders_as_a_report() {
+    let Recording { dir: _dir, file, page, session, .. } = record();
+    let (code, text) = report(&[file.to_str().unwrap()]);
     assert_eq!(code, Some(0), "{text}");
-    assert!(text.contains("1 node show 2 sessions") && !text.contains("warning"), "{text}");
+    assert!(text.contains("1 node show 2 sessions"), "{text}");
+    assert!(!text.contains("warning"), "{text}");
     assert!(text.contains("inside the servers only, in real time"), "{text}");
     let data = report_data(&page);
     assert_eq!(data["timeline"]["lanes"][0]["name"], "today");
     assert_eq!(data["timeline"]["lanes"][0]["spans"].as_array().unwrap().len(), 2);
     assert!(data["timeline"]["residuals"][&session[..8]]["count"].as_u64() > Some(0), "{data}");
+}
 
-    // The histograms have the samples that Prometheus has.
+#[test]
+fn recorded_histograms_match_the_prometheus_metrics() {
+    let Recording { dir, file, metrics, .. } = record();
+    let log = dir.path().join("today.hlog");
+    let (code, text) = report(&[file.to_str().unwrap(), "--histograms", log.to_str().unwrap()]);
+    assert_eq!(code, Some(0), "{text}");
+
     let read = read_with_javascript(log.to_str().unwrap());
     assert_eq!(read["server.cost_propagation"]["count"], 5);
     for operation in
@@ -77,16 +102,26 @@ fn server_recording_renders_as_a_report() {
         let line = format!("weir_{operation}_duration_seconds_count {count}\n");
         assert!(metrics.contains(&line), "{line}{metrics}");
     }
+}
 
-    // A second node adds a lane and its samples.
+#[test]
+fn second_recording_adds_a_lane_and_its_samples() {
+    let Recording { dir, file, page, .. } = record();
+    let path = file.to_str().unwrap();
     let other = dir.path().join("other.ndjson");
     std::fs::copy(&file, &other).unwrap();
     assert_eq!(report(&[path, other.to_str().unwrap()]).0, Some(0));
     let data = report_data(&page);
     assert_eq!(data["timeline"]["lanes"][1]["name"], "other");
     assert_eq!(data["latencies"]["judged"][2]["measured"]["count"], 10);
+}
 
-    // Any part of the recording gives an error, or a report that says that it is incomplete.
+#[test]
+fn truncated_recording_gives_an_error_or_a_report_with_a_warning() {
+    let Recording { dir: _dir, file, page, .. } = record();
+    let path = file.to_str().unwrap();
+    assert_eq!(report(&[path]).0, Some(0));
+
     let whole = std::fs::read(&file).unwrap();
     for length in (0..whole.len() - 1).step_by(whole.len() / 23) {
         std::fs::write(&file, &whole[..length]).unwrap();

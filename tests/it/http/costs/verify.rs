@@ -10,6 +10,7 @@ use crate::support::http::costs::{
     Oracle, costs_path, dominant_system, open, open_with, settled_solution,
 };
 use crate::support::http::server::TestServer;
+use crate::support::wait::eventually;
 
 const PATH: &str = "/api/v1/verify";
 
@@ -102,7 +103,10 @@ fn ended_session_can_be_verified_while_its_solution_is_readable() {
         let has_iteration_limit = options.get("max_iterations").is_some();
         let session = open_with(&server, &system, options);
         let path = format!("/api/v1/sessions/{session}");
-        while get(server.address, &path).json()["end_reason"].is_null() {}
+        eventually("the session ends", || {
+            let status = get(server.address, &path).json();
+            (!status["end_reason"].is_null()).then_some(())
+        });
         let solution = get(server.address, &format!("{path}/solution")).json();
         let x: Vec<f64> =
             solution["x"].as_array().unwrap().iter().map(|x| x.as_f64().unwrap()).collect();

@@ -31,7 +31,10 @@ fn number_of_series_does_not_depend_on_sessions_paths_or_methods() {
     };
     let few = series_after(0..10);
     assert_eq!(few, series_after(10..sample_or_full(100, 1_000)));
-    assert!(few.iter().all(|series| series.starts_with("weir_") && !series.contains("grid")));
+    for series in &few {
+        assert!(series.starts_with("weir_"), "{series}");
+        assert!(!series.contains("grid"), "{series}");
+    }
 }
 
 #[test]

@@ -20,6 +20,7 @@ use crate::support::http::client::{get, post_json, request, try_post_json};
 use crate::support::http::process::Process;
 use crate::support::storage::compact_folder;
 use crate::support::sweep::sample_or_full;
+use crate::support::wait::eventually;
 use crate::support::{Dense, TestRng, dense_solution};
 
 const ORDER: usize = 5;
@@ -328,7 +329,11 @@ impl StressTest {
                 // An acknowledged deletion must survive a kill.
                 match delete() {
                     204 => {}
-                    503 if self.disk_was_full => while !matches!(delete(), 204 | 404) {},
+                    503 if self.disk_was_full => {
+                        eventually("the session is deleted", || {
+                            matches!(delete(), 204 | 404).then_some(())
+                        });
+                    }
                     status => panic!("unexpected status {status} when deleting a session"),
                 }
                 self.maybe_kill();

@@ -52,7 +52,8 @@ fn permissions_decide_the_tools_and_tenants_are_separate() {
         ])
     );
     assert_eq!(names(&meter), json!(["update_session"]));
-    assert!(owner.tools.len() == 9 && !json!(owner.tools).to_string().contains("_file"));
+    assert_eq!(owner.tools.len(), 9);
+    assert!(!json!(owner.tools).to_string().contains("_file"));
 
     let solved = owner.ok(SOLVE, small_system(json!({ "session_id": "grid" })));
     let update =

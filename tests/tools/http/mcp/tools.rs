@@ -327,7 +327,8 @@ fn graph_is_grounded_changed_and_read_by_label() {
     assert_eq!(updated["violations"][0]["state"], "violated");
     let updated = client.ok("update_session", json!({ "session_id": "s", "remove_nodes": ["z"] }));
     assert_solution(&updated["solution"], &[0.0, 1.0]);
-    assert!(updated["violations"].is_null() && updated["solution"]["entries"][1]["label"] == "b");
+    assert!(updated["violations"].is_null());
+    assert_eq!(updated["solution"]["entries"][1]["label"], "b");
     client.fails("read_entries", json!({ "session_id": "s", "entries": ["z"] }), &["`z`"]);
     let file = json!({ "matrix_file": "scenarios/systems/ieee118.json", "entries": ["bus59"] });
     assert_eq!(client.ok(SOLVE, file)["entries"][0]["label"], "bus59");

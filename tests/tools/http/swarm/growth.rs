@@ -34,7 +34,8 @@ fn open_updated_grid(node: &Node, method: &str) -> (String, Vec<f64>) {
 #[track_caller]
 fn check_solution(node: &Node, (session, x): &(String, Vec<f64>)) {
     let found = node.solution(session);
-    assert!(found.len() == x.len() && found.iter().zip(x).all(|(a, b)| (a - b).abs() < 1e-4));
+    assert_eq!(found.len(), x.len());
+    assert!(found.iter().zip(x).all(|(a, b)| (a - b).abs() < 1e-4));
 }
 
 #[test]

@@ -48,7 +48,8 @@ mod heavy {
         let messages = websocat(&server, &[], "/ws/solver", &input);
         assert_eq!(messages[0]["type"], "subscribed");
         assert_eq!(messages[1]["type"], "session_opened");
-        assert!(messages.len() > 2 && messages.iter().all(|frame| frame["session_id"] == *session));
+        assert!(messages.len() > 2);
+        assert!(messages.iter().all(|frame| frame["session_id"] == *session));
     }
 
     #[test]
