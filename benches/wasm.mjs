@@ -12,13 +12,13 @@ import { solve } from '../clients/javascript/src/index.js';
 import { assertSolves, parseMatrixMarket } from '../clients/javascript/test/systems.js';
 
 const RUNS = 7;
-const binary = process.argv[2] ?? 'target/dist/weir',
-  directory = mkdtempSync(join(tmpdir(), 'weir-'));
+const binary = process.argv[2] ?? 'target/dist/weir';
+const directory = mkdtempSync(join(tmpdir(), 'weir-'));
 const weir = (...words) => execFileSync(binary, words, { env: { RAYON_NUM_THREADS: '1' }, stdio: 'pipe' });
 
 function generate(family) {
-  const words = family.split(' '),
-    path = join(directory, words[0]);
+  const words = family.split(' ');
+  const path = join(directory, words[0]);
   weir('generate', ...words, '-o', `${path}.mtx`);
   return [family, path];
 }
@@ -32,28 +32,30 @@ const families = [
 ];
 console.log('| system | native (ms) | WebAssembly (ms) | ratio |\n|---|---|---|---|');
 for (const [name, path] of [['case9241pegase', 'scenarios/systems/case9241pegase'], ...families.map(generate)]) {
-  const [listed, b] = ['.mtx', '_b.mtx'].map(suffix => parseMatrixMarket(readFileSync(path + suffix, 'utf8')));
+  const listed = parseMatrixMarket(readFileSync(`${path}.mtx`, 'utf8'));
+  const b = parseMatrixMarket(readFileSync(`${path}_b.mtx`, 'utf8'));
   // `weir solve` does not count assembly either, which CSR arrays need little of.
   const order = Uint32Array.from(listed.values.keys()).sort(
     (i, j) => listed.rowIndices[i] - listed.rowIndices[j] || listed.colIndices[i] - listed.colIndices[j],
   );
   const rowPointers = new Uint32Array(listed.size + 1);
-  order.forEach((entry, position) => {
+  for (const [position, entry] of order.entries()) {
     rowPointers[listed.rowIndices[entry] + 1] = position + 1;
-  });
+  }
   const A = {
     size: listed.size,
     rowPointers,
     colIndices: order.map(k => listed.colIndices[k]),
     values: Float64Array.from(order, k => listed.values[k]),
   };
-  let [native, wasm] = [Infinity, Infinity];
+  let native = Infinity;
+  let wasm = Infinity;
   for (let run = 0; run < RUNS; run++) {
     const { analyze, setup, iterate } = JSON.parse(weir('solve', `${path}.mtx`, '--json')).seconds;
     native = Math.min(native, 1e3 * (analyze + setup + iterate));
-    const start = process.cpuUsage(),
-      { x } = await solve(A, Float64Array.from(b)),
-      { user, system } = process.cpuUsage(start);
+    const start = process.cpuUsage();
+    const { x } = await solve(A, Float64Array.from(b));
+    const { user, system } = process.cpuUsage(start);
     wasm = Math.min(wasm, (user + system) / 1e3);
     assertSolves(listed, b, x);
   }
@@ -61,7 +63,7 @@ for (const [name, path] of [['case9241pegase', 'scenarios/systems/case9241pegase
 }
 rmSync(directory, { recursive: true });
 const module = readFileSync(new URL('../clients/javascript/src/weir.wasm', import.meta.url));
-const [plain, gzip, brotli] = [module, gzipSync(module, { level: 9 }), brotliCompressSync(module)].map(it =>
-  Math.round(it.length / 1e3),
+const [plain, gzip, brotli] = [module, gzipSync(module, { level: 9 }), brotliCompressSync(module)].map(bytes =>
+  Math.round(bytes.length / 1e3),
 );
 console.log(`\nweir.wasm: ${plain} kB, ${gzip} kB with gzip, ${brotli} kB with Brotli`);

@@ -28,6 +28,7 @@ async function withServer(binary, task) {
   await once(server, 'spawn').catch(error => {
     throw new Error(`cannot run ${binary} (${error.code}); pass the path of the weir binary as the second argument`);
   });
+
   try {
     const { value: line } = await createInterface(server.stdout)[Symbol.asyncIterator]().next();
     const [origin] = line?.match(/http:\S+/) ?? [];
@@ -62,6 +63,7 @@ async function build(directory, binary = process.env.WEIR ?? 'weir') {
     throw new Error('usage: node dashboards/build-static.mjs OUT_DIR [WEIR]');
   if (!existsSync(join(PACKAGE, 'weir.wasm')))
     throw new Error('weir.wasm is missing; run clients/javascript/scripts/build-wasm');
+
   await withServer(binary, async (apiFetch, server) => {
     mkdirSync(join(directory, 'examples'), { recursive: true });
     for (const [name, { loadFiles }] of Object.entries(examples)) {
@@ -71,6 +73,7 @@ async function build(directory, binary = process.env.WEIR ?? 'weir') {
       );
     }
   });
+
   for (const folder of ['common', 'start'])
     cpSync(source(folder), join(directory, 'pages', folder), { recursive: true });
   cpSync(PACKAGE, join(directory, 'client'), { recursive: true, filter: path => !path.endsWith('.d.ts') });

@@ -2,6 +2,7 @@
 (() => {
   const blocks = document.querySelectorAll('code.language-mermaid');
   if (!blocks.length) return;
+
   const script = Object.assign(document.createElement('script'), { src: `${path_to_root}mermaid.min.js` });
   script.onload = async () => {
     mermaid.initialize({

@@ -1,6 +1,7 @@
 // The variables and checks of artillery-config.yml.
 
-const [WIDTH, HEIGHT] = [40, 25];
+const WIDTH = 40;
+const HEIGHT = 25;
 const ORDER = WIDTH * HEIGHT;
 
 /** The five-point Laplacian on a 40 × 25 grid, as coordinates. */
@@ -36,9 +37,9 @@ async function checkSolution(request, response, context, events) {
   const x = frames.find(frame => frame.type === 'solution')?.x;
   if (!x) throw new Error(`no solution (status ${response.statusCode})`);
   const residual = Array(ORDER).fill(1);
-  laplacian.values.forEach((value, entry) => {
+  for (const [entry, value] of laplacian.values.entries()) {
     residual[laplacian.row_indices[entry]] -= value * x[laplacian.col_indices[entry]];
-  });
+  }
   if (!(Math.hypot(...residual) <= 1e-8 * Math.sqrt(ORDER))) throw new Error('wrong solution');
   events.emit('counter', 'solutions.checked', 1);
 }

@@ -32,8 +32,8 @@ export const pollDelayMs = () => 100_000 / (access.remainingRequests + 1);
 
 /** Like `fetch`, but adds the signed link or the API key. */
 export function fetchWithCredentials(path, request) {
-  const url = new URL(path, location),
-    headers = new Headers(request.headers);
+  const url = new URL(path, location);
+  const headers = new Headers(request.headers);
   if (access.link) url.searchParams.set('link', access.link);
   else if (access.key) headers.set('authorization', `Bearer ${access.key}`);
   return fetch(url, { ...request, headers });
@@ -64,11 +64,13 @@ export function handleProblem(problem, { status, statusText } = problem) {
     .map(({ detail, pointer }) => detail ?? pointer)
     .filter(fieldError => !detail.includes(fieldError));
   const message = [detail, ...fieldErrors, problem.hint].filter(Boolean).join('. ');
+
   if (problem.category === 'unauthenticated') promptForKey(problem.detail);
   if (problem.required_permission) {
     access.deniedPermissions.add(problem.required_permission);
     notify('change');
   }
+
   const code = problem.type?.split('/').at(-1);
   return Object.assign(new Error(message), {
     status,

@@ -12,10 +12,10 @@ export const warnIf = (condition, text) => (condition ? createElement('b', { cla
 /** Like `replaceChildren`, but preserves unchanged nodes, so that the keyboard focus and selected text survive a refresh. */
 export function updateChildren(parent, children) {
   if (parent.childNodes.length !== children.length) return parent.replaceChildren(...children);
-  [...parent.childNodes].forEach((old, i) => {
+  for (const [i, old] of [...parent.childNodes].entries()) {
     if (old.cloneNode().isEqualNode(children[i].cloneNode())) updateChildren(old, [...children[i].childNodes]);
     else old.replaceWith(children[i]);
-  });
+  }
 }
 
 /**
@@ -37,6 +37,7 @@ export function renderTable(id, textColumns, numberColumns, rows) {
       }),
     );
   const headings = columns.map(column => createElement('th', { scope: 'col', className: classOf(column) }, column));
+
   $(id).hidden = !rows.length;
   updateChildren($(id), [
     createElement('thead', {}, createElement('tr', {}, ...headings)),

@@ -16,8 +16,8 @@ export function formatNumber(number, digits = 3) {
 /** Formats an upper bound with one significant digit, rounding up so that the result is still a bound. */
 export function formatBound(number) {
   if (!(number > 0)) return formatNumber(number);
-  const exponent = Math.floor(Math.log10(number)),
-    digit = Math.ceil(number / 10 ** exponent);
+  const exponent = Math.floor(Math.log10(number));
+  const digit = Math.ceil(number / 10 ** exponent);
   return formatNumber(digit * 10 ** exponent, 1);
 }
 

@@ -37,7 +37,9 @@ const refutations = Map.groupBy(
 
 function describeVote(lane, time, isOwner) {
   const latestMark = kind => latest(lane.marks[kind]?.items ?? [], time);
-  const [vote, lie, certificate] = ['vote', 'lie', 'certificate'].map(latestMark);
+  const vote = latestMark('vote');
+  const lie = latestMark('lie');
+  const certificate = latestMark('certificate');
   const refutation = latest(refutations.get(lane.name) ?? [], time);
 
   const isLying = activeAt(lane.faults, time).some(fault => fault.is_byzantine && lie?.at >= fault.from);
@@ -114,10 +116,10 @@ function createCard(tag, title, attributes = {}) {
 
 function updateCard(card, { state, lines }) {
   card.className = `card ${state}`;
-  lines.forEach((text, index) => {
+  for (const [index, text] of lines.entries()) {
     const line = card.children[index + 1];
     if (line.textContent !== text) line.textContent = text;
-  });
+  }
 }
 
 /** Adds all cards to the stage. Returns the card of a party, and a function that shows a given time. */
@@ -150,6 +152,8 @@ function createCards(onOpen) {
   const groupOf = party => (party.startsWith('client/storm-') ? 'storm' : party.split('/')[0]);
   return {
     cardOf: party => (cards.get(party) ?? cards.get(groupOf(party)))?.card,
-    show: time => cards.forEach(({ card, describe }) => updateCard(card, describe(time))),
+    show: time => {
+      for (const { card, describe } of cards) updateCard(card, describe(time));
+    },
   };
 }

@@ -5,16 +5,18 @@ const VERDICT_STYLES = { met: 'ok', missed: 'error', not_enough_samples: 'muted'
 
 /** Draws a percentile curve. The horizontal axis counts nines, which spreads out the tail. */
 function percentileChart({ title, target, maximum, sla_percent: sla, measured }, width) {
-  const height = 170,
-    left = 56,
-    right = width - 4,
-    top = 8,
-    bottom = height - 22;
+  const height = 170;
+  const left = 56;
+  const right = width - 4;
+  const top = 8;
+  const bottom = height - 22;
+
   const times = [...measured.curve.map(([, time]) => time).filter(time => time > 0), target, maximum].map(Math.log10);
-  const low = Math.ceil(Math.min(...times) - 1),
-    high = Math.floor(Math.max(...times) + 1);
+  const low = Math.ceil(Math.min(...times) - 1);
+  const high = Math.floor(Math.max(...times) + 1);
   const toX = percentile => left + ((right - left) * -Math.log10(1 - percentile / 100)) / MAX_NINES;
   const toY = time => bottom - ((bottom - top) * (Math.max(low, Math.log10(time)) - low)) / (high - low);
+
   const parts = [
     ...ticks(low, high, 5)
       .filter(Number.isInteger)
@@ -36,6 +38,7 @@ function percentileChart({ title, target, maximum, sla_percent: sla, measured },
     svgText(toX(sla) + 5, toY(maximum) - 4, 'SLA'),
     `<path class="curve" d="M${measured.curve.map(([at, time]) => `${toX(at).toFixed(1)} ${toY(time).toFixed(1)}`).join('L')}"/>`,
   ];
+
   return svgImage(
     `${title} by percentile: median ${formatTime(measured.median)}, p99 ${formatTime(measured.p99)}`,
     width,
@@ -53,6 +56,7 @@ function latencyCard({ title, target, maximum, sla_percent: sla, measured }) {
       heading,
       element('p', { class: 'muted' }, 'No samples, so its objectives were not tested.'),
     );
+
   const objective = (text, verdict) =>
     element('li', {}, text, element('b', { class: VERDICT_STYLES[verdict] }, verdict.replaceAll('_', ' ')));
   // Round down, so that a missed objective never appears to be reached.
@@ -74,12 +78,12 @@ function latencyCard({ title, target, maximum, sla_percent: sla, measured }) {
 }
 
 function renderLatencies() {
-  const sorted = report.latencies.judged.toSorted((a, b) => !a.measured - !b.measured),
-    cards = sorted.map(latencyCard);
+  const sorted = report.latencies.judged.toSorted((a, b) => !a.measured - !b.measured);
+  const cards = sorted.map(latencyCard);
   $('latencies').replaceChildren(...cards);
-  cards.forEach((card, i) => {
+  for (const [i, card] of cards.entries()) {
     if (sorted[i].measured) card.querySelector('.chart').innerHTML = percentileChart(sorted[i], card.clientWidth);
-  });
+  }
 }
 
 function renderBreakdown() {
@@ -99,16 +103,19 @@ function renderResiduals() {
     .filter(([, points]) => points.length);
   $('residuals-section').hidden = !series.length;
   if (!series.length) return;
-  const width = $('residuals').clientWidth,
-    height = 210,
-    left = 46,
-    top = 8,
-    bottom = height - 20;
+
+  const width = $('residuals').clientWidth;
+  const height = 210;
+  const left = 46;
+  const top = 8;
+  const bottom = height - 20;
+
   const exponents = series.flatMap(([, points]) => points.map(([, norm]) => Math.log10(norm)));
-  const low = Math.floor(Math.min(...exponents)),
-    high = Math.floor(Math.max(...exponents) + 1);
+  const low = Math.floor(Math.min(...exponents));
+  const high = Math.floor(Math.max(...exponents) + 1);
   const toX = time => left + ((width - left - 4) * (time - report.from)) / (report.to - report.from || 1);
   const toY = exponent => bottom - ((bottom - top) * (exponent - low)) / (high - low);
+
   const parts = [
     ...timeAxis(report.from, report.to, toX, width, top, bottom, bottom + 15),
     ...ticks(low, high, 5)
@@ -122,6 +129,7 @@ function renderResiduals() {
       d="${points.map(([at, norm]) => `M${toX(at).toFixed(1)} ${toY(Math.log10(norm)).toFixed(1)}h0`).join('')}"/>`,
     ),
   ];
+
   renderLegend(
     'residuals-legend',
     series.map(([name]) => [seriesSymbol(index(name)), name]),

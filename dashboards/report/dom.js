@@ -73,18 +73,18 @@ function formatTime(time, digits = 3) {
 
 /** Returns at most about `count` round numbers between `from` and `to`. */
 function ticks(from, to, count) {
-  const least = (to - from) / count || 1,
-    magnitude = 10 ** Math.floor(Math.log10(least));
-  const step = [1, 2, 5, 10].map(factor => factor * magnitude).find(step => step >= least),
-    first = Math.ceil(from / step);
+  const least = (to - from) / count || 1;
+  const magnitude = 10 ** Math.floor(Math.log10(least));
+  const step = [1, 2, 5, 10].map(factor => factor * magnitude).find(step => step >= least);
+  const first = Math.ceil(from / step);
   return Array.from({ length: Math.floor(to / step) - first + 1 }, (_, index) => (first + index) * step);
 }
 
 /** Returns gridlines and labels for a horizontal axis of time. `labelY` is the baseline of the labels. */
 function timeAxis(from, to, toX, width, top, bottom, labelY) {
   return ticks(from, to, Math.max(2, width / 90)).flatMap(time => {
-    const x = toX(time),
-      anchor = x < 25 ? 'start' : x > width - 25 ? 'end' : 'middle';
+    const x = toX(time);
+    const anchor = x < 25 ? 'start' : x > width - 25 ? 'end' : 'middle';
     return [svgLine('gridline', x, top, x, bottom), svgText(x, labelY, formatTime(time, 7), `text-anchor="${anchor}"`)];
   });
 }

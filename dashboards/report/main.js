@@ -82,6 +82,7 @@ function renderViolation() {
     ({ name, epoch, from, to, end }) =>
       `${name} in epoch ${epoch} from ${formatTime(from)}${end && end !== 'deleted' && to <= at ? ` to ${formatTime(to)} (${end})` : ''}`,
   );
+
   $('violation').hidden = false;
   $('violation').append(
     element('strong', {}, detail),

@@ -1,8 +1,8 @@
 // The messages of a simulation: a sequence diagram on a wide screen, and a list on a narrow one.
 
-const PAGE_LENGTH = 25,
-  MAX_RELEVANT = 12,
-  LEAD_UP = 6;
+const PAGE_LENGTH = 25;
+const MAX_RELEVANT = 12;
+const LEAD_UP = 6;
 
 /** The time from which messages are shown, or null for those that led to the violation. */
 let position = failure ? null : { at: Math.max(0, (simulation?.messages.find(({ to }) => !to)?.at ?? 0) - 1) };
@@ -11,8 +11,8 @@ function visibleMessages() {
   if ($('actors').checked) return simulation.messages;
   const node = name => (name?.startsWith('node-') ? name.split('/')[0] : name);
   return simulation.messages
-    .map(it => ({ ...it, from: node(it.from), to: node(it.to) }))
-    .filter(it => it.from !== it.to);
+    .map(message => ({ ...message, from: node(message.from), to: node(message.to) }))
+    .filter(message => message.from !== message.to);
 }
 
 /** Returns whether a message names the most specific subject of the violation: a solution, an update or a version. */
@@ -41,12 +41,14 @@ function leadUp(messages) {
 }
 
 function messageRow(message, parties) {
-  const { at, from, to, text, values } = message,
-    [start, end] = [from, to ?? from].map(name => parties.indexOf(name));
+  const { at, from, to, text, values } = message;
+  const start = parties.indexOf(from);
+  const end = parties.indexOf(to ?? from);
   const arrow = element('i', {
     style: `--left: ${Math.min(start, end)}; --width: ${Math.abs(end - start)}`,
     class: end < start ? 'leftward' : '',
   });
+
   return element(
     'li',
     { class: `${to ? '' : 'note'} ${isRelevant(message) ? 'relevant' : ''}` },
@@ -63,12 +65,13 @@ function messageRow(message, parties) {
 }
 
 function renderMessages() {
-  const messages = visibleMessages(),
-    last = Math.max(0, messages.length - PAGE_LENGTH);
+  const messages = visibleMessages();
+  const last = Math.max(0, messages.length - PAGE_LENGTH);
   const first = position && Math.min(last, position.index ?? messages.filter(({ at }) => at < position.at).length);
   const shown = position
     ? messages.slice(first, first + PAGE_LENGTH).map((_, index) => first + index)
     : leadUp(messages);
+
   const rank = name => (name.startsWith('client') ? 0 : name === 'store' ? 2 : 1);
   const parties = [...new Set(shown.flatMap(index => [messages[index].from, messages[index].to]))]
     .filter(Boolean)
@@ -77,6 +80,7 @@ function renderMessages() {
   $('parties').replaceChildren(
     element('div', {}, ...parties.map(name => element('span', {}, name.replaceAll('/', '/\u200b')))),
   );
+
   const rows = shown.flatMap((index, row) => {
     const skipped = index - (shown[row - 1] ?? -1) - 1;
     return [
@@ -87,6 +91,7 @@ function renderMessages() {
   const violation =
     !position && element('li', { class: 'violation' }, `${formatTime(failure.at, 5)}: ${failure.detail}`);
   $('messages').replaceChildren(...[...rows, violation].filter(Boolean));
+
   $('messages-title').textContent = position ? 'Messages' : 'Messages that led to the violation';
   $('messages-hint').textContent = [
     position
@@ -97,6 +102,7 @@ function renderMessages() {
   ]
     .filter(Boolean)
     .join(' ');
+
   const current = first ?? Math.max(0, (shown.at(-1) ?? 0) - LEAD_UP + 1);
   for (const [id, index, isAtEnd] of [
     ['earlier', current - PAGE_LENGTH, first === 0],
@@ -105,6 +111,7 @@ function renderMessages() {
     $(id).disabled = isAtEnd;
     $(id).onclick = () => showMessages({ index: Math.max(0, index) });
   }
+
   $('actors').onchange = () => showMessages(position && { at: messages[first]?.at ?? 0 });
   $('relevant').hidden = !failure || !position;
   $('relevant').onclick = () => showMessages(null);

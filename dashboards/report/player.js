@@ -141,7 +141,10 @@ class Player {
   }
 
   connectControls() {
-    $('play').onclick = () => (this.frame === undefined ? this.play() : this.pause());
+    $('play').onclick = () => {
+      if (this.frame === undefined) this.play();
+      else this.pause();
+    };
     $('step').onclick = () => this.step(1);
     $('step-back').onclick = () => this.step(-1);
 

@@ -52,7 +52,8 @@ function drawStage(stage, cardOf, { travelling = [], current, broken = [] }) {
     return { center: left + width / 2 - origin.left, top: top - origin.top, bottom: bottom - origin.top };
   };
   const curveOf = ({ from, to }) => {
-    const [sender, receiver] = [cardOf(from), to && cardOf(to)];
+    const sender = cardOf(from);
+    const receiver = to && cardOf(to);
     return sender && receiver && sender !== receiver ? curveBetween(boxOf(sender), boxOf(receiver)) : null;
   };
 

@@ -10,9 +10,9 @@ const MARKS = {
 };
 /** The kinds of mark that share a row. */
 const MARK_ROWS = [['notice', 'restore', 'takeover'], ['vote', 'certificate'], ['lie']];
-const ROW_HEIGHT = 19,
-  MAX_SESSION_ROWS = 5,
-  MAX_LISTED_EVENTS = 200;
+const ROW_HEIGHT = 19;
+const MAX_SESSION_ROWS = 5;
+const MAX_LISTED_EVENTS = 200;
 const AXIS_HEIGHT = 20;
 
 /** The fill of the class `late`. */
@@ -103,8 +103,8 @@ function laneRows(lane, toX, width) {
       { length: Math.ceil(width / 2) },
       (_, x) => spans.filter(span => toX(span.from) < 2 * x + 2 && toX(span.to) >= 2 * x).length,
     );
-    const most = Math.max(...counts),
-      steps = counts.map(count => `V${y + 2 + (ROW_HEIGHT - 4) * (1 - count / most)}h2`);
+    const most = Math.max(...counts);
+    const steps = counts.map(count => `V${y + 2 + (ROW_HEIGHT - 4) * (1 - count / most)}h2`);
     return (
       `<path fill="${seriesColor(0)}" d="M0 ${y + ROW_HEIGHT - 2}${steps.join('')}V${y + ROW_HEIGHT - 2}Z"/>` +
       svgText(width, y - 5, `up to ${plural(most, 'session')}`, 'text-anchor="end"')
@@ -115,9 +115,9 @@ function laneRows(lane, toX, width) {
 
   // A label goes inside its bar, after it or before it. If it fits nowhere, it is shortened.
   const placeLabel = (fault, label = fault.text) => {
-    const left = toX(fault.from),
-      right = Math.max(left + 3, toX(fault.to)),
-      room = textWidth(label) + 10;
+    const left = toX(fault.from);
+    const right = Math.max(left + 3, toX(fault.to));
+    const room = textWidth(label) + 10;
     const x = room <= right - left ? left : right + room <= width ? right : left - room;
     if (x < 0 && label.length > 1) return placeLabel(fault, `${label.slice(0, -2)}…`);
     return { ...fault, label, labelX: x + 5, extent: [Math.min(left, x), Math.max(right, x + room)] };
@@ -157,8 +157,8 @@ function laneRows(lane, toX, width) {
 }
 
 function renderTimeline() {
-  const width = $('timeline').clientWidth,
-    parts = [];
+  const width = $('timeline').clientWidth;
+  const parts = [];
   const toX = time => 5 + (width - 10) * Math.min(1, Math.max(0, (time - view.from) / (view.to - view.from || 1)));
 
   const charts = trafficCharts(view, toX, width, AXIS_HEIGHT);
@@ -247,10 +247,12 @@ function startTimeline(onSelect) {
       failure && [svgLine('violated', 0, -7, 0, 7), 'Violation'],
     ].filter(Boolean),
   );
+
   const { omitted_spans: omitted } = report.timeline;
   $('timeline-hint').textContent =
     `Select a time ${simulation ? 'to see the swarm and its messages, or ' : ''}to zoom in on it.` +
     (omitted ? ` The timeline omits ${plural(omitted, 'later session')}.` : '');
+
   $('timeline').onclick = event => {
     const { left, width } = $('timeline').getBoundingClientRect();
     const fraction = Math.min(1, Math.max(0, (event.clientX - left - 5) / (width - 10)));
@@ -258,8 +260,8 @@ function startTimeline(onSelect) {
     onSelect(view.cursor);
   };
   $('zoom-in').onclick = () => {
-    const length = Math.max(1, (view.to - view.from) / 4),
-      center = view.cursor ?? failure?.at ?? view.from;
+    const length = Math.max(1, (view.to - view.from) / 4);
+    const center = view.cursor ?? failure?.at ?? view.from;
     view.from = Math.max(report.from, Math.min(center - length / 2, report.to - length));
     view.to = view.from + length;
     renderTimeline();
@@ -268,5 +270,6 @@ function startTimeline(onSelect) {
     Object.assign(view, { from: report.from, to: report.to });
     renderTimeline();
   };
+
   renderEventList();
 }

@@ -27,10 +27,12 @@ const serverBackend = {
     const { json, ...parts } = files ?? (await examples[example].loadFiles(apiFetch));
     const query = new URLSearchParams({ ...options, live: true, linger_ms: LINGER_MS, follow: 'progress' });
     if (example) query.set('session_id', `${example}-${Math.random().toString(36).slice(2, 8)}`);
+
     const form = new FormData();
     for (const [name, values] of Object.entries(parts))
-      [values ?? []].flat().forEach(value => form.append(name, value));
+      for (const value of [values ?? []].flat()) form.append(name, value);
     const request = json ? { body: json, headers: { 'content-type': 'application/json' } } : { body: form };
+
     const controller = new AbortController();
     const response = await apiFetch(`api/v1/solve-stream?${query}`, {
       ...request,
@@ -38,6 +40,7 @@ const serverBackend = {
       signal: controller.signal,
     });
     controller.abort();
+
     const name = response.headers.get('weir-session-id');
     return example ? (await this.status(name)).internal_id : name;
   },

@@ -47,17 +47,18 @@ export class Chart {
   }
 
   paint() {
-    const { canvas } = this,
-      { clientWidth: width, clientHeight: height } = canvas,
-      scale = devicePixelRatio || 1;
-    const context = canvas.getContext('2d'),
-      style = getComputedStyle(document.documentElement);
+    const { canvas } = this;
+    const { clientWidth: width, clientHeight: height } = canvas;
+    const scale = devicePixelRatio || 1;
+    const context = canvas.getContext('2d');
+    const style = getComputedStyle(document.documentElement);
     canvas.width = width * scale;
     canvas.height = height * scale;
     context.scale(scale, scale);
     context.font = '11px system-ui, sans-serif';
-    const byIteration = this.isInitialSolve(),
-      now = performance.now();
+
+    const byIteration = this.isInitialSolve();
+    const now = performance.now();
     const points = this.points.filter(point => byIteration || point.bound !== undefined);
     const recent = points.filter((_, i) => byIteration || now - (points[i + 1]?.time ?? now) < MAX_WINDOW_MS);
     const windowMs = Math.min(MAX_WINDOW_MS, Math.max(1, now - recent[0]?.time));
@@ -66,18 +67,20 @@ export class Chart {
       .filter(isPlottable)
       .map(Math.log10);
     if (!exponents.length) return;
-    const low = Math.floor(Math.min(...exponents)) - 1,
-      high = Math.max(Math.ceil(Math.max(...exponents)) + 1, low + 4);
-    const top = 26,
-      bottom = height - 20,
-      left = 38,
-      right = width - 4;
+
+    const low = Math.floor(Math.min(...exponents)) - 1;
+    const high = Math.max(Math.ceil(Math.max(...exponents)) + 1, low + 4);
+    const top = 26;
+    const bottom = height - 20;
+    const left = 38;
+    const right = width - 4;
     const lastIteration = recent.at(-1).iteration || 1;
     const toX = point =>
       byIteration
         ? left + (point.iteration / lastIteration) * (right - left)
         : Math.max(left, right - ((now - point.time) / windowMs) * (right - left));
     const toY = value => bottom - ((Math.log10(Math.max(value, 10 ** low)) - low) / (high - low)) * (bottom - top);
+
     context.fillStyle = style.getPropertyValue('--muted');
     context.strokeStyle = style.getPropertyValue('--border');
     context.textAlign = 'right';
@@ -90,6 +93,7 @@ export class Chart {
       context.lineTo(right, y);
       context.stroke();
     }
+
     context.strokeStyle = context.fillStyle;
     context.beginPath();
     context.moveTo(left + 0.5, top);
@@ -99,6 +103,7 @@ export class Chart {
     context.fillText(byIteration ? `${formatCount(lastIteration)} iterations` : 'now', right, height - 4);
     context.textAlign = 'left';
     context.fillText(byIteration ? '0' : `${formatDuration(windowMs)} ago`, left, height - 4);
+
     let legendX = left;
     for (const [series, label, color] of [
       ['residual', 'Residual', '--accent'],
@@ -109,11 +114,11 @@ export class Chart {
       context.strokeStyle = context.fillStyle = style.getPropertyValue(color);
       context.lineWidth = 1.75;
       context.beginPath();
-      plotted.forEach((point, i) => {
+      for (const [i, point] of plotted.entries()) {
         // Over time the curve is a step function: each value holds until the next one.
         if (i && !byIteration) context.lineTo(toX(point), toY(plotted[i - 1][series]));
         context.lineTo(toX(point), toY(point[series]));
-      });
+      }
       if (!byIteration) context.lineTo(right, toY(plotted.at(-1)[series]));
       context.stroke();
       context.fillText(label, legendX, 12);

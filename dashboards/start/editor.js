@@ -6,8 +6,8 @@ import { formatNumber } from '../common/format.js';
 /** Maximum number of buttons for the edges of the selected node. */
 const MAX_EDGE_BUTTONS = 12;
 
-const MOUSE_RADIUS_PX = 14,
-  TOUCH_RADIUS_PX = 26;
+const MOUSE_RADIUS_PX = 14;
+const TOUCH_RADIUS_PX = 26;
 
 export class Editor {
   /**
@@ -17,6 +17,7 @@ export class Editor {
   constructor(picture, onEdit) {
     Object.assign(this, { picture, onEdit });
     this.reset();
+
     const canvas = picture.canvas;
     const canvasPoint = event => {
       const bounds = canvas.getBoundingClientRect();
@@ -24,6 +25,7 @@ export class Editor {
     };
     const hitAt = event =>
       this.hitTest(canvasPoint(event), event.pointerType === 'mouse' ? MOUSE_RADIUS_PX : TOUCH_RADIUS_PX);
+
     // If both a node and an edge are in range, the gesture decides: a drag moves the node and a click toggles the edge.
     canvas.addEventListener('pointerdown', event => {
       const hit = hitAt(event);
@@ -48,6 +50,7 @@ export class Editor {
         gesture.startValue + ((gesture.startY - event.clientY) / picture.maxHeightPx) * (high - low),
       );
     });
+
     const endGesture = event => {
       const { gesture } = this;
       this.gesture = null;
@@ -57,7 +60,10 @@ export class Editor {
     };
     canvas.addEventListener('pointerup', endGesture);
     canvas.addEventListener('pointercancel', endGesture);
-    canvas.addEventListener('pointerleave', () => this.gesture || this.hover({}));
+    canvas.addEventListener('pointerleave', () => {
+      if (!this.gesture) this.hover({});
+    });
+
     // A touch on a node drags it. A touch anywhere else scrolls the page.
     canvas.addEventListener(
       'touchstart',
@@ -67,6 +73,7 @@ export class Editor {
       },
       { passive: false },
     );
+
     $('node').addEventListener('input', () => {
       const labeled = picture.network?.labels?.indexOf($('node').value) ?? -1;
       const node = labeled >= 0 ? labeled : picture.positions && picture.nodeOf(Number($('node').value));
@@ -122,8 +129,8 @@ export class Editor {
   }
 
   hover(hit, [left, top] = []) {
-    const { picture } = this,
-      { node, edge, isEdge } = hit;
+    const { picture } = this;
+    const { node, edge, isEdge } = hit;
     picture.hovered = isEdge || node !== undefined ? hit : null;
     picture.canvas.style.cursor = !picture.hovered ? '' : isEdge ? 'pointer' : 'ns-resize';
     $('tooltip').hidden = !picture.hovered;
@@ -142,9 +149,9 @@ export class Editor {
   }
 
   describeEdge(edge) {
-    const { picture } = this,
-      { network } = picture,
-      action = this.session ? `${this.edgeAction(edge)} ` : '';
+    const { picture } = this;
+    const { network } = picture;
+    const action = this.session ? `${this.edgeAction(edge)} ` : '';
     if (!network) return `${action}${picture.edges[edge].map(end => picture.indexOf(end)).join('–')}`;
     return `${action}${network.describeEdge(edge)}: ${network.describeFlow(edge, picture.shownFlow(edge))}`;
   }
@@ -162,36 +169,42 @@ export class Editor {
 
   /** Updates the controls for the selected node. */
   render() {
-    const { picture } = this,
-      node = picture.selected,
-      slider = $('value-slider');
+    const { picture } = this;
+    const node = picture.selected;
+    const slider = $('value-slider');
     if (node === null || !picture.values) return;
-    const value = picture.values[node],
-      [low, high] = picture.range,
-      margin = (high - low) / 4;
+
+    const value = picture.values[node];
+    const [low, high] = picture.range;
+    const margin = (high - low) / 4;
     if (!this.isMoving) Object.assign(slider, { min: low - margin, max: high + margin, value });
     slider.disabled = $('undo').hidden = !this.session;
     slider.setAttribute('aria-valuetext', this.formatValue(value));
     $('value').value = this.formatValue(value);
     $('undo').disabled = !this.bDeltas.size && !this.disconnected.size;
+
     const edges = this.session && picture.couplings ? picture.incidentEdges[node].slice(0, MAX_EDGE_BUTTONS) : [];
     const key = edges.map(edge => `${edge}${picture.isDisconnected(edge)}`).join();
     if ($('edges').dataset.key !== key) {
       $('edges').dataset.key = key;
       $('edges').replaceChildren(...edges.map(edge => this.createEdgeButton(edge, node)));
     }
+
     picture.requestPaint();
   }
 
   createEdgeButton(edge, node) {
-    const { picture } = this,
-      otherEnd = edge => picture.edges[edge].find(end => end !== node),
-      other = otherEnd(edge);
-    const isParallel = picture.network && picture.incidentEdges[node].some(it => it !== edge && otherEnd(it) === other);
+    const { picture } = this;
+    const otherEnd = edge => picture.edges[edge].find(end => end !== node);
+    const other = otherEnd(edge);
+    const isParallel =
+      picture.network &&
+      picture.incidentEdges[node].some(incident => incident !== edge && otherEnd(incident) === other);
     const neighbor = other === undefined ? 'ground' : picture.nameOf(other);
     const line = picture.network ? `${picture.network.edges[edge].name} to` : 'the line to node';
     const label = `${this.edgeAction(edge)} ${line} ${neighbor}`;
     const className = picture.isDisconnected(edge) ? 'edge disconnected' : 'edge';
+
     const onclick = async () => {
       await this.toggleEdge(edge);
       $('edges').querySelector(`[data-edge="${edge}"]`)?.focus();
@@ -222,6 +235,7 @@ export class Editor {
   async runMoves() {
     if (this.isMoving) return;
     this.isMoving = true;
+
     const { session, picture, bDeltas, stiffness } = this;
     while ((this.target || this.isRestorePending) && this.session === session) {
       if (this.isRestorePending) {
@@ -229,21 +243,24 @@ export class Editor {
         await this.restoreB();
         continue;
       }
-      const { target } = this,
-        index = picture.indexOf(target.node);
-      const before = session.x[index],
-        previousTotal = bDeltas.get(index) ?? 0;
+
+      const { target } = this;
+      const index = picture.indexOf(target.node);
+      const before = session.x[index];
+      const previousTotal = bDeltas.get(index) ?? 0;
       this.target = null;
+
       // Start with a small step. The neighbors move too, so the stiffness is much lower than the diagonal entry.
       const initialStiffness = 1e-4 * Math.abs(picture.diagonal?.[target.node] || this.matrixNorm);
       const estimate = previousTotal + (target.value - before) * (stiffness.get(index) ?? initialStiffness);
-      const total = stiffness.has(index) ? Number(estimate.toPrecision(3)) : estimate,
-        step = total - previousTotal;
+      const total = stiffness.has(index) ? Number(estimate.toPrecision(3)) : estimate;
+      const step = total - previousTotal;
       if (!Number.isFinite(step) || step === 0) continue;
       if (!(await this.sendUpdate('add', picture.idOf(index), step))) break;
+
       bDeltas.set(index, total);
-      const moved = session.x[index] - before,
-        remaining = target.value - session.x[index];
+      const moved = session.x[index] - before;
+      const remaining = target.value - session.x[index];
       if (moved) stiffness.set(index, step / moved);
       const missedTarget = Math.abs(remaining) > 0.005 * (picture.range[1] - picture.range[0]);
       const isSuperseded = this.target || this.isRestorePending;
@@ -251,29 +268,31 @@ export class Editor {
       this.updateLabels();
       this.onEdit({ index, delta: total });
     }
+
     this.isMoving = false;
     this.render();
   }
 
   /** Disconnects an edge, or reconnects one that this page has disconnected. */
   async toggleEdge(edge) {
-    const { picture, disconnected } = this,
-      reconnect = disconnected.has(edge);
+    const { picture, disconnected } = this;
+    const reconnect = disconnected.has(edge);
     if (!this.session || !picture.couplings || (!reconnect && picture.isDisconnected(edge))) return;
     const original = disconnected.get(edge) ?? picture.network?.edges[edge].weight ?? picture.couplings[edge];
     const edit = await (picture.network
       ? this.setWeight(edge, reconnect ? original : 0)
       : this.setCouplings(edge, original, reconnect));
     if (!edit) return;
-    reconnect ? disconnected.delete(edge) : disconnected.set(edge, original);
+    if (reconnect) disconnected.delete(edge);
+    else disconnected.set(edge, original);
     this.stiffness.clear();
     this.onEdit(edit);
     this.render();
   }
 
   async setWeight(edge, weight) {
-    const { network } = this.picture,
-      { name } = network.edges[edge];
+    const { network } = this.picture;
+    const { name } = network.edges[edge];
     if (!(await this.sendUpdate('setEdge', name, { weight }))) return;
     network.edges[edge].weight = weight;
     return { edge, name, weight };
@@ -281,8 +300,8 @@ export class Editor {
 
   /** Removes or restores the `original` off-diagonal entries. The diagonal absorbs them, which preserves the row sums. */
   async setCouplings(edge, original, reconnect) {
-    const { picture } = this,
-      ends = picture.edges[edge];
+    const { picture } = this;
+    const ends = picture.edges[edge];
     const couplings = reconnect ? original : [0, 0];
     const diagonal = ends.map((end, i) => {
       const sum = picture.diagonal[end] + (reconnect ? -original[i] : original[i]);
@@ -291,6 +310,7 @@ export class Editor {
       // Once a node has lost all its edges, only rounding error remains on its diagonal.
       return Math.abs(sum) < 1e-13 * magnitude ? 0 : sum;
     });
+
     const [row, col] = ends.map(end => picture.indexOf(end));
     const entries = [
       [row, col, couplings[0]],
@@ -300,10 +320,11 @@ export class Editor {
     ];
     const column = i => entries.map(entry => entry[i]);
     if (!(await this.sendUpdate('set', { row: column(0), col: column(1) }, column(2)))) return;
+
     picture.couplings[edge] = couplings;
-    ends.forEach((end, i) => {
+    for (const [i, end] of ends.entries()) {
       picture.diagonal[end] = diagonal[i];
-    });
+    }
     return { entries };
   }
 
@@ -333,8 +354,8 @@ export class Editor {
   /** Subtracts everything that this page has added to b. */
   async restoreB() {
     const deltas = [...this.bDeltas];
-    const indices = deltas.map(([index]) => this.picture.idOf(index)),
-      values = deltas.map(([, delta]) => -delta);
+    const indices = deltas.map(([index]) => this.picture.idOf(index));
+    const values = deltas.map(([, delta]) => -delta);
     if (deltas.length && !(await this.sendUpdate('add', indices, values))) return;
     this.bDeltas.clear();
     this.updateLabels();

@@ -5,19 +5,21 @@ const bundledExample = name => async fetchFile => ({ json: await (await fetchFil
 
 /** Generates the steady-state heat equation (five-point stencil) on a square with a cold boundary and two heat sources. */
 async function generatePlate() {
-  const side = 44,
-    points = side * side,
-    entries = [],
-    heat = [];
+  const side = 44;
+  const points = side * side;
+  const entries = [];
+  const heat = [];
+
   for (let point = 0; point < points; point++) {
-    const column = point % side,
-      row = Math.floor(point / side);
+    const column = point % side;
+    const row = Math.floor(point / side);
     const isNear = (x, y) => Math.hypot(column - x * side, row - y * side) < side / 12;
     entries.push(`${point + 1} ${point + 1} 4`);
     if (column + 1 < side) entries.push(`${point + 2} ${point + 1} -1`);
     if (row + 1 < side) entries.push(`${point + side + 1} ${point + 1} -1`);
     heat.push(isNear(0.3, 0.35) ? 1 : isNear(0.7, 0.6) ? 0.6 : 0);
   }
+
   const header = `%%MatrixMarket matrix coordinate real symmetric\n${points} ${points} ${entries.length}\n`;
   return { matrix: new Blob([header + entries.join('\n')]), vector: new Blob([heat.join('\n')]) };
 }

@@ -81,9 +81,11 @@ const describeBound = ({ errorBound, errorBoundKind }) =>
 function showProgress(state) {
   const { converged, error, strategy, iteration, residualNorm, relativeResidual, errorBound } = state;
   if (error) return setSessionStatus('Solve failed.', toSentence(error.problem?.detail ?? error.message), 'error');
+
   // A point with a bound switches the chart to the time axis. A few points make no useful convergence plot.
   const isOverTime = strategy || (converged && (chart.points.length < 5 || !chart.isInitialSolve()));
   chart.add(iteration, residualNorm, isOverTime ? errorBound : undefined);
+
   const headline = strategy
     ? `Re-solved in ${formatDuration(strategy.elapsedMs)}.`
     : `Solved for ${countOf(state.size, 'unknown')}.`;
@@ -258,10 +260,11 @@ async function loadNetwork(current, layout) {
 
 /** Reloads the edges while other clients update the system, because the flows depend on their weights. */
 async function refreshEdges() {
-  const { network } = picture,
-    current = session,
-    foreignVersions = () => current.state.version - current.sentUpdates;
+  const { network } = picture;
+  const current = session;
+  const foreignVersions = () => current.state.version - current.sentUpdates;
   if (!network || network.isLoading) return;
+
   network.isLoading = true;
   try {
     while (picture.network === network && foreignVersions() > network.foreignVersions) {
@@ -283,15 +286,16 @@ async function refreshEdges() {
 
 /** Loads layouts, one at a time, until the picture shows the system at `version` or later. */
 async function refreshLayout(version) {
-  const current = session,
-    versions = layoutVersions;
+  const current = session;
+  const versions = layoutVersions;
   versions.required = Math.max(versions.required, version);
   if (versions.isLoading) return;
+
   versions.isLoading = true;
   try {
     while (session === current && versions.shown < versions.required) {
-      const layout = await backend.layout(current.id),
-        network = layout && (await loadNetwork(current, layout));
+      const layout = await backend.layout(current.id);
+      const network = layout && (await loadNetwork(current, layout));
       if (session !== current || $('live').classList.contains('ended')) return;
       // The system can grow while the layout is loading.
       const size =
@@ -305,6 +309,7 @@ async function refreshLayout(version) {
   } finally {
     versions.isLoading = false;
   }
+
   // It may also have changed since its edges were read.
   if (session === current && current.state) reportErrors(refreshEdges);
 }
@@ -333,9 +338,9 @@ function updateEditor() {
 
 // ---- The demo ----
 
-const DEMO_DURATION_MS = 20_000,
-  DEMO_PERIOD_MS = 5000,
-  DEMO_STEP_MS = 100;
+const DEMO_DURATION_MS = 20_000;
+const DEMO_PERIOD_MS = 5000;
+const DEMO_STEP_MS = 100;
 
 /** True from the navigation to an example until the user's first action or the end of the demo. */
 let isDemoEnabled = false;
@@ -346,11 +351,13 @@ function stopDemo() {
 
 /** Swings the selected node of an example with real updates, and then undoes them. */
 async function runDemo() {
-  const count = showCount,
-    swing = examples[owned?.example]?.swing;
+  const count = showCount;
+  const swing = examples[owned?.example]?.swing;
   const isActive = () =>
     isDemoEnabled && count === showCount && editor.session && swing && !owned.isUsed && !prefersReducedMotion();
-  let start, center;
+
+  let start;
+  let center;
   for (; isActive(); await new Promise(resolve => setTimeout(resolve, DEMO_STEP_MS))) {
     if (document.hidden || !session.isConnected || !picture.values) continue;
     const elapsed = performance.now() - (start ??= performance.now());
@@ -361,6 +368,7 @@ async function runDemo() {
     center ??= picture.values[picture.selected];
     await editor.moveNode(picture.selected, center + swing * Math.sin((2 * Math.PI * elapsed) / DEMO_PERIOD_MS));
   }
+
   if (count === showCount) stopDemo();
 }
 
@@ -387,6 +395,7 @@ function clearSession(name) {
   session = sessionInfo = sessionStatus = null;
   layoutVersions = { shown: -1, required: -1 };
   recentUpdates.length = 0;
+
   $('stats').replaceChildren();
   swarm.stop();
   snippets.setHasAgents(false);
@@ -394,6 +403,7 @@ function clearSession(name) {
   editor.reset();
   screening.reset();
   picture.clear();
+
   $('live').classList.remove('ended');
   $('reopen').hidden = $('enable-editing').hidden = $('editor').hidden = true;
   $('share').hidden = $('snippets').hidden = false;
@@ -435,11 +445,13 @@ async function showSession(name) {
   const status = await backend.status(name);
   if (count !== showCount) return;
   if (!status) return frameHandlers.end(NOT_FOUND);
+
   if (!access.link) owned ??= findOwned(({ id }) => id === status.internal_id);
   showName(status.session_id);
   $('snippets').hidden = !status.live;
   if (isFinal(status.end_reason) && status.end_reason !== 'converged')
     return frameHandlers.end(describeEnd(status.end_reason));
+
   sessionInfo = {};
   setSessionStatus('Solving…');
   if (backend.url && !owned?.example) swarm.follow(status);
@@ -457,6 +469,7 @@ async function showSession(name) {
     onRetry: showRetry,
     onFailure: handleFailure,
   });
+
   await refreshLayout(0);
   if (count === showCount) reportErrors(runDemo);
 }
@@ -477,7 +490,9 @@ function handleFailure(error) {
   if (error.code === 'session-ended' || !backend.url) return showEnd(error.detail);
   showRetry(error);
   setTimeout(
-    () => session === failed && !document.hidden && failed.connect(),
+    () => {
+      if (session === failed && !document.hidden) failed.connect();
+    },
     access.remainingRequests > 2 ? 2000 : 10_000,
   );
 }
@@ -511,12 +526,13 @@ function saveOwnedSession() {
 }
 
 /** Returns the current or the saved value of `owned`, if it satisfies `matches`. */
-const findOwned = matches => [owned, JSON.parse(backend.storage.getItem('owned'))].find(it => it && matches(it));
+const findOwned = matches =>
+  [owned, JSON.parse(backend.storage.getItem('owned'))].find(candidate => candidate && matches(candidate));
 
 /** Displays the example or session that the URL fragment names. */
 async function route() {
-  const fragment = location.hash.slice(1),
-    [, id, link] = fragment.match(/^session=(\w[\w.-]*)(?:&link=([\w-]+))?$/) ?? [];
+  const fragment = location.hash.slice(1);
+  const [, id, link] = fragment.match(/^session=(\w[\w.-]*)(?:&link=([\w-]+))?$/) ?? [];
   if (!id && fragment.startsWith('session=')) {
     showCount++;
     owned = undefined;
@@ -524,13 +540,16 @@ async function route() {
     return showEnd('a name has only letters, digits and the characters “_”, “.” and “-”', 'Invalid session name.');
   }
   if (fragment && !id && !examples[fragment]) return;
+
   showCount++;
   isDemoEnabled = !id;
   access.link = link;
   updateControls();
+
   const example = id ? undefined : fragment || 'ieee118';
-  owned = link ? undefined : findOwned(it => (id ? it.id === id : it.example === example));
+  owned = link ? undefined : findOwned(candidate => (id ? candidate.id === id : candidate.example === example));
   if (id || owned) return showSession(id ?? owned.id);
+
   showLoading(example);
   await startSession(example).catch(error => {
     $('loading').hidden = true;
@@ -572,13 +591,16 @@ function initServerControls() {
     scrollTo({ top: 0 });
     reportErrors(route);
   }, reportErrors);
+
   let lastListRefresh = 0;
   setInterval(() => {
     const isDue = performance.now() - lastListRefresh > 4 * pollDelayMs();
     const isInView = $('sessions').getBoundingClientRect().top < innerHeight;
     if (document.hidden || !isDue || !isInView || !$('sign-in').hidden) return;
     lastListRefresh = performance.now();
-    refreshSessionList().catch(error => error.status || showUnreachable());
+    refreshSessionList().catch(error => {
+      if (!error.status) showUnreachable();
+    });
   }, 2000);
   reportErrors(refreshSessionList);
 }
@@ -615,8 +637,13 @@ for (const type of ['pointerdown', 'keydown', 'click', 'input', 'drop'])
   addEventListener(type, handleUserAction, { capture: true });
 addEventListener('hashchange', () => reportErrors(route));
 // The server limits concurrent streams per caller, so a hidden tab closes its connection.
-document.addEventListener('visibilitychange', () => (document.hidden ? session?.close() : session?.connect()));
-setInterval(() => sessionInfo && !document.hidden && renderStats(), 2000);
+document.addEventListener('visibilitychange', () => {
+  if (document.hidden) session?.close();
+  else session?.connect();
+});
+setInterval(() => {
+  if (sessionInfo && !document.hidden) renderStats();
+}, 2000);
 reportErrors(route);
 if (backend.url) initServerControls();
 

@@ -16,8 +16,8 @@ export class Network {
     const counts = new Map();
     /** The number of earlier edges that are parallel to each edge. */
     this.parallelRanks = this.ends.map(ends => {
-      const key = ends.toSorted().join(),
-        rank = counts.get(key) ?? 0;
+      const key = ends.toSorted().join();
+      const rank = counts.get(key) ?? 0;
       counts.set(key, rank + 1);
       return rank;
     });

@@ -16,9 +16,10 @@ const MARGIN_PX = 22;
 /** A graph with more edges is drawn with thin lines. */
 const LARGE_EDGE_COUNT = 3000;
 
-/** The length of an edge to the ground, and the distance between parallel edges. */
-const GROUND_EDGE_PX = 20,
-  PARALLEL_GAP_PX = 5;
+/** The length of an edge to the ground. */
+const GROUND_EDGE_PX = 20;
+/** The distance between parallel edges. */
+const PARALLEL_GAP_PX = 5;
 
 /** Returns the range of an axis on which all values are equal. */
 const rangeOfConstant = value => (value < 0 ? [value, 0] : [0, value || 1]);
@@ -50,9 +51,9 @@ export class Picture {
       .split(/\s+/)
       .map(stop => stop.match(/\w\w/g).map(hex => parseInt(hex, 16)));
     this.palette = Array.from({ length: 32 }, (_, i) => {
-      const position = (i / 32) * (stops.length - 1),
-        low = Math.floor(position),
-        fraction = position - low;
+      const position = (i / 32) * (stops.length - 1);
+      const low = Math.floor(position);
+      const fraction = position - low;
       return `rgb(${stops[low].map((from, channel) => Math.round(from + fraction * (stops[low + 1][channel] - from)))})`;
     });
   }
@@ -89,6 +90,7 @@ export class Picture {
     this.diagonal = structure.diagonal;
     this.indices = structure.indices;
     this.positions = structure.positions;
+
     // A grid is rotated by 45°, so that it is viewed from a corner.
     if (kind === 'grid') {
       const [lastColumn, lastRow] = structure.positions.at(-1);
@@ -101,9 +103,12 @@ export class Picture {
       if (nodeCount < unknowns)
         this.indices = this.positions.map((_, node) => Math.floor((node * unknowns) / nodeCount));
     }
+
     this.nodeByIndex = this.indices && new Map(this.indices.map((index, node) => [index, node]));
     this.incidentEdges = this.positions.map(() => []);
-    this.edges.forEach((ends, edge) => new Set(ends).forEach(node => this.incidentEdges[node].push(edge)));
+    for (const [edge, ends] of this.edges.entries()) {
+      for (const node of new Set(ends)) this.incidentEdges[node].push(edge);
+    }
     this.layOut();
   }
 
@@ -112,8 +117,8 @@ export class Picture {
     if ($('legend').hidden) return;
     const item = (color, text) =>
       createElement('li', {}, createElement('span', { style: `background: ${color}` }), text);
-    const percents = LOADING_CLASSES.map(loading => 100 * loading),
-      { unit } = this.network;
+    const percents = LOADING_CLASSES.map(loading => 100 * loading);
+    const { unit } = this.network;
     const range = (from, to) => (to ? `${from}–${to} %` : `over ${from} %`);
     $('legend').replaceChildren(
       createElement('li', {}, 'Flow in % of the limit:'),
@@ -156,8 +161,8 @@ export class Picture {
 
   /** Scales the ground plane to fill the canvas, swapping its axes if that matches the canvas's orientation. */
   layOut() {
-    const { clientWidth: width, clientHeight: height } = this.canvas,
-      scale = devicePixelRatio || 1;
+    const { clientWidth: width, clientHeight: height } = this.canvas;
+    const scale = devicePixelRatio || 1;
     this.canvas.width = width * scale;
     this.canvas.height = height * scale;
     if (!this.positions) return;
@@ -219,45 +224,54 @@ export class Picture {
 
   /** Returns the canvas coordinates of an edge's ends. Parallel edges lie side by side, and those to the ground fan out. */
   segmentOf(edge) {
-    const [i, j] = this.edges[edge],
-      from = this.project(Math.min(i, j)),
-      to = this.project(Math.max(i, j));
-    const rank = this.network?.parallelRanks[edge] ?? 0,
-      side = (rank % 2 ? 1 : -1) * Math.ceil(rank / 2);
+    const [i, j] = this.edges[edge];
+    const from = this.project(Math.min(i, j));
+    const to = this.project(Math.max(i, j));
+    const rank = this.network?.parallelRanks[edge] ?? 0;
+    const side = (rank % 2 ? 1 : -1) * Math.ceil(rank / 2);
     const gap = this.edges.length > LARGE_EDGE_COUNT ? 1 : PARALLEL_GAP_PX;
     if (i === j) return [from, [from[0] + 2 * gap * side, from[1] + GROUND_EDGE_PX]];
     if (!side) return [from, to];
-    const dx = to[0] - from[0],
-      dy = to[1] - from[1],
-      shift = (side * gap) / (Math.hypot(dx, dy) || 1);
+    const dx = to[0] - from[0];
+    const dy = to[1] - from[1];
+    const shift = (side * gap) / (Math.hypot(dx, dy) || 1);
     return [from, to].map(([left, top]) => [left - shift * dy, top + shift * dx]);
   }
 
   /** Finds the nearest node and edge within `radius` of a canvas point. `isEdge` is true if the edge is the better hit. */
   hitTest([left, top], radius) {
-    let node,
-      edge,
-      nodeDistance = radius,
-      edgeDistance = radius / 2,
-      isEdge = true;
-    this.positions.forEach((_, candidate) => {
-      const point = this.project(candidate),
-        distance = Math.hypot(point[0] - left, point[1] - top);
-      if (distance < nodeDistance) [node, nodeDistance] = [candidate, distance];
-    });
-    if (this.couplings)
-      this.edges.forEach((_, candidate) => {
-        const [from, to] = this.segmentOf(candidate),
-          dx = to[0] - from[0],
-          dy = to[1] - from[1];
+    let node;
+    let edge;
+    let nodeDistance = radius;
+    let edgeDistance = radius / 2;
+    let isEdge = true;
+
+    for (const candidate of this.positions.keys()) {
+      const point = this.project(candidate);
+      const distance = Math.hypot(point[0] - left, point[1] - top);
+      if (distance < nodeDistance) {
+        node = candidate;
+        nodeDistance = distance;
+      }
+    }
+
+    if (this.couplings) {
+      for (const candidate of this.edges.keys()) {
+        const [from, to] = this.segmentOf(candidate);
+        const dx = to[0] - from[0];
+        const dy = to[1] - from[1];
         const fraction = ((left - from[0]) * dx + (top - from[1]) * dy) / (dx ** 2 + dy ** 2 || 1);
-        if (fraction < 0 || fraction > 1) return;
+        if (fraction < 0 || fraction > 1) continue;
         const distance = Math.hypot(from[0] + fraction * dx - left, from[1] + fraction * dy - top);
         // The edge wins near its middle, or if no node is close.
         if (distance < edgeDistance) {
-          [edge, edgeDistance, isEdge] = [candidate, distance, nodeDistance > Math.min(8, Math.hypot(dx, dy) / 3)];
+          edge = candidate;
+          edgeDistance = distance;
+          isEdge = nodeDistance > Math.min(8, Math.hypot(dx, dy) / 3);
         }
-      });
+      }
+    }
+
     return { node, edge, isEdge: edge !== undefined && isEdge };
   }
 
@@ -269,23 +283,25 @@ export class Picture {
   }
 
   paint() {
-    const { context, canvas } = this,
-      scale = canvas.width / canvas.clientWidth;
+    const { context, canvas } = this;
+    const scale = canvas.width / canvas.clientWidth;
     context.setTransform(scale, 0, 0, scale, 0, 0);
     context.clearRect(0, 0, canvas.clientWidth, canvas.clientHeight);
     if (!this.values || !canvas.clientWidth) return;
+
     const span = this.targetRange[1] - this.targetRange[0];
     this.range = this.range.map((limit, i) => {
       const remaining = this.targetRange[i] - limit;
       return Math.abs(remaining) < 1e-3 * span ? this.targetRange[i] : limit + 0.25 * remaining;
     });
     let isAnimating = this.range.some((limit, i) => limit !== this.targetRange[i]);
-    this.heights.forEach((height, node) => {
+    for (const [node, height] of this.heights.entries()) {
       const remaining = this.values[node] - height;
       const hasArrived = Math.abs(remaining) * this.maxHeightPx < 0.2 * span;
       this.heights[node] = hasArrived ? this.values[node] : height + 0.4 * remaining;
       isAnimating ||= !hasArrived;
-    });
+    }
+
     context.lineCap = context.lineJoin = 'round';
     this.points = this.positions.map((_, node) => this.project(node));
     this.paintAxes();
@@ -345,6 +361,7 @@ export class Picture {
     };
     context.lineWidth = 0.6;
     context.beginPath();
+
     for (let node = 0; node + columns + 1 < positions.length; node++) {
       if ((node + 1) % columns === 0) continue;
       const corners = [node, node + 1, node + columns + 1, node + columns];
@@ -355,7 +372,7 @@ export class Picture {
         context.beginPath();
       }
       context.moveTo(...points[corners[0]]);
-      corners.forEach(corner => context.lineTo(...points[corner]));
+      for (const corner of corners) context.lineTo(...points[corner]);
       context.closePath();
     }
     flush();
@@ -366,11 +383,12 @@ export class Picture {
    * height. Disconnected edges are dashed.
    */
   paintEdges() {
-    const { edges, heights, couplings, network } = this,
-      isLarge = edges.length > LARGE_EDGE_COUNT;
-    const strokes = new Map(),
-      disconnected = [],
-      noLimitColor = this.themeColor('--no-limit');
+    const { edges, heights, couplings, network } = this;
+    const isLarge = edges.length > LARGE_EDGE_COUNT;
+    const strokes = new Map();
+    const disconnected = [];
+    const noLimitColor = this.themeColor('--no-limit');
+
     const flows =
       !isLarge &&
       couplings &&
@@ -379,12 +397,16 @@ export class Picture {
         Math.abs(network ? this.shownFlow(edge) || 0 : couplings[edge][0] * (heights[i] - heights[j])),
       );
     const fullWidthFlow = (flows && flows.toSorted((a, b) => a - b)[Math.floor(0.97 * flows.length)]) || 1;
-    edges.forEach(([i, j], edge) => {
-      if (this.isDisconnected(edge) || edge === this.outage?.edge) return disconnected.push(this.segmentOf(edge));
-      if (this.kind === 'grid' && !network?.hasLimits) return;
+
+    for (const [edge, [i, j]] of edges.entries()) {
+      if (this.isDisconnected(edge) || edge === this.outage?.edge) {
+        disconnected.push(this.segmentOf(edge));
+        continue;
+      }
+      if (this.kind === 'grid' && !network?.hasLimits) continue;
       let width = flows ? Math.round(1 + 5 * Math.sqrt(Math.min(1, flows[edge] / fullWidthFlow))) : isLarge ? 0.9 : 1.6;
-      let color = this.colorOf((heights[i] + heights[j]) / 2),
-        level = 0;
+      let color = this.colorOf((heights[i] + heights[j]) / 2);
+      let level = 0;
       if (network?.hasLimits) {
         const loading = network.loadingOf(edge, this.shownFlow(edge));
         level = Number.isNaN(loading)
@@ -393,16 +415,19 @@ export class Picture {
               0,
               LOADING_CLASSES.findLastIndex(lowest => loading > lowest),
             );
-        [color, width] = [this.loadingColors[level] ?? noLimitColor, Math.max(width, 1.3 * level)];
+        color = this.loadingColors[level] ?? noLimitColor;
+        width = Math.max(width, 1.3 * level);
       }
       const style = `${width} ${color}`;
       if (!strokes.has(style)) strokes.set(style, { level, color, width, segments: [] });
       strokes.get(style).segments.push(this.segmentOf(edge));
-    });
+    }
+
     // The most loaded lines are on top.
     for (const { color, width, segments } of [...strokes.values()].sort((a, b) => a.level - b.level)) {
       this.strokeSegments(color, width, segments);
     }
+
     this.context.setLineDash([2, 6]);
     this.strokeSegments(this.themeColor('--text'), 1.5, disconnected);
     this.context.setLineDash([]);
@@ -427,6 +452,7 @@ export class Picture {
     };
     const marks = [mark(edge, 'out', this.themeColor('--text'))];
     if (worst !== undefined) marks.push(mark(worst, 'overloaded', this.loadingColors.at(-1)));
+
     // The upper circle is labeled above and the lower one below, so that neither label covers the other circle.
     for (const [i, { label, color, left, top }] of marks.sort((a, b) => a.top - b.top).entries()) {
       Object.assign(context, { strokeStyle: color, lineWidth: 2 });
@@ -438,9 +464,10 @@ export class Picture {
   }
 
   paintLabel(text, left, top) {
-    const { context } = this,
-      font = '600 12px system-ui, sans-serif';
-    const [strokeStyle, fillStyle] = ['--background', '--text'].map(this.themeColor);
+    const { context } = this;
+    const font = '600 12px system-ui, sans-serif';
+    const strokeStyle = this.themeColor('--background');
+    const fillStyle = this.themeColor('--text');
     Object.assign(context, { font, textAlign: 'center', lineWidth: 4, strokeStyle, fillStyle });
     const halfWidth = context.measureText(text).width / 2;
     const center = Math.max(halfWidth, Math.min(left, this.canvas.clientWidth - halfWidth));
@@ -449,9 +476,9 @@ export class Picture {
   }
 
   paintNodes() {
-    const { context, points } = this,
-      background = this.themeColor('--background'),
-      foreground = this.themeColor('--text');
+    const { context, points } = this;
+    const background = this.themeColor('--background');
+    const foreground = this.themeColor('--text');
     const paintDot = (node, radius, outline) => {
       context.beginPath();
       context.arc(...points[node], radius, 0, 2 * Math.PI);
@@ -461,11 +488,15 @@ export class Picture {
       context.lineWidth = 1.5;
       context.stroke();
     };
-    if (points.length <= 400)
-      points.forEach((_, node) => paintDot(node, this.canvas.clientWidth < 500 ? 3 : 4.5, background));
-    else if (!this.edges.length) points.forEach((_, node) => paintDot(node, 1, this.colorOf(this.heights[node])));
+
+    if (points.length <= 400) {
+      for (const node of points.keys()) paintDot(node, this.canvas.clientWidth < 500 ? 3 : 4.5, background);
+    } else if (!this.edges.length) {
+      for (const node of points.keys()) paintDot(node, 1, this.colorOf(this.heights[node]));
+    }
     if (this.hovered && !this.hovered.isEdge) paintDot(this.hovered.node, 7, foreground);
     if (this.selected !== null) paintDot(this.selected, 8, foreground);
+
     // The labels of an outage would overlap these.
     if (this.outage) return;
     for (const [node, label] of this.labels) this.paintLabel(label, points[node][0], points[node][1] - 13);

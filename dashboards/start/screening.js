@@ -4,9 +4,10 @@ import { $, createElement } from '../common/dom.js';
 import { countOf, formatCount, formatPercent, toSentence } from '../common/format.js';
 import { toPageError } from './session.js';
 
-/** How many outages are listed that only overload lines, and how many that create an island. */
-const LISTED_OVERLOADS = 5,
-  LISTED_ISLANDS = 2;
+/** How many outages are listed that only overload lines. */
+const LISTED_OVERLOADS = 5;
+/** How many outages are listed that create an island. */
+const LISTED_ISLANDS = 2;
 
 /** Returns the `count` items with the highest `score`. */
 const highest = (items, score, count) => items.toSorted((a, b) => score(b) - score(a)).slice(0, count);
@@ -22,7 +23,9 @@ export class Screening {
       $('outages').querySelector('[aria-pressed=true]')?.focus({ preventScroll: true });
       this.showLive();
     });
-    addEventListener('keydown', event => event.key === 'Escape' && picture.outage && this.showLive());
+    addEventListener('keydown', event => {
+      if (event.key === 'Escape' && picture.outage) this.showLive();
+    });
   }
 
   /** Discards the results. With a `session`, offers to screen the picture's network. */
@@ -56,21 +59,26 @@ export class Screening {
     this.version = undefined;
     this.showLive();
     $('screening-summary').textContent = 'Screening…';
+
     // The demo's updates must be undone first, or the results would be stale.
     await this.editor.finishMove();
-    const system = await this.session.open(),
-      overloading = [],
-      islanding = [];
-    let count = 0,
-      failed = 0,
-      unchecked = 0,
-      version;
+    const system = await this.session.open();
+
+    const overloading = [];
+    const islanding = [];
+    let count = 0;
+    let failed = 0;
+    let unchecked = 0;
+    let version;
     for await (const result of system.whatIf('each_edge', { signal })) {
-      [count, version, unchecked] = [count + 1, result.version, result.baseUndetermined];
+      count++;
+      version = result.version;
+      unchecked = result.baseUndetermined;
       if (result.error) failed++;
       if (result.violations) overloading.push(result);
       if (result.islandCount) islanding.push(result);
     }
+
     const { network } = this.picture;
     $('screening-summary').replaceChildren(
       createElement('strong', {}, `${countOf(count, 'outage')} screened.`),
@@ -79,6 +87,7 @@ export class Screening {
       unchecked ? ` Limits not checked because of an existing island: ${formatCount(unchecked)}.` : '',
       failed ? ` Failed: ${formatCount(failed)}.` : '',
     );
+
     const overloadRow = ({ name, values: [worst] }) =>
       this.createRow(
         name,
@@ -90,6 +99,7 @@ export class Screening {
       ...highest(connected, ({ values }) => values[0].loading ?? 1, LISTED_OVERLOADS).map(overloadRow),
       ...highest(islanding, largestImbalance, LISTED_ISLANDS).map(islandRow),
     );
+
     this.version = version;
     this.markVersion(this.session.state?.version);
   }
@@ -108,19 +118,22 @@ export class Screening {
   }
 
   async showOutage(name, signal) {
-    const system = await this.session.open(),
-      cases = [{ setEdge: [[name, { weight: 0 }]] }];
+    const system = await this.session.open();
+    const cases = [{ setEdge: [[name, { weight: 0 }]] }];
     for await (const { values, islands, error } of system.whatIf(cases, { report: { outputs: 'all' }, signal })) {
       if (error) throw error;
-      const { network } = this.picture,
-        edge = network.edgeByName.get(name);
+
+      const { network } = this.picture;
+      const edge = network.edgeByName.get(name);
       // The edges are the first outputs.
-      if (edge === undefined || network.edges.some((it, k) => it.name !== values[k]?.name))
+      if (edge === undefined || network.edges.some((current, k) => current.name !== values[k]?.name))
         throw new Error('the edges have changed; try again');
+
       const flows = network.edges.map((_, k) => values[k].value ?? NaN);
       const violated = [...flows.keys()].filter(k => values[k].state === 'violated');
       const isWorse = k => Math.abs(flows[k]) > 1.01 * Math.abs(values[k].base);
       const [worst] = highest(violated.filter(isWorse), k => values[k].loading ?? 1, 1);
+
       $('outage-text').replaceChildren(
         createElement('strong', {}, `What if ${network.describeEdge(edge)} fails?`),
         ' ',

@@ -55,10 +55,13 @@ export class Session {
   async connect() {
     if (this.hasEnded) return;
     this.close();
-    const { signal } = (this.subscription = new AbortController()),
-      { handlers } = this;
+
+    const { signal } = (this.subscription = new AbortController());
+    const { handlers } = this;
     const indices = this.follow === 'all' ? undefined : this.follow;
-    const onFrame = frame => signal.aborted || this.handleFrame(frame);
+    const onFrame = frame => {
+      if (!signal.aborted) this.handleFrame(frame);
+    };
     const onConnection = error => {
       if (signal.aborted) return;
       if (!error) handlers.onConnect();
@@ -66,6 +69,7 @@ export class Session {
       else if (!this.isConnected) handlers.onRetry(toPageError(error));
       this.isConnected = !error;
     };
+
     try {
       for await (const state of (await this.open()).states({ indices, signal, onFrame, onConnection })) {
         if (!signal.aborted) this.handleState(state, indices);
@@ -106,9 +110,9 @@ export class Session {
     Object.assign(this, { state, isConnected: true, hasSolution: indices?.length !== 0 && !isPreview(state) });
     if (!indices) this.x = state.x;
     else if (this.x.length !== state.size) this.x = new Float64Array(state.size);
-    indices?.forEach((index, i) => {
+    for (const [i, index] of indices?.entries() ?? []) {
       this.x[index] = state.x[i];
-    });
+    }
     if (state.converged || state.error) this.settledVersion = state.version;
     else this.settledVersion = Math.max(this.settledVersion, this.reportedVersion ?? -1);
     this.handlers.onState(state);

@@ -32,16 +32,18 @@ export function initSessionList(open, reportErrors) {
 
 export async function refreshSessionList() {
   if (access.link || !isPermitted('read')) return;
-  const { cursors } = sessionList,
-    query = new URLSearchParams({ limit: SESSIONS_PER_PAGE });
+  const { cursors } = sessionList;
+  const query = new URLSearchParams({ limit: SESSIONS_PER_PAGE });
   if (cursors.length) query.set('after', cursors.at(-1));
   const { sessions, next, unreachable_nodes, store_unavailable } = await (
     await apiFetch(`api/v1/sessions?${query}`)
   ).json();
   if (cursors !== sessionList.cursors) return;
+
   const text = sessions.map(status => `${status.internal_id} ${describeSession(status)}`).join();
   if (text !== sessionList.text) $('session-list').replaceChildren(...sessions.map(createSessionItem));
   Object.assign(sessionList, { next, text });
+
   $('previous-page').hidden = !cursors.length;
   $('next-page').hidden = !next;
   $('list-message').textContent =
@@ -65,8 +67,8 @@ const describeSession = ({ state, end_reason, persistent, unknowns, membership, 
     .join(' · ');
 
 function createSessionItem(status) {
-  const { session_id: name, internal_id: id } = status,
-    label = formatName(name);
+  const { session_id: name, internal_id: id } = status;
+  const label = formatName(name);
   const open = event => {
     if (event.ctrlKey || event.metaKey || event.shiftKey) return;
     event.preventDefault();
@@ -78,6 +80,7 @@ function createSessionItem(status) {
       await apiFetch(`api/v1/sessions/${id}`, { method: 'DELETE' });
       await refreshSessionList();
     });
+
   const button = {
     className: 'secondary',
     'aria-label': `Delete session ${label}`,

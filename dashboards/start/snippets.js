@@ -16,8 +16,8 @@ const isPlainName = name => /^[\w.-]+$/.test(name ?? '');
  */
 const snippetTemplates = {
   python: ({ origin, name, index, label, delta, entries, edge, weight, isNetwork, hasAgents }) => {
-    const [rows, cols, values] = formatEntries(entries ?? []),
-      usesKey = origin && access.key;
+    const [rows, cols, values] = formatEntries(entries ?? []);
+    const usesKey = origin && access.key;
     const change = entries ? `set((${rows}, ${cols}), ${values})` : `add(${label ? `"${label}"` : index}, ${delta})`;
     const create = isNetwork ? 'network(from_, to, weight, b)' : 'live(A, b)';
     return [
@@ -40,12 +40,13 @@ const snippetTemplates = {
     ];
   },
   javascript: ({ origin, name, index, label, delta, entries, edge, weight, isNetwork, hasAgents }) => {
-    const [rows, cols, values] = formatEntries(entries ?? []),
-      options = access.key ? ', { key: process.env.WEIR_KEY }' : '';
+    const [rows, cols, values] = formatEntries(entries ?? []);
+    const options = access.key ? ', { key: process.env.WEIR_KEY }' : '';
     const change = entries
       ? `set({ row: ${rows}, col: ${cols} }, ${values})`
       : `add(${label ? `'${label}'` : index}, ${delta})`;
     const [create, input] = isNetwork ? ['network', 'definition'] : ['live', 'A, b'];
+
     return [
       `import { ${origin ? 'connect' : create} } from 'weir-solver';`,
       `const system = await ${origin ? `connect('${origin}'${options}).open('${name}')` : `${create}(${input})`};`,
@@ -113,8 +114,9 @@ export class Snippets {
         : entries
           ? { matrix_updates: entries.map(([row, col, new_value]) => ({ row, col, new_value })) }
           : { delta_costs: { indices: [label ?? index], values: [delta] } };
-    const origin = backend.url,
-      url = `${origin}/api/v1/sessions/${name}`;
+
+    const origin = backend.url;
+    const url = `${origin}/api/v1/sessions/${name}`;
     this.edit = {
       name,
       origin,

@@ -13,10 +13,11 @@ const listItems = input =>
 
 /** Returns the system that the form describes, as the `files` of `backend.create`. */
 function chosenSystem() {
-  const [matrix] = $('matrix').files,
-    json = $('json').value.trim();
+  const [matrix] = $('matrix').files;
+  const json = $('json').value.trim();
   if (isEdgeTable(matrix)) {
-    const [ground, inject] = [$('ground'), $('inject')].map(listItems);
+    const ground = listItems($('ground'));
+    const inject = listItems($('inject'));
     if (inject.length) return { edges: matrix, ground, inject };
     $('ground').focus();
     throw new Error(
@@ -49,17 +50,18 @@ export function initUpload(solve) {
   };
   $('matrix').addEventListener('change', showUploadFields);
   $('upload-form').addEventListener('submit', submit);
+
   addEventListener('dragover', event => event.preventDefault());
   addEventListener('drop', event => {
     event.preventDefault();
     // If two files are dropped, the larger one is taken as the matrix.
     const files = [...event.dataTransfer.files].sort((a, b) => b.size - a.size);
     if (!files.length) return;
-    [$('matrix'), $('vector')].forEach((input, i) => {
+    for (const [i, input] of [$('matrix'), $('vector')].entries()) {
       const transfer = new DataTransfer();
       if (files[i]) transfer.items.add(files[i]);
       input.files = transfer.files;
-    });
+    }
     showUploadFields();
     submit();
   });

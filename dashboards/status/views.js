@@ -36,9 +36,9 @@ const countReachable = validators => validators.filter(({ address }) => address)
 
 /** Returns the headline, detail and severity of the verdict. Latencies do not count: large systems exceed the targets. */
 export function summarizeCluster({ nodes, departed_nodes, validators, quorum }) {
-  const problems = [],
-    alerts = alertsOf(nodes),
-    missing = validators.length - countReachable(validators);
+  const problems = [];
+  const alerts = alertsOf(nodes);
+  const missing = validators.length - countReachable(validators);
   for (const [status, [label, severity]] of Object.entries(NODE_STATES).reverse()) {
     const count = nodes.filter(node => statusOf(node) === status).length;
     if (count && status !== 'ok') problems.push([`${countOf(count, 'node')} ${label.toLowerCase()}`, severity]);
@@ -46,6 +46,7 @@ export function summarizeCluster({ nodes, departed_nodes, validators, quorum }) 
   if (countReachable(validators) < quorum) problems.push(['no quorum', 'error']);
   else if (missing) problems.push([`${countOf(missing, 'validator')} unreachable`, 'warning']);
   if (alerts.length) problems.push([countOf(alerts.length, 'alert'), severityOf(alerts[0])]);
+
   const down = departed_nodes.length ? ` Down: ${departed_nodes.map(({ name }) => name).join(', ')}.` : '';
   const subject = nodes[0].address ? 'Cluster' : 'Server';
   if (!problems.length)
@@ -54,6 +55,7 @@ export function summarizeCluster({ nodes, departed_nodes, validators, quorum }) 
       nodes[0].address ? `${countOf(nodes.length, 'node')}, no alerts.${down}` : 'No alerts.',
       'ok',
     ];
+
   const detail = toSentence(problems.map(([text]) => text).join(', ')) + down;
   const isCritical = problems.some(([, severity]) => severity === 'error');
   return isCritical ? [`${subject} unhealthy.`, detail, 'error'] : [`${subject} needs attention.`, detail, 'warning'];
@@ -107,6 +109,7 @@ function renderValidators({ validators, quorum }) {
     reachable >= quorum ? createState('Quorum available.', 'ok') : createState('No quorum.', 'error'),
     ` ${reachable} of ${validators.length} reachable, ${quorum} required.`,
   );
+
   renderTable(
     'validator-table',
     ['Validator', 'Status', 'Public key'],

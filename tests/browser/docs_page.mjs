@@ -8,9 +8,13 @@ await withPage(
     const errors = [];
     const external_requests = [];
     page.on('pageerror', error => errors.push(String(error)));
-    page.on('console', message => message.type() === 'error' && errors.push(message.text()));
+    page.on('console', message => {
+      if (message.type() === 'error') errors.push(message.text());
+    });
     page.on('request', request => request.url().startsWith(url) || external_requests.push(request.url()));
-    const capture = name => screenshots && page.screenshot({ path: `${screenshots}-${name}.png` });
+    const capture = async name => {
+      if (screenshots) await page.screenshot({ path: `${screenshots}-${name}.png` });
+    };
     await page.goto(`${url}api/v1/docs`);
     await page.getByRole('heading', { name: 'Typical use' }).waitFor();
     await page

@@ -18,6 +18,7 @@ await withPage(async page => {
     });
     const headers = { 'content-type': 'application/json' };
     const response = await fetch('/api/v1/sessions', { method: 'POST', headers, body });
+
     const source = new EventSource(response.headers.get('location') + '/stream');
     const frameTypes = [
       'session_opened',
@@ -32,6 +33,7 @@ await withPage(async page => {
     const events = [];
     let connections = 0;
     source.onopen = () => connections++;
+
     return new Promise((resolve, reject) => {
       for (const type of frameTypes) {
         source.addEventListener(type, event => {

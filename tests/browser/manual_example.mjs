@@ -31,8 +31,10 @@ class CuttingProxy {
       this.sockets.add(socket.setEncoding('latin1').setDefaultEncoding('latin1').setNoDelay());
       socket.on('error', () => peer.destroy()).on('close', () => peer.end());
     }
+
     // The response must be uncompressed, so that the proxy can find the frames in it.
     browser.on('data', text => this.online.then(() => server.write(text.replace(/accept-encoding:.*\r\n/i, ''))));
+
     let received = '';
     server.on('data', text => {
       // The shorter delay has as many digits, which preserves the length of the HTTP chunk.
@@ -52,7 +54,7 @@ class CuttingProxy {
     this.online = new Promise(resolve => {
       this.restore = resolve;
     });
-    this.sockets.forEach(socket => socket.destroy());
+    for (const socket of this.sockets) socket.destroy();
     this.sockets.clear();
   }
 
@@ -66,8 +68,8 @@ class CuttingProxy {
 }
 
 async function request(method, path, body) {
-  const isForm = body instanceof FormData,
-    headers = isForm ? {} : { 'content-type': 'application/json' };
+  const isForm = body instanceof FormData;
+  const headers = isForm ? {} : { 'content-type': 'application/json' };
   const response = await fetch(new URL(`api/v1/${path}`, url), {
     method,
     headers,
@@ -111,8 +113,8 @@ await withPage(async page => {
   form.append('matrix', new Blob([matrix]));
   form.append('vector', new Blob([read('scenarios/systems/ieee118_b.mtx')]));
   await request('POST', 'sessions?session_id=grid&live=true', form);
-  const proxy = new CuttingProxy(),
-    errors = [];
+  const proxy = new CuttingProxy();
+  const errors = [];
   await once(proxy.server, 'listening');
   page.on('pageerror', error => errors.push(String(error)));
   await page.goto(`http://127.0.0.1:${proxy.server.address().port}/health`);
@@ -128,6 +130,7 @@ await withPage(async page => {
     window.showEnd = detail => {
       seen.end = detail;
     };
+
     window.EventSource = class extends EventSource {
       constructor(url) {
         super(url);
@@ -159,8 +162,8 @@ await withPage(async page => {
   };
   /** Lets the browser catch up only until `pattern`, and cuts the connection when it has handled all complete frames. */
   const interruptCatchUp = async pattern => {
-    const { connections } = await page.evaluate(() => seen),
-      text = await proxy.restoreUntil(pattern);
+    const { connections } = await page.evaluate(() => seen);
+    const text = await proxy.restoreUntil(pattern);
     const last = [...text.matchAll(/event: (snapshot|iteration_update)\nid: .*:(\d+)\n.*\n\n/g)].at(-1);
     await page.waitForFunction(
       ([connections, sequence]) =>
@@ -189,8 +192,8 @@ await withPage(async page => {
   }
   // The last cuts happen while frames are in flight.
   while (cuts < 10) {
-    const { sequence } = await page.evaluate(() => seen.frame),
-      sending = sendUpdates(80);
+    const { sequence } = await page.evaluate(() => seen.frame);
+    const sending = sendUpdates(80);
     await page.waitForFunction(sequence => seen.frame.sequence > sequence, sequence);
     cut();
     await sending;

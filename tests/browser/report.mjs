@@ -5,11 +5,13 @@ import { pathToFileURL } from 'node:url';
 import { require, withPage } from './chromium.mjs';
 
 await withPage(async page => {
-  const problems = [],
-    reports = [],
-    axeSource = readFileSync(require.resolve('axe-core'), 'utf8');
+  const problems = [];
+  const reports = [];
+  const axeSource = readFileSync(require.resolve('axe-core'), 'utf8');
   page.on('pageerror', error => problems.push(String(error)));
-  page.on('request', request => /^(file|data):/.test(request.url()) || problems.push(`requested ${request.url()}`));
+  page.on('request', request => {
+    if (!/^(file|data):/.test(request.url())) problems.push(`requested ${request.url()}`);
+  });
   const texts = selector => page.locator(selector).allTextContents();
   for (const path of process.argv.slice(2)) {
     await page.goto(pathToFileURL(path).href);
@@ -37,8 +39,8 @@ await withPage(async page => {
       const badLabels = await page.$$eval('.fault-label, .inside:not(:empty)', labels =>
         labels
           .filter(label => {
-            const text = label.getBoundingClientRect(),
-              bar = label.previousElementSibling.getBoundingClientRect();
+            const text = label.getBoundingClientRect();
+            const bar = label.previousElementSibling.getBoundingClientRect();
             const crossesEnd = [bar.left, bar.right].some(end => text.left < end && end < text.right);
             return crossesEnd || (label.matches('.fault-label') && label.textContent.includes('_'));
           })
@@ -60,8 +62,8 @@ await withPage(async page => {
       curves: await page.locator('.curve').count(),
     };
     if (await page.isVisible('#messages-section')) {
-      const before = await page.innerText('#messages'),
-        axis = await page.textContent('#timeline');
+      const before = await page.innerText('#messages');
+      const axis = await page.textContent('#timeline');
       await page.click('#timeline');
       await page.click('#zoom-in');
       await page.check('#actors');

@@ -26,8 +26,8 @@ await withPage(async page => {
     ];
     const newSubscriber = () => ({ x: [], kinds: [], sequences: [], gaps: [], connections: 0 });
     const subscribers = { source: newSubscriber(), socket: newSubscriber() };
-    let finish,
-      isReady = false;
+    let finish;
+    let isReady = false;
     const finished = new Promise(resolve => {
       finish = resolve;
     });
@@ -37,9 +37,9 @@ await withPage(async page => {
       subscriber.version = frame.system_version;
       if (frame.type === 'gap') subscriber.gaps.push(frame.from_sequence);
       if (frame.x) subscriber.x = frame.x;
-      frame.x_partial?.indices.forEach((index, i) => {
+      for (const [i, index] of frame.x_partial?.indices.entries() ?? []) {
         subscriber.x[index] = frame.x_partial.values[i];
-      });
+      }
       const both = Object.values(subscribers);
       if (!isReady && both.every(({ kinds }) => kinds.includes('solution'))) {
         isReady = true;
@@ -50,11 +50,10 @@ await withPage(async page => {
 
     const source = new EventSource(`/api/v1/sessions/${sessionId}/stream`);
     source.onopen = () => subscribers.source.connections++;
-    frameTypes.forEach(type =>
+    for (const type of frameTypes)
       source.addEventListener(type, event => {
         recordFrame(subscribers.source, JSON.parse(event.data));
-      }),
-    );
+      });
 
     const connect = () => {
       const subscriber = subscribers.socket;

@@ -24,7 +24,9 @@ await withPage(async page => {
     .filter(file => file.endsWith('.html'))
     .flatMap(missingFiles);
   page.on('pageerror', error => errors.push(String(error)));
-  page.on('response', response => response.status() >= 400 && errors.push(`${response.status()} ${response.url()}`));
+  page.on('response', response => {
+    if (response.status() >= 400) errors.push(`${response.status()} ${response.url()}`);
+  });
   await page.goto(root);
   await page.click('main a[href^="demo/"]');
   const status = await page.locator('#status', { hasText: /^Solved/ }).textContent();

@@ -13,7 +13,9 @@ await withPage(
     const errors = [];
     const external_requests = [];
     page.on('pageerror', error => errors.push(String(error)));
-    page.on('console', message => message.type() === 'error' && errors.push(message.text()));
+    page.on('console', message => {
+      if (message.type() === 'error') errors.push(message.text());
+    });
     page.on('request', request => request.url().startsWith(url) || external_requests.push(request.url()));
     await page.setViewportSize({ width: 1280, height: 800 });
     await page.goto(url);
@@ -52,8 +54,8 @@ await withPage(
     await page.mouse.move(start.x, start.y - 60, { steps: 5 });
     const afterDrag = await compareWithServer();
     const [pixel, expected_color] = await page.evaluate(node => {
-      const [left, top] = picture.project(node),
-        scale = devicePixelRatio;
+      const [left, top] = picture.project(node);
+      const scale = devicePixelRatio;
       const { data } = picture.context.getImageData(left * scale, top * scale, 1, 1);
       return [
         `rgb(${[...data].slice(0, 3)})`,

@@ -7,12 +7,14 @@ import { exposeStartPage, require, withPage } from './chromium.mjs';
 const [url, accessFile, firstKey, nextKey, readerKey, meterKey, screenshots] = process.argv.slice(2);
 await withPage(async page => {
   const browser = page.context().browser();
-  const errors = [],
-    rate_limited = [],
-    violations = [];
+  const errors = [];
+  const rate_limited = [];
+  const violations = [];
   const collectErrors = page => {
     page.on('pageerror', error => errors.push(String(error)));
-    page.on('response', response => response.status() === 429 && rate_limited.push(response.url()));
+    page.on('response', response => {
+      if (response.status() === 429) rate_limited.push(response.url());
+    });
   };
   const waitForStatus = (page, text) => page.waitForFunction(text => $('status').textContent.includes(text), text);
   const waitForPicture = page => page.waitForFunction(() => picture.values && !editor.isMoving);
@@ -70,8 +72,8 @@ await withPage(async page => {
   // Updates do not count against the key's request rate limit.
   await page.focus('#value-slider');
   const updates = await page.evaluate(async () => {
-    const node = picture.selected,
-      before = session.x[node];
+    const node = picture.selected;
+    const before = session.x[node];
     for (let i = 0; i < 300; i++) await session.update('add', node, 0.1);
     return { moved: session.x[node] - before, requests: performance.getEntriesByType('resource').length };
   });

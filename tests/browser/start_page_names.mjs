@@ -16,8 +16,8 @@ async function request(method, path, body) {
 
 /** Returns a diffusion system on a grid with `columns` × `rows` unknowns. */
 function plate(columns, rows) {
-  const size = columns * rows,
-    data = { row_pointers: [0], col_indices: [], values: [] };
+  const size = columns * rows;
+  const data = { row_pointers: [0], col_indices: [], values: [] };
   for (let i = 0; i < size; i++) {
     const stencil = [i - columns, i % columns ? i - 1 : -1, i, (i + 1) % columns ? i + 1 : -1, i + columns];
     for (const j of stencil.filter(j => j >= 0 && j < size)) {
@@ -33,12 +33,16 @@ const create = (session_id, options, system = plate(3, 2)) =>
   request('POST', 'sessions', { ...system, session_id, options });
 
 await withPage(async page => {
-  const errors = [],
-    deletions = [];
+  const errors = [];
+  const deletions = [];
   page.on('pageerror', error => errors.push(String(error)));
-  page.on('request', request => request.method() === 'DELETE' && deletions.push(request.url()));
+  page.on('request', request => {
+    if (request.method() === 'DELETE') deletions.push(request.url());
+  });
   const waitForStatus = text => page.waitForFunction(text => $('status').textContent.includes(text), text);
-  const screenshot = name => screenshots && page.screenshot({ path: `${screenshots}-${name}.png`, fullPage: true });
+  const screenshot = async name => {
+    if (screenshots) await page.screenshot({ path: `${screenshots}-${name}.png`, fullPage: true });
+  };
   const listed = () => page.locator('#session-list a').allTextContents();
   const open = async name => {
     await page.fill('#open-name', name);

@@ -8,12 +8,14 @@ await withPage(async page => {
   page.on('pageerror', error => errors.push(String(error)));
   await page.goto(url);
   await page.waitForFunction(() => editor.session);
+
   await page.evaluate(table => {
     const dataTransfer = new DataTransfer();
     dataTransfer.items.add(new File([table], 'edges.csv'));
     dispatchEvent(new DragEvent('drop', { dataTransfer }));
   }, table);
   const focused = await page.evaluate(() => document.activeElement.id);
+
   const solve = async inject => {
     await page.fill('#inject', inject);
     await page.click('#upload-form button');
@@ -26,6 +28,7 @@ await withPage(async page => {
   await page.waitForFunction(
     () => session?.x.length === 3 && picture.values && /^(Solved|Re-solved)/.test($('status').textContent),
   );
+
   if (process.env.SCREENSHOT) await page.screenshot({ path: process.env.SCREENSHOT, fullPage: true });
   return { focused, misspelled, nodes, x: await page.evaluate(() => [...session.x]), errors };
 });

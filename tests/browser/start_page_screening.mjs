@@ -4,14 +4,14 @@ import { readFileSync } from 'node:fs';
 import { require, withPage } from './chromium.mjs';
 
 const [url, screenshots] = process.argv.slice(2);
-const { edges, vector } = JSON.parse(readFileSync('scenarios/systems/ieee118.json')),
-  n = vector.length;
+const { edges, vector } = JSON.parse(readFileSync('scenarios/systems/ieee118.json'));
+const n = vector.length;
 
 /** Returns the flows without the edge `outage`, or `undefined` if that splits the grid. This grid has no offsets. */
 function flowsWithout(outage) {
-  const weights = edges.weight.with(outage, 0),
-    rows = vector.map(value => Float64Array.of(...Array(n).fill(0), value));
-  weights.forEach((weight, k) => {
+  const weights = edges.weight.with(outage, 0);
+  const rows = vector.map(value => Float64Array.of(...Array(n).fill(0), value));
+  for (const [k, weight] of weights.entries()) {
     for (const [i, j] of [
       [edges.from[k], edges.to[k]],
       [edges.to[k], edges.from[k]],
@@ -19,7 +19,8 @@ function flowsWithout(outage) {
       if (i !== null) rows[i][i] += weight;
       if (i !== null && j !== null) rows[i][j] -= weight;
     }
-  });
+  }
+
   for (const [i, pivot] of rows.entries()) {
     if (pivot[i] < 1e-6) return undefined;
     for (const row of rows) {
@@ -27,18 +28,19 @@ function flowsWithout(outage) {
       if (factor) for (let j = i; j <= n; j++) row[j] -= factor * pivot[j];
     }
   }
+
   const x = node => (node === null ? 0 : rows[node][n] / rows[node][node]);
   return weights.map((weight, k) => weight * (x(edges.from[k]) - x(edges.to[k])));
 }
 
-const cases = edges.name.map((name, k) => ({ name, flows: flowsWithout(k) })),
-  connected = cases.filter(it => it.flows);
+const cases = edges.name.map((name, k) => ({ name, flows: flowsWithout(k) }));
+const connected = cases.filter(outage => outage.flows);
 const peak = ({ flows }) => Math.max(...flows.map((flow, k) => Math.abs(flow) / edges.limit[k]));
 
 await withPage(
   async page => {
-    const errors = [],
-      violations = [];
+    const errors = [];
+    const violations = [];
     page.on('pageerror', error => errors.push(String(error)));
     await page.goto(url);
     await page.waitForFunction(() => picture.flows && editor.session && !picture.pendingPaint);
@@ -62,8 +64,8 @@ await withPage(
     await page.click('#outages button');
     await page.waitForSelector('#back');
     overloaded_pixels.push(await overloadedPixels());
-    const shown = await page.evaluate(() => picture.outage),
-      expected = cases.find(({ name }) => name === shown.name);
+    const shown = await page.evaluate(() => picture.outage);
+    const expected = cases.find(({ name }) => name === shown.name);
 
     await page.evaluate(readFileSync(require.resolve('axe-core'), 'utf8'));
     for (const [width, colorScheme] of [

@@ -9,11 +9,13 @@ const root = await serveDirectory(site);
 
 await withPage(
   async page => {
-    const errors = [],
-      requests_while_editing = [],
-      unknowns = [];
+    const errors = [];
+    const requests_while_editing = [];
+    const unknowns = [];
     page.on('pageerror', error => errors.push(String(error)));
-    page.on('console', message => message.type() === 'error' && errors.push(message.text()));
+    page.on('console', message => {
+      if (message.type() === 'error') errors.push(message.text());
+    });
     const waitForStatus = pattern => page.waitForFunction(pattern => pattern.test($('status').textContent), pattern);
     const waitForPicture = () =>
       page.waitForFunction(() => picture.values && !editor.isMoving && !picture.pendingPaint);
@@ -21,8 +23,8 @@ await withPage(
     const measure = async () => {
       await waitForPicture();
       return page.evaluate(async () => {
-        const { edges, b } = await session.system.readNetwork(),
-          x = picture.heights;
+        const { edges, b } = await session.system.readNetwork();
+        const x = picture.heights;
         window.initial ??= { x: x.slice(), b };
         const residual = b.slice();
         for (const { from, to, weight, offset } of edges.filter(edge => edge.weight)) {
@@ -65,8 +67,8 @@ await withPage(
     await page.mouse.move(bounds.x + left, bounds.y + top);
     await page.mouse.down();
     await waitForPicture();
-    const pixels = await readPixels(),
-      startTop = await page.evaluate(() => picture.project(picture.selected)[1]);
+    const pixels = await readPixels();
+    const startTop = await page.evaluate(() => picture.project(picture.selected)[1]);
     await page.mouse.move(bounds.x + left, bounds.y + top - 60, { steps: 5 });
     const drag = await measure();
     drag.pointer_offset = (await page.evaluate(() => picture.project(picture.selected)[1])) - (startTop - 60);

@@ -11,11 +11,11 @@ await fetch(`${url}api/v1/sessions?session_id=grid&live=true`, { method: 'POST',
 await (await fetch(`${url}api/v1/solve-stream?session_id=a-solve`, { method: 'POST', headers, body })).text();
 
 await withPage(async page => {
-  const errors = [],
-    external_requests = [],
-    violations = [],
-    overflows = [],
-    visible = {};
+  const errors = [];
+  const external_requests = [];
+  const violations = [];
+  const overflows = [];
+  const visible = {};
   page.on('pageerror', error => errors.push(String(error)));
   page.on('request', request => request.url().startsWith(url) || external_requests.push(request.url()));
   const waitForText = (selector, hasText) => page.locator(selector, { hasText }).waitFor();
@@ -92,8 +92,8 @@ await withPage(async page => {
   visible.recovered = await visibleParts();
 
   const cluster = await (await fetch(`${url}api/v1/cluster`, { headers })).json();
-  const hostile = `<img src=x>${'W'.repeat(200)}`,
-    [self] = cluster.nodes;
+  const hostile = `<img src=x>${'W'.repeat(200)}`;
+  const [self] = cluster.nodes;
   Object.assign(self, { address: '10.0.0.1:3000', name: hostile });
   self.report.alerts.push({
     name: 'store_failing',

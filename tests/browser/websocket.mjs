@@ -11,6 +11,7 @@ await withPage(async page => {
       new Promise(resolve => {
         socket.onclose = ({ code, reason, wasClean }) => resolve({ code, reason, wasClean });
       });
+
     const socket = new WebSocket(socketUrl);
     const result = { x: [] };
     const closed = waitForClose(socket);
@@ -28,9 +29,10 @@ await withPage(async page => {
           options: { live: true },
         }),
       );
-    let sessionId,
-      solvedVersion,
-      isUnsubscribing = false;
+
+    let sessionId;
+    let solvedVersion;
+    let isUnsubscribing = false;
     socket.onmessage = ({ data }) => {
       const message = JSON.parse(data);
       if (message.request_id === 'open') {
@@ -44,9 +46,9 @@ await withPage(async page => {
         result.verified = message.verified;
       } else if (message.type === 'iteration_update') {
         const { indices, values } = message.x_partial;
-        indices.forEach((index, i) => {
+        for (const [i, index] of indices.entries()) {
           result.x[index] = values[i];
-        });
+        }
         solvedVersion = message.system_version;
       } else if (message.type === 'unsubscribed') {
         socket.close(1000, 'done');
@@ -57,6 +59,7 @@ await withPage(async page => {
       }
     };
     result.close = await closed;
+
     const binarySocket = new WebSocket(socketUrl);
     binarySocket.onopen = () => binarySocket.send(new Uint8Array([1, 2, 3]));
     result.binary_close = await waitForClose(binarySocket);

@@ -21,8 +21,8 @@ const print = value => console.log(JSON.stringify(value));
 // The client validates results against the output schemas that it has listed.
 print({ revision: client.getNegotiatedProtocolVersion(), ...(await client.listTools()) });
 for await (const line of createInterface({ input: process.stdin })) {
-  const { uri, ...call } = JSON.parse(line),
-    progress = [];
+  const { uri, ...call } = JSON.parse(line);
+  const progress = [];
   const options = { timeout: 120_000, onprogress: ({ message }) => progress.push(message) };
   const result = uri ? client.readResource({ uri }) : client.callTool(call, options);
   print({ ...(await result.catch(({ code, message }) => ({ error: { code, message } }))), progress });

@@ -13,7 +13,7 @@ const { parse } = createRequire(new URL('.tools/', root))('yaml');
 const read = path => readFileSync(new URL(path, root), 'utf8');
 
 const rules = parse(read('dashboards/alerts.yml')).groups.flatMap(group => group.rules);
-const cases = parse(read('tests/monitoring/alerts_test.yml')).tests.flatMap(it => it.promql_expr_test);
+const cases = parse(read('tests/monitoring/alerts_test.yml')).tests.flatMap(group => group.promql_expr_test);
 const headings = read(RUNBOOK).match(/(?<=^#+ ).*/gm);
 
 /** Returns the anchor that mdBook and code hosting sites generate from a heading. */
@@ -30,19 +30,19 @@ for (const { alert, labels, annotations } of rules) {
   });
 
   test(`${alert} links to its runbook entry`, () => {
-    const heading = headings.find(it => it.split(', ').includes(alert));
+    const heading = headings.find(title => title.split(', ').includes(alert));
     assert.ok(heading, `${RUNBOOK} has no heading for ${alert}`);
     assert.equal(annotations.runbook, `${RUNBOOK}#${anchor(heading)}`);
   });
 
   test(`${alert} has a case that fires and one that does not`, () => {
-    const own = cases.filter(it => it.expr.includes(`alertname="${alert}"`));
+    const own = cases.filter(testCase => testCase.expr.includes(`alertname="${alert}"`));
     assert.ok(
-      own.some(it => it.exp_samples.length > 0),
+      own.some(testCase => testCase.exp_samples.length > 0),
       'no case expects the alert',
     );
     assert.ok(
-      own.some(it => it.exp_samples.length === 0),
+      own.some(testCase => testCase.exp_samples.length === 0),
       'no case expects its absence',
     );
   });

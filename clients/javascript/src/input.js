@@ -80,7 +80,7 @@ function copy(Type, isValid, expected, list, name, code) {
 
 export const floats = (...rest) => copy(Float64Array, Number.isFinite, 'a finite number', ...rest);
 const indices = (...rest) => copy(Uint32Array, isIndex, 'a non-negative integer', ...rest);
-const hasLabels = list => Array.isArray(list) && list.some(it => typeof it === 'string');
+const hasLabels = list => Array.isArray(list) && list.some(id => typeof id === 'string');
 const ids = (list, ...rest) =>
   hasLabels(list) ? copy(Array, isId, 'an index or a label', list, ...rest) : indices(list, ...rest);
 
@@ -89,7 +89,9 @@ export function toSystem(A, b) {
   const code = 'invalid-system';
   if (isList(A)) A = fromDense(A);
   const given = ['rowIndices', 'colIndices', 'rowPointers', 'colPointers'].filter(name => A?.[name] !== undefined);
-  const layout = Object.keys(LAYOUTS).find(it => given.length === 2 && LAYOUTS[it].every(name => given.includes(name)));
+  const layout = Object.keys(LAYOUTS).find(
+    candidate => given.length === 2 && LAYOUTS[candidate].every(name => given.includes(name)),
+  );
   if (!layout) {
     const expected = 'an array of rows, or an object with `size`, `values` and the two index arrays of COO, CSR or CSC';
     throw invalid(code, 'A', expected, describe(A));
@@ -107,7 +109,11 @@ function fromDense(rows) {
     const row = floats(rows[i], `A[${i}]`, 'invalid-system');
     if (row.length !== A.size)
       throw invalid('invalid-system', `A[${i}]`, `${A.size} entries, as A is square`, row.length);
-    row.forEach((value, col) => value && A.colIndices.push(col) && A.values.push(value));
+    for (const [col, value] of row.entries()) {
+      if (!value) continue;
+      A.colIndices.push(col);
+      A.values.push(value);
+    }
     A.rowPointers.push(A.values.length);
   }
   return A;
@@ -122,10 +128,12 @@ export function toEdits(change, index, value, ...excess) {
   if (excess.length) throw invalid(code, change, 'an index and a value, such as ({ row, col }, 1)', 'more arguments');
   const count = listed(index?.row ?? index).length;
   if (count > MAX_EDITS) throw invalid(code, 'index', `at most ${MAX_EDITS} entries; use \`replace\` for more`, count);
+
   const isEntry = typeof index === 'object' && index !== null && !isList(index);
   const rows = ids(listed(isEntry ? index.row : index), isEntry ? 'index.row' : 'index', code);
   const cols = isEntry ? ids(listed(index.col), 'index.col', code) : undefined;
   const values = floats(isList(value) ? value : Array(rows.length).fill(value), 'value', code);
+
   for (const [name, { length }] of [
     ['index.col', cols ?? rows],
     ['value', values],
@@ -158,14 +166,15 @@ export function checkIndices(followed, size) {
  * @returns {{ options: Record<string, any>, x0: Float64Array | undefined, signal?: AbortSignal }}
  */
 export function toOptions(given, moreNames = []) {
-  const code = 'invalid-request',
-    known = [...SOLVE_OPTIONS, ...moreNames];
+  const code = 'invalid-request';
+  const known = [...SOLVE_OPTIONS, ...moreNames];
   if (typeof (given ?? {}) !== 'object') throw invalid(code, 'options', 'an object', describe(given));
-  const { x0, signal, ...rest } = given ?? {},
-    options = {};
+  const { x0, signal, ...rest } = given ?? {};
+
+  const options = {};
   for (const [name, value] of Object.entries(rest)) {
     if (!known.includes(toSnakeCase(name))) {
-      const names = known.map(it => it.replace(/_(.)/g, (_, letter) => letter.toUpperCase()));
+      const names = known.map(option => option.replace(/_(.)/g, (_, letter) => letter.toUpperCase()));
       throw invalid(code, 'options', `one of x0, signal, ${names.join(', ')}`, `the unknown option ${name}`);
     }
     if (value === undefined) continue;
@@ -173,6 +182,7 @@ export function toOptions(given, moreNames = []) {
     if (!isValid(value)) throw invalid(code, name, expected, describe(value));
     options[toSnakeCase(name)] = value;
   }
+
   if (signal !== undefined && !signal?.throwIfAborted)
     throw invalid(code, 'signal', 'an AbortSignal', describe(signal));
   return { options, x0: x0 === undefined ? undefined : floats(x0, 'x0', code), signal };
@@ -189,8 +199,8 @@ const CONNECT_OPTIONS = {
 
 /** Checks the options of `connect`. Errors omit the values, which may be secret. */
 export function checkConnectOptions(options) {
-  const code = 'invalid-request',
-    names = Object.keys(CONNECT_OPTIONS).join(', ');
+  const code = 'invalid-request';
+  const names = Object.keys(CONNECT_OPTIONS).join(', ');
   if (typeof options !== 'object' || !options)
     throw invalid(code, 'options', 'an object such as { key }', `a ${typeof options}`);
   for (const [name, value] of Object.entries(options)) {

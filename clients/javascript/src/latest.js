@@ -23,6 +23,7 @@ export async function* latest(produce, signal) {
     pending = getValue;
     wake();
   };
+
   signal?.addEventListener('abort', abort);
   produce(publish, controller.signal)
     .then(
@@ -33,6 +34,7 @@ export async function* latest(produce, signal) {
       outcome = result;
       wake();
     });
+
   try {
     for (;;) {
       signal?.throwIfAborted();

@@ -31,8 +31,10 @@ const SLICE_MS = 8;
 
 /** The memory of a 32-bit module, less a margin for fragmentation. */
 const MEMORY_BYTES = 3 * 2 ** 30;
-/** Memory that a system needs per entry and per row before it is solved, including temporary copies. */
-const [ENTRY_BYTES, ROW_BYTES] = [64, 128];
+/** Memory that a system needs per entry before it is solved, including temporary copies. */
+const ENTRY_BYTES = 64;
+/** The same per row. */
+const ROW_BYTES = 128;
 
 /** An edge has up to four entries of `A`, and its own data take as much as eight more. */
 const ENTRIES_PER_EDGE = 12;
@@ -59,7 +61,8 @@ const neededBytes = (entries, rows) => ENTRY_BYTES * entries + ROW_BYTES * rows;
 
 function checkMemory(bytes, freeBytes) {
   if (!(bytes > freeBytes)) return;
-  const [needed, free] = [bytes, freeBytes].map(it => Math.round(it / 2 ** 20));
+  const needed = Math.round(bytes / 2 ** 20);
+  const free = Math.round(freeBytes / 2 ** 20);
   const message = `the system needs about ${needed} MiB, but WebAssembly has ${free} MiB free`;
   throw new SolveError('memory-budget', message, {
     hint: 'close other systems, or solve it on a server with `connect`',
@@ -76,8 +79,8 @@ function toLocalSystem(A, b) {
 function sendSystem(module, request, system, ...more) {
   const { size, layout, first, second, values, b, network } = system;
   const entries = layout ? values.length : ENTRIES_PER_EDGE * network.edges.length;
-  const bytes = neededBytes(entries, size),
-    freeBytes = MEMORY_BYTES - module.call({ type: 'usage' }).bytes;
+  const bytes = neededBytes(entries, size);
+  const freeBytes = MEMORY_BYTES - module.call({ type: 'usage' }).bytes;
   checkMemory(bytes, freeBytes);
   // A live system can hold two factors for a moment.
   const free_bytes = Math.max(1, Math.floor((freeBytes - bytes) / 2));
@@ -98,8 +101,8 @@ const encodeOutput = ({ indices, values, ...rest }) => ({
 });
 const decodeOutput = ({ terms, ...rest }) => ({
   ...flattenLimits(rest),
-  indices: terms.map(it => it[0]),
-  values: terms.map(it => it[1]),
+  indices: terms.map(([index]) => index),
+  values: terms.map(([, value]) => value),
 });
 
 const encodeNetwork = ({ labels, edges, ground = [], outputs }, b) => ({
@@ -129,7 +132,9 @@ function encodeReport(report) {
 }
 
 /** Frees the systems that were never closed. */
-const abandoned = new FinalizationRegistry(({ module, id }) => module.hasFailed || module.call({ type: 'close', id }));
+const abandoned = new FinalizationRegistry(({ module, id }) => {
+  if (!module.hasFailed) module.call({ type: 'close', id });
+});
 
 /** @implements {api.Live} */
 class LocalLive {
@@ -274,14 +279,20 @@ class LocalLive {
   async *#whatIf(...given) {
     const { cases, report, signal } = toWhatIf(...given);
     signal?.throwIfAborted();
+
     // Not abortable, so that a query that has started is always ended.
     const { query, ...started } = await this.#query({
       type: 'start_query',
       cases: cases === 'each_edge' ? null : cases.map(({ name, edits }) => ({ name, edits: edits.map(encodeEdit) })),
       report: encodeReport(report),
     });
+
     try {
-      for (let index = 0, batch; (batch = await this.#query({ type: 'continue_query', query }, signal)).cases.length;) {
+      let index = 0;
+      for (;;) {
+        const batch = await this.#query({ type: 'continue_query', query }, signal);
+        if (!batch.cases.length) break;
+
         for (const { name, result, error } of batch.cases) {
           signal?.throwIfAborted();
           if (this.#isClosed) throw closedError();
@@ -295,9 +306,10 @@ class LocalLive {
   }
 
   async *watch(options) {
-    const { names, deadBand = 0, signal } = toWatch(options),
-      alerts = new Map();
+    const { names, deadBand = 0, signal } = toWatch(options);
+    const alerts = new Map();
     let previous;
+
     for await (const { converged, error } of this.states({ indices: [], signal })) {
       if (!converged && !error) continue;
       const request = names
@@ -310,6 +322,7 @@ class LocalLive {
         if (!this.#isClosed) throw failure;
       });
       if (!reply) return;
+
       recordAlerts(alerts, reply.outputs);
       const hasChanged = names ? reply.system_version !== previous : reply.outputs.length > 0;
       if (hasChanged || previous === undefined) yield decodeOutputs(reply);
@@ -321,13 +334,14 @@ class LocalLive {
   async *states({ indices, signal } = {}) {
     const followed = toFollowed(indices);
     const opened = await abortable(
-      this.#inOrder(it => {
+      this.#inOrder(system => {
         const missing = this.#labels.locate(followed ?? []).indexOf(undefined);
         if (missing >= 0) throw invalid('unknown-name', `indices[${missing}]`, 'a label', describe(followed[missing]));
-        return it;
+        return system;
       }),
       signal,
     );
+
     const getState = () => (this.#isClosed ? undefined : this.#state(opened, followed));
     let previous;
     for await (const state of latest((publish, stop) => this.#follow(opened, () => publish(getState), stop), signal)) {
@@ -364,7 +378,7 @@ class LocalLive {
   }
 
   #notify() {
-    this.#waiting.forEach(wake => wake());
+    for (const wake of this.#waiting) wake();
   }
 
   #query(request, signal) {
@@ -375,8 +389,8 @@ class LocalLive {
   }
 
   async #edit(method, call) {
-    const edits = toUpdate(method, call),
-      [{ change, rows, cols, values }] = edits;
+    const edits = toUpdate(method, call);
+    const [{ change, rows, cols, values }] = edits;
     await this.#inOrder(opened => {
       if (change && !Array.isArray(rows) && !Array.isArray(cols)) {
         this.#call(opened, { type: 'update', change }, [values, rows, ...(cols ? [cols] : [])]);
@@ -402,6 +416,7 @@ class LocalLive {
   async #settle(opened, signal) {
     const error = await this.#run(opened, signal);
     if (error) throw toError(error);
+
     const {
       arrays: [x],
       accuracyWarning,
@@ -424,15 +439,19 @@ class LocalLive {
     let isIdle;
     let until = 'settled';
     const onUpdate = () => {
-      [isIdle, until] = [false, 'settled'];
+      isIdle = false;
+      until = 'settled';
       wake();
     };
+
     this.#waiting.add(onUpdate);
     stop.addEventListener('abort', onUpdate);
+
     try {
       while (!stop.aborted && !this.#isClosed) {
         const { is_settled, is_idle, error } = this.#call(opened, { type: 'run', milliseconds: SLICE_MS, until });
-        [isIdle, until] = [is_idle || Boolean(error), is_settled ? 'idle' : 'settled'];
+        isIdle = is_idle || Boolean(error);
+        until = is_settled ? 'idle' : 'settled';
         onProgress();
         await nextTask();
         if (isIdle)
@@ -447,8 +466,8 @@ class LocalLive {
 
   #state(opened, followed) {
     checkIndices(followed, this.#size);
-    const positions = followed && this.#labels.locate(followed),
-      arrays = positions && [Uint32Array.from(positions, it => it ?? 0)];
+    const positions = followed && this.#labels.locate(followed);
+    const arrays = positions && [Uint32Array.from(positions, position => position ?? 0)];
     const {
       arrays: [x],
       errorBound,
@@ -456,9 +475,11 @@ class LocalLive {
       error,
       ...rest
     } = this.#call(opened, { type: 'state' }, arrays);
-    positions?.forEach((position, k) => {
+
+    for (const [k, position] of positions?.entries() ?? []) {
       if (position === undefined) x[k] = NaN;
-    });
+    }
+
     return {
       x,
       ...this.#labels.field(positions),

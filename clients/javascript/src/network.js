@@ -70,8 +70,8 @@ function toLimits({ min, max, limit }, path, code) {
 }
 
 function toEdge(edge, k, code, defaultName) {
-  const path = `edges[${k}]`,
-    { name, from, to, weight, shift, offset } = checked(edge, EDGE, path, code);
+  const path = `edges[${k}]`;
+  const { name, from, to, weight, shift, offset } = checked(edge, EDGE, path, code);
   return {
     name: name ?? defaultName(edge),
     from,
@@ -90,9 +90,9 @@ function toGround(given, k) {
 }
 
 function toOutput(output, k) {
-  const code = 'invalid-system',
-    path = `outputs[${k}]`,
-    { name, indices, values, offset } = checked(output, OUTPUT, path, code);
+  const code = 'invalid-system';
+  const path = `outputs[${k}]`;
+  const { name, indices, values, offset } = checked(output, OUTPUT, path, code);
   if (values.length !== indices.length)
     throw invalid(code, `${path}.values`, `length ${indices.length}`, `length ${values.length}`);
   return { name, indices: [...indices], values: [...values], offset: offset ?? 0, ...toLimits(output, path, code) };
@@ -111,8 +111,8 @@ export function takeNetwork(given) {
 
 /** Returns `{ size, b, network }` for the argument of `network`. */
 export function toEdgeSystem(definition) {
-  const code = 'invalid-system',
-    fields = { edges: ARRAY, b: ANY, ground: ANY, labels: LABELS, outputs: optional(ARRAY) };
+  const code = 'invalid-system';
+  const fields = { edges: ARRAY, b: ANY, ground: ANY, labels: LABELS, outputs: optional(ARRAY) };
   const { edges, ground, labels, outputs } = checked(definition, fields, 'network', code);
   const b = floats(definition.b, 'b', code);
   const network = {
@@ -137,9 +137,9 @@ const toEdgeIds = given =>
   });
 
 function toEdgeUpdates(given, change) {
-  const code = 'invalid-costs',
-    edges = toEdgeIds(given);
-  const isValid = it => Number.isFinite(it) || (listOf(NUMBER)[0](it) && it.length === edges.length);
+  const code = 'invalid-costs';
+  const edges = toEdgeIds(given);
+  const isValid = value => Number.isFinite(value) || (listOf(NUMBER)[0](value) && value.length === edges.length);
   const values = optional([isValid, 'a finite number, or one for each edge']);
   const { weight, shift, offset } = checked(change, { weight: values, shift: values, offset: values }, 'change', code);
   if ((weight ?? shift ?? offset) == null) throw invalid(code, 'change', 'a weight, a shift or an offset', 'none');
@@ -188,8 +188,9 @@ function toCase(given, k) {
 /** Returns the report in the form of the HTTP API. */
 function toReport(report) {
   if (report === 'limits') return report;
-  const code = 'invalid-request',
-    [isIds] = listOf(ID);
+
+  const code = 'invalid-request';
+  const [isIds] = listOf(ID);
   if (typeof report !== 'object' || Object.keys(report).length !== 1) {
     throw invalid(
       code,
@@ -201,13 +202,17 @@ function toReport(report) {
   const { outputs, entries, largestMoves } = checked(
     report,
     {
-      outputs: optional([it => it === 'all' || isIds(it), '"all", or an array of indices and names']),
+      outputs: optional([
+        selection => selection === 'all' || isIds(selection),
+        '"all", or an array of indices and names',
+      ]),
       entries: optional(listOf(ID)),
       largestMoves: optional(COUNT),
     },
     'report',
     code,
   );
+
   if (outputs) return { outputs: outputs === 'all' ? outputs : [...outputs] };
   if (entries) return { entries: [...entries] };
   if (largestMoves == null) throw invalid(code, 'report', 'a field with a value', 'none');
@@ -334,7 +339,10 @@ export function awaitable(generator) {
 
 /** Updates `alerts`, which maps the name of each output that is not within its limits to its state. */
 export function recordAlerts(alerts, outputs) {
-  for (const { name, state } of outputs) state === 'within' ? alerts.delete(name) : alerts.set(name, state);
+  for (const { name, state } of outputs) {
+    if (state === 'within') alerts.delete(name);
+    else alerts.set(name, state);
+  }
 }
 
 /** The labels of a system's positions, or of the followed ones. */
@@ -351,7 +359,8 @@ export class Labels {
 
   /** Applies `[position, label]` pairs. An empty label marks a vacant position. */
   update(size, changes) {
-    [this.#size, this.#all] = [size, undefined];
+    this.#size = size;
+    this.#all = undefined;
     for (const [position, label] of changes) {
       const old = this.#byPosition.get(position);
       // An earlier pair may have moved the old label.

@@ -39,8 +39,8 @@ class Server {
   }
 
   async solve(A, b, given) {
-    const { options, x0, signal } = toOptions(given),
-      system = encodeSystem(toSystem(A, b), x0);
+    const { options, x0, signal } = toOptions(given);
+    const system = encodeSystem(toSystem(A, b), x0);
     return this.#http.retry(() => {
       const name = randomId();
       return this.#solveAs(name, { ...system, options: { ...options, session_id: name } }, signal);
@@ -62,6 +62,7 @@ class Server {
       x0,
       signal,
     } = toOptions(given, SESSION_OPTIONS);
+
     const persistent = name !== undefined;
     // A name makes the request idempotent, so every session gets one.
     Object.assign(options, {
@@ -72,6 +73,7 @@ class Server {
       swarm_enabled: certified,
     });
     const body = { ...encodeSystem(system, x0), options };
+
     try {
       const session = await this.#create(body, signal);
       return new RemoteLive(session, persistent ? undefined : () => this.delete(session.id));
@@ -104,7 +106,7 @@ class Server {
     let after;
     do {
       const page = await this.#http.request('GET', 'sessions', { query: { limit: 1000, after }, signal });
-      page.sessions.forEach(session => sessions.set(session.internal_id, session));
+      for (const session of page.sessions) sessions.set(session.internal_id, session);
       after = page.next;
     } while (after);
     return [...sessions.values()];

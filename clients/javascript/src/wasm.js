@@ -2,7 +2,8 @@
 
 import { WeirError, errorFor } from './errors.js';
 
-let compiled, current;
+let compiled;
+let current;
 
 async function compile() {
   // Bundlers recognize this form, and copy the file.
@@ -36,7 +37,8 @@ function loadError(cause) {
  */
 export function instance() {
   compiled ??= compile().catch(cause => {
-    compiled = current = undefined;
+    compiled = undefined;
+    current = undefined;
     throw loadError(cause);
   });
   return (current ??= compiled.then(module => new Instance().start(module)));
@@ -69,6 +71,7 @@ class Instance {
   /** Sends `request` with typed `arrays`. Returns the reply, whose `arrays` are copies of those that the module returns. */
   call(request, arrays = []) {
     if (this.#failure) throw this.#failure;
+
     let reply;
     try {
       for (const array of [...arrays, new TextEncoder().encode(JSON.stringify(request))]) {
@@ -79,11 +82,13 @@ class Instance {
       reply = JSON.parse(this.#text(this.#exports.reply(), length));
     } catch (cause) {
       // The module's memory may be inconsistent, so all its systems are lost.
-      current = this.#exports = undefined;
+      current = undefined;
+      this.#exports = undefined;
       const hint = 'create the system again; unless it is too large, this is a bug in weir, so please report it';
       const message = `the WebAssembly solver has failed: ${this.#panic ?? /** @type {Error} */ (cause).message}`;
       throw (this.#failure = new WeirError('internal-error', message, { cause, hint }));
     }
+
     if (reply.rejected) throw toError(reply.rejected);
     const read = ([width, at, length]) =>
       new (width === 8 ? Float64Array : Uint32Array)(this.#exports.memory.buffer, at, length).slice();

@@ -18,7 +18,8 @@ after(() => started.stop());
 
 async function assertCosts(system, expected) {
   const { x } = await system.read();
-  expected.forEach((value, row) => assert.ok(Math.abs(x[row] - value) < 1e-6, `${x} instead of ${expected}`));
+  for (const [row, value] of expected.entries())
+    assert.ok(Math.abs(x[row] - value) < 1e-6, `${x} instead of ${expected}`);
 }
 
 function newAgent() {
@@ -54,7 +55,9 @@ test('a subscriber sees a silent agent expire', async () => {
   await system.report('steady', 0, 3);
 
   const changes = [];
-  const onFrame = frame => frame.type === 'agent_changed' && changes.push([frame.node_id, frame.state]);
+  const onFrame = frame => {
+    if (frame.type === 'agent_changed') changes.push([frame.node_id, frame.state]);
+  };
   const states = system.states({ onFrame });
   await states.next();
   await system.report('mortal', 0, 4, { timeToLiveMs: 200 });

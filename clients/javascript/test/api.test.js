@@ -12,10 +12,10 @@ const server = await startServer([], { WEIR_KEY: KEY });
 after(() => server.stop());
 
 const A = [
-    [4, -1],
-    [-1, 3],
-  ],
-  b = [3, 2];
+  [4, -1],
+  [-1, 3],
+];
+const b = [3, 2];
 
 /** 3 units flow from north to south through two lines, and on to the ground with the 1 unit from the spur. */
 const GRID = {
@@ -35,7 +35,8 @@ const statesOf = outputs => Object.fromEntries(outputs.map(({ name, state }) => 
 
 function assertClose(found, expected) {
   assert.equal(found.length, expected.length);
-  expected.forEach((value, i) => assert.ok(Math.abs(found[i] - value) < 1e-7, `${found} is not ${expected}`));
+  for (const [i, value] of expected.entries())
+    assert.ok(Math.abs(found[i] - value) < 1e-7, `${found} is not ${expected}`);
 }
 
 /** Returns the first state that satisfies `isWanted`, and leaves `states` open. */
@@ -72,6 +73,7 @@ for (const [name, backend] of [
 
   testGrid('a network has flows, and takes updates by name', async grid => {
     assertClose(valuesOf((await grid.outputs()).outputs), [2, 1, 1, 4, 1]);
+
     grid.setEdge('L1', { weight: 0 });
     grid.add(['north', 2], [1, 0]);
     const {
@@ -80,11 +82,13 @@ for (const [name, backend] of [
     } = await grid.outputs({ names: ['L2, old'] });
     assertClose([version, line.value, line.loading], [2, 4, 4 / 1.5]);
     assert.ok(line.state === 'violated' && Math.abs(line.value - 4) <= line.errorBound);
+
     const { edges, b } = await grid.readNetwork();
     assert.deepEqual(
       [edges[0], [...b]],
       [{ name: 'L1', from: 0, to: 1, weight: 0, shift: 0, offset: 0, min: -2.5, max: 2.5 }, [4, 0, 1]],
     );
+
     await grid.setEdge('S', { weight: 0 });
     assertClose(valuesOf((await grid.outputs({ names: ['G'] })).outputs), [4]);
   });
@@ -104,6 +108,7 @@ for (const [name, backend] of [
     await rejects(grid.sensitivities('L1', { largest: 0 }), weir.InvalidOption, 'invalid-request');
     await rejects(grid.readSystem(), weir.InvalidOption, 'invalid-request');
     await rejects(grid.whatIf('each_edge', { report: 'all' }).next(), weir.InvalidOption, 'invalid-request');
+
     for (const change of [{ to: undefined }, { max: 1 }, { rating: 1 }, { name: '\ud800' }]) {
       await rejects(
         backend.network({ ...GRID, edges: [{ ...GRID.edges[0], ...change }] }),
@@ -111,17 +116,18 @@ for (const [name, backend] of [
         'invalid-system',
       );
     }
+
     assert.equal((await grid.read()).version, 0);
   });
 
   testGrid('screening finds overloads and islands, and changes nothing', async grid => {
     const results = await grid.whatIf('each_edge');
     assert.deepEqual(
-      results.map(it => it.name),
+      results.map(result => result.name),
       ['L1', 'L2, old', 'S', 'G'],
     );
     assert.deepEqual(
-      results.slice(0, 3).map(it => it.values.map(({ name }) => name)),
+      results.slice(0, 3).map(result => result.values.map(({ name }) => name)),
       [['L2, old'], ['L1'], []],
     );
     assertClose([results[0].values[0].value, results[0].values[0].base], [3, 1]);
@@ -131,7 +137,7 @@ for (const [name, backend] of [
 
   testGrid('screening counts the violations and unchecked limits that exist without any case', async grid => {
     const counts = async () =>
-      (await grid.whatIf([{}])).map(it => [it.violations, it.baseViolations, it.baseUndetermined]);
+      (await grid.whatIf([{}])).map(result => [result.violations, result.baseViolations, result.baseUndetermined]);
     assert.deepEqual(await counts(), [[0, 0, 0]]);
     await grid.set('north', 4.2);
     assert.deepEqual(await counts(), [[0, 1, 0]]);
@@ -155,8 +161,9 @@ for (const [name, backend] of [
       ['unknown-name', 1, 'storm', null],
     );
     assertClose(valuesOf(valid.values), [2, 2, 2, 6, 2]);
-    const controller = new AbortController(),
-      results = grid.whatIf('each_edge', { signal: controller.signal });
+
+    const controller = new AbortController();
+    const results = grid.whatIf('each_edge', { signal: controller.signal });
     await results.next();
     controller.abort();
     await assert.rejects(results.next(), { name: 'AbortError' });
@@ -168,7 +175,7 @@ for (const [name, backend] of [
     async live => {
       const { output, b } = await live.sensitivities('y', { largest: 1 });
       assert.deepEqual(
-        b.map(it => it.unknown),
+        b.map(entry => entry.unknown),
         ['u'],
       );
       assertClose([output.value, b[0].derivative], [11, 3]);
@@ -176,15 +183,15 @@ for (const [name, backend] of [
   );
 
   testGrid('a watch reports violations, with a dead band', async grid => {
-    const alerts = grid.watch({ deadBand: 0.2 }),
-      flows = grid.watch({ names: ['G'] });
+    const alerts = grid.watch({ deadBand: 0.2 });
+    const flows = grid.watch({ names: ['G'] });
     const violated = async () => (await alerts.next()).value.outputs.map(({ name }) => name);
     assert.deepEqual(await violated(), []);
     await grid.set('north', 4.2);
     assert.deepEqual(await violated(), ['L1']);
     const cleared = alerts.next();
     await grid.set('north', 3.6);
-    assertClose(valuesOf((await next(flows, it => it.version === 2)).outputs), [4.6]);
+    assertClose(valuesOf((await next(flows, reading => reading.version === 2)).outputs), [4.6]);
     await grid.set('north', 3);
     const { version, outputs } = (await cleared).value;
     assert.deepEqual([version, statesOf(outputs)], [3, { L1: 'within' }]);
@@ -192,13 +199,15 @@ for (const [name, backend] of [
   });
 
   testGrid('a watch reports only changes, including the removal of an edge', async grid => {
-    const alerts = grid.watch(),
-      flows = grid.watch({ names: ['S'] }),
-      changes = async () => statesOf((await alerts.next()).value.outputs);
+    const alerts = grid.watch();
+    const flows = grid.watch({ names: ['S'] });
+    const changes = async () => statesOf((await alerts.next()).value.outputs);
+
     await grid.set('north', 4.2);
     assert.deepEqual(await changes(), { L1: 'violated' });
     await grid.set('spur', 6);
     assert.deepEqual(await changes(), { S: 'violated' });
+
     await flows.next();
     await grid.removeNode('spur');
     assert.deepEqual(await changes(), { S: 'within' });
@@ -221,9 +230,10 @@ for (const [name, backend] of [
     ]);
     const counts = some => ({ new: 0, worse: 0, remaining: 0, relieved: 0, ...some });
     assert.deepEqual(
-      results.map(it => it.violationCounts),
+      results.map(result => result.violationCounts),
       [...[{ remaining: 1 }, { new: 1, relieved: 1 }, { relieved: 1 }].map(counts), null],
     );
+
     assertClose(valuesOf((await grid.whatIf([{}], { report: { entries: ['south'] } }))[0].values), [1.3]);
     assertClose(
       valuesOf((await grid.whatIf([{ add: [['south', 1]] }], { report: { largestMoves: 1 } }))[0].values),
@@ -232,8 +242,8 @@ for (const [name, backend] of [
   });
 
   testGrid('an invalid item rejects a whole structural update', async grid => {
-    const before = await grid.readNetwork(),
-      edge = { from: 'north', to: null, weight: 1 };
+    const before = await grid.readNetwork();
+    const edge = { from: 'north', to: null, weight: 1 };
     for (const [code, method, ...call] of [
       ['invalid-costs', 'addNode', ['west', 'north']],
       ['invalid-costs', 'addNode', 7],
@@ -251,7 +261,9 @@ for (const [name, backend] of [
     ]) {
       await rejects(grid[method](...call), weir.InvalidSystem, code);
     }
+
     await rejects(grid.states({ indices: ['west'] }).next(), weir.InvalidSystem, 'unknown-name');
+
     await Promise.all([grid.addNode([]), grid.removeNode([]), grid.addEdge([]), grid.removeEdge([])]);
     assert.deepEqual(await grid.readNetwork(), before);
   });
@@ -279,25 +291,25 @@ for (const [name, backend] of [
 
   test(`${name}: random structural updates match a solve from scratch`, async () => {
     let seed = 1;
-    const random = count => (seed = (seed * 48271) % (2 ** 31 - 1)) % count,
-      pick = list => list[random(list.length)];
+    const random = count => (seed = (seed * 48271) % (2 ** 31 - 1)) % count;
+    const pick = list => list[random(list.length)];
     const edge = (from, to) => ({ from, to, weight: 1 + random(4), shift: random(3), offset: random(2) });
-    const followed = ['70', 'a, b'],
-      pool = [...followed, ...Array.from({ length: 50 }, (_, k) => `n${k}`)];
+    const followed = ['70', 'a, b'];
+    const pool = [...followed, ...Array.from({ length: 50 }, (_, k) => `n${k}`)];
     const nodes = new Map([
-        ['source', 0],
-        ['70', 1],
-        ['a, b', 2],
-      ]),
-      ground = { node: 'source', potential: 5 };
+      ['source', 0],
+      ['70', 1],
+      ['a, b', 2],
+    ]);
+    const ground = { node: 'source', potential: 5 };
     let edges = followed.map(label => edge(label, 'source'));
     const grid = await backend.network(
       { labels: [...nodes.keys()], b: [...nodes.values()], ground, edges },
       { tolerance: 1e-12 },
     );
     const clients = [grid, backend === weir ? grid : await backend.open(grid.id)];
-    const all = grid.states(),
-      some = grid.states({ indices: followed });
+    const all = grid.states();
+    const some = grid.states({ indices: followed });
     await Promise.all([all.next(), some.next()]);
 
     const toggleNode = async (client, label) => {
@@ -310,24 +322,24 @@ for (const [name, backend] of [
       nodes.set(label, random(9) - 4);
       await Promise.all([
         client.addNode(label, nodes.get(label)),
-        client.addEdge(edges.filter(it => it.from === label || it.to === label)),
+        client.addEdge(edges.filter(edge => edge.from === label || edge.to === label)),
       ]);
     };
     for (let step = 0; step < 150; step++) {
-      const client = pick(clients),
-        absent = pool.filter(label => !nodes.has(label));
+      const client = pick(clients);
+      const absent = pool.filter(label => !nodes.has(label));
       for (let count = 1 + random(2); count--;)
         await toggleNode(client, pick(pick([followed, pool, [...absent, 'n0']])));
-      const chosen = edges.filter(({ to }) => to && to !== 'source' && !random(8)),
-        ends = chosen.map(({ from, to }) => ({ from, to }));
-      if (step % 5) await client.setEdge(ends, { weight: chosen.map(it => (it.weight = 1 + random(4))) });
+      const chosen = edges.filter(({ to }) => to && to !== 'source' && !random(8));
+      const ends = chosen.map(({ from, to }) => ({ from, to }));
+      if (step % 5) await client.setEdge(ends, { weight: chosen.map(edge => (edge.weight = 1 + random(4))) });
       else
         await client.removeEdge(ends).then(() => {
-          edges = edges.filter(it => !chosen.includes(it));
+          edges = edges.filter(edge => !chosen.includes(edge));
         });
 
-      const expected = potentials(nodes, edges, ground),
-        solution = await grid.read();
+      const expected = potentials(nodes, edges, ground);
+      const solution = await grid.read();
       const isCurrent = state => state.converged && state.version === solution.version;
       for (const { x, labels } of [solution, await next(all, isCurrent)]) {
         assert.deepEqual(labels.filter(Boolean).sort(), [...nodes.keys()].sort());
@@ -341,13 +353,16 @@ for (const [name, backend] of [
         labels,
         followed.map(label => (nodes.has(label) ? label : '')),
       );
-      labels.forEach((label, k) => (label ? assertClose([x[k]], [expected.get(label)]) : assert.equal(x[k], NaN)));
+      for (const [k, label] of labels.entries()) {
+        if (label) assertClose([x[k]], [expected.get(label)]);
+        else assert.equal(x[k], NaN);
+      }
     }
-    const copy = await backend.network(await grid.readNetwork()),
-      { x, labels } = await grid.read();
+    const copy = await backend.network(await grid.readNetwork());
+    const { x, labels } = await grid.read();
     assert.ok(x.length > 32 && labels.includes(''));
     assertClose((await copy.read()).x, x);
-    await Promise.all([copy, ...clients].map(it => it.close()));
+    await Promise.all([copy, ...clients].map(system => system.close()));
   });
 
   test(`${name}: every matrix layout gives the solution with a true bound`, async () => {
@@ -370,8 +385,8 @@ for (const [name, backend] of [
   });
 
   test(`${name}: options take effect`, async () => {
-    const system = laplacian(20),
-      exact = await backend.solve(...system, { method: 'cg', preconditioner: 'none' });
+    const system = laplacian(20);
+    const exact = await backend.solve(...system, { method: 'cg', preconditioner: 'none' });
     assertSolves(...system, exact.x);
     const loose = await backend.solve(...system, { method: 'cg', preconditioner: 'none', tolerance: 0.1 });
     const warm = await backend.solve(...system, { method: 'cg', x0: exact.x, tolerance: 1e-6 });
@@ -405,6 +420,7 @@ for (const [name, backend] of [
     ]) {
       await rejects(backend.solve(...system), weir.InvalidSystem, 'invalid-system');
     }
+
     for (const options of [
       { tolerance: -1 },
       { method: 'magic' },
@@ -415,6 +431,7 @@ for (const [name, backend] of [
     ]) {
       await rejects(backend.solve(A, b, options), weir.InvalidOption, 'invalid-request');
     }
+
     await rejects(
       backend.solve(
         [
@@ -491,9 +508,11 @@ for (const [name, backend] of [
     values[0] = 100;
     live.set({ row: 1, col: 1 }, 2);
     live.add({ row: [1], col: [1] }, 2);
+
     const { x, version } = await live.read();
     assertClose(x, [2, 1]);
     assert.equal(version, 4);
+
     const system = await live.readSystem();
     assert.deepEqual(
       [[...system.A.values], [...system.A.rowPointers], [...system.b]],
@@ -535,7 +554,9 @@ for (const [name, backend] of [
       live.add([0], [1, 2]),
       live.set(0, 1, 5),
     ];
-    await Promise.all(outcomes.map((it, i) => (i === 1 ? it : rejects(it, weir.InvalidSystem, 'invalid-costs'))));
+    await Promise.all(
+      outcomes.map((outcome, i) => (i === 1 ? outcome : rejects(outcome, weir.InvalidSystem, 'invalid-costs'))),
+    );
     await rejects(live.replace([[1]], [1, 2]), weir.InvalidSystem, 'invalid-system');
     assertClose((await live.read()).x, [4, 2]);
   });
@@ -543,8 +564,8 @@ for (const [name, backend] of [
   testLive('a long loop of updates stays solved', laplacian(15), async live => {
     const [matrix, rhs] = laplacian(15);
     for (let step = 0; step < 200; step++) {
-      const row = (step * 37) % rhs.length,
-        entry = matrix.rowIndices.indexOf(row);
+      const row = (step * 37) % rhs.length;
+      const entry = matrix.rowIndices.indexOf(row);
       live.add(row, Math.sin(step));
       rhs[row] += Math.sin(step);
       if (step % 5 === 0) live.set({ row, col: row }, (matrix.values[entry] += 0.25));
@@ -553,18 +574,18 @@ for (const [name, backend] of [
   });
 
   testLive('states follow updates, a singular version and a replacement', [A, b], async live => {
-    const states = live.states(),
-      second = live.states({ indices: [1] });
-    assertClose((await next(states, it => it.converged)).x, [1, 1]);
+    const states = live.states();
+    const second = live.states({ indices: [1] });
+    assertClose((await next(states, state => state.converged)).x, [1, 1]);
     await live.add(0, 11);
-    const state = await next(states, it => it.converged && it.version === 1);
+    const state = await next(states, candidate => candidate.converged && candidate.version === 1);
     assertClose(state.x, [4, 2]);
     assert.ok(state.errorBound < 1e-6);
-    assertClose((await next(second, it => it.converged && it.version === 1)).x, [2]);
+    assertClose((await next(second, state => state.converged && state.version === 1)).x, [2]);
     await second.return();
 
     await live.set({ row: [0, 1], col: [0, 1] }, 1);
-    assert.equal((await next(states, it => it.error)).error.code, 'singular');
+    assert.equal((await next(states, state => state.error)).error.code, 'singular');
     await rejects(live.read(), weir.SolveError, 'singular');
     await live.replace(
       [
@@ -574,7 +595,7 @@ for (const [name, backend] of [
       ],
       [2, 4, 6],
     );
-    const replaced = await next(states, it => it.converged && it.size === 3);
+    const replaced = await next(states, state => state.converged && state.size === 3);
     assertClose(replaced.x, [1, 2, 3]);
     assert.deepEqual([replaced.error, live.size], [undefined, 3]);
     assertClose(state.x, [4, 2]);
@@ -583,20 +604,20 @@ for (const [name, backend] of [
 
   testLive('a slow consumer skips states', [A, b], async live => {
     const states = live.states();
-    await next(states, it => it.converged);
+    await next(states, state => state.converged);
     for (let step = 0; step < 50; step++) {
       live.add(0, 1);
       await live.read();
     }
     let count = 0;
-    await next(states, it => ++count && it.converged && it.version === 50);
+    await next(states, state => ++count && state.converged && state.version === 50);
     assert.ok(count < 10, `${count} states`);
     await states.return();
   });
 
   testLive('states end with a signal, an unknown index or close', [A, b], async live => {
-    const controller = new AbortController(),
-      aborted = live.states({ signal: controller.signal });
+    const controller = new AbortController();
+    const aborted = live.states({ signal: controller.signal });
     await aborted.next();
     controller.abort();
     await assert.rejects(aborted.next(), { name: 'AbortError' });
@@ -656,8 +677,8 @@ test('a system too large for 32-bit memory is refused before it is copied', asyn
 
 test('a panic fails its call and its instance, and the next call gets a new one', async () => {
   const { instance } = await import('../src/wasm.js');
-  const lost = await weir.live(A, b),
-    module = await instance();
+  const lost = await weir.live(A, b);
+  const module = await instance();
   assert.throws(() => module.call({ type: 'solution', id: 0 }), {
     code: 'internal-error',
     message: /only open systems/,

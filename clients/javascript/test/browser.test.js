@@ -62,13 +62,14 @@ test('api.test.js passes in Chromium', async t => {
 });
 
 test('the start page follows a network that gains and loses nodes', async t => {
-  const { url, stop } = await startServer(),
-    page = await browser.newPage(),
-    errors = [];
+  const { url, stop } = await startServer();
+  const page = await browser.newPage();
+  const errors = [];
   t.after(() => stop());
   await exposeStartPage(page.context());
-  const edge = from => ({ from, to: 'a', weight: 1, shift: 2 }),
-    edges = [edge(null), edge('b'), edge('c')];
+
+  const edge = from => ({ from, to: 'a', weight: 1, shift: 2 });
+  const edges = [edge(null), edge('b'), edge('c')];
   const grid = await connect(url).network({ labels: [...'abc'], b: [0, 1, 1], edges });
   const shows = labels =>
     page.waitForFunction(
@@ -76,8 +77,10 @@ test('the start page follows a network that gains and loses nodes', async t => {
         String(picture.network?.labels) === labels && picture.flows?.slice(1).every(flow => Math.abs(flow - 1) < 1e-6),
       labels,
     );
+
   await page.on('pageerror', error => errors.push(error)).goto(`${url}/#session=${grid.name}`);
   await shows('a,b,c');
+
   await Promise.all([grid.addNode('d', 1), grid.addEdge(edge('d'))]);
   await shows('a,b,c,d');
   await grid.removeNode('b');

@@ -19,7 +19,7 @@ const GRID = JSON.parse(readFileSync(new URL('../../../scenarios/systems/ieee118
 function nominalFlows({ vector, edges }) {
   const size = vector.length;
   const rows = vector.map(injection => [...new Array(size).fill(0), injection]);
-  edges.weight.forEach((weight, edge) => {
+  for (const [edge, weight] of edges.weight.entries()) {
     const ends = [
       [edges.from[edge], 1],
       [edges.to[edge], -1],
@@ -28,12 +28,12 @@ function nominalFlows({ vector, edges }) {
       for (const [col, colSign] of ends) rows[row][col] += rowSign * colSign * weight;
       rows[row][size] -= rowSign * edges.offset[edge];
     }
-  });
+  }
 
   for (const [pivot, pivotRow] of rows.entries()) {
     for (const row of rows.filter(other => other !== pivotRow)) {
       const factor = row[pivot] / pivotRow[pivot];
-      pivotRow.forEach((value, col) => (row[col] -= factor * value));
+      for (const [col, value] of pivotRow.entries()) row[col] -= factor * value;
     }
   }
 

@@ -12,8 +12,8 @@ import * as weir from '../src/index.js';
 import { startServer } from './server.js';
 import { assertSolves, parseMatrixMarket } from './systems.js';
 
-const server = await startServer(),
-  native = weir.connect(server.url);
+const server = await startServer();
+const native = weir.connect(server.url);
 const generated = mkdtempSync(join(tmpdir(), 'weir-'));
 after(() => Promise.all([server.stop(), rmSync(generated, { recursive: true })]));
 
@@ -53,16 +53,18 @@ const outcome = (promise, A, b) =>
 
 for (const path of systems) {
   test(basename(path), async () => {
-    const [A, b] = ['.mtx', '_b.mtx'].map(suffix => parseMatrixMarket(readFileSync(path + suffix, 'utf8')));
+    const A = parseMatrixMarket(readFileSync(`${path}.mtx`, 'utf8'));
+    const b = parseMatrixMarket(readFileSync(`${path}_b.mtx`, 'utf8'));
     const expected = await outcome(native.solve(A, b), A, b);
     assert.deepEqual(await outcome(weir.solve(A, b), A, b), expected);
     if (expected.error || expected.undetermined.length) return;
 
     const both = await Promise.all([native, weir].map(backend => backend.live(A, b).catch(error => error)));
-    if (both.some(it => it instanceof Error)) return assert.equal(both[1].code, both[0].code);
-    const k = A.values.findLastIndex((_, k) => A.rowIndices[k] === A.colIndices[k]),
-      row = A.rowIndices[k];
-    const [bChange, entryChange] = [0.5 * (b[row] || 1), 0.25 * A.values[k]];
+    if (both.some(outcome => outcome instanceof Error)) return assert.equal(both[1].code, both[0].code);
+    const k = A.values.findLastIndex((_, k) => A.rowIndices[k] === A.colIndices[k]);
+    const row = A.rowIndices[k];
+    const bChange = 0.5 * (b[row] || 1);
+    const entryChange = 0.25 * A.values[k];
     b[row] += bChange;
     A.values[k] += entryChange;
     const [first, second] = await Promise.all(

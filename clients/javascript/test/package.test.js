@@ -44,7 +44,7 @@ test('the examples pass `tsc --strict` and print what the manual shows', () => {
     '--resolveJsonModule',
     ...files,
   );
-  examples.forEach(([, , output], index) => assert.equal(run('node', `${index}.js`), output));
+  for (const [index, [, , output]] of examples.entries()) assert.equal(run('node', `${index}.js`), output);
 });
 
 test('a clone installs without Rust, and a local solve says how to get the WebAssembly module', () => {

@@ -18,7 +18,7 @@ export async function startProxy(targets) {
   await once(server, 'listening');
   proxy.url = `http://127.0.0.1:${server.address().port}`;
   proxy.stop = () => {
-    proxy.connections.forEach(({ client }) => client.destroy());
+    for (const { client } of proxy.connections) client.destroy();
     server.close();
   };
   return proxy;
@@ -29,6 +29,7 @@ function relay(proxy, client, server) {
   let fault;
   proxy.connections.add(connection);
   connection.closed.then(() => proxy.connections.delete(connection));
+
   for (const [direction, from, to] of [
     ['request', client, server],
     ['response', server, client],

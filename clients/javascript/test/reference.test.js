@@ -43,23 +43,30 @@ function describe({ comment, kind, name, head, body }) {
 }
 
 function reference() {
-  const index = [],
-    sections = new Map();
+  const index = [];
+  const sections = new Map();
   for (const [title, kinds] of Object.entries(GROUPS)) {
-    const names = DECLARATIONS.filter(it => kinds.includes(it.kind) && !sections.has(it.name)).map(it => it.name);
+    const names = DECLARATIONS.filter(
+      declaration => kinds.includes(declaration.kind) && !sections.has(declaration.name),
+    ).map(declaration => declaration.name);
     // `live` and `Live` would have the same anchor.
     const heading = name => (title === 'Functions' ? `Function ${name}` : name);
     const links = names.sort().map(name => `[${name}](#${heading(name).toLowerCase().replace(' ', '-')})`);
     index.push(`**${title}:** ${links.join(', ')}`);
     for (const name of names) {
-      sections.set(name, [`## ${heading(name)}`, ...DECLARATIONS.filter(it => it.name === name).flatMap(describe)]);
+      sections.set(name, [
+        `## ${heading(name)}`,
+        ...DECLARATIONS.filter(declaration => declaration.name === name).flatMap(describe),
+      ]);
     }
   }
   return `\n${[index, ...sections.values()].flat().join('\n\n')}\n`;
 }
 
 test('the declared functions and classes are those that the package exports', () => {
-  const declared = DECLARATIONS.filter(it => !GROUPS.Types.includes(it.kind)).map(it => it.name);
+  const declared = DECLARATIONS.filter(declaration => !GROUPS.Types.includes(declaration.kind)).map(
+    declaration => declaration.name,
+  );
   assert.deepEqual(declared.sort(), Object.keys(weir));
 });
 

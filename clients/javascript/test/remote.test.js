@@ -14,10 +14,10 @@ import { serverBinary, startRedis, startServer } from './server.js';
 import { assertSolves, laplacian } from './systems.js';
 
 const A = [
-    [2, 0],
-    [0, 4],
-  ],
-  b = [2, 4];
+  [2, 0],
+  [0, 4],
+];
+const b = [2, 4];
 
 const directory = mkdtempSync(join(tmpdir(), 'weir-remote-'));
 const shared = await startServer(['--store', join(directory, 'shared'), '--heartbeat', '100ms']);
@@ -56,8 +56,8 @@ async function call(url, path, body, headers) {
 
 /** Returns a system of independent pairs of unknowns. An update changes two entries of `x`, so a missed frame shows. */
 function islands(count) {
-  const size = 2 * count,
-    rowIndices = Array.from({ length: 2 * size }, (_, entry) => entry >> 1);
+  const size = 2 * count;
+  const rowIndices = Array.from({ length: 2 * size }, (_, entry) => entry >> 1);
   const colIndices = rowIndices.map((row, entry) => row ^ (entry % 2));
   const values = rowIndices.map((_, entry) => (entry % 2 ? -1 : 4));
   return [{ size, rowIndices, colIndices, values }, Array(size).fill(1)];
@@ -80,7 +80,9 @@ function faultOnce(pattern, fault) {
 
 test('keys and links grant only their permissions', async t => {
   const access = join(directory, 'access.yaml');
-  const [owner, reader, meter] = ['solve,change', 'read', 'change'].map(permissions => addKey(access, permissions));
+  const owner = addKey(access, 'solve,change');
+  const reader = addKey(access, 'read');
+  const meter = addKey(access, 'change');
   const { url } = await during(t, startServer(['--access', access]));
   await rejects(weir.connect(url).sessions(), weir.AuthenticationError, 'authentication-required');
   await rejects(weir.connect(url, { key: 'wrong' }).solve(A, b), weir.AuthenticationError, 'invalid-credentials');
@@ -100,16 +102,16 @@ test('keys and links grant only their permissions', async t => {
 });
 
 test('a named session outlives close, until it is deleted', async () => {
-  const server = weir.connect(shared.url),
-    created = await server.live(A, b, { name: 'grid' });
+  const server = weir.connect(shared.url);
+  const created = await server.live(A, b, { name: 'grid' });
   created.add(0, 2);
   await created.close();
   assert.equal((await server.live(A, b, { name: 'grid' })).id, created.id);
   await rejects(server.live(A, [1, 1], { name: 'grid' }), weir.SessionExists, 'session-exists');
   assert.ok((await server.sessions()).some(session => session.session_id === 'grid'));
 
-  const opened = await server.open('grid'),
-    states = opened.states();
+  const opened = await server.open('grid');
+  const states = opened.states();
   await next(states, solved(2, 1));
   await server.delete('grid');
   await server.delete('grid');
@@ -120,10 +122,10 @@ test('a named session outlives close, until it is deleted', async () => {
 });
 
 test('solves and unnamed systems leave no session, even if a response is lost', async t => {
-  const proxy = await during(t, startProxy([shared.url])),
-    server = weir.connect(proxy.url);
-  const ids = async () => (await server.sessions()).map(session => session.internal_id),
-    before = await ids();
+  const proxy = await during(t, startProxy([shared.url]));
+  const server = weir.connect(proxy.url);
+  const ids = async () => (await server.sessions()).map(session => session.internal_id);
+  const before = await ids();
   for (const use of [() => server.solve(A, b), async () => (await server.live(A, b)).close()]) {
     proxy.intercept = faultOnce(/^POST/, 'cut');
     await use();
@@ -164,18 +166,20 @@ test('the states of a session that is not live end with its outcome', async () =
 
 test('a system stays unsolvable through an update that does not fix it', async () => {
   const live = await weir.connect(shared.url).live(
-      [
-        [1, 1, 0],
-        [1, 1, 0],
-        [0, 0, 1],
-      ],
-      [1, 2, 3],
-    ),
-    early = live.states();
+    [
+      [1, 1, 0],
+      [1, 1, 0],
+      [0, 0, 1],
+    ],
+    [1, 2, 3],
+  );
+  const early = live.states();
   await next(early, state => state.error);
+
   await live.add(2, 1);
   await rejects(live.read({ signal: AbortSignal.timeout(5000) }), weir.SolveError, 'singular');
   for (const states of [early, live.states()]) await next(states, state => state.version === 1 && state.error);
+
   await live.add({ row: 0, col: 0 }, 1);
   assert.equal((await next(early, solved(-1, 3, 4))).error, undefined);
   await live.close();
@@ -194,37 +198,40 @@ test('requests keep the path prefix, and wait as long as a proxy asks', async ()
 });
 
 test('a rate limit that exceeds the retry timeout is reported at once', async t => {
-  const access = join(directory, 'limited.yaml'),
-    key = addKey(access, 'read');
+  const access = join(directory, 'limited.yaml');
+  const key = addKey(access, 'read');
   const { url } = await during(t, startServer(['--access', access, '--user-requests', '1/1h']));
   await weir.connect(url, { key }).sessions();
   await rejects(weir.connect(url, { key }).sessions(), weir.ServerBusy, 'quota-exceeded');
 });
 
 test('updates are batched, and applied once and in order if responses are lost', async t => {
-  const proxy = await during(t, startProxy([shared.url])),
-    requests = [];
+  const proxy = await during(t, startProxy([shared.url]));
+  const requests = [];
   const countingFetch = (url, request) => {
     requests.push(request.method);
     return fetch(url, request);
   };
   const live = await weir.connect(proxy.url, { fetch: countingFetch, idleTimeoutMs: 1000 }).live(A, b);
+
   for (const [pattern, fault] of [
     [/^PUT/, 'cut'],
     [/costs/, 'cut'],
     [/costs/, 'silence'],
   ]) {
     const { version } = await live.read();
-    [proxy.intercept, requests.length] = [faultOnce(pattern, fault), 0];
+    proxy.intercept = faultOnce(pattern, fault);
+    requests.length = 0;
     const updates = [live.replace(A, b), live.add(0, 5), live.set(0, 1), live.add(9, 1), live.add([0, 1], 2)];
     const outcomes = await Promise.allSettled(updates);
     assert.deepEqual(
-      outcomes.map(it => it.reason?.code ?? 'ok'),
+      outcomes.map(outcome => outcome.reason?.code ?? 'ok'),
       ['ok', 'ok', 'ok', 'invalid-costs', 'ok'],
     );
     assert.equal(requests.length, 3);
     assert.deepEqual([await rightHandSide(live), (await live.read()).version], [[3, 6], version + 4]);
   }
+
   await live.close();
 });
 
@@ -241,8 +248,8 @@ test('queued updates fail together at the retry timeout, and later ones succeed'
 });
 
 test('a stream replaces a connection that has gone silent', async t => {
-  const proxy = await during(t, startProxy([shared.url])),
-    events = [];
+  const proxy = await during(t, startProxy([shared.url]));
+  const events = [];
   const live = await weir.connect(proxy.url, { idleTimeoutMs: 1000 }).live(A, b);
   const states = live.states({ onConnection: error => events.push(error?.code) });
   await next(states);
@@ -254,8 +261,8 @@ test('a stream replaces a connection that has gone silent', async t => {
 });
 
 test('break, abort and close each disconnect the stream', async t => {
-  const proxy = await during(t, startProxy([shared.url])),
-    controller = new AbortController();
+  const proxy = await during(t, startProxy([shared.url]));
+  const controller = new AbortController();
   await weir.connect(shared.url).live(A, b, { name: 'followed' });
   const live = await weir.connect(proxy.url).open('followed');
   const endings = [[states => states.return()], [() => controller.abort(), controller.signal], [() => live.close()]];
@@ -270,19 +277,22 @@ test('break, abort and close each disconnect the stream', async t => {
 });
 
 test('a slow consumer gets the newest state, after a gap and replacements by another client', async t => {
-  const { url } = await during(t, startServer(['--history-size', '4KiB'])),
-    proxy = await during(t, startProxy([url]));
+  const { url } = await during(t, startServer(['--history-size', '4KiB']));
+  const proxy = await during(t, startProxy([url]));
   const writer = await weir.connect(url).live(...laplacian(5));
   const reader = await weir.connect(proxy.url).open(writer.name);
   const frames = new EventEmitter();
   const onFrame = frame => frames.emit(frame.converged ? `solved ${frame.system_version}` : frame.type);
-  const [all, some] = [reader.states({ onFrame }), reader.states({ indices: [3, 0] })];
+  const all = reader.states({ onFrame });
+  const some = reader.states({ indices: [3, 0] });
   await Promise.all([next(all), next(some)]);
+
   proxy.intercept = () => 'cut';
   await writer.replace(...laplacian(2));
   await writer.replace(...laplacian(7));
   for (let i = 0; i < 10; i++) await Promise.all([writer.add(i, 1), writer.read()]);
   const { x, version } = await writer.read();
+
   proxy.intercept = () => {};
   await Promise.all([once(frames, 'gap'), once(frames, `solved ${version}`)]);
   const { value: state } = await all.next();
@@ -292,10 +302,10 @@ test('a slow consumer gets the newest state, after a gap and replacements by ano
 });
 
 test('updates and states continue through a drain and a restart', async t => {
-  const flags = ['--store', join(directory, 'drained')],
-    server = await during(t, startServer(flags));
-  const live = await weir.connect(server.url).live(A, b),
-    states = live.states();
+  const flags = ['--store', join(directory, 'drained')];
+  const server = await during(t, startServer(flags));
+  const live = await weir.connect(server.url).live(A, b);
+  const states = live.states();
   await live.add(0, 2);
   await next(states, solved(2, 1));
   const stopped = server.stop('SIGTERM');
@@ -310,40 +320,43 @@ test('updates and states continue through a drain and a restart', async t => {
 });
 
 test('a lost update fails every call until the system is replaced', async t => {
-  const flags = ['--store', join(directory, 'crashed')],
-    first = await during(t, startServer(flags));
+  const flags = ['--store', join(directory, 'crashed')];
+  const first = await during(t, startServer(flags));
   const live = await weir.connect(first.url).live(A, b, { name: 'grid' });
   await first.stop('SIGTERM');
-  const second = await restart(t, first, [...flags, '--durability-interval', '10s']),
-    states = live.states();
+
+  const second = await restart(t, first, [...flags, '--durability-interval', '10s']);
+  const states = live.states();
   await next(states);
   await live.add(0, 2);
   await second.stop();
   await restart(t, first, flags);
+
   for (const use of [() => drain(states), () => live.read(), () => live.add(1, 1), () => live.readSystem()]) {
     await rejects(use(), weir.UpdateLost, 'update-lost');
   }
+
   await live.replace(A, [4, 8]);
   await next(live.states(), solved(2, 2));
   await live.close();
 });
 
 test('100 cuts and a failover during a cost storm leave x exact and each update applied once', async t => {
-  const redis = await during(t, startRedis()),
-    flags = ['--store', redis.url, '--durability', 'sync', '--lease', '2s'];
+  const redis = await during(t, startRedis());
+  const flags = ['--store', redis.url, '--durability', 'sync', '--lease', '2s'];
   const [owner, other] = await Promise.all([0, 1].map(() => during(t, startServer(flags))));
-  const proxy = await during(t, startProxy([owner.url, other.url])),
-    [matrix, expected] = islands(300);
+  const proxy = await during(t, startProxy([owner.url, other.url]));
+  const [matrix, expected] = islands(300);
   await weir.connect(owner.url).live(matrix, expected, { name: 'storm' });
-  const live = await weir.connect(proxy.url).open('storm'),
-    frames = new Set();
+  const live = await weir.connect(proxy.url).open('storm');
+  const frames = new Set();
   const states = live.states({ onFrame: frame => frames.add(frame.type) });
   await next(states);
 
-  const cuts = { stream: 0, request: 0, response: 0 },
-    total = () => cuts.stream + cuts.request + cuts.response;
-  const quotas = { stream: 40, request: 30, response: 30 },
-    chunks = { stream: 0, request: 0, response: 0 };
+  const cuts = { stream: 0, request: 0, response: 0 };
+  const total = () => cuts.stream + cuts.request + cuts.response;
+  const quotas = { stream: 40, request: 30, response: 30 };
+  const chunks = { stream: 0, request: 0, response: 0 };
   proxy.intercept = ({ direction, request }) => {
     const isFrame = request.includes('/stream') && direction === 'response';
     const kind = request.includes('/costs') ? direction : isFrame && 'stream';
@@ -381,28 +394,33 @@ test('a watch warns while the server lacks memory, and then catches up', async t
     weight: 1,
     limit: edge ? 3 : 1,
   }));
-  const star = await weir.connect(url).network({ edges, b: [0] }),
-    alerts = star.watch();
+  const star = await weir.connect(url).network({ edges, b: [0] });
+  const alerts = star.watch();
   assert.deepEqual((await alerts.next()).value.outputs, []);
+
   const warned = new Promise(resolve => t.mock.method(console, 'warn', resolve));
   await star.set(0, 4000);
   assert.match(await warned, /memory/);
+
   await star.set(0, 2000);
   assert.equal((await alerts.next()).value.outputs.length, 1);
   await star.close();
 });
 
 test('labels and alerts catch up with the changes during a disconnection', async t => {
-  const proxy = await during(t, startProxy([shared.url])),
-    edge = from => ({ name: from, from, to: null, weight: 1, limit: 1 });
+  const proxy = await during(t, startProxy([shared.url]));
+  const edge = from => ({ name: from, from, to: null, weight: 1, limit: 1 });
   const writer = await weir
     .connect(shared.url)
     .network({ labels: ['p', 'q', 'r'], b: [2, 3, 4], edges: [...'pqr'].map(edge) });
   const reader = await weir.connect(proxy.url).open(writer.name);
-  const [all, some, alerts] = [reader.states(), reader.states({ indices: ['p'] }), reader.watch()];
+  const all = reader.states();
+  const some = reader.states({ indices: ['p'] });
+  const alerts = reader.watch();
   await Promise.all([next(all), next(some), alerts.next()]);
+
   proxy.intercept = () => 'cut';
-  proxy.connections.forEach(({ client }) => client.destroy());
+  for (const { client } of proxy.connections) client.destroy();
   const edges = [edge('s'), { ...edge('p'), name: 'moved', limit: 9 }];
   await Promise.all([
     writer.removeNode('p'),
@@ -411,6 +429,7 @@ test('labels and alerts catch up with the changes during a disconnection', async
     writer.set('q', 0.5),
     writer.read(),
   ]);
+
   proxy.intercept = () => {};
   assert.deepEqual((await next(all, solved(0, 0.5, 4, 7))).labels, [...'sqrp']);
   await next(some, solved(7));
@@ -422,6 +441,7 @@ test('labels and alerts catch up with the changes during a disconnection', async
       ['q', 'within', 0.5],
     ],
   );
+
   await reader.close();
   await writer.close();
 });

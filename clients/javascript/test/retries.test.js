@@ -39,13 +39,13 @@ test('streams that end at once are retried only until the timeout', async () => 
 });
 
 test('following 3,000 entries downloads no others', async t => {
-  const large = await startServer(),
-    size = 20_000,
-    all = Array.from({ length: size }, (_, i) => i);
+  const large = await startServer();
+  const size = 20_000;
+  const all = Array.from({ length: size }, (_, i) => i);
   t.after(() => large.stop());
   const live = await connect(large.url).live({ size, rowIndices: all, colIndices: all, values: all.map(() => 1) }, all);
-  const indices = all.slice(10_000, 13_000),
-    lengths = [];
+  const indices = all.slice(10_000, 13_000);
+  const lengths = [];
   await live.read();
   for await (const { x, converged } of live.states({ indices, onFrame: frame => lengths.push(frame.x?.length ?? 0) })) {
     if (!converged) continue;

@@ -8,7 +8,9 @@ import { tmpdir } from 'node:os';
 import { join, resolve as resolvePath } from 'node:path';
 
 const running = new Set();
-process.on('exit', () => running.forEach(child => child.kill('SIGKILL')));
+process.on('exit', () => {
+  for (const child of running) child.kill('SIGKILL');
+});
 
 /** Returns the path of the `weir` binary. */
 export function serverBinary() {
@@ -18,20 +20,26 @@ export function serverBinary() {
 
 /** Starts a program, and resolves when its output matches `ready`. */
 async function start(program, flags, variables, ready) {
-  const directory = mkdtempSync(join(tmpdir(), 'weir-test-')),
-    log = join(directory, 'log');
+  const directory = mkdtempSync(join(tmpdir(), 'weir-test-'));
+  const log = join(directory, 'log');
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('WEIR_'));
   const env = { ...Object.fromEntries(inherited), XDG_STATE_HOME: directory, ...variables };
+
   const logFile = openSync(log, 'w');
   const child = spawn(program, flags, { env, cwd: directory, stdio: ['ignore', 'pipe', logFile] });
   closeSync(logFile);
   running.add(child);
   const exited = once(child, 'close').finally(() => running.delete(child));
+
   const match = await new Promise((resolve, reject) => {
     let output = '';
-    child.stdout.on('data', chunk => ready.test((output += chunk)) && resolve(ready.exec(output)));
+    child.stdout.on('data', chunk => {
+      output += chunk;
+      if (ready.test(output)) resolve(ready.exec(output));
+    });
     exited.then(() => reject(new Error(`${program} has exited:\n${output}${readFileSync(log)}`))).catch(reject);
   });
+
   const stop = async (signal = 'SIGKILL') => {
     child.kill(signal);
     await exited;

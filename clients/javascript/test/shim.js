@@ -37,9 +37,10 @@ const toJson = value =>
 
 function checkError(error, expected) {
   if (typeof expected === 'function') return ok(expected(error));
-  Object.entries(expected).forEach(([name, value]) =>
-    value instanceof RegExp ? ok(value.test(error[name])) : equal(error[name], value),
-  );
+  for (const [name, value] of Object.entries(expected)) {
+    if (value instanceof RegExp) ok(value.test(error[name]));
+    else equal(error[name], value);
+  }
 }
 
 export default {

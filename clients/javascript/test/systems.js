@@ -2,8 +2,8 @@
 
 /** Returns `[A, b]` for the five-point Laplacian on a square grid. The diagonal entry comes first in each row. */
 export function laplacian(side) {
-  const size = side * side,
-    A = { size, values: [], rowIndices: [], colIndices: [] };
+  const size = side * side;
+  const A = { size, values: [], rowIndices: [], colIndices: [] };
   for (let row = 0; row < size; row++) {
     const neighbors = [row - side, row + side, row % side ? row - 1 : -1, (row + 1) % side ? row + 1 : -1];
     for (const col of [row, ...neighbors.filter(col => col >= 0 && col < size)]) {
@@ -27,20 +27,20 @@ export function parseMatrixMarket(text) {
   const all = entries.concat(mirrored);
   return {
     size,
-    rowIndices: all.map(it => it[0] - 1),
-    colIndices: all.map(it => it[1] - 1),
-    values: all.map(it => it[2]),
+    rowIndices: all.map(([row]) => row - 1),
+    colIndices: all.map(([, col]) => col - 1),
+    values: all.map(([, , value]) => value),
   };
 }
 
 /** Throws unless ‖b − A x‖₂ ≤ 1e-8 ‖b‖₂, apart from rounding errors. `A` has coordinates. */
 export function assertSolves({ values, rowIndices, colIndices }, b, x) {
-  const residual = [...b],
-    magnitude = b.map(() => 0);
-  values.forEach((value, k) => {
+  const residual = [...b];
+  const magnitude = b.map(() => 0);
+  for (const [k, value] of values.entries()) {
     residual[rowIndices[k]] -= value * x[colIndices[k]];
     magnitude[rowIndices[k]] += Math.abs(value * x[colIndices[k]]);
-  });
+  }
   const norm = vector => vector.reduce((sum, value) => Math.hypot(sum, value), 0);
   const limit = 1e-8 * norm(b) + 16 * Number.EPSILON * norm(magnitude);
   if (!(norm(residual) <= limit)) throw new Error(`the residual is ${norm(residual)}, expected at most ${limit}`);

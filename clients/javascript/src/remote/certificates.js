@@ -84,6 +84,7 @@ function checkShape(certificate) {
     Array.isArray(signatures) &&
     signatures.every(entry => isHex(entry?.signature, 64)) &&
     (x === undefined || (Array.isArray(x) && x.every(Number.isFinite)));
+
   if (!isWellFormed)
     throw reject('the certificate is malformed; from a response of the HTTP API, pass its `certificate`');
   return certificate;

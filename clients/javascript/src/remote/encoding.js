@@ -47,10 +47,12 @@ export function readNetworkFields({ labels, edges, vector, ground, outputs }) {
 /** Merges edits into one update. */
 export function encodeEdits(edits) {
   const append = (earlier, later) => {
-    if (Array.isArray(later)) later.forEach(item => earlier.push(item));
-    else
+    if (Array.isArray(later)) {
+      for (const item of later) earlier.push(item);
+    } else {
       for (const [field, value] of Object.entries(later))
         earlier[field] = earlier[field] ? append(earlier[field], value) : value;
+    }
     return earlier;
   };
   const { add_edges, ...update } = edits.map(encodeEdit).reduce(append, {});
@@ -67,8 +69,10 @@ function encodeEdit(edit) {
 }
 
 export function decodeSystem({ matrix: { rows, data }, vector }) {
-  const [rowPointers, colIndices] = [data.row_pointers, data.col_indices].map(list => Uint32Array.from(list));
-  const [values, b] = [data.values, vector].map(list => Float64Array.from(list));
+  const rowPointers = Uint32Array.from(data.row_pointers);
+  const colIndices = Uint32Array.from(data.col_indices);
+  const values = Float64Array.from(data.values);
+  const b = Float64Array.from(vector);
   return { A: { size: rows, values, rowPointers, colIndices }, b };
 }
 

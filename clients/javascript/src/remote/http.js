@@ -7,7 +7,8 @@ import { onAbort, sleep } from '../signals.js';
 
 /** @import * as api from '../index.js' */
 
-const [MIN_BACKOFF_MS, MAX_BACKOFF_MS] = [10, 1000];
+const MIN_BACKOFF_MS = 10;
+const MAX_BACKOFF_MS = 1000;
 /** `fetch` does not report the progress of an upload, so its timeout assumes this rate. */
 const MIN_UPLOAD_BYTES_PER_MS = 50;
 
@@ -164,7 +165,8 @@ class Exchange {
   #response;
 
   constructor(signal, idleTimeoutMs) {
-    [this.#signal, this.#idleTimeoutMs] = [signal, idleTimeoutMs];
+    this.#signal = signal;
+    this.#idleTimeoutMs = idleTimeoutMs;
     this.#unregister = onAbort(signal, () => this.#controller.abort());
   }
 
@@ -175,8 +177,8 @@ class Exchange {
   }
 
   async *chunks() {
-    const reader = this.#response.body?.getReader(),
-      decoder = new TextDecoder();
+    const reader = this.#response.body?.getReader();
+    const decoder = new TextDecoder();
     let isComplete = !reader;
     try {
       while (!isComplete) {

@@ -52,7 +52,9 @@ export class RemoteLive {
 
   /** `release` deletes the session, if this object owns it. */
   constructor(session, release) {
-    [this.#session, this.#queue, this.#release] = [session, new UpdateQueue(session), release];
+    this.#session = session;
+    this.#queue = new UpdateQueue(session);
+    this.#release = release;
   }
 
   get name() {
@@ -221,7 +223,7 @@ export class RemoteLive {
   close() {
     return (this.#closing ??= this.#queue.drained().then(async () => {
       this.#isClosed = true;
-      this.#active.forEach(controller => controller.abort(closedError()));
+      for (const controller of this.#active) controller.abort(closedError());
       await this.#release?.();
     }));
   }
@@ -248,8 +250,8 @@ export class RemoteLive {
   /** Calls `action` with a signal that is aborted by `signal`, by `close`, and when `action` has finished. */
   async #untilClosed(action, signal) {
     if (this.#isClosed) throw closedError();
-    const controller = new AbortController(),
-      unregister = onAbort(signal, reason => controller.abort(reason));
+    const controller = new AbortController();
+    const unregister = onAbort(signal, reason => controller.abort(reason));
     this.#active.add(controller);
     try {
       return await action(controller.signal);

@@ -68,8 +68,8 @@ export function responseError({ status, headers }, text) {
   const problem = parseProblem(text);
   if (problem) return problemError(problem);
   const retryAfterMs = 1000 * (Number(headers.get('retry-after')) || 0);
-  const Class = CLASS_BY_STATUS[status] ?? ServerError,
-    message = `HTTP status ${status}: ${text.slice(0, 200).trim()}`;
+  const Class = CLASS_BY_STATUS[status] ?? ServerError;
+  const message = `HTTP status ${status}: ${text.slice(0, 200).trim()}`;
   return new Class(`http-${status}`, message, TRANSIENT_STATUSES.includes(status) ? { retryAfterMs } : {});
 }
 

@@ -44,8 +44,8 @@ export async function startWhatIf(session, { cases, report, signal }) {
 }
 
 async function* decodeWhatIf(lines, report) {
-  let started,
-    isComplete = false;
+  let started;
+  let isComplete = false;
   for await (const line of lines) {
     if (line.type === 'what_if_started') started = line;
     else if (line.type === 'what_if_ended') isComplete = true;
@@ -78,11 +78,12 @@ async function readCleared(session, names, signal) {
  * @param {Session} session
  */
 export function watchOutputs(session, { names, deadBand }, publish, signal) {
-  const received = new Map(),
-    taken = new Map(),
-    pending = new Map();
-  let hasStarted = false,
-    isNewConnection;
+  const received = new Map();
+  const taken = new Map();
+  const pending = new Map();
+  let hasStarted = false;
+  let isNewConnection;
+
   const takeChanges = system_version => {
     const outputs = [...pending.values()];
     if (hasStarted && !outputs.length) return undefined;
@@ -91,6 +92,7 @@ export function watchOutputs(session, { names, deadBand }, publish, signal) {
     recordAlerts(taken, outputs);
     return decodeOutputs({ system_version, outputs });
   };
+
   const onOutputs = async ({ system_version, outputs }) => {
     if (names) return publish(() => decodeOutputs({ system_version, outputs }));
     if (isNewConnection) {
@@ -105,6 +107,7 @@ export function watchOutputs(session, { names, deadBand }, publish, signal) {
       );
       isNewConnection = false;
     }
+
     recordAlerts(received, outputs);
     for (const output of outputs) {
       if (output.state === (taken.get(output.name) ?? 'within')) pending.delete(output.name);
@@ -112,6 +115,7 @@ export function watchOutputs(session, { names, deadBand }, publish, signal) {
     }
     publish(() => takeChanges(system_version));
   };
+
   const onConnection = () => {
     isNewConnection = true;
   };
@@ -120,6 +124,7 @@ export function watchOutputs(session, { names, deadBand }, publish, signal) {
     if (problem?.category !== 'capacity') return;
     console.warn(`weir: the watch is paused until the server has enough memory: ${problem.detail}`);
   };
+
   const query = { outputs: encodeNames(names) ?? 'limits', dead_band: deadBand };
   return new Subscription(session, { indices: [], query, onOutputs, onFrame, onConnection }, () => {}, signal).run();
 }

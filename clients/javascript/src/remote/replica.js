@@ -21,7 +21,8 @@ export class Replica {
   #settledVersion;
 
   constructor(indices, settledVersion = -1) {
-    [this.#indices, this.#settledVersion] = [indices, settledVersion];
+    this.#indices = indices;
+    this.#settledVersion = settledVersion;
   }
 
   /** The solver's last error, unless the system has been solved since. */
@@ -37,12 +38,14 @@ export class Replica {
   apply(frame) {
     const settledVersion = frame.settled_version ?? (frame.converged ? frame.system_version : -1);
     this.#settledVersion = Math.max(this.#settledVersion, settledVersion);
+
     switch (frame.type) {
       case 'session_opened':
         return this.#restart(frame.analysis.order);
       case 'system_replaced':
         this.#progress = {};
-        this.#strategy = this.#failure = undefined;
+        this.#strategy = undefined;
+        this.#failure = undefined;
         return this.#restart(frame.unknowns);
       case 'snapshot':
         return this.#overwrite(frame);
@@ -51,7 +54,8 @@ export class Replica {
         return this.#state(frame);
       case 'iteration_update':
         this.#patch(frame.x_partial);
-        [this.#progress, this.#strategy] = [frame, frame.strategy ?? this.#strategy];
+        this.#progress = frame;
+        this.#strategy = frame.strategy ?? this.#strategy;
         return this.#state(frame);
       case 'error':
         return this.#fail(frame);
@@ -93,8 +97,8 @@ export class Replica {
   }
 
   #fail(frame) {
-    const error = solverError(frame),
-      { system_version } = frame;
+    const error = solverError(frame);
+    const { system_version } = frame;
     if (!error) return undefined;
     this.#failure = { error, version: system_version };
     return this.#state({ ...this.#progress, system_version, converged: false, error_bound: undefined });
@@ -102,12 +106,13 @@ export class Replica {
 
   /** @returns {() => api.State} */
   #state(frame) {
-    const x = this.#x,
-      labels = this.#labels,
-      indices = this.#indices,
-      strategy = this.#strategy,
-      { error } = this;
+    const x = this.#x;
+    const labels = this.#labels;
+    const indices = this.#indices;
+    const strategy = this.#strategy;
+    const { error } = this;
     const { system_version: version, converged = false } = frame;
+
     return () => {
       checkIndices(indices, x.length);
       const positions = indices && labels.locate(indices);

@@ -8,7 +8,8 @@ import { sleep } from '../signals.js';
 
 /** @import { Session } from './session.js' */
 
-const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [20, 1000];
+const MIN_PAUSE_MS = 20;
+const MAX_PAUSE_MS = 1000;
 const FRAMES_WITH_X = ['iteration_update', 'snapshot', 'solution'];
 
 const epochOf = version => Math.floor(version / 1e10);
@@ -53,13 +54,16 @@ export class Subscription {
   #emptySince;
 
   constructor(session, options, publish, signal) {
-    [this.#session, this.#options, this.#publish, this.#signal] = [session, options, publish, signal];
+    this.#session = session;
+    this.#options = options;
+    this.#publish = publish;
+    this.#signal = signal;
   }
 
   /** Publishes states until the session has converged and ended. Throws if it ends otherwise. */
   async run() {
-    const { onConnection } = this.#options,
-      signal = this.#signal;
+    const { onConnection } = this.#options;
+    const signal = this.#signal;
     for (;;) {
       const frames = await this.#session.http.retry(() => this.#connect(), signal, onConnection);
       onConnection?.();
@@ -105,8 +109,8 @@ export class Subscription {
 
   /** Throws `UpdateLost` if `version` is from a later epoch that lacks this client's updates. */
   async #confirmUpdates(version) {
-    const own = this.#session.version,
-      pair = `${own} ${epochOf(version)}`;
+    const own = this.#session.version;
+    const pair = `${own} ${epochOf(version)}`;
     if (!own || !(epochOf(version) > epochOf(own)) || pair === this.#confirmed) return;
     await this.#session.request('GET', '', { query: { at_least: own }, signal: this.#signal });
     this.#confirmed = pair;

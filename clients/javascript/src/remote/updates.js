@@ -9,7 +9,8 @@ import { isTransient, problemError } from './problems.js';
  * The server splits an array of 4,096 updates or 65,536 edits into parts that can fail separately. A retry would then
  * reorder them, so a batch stays below both.
  */
-const [MAX_BATCH_UPDATES, MAX_BATCH_EDITS] = [2048, 32_768];
+const MAX_BATCH_UPDATES = 2048;
+const MAX_BATCH_EDITS = 32_768;
 
 export class UpdateQueue {
   /** @type {Session} */
