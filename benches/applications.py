@@ -131,7 +131,8 @@ def replay(
 ) -> float | None:
     """Returns the solver's time for all calls in milliseconds, or None once it exceeds the limit."""
     last_use = {call.factor: position for position, call in enumerate(calls)}
-    factors, total_ms = {}, 0.0
+    factors = {}
+    total_ms = 0.0
     for position, call in enumerate(calls):
         result, ms = timed(bind(call, solver, factors.get(call.factor)))
         if call.function in recording.FACTORIZATIONS:
@@ -173,8 +174,10 @@ def compare(name: str) -> dict:
     unsuitable = ["PARDISO"] if symmetric else [*CHOLESKY]
     if not any(call.function in PATCHED for call in calls):
         unsuitable.append("drop-in")  # It would run only SciPy's code, and differ only by noise.
+
     samples: dict[str, list[float]] = {solver: [] for solver in SOLVERS if solver not in unsuitable}
-    active, wrong = list(samples), []
+    active = list(samples)
+    wrong = []
     for _ in range(ROUNDS):
         for solver in list(active):
             # Only the best solver with reuse is reported, so the others stop once they have clearly lost.
@@ -188,13 +191,17 @@ def compare(name: str) -> dict:
                     samples["PARDISO"] = []
                     active.append("PARDISO")
                 wrong.append(solver)
-                ms, samples[solver] = None, []
+                ms = None
+                samples[solver] = []
             samples[solver] += [ms] if ms else []
             if not ms or sum(samples[solver]) > REPEAT_MS:
                 active.remove(solver)
+
     times = {solver: min(rounds, default=None) for solver, rounds in samples.items()}
     times.setdefault("drop-in", times["SciPy"])
-    common.print_progress(name, {f"weir {it}" if it in VARIANTS else it: ms for it, ms in times.items()})
+    common.print_progress(
+        name, {f"weir {solver}" if solver in VARIANTS else solver: ms for solver, ms in times.items()}
+    )
     return {
         "unknowns": max(A.shape[0] for A in matrices),
         "matrices": len(matrices),
@@ -212,7 +219,8 @@ def run(names: Collection[str] = WORKLOADS) -> dict:
 
 
 def markdown(results: dict) -> str:
-    rows, speedups = [], []
+    rows = []
+    speedups = []
     for name, result in results.items():
         times = result["alternatives"] | result["variants"]
         reuse = {solver: times.get(solver) for solver in WITH_REUSE}
@@ -223,6 +231,7 @@ def markdown(results: dict) -> str:
         cells[2] = common.fastest_cell(reuse)
         cells[3:] = [f"**{cell}**" if ms and ms > times["SciPy"] else cell for cell, ms in zip(cells[3:], columns[3:])]
         rows.append([f"`{name}`", *(f"{result[key]:,}" for key in ("unknowns", "matrices", "solves")), *cells])
+
     means = [[*filter(None, column)] for column in zip(*speedups)]
     means = [f"{geometric_mean(column):.2f}" if column else "–" for column in means]
     rows.append(["speedup over SciPy, geometric mean", "", "", "", *means])
@@ -231,6 +240,7 @@ def markdown(results: dict) -> str:
     live = [result | {"weir": result["variants"]["live"]} for result in results.values() if result["variants"]["live"]]
     if live:
         summary += f" That is for the drop-ins; `weir.live` has {geometric_mean(map(common.speedup, live)):.2f}."
+
     table = common.table(["workload", "unknowns", "matrices", "solves", *solvers], rows)
     return "\n\n".join([summary, table, *common.wrong_answers(results)])
 
@@ -240,11 +250,13 @@ def main() -> None:
     commands = parser.add_subparsers(dest="command", required=True)
     text = "install the packages and record the workloads, in .tools/applications (3 GB)"
     common.add_row_options(commands.add_parser("record", help=text, description=text))
+
     text = "time the solvers on the recordings of `record`"
     replaying = commands.add_parser("replay", help=text, description=text)
     common.add_row_options(replaying)
     common.add_run_options(replaying)
     common.add_store_option(replaying)
+
     arguments = parser.parse_args()
     if arguments.command == "record":
         record(common.select(arguments, WORKLOADS))

@@ -4,9 +4,17 @@ import math
 
 from applications import WITH_REUSE
 
-WIDTH, TOP, ROW, LEFT, RIGHT = 640, 84, 16, 165, 575
+WIDTH = 640
+TOP = 84
+ROW = 16
+LEFT = 165
+RIGHT = 575
 TICKS = 0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 50, 100
-INK, MUTED, GRID, WEIR, PEER = "#1f2328", "#59636e", "#d1d9e0", "#54aeff", "#953800"
+INK = "#1f2328"
+MUTED = "#59636e"
+GRID = "#d1d9e0"
+WEIR = "#54aeff"
+PEER = "#953800"
 
 
 def text(x: float, y: float, content: str, size: int = 12, fill: str = INK, anchor: str = "start") -> str:
@@ -27,8 +35,10 @@ def svg(results: dict) -> str:
         times = result["alternatives"]
         with_reuse = min(filter(None, map(times.get, WITH_REUSE)))
         rows.append((times["SciPy"] / result["weir"], times["SciPy"] / with_reuse, name))
+
     ratios = [1, *(ratio for row in rows for ratio in row[:2])]
-    low, high = min(ratios), max(ratios)
+    low = min(ratios)
+    high = max(ratios)
 
     def position(ratio: float) -> float:
         return LEFT + (RIGHT - LEFT) * math.log(ratio / low) / math.log(high / low)
@@ -43,14 +53,17 @@ def svg(results: dict) -> str:
         bar(16, 34, 62) + text(40, 62, "weir, with unchanged calls"),
         dot(215, 62) + text(225, 62, "best of KLU, CHOLMOD and PARDISO, with handwritten reuse"),
     ]
+
     for tick in (ratio for ratio in TICKS if low <= ratio <= high):
         shapes.append(f'<path d="M{position(tick):.0f} {TOP - 12}V{bottom - 8}" stroke="{GRID}"/>')
         shapes.append(text(position(tick), bottom + 7, f"{tick}×", fill=MUTED, anchor="middle"))
+
     for y, (ratio, peer, name) in zip(range(TOP, bottom, ROW), sorted(rows, reverse=True)):
         shapes += [
             text(16, y, name.replace("_", " ")),
             bar(position(1), position(ratio), y) + dot(position(peer), y),
             text(WIDTH - 16, y, f"{ratio:.1f}×", anchor="end"),
         ]
+
     attributes = f'width="{WIDTH}" viewBox="0 0 {WIDTH} {height}" font-family="Helvetica, Arial, sans-serif"'
     return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" {attributes}>', *shapes, "</svg>\n"])

@@ -62,7 +62,8 @@ Solver = Callable[[sparse.csr_array, np.ndarray], np.ndarray]
 
 
 def alternatives(A: sparse.csr_array, method: str) -> dict[str, Solver]:
-    symmetric, is_real = is_symmetric(A), not np.iscomplexobj(A)
+    symmetric = is_symmetric(A)
+    is_real = not np.iscomplexobj(A)
 
     def multigrid(setup: Callable) -> Solver:
         return lambda A, b: setup(A).solve(b, tol=TOLERANCE, maxiter=500, accel="cg" if symmetric else "bicgstab")
@@ -75,6 +76,7 @@ def alternatives(A: sparse.csr_array, method: str) -> dict[str, Solver]:
         "CHOLMOD": lambda A, b: Cholmod(A).solve(b),
         "PARDISO Cholesky": lambda A, b: Pardiso(A, symmetric, definite=True).solve(b),
     }
+
     preconditioners = ("SOR", "hypre", "ILU", "Jacobi") + (() if symmetric else ("forward SOR",))
     iterative = {
         **{f"PETSc {name}": petsc(name) for name in preconditioners},
@@ -82,6 +84,7 @@ def alternatives(A: sparse.csr_array, method: str) -> dict[str, Solver]:
         "pyamg aggregation": multigrid(partial(pyamg.smoothed_aggregation_solver, symmetry=symmetry)),
         "SciPy Jacobi": lambda A, b: Krylov(A, symmetric).solve(A, b, None),
     }
+
     return {
         **(cholesky if symmetric and is_real else {}),
         "PARDISO": lambda A, b: Pardiso(A, symmetric).solve(b),
@@ -117,14 +120,17 @@ def measure(solve: Solver, system: systems.System, limit: float) -> float | None
     process = multiprocessing.get_context("fork").Process(target=send_times, args=(solve, system, sender))
     process.start()
     sender.close()
+
     # A CPU timer in the child would be simpler, but makes its clock as coarse as the kernel's tick.
-    messages, deadline = [], math.inf
+    messages = []
+    deadline = math.inf
     with contextlib.suppress(EOFError):
         while common.cpu_time(process.pid) < deadline:
             if receiver.poll(0.1):
                 messages.append(receiver.recv())
                 deadline = common.cpu_time(process.pid) + limit
         process.kill()
+
     process.join()
     if process.exitcode not in (0, FAILED, -signal.SIGKILL):
         raise SystemExit(f"a solver crashed with exit code {process.exitcode}")
@@ -132,11 +138,13 @@ def measure(solve: Solver, system: systems.System, limit: float) -> float | None
 
 
 def compare(system: systems.System, method: str) -> dict:
-    solvers, times = alternatives(system[0], method), {}
+    solvers = alternatives(system[0], method)
+    times = {}
     for peer, solve in solvers.items():
         # Stop a solver once it has clearly lost, to another of SciPy's if it is SciPy's.
         rivals = [ms for other, ms in times.items() if ms and (is_scipy(other) or not is_scipy(peer))]
         times[peer] = measure(solve, system, min([LIMIT_SECONDS, *(2e-3 * ms for ms in rivals)]))
+
     _, best = common.fastest(times)
     finalists = [peer for peer, ms in times.items() if ms and ms < 2 * best]
     ours = []
@@ -144,6 +152,7 @@ def compare(system: systems.System, method: str) -> dict:
         ours.append(measure(lambda A, b: weir.solve(A, b, method=method).x, system, math.inf))
         for peer in finalists:
             times[peer] = min(times[peer], measure(solvers[peer], system, LIMIT_SECONDS) or math.inf)
+
     if None in ours:
         raise SystemExit("weir failed or returned a wrong answer; call weir.solve on this system to see why")
     return {"unknowns": len(system[1]), "weir": min(ours), "alternatives": times}

@@ -137,18 +137,23 @@ def changes(stored: dict, results: dict) -> str:
             if ms
         }
 
-    before, rows, ratios = rows_of(stored), [], []
+    before = rows_of(stored)
+    rows = []
+    ratios = []
     for name, (ms, ratio) in rows_of(results).items():
         if name not in before:
             rows.append([name, digits(ms), "new row", f"{ratio:.2f}", "new row"])
             continue
         old_ms, old_ratio = before[name]
         ratios.append((ms / old_ms, ratio / old_ratio))
-        times, speedups = f"{digits(old_ms)} → {digits(ms)}", f"{old_ratio:.2f} → {ratio:.2f}"
+        times = f"{digits(old_ms)} → {digits(ms)}"
+        speedups = f"{old_ratio:.2f} → {ratio:.2f}"
         rows.append([name, times, f"{ms / old_ms:.2f}", speedups, f"{ratio / old_ratio:.2f}"])
+
     if ratios:
         time_change, speedup_change = (f"{geometric_mean(column):.2f}" for column in zip(*ratios))
         rows.append(["geometric mean", "", time_change, "", speedup_change])
+
     columns = "time ratio (lower is better)", "speedup over the fastest alternative", "speedup ratio (higher is better)"
     return table(["row", "weir (ms)", *columns], rows)
 
@@ -227,7 +232,8 @@ def add_row_options(parser: argparse.ArgumentParser) -> None:
 
 def select(arguments: argparse.Namespace, names: Collection[str], quick: Collection[str] = ()) -> list[str]:
     """Returns the rows that the command line selects. With --list, prints them and exits."""
-    candidates, selected = [name for name in names if not quick or name in quick], []
+    candidates = [name for name in names if not quick or name in quick]
+    selected = []
     for pattern in arguments.patterns or ["*"]:
         matches = [name for name in candidates if fnmatch(name, pattern) or name.startswith(f"{pattern}/")]
         if not matches:

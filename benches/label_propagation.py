@@ -34,13 +34,15 @@ def run() -> dict[str, float]:
     A = matrix(rng)
     Y = np.zeros((POINTS, CLASSES))
     Y[np.arange(100), np.arange(100) % CLASSES] = 1
+
     system = weir.live(A, Y[:, 0])
     solvers = {
-        "weir, warm": lambda F: system.solve(Y, x0=F),
-        "weir, cold": lambda F: system.solve(Y),
-        "cg, warm": lambda F: np.column_stack([cg(A, y, x0, rtol=1e-12)[0] for y, x0 in zip(Y.T, F.T)]),
+        "weir, warm": lambda previous: system.solve(Y, x0=previous),
+        "weir, cold": lambda previous: system.solve(Y),
+        "cg, warm": lambda previous: np.column_stack([cg(A, y, x0, rtol=1e-12)[0] for y, x0 in zip(Y.T, previous.T)]),
     }
     solutions = {name: solve(0 * Y) for name, solve in solvers.items()}
+
     times: dict[str, list[float]] = {name: [] for name in solvers}
     for _ in range(ROUNDS):
         Y[rng.integers(POINTS), rng.integers(CLASSES)] = 1
@@ -48,6 +50,7 @@ def run() -> dict[str, float]:
             solutions[name], ms = common.timed(solve, solutions[name])
             times[name].append(ms)
             assert abs(A @ solutions[name] - Y).max() < 1e-10
+
     return {name: float(np.median(samples)) for name, samples in times.items()}
 
 

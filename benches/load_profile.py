@@ -70,8 +70,11 @@ def latency_cell(row: dict | None) -> str:
 
 
 def markdown(server: dict) -> str:
-    results, storms = server["loads"], server["storms"]
-    runs, full = results.values(), results["full load"]
+    results = server["loads"]
+    storms = server["storms"]
+    runs = results.values()
+    full = results["full load"]
+
     throughput = [
         [name, f"{row['target']:,}", *(throughput_cell(run["throughput"][name]) for run in runs)]
         for name, row in full["throughput"].items()
@@ -82,6 +85,7 @@ def markdown(server: dict) -> str:
     for event in full["updates"]:
         throughput.append([f"time until an update is {event}", "", *(run["updates"][event] for run in runs)])
     parts = [table(["throughput", "target", *results], throughput)]
+
     for load, run in results.items():
         rows = []
         for name, row in full["servers"].items():
@@ -91,6 +95,7 @@ def markdown(server: dict) -> str:
             cells = (latency_cell(run[side].get(name)) for side in ("servers", "client"))
             rows.append([name.lower(), target, *cells, f"{run['cpu'][name]:,}" if name in run["cpu"] else "–"])
         parts.append(table([f"latency at {load}", "target / maximum, SLA", "servers", "client", "CPU (µs)"], rows))
+
     rows = [[name, *(storm.get(name, "–") for storm in storms.values())] for name in storms["100 entries"]]
     parts.append(table(["cost storm, with a subscriber of", *storms], rows))
     parts.append(table(["updates of a diagonal system", "CPU (µs)"], server["overhead"]))

@@ -20,7 +20,8 @@ from pandapower.pypower.makePTDF import makePTDF
 
 import weir
 
-STEPS, ROUNDS = 96, 3
+STEPS = 96
+ROUNDS = 3
 
 
 def outage_factors(net, loads, outages):
@@ -29,7 +30,8 @@ def outage_factors(net, loads, outages):
     ptdf = makePTDF(model["baseMVA"], model["bus"], model["branch"], using_sparse_solver=True)
     factors = np.ascontiguousarray(makeLODF(model["branch"], ptdf)[:, outages])
     changes = (net.load.p_mw - loads).to_numpy() @ ptdf[:, net._pd2ppc_lookups["bus"][net.load.bus]].T
-    worst, after = [], np.empty_like(factors)
+    worst = []
+    after = np.empty_like(factors)
     for flows in model["branch"][:, 13].real + changes:
         np.multiply(factors, flows[outages], out=after)
         worst.append(np.maximum(flows + after.max(1), -flows - after.min(1)))
@@ -37,11 +39,13 @@ def outage_factors(net, loads, outages):
 
 
 def compare(name):
-    net, rng = getattr(networks, name)(), np.random.default_rng(1)
+    net = getattr(networks, name)()
+    rng = np.random.default_rng(1)
     pandapower.rundcpp(net)
     grid = weir.from_pandapower(net)
     day = 0.9 + 0.1 * np.sin(np.linspace(0, 2 * np.pi, STEPS))[:, None] + rng.normal(0, 0.02, (STEPS, len(net.load)))
     loads = pandas.DataFrame(day * net.load.p_mw.to_numpy(), columns=net.load.index)
+
     table = grid.worst_loadings()
     meshed = np.flatnonzero(~table.causes_island)
     cases = [f"{element} {index}" for element, index in table.index[meshed]]
@@ -51,15 +55,19 @@ def compare(name):
         "a day, outage factors": lambda: outage_factors(net, loads, meshed),
         "a day, weir": lambda: grid.worst_loadings_over_time({"load": loads}, cases, progress=False),
     }
-    best, results = dict.fromkeys(methods, np.inf), {}
+
+    best = dict.fromkeys(methods, np.inf)
+    results = {}
     for _ in range(ROUNDS):
         for label, method in methods.items():
             start = time.process_time()
             results[label] = method()
             best[label] = min(best[label], time.process_time() - start)
+
     mw_per_percent = grid.outputs.to_pandas()["max"].to_numpy() / table.limit_percent.to_numpy()
     expected = results["a day, outage factors"] / mw_per_percent
     np.testing.assert_allclose(results["a day, weir"].max_loading_percent, expected, atol=1e-5)
+
     screening, worst, factors, series = best.values()
     ratios = ["", f"{worst / screening:.2f} times the cost", "", f"{factors / series:.1f} times as fast"]
     return [[name, label, common.digits(1e3 * seconds), ratio] for (label, seconds), ratio in zip(best.items(), ratios)]
@@ -71,5 +79,7 @@ if __name__ == "__main__":
     warnings.simplefilter("ignore")
     logging.disable(logging.WARNING)
     print(
-        common.table(["grid", "task", "ms", "ratio"], [row for it in parser.parse_args().cases for row in compare(it)])
+        common.table(
+            ["grid", "task", "ms", "ratio"], [row for case in parser.parse_args().cases for row in compare(case)]
+        )
     )

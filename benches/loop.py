@@ -187,7 +187,8 @@ def link_edits(name: str, links_per_step: int) -> Task:
     system, count, peers = EDITED_SYSTEMS[name]
     A, b = system()
     links = changes.Links(A, links_per_step, 2 * count)
-    task, without_zeros = live_task((links.A, b), links.steps, count, peers), links.A.copy()
+    task = live_task((links.A, b), links.steps, count, peers)
+    without_zeros = links.A.copy()
     # Unlike the alternatives, weir does not know which links will appear.
     without_zeros.eliminate_zeros()
     task.weir = lambda _, b: live(without_zeros, b)
@@ -223,7 +224,8 @@ def node_edits(pages: int) -> Task:
     def is_correct(step: Step, ranks: np.ndarray) -> bool:
         return math.isclose(ranks.sum(), 1) and solves(step, ranks * step.b.sum() / (step.A @ ranks).sum())
 
-    system, steps = systems.link_system(pages, *np.array(graph.edges).T), partial(changes.node_churn, graph)
+    system = systems.link_system(pages, *np.array(graph.edges).T)
+    steps = partial(changes.node_churn, graph)
     return Task(system, steps, 48, 48, ours, {"SciPy bicgstab": bicgstab}, {"NetworkX": power_iteration}, is_correct)
 
 
@@ -232,7 +234,8 @@ def new_loads() -> Task:
 
 
 def right_hand_sides(columns: int, count: int) -> Task:
-    system, steps = systems.power_grid(), partial(changes.new_loads, columns)
+    system = systems.power_grid()
+    steps = partial(changes.new_loads, columns)
     peers = alternatives(("CHOLMOD", *DIRECT), system[0])
     return Task(system, steps, count, count, partial(factorized, weir.splu), peers, {"spsolve": scipy_spsolve})
 
@@ -262,7 +265,8 @@ def heat_equation(side: int, count: int) -> Task:
 
 def local_changes(side: int, peers: tuple[str, ...]) -> Task:
     """Changes one entry of b in a short heat step, and reads the same entry of x."""
-    system, reach = systems.heat_step(side, 0.1), 9
+    system = systems.heat_step(side, 0.1)
+    reach = 9
     # The influence of a cell falls by a factor of 10 per cell, so a window of b determines the entry.
     # Beyond the boundary, the window sees the odd reflection of b.
     width = 2 * reach + 1
@@ -358,10 +362,13 @@ class Run:
     """The progress of one solver through the steps of a task."""
 
     def __init__(self, task: Task, opener: Opener) -> None:
-        self.task, self.system = task, [part.copy() for part in task.system]
+        self.task = task
+        self.system = [part.copy() for part in task.system]
         self.steps = task.steps(*self.system)
         self.solve, self.opening_ms = timed(opener, *self.system)
-        self.times, self.total_ms, self.is_wrong = [], 0.0, False
+        self.times = []
+        self.total_ms = 0.0
+        self.is_wrong = False
 
     def advance(self, count: int, limit_ms: float = math.inf) -> bool:
         """Takes `count` steps. Returns False as soon as an answer is wrong or all steps exceed the limit."""
@@ -377,12 +384,15 @@ class Run:
 
 
 def measure(task: Task) -> dict:
-    ours, active = Run(task, task.weir), {name: Run(task, opener) for name, opener in task.alternatives.items()}
+    ours = Run(task, task.weir)
+    active = {name: Run(task, opener) for name, opener in task.alternatives.items()}
     cold: dict[str, list[float]] = {name: [] for name in task.from_scratch}
     wrong = []
+
     for count in [task.warm_up_steps // ROUNDS] * ROUNDS + [task.timed_steps // ROUNDS] * ROUNDS:
         if not ours.advance(count):
             raise SystemExit(f"weir returned a wrong answer in step {len(ours.times)}")
+
         best_ms = math.inf
         for name in sorted(active, key=lambda name: active[name].total_ms):
             if active[name].advance(count, GRACE_MS + 2 * best_ms):
@@ -391,11 +401,13 @@ def measure(task: Task) -> dict:
                 wrong.append(name)
         if not active:
             raise SystemExit(f"no alternative is left; wrong answers from {', '.join(wrong)}")
+
         for name, solve in task.from_scratch.items() if len(ours.times) > task.warm_up_steps else ():
             x, ms = timed(solve, ours.step)
             if not task.is_correct(ours.step, x):
                 raise SystemExit(f"{name} returned a wrong answer in step {len(ours.times)}")
             cold[name].append(ms)
+
     runs = {"weir": ours, **active}
     means = {name: mean(run.times[task.warm_up_steps :]) for name, run in runs.items()}
     return {
@@ -424,8 +436,10 @@ def markdown(results: dict) -> str:
         rows.append([label, *common.comparison(result), *opening, common.fastest_cell(result["from_scratch"])])
     opening_columns = "open and warm up: weir (ms)", "open and warm up: alternative (ms)"
     parts = [table(["task", *common.COMPARISON_COLUMNS, *opening_columns, "from scratch (ms)"], rows)]
+
     if averaged := [result for name, result in results.items() if name not in NOT_IN_MEAN]:
         parts.insert(0, common.summary(averaged, "tasks that read all of a large `x`") + " The target is 3.")
+
     rows = []
     for name, (other, solver), limit in TARGETS:
         if name in results and other in results:
@@ -435,6 +449,7 @@ def markdown(results: dict) -> str:
                 ratio = results[name]["weir"] / times[solver]
                 cells = [digits(ratio), f"at most {limit}: {'met' if ratio <= limit else '**missed**'}"]
             rows.append([f"`{name}`", f"{solver} in `{other}`", *cells])
+
     targets = [table(["weir in", "compared with", "ratio of times", "target"], rows)] if rows else []
     return "\n\n".join([*parts, *common.wrong_answers(results), *targets])
 

@@ -48,8 +48,11 @@ from peers.matrix_files import Case
 from peers.tasks import Contender, Measurement
 
 MIN_ROWS = 500
-SCIPY_LIMIT, WEIR_LIMIT, PEER_LIMIT = 3, 8, 3
-"""CPU seconds for all tasks of one contender on one matrix."""
+# CPU seconds for all tasks of one contender on one matrix.
+SCIPY_LIMIT = 3
+WEIR_LIMIT = 8
+PEER_LIMIT = 3
+
 ROUND_LIMITS = 0.3, 0.1, 0.04
 """A contender takes part in each further round if its first run took fewer CPU seconds than this."""
 UNSYMMETRIC_PEERS = "PARDISO", "UMFPACK"
@@ -111,6 +114,7 @@ def run_in_child(contender: Contender, case: Case, limit: float) -> Run:
     process = multiprocessing.get_context("fork").Process(target=send_results, args=(contender, case, sender))
     process.start()
     sender.close()
+
     run = Run(Outcome.FAILED, math.inf, {})
     with contextlib.suppress(EOFError):
         while run.outcome is Outcome.FAILED:
@@ -123,6 +127,7 @@ def run_in_child(contender: Contender, case: Case, limit: float) -> Run:
                     run.seconds = message
             elif common.cpu_time(process.pid) > limit:
                 run.outcome = Outcome.STOPPED
+
     process.kill()
     process.join()
     return run
@@ -192,7 +197,8 @@ def alternatives_ms(task: str, scipy: Run, peers: dict[str, Run]) -> dict[str, f
 
 def forward_errors(case: Case, weir_times: dict[str, float | None]) -> dict[str, float]:
     """Returns the forward errors of SciPy and of the modes of refinement that have a time."""
-    A, b = case.matrices[0], case.rhs[0]
+    A = case.matrices[0]
+    b = case.rhs[0]
     reference = linalg.splu(case.csc_matrices[0])
     solutions = {"SciPy": reference.solve(b)}
     for task, options in REFINE_OPTIONS.items():
@@ -207,11 +213,13 @@ def compare(case: Case) -> dict | None:
     scipy = run_in_child(tasks.scipy_splu, case, SCIPY_LIMIT)
     if not is_solvable(scipy):
         return None
+
     weir_runs = {name: run_in_child(contender, case, WEIR_LIMIT) for name, contender in tasks.WEIR.items()}
     peers = tasks.peers(case)
     peer_runs = run_peers(peers, case, scipy)
     accurate_peers = {name: peers[name] for name, run in peer_runs.items() if accurate_ms(run, "cold", scipy)}
     repeat({"SciPy": tasks.scipy_splu} | tasks.WEIR | accurate_peers, case, {"SciPy": scipy} | weir_runs | peer_runs)
+
     times = {name: weir_ms(name, weir_runs[task.contender], scipy) for name, task in TASKS.items()}
     return {
         "unknowns": case.order,
@@ -238,14 +246,17 @@ def run(sequences: dict[str, list[Path]]) -> dict:
         if order < MIN_ROWS or any(A.shape != (order, order) for A in matrices):
             print(f"{name}: skipped; it is not square of one size, or has fewer than {MIN_ROWS} rows", file=sys.stderr)
             continue
+
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
             result = compare(Case(matrices))
         if result is None:
             print(f"{name}: skipped; it is singular, or too ill-conditioned for SciPy", file=sys.stderr)
             continue
+
         results[name] = result
         common.print_progress(name, result["weir"])
+
     if not results:
         raise SystemExit("every matrix was skipped")
     return results

@@ -27,7 +27,9 @@ from scipy.sparse.linalg import splu
 import weir
 from common import digits, table
 
-TIMED_OUTAGES, CHECKED_OUTAGES, ROUNDS = 2_000, 30, 3
+TIMED_OUTAGES = 2_000
+CHECKED_OUTAGES = 30
+ROUNDS = 3
 CASES = "case1354pegase", "case9241pegase"
 BLOCK = 16
 """Right-hand sides per solve of the rank-one method."""
@@ -40,17 +42,20 @@ class Grid:
         self.net = getattr(networks, name)()
         pandapower.rundcpp(self.net, numba=False)
         model = self.net._ppc["internal"]
-        incidence, base = sparse.csr_array(model["Cft"]), model["baseMVA"]
+        incidence = sparse.csr_array(model["Cft"])
+        base = model["baseMVA"]
         self.E = incidence[:, np.delete(np.arange(incidence.shape[1]), model["ref"])]
         self.weight = base * incidence.multiply(model["Bf"]).sum(axis=1) / 2
-        self.offset, self.flows = base * model["Pfinj"], model["branch"][:, 13].real
+        self.offset = base * model["Pfinj"]
+        self.flows = model["branch"][:, 13].real
 
     def factorize(self, weight):
         A = sparse.csc_array(self.E.T @ sparse.diags_array(weight) @ self.E)
         return splu(A, permc_spec="MMD_AT_PLUS_A", diag_pivot_thresh=0.01, options={"SymmetricMode": True})
 
     def flows_without(self, edge):
-        weight, offset = self.weight.copy(), self.offset.copy()
+        weight = self.weight.copy()
+        offset = self.offset.copy()
         weight[edge] = offset[edge] = 0
         return weight * (self.E @ self.factorize(weight).solve(self.E.T @ (self.flows - offset))) + offset
 
@@ -58,7 +63,8 @@ class Grid:
 def rank_one(grid, edges):
     """Apply the Sherman-Morrison formula to one factorization. Return the CPU time and the flows."""
     start = time.process_time()
-    factor, flows = grid.factorize(grid.weight), np.empty((len(edges), len(grid.weight)))
+    factor = grid.factorize(grid.weight)
+    flows = np.empty((len(edges), len(grid.weight)))
     to_flows = sparse.csr_array(sparse.diags_array(grid.weight) @ grid.E)
     for first in range(0, len(edges), BLOCK):
         block = edges[first : first + BLOCK]
@@ -97,7 +103,8 @@ def screen(grid, server, clock, checked):
 
 
 def compare(name, server, total_clock):
-    grid, rng = Grid(name), np.random.default_rng(1)
+    grid = Grid(name)
+    rng = np.random.default_rng(1)
     results = weir.from_pandapower(grid.net).what_if("each_edge")
     meshed = np.flatnonzero(results.summary().island_count == 0)
     timed = np.sort(rng.permutation(meshed)[:TIMED_OUTAGES])

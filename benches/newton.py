@@ -15,7 +15,8 @@ from scipy import sparse
 import weir
 from common import digits, table
 
-STEPS, ROUNDS = 15, 5
+STEPS = 15
+ROUNDS = 5
 
 
 def circuit(nodes: int, rng: np.random.Generator) -> sparse.csr_array:

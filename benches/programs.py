@@ -41,6 +41,7 @@ def run_program(name: str, *prefix: str) -> tuple[float, np.ndarray]:
 def compare(row: str) -> dict:
     name, *options = row.split()
     require_recordings([name])
+
     plain_times = []
     patched_times = []
     for _ in range(ROUNDS):
@@ -48,11 +49,13 @@ def compare(row: str) -> dict:
         plain_times.append(ms)
         ms, found = run_program(name, "-m", "weir", *options)
         patched_times.append(ms)
+
     if options:
         # A factor is more accurate than the program's tolerance, so the results differ. A replay checks the residuals.
         measure(name, ITERATIVE_PATCH, math.inf)
     elif name not in SENSITIVE_TO_ROUNDING:
         np.testing.assert_allclose(found, expected, rtol=0, atol=1e-6 * np.nanmax(abs(expected)), err_msg=name)
+
     common.print_progress(row, {"SciPy": min(plain_times), "weir": min(patched_times)})
     return {"weir": min(patched_times), "alternatives": {"SciPy": min(plain_times)}}
 

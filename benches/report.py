@@ -121,6 +121,7 @@ def main() -> None:
     parts = [] if arguments.redraw or arguments.quick else arguments.only or [*DEFAULT_PARTS]
     if SERVER_PARTS.keys() & parts:
         require_server()
+
     if not (arguments.quick or arguments.compare or arguments.save):
         for part in parts:
             common.replace_part(part, measure(part))
@@ -128,12 +129,14 @@ def main() -> None:
             store_versions()
         redraw()
         return
+
     if arguments.redraw:
         results = common.read_results(RESULTS)
     elif arguments.quick:
         results = {name: measure(name, part.QUICK) for name, part in QUICK_PARTS.items()}
     else:
         results = {part: measure(part) for part in parts}
+
     if arguments.save:
         common.write_results(arguments.save, results)
     print_results(results, arguments.compare)

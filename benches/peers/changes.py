@@ -29,7 +29,8 @@ class Step:
 
 def entries_of_b(count: int, A: sparse.csr_array, b: np.ndarray) -> Iterator[Step]:
     """Changes entries of b by about 1% of the largest."""
-    rng, scale = np.random.default_rng(count), 0.01 * abs(b).max()
+    rng = np.random.default_rng(count)
+    scale = 0.01 * abs(b).max()
     while True:
         rows = rng.choice(len(b), count, replace=False)
         amounts = scale * rng.standard_normal(count)
@@ -39,7 +40,8 @@ def entries_of_b(count: int, A: sparse.csr_array, b: np.ndarray) -> Iterator[Ste
 
 def diagonal_entries(count: int, A: sparse.csr_array, b: np.ndarray) -> Iterator[Step]:
     """Raises diagonal entries by up to 1%."""
-    rng, diagonal = np.random.default_rng(count), np.flatnonzero(A.tocoo().row == A.indices)
+    rng = np.random.default_rng(count)
+    diagonal = np.flatnonzero(A.tocoo().row == A.indices)
     while True:
         rows = rng.choice(len(b), count, replace=False)
         amounts = 0.01 * abs(A.data[diagonal[rows]]) * rng.random(count)
@@ -55,7 +57,8 @@ def new_loads(count: int, A: sparse.csr_array, b: np.ndarray) -> Iterator[Step]:
 
 
 def heat_steps(side: int, A: sparse.csr_array, temperatures: np.ndarray) -> Iterator[Step]:
-    solver, cells = Pardiso(A, symmetric=True, definite=True), np.arange(side**2)
+    solver = Pardiso(A, symmetric=True, definite=True)
+    cells = np.arange(side**2)
     for step in itertools.count():
         # Without a moving source, the temperatures decay to one mode, which any method solves at once.
         row, col = side * (0.5 + 0.3 * np.array([np.sin(step / 5), np.cos(step / 5)]))
@@ -76,7 +79,8 @@ def outages(lines: np.ndarray, A: sparse.csr_array, b: np.ndarray) -> Iterator[S
     rng = np.random.default_rng(1)
     while True:
         ends = rng.choice(lines)
-        index, susceptance = (ends[[0, 1, 0, 1]], ends[[0, 1, 1, 0]]), -A[tuple(ends)]
+        index = (ends[[0, 1, 0, 1]], ends[[0, 1, 1, 0]])
+        susceptance = -A[tuple(ends)]
         for weight in (-susceptance, susceptance):
             amounts = weight * np.array([1, 1, -1, -1])
             A[index] += amounts
@@ -93,7 +97,8 @@ class Links:
     def __init__(self, A: sparse.csr_array, count: int, steps: int) -> None:
         positions = sparse.csr_array((np.arange(A.nnz), A.indices, A.indptr)).tocsc()
         self.columns = np.split(positions.data, positions.indptr[1:-1])
-        self.A, self.rows = A.copy(), A.tocoo().row
+        self.A = A.copy()
+        self.rows = A.tocoo().row
         toggled = np.random.default_rng(count).choice(np.flatnonzero(self.rows != A.indices), count * steps, False)
         self._toggle(self.A, toggled[::2])
         self.batches = toggled.reshape(steps, count)
@@ -106,7 +111,8 @@ class Links:
         """Adds or removes links, given as positions in `A.data`, and rescales the other links of their pages."""
         entries = np.concatenate([self.columns[page] for page in np.unique(A.indices[links])])
         entries = entries[self.rows[entries] != A.indices[entries]]
-        pages, exists = A.indices[entries], (A.data[entries] != 0) ^ np.isin(entries, links)
+        pages = A.indices[entries]
+        exists = (A.data[entries] != 0) ^ np.isin(entries, links)
         amounts = -DAMPING * exists / np.bincount(pages, exists)[pages].clip(min=1) - A.data[entries]
         A.data[entries] += amounts
         changed = amounts != 0
@@ -125,11 +131,14 @@ class NodeStep(Step):
 
 def node_churn(graph: networkx.DiGraph, *_: object) -> Iterator[NodeStep]:
     """Removes a random node, and then adds it with ten new links in each direction."""
-    rng, pages, links = np.random.default_rng(1), np.arange(len(graph)), np.array(graph.edges)
+    rng = np.random.default_rng(1)
+    pages = np.arange(len(graph))
+    links = np.array(graph.edges)
     graph = graph.copy()
     while True:
         node = int(rng.choice(pages))
-        links, others = links[(links != node).all(axis=1)], np.delete(pages, node)
+        links = links[(links != node).all(axis=1)]
+        others = np.delete(pages, node)
         graph.remove_node(node)
         yield NodeStep(*link_system(len(others), *(links - (links > node)).T), graph=graph, nodes=others, node=node)
         sources, targets = rng.choice(others, (2, 10), replace=False).tolist()

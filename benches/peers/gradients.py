@@ -21,7 +21,8 @@ jax.config.update("jax_enable_x64", True)
 PROBLEMS = {"diffusion": (128, 0, 1), "convection": (96, 2, 1), "batch of 64 systems": (8, 0, 64)}
 """The side of the grid, the wind that makes the matrix nonsymmetric, and the size of the batch."""
 
-WARM_UP, ROUNDS = 2, 9
+WARM_UP = 2
+ROUNDS = 9
 
 
 def compare(side: int, wind: float, batch: int) -> dict:
@@ -45,17 +46,22 @@ def compare(side: int, wind: float, batch: int) -> dict:
         "klujax": lambda data, b: klujax.solve_with_symbol(rows, cols, data, b, symbolic),
         "sparsax": lambda data, b: (sparsax.lu_solve if wind else sparsax.solve)(rows, cols, data, b),
     }
+
     functions = {}
     for name, solve in solvers.items():
         one = jax.value_and_grad(partial(misfit, solve))
         # JAX's own solver has no rule for vmap.
         functions[name] = jax.jit(partial(jax.lax.map, one) if batch == 1 or name == "JAX" else jax.vmap(one))
+
     times: dict[str, list[float]] = {name: [] for name in solvers}
     for parameters in 0.3 * rng.normal(size=(WARM_UP + ROUNDS, batch, edges.max() + 1)):
         gradients = {}
         for name, function in functions.items():
-            (_, gradients[name]), ms = timed(lambda f, x: jax.block_until_ready(f(x)), function, parameters)
+            (_, gradients[name]), ms = timed(
+                lambda compiled, point: jax.block_until_ready(compiled(point)), function, parameters
+            )
             times[name].append(ms)
             assert abs(gradients[name] - gradients["weir"]).max() <= 1e-7 * abs(gradients["weir"]).max(), name
+
     medians = {name: median(samples[WARM_UP:]) for name, samples in times.items()}
     return {"n": n, "weir": medians.pop("weir"), "alternatives": medians}

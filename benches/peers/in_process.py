@@ -29,13 +29,17 @@ CHOLMOD_FLOPS_OFFSET = 1976
 """The position of `fl` in `cholmod_common`, in SuiteSparse 5."""
 PARDISO_MFLOP = 18
 """The position in `iparm` that requests and returns the operation count, in millions."""
-UMFPACK_CONTROL, UMFPACK_IRSTEP = 20, 7
-"""The length of UMFPACK's settings, and the position of its limit on refinement steps."""
+UMFPACK_CONTROL = 20
+"""The length of UMFPACK's settings."""
+UMFPACK_IRSTEP = 7
+"""The position of the limit on refinement steps in those settings."""
 UMFPACK_AT = 1
 """The transposed system, for `umfpack_di_solve`."""
 SOR_LOCAL_FORWARD_SWEEP = 4
-CHOLMOD_A, CHOLMOD_DLT, CHOLMOD_L = 0, 3, 4
-"""The systems that `cholmod_solve2` solves."""
+# The systems that `cholmod_solve2` solves.
+CHOLMOD_A = 0
+CHOLMOD_DLT = 3
+CHOLMOD_L = 4
 
 
 def is_symmetric(A: sparse.csr_array) -> bool:
@@ -84,7 +88,7 @@ class Krylov:
     def __init__(self, A: sparse.csr_array, symmetric: bool) -> None:
         inverse = 1 / A.diagonal()
         self.method = linalg.cg if symmetric else linalg.bicgstab
-        self.preconditioner = linalg.LinearOperator(A.shape, lambda r: inverse * r, dtype=float)
+        self.preconditioner = linalg.LinearOperator(A.shape, lambda residual: inverse * residual, dtype=float)
 
     def solve(self, A: sparse.csr_array, b: np.ndarray, x0: np.ndarray | None) -> np.ndarray:
         return self.method(A, b, x0=x0, rtol=TOLERANCE, M=self.preconditioner, maxiter=MAX_ITERATIONS)[0]
@@ -94,25 +98,33 @@ class Petsc:
     """PETSc's CG or BiCGStab. It sees changes of `A.data` in place, and reuses its preconditioner."""
 
     def __init__(self, A: sparse.csr_array, symmetric: bool, preconditioner: str) -> None:
-        self.world, self.order = self._initialize(), A.shape[0]
-        self.matrix, self.ksp, pc = c_void_p(), c_void_p(), c_void_p()
+        self.world = self._initialize()
+        self.order = A.shape[0]
+        self.matrix = c_void_p()
+        self.ksp = c_void_p()
+        pc = c_void_p()
+
         arrays = map(_address, (A.indptr, A.indices, A.data))
         self._call("MatCreateSeqAIJWithArrays", self.world, *A.shape, *arrays, byref(self.matrix))
+
         self._call("KSPCreate", self.world, byref(self.ksp))
         self._call("KSPSetOperators", self.ksp, self.matrix, self.matrix)
         self._call("KSPSetType", self.ksp, b"cg" if symmetric else b"bcgs")
         self._call("KSPSetNormType", self.ksp, 2)  # The unpreconditioned residual.
         self._call("KSPSetTolerances", self.ksp, *map(c_double, (TOLERANCE, 0, 1e10)), MAX_ITERATIONS)
+
         self._call("KSPGetPC", self.ksp, byref(pc))
         kind = "ICC" if symmetric and preconditioner == "ILU" else preconditioner.removeprefix("forward ")
         self._call("PCSetType", pc, kind.lower().encode())
         if preconditioner == "forward SOR":
             self._call("PCSORSetSymmetric", pc, SOR_LOCAL_FORWARD_SWEEP)
+
         weakref.finalize(self, self._call, "KSPDestroy", byref(self.ksp))
         weakref.finalize(self, self._call, "MatDestroy", byref(self.matrix))
 
     def solve(self, A: sparse.csr_array, b: np.ndarray, x0: np.ndarray | None) -> np.ndarray:
-        x, vectors = np.empty_like(b) if x0 is None else x0, (c_void_p(), c_void_p())
+        x = np.empty_like(b) if x0 is None else x0
+        vectors = (c_void_p(), c_void_p())
         for array, vector in zip((b, x), vectors, strict=True):
             self._call("VecCreateSeqWithArray", self.world, 1, self.order, _address(array), byref(vector))
         self._call("KSPSetInitialGuessNonzero", self.ksp, x0 is not None)
@@ -156,17 +168,19 @@ class Pardiso:
         self._run(12, np.zeros(self.order))
 
     def _prepare(self, A: sparse.csr_array, symmetric: bool, definite: bool) -> None:
-        self.mkl, self.order = pypardiso.ps.libmkl, A.shape[0]
+        self.mkl = pypardiso.ps.libmkl
+        self.order = A.shape[0]
         positions = sparse.csr_array((np.arange(1, A.nnz + 1), A.indices, A.indptr))
         general, indefinite = (13, 6) if np.iscomplexobj(A) else (11, -2)
         self.kind = c_int(2 if definite else indefinite if symmetric else general)
         self.pattern = sparse.triu(positions, format="csr") if symmetric else positions
         self.positions = self.pattern.data - 1
         self.values = A.data[self.positions]
-        self.handle, self.settings = np.zeros(64, np.int64), np.zeros(64, np.int32)
+        self.handle = np.zeros(64, np.int64)
+        self.settings = np.zeros(64, np.int32)
         self.mkl.pardisoinit(_address(self.handle), byref(self.kind), _address(self.settings))
-        # No iterative refinement unless a pivot was perturbed, and zero-based indices.
-        self.settings[7], self.settings[34] = 0, 1
+        self.settings[7] = 0  # No iterative refinement unless a pivot was perturbed.
+        self.settings[34] = 1  # Zero-based indices.
 
     def __del__(self) -> None:
         self._run(-1, np.zeros(self.order))
@@ -179,7 +193,9 @@ class Pardiso:
         return self._run(33, b)
 
     def _run(self, phase: int, b: np.ndarray) -> np.ndarray:
-        x, error, one = np.empty_like(b), c_int(), byref(c_int(1))
+        x = np.empty_like(b)
+        error = c_int()
+        one = byref(c_int(1))
         self.mkl["pardiso"](
             *(_address(self.handle), one, one, byref(self.kind), byref(c_int(phase))),
             byref(c_int(self.order)),
@@ -211,7 +227,8 @@ class Klu:
     """KLU without scaling, which refactorizes with the previous pivots. It reads CSR as the transpose in CSC."""
 
     def __init__(self, A: sparse.csr_array) -> None:
-        klu, self.order = _load("klu", "klu_analyze", "klu_factor", "klu_z_factor"), A.shape[0]
+        klu = _load("klu", "klu_analyze", "klu_factor", "klu_z_factor")
+        self.order = A.shape[0]
         prefix, self.conjugate = ("klu_z", [0]) if np.iscomplexobj(A) else ("klu", [])
         factor, self._refactor, self._solve, free = (
             getattr(klu, f"{prefix}_{name}") for name in ("factor", "refactor", "tsolve", "free_numeric")
@@ -228,7 +245,8 @@ class Klu:
         self._refactor(*map(_address, (A.indptr, A.indices, A.data)), self.symbolic, self.numeric, self.common)
 
     def solve(self, b: np.ndarray) -> np.ndarray:
-        x, n = b.copy("F"), self.order
+        x = b.copy("F")
+        n = self.order
         self._solve(self.symbolic, self.numeric, n, x.size // n, _address(x), *self.conjugate, self.common)
         return x
 
@@ -241,7 +259,8 @@ class Umfpack:
         self.control = (c_double * UMFPACK_CONTROL)()
         self.umfpack.umfpack_di_defaults(self.control)
         self.control[UMFPACK_IRSTEP] = 0
-        self.symbolic, self.numeric = c_void_p(), c_void_p()
+        self.symbolic = c_void_p()
+        self.numeric = c_void_p()
         arrays = map(_address, (A.indptr, A.indices, A.data))
         self.umfpack.umfpack_di_symbolic(*A.shape, *arrays, byref(self.symbolic), self.control, None)
         self.refactorize(A)
@@ -294,7 +313,8 @@ class Cholmod:
     """CHOLMOD for a symmetric matrix, which can update its factor instead of refactorizing."""
 
     def __init__(self, A: sparse.csr_array) -> None:
-        self.cholmod, self.order = _load("cholmod", "cholmod_analyze"), A.shape[0]
+        self.cholmod = _load("cholmod", "cholmod_analyze")
+        self.order = A.shape[0]
         self.common = ctypes.create_string_buffer(COMMON_BYTES)
         self.cholmod.cholmod_start(self.common)
         self.factor = c_void_p(self.cholmod.cholmod_analyze(self._columns(A.indptr, A.indices, A.data, 1), self.common))
@@ -359,9 +379,11 @@ class IncrementalCholmod(Cholmod):
         self.dense_y, self.dense_delta, self.dense_result = map(_dense, vectors)
         self.result[self.position] = b
         self._substitute(CHOLMOD_L, self.dense_result, self.dense_y)
-        self.count, self.rows = np.zeros(2, np.int32), np.zeros(self.order, np.int32)
+        self.count = np.zeros(2, np.int32)
+        self.rows = np.zeros(self.order, np.int32)
         self.pattern = self._columns(self.count, self.rows, self.delta)
-        self.reach, self.path_workspace = ctypes.POINTER(_Sparse)(), (byref(c_void_p()), byref(c_void_p()))
+        self.reach = ctypes.POINTER(_Sparse)()
+        self.path_workspace = (byref(c_void_p()), byref(c_void_p()))
 
     def add_to_b(self, rows: np.ndarray, amounts: np.ndarray) -> None:
         positions = self.position[rows]
@@ -384,7 +406,8 @@ class IncrementalCholmod(Cholmod):
 
     def _substitute_on_paths(self, system: int, rhs, positions: np.ndarray) -> np.ndarray:
         """Solves for the given entries of `rhs`. Returns their paths, the only entries of `result` that are set."""
-        self.count[1], self.rows[: len(positions)] = len(positions), positions
+        self.count[1] = len(positions)
+        self.rows[: len(positions)] = positions
         outputs = byref(self.dense_result), byref(self.reach), *self.path_workspace
         self.cholmod.cholmod_solve2(system, self.factor, rhs, self.pattern, *outputs, self.common)
         reach = self.reach.contents

@@ -57,14 +57,18 @@ def cholesky(A: sparse.csc_array) -> dict[str, dict]:
     """Times a first factorization, and one of new values. CHOLMOD gets the better of its two orderings."""
     times: dict[str, list[tuple[float, float]]] = {"weir": [], "amd": [], "metis": []}
     for seed in range(ROUNDS):
-        first, second = rescaled(A, seed), rescaled(A, ROUNDS + seed)
+        first = rescaled(A, seed)
+        second = rescaled(A, ROUNDS + seed)
+
         _, first_ms = cold(weir.cholesky, first)
         own, second_ms = timed(weir.cholesky, second)
         times["weir"].append((first_ms, second_ms))
+
         for ordering in "amd", "metis":
             other, first_ms = timed(cholmod.cholesky, first, ordering_method=ordering)
             times[ordering].append((first_ms, timed(other.cholesky_inplace, second)[1]))
             assert np.isclose(own.logdet(), other.logdet(), rtol=1e-9)
+
     medians = {name: np.median(pairs, axis=0).tolist() for name, pairs in times.items()}
     return {
         task: {
@@ -98,7 +102,8 @@ def by_mumps(A: sparse.csc_matrix, is_symmetric: bool) -> tuple[np.ndarray, floa
     context.set_matrix(A, symmetric=is_symmetric)
     context.factor(ordering="metis")
     result = np.zeros(n, A.dtype)
-    pointers, rows = np.arange(1, n + 2, dtype=np.int32), np.arange(1, n + 1, dtype=np.int32)
+    pointers = np.arange(1, n + 2, dtype=np.int32)
+    rows = np.arange(1, n + 1, dtype=np.int32)
     context.mumps_instance.set_sparse_rhs(pointers, rows, result)
     context.mumps_instance.icntl[30] = 1  # Entries of the inverse instead of solutions.
     context.mumps_instance.job = 3

@@ -80,7 +80,9 @@ class Live(_Replacement):
     """Keeps a live system for each size and type, and passes it every b, and A if it has changed."""
 
     def __init__(self) -> None:
-        self.systems, self.matrices, self.copies = {}, {}, {}
+        self.systems = {}
+        self.matrices = {}
+        self.copies = {}
 
     def prepare(self, A: sparse.spmatrix) -> sparse.spmatrix:
         return self.copies.setdefault(id(A), A.copy())
@@ -112,7 +114,10 @@ class Reuse(_Replacement):
     """A direct solver with hand-written reuse: one analysis per pattern, and one factorization per matrix."""
 
     def __init__(self, create: Callable[[sparse.csr_array, bool], object]) -> None:
-        self.create, self.matrices, self.structures, self.factors = create, {}, {}, {}
+        self.create = create
+        self.matrices = {}
+        self.structures = {}
+        self.factors = {}
 
     def prepare(self, A: sparse.spmatrix) -> KnownMatrix:
         if id(A) not in self.matrices:

@@ -100,18 +100,24 @@ def communities(pages: int) -> System:
     a cycle of pages gives it others around the unit circle. BiCGStab therefore needs about as many
     iterations as on the crawl cnr-2000, which takes 46.
     """
-    rng, page = np.random.default_rng(1), np.arange(pages)
+    rng = np.random.default_rng(1)
+    page = np.arange(pages)
+
     ends = np.cumsum(3 + rng.lognormal(3, 1.2, pages).astype(int))
     ends = np.append(ends[ends < pages - 2], pages)
     site = np.searchsorted(ends, page, "right")
     size = np.diff(ends, prepend=0)[site]
     first = ends[site] - size
-    is_closed, links_per_page = (rng.random(len(ends)) < 1 / 3)[site], rng.choice([0.1, 4, 12, 30], len(ends))[site]
+
+    is_closed = (rng.random(len(ends)) < 1 / 3)[site]
+    links_per_page = rng.choice([0.1, 4, 12, 30], len(ends))[site]
     linking = page[is_closed | (rng.random(pages) < 0.7)]
     source = np.repeat(linking, rng.geometric(1 / (1 + links_per_page[linking])) - 1)
+
     leaves_site = ~is_closed[source] & (rng.random(len(source)) < 0.1)
     anchor = np.where(leaves_site, rng.integers(pages, size=len(source)), source)
     target = first[anchor] + (size[anchor] * rng.random(len(source)) ** 2).astype(int)
+
     following = first + (page - first + 1) % size
     return link_system(pages, np.append(linking, source), np.append(following[linking], target))
 

@@ -52,7 +52,9 @@ class RecordedFactor:
     """The result of an `splu` in a workload."""
 
     def __init__(self, recorder: Recorder, position: int, factor: linalg.SuperLU) -> None:
-        self.recorder, self.position, self.factor = recorder, position, factor
+        self.recorder = recorder
+        self.position = position
+        self.factor = factor
 
     @property
     def U(self):
@@ -70,7 +72,8 @@ class Recorder:
     """Solves with SciPy, and records every call. Equal arrays are stored once."""
 
     def __init__(self) -> None:
-        self.arrays, self.calls = {}, []
+        self.arrays = {}
+        self.calls = []
         self.is_in_spsolve = False
         self.applied_spilu: int | None = None
         for function in KRYLOV:
@@ -152,7 +155,8 @@ def prepare(name: str) -> Callable[[], object]:
 
 
 def record(name: str, path: Path) -> None:
-    application, recorder = prepare(name), Recorder()
+    application = prepare(name)
+    recorder = Recorder()
     # Many modules have imported the functions, some under another name.
     replacements = {id(original): getattr(recorder, function) for function, original in SCIPY.items()}
     for module in list(sys.modules.values()):
@@ -179,7 +183,8 @@ def load(path: Path) -> list[Call]:
         parts = tuple(arrays[key] for key in stored["csr"])
         return sparse.csr_matrix(parts, tuple(stored["shape"]), copy=True).asformat(stored["layout"])
 
-    matrices, calls = {}, []
+    matrices = {}
+    calls = []
     for call in json.loads(arrays["calls"].item()):
         layout, *parts = key = tuple(call["A"])
         if key not in matrices:

@@ -43,27 +43,32 @@ def test_newton_systems_are_recorded_although_lightsim2grid_is_installed() -> No
     import lightsim2grid  # noqa: F401
 
     (first, first_mismatch), *_, (last, last_mismatch) = systems.newton_systems()
-    assert np.array_equal(first.indices, last.indices) and not np.array_equal(first.data, last.data)
+    assert np.array_equal(first.indices, last.indices)
+    assert not np.array_equal(first.data, last.data)
     assert abs(last_mismatch).max() < 0.1 * abs(first_mismatch).max()
 
 
 def test_bicgstab_needs_at_least_40_iterations_on_the_graph_with_communities() -> None:
     iterates = []
     _, status = linalg.bicgstab(*systems.communities(1 << 16), rtol=1e-8, callback=iterates.append)
-    assert status == 0 and len(iterates) >= 40
+    assert status == 0
+    assert len(iterates) >= 40
 
 
 @pytest.mark.parametrize("count", [1, 20])
 def test_link_edits_give_the_page_rank_of_the_edited_graph(count: int) -> None:
     A, b = systems.communities(300)
     links = changes.Links(A, count, 6)
-    A, replica, growth = links.A.copy(), links.A.toarray(), []
+    A = links.A.copy()
+    replica = links.A.toarray()
+    growth = []
     for step in links.steps(A, b):
         before = replica != 0
         np.add.at(replica, step.index, step.amounts)
         growth += list(((replica != 0).astype(int) - before)[(replica != 0) != before])
         graph = networkx.from_numpy_array((replica.T < 0).astype(int), create_using=networkx.DiGraph)
-        ranks, x = networkx.pagerank(graph, tol=1e-14, max_iter=1_000), linalg.spsolve(step.A, step.b)
+        ranks = networkx.pagerank(graph, tol=1e-14, max_iter=1_000)
+        x = linalg.spsolve(step.A, step.b)
         np.testing.assert_allclose(x / x.sum(), [ranks[page] for page in range(300)], rtol=1e-8)
     assert growth.count(1) == growth.count(-1) == 3 * count
 
@@ -92,13 +97,15 @@ def test_all_solvers_take_the_same_steps() -> None:
     task = small_task(peer=partial(observed, "peer"))
     task.weir = partial(observed, "weir")
     result = loop.measure(task)
-    assert seen["weir"] == seen["peer"] and len(set(map(tuple, seen["weir"]))) == 24
+    assert seen["weir"] == seen["peer"]
+    assert len(set(map(tuple, seen["weir"]))) == 24
     assert result["open"].keys() == seen.keys()
 
 
 def test_a_wrong_alternative_is_excluded_and_named() -> None:
     result = loop.measure(small_task(KLU=partial(loop.factorized, Klu), stale=stale))
-    assert result["alternatives"]["stale"] is None and result["wrong"] == ["stale"]
+    assert result["alternatives"]["stale"] is None
+    assert result["wrong"] == ["stale"]
     assert "stale in `row`" in loop.markdown({"row": result})
 
 
@@ -160,8 +167,11 @@ def test_every_solver_replays_krylov_solvers_sparse_right_hand_sides_and_reads_o
     recording.record("program", tmp_path / "calls.npz")
     calls = recording.load(tmp_path / "calls.npz")
     cg, _, gmres, spsolve, splu, _ = calls
-    assert cg.options["M"].format == "dia" and np.array_equal(cg.options["x0"], b)
-    assert calls[gmres.factor].function == "spilu" and sparse.issparse(spsolve.b) and splu.reads_u
+    assert cg.options["M"].format == "dia"
+    assert np.array_equal(cg.options["x0"], b)
+    assert calls[gmres.factor].function == "spilu"
+    assert sparse.issparse(spsolve.b)
+    assert splu.reads_u
     for solver in applications.SOLVERS.keys() - applications.CHOLESKY:
         assert applications.replay(calls, applications.SOLVERS[solver]()) > 0
 
@@ -178,14 +188,16 @@ def test_an_ill_conditioned_replay_is_checked_by_its_backward_error() -> None:
 
 
 def test_a_cold_solver_that_is_right_only_once_has_no_time() -> None:
-    system, solves = systems.poisson(4), itertools.count()
+    system = systems.poisson(4)
+    solves = itertools.count()
     # The first solve is of another system, and loads the library.
     assert cold.measure(lambda A, b: linalg.spsolve(A, b) * (next(solves) < 2), system, 60) is None
     assert cold.measure(linalg.spsolve, system, 60) > 0
 
 
 def test_a_replay_checks_its_last_answer(calls: list[recording.Call]) -> None:
-    solves, last = itertools.count(1), sum(call.function == "solve" for call in calls)
+    solves = itertools.count(1)
+    last = sum(call.function == "solve" for call in calls)
 
     def splu(A: sparse.spmatrix) -> SimpleNamespace:
         factor = linalg.splu(A)
@@ -197,7 +209,9 @@ def test_a_replay_checks_its_last_answer(calls: list[recording.Call]) -> None:
 
 @pytest.mark.parametrize("create", [Klu, Cholmod, partial(Pardiso, symmetric=True, definite=True)])
 def test_reuse_analyzes_each_pattern_once(create: type) -> None:
-    (small, b), (large, c), analyzed = systems.poisson(3), systems.poisson(4), []
+    small, b = systems.poisson(3)
+    large, c = systems.poisson(4)
+    analyzed = []
     sequence = [(small, b), (large, c), (2 * small, b), (small, 1j * b), (3 * large, c)]
     solver = Reuse(lambda A, symmetric: analyzed.append(A.shape[0]) or create(A))
     applications.replay([recording.Call("spsolve", A, b=rhs) for A, rhs in sequence], solver)
@@ -208,14 +222,17 @@ def test_compare_prints_the_change_of_each_row(tmp_path: Path) -> None:
     stored = tmp_path / "stored.json"
     stored.write_text(json.dumps({"loop": {"tiny/spsolve": {"weir": 4_000, "alternatives": {"spsolve": 1_000}}}}))
     output = script("loop.py", "tiny", "grid/splu-1", "--compare", stored, "--save", tmp_path / "new.json")
-    assert "| `tiny/spsolve` | 4,000 → " in output and "| 0.25 → " in output and "new row" in output
+    assert "| `tiny/spsolve` | 4,000 → " in output
+    assert "| 0.25 → " in output
+    assert "new row" in output
     assert list(json.loads((tmp_path / "new.json").read_text())["loop"]) == ["tiny/spsolve", "grid/splu-1"]
 
 
 def test_the_page_shows_the_stored_results_of_every_row() -> None:
     import report
 
-    results, page = common.read_results(report.RESULTS), report.PAGE.read_text()
+    results = common.read_results(report.RESULTS)
+    page = report.PAGE.read_text()
     rows = {"applications": applications.WORKLOADS, "cold": cold.SYSTEMS, "loop": loop.TASKS}
     assert {part: list(results[part]) for part in rows} == {part: list(names) for part, names in rows.items()}
     assert all(module.markdown(results[part]) in page for part, module in report.PAGE_PARTS.items())

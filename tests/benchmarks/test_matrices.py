@@ -55,7 +55,8 @@ def test_a_sequence_is_read_in_numerical_order_from_any_format(tmp_path: Path) -
         scipy.io.mmwrite(file, 3 * A)
     (tmp_path / "notes.txt").touch()
     sequences = matrix_files.find(tmp_path)
-    assert list(sequences) == ["step"] and len(sequences["step"]) == 3
+    assert list(sequences) == ["step"]
+    assert len(sequences["step"]) == 3
     for multiple, path in enumerate(sequences["step"], 1):
         np.testing.assert_array_equal(matrix_files.read(path).toarray(), multiple * A.toarray(), strict=True)
 
@@ -96,7 +97,8 @@ def test_a_contender_is_stopped_at_its_limit_and_retains_its_earlier_results() -
             pass
 
     run = matrices.run_in_child(endless, Case([systems.poisson(3)[0]]), 0.1)
-    assert run.outcome is matrices.Outcome.STOPPED and list(run.results) == ["cold"]
+    assert run.outcome is matrices.Outcome.STOPPED
+    assert list(run.results) == ["cold"]
 
 
 def test_a_task_that_fails_or_is_inaccurate_is_shown_as_missing(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -109,7 +111,8 @@ def test_a_task_that_fails_or_is_inaccurate_is_shown_as_missing(monkeypatch: pyt
     assert [task for task, ms in result["weir"].items() if ms is None] == ["solve-none", "solve-extra"]
     assert result["forward_errors"].keys() == {"SciPy", "solve"}
     text = matrices.markdown({"row": result})
-    assert '`refine="extra"` | 0 | – |' in text and "solve-none in `row`" in text
+    assert '`refine="extra"` | 0 | – |' in text
+    assert "solve-none in `row`" in text
 
 
 def test_unsuitable_matrices_are_skipped_and_saved_results_can_be_compared(folder: Path, tmp_path: Path) -> None:

@@ -12,14 +12,17 @@ CONFIG = ["docker-compose", "--file", ROOT / "deploy/compose.yaml", "config", "-
 
 def test_compose_file_is_valid_and_prometheus_scrapes_every_node():
     services = json.loads(run(*CONFIG, env=os.environ | {"WEIR_KEY": KEY}))["services"]
-    mounts = [mount for it in services.values() for mount in it.get("volumes", []) if mount["type"] == "bind"]
-    assert len(mounts) == 5 and all(Path(mount["source"]).is_file() for mount in mounts)
+    mounts = [mount for service in services.values() for mount in service.get("volumes", []) if mount["type"] == "bind"]
+    assert len(mounts) == 5
+    assert all(Path(mount["source"]).is_file() for mount in mounts)
     prometheus = ROOT / "deploy/compose/prometheus.yml"
     run("promtool", "check", "config", "--syntax-only", prometheus)
-    nodes = [name for name, it in services.items() if it["image"].startswith("weir:")]
-    assert len(nodes) == 3 and all(f'"{name}:3000"' in prometheus.read_text() for name in nodes)
+    nodes = [name for name, service in services.items() if service["image"].startswith("weir:")]
+    assert len(nodes) == 3
+    assert all(f'"{name}:3000"' in prometheus.read_text() for name in nodes)
 
 
 def test_compose_file_asks_for_a_key():
     done = subprocess.run(CONFIG, env=os.environ | {"WEIR_KEY": ""}, capture_output=True, text=True)
-    assert done.returncode != 0 and "WEIR_KEY" in done.stderr
+    assert done.returncode != 0
+    assert "WEIR_KEY" in done.stderr

@@ -32,7 +32,8 @@ def image(tmp_path_factory):
         yield os.environ["TEST_IMAGE"]
         return
     tag = uuid.uuid4().hex
-    base, name = f"localhost/weir-base:{tag}", f"localhost/weir:{tag}"
+    base = f"localhost/weir-base:{tag}"
+    name = f"localhost/weir:{tag}"
     archive = tmp_path_factory.mktemp("base") / "base.tar"
     release = run("sh", "-c", ". /etc/os-release; echo $VERSION_CODENAME").strip()
     run("mmdebstrap", "--variant=extract", "--include=libc6,libgcc-s1", release, archive)
@@ -47,7 +48,9 @@ class Container:
         self.port = free_port()
         # The defaults of podman may be above what this process is allowed.
         limits = {"nofile": resource.RLIMIT_NOFILE, "nproc": resource.RLIMIT_NPROC}
-        ulimits = [f"--ulimit={name}={min(4096, resource.getrlimit(it)[1] % 2**63)}" for name, it in limits.items()]
+        ulimits = [
+            f"--ulimit={name}={min(4096, resource.getrlimit(limit)[1] % 2**63)}" for name, limit in limits.items()
+        ]
         self.id = run(
             *PODMAN, "run", "--detach", "--read-only", "--read-only-tmpfs=false", "--cap-drop=ALL",
             "--security-opt=no-new-privileges", f"--memory={LIMIT}", f"--memory-swap={LIMIT}", *ulimits,
@@ -77,7 +80,8 @@ class Container:
 
 @pytest.fixture
 def start(image):
-    volume, containers = f"weir-test-{uuid.uuid4().hex}", []
+    volume = f"weir-test-{uuid.uuid4().hex}"
+    containers = []
 
     def start(*options):
         containers.append(Container(image, volume, *options))
@@ -94,7 +98,8 @@ def ready(container):
 
 
 def archive(A, b):
-    A, file = sp.csr_array(A), io.BytesIO()
+    A = sp.csr_array(A)
+    file = io.BytesIO()
     np.savez(file, format=b"csr", shape=A.shape, data=A.data, indices=A.indices, indptr=A.indptr, b=b)
     return file.getvalue()
 
@@ -109,7 +114,8 @@ def test_image_has_no_shell_and_runs_as_an_ordinary_user(start):
     assert run(*PODMAN, "top", container.id, "pid", "user").split()[2:] in (["1", "65532"], ["1", "nonroot"])
     exported = subprocess.run([*PODMAN, "export", container.id], capture_output=True, check=True).stdout
     names = tarfile.open(fileobj=io.BytesIO(exported)).getnames()
-    assert "usr/local/bin/weir" in names and not [name for name in names if name.endswith(("/sh", "/bash", "/dash"))]
+    assert "usr/local/bin/weir" in names
+    assert not [name for name in names if name.endswith(("/sh", "/bash", "/dash"))]
 
 
 def test_image_without_a_key_names_the_variable(start):
@@ -125,7 +131,8 @@ def test_defaults_follow_the_limits_of_the_container(start):
 def test_stop_ends_every_stream_and_another_container_continues_the_session(start):
     A = scipy.io.mmread(ROOT / "scenarios/systems/case9241pegase.mtx")
     b = scipy.io.mmread(ROOT / "scenarios/systems/case9241pegase_b.mtx").ravel()
-    first, session = ready(start()), "/api/v1/sessions/grid"
+    first = ready(start())
+    session = "/api/v1/sessions/grid"
     assert (
         first.request("POST", "/api/v1/sessions?live=true&session_id=grid", archive(A, b), "application/x-npz").status
         == 201
@@ -175,9 +182,11 @@ def laplacian(side, dimensions):
     ],
 )
 def test_hundred_clients_that_need_twenty_times_the_memory_kill_nothing(start, side, dimensions, query):
-    container, A = ready(start()), laplacian(side, dimensions)
+    container = ready(start())
+    A = laplacian(side, dimensions)
     b = np.ones(A.shape[0])
-    body, tolerance = archive(A, b), 0.9 if "tolerance" in query else 2e-8
+    body = archive(A, b)
+    tolerance = 0.9 if "tolerance" in query else 2e-8
 
     def solve(accept, query=query):
         """Returns the outcome, and the most memory that the session has reported, in MB."""
@@ -202,7 +211,8 @@ def test_hundred_clients_that_need_twenty_times_the_memory_kill_nothing(start, s
     )
 
     # A live session needs a stream. For the others, the status is known only in a single document.
-    accept, deadline = "application/x-ndjson" if "live" in query else "application/json", time.monotonic() + 20
+    accept = "application/x-ndjson" if "live" in query else "application/json"
+    deadline = time.monotonic() + 20
 
     def client(_):
         """Retries until it is served, so that the load is sustained."""
@@ -220,4 +230,5 @@ def test_hundred_clients_that_need_twenty_times_the_memory_kill_nothing(start, s
         run("grep", "VmHWM", f"/proc/{container.state()['Pid']}/status"),
     )
     # A stream has its status before its session grows. It then ends, and can be resumed later.
-    assert set(outcomes) <= {"solved", 413, 429, 503, "evicted"} and outcomes["solved"]
+    assert set(outcomes) <= {"solved", 413, 429, 503, "evicted"}
+    assert outcomes["solved"]

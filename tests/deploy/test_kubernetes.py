@@ -24,9 +24,11 @@ spec:
 @pytest.fixture(scope="module")
 def kubectl(tmp_path_factory):
     """Starts a control plane, and returns the command for its administrator."""
-    home, (etcd, peers, api) = tmp_path_factory.mktemp("kubernetes"), [free_port() for _ in range(3)]
+    home = tmp_path_factory.mktemp("kubernetes")
+    etcd, peers, api = [free_port() for _ in range(3)]
     run("openssl", "genrsa", "-out", home / "accounts.key", "2048")
     (home / "tokens.csv").write_text("token,admin,admin,system:masters\n")
+
     kubectl = ["kubectl", f"--kubeconfig={home}/config", f"--cache-dir={home}/cache"]
     for setting in [
         f"set-cluster test --server=https://127.0.0.1:{api} --insecure-skip-tls-verify",
@@ -35,7 +37,9 @@ def kubectl(tmp_path_factory):
         "use-context test",
     ]:
         run(*kubectl, "config", *setting.split())
-    store, processes = f"http://127.0.0.1:{etcd}", []
+
+    store = f"http://127.0.0.1:{etcd}"
+    processes = []
 
     def spawn(command):
         with open(home / f"{command.split()[0]}.log", "w") as log:
@@ -52,6 +56,7 @@ def kubectl(tmp_path_factory):
             "--token-auth-file=tokens.csv --service-account-issuer=https://localhost "
             "--service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key"
         )
+
         is_ready = [*kubectl, "get", "--raw=/readyz"]
         eventually("the API server is ready", lambda: subprocess.run(is_ready, capture_output=True).returncode == 0)
         spawn("kube-controller-manager --kubeconfig=config --leader-elect=false --secure-port=0")
@@ -89,11 +94,11 @@ def test_manifests_are_accepted_and_their_pods_are_admitted(kubectl, tmp_path, t
 
     eventually("all pods and that of Redis are admitted", lambda: len(get("pods")) == nodes + 1)
     eventually("the budget covers the nodes", lambda: get("pdb")[0]["status"]["expectedPods"] == nodes)
-    selectors = [it["spec"]["selector"] for it in get("services")]
-    selectors += [it["spec"]["podSelector"]["matchLabels"] for it in get("networkpolicies")]
-    assert sorted(len(get("pods", it)) for it in selectors) == [1, 1, nodes, nodes, nodes]
+    selectors = [service["spec"]["selector"] for service in get("services")]
+    selectors += [policy["spec"]["podSelector"]["matchLabels"] for policy in get("networkpolicies")]
+    assert sorted(len(get("pods", selector)) for selector in selectors) == [1, 1, nodes, nodes, nodes]
 
-    maps = {it["metadata"]["name"].rsplit("-")[-1]: it["data"] for it in get("configmaps")}
+    maps = {config_map["metadata"]["name"].rsplit("-")[-1]: config_map["data"] for config_map in get("configmaps")}
     assert maps["workflow"]["workflow.yaml"] == text
     (tmp_path / "weir.yml").write_text(maps["prometheus"]["weir.yml"])
     run("promtool", "check", "config", "--syntax-only", tmp_path / "weir.yml")
@@ -109,4 +114,5 @@ def test_privileged_pod_would_be_rejected(kubectl):
         done = subprocess.run(
             [*apply, "--dry-run=server"], input=manifests.replace(old, new), capture_output=True, text=True
         )
-        assert done.returncode != 0 and error in done.stderr
+        assert done.returncode != 0
+        assert error in done.stderr

@@ -16,7 +16,8 @@ async def main(revision, target):
     async with Client(server, mode="legacy" if revision == "2025-11-25" else revision) as client:
         print_result(await client.list_tools(), revision=client.protocol_version)
         while line := await anyio.to_thread.run_sync(sys.stdin.readline):
-            call, progress = json.loads(line), []
+            call = json.loads(line)
+            progress = []
 
             async def on_progress(_step, _total, message, progress=progress):
                 progress.append(message)

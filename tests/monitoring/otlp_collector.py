@@ -13,7 +13,7 @@ output = Lock()
 
 
 def to_dict(attributes):
-    return {it.key: getattr(it.value, it.value.WhichOneof("value")) for it in attributes}
+    return {attribute.key: getattr(attribute.value, attribute.value.WhichOneof("value")) for attribute in attributes}
 
 
 class Handler(BaseHTTPRequestHandler):

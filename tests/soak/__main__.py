@@ -83,13 +83,15 @@ def check_growth(samples):
     assert third, "the run is too short to measure growth"
     for name, limit in MAX_GROWTH.items():
         values = [sample[name] for sample in samples]
-        before, after = median(values[third:-third]), median(values[-third:])
+        before = median(values[third:-third])
+        after = median(values[-third:])
         print(f"{name}: median {before:.0f} in the second third, {after:.0f} in the last")
         assert after - before <= limit, f"{name} grew by more than {limit}"
 
 
 def check_leftovers(cluster, clients):
-    deleted, deadline = set().union(*(client.deleted for client in clients)), time.monotonic() + 60
+    deleted = set().union(*(client.deleted for client in clients))
+    deadline = time.monotonic() + 60
     while leftovers := cluster.leftovers():
         assert time.monotonic() < deadline, f"left after deleting all sessions: {leftovers[:20]}"
         # A creation that was retried can have opened a second session.
@@ -101,19 +103,25 @@ def check_leftovers(cluster, clients):
 
 def soak(cluster, seconds):
     clients = [Client(cluster.nodes, cluster.rng.random()) for _ in range(11)]
-    writers, subscribers, churners = clients[:6], clients[6:9], clients[9:]
+    writers = clients[:6]
+    subscribers = clients[6:9]
+    churners = clients[9:]
+
     for writer, kind in zip(writers, KINDS * 2):
         writer.create(kind)
     steps = [writer.assign for writer in writers[:3]] + [writer.add for writer in writers[3:]]
     steps += [churner.churn for churner in churners]
     steps += [partial(subscriber.subscribe, writer.path, 100) for subscriber, writer in zip(subscribers, writers)]
+
     started = time.monotonic()
     faults, samples = run_under_faults(cluster, steps, seconds)
     report(clients, writers, faults, time.monotonic() - started)
+
     for writer in writers:
         writer.verify()
         writer.delete()
     print("no durable update was lost or applied twice")
+
     check_growth(samples)
     check_leftovers(cluster, clients)
 

@@ -26,8 +26,12 @@ class Client:
     """The only writer of one session at a time. `A` is the identity, so `x` counts the applied updates."""
 
     def __init__(self, nodes, seed):
-        self.nodes, self.rng = nodes, random.Random(seed)
-        self.responses, self.work, self.outages, self.deleted = Counter(), Counter(), [], set()
+        self.nodes = nodes
+        self.rng = random.Random(seed)
+        self.responses = Counter()
+        self.work = Counter()
+        self.outages = []
+        self.deleted = set()
 
     def connect(self):
         return closing(HTTPConnection("127.0.0.1", self.rng.choice(self.nodes).port, timeout=2))
@@ -56,11 +60,13 @@ class Client:
         return json.loads(text)
 
     def create(self, kind):
-        self.kind, self.b = kind, [0] * SIZE
+        self.kind = kind
+        self.b = [0] * SIZE
         body = {"matrix": IDENTITY, "vector": self.b, "persistent": kind == "persistent"}
         name = {} if kind == "unnamed" else {"session_id": f"{kind}-{self.rng.getrandbits(64):x}"}
         status = self.call("POST", "?live=true", body | name, (200, 201))
-        self.path, self.internal_id = f"/{status['session_id']}", status["internal_id"]
+        self.path = f"/{status['session_id']}"
+        self.internal_id = status["internal_id"]
         self.work["sessions"] += 1
 
     def add(self):
@@ -69,7 +75,8 @@ class Client:
             self.verify()
             self.delete()
             self.create(self.kind)
-        index, key = sum(self.b) % SIZE, {"source_node": "soak", "sequence": sum(self.b) + 1}
+        index = sum(self.b) % SIZE
+        key = {"source_node": "soak", "sequence": sum(self.b) + 1}
         self.update(index, key | {"delta_costs": {"indices": [index], "values": [1]}})
 
     def assign(self):

@@ -28,7 +28,9 @@ class Process:
     """A server with its own port and working directory, which contains its log."""
 
     def __init__(self, folder, cleanup, command):
-        self.folder, self.cleanup, self.port = folder, cleanup, free_port()
+        self.folder = folder
+        self.cleanup = cleanup
+        self.port = free_port()
         self.command = [*command, "--port", str(self.port)]
         folder.mkdir()
 

@@ -126,7 +126,8 @@ class AcceptedEntries:
 
     def total(self) -> int:
         """Return the number of entries accepted so far."""
-        version, total = get_json(self._url, f"status/{self._session}")["system_version"], 0
+        version = get_json(self._url, f"status/{self._session}")["system_version"]
+        total = 0
         for frame in self._frames:
             if frame["type"] == "costs_accepted":
                 total += frame["costs"] + frame["entries"]

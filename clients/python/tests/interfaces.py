@@ -148,7 +148,8 @@ def read(system: weir.Live) -> Result:
     """Read the solution of a live system. Fail if a session exceeds its work budget before it settles."""
     if not isinstance(system, weir.server.RemoteLive):
         return _capture(lambda: system)
-    session, first = f"sessions/{system._session.name}", None
+    session = f"sessions/{system._session.name}"
+    first = None
     while True:
         status = json.loads(request(session, url=system.server.url))
         if status["settled"] or "unsolvable_reason" in status:
@@ -172,7 +173,8 @@ def _capture(solve: Callable[[], Any]) -> Result:
     accuracy = [message for message in messages if "not unique" not in message]
     result = Result("converged", x, warning=accuracy[0] if accuracy else None, is_unique=accuracy == messages)
     if not isinstance(returned, np.ndarray):
-        result.bound, result.bound_kind = returned.error_bound, returned.error_bound_kind
+        result.bound = returned.error_bound
+        result.bound_kind = returned.error_bound_kind
         result.rounding_limited = returned.rounding_limited
     return result
 

@@ -85,8 +85,10 @@ def test_permissions_are_enforced_and_errors_name_the_required_one(auth_server: 
         with pytest.raises(weir.errors.AuthenticationError) as raised:
             weir.connect(auth_server.url, key)
         assert raised.value.reason == reason
+
     server = weir.connect(auth_server.url, auth_server.key("analyst", "solve,change"))
     assert server.solve(2 * np.eye(2), [2, 4]).x.tolist() == [1, 2]
+
     with server.live(2 * np.eye(2), [2, 4]) as system:
         reader = weir.connect(auth_server.url, auth_server.key("dashboard", "read"))
         dashboard = reader.open(system.session_id)
@@ -97,6 +99,7 @@ def test_permissions_are_enforced_and_errors_name_the_required_one(auth_server: 
         with pytest.raises(weir.errors.PermissionDenied) as raised:
             reader.solve(np.eye(2), [1, 1])
         assert raised.value.required_permission == "solve"
+
         meter = weir.connect(auth_server.url, auth_server.key("meter-7", "change")).open(system.session_id)
         meter.set([0, 1], [4, 8])
         meter.add(1, 2)
@@ -107,9 +110,11 @@ def test_permissions_are_enforced_and_errors_name_the_required_one(auth_server: 
         for needs_size in (slice(None), -1):
             with pytest.raises(weir.errors.PermissionDenied):
                 meter.set(needs_size, 1)
+
         meter.replace(np.eye(3), [1, 2, 3])
         meter.add((2, 2), 1)
         assert dashboard.x == pytest.approx([1, 2, 1.5], rel=1e-7)
+
         with pytest.raises(weir.errors.PermissionDenied):
             meter.delete()
         system.delete()
@@ -142,8 +147,10 @@ def test_live_systems_and_streams_survive_token_rotation(auth_server: AuthServer
         assert system.x[1] == 2
         system.add(0, 2)
         assert system.x[1] == 2
+
         states = system.states()
         seen = [next(states)]
+
         for _ in range(2):
             tokens.rotate()
             # The stream uses the revoked token, so it ends. The client only reconnects on the next read.
@@ -152,6 +159,7 @@ def test_live_systems_and_streams_survive_token_rotation(auth_server: AuthServer
                 system.add(0, 2)
                 assert system.x[1] == 2
             seen += islice(states, 3)
+
         assert system.x == pytest.approx([8, 2], rel=1e-7)
         assert [session["session_id"] for session in auth_server.sessions()] == [system.session_id]
         times = auth_server.state_times(system.session_id, 7)

@@ -27,7 +27,9 @@ def test_many_systems_are_updated_concurrently(async_backend: Any) -> None:
                 steps.assert_solved_by(await system.x())
             await system.add(0, 1.0)
             await system.set((0, 0), 9.0)
-            assert await system.verify() and await system.residual_norm() < 1e-6 and await system.error_bound() < 1e-6
+            assert await system.verify()
+            assert await system.residual_norm() < 1e-6
+            assert await system.error_bound() < 1e-6
             assert len(await system.entries([1, 2])) == 2
             assert (await system.solve(np.ones((36, 2)))).shape == (36, 2)
 

@@ -29,7 +29,8 @@ def test_pandapower_finds_the_same_power_flow(case: str) -> None:
             pandapower.runpp(net, numba=False, lightsim2grid=False)
         return net.res_bus[["vm_pu", "va_degree"]].to_numpy(), spsolve.call_count
 
-    (found, steps), (expected, expected_steps) = power_flow(weir), power_flow(linalg)
+    found, steps = power_flow(weir)
+    expected, expected_steps = power_flow(linalg)
     assert steps == expected_steps > 1
     np.testing.assert_allclose(found, expected, atol=1e-8)
 
@@ -41,7 +42,8 @@ def test_scikit_fem_finds_the_same_temperatures() -> None:
     basis = skfem.Basis(skfem.MeshTri.init_circle(5), skfem.ElementTriP2())
     L, M, load = (form.assemble(basis) for form in (laplace, mass, unit_load))
     # Crank-Nicolson. The boundary condition is a penalty, which makes the matrix badly scaled.
-    implicit, explicit = skfem.penalize(M + 0.005 * L, D=basis.get_dofs()), M - 0.005 * L
+    implicit = skfem.penalize(M + 0.005 * L, D=basis.get_dofs())
+    explicit = M - 0.005 * L
 
     def cool_down(module: Any) -> np.ndarray:
         u = skfem.solve(*skfem.condense(L, load, D=basis.get_dofs()), solver=module.spsolve)
@@ -84,6 +86,7 @@ def test_a_package_passes_the_same_tests_under_the_patch(suite: str, tmp_path: P
         cases = ElementTree.parse(results).iter("testcase")
         return {(case.attrib["classname"], case.attrib["name"]) for case in cases if not len(case)}, report
 
-    (expected, _), (passed, report) = run(), run("-m", "weir", "--report", "--iterative")
+    expected, _ = run()
+    passed, report = run("-m", "weir", "--report", "--iterative")
     assert passed and re.search(r"\d (factorized|ms of the total)", report), report
     assert expected - passed == {case for case in expected if case[1] in KNOWN_FAILURES}

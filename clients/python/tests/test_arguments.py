@@ -11,7 +11,8 @@ import weir
 from helpers import Backend
 from weir import _live
 
-A, b = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]]), np.array([1.0, 2.0, 3.0])
+A = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]])
+b = np.array([1.0, 2.0, 3.0])
 x = np.linalg.solve(A, b)
 
 
@@ -50,7 +51,8 @@ def test_any_stride_and_alignment_is_read_correctly(backend: Backend, layout: An
 @pytest.mark.parametrize("dtype", [float, complex])
 def test_storage_beyond_the_last_entry_is_ignored(backend: Backend, dtype: type) -> None:
     matrix = sparse.csr_array(A, dtype=dtype)
-    matrix.data, matrix.indices = np.r_[matrix.data, np.nan], np.r_[matrix.indices, np.int32(99)]
+    matrix.data = np.r_[matrix.data, np.nan]
+    matrix.indices = np.r_[matrix.indices, np.int32(99)]
     assert_every_call_solves(backend, matrix, b)
 
 
@@ -78,7 +80,8 @@ def test_invalid_indices_are_rejected(backend: Backend, dtype: str) -> None:
 
 
 def test_indices_are_copied_before_they_are_validated(backend: Backend, monkeypatch: pytest.MonkeyPatch) -> None:
-    indices, validate = np.array([0, 1]), _live.as_indices
+    indices = np.array([0, 1])
+    validate = _live.as_indices
 
     def validate_and_interfere(*arguments: Any) -> np.ndarray:
         result = validate(*arguments)

@@ -132,6 +132,7 @@ class LiveModel:
         row = pick(rng, range(self.n))
         col = int(pick(rng, self.original[[row]].indices))
         factor = pick(rng, [0, -1, 2, 0.9, 10 ** rng.uniform(-9, 9)])
+
         match pick(rng, ["cost", "cost", "entry", "entry", "edge", "edge", "fill", "restore", "b", "A", "reset"]):
             case "cost":
                 self.b[row] = factor * self.b[row] + rng.normal() * 10 ** rng.uniform(-12, 3)
@@ -186,12 +187,14 @@ class NetworkModel:
         self.rng = rng
         self.orders = pick(rng, [1, 4, 12, 12])
         self.names = map("item{}".format, count())
+
         n = pick(rng, [6, 6, 40, 40, 40, 40, 150, 150, 150, 700])
         self.injections = {f"node{index}": rng.normal() for index in range(n)}
         self.edges = {"ground": Edge("node0", None, self.random_weight())}
         for source in [*range(1, n), *rng.integers(1, n, n)]:
             target = max(0, source - rng.integers(1, 20))
             self.edges[next(self.names)] = Edge(f"node{source}", f"node{target}", self.random_weight())
+
         self.options = random_options(rng, ["direct", "gmres", "bicgstab", "cg", "cg", "cg"])
         self.system = weir.network(
             [edge.source for edge in self.edges.values()],
@@ -222,6 +225,7 @@ class NetworkModel:
         rng = self.rng
         node = pick(rng, self.injections)
         name = pick(rng, self.edges)
+
         match pick(rng, ["injection", "weight", "weight", "add edge", "add edge", "cut", "add node", "drop", "repair"]):
             case "injection":
                 self.injections[node] = rng.normal() * 10 ** rng.uniform(-6, 3)
@@ -355,6 +359,7 @@ def run_sequence(model_type: Any, seed: int) -> list[Check]:
     model = model_type(rng)
     # A fixed iterative method may fail on any system.
     must_converge = model.options.get("method", "hybrid") in ("hybrid", "direct")
+
     checks = []
     for step in range(STEPS):
         location = f"seed {seed}, step {step}"
@@ -366,6 +371,7 @@ def run_sequence(model_type: Any, seed: int) -> list[Check]:
             readings = []
         except Exception as error:
             raise AssertionError(f"{location}: {error!r}") from error
+
         reference = model.reference()
         if reference is None:
             continue

@@ -81,7 +81,8 @@ def test_a_sequence_with_one_pattern_needs_one_entry() -> None:
 def test_an_update_leaves_no_trace_of_the_old_entries() -> None:
     coupled = sparse.block_diag([A, A], "lil")
     coupled[2_499, 2_500] = coupled[2_500, 2_499] = -0.7
-    coupled, rhs = coupled.tocsr(), np.r_[1e60 * b, b]
+    coupled = coupled.tocsr()
+    rhs = np.r_[1e60 * b, b]
     assert methods(coupled, without_edge(coupled, 2_499), rhs=rhs) == ["factorized", "updated"]
 
 
@@ -96,7 +97,8 @@ def test_a_returned_factorization_never_changes() -> None:
     before = lu.solve(b)
     methods(without_edge(A, 3), 2 * A)
     weir.config.clear_cache()
-    assert weir.config.cache_info().size == 0 and np.array_equal(lu.solve(b), before)
+    assert weir.config.cache_info().size == 0
+    assert np.array_equal(lu.solve(b), before)
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -109,7 +111,8 @@ def test_random_sequences_match_dense_solves(seed: int) -> None:
         current = dense.copy()
         current[rng.integers(120), rng.integers(120)] += rng.integers(2)
         if (condition := np.linalg.cond(current)) < 1e10:
-            lu, expected = weir.splu(sparse.csc_array(current)), np.linalg.solve(current.T, b[:120])
+            lu = weir.splu(sparse.csc_array(current))
+            expected = np.linalg.solve(current.T, b[:120])
             assert abs(lu.solve(b[:120], "T") - expected).max() < 1e-14 * condition * abs(expected).max()
             np.testing.assert_allclose(lu.slogdet(), np.linalg.slogdet(current), atol=1e-10 * condition)
 
@@ -117,7 +120,8 @@ def test_random_sequences_match_dense_solves(seed: int) -> None:
 def test_a_pattern_with_much_less_fill_gets_its_own_analysis() -> None:
     linked = (A + sparse.random_array(A.shape, density=2e-4, rng=0) / 9).tocsr()
     found = methods(linked, *(step * A for step in range(1, 9)))
-    assert found[1] == found[-1] == "refactorized" and found.count("factorized") == 2
+    assert found[1] == found[-1] == "refactorized"
+    assert found.count("factorized") == 2
 
 
 def chain(n: int, heads: np.ndarray, tails: np.ndarray, leak: float = 1e-4) -> Any:
@@ -132,7 +136,8 @@ def test_changing_subsets_of_a_pattern_with_much_fill_stop_using_its_analysis() 
     methods(chain(2_500, *ends))
     subsets = [chain(2_500, *ends[:, rng.integers(1_100, size=10)]) for _ in range(8)]
     found = methods(*subsets)
-    assert found[0] == "refactorized" and "factorized" in found[:5]
+    assert found[0] == "refactorized"
+    assert "factorized" in found[:5]
 
 
 @pytest.mark.filterwarnings("ignore::weir.WeirWarning", "ignore::scipy.sparse.linalg.MatrixRankWarning")
@@ -153,7 +158,8 @@ def test_regular_matrices_are_refactorized_between_singular_ones(spread: int) ->
 
 @pytest.mark.filterwarnings("ignore::weir.WeirWarning")
 def test_entries_of_very_different_sizes_give_backward_stable_solutions() -> None:
-    rng, rhs = np.random.default_rng(0), b[:144]
+    rng = np.random.default_rng(0)
+    rhs = b[:144]
     for _ in range(400):
         matrix = textbook.laplacian(2, "dirichlet", 144).tocsc()
         matrix.data *= 10 ** rng.uniform(-8, 8, matrix.nnz)
@@ -163,25 +169,29 @@ def test_entries_of_very_different_sizes_give_backward_stable_solutions() -> Non
 
 
 def test_a_pipe_network_is_refactorized_with_its_pivots() -> None:
-    rng, n = np.random.default_rng(0), 500
+    rng = np.random.default_rng(0)
+    n = 500
     ends = np.r_[1:n, rng.integers(30, n, 30)]
-    nodes, order = sparse.eye_array(n, format="csr")[:, 1:], rng.permutation(n - 1 + len(ends))
+    nodes = sparse.eye_array(n, format="csr")[:, 1:]
+    order = rng.permutation(n - 1 + len(ends))
     incidence = nodes[ends] - nodes[(ends - rng.integers(1, 30, len(ends))).clip(0)]
     resistances = rng.lognormal(0, 1, len(ends))
     blocks = ([[None, incidence.T], [incidence, sparse.diags_array(k * resistances)]] for k in range(1, 6))
-    found = methods(*(sparse.block_array(it, format="csr")[order] for it in blocks))
+    found = methods(*(sparse.block_array(layout, format="csr")[order] for layout in blocks))
     assert found == ["factorized"] + ["refactorized"] * 4
 
 
 def test_an_iteration_resolves_tiny_entries_and_unrelated_units() -> None:
-    rng, n = np.random.default_rng(0), 6_000
+    rng = np.random.default_rng(0)
+    n = 6_000
     matrix = (30 * sparse.eye_array(n) - sparse.random_array((n, n), density=6 / n, rng=rng)).tocsr()
     assert methods(matrix, rhs=np.eye(1, n)[0]) == ["iterated"]
     assert methods(sparse.block_diag([matrix] * 2, "csr"), rhs=np.repeat([1e15, 1], n)) == ["iterated"]
 
 
 def test_an_iteration_that_falls_short_is_followed_by_a_factorization() -> None:
-    rng, n = np.random.default_rng(0), 2_500
+    rng = np.random.default_rng(0)
+    n = 2_500
     entries = sparse.random_array((n, n), density=6 / n, rng=rng)
     assert methods((entries + entries.T + sparse.eye_array(n)).tocsr()) == ["factorized"]
 

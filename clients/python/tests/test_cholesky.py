@@ -27,17 +27,24 @@ def test_textbook_matrix_is_the_product_of_its_factors(family, ordering):
     n = A.shape[0]
     given = {"auto": None, "natural": np.arange(n), "random": rng.permutation(n)}[ordering]
     arguments = {"ordering": given if ordering == "random" else ordering}
+
     if is_singular(family):
         with pytest.raises(weir.errors.NotPositiveDefinite):
             weir.cholesky(A, **arguments)
         return
+
     factor = weir.cholesky(A, **arguments)
     assert_array_equal(factor.perm, factor.perm if given is None else given)
     permuted = A[factor.perm][:, factor.perm]
     L = factor.L
-    assert L.format == "csc" and L.has_canonical_format and not sparse.triu(L, 1).nnz and (L.diagonal() > 0).all()
+    assert L.format == "csc"
+    assert L.has_canonical_format
+    assert not sparse.triu(L, 1).nnz
+    assert (L.diagonal() > 0).all()
+
     units = np.sqrt(permuted.diagonal())
     assert abs((L @ L.T - permuted).toarray() / np.outer(units, units)).max() < 1e-14
+
     b = rng.standard_normal(n)
     assert backward_error(A, b, factor.solve(b)) < 1e-13
     assert backward_error(L, b, factor.solve(b, system="L")) < 1e-13
@@ -180,7 +187,8 @@ def normal_matrix(dtype, weights):
     rng = np.random.default_rng(0)
     X = sparse.random_array((len(weights), 40), density=0.1, format="csr", dtype=dtype, rng=rng)
     A = X.conj().T @ sparse.diags_array(weights.astype(np.float32)) @ X
-    assert A.dtype == dtype and (A != A.conj().T).nnz
+    assert A.dtype == dtype
+    assert (A != A.conj().T).nnz
     return A
 
 

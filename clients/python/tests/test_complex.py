@@ -22,7 +22,8 @@ def random_system(n: int = N, seed: int = 0) -> tuple[np.ndarray, np.ndarray]:
 @pytest.mark.parametrize("real_part", ["", "A", "b"])
 def test_solve_reports_the_complex_solution_and_its_accuracy(backend: Any, method: str, real_part: str) -> None:
     A, b = random_system()
-    A, b = A.real + 30 * np.eye(N) if real_part == "A" else A, b.real if real_part == "b" else b
+    A = A.real + 30 * np.eye(N) if real_part == "A" else A
+    b = b.real if real_part == "b" else b
     solution = backend.solve(sparse.csc_array(A), b, method=method, tolerance=1e-6)
     assert np.abs(solution.x - np.linalg.solve(A, b)).max() <= solution.error_bound < 1e-4
     assert solution.residual_norm == pytest.approx(np.linalg.norm(b - A @ solution.x), abs=1e-14)
@@ -49,6 +50,7 @@ def test_a_live_system_follows_every_kind_of_update(backend: Any) -> None:
             np.testing.assert_allclose(found_b, b, rtol=1e-15)
 
         check()
+
         for row in range(8):
             system.add(row, 1.0)
             system.add([row, row], [2j, 1 - 1j])
@@ -60,13 +62,16 @@ def test_a_live_system_follows_every_kind_of_update(backend: Any) -> None:
             system.set((row + 3, row), 1 + 2j)
             A[row + 3, row] = 1 + 2j
             check()
+
         b = b.real
         system.update(b=b)
         check()
+
         for n in (N, N + 5):
             A, b = random_system(n, seed=n)
             system.update(sparse.csc_array(A), b)
             check()
+
         A, b = random_system(4)
         system.replace(A, b)
         check()
@@ -74,13 +79,16 @@ def test_a_live_system_follows_every_kind_of_update(backend: Any) -> None:
 
 def test_every_read_of_a_live_system_is_complex(backend: Any) -> None:
     A, b = random_system()
-    expected, B = np.linalg.solve(A, b), random_system(seed=1)[0][:, :3]
+    expected = np.linalg.solve(A, b)
+    B = random_system(seed=1)[0][:, :3]
     with backend.live(A, b, method="gmres", tolerance=1e-6) as system:
         assert np.abs(system.x - expected).max() <= system.error_bound < 1e-4
-        assert not system.x.flags.writeable and system.verify([0, N - 1])
+        assert not system.x.flags.writeable
+        assert system.verify([0, N - 1])
         entries = system.entries([7, 2], absolute_accuracy=1e-4)
         assert (np.abs(entries.values - expected[[7, 2]]) <= entries.error_bounds).all()
-        assert entries.error_bounds.max() <= 1e-4 and len(entries.error_bound_kinds) == len(entries.methods) == 2
+        assert entries.error_bounds.max() <= 1e-4
+        assert len(entries.error_bound_kinds) == len(entries.methods) == 2
         state = next(state for state in system.states([5, 1]) if state.converged)
         np.testing.assert_allclose(state.x, expected[[5, 1]], atol=1e-5)
         np.testing.assert_allclose(system.solve(B), np.linalg.solve(A, B), atol=1e-14)
@@ -90,7 +98,8 @@ def test_every_read_of_a_live_system_is_complex(backend: Any) -> None:
 def test_an_unsolvable_system_reports_a_complex_approximation(backend: Any) -> None:
     with pytest.raises(weir.errors.SolveError, match="real and imaginary parts") as raised:
         backend.solve([[2j, 0], [0, 0]], [4, 1])
-    assert raised.value.x.shape == (2,) and raised.value.x[0] == pytest.approx(-2j)
+    assert raised.value.x.shape == (2,)
+    assert raised.value.x[0] == pytest.approx(-2j)
 
 
 def test_a_rejected_update_changes_nothing(backend: Any) -> None:

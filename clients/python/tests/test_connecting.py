@@ -30,13 +30,18 @@ class Proxy(http.server.BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         self.seen.append(self.headers["authorization"])
         body = self.rfile.read(int(self.headers["content-length"] or 0))
+
         if self.headers["authorization"] != "Bearer valid-key":
-            content, status, content_type = b"rejected by the proxy", 401, "text/plain"
+            content = b"rejected by the proxy"
+            status = 401
+            content_type = "text/plain"
         else:
             path = self.path.removeprefix("/weir/api/v1/")
             body_args = ([body], self.headers["content-type"]) if body else ([], "")
             content, response = self.target.retry(lambda: self.forward(path, *body_args))
-            status, content_type = response.status, response.headers.get("content-type", "")
+            status = response.status
+            content_type = response.headers.get("content-type", "")
+
         self.send_response(status)
         for name, value in (response.headers if status != 401 else {}).items():
             if name.startswith("weir-"):
@@ -86,7 +91,8 @@ def test_only_the_methods_of_a_server_send_requests_to_it(server: weir.server.Se
     with proxied(server) as (url, seen):
         remote = weir.connect(url, "valid-key")
         assert remote.url == url.rstrip("/")
-        assert weir.solve(np.eye(2), [1, 2]).x.tolist() == [1, 2] and len(seen) == 1
+        assert weir.solve(np.eye(2), [1, 2]).x.tolist() == [1, 2]
+        assert len(seen) == 1
         with pytest.raises(TypeError, match=r"weir.connect"):
             weir.live(np.eye(2), [1, 2], name="grid")
         check_solve_and_live(remote)

@@ -44,6 +44,7 @@ class Tally:
         if result.outcome != "converged" or result.is_unique == singular:
             self.violations.append(f"{case}: {result.outcome}, unique: {result.is_unique}, {result.detail[:200]}")
             return
+
         size = np.abs(exact).max()
         difference = result.x - exact
         error = np.abs(difference - (difference.mean() if singular else 0)).max()
@@ -53,6 +54,7 @@ class Tally:
             self.violations.append(f"{case}: error {error:.2g}, {result.bound_kind} bound {result.bound:.2g}")
         if error > 1e-2 * size and not result.warning:
             self.violations.append(f"{case}: relative error {error / size:.2g} without a warning")
+
         if error < 1e-8 * size:
             self.accurate += 1
             if result.warning:
@@ -79,16 +81,20 @@ def updates(
 ) -> Iterator[tuple[str, sparse.csr_array, np.ndarray]]:
     """Yield a sequence of updated systems, changing one load, one load by a tiny amount, all loads, and one edge."""
     for name, size in (("load", 2.0**-3), ("tiny load", 2.0**-30)):
-        b, (source, sink) = b.copy(), rng.choice(len(b), 2, replace=False)
+        b = b.copy()
+        source, sink = rng.choice(len(b), 2, replace=False)
         b[source] += size
         b[sink] -= size * singular
         yield name, A, b
+
     b = b + rng.standard_normal(len(b))
     b = balanced(b) if singular else b
     yield "all loads", A, b
+
     edges = sparse.triu(A, 1).tocoo()
     edge = rng.integers(edges.nnz)
-    i, j = edges.row[edge], edges.col[edge]
+    i = edges.row[edge]
+    j = edges.col[edge]
     weight = min(abs(A[i, j]), abs(A[j, i])) / 2
     change = sparse.csr_array(([weight, weight, -weight, -weight], ([i, j, i, j], [i, j, j, i])), A.shape)
     # Strengthening an edge keeps an M-matrix nonsingular only if it is scaled symmetrically.
@@ -101,15 +107,18 @@ def run(
     tally: Tally, family: str, size: int, tolerances: Iterable[float], method: str = "hybrid", sides: tuple = SIDES
 ) -> None:
     rng = np.random.default_rng(zlib.crc32(f"{family} {size}".encode()))
-    A, singular = FAMILIES[family](size, rng), textbook.is_singular(family)
+    A = FAMILIES[family](size, rng)
+    singular = textbook.is_singular(family)
     b = rng.random(A.shape[0]) if rng.random() < 0.5 else rng.standard_normal(A.shape[0])
     b = balanced(b) if singular else b
+
     oracle = Oracle(A, singular)
     exact = oracle.solve(b)
     changed = [
         (name, matrix, rhs, (oracle if matrix is A else Oracle(matrix, singular)).solve(rhs))
         for name, matrix, rhs in updates(A, b, singular, rng)
     ]
+
     if method == "hybrid" and "in-process" in sides and not singular:  # The drop-ins diagnose no null space.
         for name, solve in interfaces.DROP_INS.items():
             result = solve(A, b)
@@ -120,8 +129,10 @@ def run(
             # A drop-in reports no bound. Unless it warns, extended precision must give it twelve digits.
             result.bound = np.inf if result.warning else 1e-12 * np.abs(exact).max()
             tally.check(f"{family} {size} {name}, extra", result, exact, singular)
+
     for tolerance, side in itertools.product(tolerances, sides):
-        case, options = f"{family} {size} {method} {tolerance:g}", {"tolerance": tolerance, "method": method}
+        case = f"{family} {size} {method} {tolerance:g}"
+        options = {"tolerance": tolerance, "method": method}
         for name in ("python",) if side == "in-process" else ("cli", "http", "remote python"):
             tally.check(f"{case} {name}", interfaces.WITH_OPTIONS[name](A, b, **options), exact, singular)
         with (weir if side == "in-process" else interfaces.server()).live(A, b, **options) as system:
@@ -162,7 +173,8 @@ def test_solution_with_an_entry_that_underflows_is_returned() -> None:
 @pytest.mark.parametrize("method", ["hybrid", "cg"])
 @pytest.mark.parametrize("scale", [1e-305, 1e-315])
 def test_bound_covers_the_error_of_a_solution_near_underflow(method: str, scale: float) -> None:
-    A, b = sparse.diags([-1.0, 3.0, -1.0], [-1, 0, 1], shape=(2_000, 2_000), format="csc"), np.ones(2_000)
+    A = sparse.diags([-1.0, 3.0, -1.0], [-1, 0, 1], shape=(2_000, 2_000), format="csc")
+    b = np.ones(2_000)
     with weir.live(A, b, method=method) as system:
         assert system.x.all()
         system.update(b=scale * b)
@@ -197,13 +209,17 @@ def conservation_errors(
     backend: Backend, A: sparse.csr_array, start: np.ndarray, increment: float, **options: object
 ) -> tuple[float, float]:
     """Run 1,000 implicit steps with a point source. Return the relative error in the heat gained, for weir and splu."""
-    steps, source = 1_000, np.zeros(len(start))
+    steps = 1_000
+    source = np.zeros(len(start))
     source[len(start) // 2] = increment * start.mean()
-    lu, x, reference = linalg.splu(A.tocsc()), start, start
+    lu = linalg.splu(A.tocsc())
+    x = start
+    reference = start
     with backend.live(A, start + source, **options) as system, warnings.catch_warnings():
         warnings.simplefilter("error")
         for _ in range(steps):
-            x, reference = system.x, lu.solve(reference + source)
+            x = system.x
+            reference = lu.solve(reference + source)
             system.update(b=x + source)
     weir_error, splu_error = (abs((final - start).sum() / (steps * source.sum()) - 1) for final in (x, reference))
     return weir_error, splu_error

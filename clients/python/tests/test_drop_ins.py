@@ -17,31 +17,36 @@ from scipy.sparse.linalg._dsolve.tests import test_linsolve
 import textbook
 import weir
 
-A, b = sparse.csc_array([[4.0, 1], [2, 3]]), np.array([1.0, 2])
+A = sparse.csc_array([[4.0, 1], [2, 3]])
+b = np.array([1.0, 2])
 EMPTY = sparse.csc_array((0, 0))
 CALLS = {
-    "complex A": lambda m: m.spsolve(A * (1 + 1j), b),
-    "complex b": lambda m: m.spsolve(A, b * 1j),
-    "transposed": lambda m: m.factorized(A)(b, "T"),
-    "splu": lambda m: m.splu(A).solve(b),
-    "no unknowns": lambda m: m.spsolve(EMPTY, np.zeros(0)),
-    "no complex unknowns": lambda m: m.spsolve(EMPTY * 1j, np.zeros((0, 2))),
-    "no right-hand sides": lambda m: m.splu(A).solve(np.zeros((2, 0))),
-    "a penalty of 1e30": lambda m: m.factorized(sparse.csc_array([[1e30, -1], [-1, 2]]))(np.array([3e30, 0])),
-    "entries of 1e200": lambda m: m.spsolve(A * 1e200, b * 1e200),
-    "entries of 1e-200": lambda m: m.spsolve(A * 1e-200, b * 1e-200),
-    "zero b": lambda m: m.spsolve(A, 0 * b),
-    "zero diagonal": lambda m: m.splu(sparse.csc_array([[0, 2j], [3, 0]])).solve(b + 0j, "H"),
-    "one column": lambda m: m.spsolve(A, b[:, None]),
-    "one sparse column": lambda m: m.spsolve(A, sparse.csc_array(b[:, None])),
-    "one column of splu": lambda m: m.splu(A).solve(b[:, None]),
-    "lowercase trans": lambda m: [m.splu(A * (1 + 1j)).solve(b + 0j, trans) for trans in "nth"],
-    "float32 and int16": lambda m: m.spsolve(sparse.eye_array(2, dtype="f", format="csc"), b.astype(np.int16)),
-    "bool and float32": lambda m: m.spsolve(sparse.eye_array(2, dtype=bool, format="csc"), b.astype("f")),
-    "float32 and int32": lambda m: m.spsolve(sparse.eye_array(2, dtype="f", format="csc"), b.astype(np.int32)),
-    "integers": lambda m: m.spsolve(A.astype(int), [1, 2]),
-    "spsolve's keywords": lambda m: m.spsolve(A=A, b=b, permc_spec="NATURAL", use_umfpack=False),
-    "splu's keywords": lambda m: m.splu(
+    "complex A": lambda module: module.spsolve(A * (1 + 1j), b),
+    "complex b": lambda module: module.spsolve(A, b * 1j),
+    "transposed": lambda module: module.factorized(A)(b, "T"),
+    "splu": lambda module: module.splu(A).solve(b),
+    "no unknowns": lambda module: module.spsolve(EMPTY, np.zeros(0)),
+    "no complex unknowns": lambda module: module.spsolve(EMPTY * 1j, np.zeros((0, 2))),
+    "no right-hand sides": lambda module: module.splu(A).solve(np.zeros((2, 0))),
+    "a penalty of 1e30": lambda module: module.factorized(sparse.csc_array([[1e30, -1], [-1, 2]]))(np.array([3e30, 0])),
+    "entries of 1e200": lambda module: module.spsolve(A * 1e200, b * 1e200),
+    "entries of 1e-200": lambda module: module.spsolve(A * 1e-200, b * 1e-200),
+    "zero b": lambda module: module.spsolve(A, 0 * b),
+    "zero diagonal": lambda module: module.splu(sparse.csc_array([[0, 2j], [3, 0]])).solve(b + 0j, "H"),
+    "one column": lambda module: module.spsolve(A, b[:, None]),
+    "one sparse column": lambda module: module.spsolve(A, sparse.csc_array(b[:, None])),
+    "one column of splu": lambda module: module.splu(A).solve(b[:, None]),
+    "lowercase trans": lambda module: [module.splu(A * (1 + 1j)).solve(b + 0j, trans) for trans in "nth"],
+    "float32 and int16": lambda module: module.spsolve(
+        sparse.eye_array(2, dtype="f", format="csc"), b.astype(np.int16)
+    ),
+    "bool and float32": lambda module: module.spsolve(sparse.eye_array(2, dtype=bool, format="csc"), b.astype("f")),
+    "float32 and int32": lambda module: module.spsolve(
+        sparse.eye_array(2, dtype="f", format="csc"), b.astype(np.int32)
+    ),
+    "integers": lambda module: module.spsolve(A.astype(int), [1, 2]),
+    "spsolve's keywords": lambda module: module.spsolve(A=A, b=b, permc_spec="NATURAL", use_umfpack=False),
+    "splu's keywords": lambda module: module.splu(
         A=A, permc_spec="COLAMD", diag_pivot_thresh=0.1, relax=1, panel_size=1, options={"Equil": False}
     ).solve(rhs=b, trans="T"),
 }
@@ -70,7 +75,8 @@ def random_matrix(rng: np.random.Generator, n: int, dtype: str) -> Any:
 def test_every_type_shape_and_orientation_matches_a_dense_solve(matrix_type: str, b_type: str) -> None:
     rng = np.random.default_rng(0)
     matrix = random_matrix(rng, 40, matrix_type)
-    dense, lu = matrix.toarray().astype(complex), weir.splu(matrix)
+    dense = matrix.toarray().astype(complex)
+    lu = weir.splu(matrix)
     dtype = np.promote_types(matrix_type, b_type)
     assert lu.shape == (40, 40)
     for trans, oriented in {"N": dense, "T": dense.T, "H": dense.T.conj()}.items():
@@ -86,7 +92,8 @@ def test_every_type_shape_and_orientation_matches_a_dense_solve(matrix_type: str
 def test_a_sparse_b_gives_a_sparse_x_of_the_class_of_the_matrix(container: Any, dtype: str) -> None:
     matrix = container(random_matrix(np.random.default_rng(0), 150, dtype))
     identity = sparse.eye_array(150, dtype=dtype, format="csc")
-    x, expected = weir.spsolve(matrix, identity), linalg.spsolve(matrix, identity)
+    x = weir.spsolve(matrix, identity)
+    expected = linalg.spsolve(matrix, identity)
     assert (type(x), x.dtype) == (type(expected), expected.dtype)
     np.testing.assert_allclose(x.toarray(), expected.toarray(), atol=20 * np.finfo(dtype).eps)
 
@@ -101,9 +108,10 @@ def test_a_singular_matrix_is_caught_like_scipys(entries: Any, scale: complex) -
                 factorize(singular)
         with pytest.warns(linalg.MatrixRankWarning) as caught:
             assert np.isnan(module.spsolve(singular, singular @ np.ones(2))).all()
-        assert [(it.category, it.filename) for it in caught] == [(linalg.MatrixRankWarning, __file__)]
+        assert [(warning.category, warning.filename) for warning in caught] == [(linalg.MatrixRankWarning, __file__)]
     copy = pickle.loads(pickle.dumps(raised.value))
-    assert isinstance(copy, weir.SingularMatrix) and isinstance(copy, weir.errors.SolveError)
+    assert isinstance(copy, weir.SingularMatrix)
+    assert isinstance(copy, weir.errors.SolveError)
     assert copy.reason == "singular"
 
 
@@ -124,11 +132,13 @@ def test_a_nearly_singular_matrix_has_backward_stable_solutions_and_one_warning(
 @pytest.mark.parametrize("layout", ["csc", "csr"])
 @pytest.mark.parametrize("special", [0, np.nan, np.inf])
 def test_singular_and_non_finite_systems_have_nan_where_scipys_have(special: float, layout: str) -> None:
-    rng, finite = np.random.default_rng(0), set()
+    rng = np.random.default_rng(0)
+    finite = set()
     for _ in range(400):
         system = rng.integers(-2, 3, (5, 6)) * (rng.random((5, 6)) < 0.3) + np.eye(5, 6)
         system[rng.integers(5), rng.integers(6)] = special
-        matrix, rhs = sparse.coo_array(system[:, :5]).asformat(layout), system[:, 5]
+        matrix = sparse.coo_array(system[:, :5]).asformat(layout)
+        rhs = system[:, 5]
         try:
             expected = linalg.spsolve(matrix, rhs)
         except RuntimeError:
@@ -141,10 +151,13 @@ def test_singular_and_non_finite_systems_have_nan_where_scipys_have(special: flo
 @pytest.mark.parametrize("dtype", "fdD")
 def test_the_factors_reproduce_the_matrix_as_it_was(dtype: str) -> None:
     matrix = random_matrix(np.random.default_rng(0), 30, dtype)
-    lu, natural, dense = weir.splu(matrix), weir.splu(matrix, "NATURAL"), matrix.toarray()
+    lu = weir.splu(matrix)
+    natural = weir.splu(matrix, "NATURAL")
+    dense = matrix.toarray()
     matrix.data[:] = 0
     np.testing.assert_allclose((lu.L @ lu.U).toarray()[lu.perm_r][:, lu.perm_c], dense, atol=1e-5, strict=True)
-    assert lu.nnz >= matrix.nnz and list(natural.perm_c) == list(range(30))
+    assert lu.nnz >= matrix.nnz
+    assert list(natural.perm_c) == list(range(30))
 
 
 INVALID_CALLS = {
@@ -193,7 +206,8 @@ def test_only_extra_refinement_makes_an_ill_conditioned_solution_exact(unit: com
     )
     assert abs(np.array(extra) - exact).max() < 1e-14
     x = weir.spsolve(matrix, rhs)
-    assert abs(x - exact).max() > 1e-12 and textbook.backward_error(matrix, rhs, x) < 1e-14
+    assert abs(x - exact).max() > 1e-12
+    assert textbook.backward_error(matrix, rhs, x) < 1e-14
 
 
 def test_the_check_is_skipped_only_on_request() -> None:
@@ -251,7 +265,9 @@ def test_a_factorization_that_does_not_fit_warns_and_iterates() -> None:
 def test_eight_threads_share_one_factorization() -> None:
     matrix = (textbook.heat_step(2, 1.0, 2_500) + sparse.eye_array(2_500, k=1) / 4).tocsc()
     blocks = np.random.default_rng(0).random((8, 20, 2_500, 3))
-    lu, oracle, barrier = weir.splu(matrix), linalg.splu(matrix), threading.Barrier(8)
+    lu = weir.splu(matrix)
+    oracle = linalg.splu(matrix)
+    barrier = threading.Barrier(8)
 
     def solve_all(own_blocks: np.ndarray) -> list[np.ndarray]:
         barrier.wait()

@@ -47,7 +47,8 @@ class Nginx:
     def __init__(self, folder: Path, servers: list[SharedServer]) -> None:
         with socket.create_server(("127.0.0.1", 0)) as free:
             self._port = free.getsockname()[1]
-        self._folder, self.url = folder, f"https://localhost:{self._port}"
+        self._folder = folder
+        self.url = f"https://localhost:{self._port}"
         request = (
             "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out certificate.pem"
         )
@@ -76,13 +77,15 @@ class Cluster:
     """Two servers behind nginx. Each has its own Redis user, so that it can be cut off alone."""
 
     def __init__(self, redis: str, folder: Path, cleanup: ExitStack) -> None:
-        self._redis, self._users = redis, {}
+        self._redis = redis
+        self._users = {}
         self.servers: dict[str, SharedServer] = {}
         for user in ("first", "second"):
             self._command(f"ACL SETUSER {user} on >secret ~* &* +@all")
             server = SharedServer(redis.replace("//", f"//{user}:secret@"), "--lease", "300ms", "--durability", "sync")
             cleanup.callback(server.stop)
-            self.servers[server.url], self._users[server.url] = server, user
+            self.servers[server.url] = server
+            self._users[server.url] = user
         wait_until(lambda: all(len(get_json(url, "swarm")["nodes"]) == 2 for url in self.servers))
         self.nginx = Nginx(folder, list(self.servers.values()))
         cleanup.callback(self.nginx.stop)
@@ -177,11 +180,13 @@ def test_updates_of_b_and_A_stay_in_order_over_repeated_crashes(
         # The restarted server receives this update before the lost ones are replayed.
         system.set(0, 3)
         np.testing.assert_allclose(system.x, [3, 2, 3])
+
         system.add((1, 1), 1)
         crash()
         # This adds to an entry whose last update was lost.
         system.add((1, 1), 2)
         np.testing.assert_allclose(system.x, [3, 0.5, 3])
+
         system.add((1, 1), 4)
         crash()
         system.set((1, 1), 1)
@@ -231,7 +236,8 @@ def test_loss_beyond_the_log_is_reported_once(
         crash()
         with pytest.raises(weir.errors.UpdateLost):
             system.add(1, 1)
-        assert system.x[0] < 4 and system.x[1] == pytest.approx(1)
+        assert system.x[0] < 4
+        assert system.x[1] == pytest.approx(1)
 
 
 def test_states_stay_exact_when_the_owner_dies(cluster: Cluster) -> None:
@@ -251,7 +257,8 @@ def test_states_stay_exact_when_the_owner_dies(cluster: Cluster) -> None:
 def test_reads_skip_an_owner_that_is_cut_off_from_redis(cluster: Cluster) -> None:
     client = cluster.connect()
     with client.live(np.eye(2), [1, 1]) as system:
-        owner, session = cluster.owner(system), system.session_id
+        owner = cluster.owner(system)
+        session = system.session_id
         other = cluster.depose(owner, session)
         weir.server.Server(other).open(session).set(0, 5)
         # Round robin sends one of two consecutive requests to the deposed owner.
@@ -300,14 +307,20 @@ def test_redirects_are_not_followed(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize("count", [600, pytest.param(10_000, marks=pytest.mark.system)])
 def test_structural_updates_match_a_solve_from_scratch_through_a_failover(cluster: Cluster, count: int) -> None:
-    rng, graph, b = random.Random(1), nx.empty_graph(["n0"]), {"n0": 0.0}
+    rng = random.Random(1)
+    graph = nx.empty_graph(["n0"])
+    b = {"n0": 0.0}
     grid = cluster.connect().network(["n0"], [None], 1, [0], labels=["n0"], name="graph")
-    states, session = grid.states(), grid._session
+    states = grid.states()
+    session = grid._session
+
     for step in range(count):
-        node, neighbor = f"n{rng.randrange(10 + 25 * step // count)}", rng.choice(list(graph))
+        node = f"n{rng.randrange(10 + 25 * step // count)}"
+        neighbor = rng.choice(list(graph))
         if node not in graph:
             graph.add_edge(node, neighbor)
-            b[node], edges = 0.0, {"from": [node, node], "to": [None, neighbor], "weight": [1, 1]}
+            b[node] = 0.0
+            edges = {"from": [node, node], "to": [None, neighbor], "weight": [1, 1]}
             session.edit_network({"add_nodes": [node], "add_edges": edges})
         elif node == neighbor or step % 4 == 0:
             b[node] += 1
@@ -317,13 +330,18 @@ def test_structural_updates_match_a_solve_from_scratch_through_a_failover(cluste
             ends = (node,) if change == "remove_node" else (node, neighbor)
             getattr(graph, change)(*ends)
             getattr(grid, change)(*([ends] if change == "remove_edge" else ends))
+
         version = session._version
         if step == count // 2:
             cluster.servers[cluster.owner(grid)].stop()
             version = grid.version
+
         adjacency = nx.to_numpy_array(graph)
         expected = np.linalg.solve(np.diag(1 + adjacency.sum(0)) - adjacency, [b[node] for node in graph])
         state = next(state for state in states if state.converged and state.version >= version)
         found = {label: value for label, value in zip(state.labels, state.x, strict=True) if label}
-        assert found.keys() == set(graph) and np.abs([found[node] for node in graph] - expected).max() < 1e-6
-    assert version > 10**10 and len(grid) < 40
+        assert found.keys() == set(graph)
+        assert np.abs([found[node] for node in graph] - expected).max() < 1e-6
+
+    assert version > 10**10
+    assert len(grid) < 40

@@ -16,11 +16,14 @@ from weir._npy import NPZ
 
 
 def test_changed_graph_has_the_potentials_of_its_laplacian(backend: Backend) -> None:
-    rng, graph = random.Random(1), nx.star_graph(["ground", *"abc"])
+    rng = random.Random(1)
+    graph = nx.star_graph(["ground", *"abc"])
     grid = weir.from_networkx(graph, ground="ground", server=None if backend is weir else backend)
     grid.set(list("abc"), 1)
+
     for step in range(100):
-        node, (old, neighbor) = f"n{step}", rng.sample(list(graph)[1:], 2)
+        node = f"n{step}"
+        old, neighbor = rng.sample(list(graph)[1:], 2)
         graph.add_edges_from([(node, "ground"), (node, neighbor)], weight=2)
         grid.add_node(node, 1)
         grid.add_edge(node, ["ground", neighbor, old], 2)
@@ -28,21 +31,28 @@ def test_changed_graph_has_the_potentials_of_its_laplacian(backend: Backend) -> 
         if step % 2:
             graph.remove_node(old)
             grid.remove_node(old)
+
         expected = np.linalg.solve(nx.laplacian_matrix(graph).toarray()[1:, 1:], np.ones(len(graph) - 1))
         assert_allclose(grid.entries(list(graph)[1:], accuracy=1e-7), expected, 1e-6)
+
     copy = pickle.loads(pickle.dumps(grid)) if backend is weir else backend.open(grid.session_id)
-    assert copy.labels == grid.labels and len(grid.what_if("each_edge")) == graph.number_of_edges()
+    assert copy.labels == grid.labels
+    assert len(grid.what_if("each_edge")) == graph.number_of_edges()
     assert_allclose(copy.x, grid.x, atol=1e-7)
 
 
 def test_subscribers_follow_names_and_not_positions() -> None:
     grid = weir.network(["a", "b"], [None, None], 1, [2, 1], labels=["a", "b"], limit=1.5)
-    states, watch = grid.states("a"), grid.watch()
-    assert next(states).x[0] == pytest.approx(2) and list(next(watch)) == ["0"]
+    states = grid.states("a")
+    watch = grid.watch()
+    assert next(states).x[0] == pytest.approx(2)
+    assert list(next(watch)) == ["0"]
     grid.remove_node("a")
     grid.add_node("c", 5)
     grid.add_edge("c", None, name="new", limit=1.5)
-    assert grid.labels == ("c", "b") and np.isnan(next(states).x[0]) and list(next(watch)) == ["new", "0"]
+    assert grid.labels == ("c", "b")
+    assert np.isnan(next(states).x[0])
+    assert list(next(watch)) == ["new", "0"]
 
 
 def test_rejected_structural_update_changes_nothing(backend: Backend) -> None:
@@ -78,7 +88,8 @@ def test_edge_between_grounded_nodes_has_no_flow(backend: Backend) -> None:
 
 
 def test_series_is_aligned_by_its_index(backend: Backend) -> None:
-    b, labels = pd.Series({"y": 2.0, "x": 1.0}), ["x", "y"]
+    b = pd.Series({"y": 2.0, "x": 1.0})
+    labels = ["x", "y"]
     for system in backend.live(np.eye(2), b, labels=labels), backend.network(labels, [None] * 2, 1, b, labels=labels):
         assert_allclose([system.x, system.solve(b)], [[1, 2]] * 2)
         system.update(b=2 * b)
@@ -97,7 +108,8 @@ def test_suggestion_never_has_another_number() -> None:
 
 
 def test_ambiguous_pandas_index_is_rejected() -> None:
-    system, values = weir.live(np.eye(2), [0, 0], labels=["0", "1"]), pd.Series({"1": 5.0, "0": 2.0})
+    system = weir.live(np.eye(2), [0, 0], labels=["0", "1"])
+    values = pd.Series({"1": 5.0, "0": 2.0})
     assert_allclose(system.solve(values.to_frame()), [[2], [5]])
     for call in (
         lambda: system.set(["1", "0"], pd.Series([10, 20])),
@@ -109,7 +121,8 @@ def test_ambiguous_pandas_index_is_rejected() -> None:
 
 
 def test_pair_of_tuple_nodes_names_an_edge_everywhere() -> None:
-    grid, pair = weir.from_networkx(nx.grid_2d_graph(2, 2), ground=(0, 0)), ((0, 1), (1, 0))
+    grid = weir.from_networkx(nx.grid_2d_graph(2, 2), ground=(0, 0))
+    pair = ((0, 1), (1, 0))
     grid.add_edge(*pair, pd.Series({pair: 3}))
     found = grid.outputs[:][pair], grid.what_if("each_edge")[pair], next(grid.watch(pair))[pair]
     assert [grid.read_edges()[item.name].weight for item in found] == [3] * 3
@@ -118,25 +131,32 @@ def test_pair_of_tuple_nodes_names_an_edge_everywhere() -> None:
 def test_pair_names_an_edge_whatever_its_name(backend: Backend) -> None:
     grid = backend.network(["a", "b"], ["b", "c"], 1, [0, 2, 0], ground={"a": 1, "c": 1}, labels=list("abc"))
     grid.set_edge(("b", "a"), weight=3)
-    assert grid.outputs["a", "b"].value == pytest.approx(-1.5) and grid.x == pytest.approx([1, 1.5, 1])
-    assert (grid.version, list(grid.b)) == (1, [0, 2, 0]) and grid.method != "hybrid"
+    assert grid.outputs["a", "b"].value == pytest.approx(-1.5)
+    assert grid.x == pytest.approx([1, 1.5, 1])
+    assert (grid.version, list(grid.b)) == (1, [0, 2, 0])
+    assert grid.method != "hybrid"
     with pytest.raises(weir.errors.UnknownName):
         grid.outputs["b", "a"]
 
 
 def test_label_keeps_its_meaning_when_another_client_moves_it(server: weir.server.Server) -> None:
     system = server.live(np.eye(2), [1, 2], labels=["7", "a,b"])
-    other, states = server.open(system.session_id), system.states(["7"])
+    other = server.open(system.session_id)
+    states = system.states(["7"])
     assert system.entries("7")[0] == pytest.approx(1) == next(state for state in states if state.converged).x[0]
+
     other.remove_node("7")
     assert np.isnan(next(state for state in states if state.version == 1).x[0])
+
     other.add_node(["new", "7"], [3, 4])
     other.set((["new", "7"], ["new", "7"]), 1)
     system.add("7", 1)
     assert next(state for state in states if state.converged and state.version == 4).x[0] == pytest.approx(5)
+
     system.report("meter", "a,b", 6)
     with pytest.raises(weir.errors.InvalidSystem):
         other.remove_node("a,b")
+
     archive = io.BytesIO()
     np.savez(archive, delta_indices=["new"], delta_values=[0.5])
     server.request("POST", f"sessions/{system.session_id}/costs", [archive.getvalue()], NPZ).read()
@@ -146,9 +166,12 @@ def test_label_keeps_its_meaning_when_another_client_moves_it(server: weir.serve
 def test_downloaded_system_with_vacancies_can_be_uploaded(server: weir.server.Server) -> None:
     grid = weir.from_networkx(nx.cycle_graph("abcd"), ground="a", server=server, shift=0.5)
     grid.remove_node("c")
-    target, expected = f"sessions/{grid.session_id}/system", grid.x
+    target = f"sessions/{grid.session_id}/system"
+    expected = grid.x
     server.request_json("PUT", target, server.request_json("GET", target))
-    assert grid.labels == ("a", "b", "", "d") and grid.x == pytest.approx(expected) and expected.any()
+    assert grid.labels == ("a", "b", "", "d")
+    assert grid.x == pytest.approx(expected)
+    assert expected.any()
     for method, resource in (("PUT", target), ("POST", "sessions")):
         with pytest.raises(weir.errors.InvalidSystem):
             server.request_json(method, resource, {"matrix": [[2]], "vector": [1], "labels": [""]})
@@ -164,7 +187,8 @@ def test_growth_beyond_the_memory_limit_is_rejected(
         for step in range(30):
             system.add_node(labels := [f"{step}.{index}" for index in range(10_000)])
             system.set((labels, labels), 1)
-    assert step > 1 and system.x[0] == pytest.approx(1)
+    assert step > 1
+    assert system.x[0] == pytest.approx(1)
 
 
 def test_isolated_node_is_diagnosed_by_its_label(backend: Backend) -> None:

@@ -217,7 +217,9 @@ def assert_same(found: Outcome, expected: Outcome, tolerance: float, context: st
         assert found.value.format == expected.value.format, context
         assert_array_equal(found.value.indptr, expected.value.indptr, context)
         assert_array_equal(found.value.indices, expected.value.indices, context)
-    own, reference = (np.asarray(it.data if sparse.issparse(it) else it) for it in (found.value, expected.value))
+    own, reference = (
+        np.asarray(value.data if sparse.issparse(value) else value) for value in (found.value, expected.value)
+    )
     assert (own.dtype, own.shape) == (reference.dtype, reference.shape), context
     if reference.dtype.kind == "i":
         assert_array_equal(own, reference, context)

@@ -166,7 +166,9 @@ def test_local_change_and_one_entry_allocate_no_array_of_the_size_of_the_system(
         after = system.entries(7, accuracy=1e-6)
         _, peak = tracemalloc.get_traced_memory()
         tracemalloc.stop()
-    assert after.values[0] - before > 0.9 and after.methods == ("read",) and peak < 20_000
+    assert after.values[0] - before > 0.9
+    assert after.methods == ("read",)
+    assert peak < 20_000
 
 
 def test_solving_starts_no_process_and_opens_no_socket() -> None:

@@ -110,7 +110,8 @@ def check_pattern(factor, pattern, is_selected, inverse, tolerance=1e-12):
     """Check that `pattern` selects exactly the entries `is_selected` of the dense `inverse`."""
     for transposed in False, True:
         Z = factor.selected_inverse(pattern, transposed_pattern=transposed)
-        assert Z.has_canonical_format and Z.dtype == inverse.dtype
+        assert Z.has_canonical_format
+        assert Z.dtype == inverse.dtype
         Z = Z.tocoo()
         is_stored = np.zeros(Z.shape, bool)
         is_stored[Z.coords] = True

@@ -14,11 +14,13 @@ import weir
 from helpers import AcceptedEntries, Backend, ChangingGrid, get_json, only_session, wait_until
 from sweep import sample_or_full
 
-A, b = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]]), np.array([1.0, 2.0, 3.0])
+A = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]])
+b = np.array([1.0, 2.0, 3.0])
 
 
 def test_update_counts_and_sends_only_changed_entries_and_solves_every_step(backend: Backend) -> None:
-    steps, total_changed = ChangingGrid(seed=1), 0
+    steps = ChangingGrid(seed=1)
+    total_changed = 0
     with backend.live(sparse.csr_array(steps.A), steps.b) as system:
         accepted = None if backend is weir else AcceptedEntries(backend.url)
         for number in range(500):
@@ -31,61 +33,78 @@ def test_update_counts_and_sends_only_changed_entries_and_solves_every_step(back
 
 
 def test_add_and_set_support_numpy_indexing(backend: Backend) -> None:
-    A_, b_ = A.copy(), b.copy()
+    A_ = A.copy()
+    b_ = b.copy()
     with backend.live(A, b) as system:
 
         def check() -> None:
             np.testing.assert_allclose(system.x, np.linalg.solve(A_, b_), atol=1e-7)
 
         check()
+
         system.add(0, +0.5)
         b_[0] += 0.5
         check()
+
         system.add(np.int8(-1), np.float32(2))
         b_[-1] += 2
         check()
+
         system.add([0, 1, 0], [1, 2, 3])
         b_ += [4, 2, 0]
         check()
+
         system.set([0, 0], [5, 6])
         b_[0] = 6
         check()
+
         system.set(np.array([True, False, True]).nonzero()[0], 7)
         b_[[0, 2]] = 7
         check()
+
         system.add((0, 1), 0.25)
         A_[0, 1] += 0.25
         check()
+
         system.add(([0, 1, 0, 1], [0, 1, 1, 0]), [1, 1, -1, -1])
         A_[:2, :2] += [[1, -1], [-1, 1]]
         check()
+
         value = np.array([1.0])
         system.add(0, value)
         value[:] = 9
         b_[0] += 1
         check()
+
         system.set((2, 0), -1)
         A_[2, 0] = -1
         check()
+
         system.set((2, [0, 1]), 0)
         A_[2, :2] = 0
         check()
+
         for index in (np.array([2], np.uint8), slice(1, None), [True, False, True]):
             system.add(index, 1)
             b_[index] += 1
             check()
+
         for pair in (np.ix_([0, 1], [0, 1]), (slice(2), [0, 1]), (slice(None), 0), (b > 2, 2)):
             value = np.full_like(A_[pair], 0.5)
             value.flat[0] = 1
             system.add(pair, value)
             A_[pair] += value
             check()
+
         system.set((slice(None), slice(None)), A[0] + 9 * np.eye(3))
         A_[:, :] = A[0] + 9 * np.eye(3)
         check()
+
         assert system.update(A, b) == (A != A_).sum() + (b != b_).sum()
-        assert system.update(A, b) == 0 and system.update() == 0
-        A_, b_ = A, b
+        assert system.update(A, b) == 0
+        assert system.update() == 0
+        A_ = A
+        b_ = b
         check()
 
 
@@ -100,9 +119,11 @@ def test_invalid_update_leaves_the_system_unchanged(backend: Backend) -> None:
             system.set("bus7", 1)
         with pytest.raises(IndexError, match="mask"):
             system.set([True, False], 1)
+
         for index, value in [(0, np.nan), (0, 1j), ([0, 1], [1, 2, 3]), ((0, 0), np.inf), (0, "a")]:
             with pytest.raises(weir.errors.InvalidSystem):
                 system.set(index, value)
+
         with pytest.raises(weir.errors.InvalidSystem, match="shape"):
             system.update(np.eye(2))
         with pytest.raises(weir.errors.InvalidSystem):
@@ -117,8 +138,10 @@ def test_invalid_update_leaves_the_system_unchanged(backend: Backend) -> None:
             system.update(np.eye(2), [1, 2])
         with pytest.raises(weir.errors.InvalidSystem):
             system.add(([0, 1], [0, 1]), [1, 1e101])
+
         found_A, found_b = system.read_system()
-        assert found_A.toarray().tolist() == A.tolist() and found_b.tolist() == b.tolist()
+        assert found_A.toarray().tolist() == A.tolist()
+        assert found_b.tolist() == b.tolist()
         assert next(system.states()).version == 0
         np.testing.assert_allclose(system.x, np.linalg.solve(A, b))
 
@@ -142,10 +165,13 @@ def test_oversized_update_is_atomic(backend: Backend, monkeypatch: pytest.Monkey
             with pytest.raises(weir.errors.InvalidSystem):
                 change()
         found_A, found_b = system.read_system()
-        assert (found_A.toarray() == steps.A).all() and (found_b == steps.b).all()
+        assert (found_A.toarray() == steps.A).all()
+        assert (found_b == steps.b).all()
+
         steps.A *= 2
         assert system.update(steps.A) == np.count_nonzero(steps.A)
         steps.assert_solved_by(system.x)
+
         system.add(range(10), np.arange(10.0))
         system.set(range(15, 25), 3.0)
         steps.b[:10] += range(10)
@@ -169,13 +195,15 @@ def test_update_accepts_a_much_denser_matrix(backend: Backend) -> None:
     dense = np.ones((100, 100)) + 200 * np.eye(100)
     with backend.live(sparse.eye_array(100), np.ones(100)) as system:
         system.add(0, 1.0)
-        assert system.update(dense) == 10_000 and system.update(dense) == 0
+        assert system.update(dense) == 10_000
+        assert system.update(dense) == 0
         np.testing.assert_allclose(system.x, np.linalg.solve(dense, np.r_[2, np.ones(99)]), rtol=1e-6)
 
 
 def test_entries_wait_for_the_solution(backend: Backend) -> None:
     line = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(60, 60))
-    grid, load = sparse.kronsum(line, line, "csc"), np.ones(3_600)
+    grid = sparse.kronsum(line, line, "csc")
+    load = np.ones(3_600)
     expected = spsolve(grid, load)
     with backend.live(grid, load) as system:
         assert system.entries(1_830)[0] == pytest.approx(expected[1_830], rel=1e-3)
@@ -186,7 +214,8 @@ def test_entries_wait_for_the_solution(backend: Backend) -> None:
 def test_entries_of_an_unsolvable_system_raise(backend: Backend) -> None:
     with backend.live([[1, 1], [1, 1]], [1, 2]) as system, pytest.raises(weir.errors.SolveError) as raised:
         system.entries(0)
-    assert raised.value.reason == "singular" and raised.value.x.shape == (2,)
+    assert raised.value.reason == "singular"
+    assert raised.value.x.shape == (2,)
 
 
 def test_entries_include_acknowledged_feed_updates(server: weir.server.Server) -> None:
@@ -208,7 +237,8 @@ def test_entries_use_the_last_solution_if_updates_keep_overtaking_it(
 
 def test_closing_a_server_closes_its_systems_and_connections(server: weir.server.Server) -> None:
     with weir.connect(server.url) as client:
-        system, session = client.live(A, b), only_session(server.url)
+        system = client.live(A, b)
+        session = only_session(server.url)
     assert get_json(server.url, f"status/{session}")["status"] == 404
     assert not any(connection.is_usable() for connection in client._connections.values())
     for use in (lambda: system.x, lambda: client.solve(A, b)):
@@ -224,9 +254,11 @@ def test_verifying_no_rows_succeeds(backend: Backend) -> None:
 def test_x_is_read_only_and_cached_until_the_next_update(backend: Backend) -> None:
     with backend.live(A, b) as system:
         x = system.x
-        assert system.x is x and not x.flags.writeable
+        assert system.x is x
+        assert not x.flags.writeable
         assert np.abs(x - np.linalg.solve(A, b)).max() <= system.error_bound
-        assert system.error_bound_kind in ("proven", "estimated") and system.residual_norm < 1e-7
+        assert system.error_bound_kind in ("proven", "estimated")
+        assert system.residual_norm < 1e-7
         system.add(0, 1)
         assert system.x is not x
         last = system.x
@@ -245,7 +277,9 @@ def test_unsolvable_system_raises_until_an_update_fixes_it(backend: Backend) -> 
         system.add(0, 1)
         with pytest.raises(weir.errors.SolveError) as raised:
             system.x
-        assert raised.value.x.shape == (2,) and raised.value.reason == "singular" and raised.value.hint
+        assert raised.value.x.shape == (2,)
+        assert raised.value.reason == "singular"
+        assert raised.value.hint
         system.add((0, 0), 1)
         np.testing.assert_allclose(system.x, [1, 0], atol=1e-12)
         assert system.undetermined == ()
@@ -258,7 +292,8 @@ def test_states_report_each_update_and_end_on_close(backend: Backend) -> None:
         for _ in range(3):
             system.add(0, 1.0)
             state = next(state for state in states if state.converged)
-            assert state.residual_norm <= 1e-7 and state.error_bound < 1e-6
+            assert state.residual_norm <= 1e-7
+            assert state.error_bound < 1e-6
     assert all(isinstance(state, weir.types.State) for state in states)
 
 
@@ -268,13 +303,19 @@ def test_entries_and_verify_reflect_the_latest_update(backend: Backend) -> None:
         steps.step()
         system.update(steps.A, steps.b)
         x = np.linalg.solve(steps.A, steps.b)
+
         found = system.entries([3, -1], accuracy=1e-6)
-        assert (np.abs(found.values - x[[3, -1]]) <= found.error_bounds).all() and len(np.asarray(found)) == 2
+        assert (np.abs(found.values - x[[3, -1]]) <= found.error_bounds).all()
+        assert len(np.asarray(found)) == 2
         assert (found.error_bounds <= 1e-6 * np.abs(found.values)).all()
         assert system.entries(range(len(x)), absolute_accuracy=1e-3).indices[-1] == len(x) - 1
+
         everything = system.verify()
-        assert everything and everything.rows_checked == len(x) and everything.faulty_rows == 0
-        assert system.verify([0, 2]).rows_checked == 2 and system.verify(probes=1)
+        assert everything
+        assert everything.rows_checked == len(x)
+        assert everything.faulty_rows == 0
+        assert system.verify([0, 2]).rows_checked == 2
+        assert system.verify(probes=1)
 
 
 def test_invalid_query_options_are_rejected_by_name(backend: Backend) -> None:
@@ -293,13 +334,15 @@ def test_entries_are_more_accurate_than_x_on_request(backend: Backend) -> None:
         with pytest.warns(weir.WeirWarning, match="digits"):
             assert abs(system.x[7] - exact[7]) > 1e-9
         found = system.entries(7, absolute_accuracy=1e-9)
-        assert abs(found.values[0] - exact[7]) <= found.error_bounds[0] <= 1e-9 and found.methods != ("read",)
+        assert abs(found.values[0] - exact[7]) <= found.error_bounds[0] <= 1e-9
+        assert found.methods != ("read",)
 
 
 def test_update_accepts_a_system_that_has_grown(backend: Backend) -> None:
     with backend.live(A[:2, :2], b[:2]) as system:
         before = system.x
-        assert system.update(A, b) == 6 + 3 and len(system) == 3
+        assert system.update(A, b) == 6 + 3
+        assert len(system) == 3
         np.testing.assert_allclose(system.x, np.linalg.solve(A, b))
         system.add(-1, 1.0)
         np.testing.assert_allclose(system.x, np.linalg.solve(A, b + [0, 0, 1]))
@@ -345,11 +388,14 @@ def test_a_notebook_shows_size_method_and_residual(backend: Backend) -> None:
             system.x
         page = ElementTree.fromstring(system._repr_html_())
         texts = " ".join(page.itertext())
-        assert "30 unknowns, 900 nonzeros, 5 updates" in texts and "solved" in texts and "direct" in texts
+        assert "30 unknowns, 900 nonzeros, 5 updates" in texts
+        assert "solved" in texts
+        assert "direct" in texts
         assert repr(system).endswith(f".{type(system).__name__} of 30 unknowns, 5 updates>")
         if backend is not weir:
             points = page.find(".//polyline").get("points").split()
-            assert len(points) >= 2 and all(0 <= float(y) <= 80 for _, y in (point.split(",") for point in points))
+            assert len(points) >= 2
+            assert all(0 <= float(y) <= 80 for _, y in (point.split(",") for point in points))
     assert "5 updates, closed" in system._repr_html_()
 
 
@@ -375,15 +421,18 @@ def test_unnamed_system_can_be_opened_until_its_creator_closes_it(server: weir.s
     with server.live(A, b) as creator:
         session = creator.session_id
         with server.open(session) as opened:
-            assert len(opened) == 3 and opened.x.tolist() == creator.x.tolist()
+            assert len(opened) == 3
+            assert opened.x.tolist() == creator.x.tolist()
             opened.add(0, 0.5)
         np.testing.assert_allclose(creator.x, np.linalg.solve(A, b + [0.5, 0, 0]), atol=1e-7)
+
         opened = server.open(session)
         states = opened.states()
         next(states)
     with pytest.raises(weir.errors.SessionEnded) as raised:
         list(states)
     assert raised.value.reason == "deleted"
+
     wait_until(lambda: get_json(server.url, "status")["sessions"] == [])
     server.solve(A, b)
     for name in (session, "nonsense", only_session(server.url)):
@@ -403,7 +452,8 @@ def test_replaced_private_system_is_reopened_after_a_loss(server: weir.server.Se
 
 def test_removing_all_lines_isolates_a_bus_and_restoring_them_restores_x(backend: Backend) -> None:
     folder = Path(__file__).parents[3] / "scenarios" / "systems"
-    grid, load = sparse.csr_array(mmread(folder / "ieee118.mtx")), mmread(folder / "ieee118_b.mtx").ravel()
+    grid = sparse.csr_array(mmread(folder / "ieee118.mtx"))
+    load = mmread(folder / "ieee118_b.mtx").ravel()
     rng = np.random.default_rng(1)
     # Skip buses that are connected to the slack bus, which has no row.
     buses = np.flatnonzero((grid.sum(axis=1) < 1e-9) & (load != 0))

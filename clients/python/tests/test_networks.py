@@ -45,7 +45,8 @@ def grid(backend: Backend) -> weir.Live:
 
 def test_flows_follow_updates_of_edges_and_injections(grid: weir.Live) -> None:
     assert_allclose(values(grid.outputs[:]), GRID.flows(), atol=1e-9)
-    assert grid.labels == tuple(LABELS) and grid.x[0] == 0
+    assert grid.labels == tuple(LABELS)
+    assert grid.x[0] == 0
     grid.set_edge(["L1", 3], weight=[0, 7])
     grid.set_edge(NAMES[2], offset=0.3)
     grid.add(["north", 2], [0.5, 0.25])
@@ -54,7 +55,8 @@ def test_flows_follow_updates_of_edges_and_injections(grid: weir.Live) -> None:
     table = table.changed("injection", [1, 2, 4], [-0.9 + 0.5, -0.3 + 0.25, -0.4])
     for index, (name, flow) in enumerate(zip(NAMES, table.flows())):
         output = grid.outputs[name]
-        assert output == grid.outputs[index] and output.error_bound_kind == "proven"
+        assert output == grid.outputs[index]
+        assert output.error_bound_kind == "proven"
         assert abs(output.value - flow) <= output.error_bound + 1e-14 < 1e-6
     assert grid.entries(np.array(["east", "north"])).indices.tolist() == [3, 1]
 
@@ -77,16 +79,19 @@ def test_outputs_are_readable_beside_an_unbalanced_island(grid: weir.Live) -> No
 
 def test_each_outage_matches_a_solve_from_scratch_and_changes_nothing(grid: weir.Live) -> None:
     before = grid.outputs[:]
-    results, screening = grid.what_if("each_edge", report={"outputs": "all"}), grid.what_if("each_edge")
+    results = grid.what_if("each_edge", report={"outputs": "all"})
+    screening = grid.what_if("each_edge")
     assert [case.name for case in results] == NAMES
+
     for edge, case in enumerate(results):
         flows, islands = GRID.changed("weight", edge, 0).solve()
         assert_allclose(values(case.outputs), flows, atol=1e-12)
-        assert [(list(it.unknowns), it.imbalance) for it in case.islands] == [
+        assert [(list(island.unknowns), island.imbalance) for island in case.islands] == [
             ([LABELS[node] for node in nodes], pytest.approx(imbalance)) for nodes, imbalance in islands
         ]
         violated = {name for name, flow, limit in zip(NAMES, flows, LIMITS) if abs(flow) > (limit or np.inf)}
         assert set(screening[case.name].outputs) == violated
+
     assert (screening.with_violations, screening.with_islands, screening.failed) == (1, 3, 0)
     assert [case.name for case in screening.worst()] == ["spur", "tail", "L2"]
     assert "L2: violations new: 1" in repr(screening)
@@ -103,11 +108,14 @@ def test_invalid_case_is_reported_in_its_place(grid: weir.Live) -> None:
 
 
 def test_matrix_system_has_labels_outputs_cases_and_sensitivities(backend: Backend) -> None:
-    A, b, c = NONSYMMETRIC.copy(), np.array([1.0, 2, 3]), np.array([1.0, 0, -2])
+    A = NONSYMMETRIC.copy()
+    b = np.array([1.0, 2, 3])
+    c = np.array([1.0, 0, -2])
     system = backend.live(A, b, labels=["u", "v", "w"], outputs=[weir.Output("y", {"u": 1, 2: -2}, offset=3, max=0)])
     system.set(("u", "w"), 0.25)
     A[0, 2] = 0.25
-    x, z = np.linalg.solve(A, b), np.linalg.solve(A.T, c)
+    x = np.linalg.solve(A, b)
+    z = np.linalg.solve(A.T, c)
     assert (system.outputs["y"].value, system.outputs["y"].state) == (pytest.approx(c @ x + 3), "violated")
     found = system.sensitivities("y")
     assert found.b == pytest.approx(dict(zip("uvw", z)))
@@ -131,7 +139,8 @@ def test_plain_system_answers_cases_and_can_get_outputs(backend: Backend) -> Non
 
 
 def test_sensitivities_match_finite_differences(grid: weir.Live) -> None:
-    found, step = grid.sensitivities("L2", largest=2), 1e-7
+    found = grid.sensitivities("L2", largest=2)
+    step = 1e-7
     by_b = [GRID.changed("injection", k, value + step).flows()[1] for k, value in enumerate(GRID.injection)]
     by_edge = [
         GRID.changed("weight", k, weight * (1 + step)).changed("offset", k, offset * (1 + step)).flows()[1]
@@ -147,16 +156,22 @@ def test_watch_reports_crossings_with_a_dead_band(backend: Backend) -> None:
     line = backend.network([0, 1], [None, None], 1, [0.5, 0], limit=1, edge_names=["limits", "other"])
     with pytest.raises(weir.errors.InvalidOption):
         line.watch("other", dead_band=0.25)
+
     with line.watch(dead_band=0.25) as alerts, line.watch("limits") as readings, ThreadPoolExecutor(1) as thread:
-        assert not next(alerts) and next(readings)["limits"].value == pytest.approx(0.5)
+        assert not next(alerts)
+        assert next(readings)["limits"].value == pytest.approx(0.5)
+
         waiting = thread.submit(next, alerts)
         line.set(0, 2)
-        assert {name: it.state for name, it in waiting.result(20).items()} == {"limits": "violated"}
+        assert {name: alert.state for name, alert in waiting.result(20).items()} == {"limits": "violated"}
+
         line.set([0, 1], [0.875, -3])
-        assert {name: it.state for name, it in next(alerts).items()} == {"other": "violated"}
+        assert {name: alert.state for name, alert in next(alerts).items()} == {"other": "violated"}
+
         line.set(0, 0.25)
-        assert {name: it.state for name, it in next(alerts).items()} == {"limits": "within"}
-        assert next(it for it in readings if it.version == 3)["limits"].value == pytest.approx(0.25)
+        assert {name: alert.state for name, alert in next(alerts).items()} == {"limits": "within"}
+        assert next(reading for reading in readings if reading.version == 3)["limits"].value == pytest.approx(0.25)
+
         waiting = thread.submit(list, alerts)
         line.close()
         assert waiting.result(20) == []
@@ -168,7 +183,7 @@ def test_watch_reports_what_changed_while_it_was_disconnected(server: weir.serve
         assert list(next(alerts)) == ["0", "1"]
         alerts._source._connection.close()
         line.set([1, 2], [0, 2])
-        assert {name: it.state for name, it in next(alerts).items()} == {"1": "within", "2": "violated"}
+        assert {name: alert.state for name, alert in next(alerts).items()} == {"1": "within", "2": "violated"}
 
 
 @pytest.mark.server
@@ -176,7 +191,8 @@ def test_watch_warns_while_the_server_lacks_memory(
     monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
 ) -> None:
     monkeypatch.setenv("WEIR_MAX_REQUEST_MEMORY", "1760KiB")
-    server, names = request.getfixturevalue("server"), [f"{edge:0250}" for edge in range(1_000)]
+    server = request.getfixturevalue("server")
+    names = [f"{edge:0250}" for edge in range(1_000)]
     star = server.network([0] * 1_000, [None] * 1_000, 1, [0], limit=[1] + [3] * 999, edge_names=names)
     with star.watch() as alerts, warnings.catch_warnings():
         assert not next(alerts)
@@ -203,6 +219,7 @@ def test_unknown_names_have_the_closest_match_and_change_nothing(grid: weir.Live
             call()
         assert caught.value.closest == closest
         assert str(caught.value).count("did you mean") == 1
+
     for call in (lambda: grid.add((1, 1), 1), lambda: grid.update(np.eye(6)), lambda: grid.replace([[1]], [1])):
         with pytest.raises(weir.errors.InvalidSystem):
             call()
@@ -226,8 +243,10 @@ def test_invalid_definitions_are_rejected(backend: Backend) -> None:
     ]:
         with pytest.raises(weir.errors.InvalidSystem):
             backend.network(**valid | invalid)
+
     with pytest.raises(weir.errors.InvalidSystem):
         backend.live([[1j]], [1], labels=["a"])
+
     for cases, report in (("all", "limits"), ("each_edge", "all"), ("each_edge", {"largest_moves": 0})):
         with pytest.raises(weir.errors.InvalidOption):
             backend.network(**valid).what_if(cases, report=report)
@@ -374,13 +393,16 @@ def test_screening_reports_limits_that_it_cannot_check(grid: weir.Live) -> None:
     grid.set_edge("spur", weight=0)
     with pytest.warns(weir.WeirWarning):
         results = grid.what_if("each_edge")
-    assert results.base_undetermined == 1 and "not checked" in repr(results)
+    assert results.base_undetermined == 1
+    assert "not checked" in repr(results)
 
 
 def test_violations_that_were_not_counted_are_none(grid: weir.Live) -> None:
     results = grid.what_if("each_edge", report={"outputs": "all"})
-    assert results.with_violations is None and results["L2"].violations is None
-    assert results.summary().violations.isna().all() and "violations 0" not in str(results["L2"])
+    assert results.with_violations is None
+    assert results["L2"].violations is None
+    assert results.summary().violations.isna().all()
+    assert "violations 0" not in str(results["L2"])
     with pytest.raises(weir.errors.InvalidOption):
         results.worst()
     failed, harmless = grid.what_if([weir.Case().set_edge("spurr", weight=0), weir.Case()])
@@ -397,7 +419,8 @@ def test_values_that_were_not_requested_name_the_argument(grid: weir.Live) -> No
 def test_edges_are_readable(grid: weir.Live) -> None:
     grid.set_edge("L2", weight=0)
     edges = grid.read_edges()
-    assert list(edges) == NAMES and edges["L2"] == ("L2", "slack", "north", 0, 0, 0, -1.2, 1.2)
+    assert list(edges) == NAMES
+    assert edges["L2"] == ("L2", "slack", "north", 0, 0, 0, -1.2, 1.2)
     assert edges["tail"] == weir.Edge("tail", "east", "far", 3, 0, 0.05, -1, 1)
 
 

@@ -9,12 +9,15 @@ import pytest
 
 import weir
 
-pytestmark = pytest.mark.parametrize("clone", [copy.copy, copy.deepcopy, lambda it: pickle.loads(pickle.dumps(it))])
+pytestmark = pytest.mark.parametrize(
+    "clone", [copy.copy, copy.deepcopy, lambda original: pickle.loads(pickle.dumps(original))]
+)
 
 
 @pytest.mark.parametrize("dtype", "fdD")
 def test_a_factorization_keeps_its_type(clone: Any, dtype: str) -> None:
-    A, b = np.array([[2, 1], [0, 4]], dtype), np.array([3, 4], dtype)
+    A = np.array([[2, 1], [0, 4]], dtype)
+    b = np.array([3, 4], dtype)
     for solve in (clone(weir.splu(A)).solve, clone(weir.factorized(A))):
         np.testing.assert_array_equal(solve(b), np.ones(2, dtype), strict=True)
 
@@ -37,7 +40,8 @@ def test_a_network_keeps_its_edits_names_and_results(clone: Any) -> None:
     other = clone(grid)
     assert (other.read_edges(), other.labels, other.outputs[:].version) == (grid.read_edges(), ("a", "b"), 2)
     results = clone(other.what_if("each_edge"))
-    assert other.x[1] == pytest.approx(1) and len(results) == 2
+    assert other.x[1] == pytest.approx(1)
+    assert len(results) == 2
     assert results["L1"].outputs["L2"].loading == clone(results["L1"]).outputs["L2"].loading == pytest.approx(3)
 
 

@@ -48,10 +48,13 @@ def pandapower_flows(net: Any) -> dict[str, float]:
 @pytest.mark.parametrize(("backend", "name"), GRIDS, indirect=["backend"])
 def test_all_outages_match_a_factorization_from_scratch(backend: Backend, name: str) -> None:
     net = load(name)
-    grid, table = weir.from_pandapower(net, server=None if backend is weir else backend), edge_table(net)
+    grid = weir.from_pandapower(net, server=None if backend is weir else backend)
+    table = edge_table(net)
     screening = list(grid.what_if("each_edge"))
     assert len(screening) == len(table.weight)
-    largest_error, methods = 0.0, Counter[str | None]()
+
+    largest_error = 0.0
+    methods = Counter[str | None]()
     for start in range(0, len(screening), CASES_PER_CALL):
         cases = [weir.Case().set_edge(case.name, weight=0) for case in screening[start : start + CASES_PER_CALL]]
         for edge, case in enumerate(grid.what_if(cases, report={"outputs": "all"}), start):
@@ -62,6 +65,7 @@ def test_all_outages_match_a_factorization_from_scratch(backend: Backend, name: 
             assert screening[edge].islands == case.islands
             largest_error = max(largest_error, np.nanmax(abs(found - expected)))
             methods[case.method] += 1
+
     bridges = sum(case.island_count > 0 for case in screening)
     print(f"{name}: {bridges} bridges, largest error {largest_error:.1e} per unit, {dict(methods)}")
 
@@ -70,7 +74,8 @@ def test_all_outages_match_a_factorization_from_scratch(backend: Backend, name: 
 def test_sample_of_outages_matches_pandapower(backend: Backend, name: str) -> None:
     net = load(name)
     grid = weir.from_pandapower(net, server=None if backend is weir else backend)
-    screening, rng = list(grid.what_if("each_edge")), np.random.default_rng(1)
+    screening = list(grid.what_if("each_edge"))
+    rng = np.random.default_rng(1)
     for has_islands, count in ((False, 6), (True, 3)):
         outages = [case.name for case in screening if bool(case.islands) == has_islands]
         for outage in rng.choice(outages, count, replace=False):

@@ -104,7 +104,8 @@ def interrupted(event_number: int, action: Callable[[], Any]) -> bool:
 
 def test_solve_after_ctrl_c_does_not_read_a_stale_response(server: weir.server.Server) -> None:
     # The bytes of this x contain spaces, so a stale body could be misread as a status line.
-    x, event_number = np.frombuffer(b"a b c d " * 3, "<f8"), 1
+    x = np.frombuffer(b"a b c d " * 3, "<f8")
+    event_number = 1
     while interrupted(event_number, lambda: server.solve(np.eye(3), x)):
         assert server.solve(np.eye(3), 2 * x).x.tolist() == (2 * x).tolist()
         event_number += sample_or_full(23, 5)
@@ -112,7 +113,9 @@ def test_solve_after_ctrl_c_does_not_read_a_stale_response(server: weir.server.S
 
 
 def test_update_is_atomic_under_ctrl_c(backend: Backend) -> None:
-    before, after, event_number = (np.eye(2), [1, 1]), (4 * np.eye(2), [2, 2]), 1
+    before = (np.eye(2), [1, 1])
+    after = (4 * np.eye(2), [2, 2])
+    event_number = 1
     seen = set()
     with backend.live(*before) as system:
         while interrupted(event_number, lambda: system.update(*after)):

@@ -59,7 +59,11 @@ def docstring(documented: Any) -> list[str]:
 def signature(name: str, function: Any) -> str:
     """Return the call signature. Types are left to the docstring, and `unknown_options` only reports mistakes."""
     parameters = inspect.signature(function).parameters.values()
-    shown = [it.replace(annotation=it.empty) for it in parameters if it.name not in ("self", "unknown_options")]
+    shown = [
+        parameter.replace(annotation=parameter.empty)
+        for parameter in parameters
+        if parameter.name not in ("self", "unknown_options")
+    ]
     call = f"{name}{inspect.Signature(shown)}"
     if function.__qualname__ == f"Server.{name}" and name in weir.__all__:
         shared = inspect.signature(getattr(weir, name)).parameters
@@ -77,6 +81,7 @@ def describe_class(name: str, cls: type) -> list[str]:
     names = ", ".join(f"`{base.__name__}`" for base in public_bases)
     blocks = [f"Subclass of {names}."] if names else []
     blocks += docstring(cls)
+
     methods = []
     shared = []
     for member, value in inspect.getmembers(cls):
@@ -92,6 +97,7 @@ def describe_class(name: str, cls: type) -> list[str]:
                 methods += [f"#### {name}.{member}", signature(member, value), *docstring(value)]
             else:
                 shared.append(link(member, f"{owner.__name__}.{member}"))
+
     if shared:
         blocks.append(f"It also has the methods {', '.join(shared)}.")
     return blocks + methods

@@ -44,7 +44,8 @@ def test_a_live_system_settles_at_the_rounding_floor_and_drop_ins_return(backend
     with backend.live(A, np.zeros(len(b)), tolerance=1e-12) as system:
         system.update(b=b)
         result = interfaces.read(system)
-    assert result.rounding_limited and result.warning is None
+    assert result.rounding_limited
+    assert result.warning is None
     for x in (result.x, weir.factorized(A)(b), weir.spsolve(A, np.c_[b, b])[:, 1]):
         np.testing.assert_allclose(x, expected, rtol=1e-9)
 
@@ -53,22 +54,29 @@ def test_a_live_system_settles_at_the_rounding_floor_and_drop_ins_return(backend
 def test_a_leaky_chain_settles_at_the_default_tolerance_and_becomes_idle() -> None:
     opened, change = (json.loads((CASES / f"{name}.json").read_text()) for name in ("spin-live", "spin-live-change"))
     data = opened["matrix"]["data"]
-    values, indices, pointers = data["values"], data["col_indices"], data["row_pointers"]
+    values = data["values"]
+    indices = data["col_indices"]
+    pointers = data["row_pointers"]
+
     with interfaces.server().live(sparse.csr_array((values, indices, pointers)), opened["vector"]) as system:
         system.add(change["delta_costs"]["indices"], change["delta_costs"]["values"])
         result = interfaces.read(system)
-        assert result.rounding_limited and result.x[0] == pytest.approx(5499999533.378, abs=1e-3)
+        assert result.rounding_limited
+        assert result.x[0] == pytest.approx(5499999533.378, abs=1e-3)
+
         # Each verification runs a quantum, in which a session that is not idle would do more work.
         statuses = [
             system.verify() and json.loads(interfaces.request(f"sessions/{system.session_id}")) for _ in range(20)
         ]
-    assert statuses[-1]["settled"] and statuses[-1]["flops"] == statuses[-2]["flops"]
+    assert statuses[-1]["settled"]
+    assert statuses[-1]["flops"] == statuses[-2]["flops"]
 
 
 @pytest.mark.parametrize("method", ["hybrid", "direct", "cg", "gmres", "gauss_seidel"])
 @pytest.mark.parametrize("solve", [INTERFACES[name] for name in interfaces.WITH_OPTIONS])
 def test_an_unreachable_tolerance_gives_the_best_attainable_accuracy(solve: Any, method: str) -> None:
-    A, b = textbook.heat_step(2, 1.0, 400), np.random.default_rng(0).random(400)
+    A = textbook.heat_step(2, 1.0, 400)
+    b = np.random.default_rng(0).random(400)
     result = solve(A, b, tolerance=1e-30, method=method)
     assert (result.outcome, result.rounding_limited, result.warning) == ("converged", True, None)
     np.testing.assert_allclose(result.x, linalg.spsolve(A.tocsc(), b), rtol=1e-13)
@@ -86,7 +94,9 @@ def test_an_invalid_update_tolerance_is_rejected_by_name(backend: Backend, value
 def test_a_warm_rod_gains_the_added_heat_unless_the_update_tolerance_is_off(
     backend: Backend, n: int, options: Any, gained: float
 ) -> None:
-    A, x, source = textbook.heat_step(1, 0.1, n), np.full(n, 300.0), 1e-5 * np.eye(n)[25]
+    A = textbook.heat_step(1, 0.1, n)
+    x = np.full(n, 300.0)
+    source = 1e-5 * np.eye(n)[25]
     with backend.live(A, x, **options) as system:
         x = start = system.x
         for _ in range(500):
@@ -98,24 +108,28 @@ def test_a_warm_rod_gains_the_added_heat_unless_the_update_tolerance_is_off(
 @pytest.mark.parametrize("n", [2, 1_000])
 @pytest.mark.parametrize("huge", [1e9, 1e15])
 def test_a_huge_entry_does_not_hide_an_update_of_an_uncoupled_unknown(backend: Backend, n: int, huge: float) -> None:
-    A, b = 2 * sparse.eye_array(n), np.r_[huge, np.ones(n - 1)]
+    A = 2 * sparse.eye_array(n)
+    b = np.r_[huge, np.ones(n - 1)]
     solve = weir.factorized(A)
     with backend.live(A, b) as system:
         for value in (1, 2, 3, 5):
             b[1] = value
             system.update(b=b)
-            assert system.x[1] == pytest.approx(value / 2, rel=1e-6) and solve(b)[1] == value / 2
+            assert system.x[1] == pytest.approx(value / 2, rel=1e-6)
+            assert solve(b)[1] == value / 2
 
 
 @every_interface
 def test_uncoupled_blocks_in_different_units_are_each_solved(solve: Any) -> None:
-    block, load = textbook.heat_step(2, 1.0, 400).tocsc(), np.random.default_rng(0).random(400)
+    block = textbook.heat_step(2, 1.0, 400).tocsc()
+    load = np.random.default_rng(0).random(400)
     result = solve(sparse.block_diag([block, 3 * block], "csr"), np.r_[1e15 * load, load])
     np.testing.assert_allclose(result.x[400:], linalg.spsolve(3 * block, load), rtol=1e-5)
 
 
 def test_drop_ins_keep_the_relative_accuracy_of_small_entries() -> None:
-    A, b = textbook.heat_step(2, 1.0, 1_600).tocsc(), np.eye(1_600)[0]
+    A = textbook.heat_step(2, 1.0, 1_600).tocsc()
+    b = np.eye(1_600)[0]
     expected = linalg.spsolve(A, b)
     assert expected.min() == pytest.approx(3.85e-25, rel=1e-2)
     for solve in interfaces.DROP_INS.values():
@@ -124,7 +138,8 @@ def test_drop_ins_keep_the_relative_accuracy_of_small_entries() -> None:
 
 @pytest.mark.parametrize("stencil", [(-101.0, 102.0, -1.0), (-3.0, 4.0, -1.0), (-1.0, 4.0, -3.0)])
 def test_drop_ins_keep_small_entries_upstream_of_a_source(stencil: tuple[float, ...]) -> None:
-    A, b = sparse.diags_array(stencil, offsets=[-1, 0, 1], shape=(200, 200), format="csc"), np.eye(200)[100]
+    A = sparse.diags_array(stencil, offsets=[-1, 0, 1], shape=(200, 200), format="csc")
+    b = np.eye(200)[100]
     np.testing.assert_allclose(weir.spsolve(A, b), linalg.spsolve(A, b), rtol=1e-11)
 
 
@@ -137,7 +152,8 @@ def test_a_sparse_inverse_keeps_tiny_entries() -> None:
 @every_interface
 def test_a_closed_valve_is_nearly_singular_through_every_interface(solve: Any) -> None:
     result = solve(*case("closed-valve"))
-    assert (result.outcome, result.is_unique) == ("converged", True) and "nearly singular" in result.warning
+    assert (result.outcome, result.is_unique) == ("converged", True)
+    assert "nearly singular" in result.warning
     if solve in interfaces.DROP_INS.values():
         result = solve(*case("closed-valve"), "extra")
     assert result.x[4] == pytest.approx(49.74171425266, abs=1e-10)
@@ -147,7 +163,8 @@ def test_a_closed_valve_is_nearly_singular_through_every_interface(solve: Any) -
 def test_a_matrix_that_is_a_few_ulps_from_singular_is_solved_with_a_warning(solve: Any) -> None:
     gap = 2.0**-46
     result = solve(sparse.csr_array([[1, 1], [1, 1 + gap]]), np.array([1.0, 2.0]))
-    assert result.outcome == "converged" and "nearly singular" in result.warning
+    assert result.outcome == "converged"
+    assert "nearly singular" in result.warning
     np.testing.assert_allclose(result.x, [1 - 1 / gap, 1 / gap], rtol=1e-14)
 
 
@@ -193,7 +210,8 @@ def test_the_error_bound_covers_a_weak_mode_that_b_does_not_excite(solve: Any, m
 def test_low_rank_systems_are_called_inconsistent_only_if_they_are() -> None:
     rng = np.random.default_rng(0)
     for _ in range(sample_or_full(8, 25)):
-        n, rank = rng.integers(5, 160), rng.integers(1, 5)
+        n = rng.integers(5, 160)
+        rank = rng.integers(1, 5)
         left, right = (rng.integers(-2, 3, (n, rank)) * (rng.random((n, rank)) < rng.random()) for _ in range(2))
         A = sparse.csr_array(left @ (left if rng.random() < 0.5 else right).T, dtype=float)
         consistent, inconsistent = (interfaces.via_python(A, b) for b in (A @ rng.integers(-3, 4, n), rng.random(n)))
@@ -218,7 +236,8 @@ def test_a_tiny_pivot_is_no_reason_for_a_warning(solve: Any) -> None:
 
 
 def test_lagrange_multipliers_beside_a_stiff_material_are_refined_to_full_accuracy() -> None:
-    K, constraints = 2e11 * textbook.laplacian(2, "neumann", 144), sparse.eye_array(12, 144)
+    K = 2e11 * textbook.laplacian(2, "neumann", 144)
+    constraints = sparse.eye_array(12, 144)
     A = sparse.block_array([[K, constraints.T], [constraints, None]], format="csr")
     # Small integers keep A @ expected exact.
     expected = np.random.default_rng(0).integers(1, 9, 156).astype(float)
@@ -243,7 +262,9 @@ def test_the_diagnosis_does_not_depend_on_row_scaling_or_row_order(seed: int) ->
     for _ in range(25):
         n = rng.integers(2, 40)
         A = rng.standard_normal((n, n)) * (rng.random((n, n)) < 0.2) + np.diag(3 + rng.random(n))
-        b, scales, order = rng.standard_normal(n), 2.0 ** rng.integers(-45, 46, n), rng.permutation(n)
+        b = rng.standard_normal(n)
+        scales = 2.0 ** rng.integers(-45, 46, n)
+        order = rng.permutation(n)
         expected = np.linalg.solve(A, b)
         result = interfaces.via_python((scales[:, None] * A)[order], (scales * b)[order])
         assert (result.outcome, result.warning) == ("converged", None)
@@ -253,7 +274,8 @@ def test_the_diagnosis_does_not_depend_on_row_scaling_or_row_order(seed: int) ->
 
 @pytest.mark.parametrize("method", ["hybrid", "cg"])
 def test_the_bound_grows_when_an_update_makes_the_matrix_nearly_singular(backend: Backend, method: str) -> None:
-    L, x = textbook.laplacian(2, "dirichlet", 400), np.random.default_rng(0).uniform(1, 2, 400)
+    L = textbook.laplacian(2, "dirichlet", 400)
+    x = np.random.default_rng(0).uniform(1, 2, 400)
     A = L - 8 * np.sin(np.pi / 42) ** 2 * (1 - 1e-8) * sparse.eye_array(400)
     with backend.live(L, L @ x, method=method) as system:
         interfaces.read(system)
@@ -267,7 +289,8 @@ def test_a_solution_that_decays_by_dozens_of_digits_is_not_left_to_scipy(detunin
     # The steady state of a driven, damped cavity with an atom. Its many-photon states are nearly empty.
     a = sparse.kron(sparse.diags_array(np.sqrt(np.arange(1, 30)), offsets=1), sparse.eye_array(2))
     atom = sparse.kron(sparse.eye_array(30), sparse.eye_array(2, k=1))
-    one, jumps = sparse.eye_array(60), [0.6 * a, 0.3 * atom]
+    one = sparse.eye_array(60)
+    jumps = [0.6 * a, 0.3 * atom]
     H = detuning * (a.T @ a + atom.T @ atom) + a.T @ atom + atom.T @ a + 0.6 * (a + a.T)
     H = H - 0.5j * sum(jump.T @ jump for jump in jumps)
     liouvillian = 1j * (sparse.kron(one, H.conj()) - sparse.kron(H, one)) + sum(sparse.kron(c, c) for c in jumps)

@@ -22,7 +22,8 @@ SIGKILL = 9
 
 pytestmark = pytest.mark.server
 
-STEPS, KILLS = sample_or_full(120, 500), sample_or_full(6, 25)
+STEPS = sample_or_full(120, 500)
+KILLS = sample_or_full(6, 25)
 
 
 class SharedServer:
@@ -64,7 +65,9 @@ def shared_server(tmp_path: Path) -> Iterator[SharedServer]:
 def solve_all_steps(system: weir.Live, steps: ChangingGrid, kill: Callable[[], None]) -> int:
     """Run all steps while another thread calls `kill` at random points. Return the number of updates."""
     rng = np.random.default_rng(5)
-    killed_at, reached, updates = set(rng.choice(STEPS, KILLS, replace=False).tolist()), threading.Semaphore(0), 0
+    killed_at = set(rng.choice(STEPS, KILLS, replace=False).tolist())
+    reached = threading.Semaphore(0)
+    updates = 0
     failures: list[BaseException] = []
 
     def kill_when_reached() -> None:
@@ -89,7 +92,8 @@ def solve_all_steps(system: weir.Live, steps: ChangingGrid, kill: Callable[[], N
 
 
 def test_updates_are_applied_exactly_once_across_restarts(shared_server: SharedServer) -> None:
-    steps, durable = ChangingGrid(seed=11), 0
+    steps = ChangingGrid(seed=11)
+    durable = 0
     with shared_server.client.live(steps.A, steps.b) as system:
         # A session that is not yet durable would be reopened under a new ID.
         wait_until(lambda: get_json(shared_server.url, "status")["sessions"][0]["durability"] == "durable")
@@ -181,16 +185,20 @@ def start_node(redis: str) -> Iterator[Callable[..., SharedServer]]:
 def test_states_continue_through_a_relay_when_the_owner_dies(
     start_node: Callable[..., SharedServer], redis: str, is_lost: bool
 ) -> None:
-    owner, relay = start_node(lease="10s"), start_node("--max-sessions", "0")
+    owner = start_node(lease="10s")
+    relay = start_node("--max-sessions", "0")
     with weir.connect(relay.url).live(np.eye(2), [1, 1]) as system:
-        session, states = only_session(relay.url), system.states()
+        session = only_session(relay.url)
+        states = system.states()
         next(states)
+
         start_node()
         owner.process.send_signal(signal.SIGSTOP)
         if is_lost:
             subprocess.run(["redis-cli", "-u", redis, "DEL", f"weir:session:{{{session}}}"], check=True)
         owner.stop()
         died = datetime.now(timezone.utc)
+
         system.add(0, 1)
         assert any(state.time > died and state.converged for state in states)
         assert system.x == pytest.approx([2, 1])
@@ -199,7 +207,8 @@ def test_states_continue_through_a_relay_when_the_owner_dies(
 
 def test_two_systems_evict_each_other_when_only_one_fits_in_memory(tmp_path: Path) -> None:
     line = scipy.sparse.diags([-1.0, 2.0, -1.0], [-1, 0, 1], shape=(40, 40))
-    A, b = scipy.sparse.kronsum(line, line, format="csc"), np.ones(1600)
+    A = scipy.sparse.kronsum(line, line, format="csc")
+    b = np.ones(1600)
     with SharedServer(tmp_path, "--max-memory", "1000KiB", "--evictable-after", "100ms") as shared_server:
         server = shared_server.client
         with server.live(A, b, method="direct") as first, server.live(A, b, method="direct") as second:

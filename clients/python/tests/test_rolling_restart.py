@@ -62,7 +62,8 @@ class Workload:
     """Threads that each repeat one step until they are stopped."""
 
     def __init__(self, steps: list[Callable[[], None]]) -> None:
-        self._is_stopped, self._counts = threading.Event(), [0] * len(steps)
+        self._is_stopped = threading.Event()
+        self._counts = [0] * len(steps)
         self._pool = ThreadPoolExecutor(len(steps))
         self._threads: list[Future[None]] = [self._pool.submit(self._repeat, *step) for step in enumerate(steps)]
 
@@ -110,11 +111,13 @@ def test_rolling_restart_fails_no_call(cluster: tuple[str, list[SharedServer]]) 
     server = weir.connect(url)
     systems = [*(server.open(f"grid-{number}") for number in range(3)), server.live(A, np.ones(SIZE))]
     expected = np.ones((len(systems), SIZE))
-    reader, states = server.open("grid-0"), server.open("grid-1").states()
+    reader = server.open("grid-0")
+    states = server.open("grid-1").states()
 
     def writer(system: weir.Live, b: np.ndarray, rng: np.random.Generator) -> Callable[[], None]:
         def step() -> None:
-            index, amount = int(rng.integers(SIZE)), int(rng.integers(1, 10))
+            index = int(rng.integers(SIZE))
+            amount = int(rng.integers(1, 10))
             system.add(index, amount)
             b[index] += amount
             np.testing.assert_allclose(system.x, b / 2, atol=0.1)

@@ -85,6 +85,7 @@ def changed(rng: Rng, original: Any) -> Any:
     rows = np.repeat(np.arange(n), np.diff(A.indptr))
     is_diagonal = rows == A.indices
     scales = 10 ** (rng.uniform(-1, 1, n) * rng.uniform(0, 9))
+
     match rng.choice("few all shift pivots rows cols scale drop add transpose complex symmetric".split()):
         case "few":
             A.data[rng.integers(A.nnz, size=2)] *= rng.choice([-1, 0, 2, 10 ** rng.uniform(-18, 18)])
@@ -112,6 +113,7 @@ def changed(rng: Rng, original: Any) -> Any:
             A.data *= np.exp(1j * rng.uniform(0, 3) * is_diagonal)
         case "symmetric":
             A = sparse.csr_array(A + A.T.conj()) / 2
+
     # SuperLU passes invalid arguments to BLAS for some structurally singular patterns.
     return A if csgraph.structural_rank(A) == n else original
 
@@ -136,11 +138,13 @@ def check_sequence(family: str, seed: int) -> int:
     history = [sparse.csr_array(FAMILIES[family](rng), dtype=float)]
     held = None
     weir.config.clear_cache()
+
     for step in range(STEPS):
         A = changed(rng, history[-1 if rng.random() < 0.7 else rng.integers(len(history))])
         b = right_hand_sides(rng, A)
         trans = rng.choice(["", "N", "T", "H"]).item()
         oriented = {"T": A.T, "H": A.T.conj()}.get(trans, A)
+
         try:
             expected = linalg.splu(A.tocsc()).solve(b, trans or "N")
         except RuntimeError:
@@ -148,18 +152,22 @@ def check_sequence(family: str, seed: int) -> int:
         their_error = backward_error(oriented, b, expected)
         if not their_error < 1e-3:  # The matrix is singular to working precision.
             continue
+
         history.append(A)
         given = stored_differently(rng, A)
         lu = weir.splu(given) if trans else None
         x = lu.solve(b, trans) if lu else weir.spsolve(given, b).reshape(b.shape)
+
         # For CSR input, SciPy's `spsolve` factorizes the transpose, and so does the fallback to it.
         if lu is None and given.format == "csr":
             expected = linalg.spsolve(A, b).reshape(b.shape)
             if np.isnan(expected).all() and np.isnan(x).all():  # Both have found a zero pivot in the transpose.
                 continue
             their_error = max(their_error, backward_error(A, b, expected))
+
         error = backward_error(oriented, b, x)
         assert error <= max(MAX_ERROR, 2 * their_error), f"seed {seed}, step {step}: {error:.1e}, {their_error:.1e}"
+
         if held:
             assert np.array_equal(held[0].solve(*held[1]), held[2]), f"seed {seed}, step {step}: a result has changed"
         if lu and step % 5 == 0:

@@ -20,7 +20,8 @@ from weir import aio
 
 pytestmark = pytest.mark.server
 
-A, b = np.array([[4.0, 1], [1, 3]]), np.array([1.0, 2])
+A = np.array([[4.0, 1], [1, 3]])
+b = np.array([1.0, 2])
 
 
 def signer(key: Any) -> Callable[[bytes], bytes]:
@@ -43,18 +44,21 @@ def test_feed_updates_reach_every_follower_once(server: weir.server.Server) -> N
 
 
 def test_feeds_are_listed_and_deleted(server: weir.server.Server) -> None:
-    system, feed = server.live(np.eye(2), b, feeds=["weather", "prices"]), server.feed("prices")
+    system = server.live(np.eye(2), b, feeds=["weather", "prices"])
+    feed = server.feed("prices")
     feed.add(0, 1)
     np.testing.assert_allclose(system.x, [2, 2])
     prices, weather = server.feeds()
-    assert (prices.name, weather.name, weather.bytes) == ("prices", "weather", 0) and prices.bytes > 0
+    assert (prices.name, weather.name, weather.bytes) == ("prices", "weather", 0)
+    assert prices.bytes > 0
     assert system.feeds()[1] == weir.server.FeedCursor("prices", prices.position, rejected=0, gaps=0)
     feed.delete()
     assert server.feeds() == [weather]
 
 
 def test_rejected_feed_update_is_counted_and_is_not_a_solver_error(server: weir.server.Server) -> None:
-    system, feed = server.live(np.eye(2), b, feeds="prices"), server.feed("prices")
+    system = server.live(np.eye(2), b, feeds="prices")
+    feed = server.feed("prices")
     states = system.states()
     assert any(state.converged for state in states)
     feed.add(7, 1)
@@ -74,12 +78,14 @@ def test_missed_feed_updates_warn_until_the_system_is_replaced(redis: str) -> No
         np.testing.assert_allclose(system.x, b)
         states = system.states()
         next(states)
+
         lose_feeds = "return redis.call('DEL', unpack(redis.call('KEYS', 'weir:feeds:*')))"
         subprocess.run(["redis-cli", "-u", redis, "EVAL", lose_feeds, "0"], check=True)
         for read in (lambda: system.x, lambda: system.entries([0]), lambda: next(states)):
             with pytest.warns(weir.WeirWarning, match="missed updates"):
                 read()
         assert system.feeds()[0].gaps == 1
+
         system.replace(np.eye(2), 2 * b)
         with warnings.catch_warnings():
             warnings.simplefilter("error")
@@ -146,7 +152,8 @@ def test_agents_join_expire_and_are_removed(server: weir.server.Server) -> None:
 def test_signed_reports_are_verified_and_weighted(server: weir.server.Server) -> None:
     from nacl.signing import SigningKey  # Not installed where only the in-process tests run.
 
-    key, system = SigningKey.generate(), server.live(np.eye(2), b, labels=["a", "é"])
+    key = SigningKey.generate()
+    system = server.live(np.eye(2), b, labels=["a", "é"])
     server.register_agent("north", bytes(key.verify_key))
     system.report("south", [0, 1], 0)
     for step in range(20):

@@ -24,7 +24,8 @@ from weir import _http, aio
 
 pytestmark = pytest.mark.server
 
-A, b = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]]), np.array([1.0, 2.0, 3.0])
+A = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]])
+b = np.array([1.0, 2.0, 3.0])
 
 OPERATIONS: dict[str, Callable[[weir.Live], Any]] = {
     "x": lambda system: system.x,
@@ -81,9 +82,11 @@ def test_named_system_outlives_its_clients_and_a_restart(shared_server: SharedSe
     """
     run(server, program)
     assert [session.session_id for session in server.sessions()] == ["collected", "exit", "with"]
+
     wait_until(lambda: all(s["durability"] == "durable" for s in get_json(server.url, "status")["sessions"]))
     shared_server.stop()
     shared_server.start()
+
     for name in ("collected", "exit", "with"):
         assert_holds(server.open(name), A, b + [1, 0, 0])
 
@@ -92,7 +95,8 @@ def test_creating_again_returns_the_session_unless_the_request_differs(remote: w
     run(remote, "server.live(A, b, name='grid').set(0, 9)")
     again = remote.live(sparse.csc_array(A), b, name="grid")
     assert_holds(again, A, [9, 2, 3])
-    assert again.update(A, b) == 1 and again.session_id == "grid"
+    assert again.update(A, b) == 1
+    assert again.session_id == "grid"
     for matrix, vector, options in ((2 * A, b, {}), (A, 2 * b, {}), (A, b, {"tolerance": 1e-6})):
         with pytest.raises(weir.errors.SessionExists):
             remote.live(matrix, vector, name="grid", **options)
@@ -117,17 +121,22 @@ def test_name_requires_a_store(server: weir.server.Server) -> None:
 def test_creator_sees_the_updates_of_another_process(remote: weir.server.Server, name: str | None) -> None:
     with remote.live(A, b, name=name) as creator:
         opening = f"grid = server.open({creator.session_id!r})\n"
-        assert creator.update(A, b) == 0 and creator.x is creator.x
+        assert creator.update(A, b) == 0
+        assert creator.x is creator.x
+
         run(remote, opening + "grid.add((2, 0), 0.5); grid.set(1, 7); assert grid.update(b=[1, 8, 3]) == 1")
         creator.add((2, 0), 0.25)
         assert_holds(creator, A + [[0, 0, 0], [0, 0, 0], [0.75, 0, 0]], [1, 8, 3])
+
         assert creator.update(A, b) == 2
         assert_holds(creator, A, b)
+
         run(remote, opening + "grid.replace([[2, 0, 0, 0], [0, 2, 0, 0], [0, 0, 2, 0], [0, 0, 0, 2]], [2, 4, 6, 8])")
         creator.add(-1, 2)
         assert len(creator) == 4
         assert_holds(creator, 2 * np.eye(4), [2, 4, 6, 10])
         assert creator.update(b=[2, 4, 6, 8]) == 1
+
         with pytest.raises(weir.errors.InvalidSystem):
             creator.update(A, b)
         with pytest.raises(IndexError):
@@ -167,7 +176,8 @@ def test_forked_process_shares_a_named_system(remote: weir.server.Server) -> Non
 def test_replacement_is_applied_once_if_its_acknowledgement_is_lost(
     remote: weir.server.Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    system, other = remote.live(np.eye(2), [1, 1], name="grid"), weir.server.Server(remote.url).open("grid")
+    system = remote.live(np.eye(2), [1, 1], name="grid")
+    other = weir.server.Server(remote.url).open("grid")
     request = _http.Connection.request
 
     def lose_acknowledgement(*args: Any) -> None:
@@ -215,7 +225,8 @@ def test_deleted_session_has_ended_even_if_its_name_is_used_again(remote: weir.s
 @pytest.mark.parametrize(("flag", "reason"), [("--max-idle", "idle"), ("--max-session-duration", "expired")])
 def test_every_operation_reports_why_the_session_ended(flag: str, reason: str) -> None:
     with SharedServer("none", flag, "2s") as server:
-        private, creator = server.client.live(A, b), server.client.live(A, b)
+        private = server.client.live(A, b)
+        creator = server.client.live(A, b)
         clients = {name: creator.server.open(creator.session_id) for name in OPERATIONS}
         assert all(len(client.x) == 3 for client in clients.values())
         wait_until(lambda: all("end_reason" in status for status in get_json(server.url, "status")["sessions"]))
@@ -241,7 +252,8 @@ def test_private_system_is_not_reopened_without_the_updates_of_another_client() 
 def test_any_end_reason_hides_the_last_solution(remote: weir.server.Server, monkeypatch: pytest.MonkeyPatch) -> None:
     # No request makes a server fail, so the end reason is added to its responses.
     system = remote.live(A, b, name="grid")
-    request, request_json = remote.request, remote.request_json
+    request = remote.request
+    request_json = remote.request_json
 
     def with_end_reason(*args: Any, **kwargs: Any) -> _http.Response:
         response = request(*args, **kwargs)
@@ -306,6 +318,7 @@ def test_states_are_exact_for_a_slow_reader_that_reconnects(
         first = assert_states_reach(slow, system, selection)
         initial = first.x.copy()
         assert_states_reach(reconnecting, system, selection)
+
         # The writer sends no other updates, so replaying it gives the system of each version.
         systems = [(sparse.csc_array(steps.A), steps.b)]
         for side in (20, 12, 25):
@@ -313,6 +326,7 @@ def test_states_are_exact_for_a_slow_reader_that_reconnects(
             for number in range(41):
                 if number == 0 or steps.step():
                     systems.append((sparse.csc_array(steps.A), steps.b.copy()))
+
         writer = start(system.server, WRITER)
         for number, state in enumerate(reconnecting):
             if state.converged:
@@ -324,10 +338,12 @@ def test_states_are_exact_for_a_slow_reader_that_reconnects(
             if number % 5 == 0:
                 reconnecting._source._connection.close()
         assert writer.wait() == 0
+
         np.testing.assert_array_equal(state.x, system.x[selection])
         for states in (slow, system.states(indices)):
             assert_states_reach(states, system, selection)
-        assert first.x.tolist() == initial.tolist() and not first.x.flags.writeable
+        assert first.x.tolist() == initial.tolist()
+        assert not first.x.flags.writeable
 
 
 def test_late_reader_starts_at_the_solution_and_learns_of_a_singular_system(remote: weir.server.Server) -> None:
@@ -371,11 +387,13 @@ def test_async_clients_share_a_named_system(remote: weir.server.Server) -> None:
         async with server.live(np.eye(2), [1, 1], name="grid") as creator:
             assert await creator.session_id() == "grid"
         assert [session.session_id for session in await server.sessions()] == ["grid"]
+
         async with server.open("grid") as grid:
             await grid.replace(A, b)
             await asyncio.to_thread(run, remote, "server.open('grid').add((2, 2), 2)")
             matrix, vector = await grid.read_system()
-            assert matrix[2, 2] == 4 and await grid.size() == 3
+            assert matrix[2, 2] == 4
+            assert await grid.size() == 3
             with pytest.raises(weir.errors.SessionEnded):
                 async for state in grid.states([2]):
                     if state.converged:

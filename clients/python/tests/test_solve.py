@@ -54,18 +54,23 @@ def random_matrix_form(rng: np.random.Generator, dense: np.ndarray) -> Any:
         return dense
     if kind == "list":
         return dense.tolist()
+
     # SciPy's sparse classes support only the native byte order.
     dense = dense.astype(dense.dtype.newbyteorder("="))
     if kind == "shuffled" and dense.dtype.kind != "b":
         # Unsorted indices, with some entries split into two duplicates.
         rows, cols = np.nonzero(dense)
-        values, is_split = dense[rows, cols], rng.random(len(rows)) < 0.3
+        values = dense[rows, cols]
+        is_split = rng.random(len(rows)) < 0.3
         order = rng.permutation(len(rows) + is_split.sum())
         parts = np.concatenate([values - is_split, np.ones(is_split.sum(), values.dtype)])[order].astype(dense.dtype)
-        rows, cols = np.concatenate([rows, rows[is_split]])[order], np.concatenate([cols, cols[is_split]])[order]
+        rows = np.concatenate([rows, rows[is_split]])[order]
+        cols = np.concatenate([cols, cols[is_split]])[order]
+
         by_rows = np.argsort(rows, kind="stable")
         pointers = np.concatenate([[0], np.cumsum(np.bincount(rows, minlength=len(dense)))])
         return sparse.csr_array((parts[by_rows], cols[by_rows], pointers), shape=dense.shape)
+
     coordinates = sparse.coo_matrix if kind == "matrix" else sparse.coo_array
     return coordinates(dense).asformat(rng.choice(FORMATS))
 
@@ -88,28 +93,35 @@ def test_spsolve_matches_scipy_or_reports_singularity_on_random_systems(seed: in
     solved = singular = 0
     for _ in range(100):
         system = random_system(rng)
-        n, rank = len(system.dense), np.linalg.matrix_rank(system.dense)
+        n = len(system.dense)
+        rank = np.linalg.matrix_rank(system.dense)
         columns = system.rhs.reshape(n, -1)
+
         with warnings.catch_warnings(record=True) as caught:
             warnings.simplefilter("always")
             if rank < n:
                 with contextlib.suppress(RuntimeError):
                     weir.spsolve(system.A, system.b)
-                    assert len(caught) == 1 and "singular" in str(caught[0].message)
+                    assert len(caught) == 1
+                    assert "singular" in str(caught[0].message)
                 singular += 1
                 continue
             x = weir.spsolve(system.A, system.b)
+
         x_columns = (x.toarray() if sparse.issparse(x) else x).reshape(n, -1)
         tolerance = 1e-5 if x.dtype == np.float32 else 1e-9
         np.testing.assert_allclose(system.dense @ x_columns, columns, atol=tolerance * np.abs(system.dense).sum())
+
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
             expected = scipy_solution(system)
         # SciPy promotes small integer types to single precision.
         assert x.dtype == expected.dtype or x.dtype == np.float64, (system, x, expected)
-        assert x.shape == expected.shape and sparse.issparse(x) == sparse.issparse(expected)
+        assert x.shape == expected.shape
+        assert sparse.issparse(x) == sparse.issparse(expected)
         assert not caught, [str(warning.message) for warning in caught]
         solved += 1
+
     assert solved > 50 and singular > 10, (solved, singular)
 
 
@@ -149,26 +161,39 @@ def test_solution_reports_its_accuracy_and_behaves_like_an_array(backend: Backen
     A = sparse.random_array((3000, 3000), density=1e-3, rng=rng) + 9 * sparse.eye_array(3000)
     expected = rng.standard_normal(3000)
     solution = backend.solve(A, A @ expected, tolerance=1e-10)
+
     assert np.abs(solution.x - expected).max() <= solution.error_bound < 1e-6
     assert solution.relative_residual <= 1e-10
     residual = np.linalg.norm(A @ expected - A @ solution)
     np.testing.assert_allclose(residual, solution.residual_norm, rtol=1e-2, atol=1e-12)
-    assert solution.reasons and solution.iterations > 0 and solution.elapsed > 0
-    assert np.asarray(solution) is solution.x and np.asarray(solution, "f4").dtype == "f4"
-    assert len(solution) == 3000 and solution[3] == solution.x[3] and (A @ solution).shape == (3000,)
+    assert solution.reasons
+    assert solution.iterations > 0
+    assert solution.elapsed > 0
+
+    assert np.asarray(solution) is solution.x
+    assert np.asarray(solution, "f4").dtype == "f4"
+    assert len(solution) == 3000
+    assert solution[3] == solution.x[3]
+    assert (A @ solution).shape == (3000,)
+
     shown = repr(solution)
-    assert "3,000 unknowns" in shown and solution.method in shown and solution.error_bound_kind in shown
+    assert "3,000 unknowns" in shown
+    assert solution.method in shown
+    assert solution.error_bound_kind in shown
 
 
 def test_failed_solve_reports_the_reason_and_its_best_iterate(backend: Backend) -> None:
     A = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(500, 500))
     with pytest.raises(weir.errors.SolveError) as raised:
         backend.solve(A, np.ones(500), method="cg", preconditioner="none", max_iterations=7)
-    assert raised.value.reason == "max_iterations" and "max_iterations" in str(raised.value.hint)
-    assert raised.value.x is not None and 0 < np.linalg.norm(1 - A @ raised.value.x)
+    assert raised.value.reason == "max_iterations"
+    assert "max_iterations" in str(raised.value.hint)
+    assert raised.value.x is not None
+    assert 0 < np.linalg.norm(1 - A @ raised.value.x)
     with pytest.raises(weir.errors.SolveError, match="symmetric") as raised:
         backend.solve([[1, 2], [0, 1]], [1, 1], method="cg")
-    assert raised.value.reason == "unsuitable_method" and isinstance(raised.value, np.linalg.LinAlgError)
+    assert raised.value.reason == "unsuitable_method"
+    assert isinstance(raised.value, np.linalg.LinAlgError)
 
 
 @pytest.mark.parametrize(
@@ -198,7 +223,8 @@ def test_unknown_option_gets_a_suggestion(backend: Backend, function: str) -> No
 def test_inverse_of_a_diagonal_matrix_stays_sparse() -> None:
     diagonal = sparse.diags_array(np.full(300, 3.0), format="csc")
     inverse = weir.spsolve(diagonal, sparse.eye_array(300, format="csc"))
-    assert inverse.nnz == 300 and np.allclose(inverse.diagonal(), 1 / 3)
+    assert inverse.nnz == 300
+    assert np.allclose(inverse.diagonal(), 1 / 3)
 
 
 def test_spsolve_warns_and_returns_at_the_precision_limit() -> None:
@@ -222,13 +248,15 @@ def test_factorized_copies_the_matrix_and_solves_for_any_b() -> None:
 def test_time_budget_ends_a_solve_with_its_best_iterate(backend: Backend) -> None:
     with pytest.raises(weir.errors.SolveError) as raised:
         backend.solve(**SLOW_SOLVE, time_budget=0.05)
-    assert raised.value.reason == "time_budget" and raised.value.x.any()
+    assert raised.value.reason == "time_budget"
+    assert raised.value.x.any()
     assert backend.solve(IDENTITY, [1, 2], time_budget=60).x.tolist() == [1, 2]
 
 
 def test_initial_guess_saves_iterations(backend: Backend) -> None:
     A = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(500, 500), format="csc")
-    b, options = np.ones(500), {"method": "cg", "preconditioner": "none", "max_iterations": 20}
+    b = np.ones(500)
+    options = {"method": "cg", "preconditioner": "none", "max_iterations": 20}
     exact = linalg.spsolve(A, b)
     with pytest.raises(weir.errors.SolveError):
         backend.solve(A, b, **options)

@@ -54,16 +54,20 @@ def network(shape: str, n: int, rng: np.random.Generator) -> sparse.csr_array:
     """A grounded resistor network whose conductances span 12 orders of magnitude."""
     if shape == "mesh":
         edges = sparse.triu(laplacian(2, "neumann", n), 1).tocoo()
-        n, tails, heads = edges.shape[0], edges.row, edges.col
+        n = edges.shape[0]
+        tails = edges.row
+        heads = edges.col
     else:
         # A tree plus random edges. "clusters" is two such graphs with one weak link between them.
         half = n // 2 if shape == "clusters" else 0
         tails = np.tile(np.arange(1, n), 2)
         first = np.where((tails > half) & (half > 0), half, 0)
         heads = first + (rng.random(len(tails)) * (tails - first)).astype(int)
+
     conductances = 10 ** rng.uniform(-6, 6, len(tails))
     if shape == "clusters":
         conductances = np.where(tails == n // 2, 1e-6, 10 ** rng.uniform(0, 1, len(tails)))
+
     weights = sparse.csr_array((conductances, (tails, heads)), (n, n))
     weights = weights + weights.T
     diagonal = weights.sum(axis=1)
@@ -109,14 +113,21 @@ def exact_residual(A: sparse.csr_array, b: np.ndarray, x: np.ndarray) -> np.ndar
         high = scaled - (scaled - a)
         return high, a - high
 
-    a, v = -A.data, x[A.indices]
-    (a_high, a_low), (v_high, v_low), products = split(a), split(v), a * v
+    a = -A.data
+    v = x[A.indices]
+    a_high, a_low = split(a)
+    v_high, v_low = split(v)
+    products = a * v
     errors = a_low * v_low - (((products - a_high * v_high) - a_low * v_high) - a_high * v_low)
-    total, lost, lengths = b.copy(), np.zeros(len(b)), np.diff(A.indptr)
+
+    total = b.copy()
+    lost = np.zeros(len(b))
+    lengths = np.diff(A.indptr)
     for position in range(lengths.max()):
         rows = np.flatnonzero(lengths > position)
         at = A.indptr[rows] + position
-        before, term = total[rows], products[at]
+        before = total[rows]
+        term = products[at]
         total[rows] = after = before + term
         part = after - before
         lost[rows] += (before - (after - part)) + (term - part) + errors[at]
@@ -151,8 +162,10 @@ class Oracle:
     def _eliminated(self, b: np.ndarray) -> np.ndarray:
         order = np.argsort(self.lu.perm_c)
         A = sparse.csr_array(self.A[order][:, order])
+
         with decimal.localcontext(decimal.Context(prec=80)):
-            upper, y = [], []
+            upper = []
+            y = []
             for i, value in enumerate(b[order]):
                 span = slice(A.indptr[i], A.indptr[i + 1])
                 row = dict(zip(A.indices[span].tolist(), map(decimal.Decimal, A.data[span])))
@@ -163,8 +176,10 @@ class Oracle:
                     row.update({j: row.get(j, 0) - factor * u for j, u in upper[k].items() if j > k})
                 upper.append(row)
                 y.append(rest)
+
             for i in reversed(range(len(y))):
                 y[i] = (y[i] - sum(u * y[j] for j, u in upper[i].items() if j > i)) / upper[i][i]
+
         x = np.empty(len(y))
         x[order] = [float(value) for value in y]
         return x

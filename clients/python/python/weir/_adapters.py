@@ -58,12 +58,15 @@ def from_networkx(
     for name, default in ((weight, "weight"), (offset, "offset"), (limit, "limit"), (edge_name, "name")):
         _check_attribute(name, default, on_edges)
     _check_attribute(b, "injection", {key for _, data in graph.nodes(data=True) for key in data})
+
     names = [str(edge[-1].get(edge_name, name_by_ends(edge[:-1]))) for edge in edges]
     uses = Counter(names)
+
     for index, node in enumerate(graph):
         if isinstance(node, int | np.integer) and node != index:
             warn(f'node {node} has index {index}; a number is an index, so refer to the node by its label "{node}"')
             break
+
     return (network if server is None else server.network)(
         [str(edge[0]) for edge in edges],
         [str(edge[1]) for edge in edges],

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, NoReturn
 
+from weir._arrays import DenseLike, MatrixLike, VectorLike
 from weir._complex import open_system, solve_system
 from weir._definition import edge_definition, matrix_definition
 from weir._in_process import InProcessBackend, solve_in_process
@@ -21,10 +22,10 @@ from weir._solve import (
 
 
 def solve(
-    A: Any,
-    b: Any,
+    A: MatrixLike,
+    b: VectorLike,
     *,
-    x0: Any = None,
+    x0: VectorLike | None = None,
     method: Method = "hybrid",
     preconditioner: Preconditioner | None = None,
     tolerance: float = 1e-8,
@@ -98,10 +99,10 @@ def solve(
 
 
 def live(
-    A: Any,
-    b: Any,
+    A: MatrixLike,
+    b: VectorLike,
     *,
-    x0: Any = None,
+    x0: VectorLike | None = None,
     labels: Any = None,
     outputs: Iterable[Output] | None = None,
     method: Method = "hybrid",
@@ -171,12 +172,12 @@ def live(
 def network(
     from_: Any,
     to: Any,
-    weight: Any,
-    b: Any,
+    weight: DenseLike,
+    b: DenseLike,
     *,
     ground: Any = None,
-    shift: Any = 0.0,
-    offset: Any = 0.0,
+    shift: DenseLike = 0.0,
+    offset: DenseLike = 0.0,
     limit: Any = None,
     min: Any = None,
     max: Any = None,

@@ -3,15 +3,31 @@
 from __future__ import annotations
 
 import cmath
-from typing import Any
+from collections.abc import Sequence
+from typing import Any, Protocol, TypeAlias
 
 import numpy as np
+from numpy.typing import ArrayLike
 from scipy import sparse
 
 from weir._errors import InvalidSystem
 
 Array = np.ndarray[Any, Any]
 Vector = np.ndarray[Any, np.dtype[np.float64]]
+
+
+class SparseMatrix(Protocol):
+    """A SciPy sparse array or matrix of any format. This is a protocol because SciPy has no type annotations."""
+
+    def tocsr(self) -> Any: ...
+
+
+DenseLike: TypeAlias = ArrayLike | Sequence[Any]
+"""An array_like argument. `ArrayLike` alone makes mypy reject a nested list that mixes integers and floats."""
+MatrixLike: TypeAlias = DenseLike | SparseMatrix
+"""A sparse or dense matrix."""
+VectorLike: TypeAlias = DenseLike | SparseMatrix
+"""A vector, or a sparse or dense column."""
 
 _INTEGERS = (int, np.integer)
 _SHORT = 16
@@ -51,13 +67,16 @@ def compressed(A: Any, dtype: type = np.float64) -> Any:
     if not sparse.issparse(A):
         _check_has_entries(A)
         A = sparse.csr_array(as_numbers(A, "A", 2, dtype))
+
     if A.ndim != 2 or A.shape[0] != A.shape[1]:
         raise InvalidSystem(f"expected A to be a square matrix, found shape {A.shape}", "invalid_system")
     if A.dtype.kind == "c" and dtype is np.float64:
         raise InvalidSystem("A is complex, but the system is real", "invalid_system", COMPLEX_HINT)
+
     is_compressed = A.format in ("csr", "csc")
     if is_compressed and A.dtype == dtype == np.float64 and not _has_unused_storage(A):
         return A
+
     # SciPy's format conversions support only the native byte order.
     A = check_structure(A, "A").astype(dtype, copy=False)
     if not is_compressed:
@@ -103,7 +122,8 @@ def check_structure(array: Any, name: str) -> Any:
     elif array.format in ("csr", "csc", "bsr"):
         height, width = array.blocksize if array.format == "bsr" else (1, 1)
         major, minor = (cols, rows) if array.format == "csc" else (rows // height, cols // width)
-        pointers, stored = array.indptr, min(len(array.indices), len(array.data))
+        pointers = array.indptr
+        stored = min(len(array.indices), len(array.data))
         require(pointers.shape == (major + 1,), f"expected indptr of length {major + 1}")
         is_sorted = pointers[0] == 0 and pointers[-1] <= stored and (pointers[:-1] <= pointers[1:]).all()
         require(is_sorted, f"expected indptr to start at 0, never decrease, and end at {stored} or less")
@@ -154,6 +174,7 @@ def as_numbers(values: Any, name: str, dimensions: int | None = None, dtype: typ
         detail = f"cannot convert {name} to an array of numbers: {error}"
         hint = "pass a dense array or a list that contains only numbers, with rows of equal length"
         raise InvalidSystem(detail, "invalid_system", hint) from error
+
     if dimensions is not None and floats.ndim != dimensions:
         raise InvalidSystem(f"expected {name} to have {dimensions} dimensions, found {floats.ndim}", "invalid_system")
     return floats
@@ -188,11 +209,13 @@ def as_indices(indices: Any, size: int, name: str) -> Array:
         return np.array([index % size])
     if isinstance(indices, slice):
         return np.arange(size)[indices]
+
     array = np.array(indices)
     if array.ndim == 1 and len(array) and array.dtype.kind == "i":
         items = array.tolist() if len(array) <= _SHORT else (array.min(), array.max())
         if min(items) >= 0 and max(items) < size:
             return array.astype(np.int64, copy=False)
+
     array = np.atleast_1d(array)
     if array.dtype.kind == "b":
         if array.shape != (size,):
@@ -203,6 +226,7 @@ def as_indices(indices: Any, size: int, name: str) -> Array:
     if array.dtype.kind not in "iu":
         found = array.flat[0]
         raise TypeError(f"{name}: expected an integer index, found {found} of type {type(found).__name__}")
+
     invalid = (array >= size) | (array < -size)
     if invalid.any():
         raise IndexError(f"{name}: expected an index from {-size} to {size - 1}, found {array[invalid][0]}")
@@ -260,11 +284,13 @@ class Matrix:
                 "invalid_system",
                 "to change the size, call replace(A, b)",
             )
+
         current = self._array
         new = new.asformat(current.format)
         if not new.has_canonical_format:
             new = new.copy()
             new.sum_duplicates()
+
         if np.array_equal(new.indptr, current.indptr) and np.array_equal(new.indices, current.indices):
             positions = np.flatnonzero(new.data != current.data)
             major = np.searchsorted(current.indptr, positions, "right") - 1
@@ -276,7 +302,8 @@ class Matrix:
             current.data[positions] = values
         else:
             different = (new != current).tocoo()
-            rows, cols = different.row.astype(np.int64), different.col.astype(np.int64)
+            rows = different.row.astype(np.int64)
+            cols = different.col.astype(np.int64)
             values = _values_at(new, rows, cols)
             _check_finite(rows, cols, values)
             self._array = new.copy()
@@ -289,7 +316,8 @@ class Matrix:
         order = np.lexsort((minor, major))
         insert_at = positions[order]
         added = np.concatenate([[0], np.cumsum(np.bincount(major, minlength=self.size))])
-        indices, data = np.insert(current.indices, insert_at, minor[order]), np.insert(current.data, insert_at, 0.0)
+        indices = np.insert(current.indices, insert_at, minor[order])
+        data = np.insert(current.data, insert_at, 0.0)
         array = type(current)((data, indices, current.indptr + added.astype(current.indptr.dtype)), shape=current.shape)
         array.has_canonical_format = True
         self._array = array
@@ -309,13 +337,15 @@ def _find(array: Any, rows: Array, cols: Array) -> tuple[Array, Array]:
     This is a vectorized binary search: O(k log r) for k entries in rows of length r.
     """
     major, minor = (rows, cols) if array.format == "csr" else (cols, rows)
-    low, end = array.indptr[major].astype(np.int64), array.indptr[major + 1].astype(np.int64)
+    low = array.indptr[major].astype(np.int64)
+    end = array.indptr[major + 1].astype(np.int64)
     high = end
     while (active := low < high).any():
         middle = (low + high) // 2
         is_before = active.copy()
         is_before[active] = array.indices[middle[active]] < minor[active]
-        low, high = np.where(is_before, middle + 1, low), np.where(active & ~is_before, middle, high)
+        low = np.where(is_before, middle + 1, low)
+        high = np.where(active & ~is_before, middle, high)
     is_stored = low < end
     is_stored[is_stored] = array.indices[low[is_stored]] == minor[is_stored]
     return low, is_stored

@@ -12,7 +12,7 @@ from typing import Any, Literal
 import numpy as np
 
 from weir import _native
-from weir._arrays import Array, as_numbers
+from weir._arrays import Array, DenseLike, as_numbers
 from weir._cache import CACHE
 from weir._errors import InvalidOption, InvalidSystem, SingularMatrix, warn
 from weir._inversion import warn_before_solves
@@ -22,10 +22,10 @@ _CSR_HINT = "pass the attributes data, indices and indptr of a scipy.sparse.csr_
 
 
 def solve_batch(
-    data: Any,
-    indices: Any,
-    indptr: Any,
-    b: Any,
+    data: DenseLike,
+    indices: DenseLike,
+    indptr: DenseLike,
+    b: DenseLike,
     *,
     singular: Literal["raise", "nan"] = "raise",
     max_memory: int | None = None,
@@ -130,11 +130,13 @@ class Matrices:
         shape = (*self._broadcast_shape(rhs.shape), self._order)
         if not math.prod(shape):
             return np.empty(shape, dtype)
+
         # The axes along which the matrices differ come first, so that the right-hand sides of each are adjacent.
         lengths = (1,) * (len(shape) - 1 - len(self._shape)) + self._shape
         axes = [*np.argsort([length == 1 for length in lengths], kind="stable"), len(lengths)]
         columns = np.broadcast_to(rhs, shape).transpose(axes)
         is_finite = np.isfinite(columns).all(axis=-1, keepdims=True)
+
         batch = self._native_batch(rhs.dtype)
         x = batch.solve(np.where(is_finite, columns, 0).ravel(), transposed, self._options)
         self._report(batch)

@@ -66,17 +66,22 @@ class Cache:
         """Return SciPy's ``splu(A, *arguments)`` for a CSC matrix."""
         if threading.current_thread() is not threading.main_thread():
             return _splu(A, arguments)  # SciPy leaks a factor that another thread frees.
+
         arrays = A.data.tobytes(), A.indices.tobytes(), A.indptr.tobytes()
-        key, entries = (A.dtype, repr(arguments), *arrays), self._superlu
+        key = (A.dtype, repr(arguments), *arrays)
+        entries = self._superlu
         found = next((entry for entry in entries if entry.key == key), None)
         if found is None:
             factor = _splu(A, arguments)
             found = _SuperLUEntry(key, factor, (A.dtype.itemsize + 4) * factor.nnz + sum(map(len, arrays)))
-        retained, free = [], self.limit
+
+        retained = []
+        free = self.limit
         for entry in [found, *(entry for entry in entries if entry is not found)][:MAX_SUPERLU_FACTORS]:
             if entry.size <= free:
                 retained.append(entry)
                 free -= entry.size
+
         self._superlu = retained
         self.native.set_max_bytes(free)
         return found.factor

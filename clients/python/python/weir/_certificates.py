@@ -53,10 +53,12 @@ def request_certificate(session: Session, nonce: str | None) -> Certificate:
             "POST", f"verify?at_least={version}", {"session_id": internal_id, **query}
         )
     )
+
     if not result["certified"]:
         outcomes = ", ".join(f"{vote['validator']}: {vote['outcome']}" for vote in result["validators"])
         detail = f"{result['signed']} validators signed, but the quorum is {result['quorum']} ({outcomes})"
         raise ServerError(detail, "no_quorum", "retry, or check the logs of the validators that did not confirm")
+
     certificate = result["certificate"]
     statement = certificate["statement"]
     return Certificate(

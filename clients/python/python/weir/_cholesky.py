@@ -10,7 +10,7 @@ import numpy as np
 from scipy import sparse
 
 from weir import _native
-from weir._arrays import Array, as_compressed
+from weir._arrays import Array, DenseLike, MatrixLike, as_compressed
 from weir._cache import CACHE
 from weir._errors import InvalidOption, InvalidSystem, warn
 from weir._inversion import Invertible
@@ -28,7 +28,7 @@ from weir._operands import (
 
 
 def cholesky(
-    A: Any,
+    A: MatrixLike,
     *,
     ordering: Any = "auto",
     triangle: Literal["lower", "upper"] | None = None,
@@ -102,6 +102,7 @@ class Cholesky(Invertible):
             raise InvalidSystem("A is complex, but cholesky needs a real matrix", "invalid_system", "use weir.splu(A)")
         if not (triangle is None or (isinstance(triangle, str) and triangle in ("lower", "upper"))):
             raise InvalidOption(f'triangle: expected "lower", "upper" or None, found {triangle!r}', "invalid_request")
+
         lower = None if triangle is None else triangle == "lower"
         if triangle is None:
             matrix = without_rounding_asymmetry(matrix, self._dtype)
@@ -110,6 +111,7 @@ class Cholesky(Invertible):
         except InvalidSystem:
             as_compressed(matrix)  # It reports an entry that is not finite by its row and column.
             raise
+
         self._cholesky, self._method, self._is_nearly_singular = found
         self._factor = self._cholesky.factorization()
         self._format = matrix.format
@@ -138,7 +140,7 @@ class Cholesky(Invertible):
         permutation.flags.writeable = False
         return permutation
 
-    def solve(self, b: Any, system: Literal["A", "L", "Lt"] = "A") -> Array:
+    def solve(self, b: MatrixLike, system: Literal["A", "L", "Lt"] = "A") -> Array:
         """Solve for one or more right-hand sides.
 
         Parameters
@@ -165,7 +167,7 @@ class Cholesky(Invertible):
             return self._apply(lambda columns: self._factor.solve(columns, False, "lenient"), b)
         return self._apply(lambda columns: self._cholesky.solve_lower(columns, system == "Lt"), b)
 
-    def sample(self, z: Any) -> Array:
+    def sample(self, z: DenseLike) -> Array:
         """Transform standard normal numbers to a sample of the normal distribution with the covariance ``inv(A)``.
 
         It costs one back substitution: ``x[perm] = solve(z, system="Lt")``.
@@ -198,6 +200,7 @@ def _as_ordering(ordering: Any) -> str | Array:
     """Return the name of an ordering, or its indices as ``uint32``. The solver checks that they are a permutation."""
     if isinstance(ordering, str) and ordering in ("auto", "natural"):
         return ordering
+
     try:
         indices = np.asarray(ordering)
     except (TypeError, ValueError):
@@ -206,6 +209,7 @@ def _as_ordering(ordering: Any) -> str | Array:
         found = f"an array of {indices.dtype} with shape {indices.shape}" if indices.ndim else f"{ordering!r:.40}"
         detail = f'ordering: expected "auto", "natural" or a vector of row indices, found {found}'
         raise InvalidOption(detail, "invalid_request")
+
     narrow = indices.astype(np.uint32)
     if (narrow != indices).any():
         detail = f"ordering: expected a permutation of 0 to n − 1, found the index {indices[narrow != indices][0]}"

@@ -127,6 +127,7 @@ class Client:
             except QuotaExceeded as error:
                 deadline = deadline or time.monotonic() + self._retry_timeout
                 self._wait_for_quota(error, deadline)
+
         response_type = response.headers.get("content-type", "none")
         if response.status != 204 and accept not in ("*/*", response_type.partition(";")[0]):
             self.close_connection()
@@ -248,13 +249,16 @@ class Client:
         ServerError
             If the retry timeout expires, or the client has disconnected.
         """
-        thread, deadline, pause = threading.get_ident(), None, 0.0
+        thread = threading.get_ident()
+        deadline = None
+        pause = 0.0
         while True:
             if self._is_closed:
                 raise Closed("the connection to the server is closed; open another one with weir.connect(url)")
             if self._is_disconnected:
                 hint = "finish all calls to weir, and join the threads that make them, before the program exits"
                 raise ServerError("the client has disconnected because Python is shutting down", "disconnected", hint)
+
             try:
                 return action()
             except (ConnectionLost, ServerBusy, SessionGone, VersionLost) as error:
@@ -269,6 +273,7 @@ class Client:
                     if isinstance(error, KeyRefreshed):
                         hint = "repeat the call, which will use the new token from the key function"
                     raise ServerError(detail, "unreachable", getattr(error, "hint", None) or hint) from error
+
                 time.sleep(wait)
                 pause = min(2 * pause + 0.01, 1.0)
                 if thread in self._interrupted:

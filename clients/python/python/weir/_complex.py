@@ -67,7 +67,8 @@ class RealForm:
 
     def matrix(self, A: Any) -> Any:
         """Return the real form of a validated complex matrix in CSR format, and choose the rotations of new rows."""
-        A, n = A.tocsr(), A.shape[0]
+        A = A.tocsr()
+        n = A.shape[0]
         if n > len(self._rotations):
             quarter_turns = np.rint(np.angle(A.diagonal()[len(self._rotations) :]) / (np.pi / 2)).astype(np.int64)
             self._rotations = np.r_[self._rotations, np.array([1, -1j, -1, 1j])[quarter_turns % 4]]
@@ -80,7 +81,8 @@ class RealForm:
 
     def entries(self, coords: Coords, values: Array) -> tuple[Coords, Vector]:
         """Return the real form of some entries of ``b`` or ``A``."""
-        rotated, rows = values * self._rotations[coords[0]], _both_parts(coords[0])
+        rotated = values * self._rotations[coords[0]]
+        rows = _both_parts(coords[0])
         if len(coords) == 1:
             return (rows,), split(rotated)
         return (np.repeat(rows, 2), _both_parts(np.repeat(coords[1], 2))), _blocks(rotated).ravel()
@@ -117,7 +119,8 @@ def _real_system(A: Any, b: Any, x0: Any) -> tuple[RealForm | None, Any, Vector,
     """Validate a system, and return it in real form. The first item is None if it was real already."""
     dtype = np.complex128 if is_complex(A) or is_complex(b) else np.float64
     matrix = as_compressed(A, dtype)
-    vector, guess = as_vector(b, matrix.shape[0], dtype), as_initial_guess(x0, matrix.shape[0], dtype)
+    vector = as_vector(b, matrix.shape[0], dtype)
+    guess = as_initial_guess(x0, matrix.shape[0], dtype)
     if dtype is np.float64:
         return None, matrix, vector, guess
     form = RealForm()
@@ -139,7 +142,8 @@ def open_system(open_real: Callable[[Any, Vector, Vector | None], LiveT], A: Any
     form, matrix, vector, guess = _real_system(A, b, x0)
     system = open_real(matrix, vector, guess)
     if form is not None:
-        system._backend, system._dtype = ComplexBackend(system._backend, form), np.complex128
+        system._backend = ComplexBackend(system._backend, form)
+        system._dtype = np.complex128
     return system
 
 
@@ -147,7 +151,8 @@ class ComplexBackend:
     """The :class:`Backend` of a complex system, on top of the backend of its real form."""
 
     def __init__(self, real: Backend, form: RealForm) -> None:
-        self._real, self._form = real, form
+        self._real = real
+        self._form = form
 
     @property
     def lock(self) -> AbstractContextManager[Any]:
@@ -174,7 +179,8 @@ class ComplexBackend:
         self._real.set(*self._form.entries(coords, values))
 
     def update(self, A: Any, b: Array | None) -> int:
-        A, b = None if A is None else self._form.matrix(A), None if b is None else self._form.b(b)
+        A = None if A is None else self._form.matrix(A)
+        b = None if b is None else self._form.b(b)
         # The backend counts real entries, of which a complex one changes any number.
         count = 0 if b is None else int(np.count_nonzero(join(b) != join(self._real.b())))
         if A is not None:
@@ -227,7 +233,8 @@ class ComplexBackend:
         confidence = confidence and min((1 + confidence) / 2, math.nextafter(1, 0))
         with _complex_errors():
             parts = self._real.entries(_both_parts(indices), accuracy / MODULUS_FACTOR, is_absolute, confidence)
-        bounds, kinds = parts.error_bounds, parts.error_bound_kinds
+        bounds = parts.error_bounds
+        kinds = parts.error_bound_kinds
         return Entries(
             indices=indices,
             values=join(parts.values),

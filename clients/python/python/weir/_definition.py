@@ -66,12 +66,14 @@ def edge_columns(
         [None if node is None else as_id(node, name) for node in as_list(nodes)]
         for nodes, name in zip(ends, ("from_", "to"))
     )
+
     count = len(sources)
     names = as_names(map(str, range(count)) if edge_names is None else edge_names, "edge_names")
     for name, items in (("to", targets), ("edge_names", names)):
         if len(items) != count:
             detail = f"{name}: expected {count:,} items, as in from_, found {len(items):,}"
             raise InvalidSystem(detail, "invalid_system")
+
     labels = None if edge_names is None else names
     limit, low, high = (aligned(column, labels, "edges") for column in limits)
     edges: Document = {"name": names, "from": sources, "to": targets, **limit_columns(limit, low, high, count)}
@@ -102,7 +104,7 @@ def _limits(values: Any, count: int, name: str, unlimited: float) -> list[float 
 def limit_documents(limit: Any, low: Any, high: Any, count: int) -> list[Document]:
     """Like `limit_columns`, with one object per item."""
     columns = limit_columns(limit, low, high, count)
-    return [{side: column[k] for side, column in columns.items() if column[k] is not None} for k in range(count)]
+    return [{side: column[row] for side, column in columns.items() if column[row] is not None} for row in range(count)]
 
 
 def output_documents(outputs: Iterable[Output]) -> list[Document]:
@@ -110,7 +112,8 @@ def output_documents(outputs: Iterable[Output]) -> list[Document]:
     for output in as_list(outputs):
         if not isinstance(output, Output):
             raise InvalidSystem(f"outputs: expected weir.Output objects, found {output!r}", "invalid_system")
-        (name,), indices = as_names([output.name], "name of an output"), as_ids(output.terms.keys(), "terms")
+        (name,) = as_names([output.name], "name of an output")
+        indices = as_ids(output.terms.keys(), "terms")
         values = per_item(list(output.terms.values()), len(indices), "terms")
         (offset,) = per_item(output.offset, 1, "offset")
         (limits,) = limit_documents(output.limit, output.min, output.max, 1)
@@ -125,4 +128,7 @@ def edge_updates(edge: Any, **parameters: Any) -> list[Document]:
     columns = {name: per_item(value, len(edges), name) for name, value in given.items()}
     if not columns:
         raise TypeError("set_edge needs a weight, a shift or an offset")
-    return [{"edge": item, **{name: column[k] for name, column in columns.items()}} for k, item in enumerate(edges)]
+    return [
+        {"edge": edge_id, **{name: column[row] for name, column in columns.items()}}
+        for row, edge_id in enumerate(edges)
+    ]

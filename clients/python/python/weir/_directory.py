@@ -127,6 +127,7 @@ def open_existing(server: Client, name: str) -> RemoteLive:
                 raise ended_error(name, error.reason) from None
             hint = "list the sessions with server.sessions(), or create one with server.live(A, b, name=...)"
             raise SessionNotFound(f"{server.url} has no session {name!r}", error.reason, hint) from None
+
         if not status["live"]:
             hint = "create a live session with server.live(A, b, name=...)"
             raise SessionNotFound(f"session {name!r} is a single solve, not a live system", "not_live", hint)
@@ -153,7 +154,8 @@ def list_sessions(server: Client) -> list[SessionInfo]:
     """Implement :meth:`Server.sessions`."""
     # A session that ends meanwhile can be on two pages.
     statuses: dict[str, dict[str, Any]] = {}
-    after, is_incomplete = "", False
+    after = ""
+    is_incomplete = False
     while True:
         page = server.retry(partial(server.request_json, "GET", f"sessions?limit={PAGE_SIZE}{after}"))
         statuses |= {status["internal_id"]: status for status in page["sessions"]}

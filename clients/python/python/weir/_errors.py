@@ -48,7 +48,8 @@ class WeirError(Exception):
     """
 
     def __init__(self, message: str, reason: str = "", hint: str | None = None) -> None:
-        message, hint = _with_argument_names(message), hint and _with_argument_names(hint)
+        message = _with_argument_names(message)
+        hint = hint and _with_argument_names(hint)
         super().__init__(message, reason, hint)
         self.reason = reason
         self.hint = hint
@@ -232,9 +233,11 @@ def error_from_problem(problem: dict[str, Any], detail: str) -> WeirError:
     category = problem.get("category", "")
     never_fits = category == "capacity" and "retry_after_s" not in problem
     error_class = RequestRejected if never_fits else ERRORS_BY_CATEGORY.get(category, RequestRejected)
+
     if error_class is AuthenticationError and "title" in problem:
         detail = f"{problem['title']}: {detail}"
     error = error_class(detail, reason, problem.get("hint"))
+
     if isinstance(error, UnknownName):
         error.closest = problem.get("closest")
     if isinstance(error, PermissionDenied):
@@ -270,8 +273,10 @@ def network_replacement_error() -> InvalidSystem:
 
 def warn(message: str, category: type[Warning] = WeirWarning) -> None:
     """Issue a warning that is attributed to the first caller outside this package."""
-    package, level = str(Path(__file__).parent), 1
+    package = str(Path(__file__).parent)
+    level = 1
     frame = sys._getframe()
     while frame.f_back and frame.f_code.co_filename.startswith(package):
-        frame, level = frame.f_back, level + 1
+        frame = frame.f_back
+        level += 1
     warnings.warn(message, category, stacklevel=level)

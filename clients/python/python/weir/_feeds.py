@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 import numpy as np
 
-from weir._arrays import Array, Vector, as_floats, is_explicit
+from weir._arrays import Array, DenseLike, Vector, as_floats, is_explicit
 from weir._client import Client, reset_after_fork
 from weir._errors import InvalidSystem, warn
 from weir._session import UNKNOWN_SIZE
@@ -68,18 +68,21 @@ class Feed:
     """
 
     def __init__(self, server: Client, name: str) -> None:
-        self._server, self.name = server, name
+        self._server = server
+        self.name = name
         self.reset()
         reset_after_fork(self)
 
     def reset(self) -> None:
         """Start a new sequence of idempotency keys. Also called after a fork."""
-        self._lock, self._source, self._sequence = threading.Lock(), uuid.uuid4().hex, 0
+        self._lock = threading.Lock()
+        self._source = uuid.uuid4().hex
+        self._sequence = 0
 
     def __repr__(self) -> str:
         return f"<weir.server.Feed {self.name!r}>"
 
-    def add(self, index: Any, value: Any) -> None:
+    def add(self, index: Any, value: DenseLike) -> None:
         """Publish an update that adds values to entries of ``b`` or ``A``.
 
         Parameters
@@ -98,7 +101,7 @@ class Feed:
         """
         self._publish_arrays("delta", *_resolve(index, value, sum_per_group))
 
-    def set(self, index: Any, value: Any) -> None:
+    def set(self, index: Any, value: DenseLike) -> None:
         """Publish an update that sets entries of ``b`` or ``A``. See :meth:`add` for the parameters."""
         self._publish_arrays("set", *_resolve(index, value, last_per_group))
 

@@ -75,14 +75,17 @@ class Address:
                 "the API key or token in weir.connect or WEIR_KEY must be printable ASCII; "
                 "remove any line break or stray character"
             )
+
         self.key = key
         self.was_key_accepted = False
         """Whether any request with this key has succeeded."""
         self.context = context
+
         self.uses_tls = parts.scheme == "https"
         self.host = parts.hostname
         self.port = parts.port or (443 if self.uses_tls else 80)
         self.path = parts.path.rstrip("/")
+
         netloc = parts.netloc.rpartition("@")[2]
         self.url = f"{parts.scheme}://{netloc}{self.path}"
         self.headers = f"host: {netloc}\r\n" + (f"authorization: Bearer {key}\r\n" if key else "")
@@ -130,7 +133,8 @@ class Connection:
         self, method: str, target: str, body: Sequence[Buffer] = (), content_type: str = "", accept: str = "*/*"
     ) -> Response:
         """Send a request and read the response headers. The buffers in `body` must have an item size of one byte."""
-        address, size = self.address, sum(map(len, body))
+        address = self.address
+        size = sum(map(len, body))
         self.is_response_consumed = False
         body_headers = f"content-type: {content_type}\r\n" if body else ""
         head = (
@@ -299,6 +303,7 @@ def _connect(address: Address) -> socket.socket:
         for option, value in (("TCP_KEEPIDLE", DEAD_PEER_TIMEOUT // 2), ("TCP_KEEPINTVL", 5), ("TCP_KEEPCNT", 3)):
             if hasattr(socket, option):
                 sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
+
         if address.uses_tls:
             sock = address.wrap_tls(sock)
         sock.settimeout(None)

@@ -33,6 +33,7 @@ def solve_in_process(A: Any, b: Vector, x0: Vector | None, options: dict[str, An
     """Solve a validated system once."""
     start = time.perf_counter()
     solver = _native.Solver(A, b, x0, options, is_live=False)
+
     if "time_budget_ms" in options:
         budget = options["time_budget_ms"] / 1e3
         if not _with_best_iterate(solver, solver.run_for, budget):
@@ -40,10 +41,12 @@ def solve_in_process(A: Any, b: Vector, x0: Vector | None, options: dict[str, An
             error = SolveError(detail, "time_budget", LIMIT_HINTS["time_budget"])
             error.x = solver.iterate()
             raise error
+
     snapshot, warnings = _read(solver)
     status = solver.status()
     for message in warnings:
         warn(message)
+
     return Solution(
         x=snapshot.x,
         residual_norm=status.residual_norm,
@@ -66,7 +69,8 @@ def _with_best_iterate(solver: _native.Solver, method: Callable[..., T], *argume
     try:
         return method(*arguments)
     except SolveError as error:
-        error.x, error.hint = solver.iterate(), error.hint or LIMIT_HINTS.get(error.reason)
+        error.x = solver.iterate()
+        error.hint = error.hint or LIMIT_HINTS.get(error.reason)
         raise
 
 
@@ -96,14 +100,17 @@ class InProcessBackend:
             self._solver = _native.Solver(A, b, x0, options, is_live=True)
             if definition is not None:
                 self._solver.set_network(definition)
+
         self._options = options
         self._closed_because = "the live system is closed"
         self.lock = threading.RLock()
         self._subscribers: set[threading.Event] = set()
+
         self._snapshot: Snapshot | None = None
         self._residual_norm: float | None = None
         self._error_bound: tuple[float, str] | None = None
         self._solved_columns: frozenset[tuple[bool, bytes]] = frozenset()
+
         self.size = len(b)
         self._updates = 0
         reset_after_fork(self)
@@ -112,7 +119,8 @@ class InProcessBackend:
         """Describe the current system, which a copy solves again."""
         with self.lock:
             solver = self._open_solver()
-            definition, b = solver.definition(), solver.network_b()
+            definition = solver.definition()
+            b = solver.network_b()
             A, b = self.read_system() if b is None else (None, b)
             arguments = A, b, solver.iterate(), self._options, definition
             return InProcessBackend, arguments, (solver.version, self._updates)
@@ -128,7 +136,8 @@ class InProcessBackend:
         else:
             self._solver = None
             self._closed_because = "another thread was using the live system when this process was forked"
-        self.lock, self._subscribers = threading.RLock(), set()
+        self.lock = threading.RLock()
+        self._subscribers = set()
 
     @property
     def network(self) -> InProcessBackend:
@@ -274,7 +283,8 @@ class InProcessBackend:
         with self.lock:
             solver = self._open_solver()
             if rows is None and probes is not None:
-                rng, size = np.random.default_rng(), self.size
+                rng = np.random.default_rng()
+                size = self.size
                 rows = np.concatenate([rng.choice(size, min(PROBE_ROWS, size), replace=False) for _ in range(probes)])
             rows = np.arange(self.size) if rows is None else np.unique(rows)
             verified, faulty = _with_best_iterate(solver, solver.verify, rows)
@@ -293,7 +303,7 @@ class InProcessBackend:
         return self.lock
 
     def locate(self, ids: list[Id]) -> Array:
-        positions = [self.position(item) if isinstance(item, str) else item for item in ids]
+        positions = [self.position(unknown) if isinstance(unknown, str) else unknown for unknown in ids]
         if None in positions:
             labels = self.labels() or ()
             expected = "a label" if labels else "an index, because the system has no labels"
@@ -360,6 +370,7 @@ class InProcessBackend:
                         return
                     found = None if self._solver.version == version else observe(self._solver)
                     version = self._solver.version
+
                 if found is not None:
                     yield found
                 wake.wait()
@@ -375,6 +386,7 @@ class InProcessBackend:
 
     def abandon(self, reason: str) -> None:
         """Close the system, and make its last solution unreadable."""
+        # One statement, so that Ctrl-C cannot separate the assignments.
         self._solver, self._snapshot, self._closed_because = None, None, reason
 
     def describe(self) -> str:
@@ -392,7 +404,8 @@ class InProcessSubscription(Generic[T]):
     """The :class:`WatchSource` of a system in this process."""
 
     def __init__(self, backend: InProcessBackend, observe: Callable[[_native.Solver], T | None]) -> None:
-        self._backend, self._observe = backend, observe
+        self._backend = backend
+        self._observe = observe
         self._wake = threading.Event()
         self._is_stopped = False
 
@@ -409,19 +422,23 @@ class InProcessSubscription(Generic[T]):
 def _state(solver: _native.Solver, indices: Array | None) -> State:
     """Solve the current version, and return its final state. A followed node that was removed has the value NaN."""
     try:
-        x, unsolvable_reason = solver.read()[0], None
+        x = solver.read()[0]
+        unsolvable_reason = None
     except SolveError as error:
-        x, unsolvable_reason = solver.iterate(), str(error.args[0])
+        x = solver.iterate()
+        unsolvable_reason = str(error.args[0])
+
     if indices is None:
         labels = solver.labels()
     else:
         ids = indices.tolist()
-        found = [solver.position(item) if isinstance(item, str) else item for item in ids]
+        found = [solver.position(unknown) if isinstance(unknown, str) else unknown for unknown in ids]
         positions = np.array([len(x) if position is None else position for position in found], int)
         labels = solver.labels(np.minimum(positions, len(x) - 1).tolist())
-        labels = labels and [item if isinstance(item, str) else label for item, label in zip(ids, labels)]
+        labels = labels and [unknown if isinstance(unknown, str) else label for unknown, label in zip(ids, labels)]
         x = np.where(positions < len(x), x.take(positions, mode="clip"), np.nan)
     x.setflags(write=False)
+
     status = solver.status()
     return State(
         x=x,

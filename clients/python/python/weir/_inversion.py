@@ -9,7 +9,7 @@ import numpy as np
 from scipy import sparse
 
 from weir import _native
-from weir._arrays import Array
+from weir._arrays import Array, MatrixLike
 from weir._errors import InvalidOption, SolveError, warn
 from weir._operands import memory_option, rounded, to_sparse
 
@@ -74,7 +74,7 @@ class Invertible:
         """
         return rounded(self._invert(self._native_factor().inverse_diagonal), self._dtype)
 
-    def selected_inverse(self, pattern: Any = None, *, transposed_pattern: bool = False) -> Any:
+    def selected_inverse(self, pattern: MatrixLike | None = None, *, transposed_pattern: bool = False) -> Any:
         """Compute the entries of the inverse on a sparsity pattern, by default that of `A`.
 
         An entry outside the pattern is not stored, although it is usually not 0 in the inverse. A formula such as

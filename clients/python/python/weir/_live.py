@@ -13,7 +13,18 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 
 import numpy as np
 
-from weir._arrays import Array, Vector, as_compressed, as_dense, as_floats, as_indices, as_vector
+from weir._arrays import (
+    Array,
+    DenseLike,
+    MatrixLike,
+    Vector,
+    VectorLike,
+    as_compressed,
+    as_dense,
+    as_floats,
+    as_indices,
+    as_vector,
+)
 from weir._errors import Closed, InvalidOption, InvalidSystem, SessionEnded, warn
 from weir._names import aligned, as_list, has_index, has_labels, reject_mapping
 from weir._network import NetworkBackend, NetworkMethods
@@ -222,7 +233,7 @@ class Live(NetworkMethods):
     def __repr__(self) -> str:
         return f"<{self._PUBLIC_NAME} {self._backend.describe()}>"
 
-    def add(self, index: Any, value: Any) -> None:
+    def add(self, index: Any, value: DenseLike) -> None:
         """Add values to entries of ``b`` or ``A``.
 
         Parameters
@@ -249,7 +260,7 @@ class Live(NetworkMethods):
         with self._backend.lock:
             self._backend.add(*self._resolve_entries(index, value))
 
-    def set(self, index: Any, value: Any) -> None:
+    def set(self, index: Any, value: DenseLike) -> None:
         """Set entries of ``b`` or ``A``.
 
         Parameters
@@ -268,7 +279,7 @@ class Live(NetworkMethods):
         with self._backend.lock:
             self._backend.set(*self._resolve_entries(index, value))
 
-    def update(self, A: Any = None, b: Any = None) -> int:
+    def update(self, A: MatrixLike | None = None, b: VectorLike | None = None) -> int:
         """Assign new values to ``A``, ``b`` or both. The work of solving depends on how many entries differ.
 
         Parameters
@@ -306,12 +317,15 @@ class Live(NetworkMethods):
             if b is None and _is_vector(A):
                 raise InvalidSystem(error.args[0], error.reason, "to assign only b, call update(b=...)") from None
             raise
+
         with self._backend.lock:
-            size, b = self._backend.size, self._aligned(b, "b")
+            size = self._backend.size
+            b = self._aligned(b, "b")
             if (matrix is not None and matrix.shape[0] != size) or (b is not None and not _has_length(b, size)):
                 size = self._backend.current_size()
             if matrix is None or matrix.shape[0] == size:
                 return self._backend.update(matrix, None if b is None else as_vector(b, size, self._dtype))
+
             if matrix.shape[0] < size or b is None:
                 raise InvalidSystem(
                     f"expected A of shape {(size, size)}, or a larger A together with b, found shape {matrix.shape}",
@@ -323,7 +337,7 @@ class Live(NetworkMethods):
             self.replace(matrix, b)
             return int(matrix.nnz + matrix.shape[0])
 
-    def replace(self, A: Any, b: Any) -> None:
+    def replace(self, A: MatrixLike, b: VectorLike) -> None:
         """Atomically replace the whole system with one of any size and sparsity pattern.
 
         The system keeps its options and subscribers. If the size changes, the solver starts from the old ``x``,
@@ -382,13 +396,15 @@ class Live(NetworkMethods):
         if isinstance(index, tuple):
             coords = _resolve_pair(index, self._indices)
         else:
-            if has_index(value) and all(isinstance(item, str) for item in as_list(index)):
+            if has_index(value) and all(isinstance(unknown, str) for unknown in as_list(index)):
                 value = np.asarray(aligned(value, as_list(index), "value"))
             coords = (self._indices(index, "entry of b"),)
             value = self._aligned(value, "value", coords[0])
+
         shape = coords[0].shape
         if shape == (1,) and isinstance(value, float) and math.isfinite(value):
             return coords, np.array([value])
+
         values = as_floats(value, "value", dtype=self._dtype)
         if values.size != coords[0].size:
             try:
@@ -456,7 +472,7 @@ class Live(NetworkMethods):
         """Groups of unknowns that a singular matrix leaves undetermined. If there are any, :attr:`x` is not unique."""
         return self._backend.read().undetermined
 
-    def solve(self, B: Any, transposed: bool = False, *, x0: Any = None) -> Array:
+    def solve(self, B: MatrixLike, transposed: bool = False, *, x0: DenseLike | None = None) -> Array:
         """Solve for other right-hand sides with the current ``A``, without changing ``b`` or ``x``.
 
         Parameters
@@ -499,6 +515,7 @@ class Live(NetworkMethods):
         if not isinstance(transposed, bool | np.bool_):
             hint = 'for SciPy\'s trans="N", omit it; for trans="T", pass transposed=True'
             raise InvalidOption(f"transposed: expected True or False, found {transposed!r}", "invalid_request", hint)
+
         block = as_floats(as_dense(self._aligned(B, "B"), "B"), "B", dtype=self._dtype)
         size = self._backend.size
         if not _has_length(block, size):
@@ -506,10 +523,12 @@ class Live(NetworkMethods):
         if block.ndim not in (1, 2) or len(block) != size:
             detail = f"A has {size:,} rows, so B must have shape ({size},) or ({size}, k); found {block.shape}"
             raise InvalidSystem(detail, "invalid_system")
+
         if x0 is not None:
             x0 = as_floats(as_dense(self._aligned(x0, "x0"), "x0"), "x0", dtype=self._dtype)
             if x0.shape != block.shape:
                 raise InvalidSystem(f"x0 must have the shape of B, {block.shape}; found {x0.shape}", "invalid_system")
+
         if not block.size:
             return block.copy()
         guesses = None if x0 is None else x0.reshape(size, -1)
@@ -542,8 +561,11 @@ class Live(NetworkMethods):
         with self._fixed_positions(indices):
             selected = None if indices is None else self._select(indices, "entry of x")
             if selected is not None and selected.dtype != object and has_labels(indices):
-                labels, items = self.labels or (), zip(as_list(indices), selected.tolist())
-                selected = np.array([labels[row] if isinstance(item, str) else row for item, row in items], object)
+                labels = self.labels or ()
+                items = zip(as_list(indices), selected.tolist())
+                selected = np.array(
+                    [labels[row] if isinstance(unknown, str) else row for unknown, row in items], object
+                )
             return Watch(self, self._backend.follow(selected))
 
     def _fixed_positions(self, indices: Any) -> AbstractContextManager[Any]:
@@ -559,7 +581,10 @@ class Live(NetworkMethods):
             reject_mapping(index, "index")
         if not has_labels(index):
             return as_indices(index, self._backend.size_for(index), name)
-        ids = [str(item) if isinstance(item, str) else self._indices(item, name).item() for item in as_list(index)]
+        ids = [
+            str(unknown) if isinstance(unknown, str) else self._indices(unknown, name).item()
+            for unknown in as_list(index)
+        ]
         return self._network.locate(ids)
 
     def entries(

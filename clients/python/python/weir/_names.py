@@ -103,12 +103,15 @@ def aligned(values: Any, labels: Sequence[Any] | None, name: str) -> Any:
     """
     if not has_index(values) or labels is None:
         return values
+
     labels = list(map(by_name, labels))
     wanted = set(labels) - {""}
     keys = [str(key) if str(key) in wanted else str(by_name(key)) for key in values.index]
-    rows, is_numbered = {key: row for row, key in enumerate(keys)}, values.index.dtype.kind in "iu"
+    rows = {key: row for row, key in enumerate(keys)}
+    is_numbered = values.index.dtype.kind in "iu"
     if keys == labels or (is_numbered and wanted.isdisjoint(keys)):
         return values
+
     if isinstance(values.index, sys.modules["pandas"].RangeIndex) and len(keys) == len(labels):
         problem = "could mean positions or labels"
     elif missing := wanted - rows.keys():
@@ -117,7 +120,7 @@ def aligned(values: Any, labels: Sequence[Any] | None, name: str) -> Any:
         problem = f"has an extra `{extra[0]}`"
     else:
         array = values.to_numpy()
-        return np.concatenate([array, np.zeros_like(array[:1])])[[rows[it] if it else -1 for it in labels]]
+        return np.concatenate([array, np.zeros_like(array[:1])])[[rows[label] if label else -1 for label in labels]]
     hint = "index the values by exactly the labels, or pass values.to_numpy() to use them in their order"
     raise InvalidSystem(f"{name}: the pandas index {problem}", "invalid_system", hint)
 
@@ -149,7 +152,7 @@ def has_labels(index: Any) -> bool:
     if isinstance(index, (int, str)):
         return isinstance(index, str)
     if isinstance(index, (list, tuple)):
-        return any(isinstance(item, str) for item in index)
+        return any(isinstance(unknown, str) for unknown in index)
     return getattr(getattr(index, "dtype", None), "kind", "") in ("U", "T", "O") and has_labels(as_list(index))
 
 

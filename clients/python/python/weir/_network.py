@@ -188,8 +188,10 @@ class NetworkMethods:
         UnknownName, InvalidSystem
             If an end does not exist, or a name is in use. Nothing is applied.
         """
-        from_, to = _node(from_), _node(to)
-        sources, targets = as_list(from_), as_list(to)
+        from_ = _node(from_)
+        to = _node(to)
+        sources = as_list(from_)
+        targets = as_list(to)
         if (indices := [end for end in sources + targets if not isinstance(end, str | None)]) and self.labels:
             as_names(indices, "the ends of an edge")
         if is_single(from_):
@@ -266,7 +268,7 @@ class NetworkMethods:
         if ids := as_edge_ids(output, "output"):
             limit, min, max = (aligned(side, ids, "limit") for side in (limit, min, max))
             limits = limit_documents(limit, min, max, len(ids))
-            self._network.edit({"limits": [{"output": item, **sides} for item, sides in zip(ids, limits)]})
+            self._network.edit({"limits": [{"output": output_id, **sides} for output_id, sides in zip(ids, limits)]})
 
     @property
     def outputs(self) -> Outputs:
@@ -326,7 +328,8 @@ class NetworkMethods:
         >>> round(grid.what_if("each_edge")["L1"].outputs["L2"].loading, 6)
         1.5
         """
-        documents, selection = case_documents(cases), report_document(report)
+        documents = case_documents(cases)
+        selection = report_document(report)
         raw = self._network.what_if(documents, selection)
         return WhatIfResults(raw, is_counted=selection == "limits")
 
@@ -369,7 +372,7 @@ class NetworkMethods:
         if as_finite_float("dead_band", dead_band) < 0:
             raise InvalidOption(f"dead_band: expected 0 or more, found {dead_band}", "invalid_request")
         ids = None if names is None else as_edge_ids(names, "names")
-        has_pairs = any(isinstance(item, tuple) for item in ids or ())
+        has_pairs = any(isinstance(output, tuple) for output in ids or ())
         listed = None if ids is None else as_names(list(self._outputs(ids)) if has_pairs else ids, "names")
         if listed == []:
             raise InvalidOption("names: expected at least one", "invalid_request", "omit names to watch all limits")

@@ -9,7 +9,10 @@ from typing import Any
 
 from weir._solve import describe_method
 
-LEFT, WIDTH, HEIGHT, MARGIN = 40, 320, 80, 8
+LEFT = 40
+WIDTH = 320
+HEIGHT = 80
+MARGIN = 8
 """Layout of the plot, in pixels. `LEFT` is the space for the tick labels."""
 MUTED = "opacity:.75"
 
@@ -35,15 +38,22 @@ def render_residual_plot(residuals: Sequence[float]) -> str:
     logs = [math.log10(norm) for norm in residuals if norm > 0]
     if len(logs) < 2:
         return ""
-    low, high = math.floor(min(logs)), math.ceil(max(logs))
-    x_step, y_step = (WIDTH - LEFT - MARGIN) / (len(logs) - 1), (HEIGHT - 2 * MARGIN) / max(high - low, 1)
-    points = " ".join(f"{LEFT + i * x_step:.1f},{MARGIN + (high - log) * y_step:.1f}" for i, log in enumerate(logs))
+
+    low = math.floor(min(logs))
+    high = math.ceil(max(logs))
+    x_step = (WIDTH - LEFT - MARGIN) / (len(logs) - 1)
+    y_step = (HEIGHT - 2 * MARGIN) / max(high - low, 1)
+    points = " ".join(
+        f"{LEFT + step * x_step:.1f},{MARGIN + (high - log) * y_step:.1f}" for step, log in enumerate(logs)
+    )
+
     tick_labels = "".join(
         f'<text x="{LEFT - 6}" y="{y}" text-anchor="end" dominant-baseline="middle">1e{power}</text>'
         for power, y in ((high, MARGIN), (low, HEIGHT - MARGIN))
     )
     axes = f"M{LEFT} {MARGIN}V{HEIGHT - MARGIN}H{WIDTH - MARGIN}"
     label = f"residual norm of the last {len(logs)} states, between 1e{high} and 1e{low}"
+
     return (
         f'<svg role="img" aria-label="{label}" width="{WIDTH}" height="{HEIGHT}" viewBox="0 0 {WIDTH} {HEIGHT}" '
         f'style="color:inherit;font-size:11px"><g fill="currentColor" style="{MUTED}">{tick_labels}</g>'

@@ -47,17 +47,21 @@ def npz(arrays: Mapping[str, np.ndarray[Any, Any]]) -> list[Buffer]:
         If the archive would exceed 4 GiB.
     """
     archive: list[Buffer] = []
-    directory, position = b"", 0
+    directory = b""
+    position = 0
     for key, array in arrays.items():
         head, data = npy(array)
-        name, size = f"{key}.npy".encode(), len(head) + len(data)
+        name = f"{key}.npy".encode()
+        size = len(head) + len(data)
         if position + size > MAX_ARCHIVE_BYTES - 1024:
             raise OverflowError("A exceeds the 4 GiB that this client can send; use a matrix with fewer nonzeros")
+
         # Version 2.0, no flags, no compression, 1980-01-01; then the CRC, both sizes and the length of the name.
         common = struct.pack("<5H3I2H", 20, 0, 0, 0, 0x21, zlib.crc32(data, zlib.crc32(head)), size, size, len(name), 0)
         archive += [b"PK\x03\x04" + common + name + head, data]
         directory += b"PK\x01\x02" + struct.pack("<H", 20) + common + struct.pack("<3H2I", 0, 0, 0, 0, position) + name
         position += 30 + len(name) + size
+
     count = len(arrays)
     archive.append(directory + struct.pack("<4s4H2IH", b"PK\x05\x06", 0, 0, count, count, len(directory), position, 0))
     return archive

@@ -140,9 +140,9 @@ def edge_rows(definition: Document) -> Iterator[Edge]:
 
 def value_row(value: Document) -> tuple[Any, ...]:
     """Return the fields of an :class:`OutputValue`."""
-    get, bound = value.get, value["error_bound"]
+    bound = value["error_bound"]
     head = value["name"], value["value"], math.inf if bound is None else bound, value["error_bound_kind"]
-    return *head, value["state"], get("min"), get("max"), get("loading"), get("base")
+    return *head, value["state"], value.get("min"), value.get("max"), value.get("loading"), value.get("base")
 
 
 def _output_value(value: Document, device_names: Mapping[Any, str]) -> OutputValue:
@@ -303,8 +303,8 @@ class Sensitivities:
 
 
 def parse_sensitivities(result: Document) -> Sensitivities:
-    b = {item["unknown"]: item["derivative"] for item in result["b"]}
-    edges = {item["edge"]: item["derivative"] for item in result["edges"]}
+    b = {term["unknown"]: term["derivative"] for term in result["b"]}
+    edges = {term["edge"]: term["derivative"] for term in result["edges"]}
     known = result.get("device_names", {})
     names = {key: known[key] for key in (*b, *edges) if key in known}
     return Sensitivities(
@@ -312,7 +312,7 @@ def parse_sensitivities(result: Document) -> Sensitivities:
         device_names=names,
         b=_Largest(b, names),
         edges=_Largest(edges, names),
-        entries=_Largest({(item["row"], item["col"]): item["derivative"] for item in result["entries"]}),
+        entries=_Largest({(term["row"], term["col"]): term["derivative"] for term in result["entries"]}),
         version=result["system_version"],
     )
 

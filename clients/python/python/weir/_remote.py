@@ -12,7 +12,7 @@ from typing import Any, Protocol, cast
 import numpy as np
 
 from weir import _notebook
-from weir._arrays import Array, Vector, is_explicit
+from weir._arrays import Array, DenseLike, Vector, is_explicit
 from weir._certificates import Certificate, request_certificate
 from weir._errors import InvalidSystem, SolveError, error_from_problem, warn
 from weir._feeds import FeedCursor, warn_about_missed_updates
@@ -115,7 +115,7 @@ class RemoteLive(Live):
         self,
         agent: str,
         index: Any,
-        value: Any,
+        value: DenseLike,
         *,
         confidence: float = 1.0,
         sign: Signer | None = None,
@@ -148,6 +148,7 @@ class RemoteLive(Live):
         if isinstance(index, tuple):
             raise IndexError("expected entries of b, found a tuple; agents cannot report entries of A")
         self._require_real("have agent reports")
+
         coords, values = self._resolve_entries(index, value)
         costs = dict(zip(coords[0].tolist(), values.tolist()))
         confidence = as_finite_float("confidence", confidence)
@@ -189,7 +190,9 @@ class RemoteLive(Live):
         This does not wait for the feeds. To include every update that has been published, read :attr:`x` first.
         """
         cursors = self._session.execute(self._session.fetch_status).get("feeds", [])
-        return [FeedCursor(item["feed"], item["position"], item["rejected"], item["gaps"]) for item in cursors]
+        return [
+            FeedCursor(cursor["feed"], cursor["position"], cursor["rejected"], cursor["gaps"]) for cursor in cursors
+        ]
 
     def delete(self) -> None:
         """Delete the session for all clients, and close this object. Its name can then be used again.
@@ -294,7 +297,8 @@ class RemoteBackend:
 
         with np.load(io.BytesIO(self._session.execute(request))) as result:
             X: Vector = result["x"]
-            bounds, sizes = result["error_bounds"], np.abs(X).max(axis=0)
+            bounds = result["error_bounds"]
+            sizes = np.abs(X).max(axis=0)
             # The exact solution may be smaller than the computed one by the bound.
             is_inaccurate = (bounds > 0) & (bounds >= INACCURATE * (sizes - bounds))
             warn_about_block(is_iterative=bool(result["iterative"]), is_inaccurate=bool(is_inaccurate.any()))
@@ -304,10 +308,12 @@ class RemoteBackend:
         query: dict[str, Any] = {"accuracy": {"absolute": accuracy} if is_absolute else accuracy}
         if confidence is not None:
             query["confidence"] = confidence
+
         results: list[dict[str, Any]] = []
         for start in range(0, len(indices), MAX_ENTRIES_PER_REQUEST):
             query["entries"] = indices[start : start + MAX_ENTRIES_PER_REQUEST].tolist()
             results += self._solved_entries(query)
+
         bounds = [entry["error_bound"] for entry in results]
         return Entries(
             indices=np.array([entry["entry"] for entry in results], np.int64),
@@ -354,11 +360,13 @@ class RemoteBackend:
     def verify(self, rows: Array | None, probes: int | None) -> Verification:
         if rows is not None and not len(rows):
             return Verification(verified=True, score=1.0, rows_checked=0, faulty_rows=0, first_faulty_row=None)
+
         query: dict[str, Any] = {"exhaustive": True}
         if rows is not None:
             query = {"rows": rows.tolist()}
         elif probes is not None:
             query = {"probe_count": probes}
+
         result = self._query("verify", query)
         faults = result["faults"]
         return Verification(
@@ -405,7 +413,8 @@ class RemoteBackend:
         )
 
     def _read(self) -> _Response:
-        latest, update_count = self._latest, self._session.update_count()
+        latest = self._latest
+        update_count = self._session.update_count()
         if latest is not None and latest.update_count == update_count:
             if not self._needs_server():
                 return latest
@@ -419,7 +428,8 @@ class RemoteBackend:
         """Long-poll once for the solution of the current version or a later one. Return `x` and the headers."""
         target = f"sessions/{session}/solution?settled=1&at_least={version}&wait_ms={WAIT_MS}{query}"
         response = self._session.server.request("GET", target, accept="application/octet-stream")
-        x, headers = response.read_floats(), response.headers
+        x = response.read_floats()
+        headers = response.headers
         raise_if_ended(headers.get("weir-end-reason"))
         self._session.record_version(session, int(headers["weir-system-version"]))
         if "weir-missed-feed-updates" in headers:
@@ -475,5 +485,5 @@ def _has_labels(coords: Coords) -> bool:
 
 def _selection(ids: list[Any]) -> str:
     """Return the query parameters that select entries of `x`, in this order."""
-    runs = groupby(ids, lambda item: "labels" if isinstance(item, str) else "indices")
+    runs = groupby(ids, lambda unknown: "labels" if isinstance(unknown, str) else "indices")
     return "".join(f"&{parameter}={name_list(map(str, items))}" for parameter, items in runs)

@@ -43,23 +43,25 @@ class RemoteNetwork:
         self._session.edit_network(document)
 
     def outputs(self, ids: list[EdgeId] | None) -> OutputValues:
-        if ids and any(isinstance(item, tuple) for item in ids):
+        if ids and any(isinstance(output, tuple) for output in ids):
             # A URL cannot hold a pair, but the report of an empty case can.
             ids = [value["name"] for value in self.what_if([{}], {"outputs": ids}).case(0)["values"]]
-        names = [item for item in ids or () if isinstance(item, str) and item]
+
+        names = [output for output in ids or () if isinstance(output, str) and output]
         if names and names == ids and len(listed := name_list(names)) <= MAX_INDEX_LIST_LENGTH:
             result = self._solved_outputs(f"&names={listed}")
             return OutputValues(result["outputs"], result["system_version"])
+
         result = self._solved_outputs("")
         values = result["outputs"]
         if ids is not None:
             by_name = {value["name"]: value for value in values}
             known: dict[EdgeId, Document] = {**dict(enumerate(values)), **by_name}
-            if missing := [item for item in ids if item not in known]:
+            if missing := [output for output in ids if output not in known]:
                 if isinstance(missing[0], str):
                     raise unknown_name("an edge or output", missing[0], by_name)
                 raise InvalidOption(f"expected an index less than {len(values)}, found {missing[0]}", "invalid_request")
-            values = [known[item] for item in ids]
+            values = [known[output] for output in ids]
         return OutputValues(values, result["system_version"])
 
     def _solved_outputs(self, selection: str) -> Any:
@@ -75,7 +77,8 @@ class RemoteNetwork:
         return self._session.execute(request)
 
     def what_if(self, cases: str | list[Document], report: str | Document) -> RawResults:
-        server, body = self._session.server, [json.dumps({"cases": cases, "report": report}).encode()]
+        server = self._session.server
+        body = [json.dumps({"cases": cases, "report": report}).encode()]
 
         def request(session: str, version: int) -> RawResults:
             target = f"sessions/{session}/what-if?at_least={version}"
@@ -104,12 +107,15 @@ class RemoteNetwork:
 def parse_what_if(lines: list[bytes]) -> RawResults:
     """Parse the first and last lines of a response. Raise :class:`ConnectionLost` if it is incomplete."""
     try:
-        first, last = json.loads(lines[0]), json.loads(lines[-1])
+        first = json.loads(lines[0])
+        last = json.loads(lines[-1])
     except (IndexError, ValueError):
         first = last = {"type": "truncated"}
     if last["type"] != "what_if_ended" or last["cases"] != len(lines) - 2:
         raise ConnectionLost("the what-if response ended before all cases were evaluated")
-    version, violations, undetermined = first["system_version"], first["base_violations"], first["base_undetermined"]
+    version = first["system_version"]
+    violations = first["base_violations"]
+    undetermined = first["base_undetermined"]
     return RawResults(version, violations, last, lambda index: json.loads(lines[index + 1]), undetermined)
 
 
@@ -121,7 +127,8 @@ class RemoteWatch(FrameStream):
         # An output that is named "limits" is escaped, so that it is not taken for the keyword.
         selection = "%256Cimits" if names == ["limits"] else selection
         super().__init__(session, "progress", f"&outputs={selection}&dead_band={quote(repr(dead_band))}")
-        self._network, self._names = network, names
+        self._network = network
+        self._names = names
         self._alerts: dict[str, str] | None = None
         """The last reported state of each output that is not within its limits."""
 
@@ -149,7 +156,8 @@ class RemoteWatch(FrameStream):
 
     def _new_states(self, values: list[Document], is_first: bool) -> list[Document] | None:
         """Return the values to report, if any. The first frame after a reconnect lists all alerts, not the changes."""
-        is_start, alerts = self._alerts is None, self._alerts or {}
+        is_start = self._alerts is None
+        alerts = self._alerts or {}
         if is_first and (cleared := alerts.keys() - {value["name"] for value in values}):
             current = self._network._solved_outputs("")["outputs"]
             removed = {"value": None, "error_bound": None, "error_bound_kind": "none", "state": "within"}

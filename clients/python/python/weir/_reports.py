@@ -167,8 +167,8 @@ def send_report(
 
 
 def _signed_costs(costs: dict[Id, float]) -> bytes:
-    indices = [2**32 - 1 if isinstance(item, str) else item for item in costs]
-    labels = [item.encode() for item in costs if isinstance(item, str)]
+    indices = [2**32 - 1 if isinstance(unknown, str) else unknown for unknown in costs]
+    labels = [unknown.encode() for unknown in costs if isinstance(unknown, str)]
     numbers = struct.pack(f"<{len(costs)}I{len(costs)}d", *indices, *costs.values())
     return numbers + b"".join(struct.pack("<I", len(label)) + label for label in labels)
 

@@ -19,7 +19,7 @@ from scipy import sparse
 from scipy.sparse.linalg import MatrixRankWarning
 
 from weir import _native, _reasons
-from weir._arrays import Array, as_compressed, check_structure, is_complex
+from weir._arrays import Array, MatrixLike, as_compressed, check_structure, is_complex
 from weir._cache import CACHE, EXACTLY_SINGULAR, SCIPY
 from weir._errors import InvalidOption, InvalidSystem, SingularMatrix, SolveError, WeirError, warn
 from weir._inversion import Invertible
@@ -55,8 +55,8 @@ _HAS_SINGLE_TRIANGULAR = np.lib.NumpyVersion(scipy.__version__) >= "1.14.0"
 
 
 def spsolve(
-    A: Any,
-    b: Any,
+    A: MatrixLike,
+    b: MatrixLike,
     permc_spec: str | None = None,
     use_umfpack: bool = True,
     *,
@@ -118,11 +118,13 @@ def solve_once(
     """Work like :func:`spsolve`, without weir's own warning. With `needs_room`, decline if no factor fits in memory."""
     if type(b) is not np.ndarray and sparse.issparse(b) and b.ndim == 2 and b.shape[1] != 1:
         return _solve_for_sparse(Factorization(A, (permc_spec,), max_memory, refine), A, b, needs_room)
+
     matrix, dtype = as_matrix(A)
     options = _factor_options(max_memory, (permc_spec,))
     rhs, dtype = as_rhs(b, matrix.shape[0], dtype)
     if permc_spec not in (None, "COLAMD", "NATURAL", "MMD_ATA", "MMD_AT_PLUS_A"):
         _check_arguments((permc_spec,))
+
     try:
         solved = CACHE.native.solve(matrix, as_columns(rhs, matrix.dtype), refine, options, needs_room)
         if solved is None:
@@ -132,7 +134,10 @@ def solve_once(
     except (InvalidSystem, SolveError) as error:
         if error.reason == "memory_budget":
             raise
-        x, method, is_nearly_singular = None, reason_for(error), error.reason == "singular"
+        x = None
+        method = reason_for(error)
+        is_nearly_singular = error.reason == "singular"
+
     if x is None:
         if not is_nearly_singular:  # Otherwise the solver has validated it.
             check_structure(matrix, "A")
@@ -146,6 +151,7 @@ def solve_once(
                 raise
             warn("Matrix is exactly singular", MatrixRankWarning)
             x = np.full(rhs.shape, np.nan)
+
     return rounded(x.ravel() if x.ndim == 2 and x.shape[1] == 1 else x, dtype), method, is_nearly_singular
 
 
@@ -226,7 +232,7 @@ def reason_for(error: WeirError) -> str:
 
 
 def splu(
-    A: Any,
+    A: MatrixLike,
     permc_spec: str | None = None,
     diag_pivot_thresh: float | None = None,
     relax: int | None = None,
@@ -288,7 +294,7 @@ def splu(
     return lu
 
 
-def factorized(A: Any, *, refine: Refine = "auto", max_memory: int | None = None) -> Callable[..., Array]:
+def factorized(A: MatrixLike, *, refine: Refine = "auto", max_memory: int | None = None) -> Callable[..., Array]:
     """Return a function that solves ``A x = b``, as a drop-in replacement for :func:`scipy.sparse.linalg.factorized`.
 
     It is the ``solve`` method of :func:`splu`, which describes the arguments.
@@ -303,7 +309,7 @@ def factorized(A: Any, *, refine: Refine = "auto", max_memory: int | None = None
     return splu(A, refine=refine, max_memory=max_memory).solve
 
 
-def slogdet(A: Any, *, max_memory: int | None = None) -> tuple[Any, float]:
+def slogdet(A: MatrixLike, *, max_memory: int | None = None) -> tuple[Any, float]:
     """Compute the sign and the logarithm of the determinant of a sparse matrix, like :func:`numpy.linalg.slogdet`.
 
     It costs one factorization. To solve with `A` too, call the ``slogdet`` method of :func:`splu` instead.
@@ -337,7 +343,8 @@ def slogdet(A: Any, *, max_memory: int | None = None) -> tuple[Any, float]:
     >>> sign, round(logabsdet, 4)
     (-1.0, 2.0794)
     """
-    options, is_real = memory_option(max_memory), not is_complex(A)
+    options = memory_option(max_memory)
+    is_real = not is_complex(A)
     matrix = as_compressed(A, np.float64 if is_real else np.complex128)
     return _determinant(_native.slogdet(matrix, options), matrix.dtype)
 
@@ -379,10 +386,12 @@ class Factorization(Invertible):
         matrix, self._dtype = as_matrix(A)
         self._arguments = _check_arguments(arguments)
         options = _factor_options(max_memory, self._arguments)
+
         self._max_memory = max_memory
         self._refine = _check_refine(refine)
         self._format = matrix.format
         self.shape: tuple[int, int] = matrix.shape
+
         self._factor: _native.Factorization | None = None
         self._scipy_factor = None
         try:
@@ -392,6 +401,7 @@ class Factorization(Invertible):
                 raise
             self._method = reason_for(error)
             self._is_nearly_singular = error.reason == "singular"
+
         if self._factor is None:
             self._matrix = check_structure(matrix, "A").tocsc().astype(self._dtype)
             self._solving_factor = _superlu(self._matrix, self._arguments)
@@ -457,7 +467,7 @@ class Factorization(Invertible):
     def __repr__(self) -> str:
         return f"<weir.Factorization of {self.shape[0]:,} unknowns>"
 
-    def solve(self, rhs: Any, trans: str = "N", *, refine: Refine | None = None) -> Array:
+    def solve(self, rhs: MatrixLike, trans: str = "N", *, refine: Refine | None = None) -> Array:
         """Solve for one or more right-hand sides.
 
         Parameters
@@ -518,10 +528,12 @@ class Factorization(Invertible):
     def _solve(self, rhs: Any, trans: str, refine: Refine | None = None) -> Outcome:
         if trans not in ("N", "T", "H", "n", "t", "h"):
             raise InvalidOption(f"trans must be N, T, or H; found {trans!r}", "invalid_request")
+
         b, dtype = as_rhs(rhs, self.shape[0], self._dtype)
         columns = as_columns(b, self._dtype)
         trans = trans.upper()
         is_conjugated = trans == "H" and self._dtype.kind == "c"
+
         reason = self._method
         if self._factor is not None:
             refine = self._refine if refine is None else _check_refine(refine)
@@ -534,6 +546,7 @@ class Factorization(Invertible):
                 reason = _reasons.INVALID if isinstance(error, InvalidSystem) else _reasons.INACCURATE
             else:
                 return rounded(shaped_like(b, x.conj() if is_conjugated else x), dtype), "reused", False
+
         factor = self._superlu if self._factor else self._solving_factor
         block = rounded(columns.reshape(-1, len(b)).T, self._dtype)
         x = factor.solve(block, trans).ravel("F").astype(columns.dtype)

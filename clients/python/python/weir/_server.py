@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from weir._arrays import is_complex
+from weir._arrays import DenseLike, MatrixLike, VectorLike, is_complex
 from weir._client import DEFAULT_RETRY_TIMEOUT, Client, Key
 from weir._complex import open_system, solve_system
 from weir._definition import edge_definition, matrix_definition
@@ -41,10 +41,10 @@ class Server(Client):
 
     def solve(
         self,
-        A: Any,
-        b: Any,
+        A: MatrixLike,
+        b: VectorLike,
         *,
-        x0: Any = None,
+        x0: VectorLike | None = None,
         method: Method = "hybrid",
         preconditioner: Preconditioner | None = None,
         tolerance: float = 1e-8,
@@ -68,10 +68,10 @@ class Server(Client):
 
     def live(
         self,
-        A: Any,
-        b: Any,
+        A: MatrixLike,
+        b: VectorLike,
         *,
-        x0: Any = None,
+        x0: VectorLike | None = None,
         labels: Any = None,
         outputs: Iterable[Output] | None = None,
         name: str | None = None,
@@ -129,12 +129,12 @@ class Server(Client):
         self,
         from_: Any,
         to: Any,
-        weight: Any,
-        b: Any,
+        weight: DenseLike,
+        b: DenseLike,
         *,
         ground: Any = None,
-        shift: Any = 0.0,
-        offset: Any = 0.0,
+        shift: DenseLike = 0.0,
+        offset: DenseLike = 0.0,
         limit: Any = None,
         min: Any = None,
         max: Any = None,
@@ -158,6 +158,7 @@ class Server(Client):
         reject_unknown_options(self.network, unknown_options)
         options = build_options(method, preconditioner, tolerance, max_iterations, None, None, None, max_memory)
         options["update_tolerance"] = as_finite_float("update_tolerance", update_tolerance)
+
         definition, b = edge_definition(
             (from_, to), weight, b, ground, (shift, offset), (limit, min, max), edge_names, labels, outputs
         )

@@ -94,10 +94,16 @@ class Session:
 
     def __init__(self, server: Client, name: str | None, internal_id: str | None, size: int) -> None:
         """Use an existing session, which is shared and outlives this object."""
-        self.server, self.name, self._id, self.size = server, name, internal_id, size
-        self.is_shared, self.is_closed, self.has_network = True, False, False
+        self.server = server
+        self.name = name
+        self._id = internal_id
+        self.size = size
+        self.is_shared = True
+        self.is_closed = False
+        self.has_network = False
         self.end: SessionEnded | None = None
         self._is_owner = False
+
         self._options: dict[str, Any] = {}
         self._x0: Vector | None = None
         self._copy: LocalCopy | None = None
@@ -114,7 +120,10 @@ class Session:
     def private(cls, server: Client, copy: LocalCopy, x0: Vector | None, options: dict[str, Any]) -> Session:
         """Return a private session, which is opened on first use and deleted when it is closed."""
         session = cls(server, None, None, len(copy.b))
-        session.is_shared, session._is_owner, session._copy, session._options = False, True, copy, options
+        session.is_shared = False
+        session._is_owner = True
+        session._copy = copy
+        session._options = options
         session._x0 = x0
         return session
 
@@ -128,7 +137,8 @@ class Session:
     def reset(self) -> None:
         """Leave the parent's private session, or become another client of its shared one, after a fork."""
         if self.is_shared:
-            self._is_owner, self._copy = False, None
+            self._is_owner = False
+            self._copy = None
         else:
             self._id = None
         self._init_process_state()
@@ -255,6 +265,7 @@ class Session:
         """
         with self.lock:
             self._check_open()
+
             # Ctrl-C can arrive anywhere, so the copy counts as unknown until it agrees with the queue again.
             copy, self._copy = self._copy, None
             try:
@@ -262,11 +273,14 @@ class Session:
             except WeirError:
                 self._copy = copy
                 raise
+
             if update.is_replacement and self.has_network:
                 raise network_replacement_error()
             if update.is_replacement or update.count:
                 update.sequence = self._sequence = self._sequence + 1
                 self._unsent.append(update)
+
+            # One statement, so that Ctrl-C cannot separate the assignments.
             self._copy, self.size = copy, len(copy.b) if copy else self.size
             self.execute(lambda *_: None)
 
@@ -283,7 +297,8 @@ class Session:
         def attempt() -> T:
             with self.lock:
                 self._flush()
-                session, version = str(self._id), self._version
+                session = str(self._id)
+                version = self._version
             try:
                 return action(session, version)
             except (SessionGone, VersionLost) as error:
@@ -303,7 +318,8 @@ class Session:
         )
         raise_if_ended(status.get("end_reason"))
         self.record_version(session, status["system_version"])
-        self.size, self.has_network = status["unknowns"], "network" in status
+        self.size = status["unknowns"]
+        self.has_network = "network" in status
         return status
 
     def download(self, session: str, version: int) -> tuple[Any, Vector, int]:
@@ -320,6 +336,7 @@ class Session:
 
     def _download_copy(self, session: str, version: int) -> LocalCopy:
         A, b, self._copy_version = self.download(session, version)
+        # One statement, so that Ctrl-C cannot separate the assignments.
         self._copy, self.size = LocalCopy(A, b), len(b)
         return self._copy
 
@@ -339,7 +356,8 @@ class Session:
 
     def close(self) -> None:
         with self.lock:
-            self.is_closed, self._copy = True, None
+            self.is_closed = True
+            self._copy = None
             self.abandon()
         for callback in list(self.on_close):
             callback()
@@ -355,6 +373,7 @@ class Session:
     def abandon(self) -> None:
         """Queue the session for deletion if this object owns it. This is safe to call during garbage collection."""
         if self._is_owner:
+            # One statement, so that Ctrl-C cannot separate the assignments.
             session, self._id = self._id, None
             if session is not None:
                 self.server.abandon(session)
@@ -402,8 +421,10 @@ class Session:
             if isinstance(error, RequestRejected | PermissionDenied) or not isinstance(error, ServerError):
                 self._reject(session, update, error)
             raise  # The update stays queued for the next attempt or operation.
+
         ack = json.loads(response.read())
         self._check_copy(ack["system_version"], self._copy_version + 1)
+
         delays = {
             "durable": 0.0,
             "pending": DURABILITY_MARGIN + ack.get("durable_within_ms", 0) / 1e3,
@@ -411,6 +432,7 @@ class Session:
         }
         # A server without a store omits `durability`. It loses whole sessions, so there is nothing to replay.
         update.durable_at = time.monotonic() + delays[ack.get("durability", "durable")]
+
         self._log.append((self._version, update))
         self._version = ack["system_version"]
         self._unsent.popleft()
@@ -446,15 +468,20 @@ class Session:
             self._check_open()
             if session != self._id:
                 return
+
             if isinstance(error, VersionLost):
                 if version == self._version:
                     self._rewind()
                 return
+
             try:
                 status = self.server.request_json("GET", f"sessions/{session}")
-                reason, is_copy_current = status.get("end_reason"), status["system_version"] == self._copy_version
+                reason = status.get("end_reason")
+                is_copy_current = status["system_version"] == self._copy_version
             except (SessionGone, PermissionDenied):
-                reason, is_copy_current = error.reason, True
+                reason = error.reason
+                is_copy_current = True
+
             if reason in INTERRUPTIONS:
                 return
             if reason in LOSSES and self._can_reopen() and is_copy_current:
@@ -465,6 +492,7 @@ class Session:
         return not self.is_shared and self._copy is not None
 
     def _end(self, reason: str) -> NoReturn:
+        # One statement, so that Ctrl-C cannot separate the assignments.
         self.end, self._copy = ended_error(str(self.name), reason), None
         self._forget_updates()
         raise SessionEnded(*self.end.args) from None

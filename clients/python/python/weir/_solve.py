@@ -119,7 +119,8 @@ class Solution:
         return self.x[index]
 
     def __repr__(self) -> str:
-        method, bound = describe_method(self.method, self.preconditioner), self.error_bound
+        method = describe_method(self.method, self.preconditioner)
+        bound = self.error_bound
         kind = self.error_bound_kind
         bound_text = "error unknown" if kind == "none" else f"every entry within {bound:.2g} ({kind})"
         floor = " (the rounding floor, above the tolerance)" if self.rounding_limited else ""
@@ -169,6 +170,7 @@ def build_options(
         raise InvalidOption(
             f"time_budget: expected a positive number of seconds, found {time_budget}", "invalid_request"
         )
+
     options = {
         "method": method,
         "preconditioner": preconditioner,
@@ -197,6 +199,7 @@ def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, o
     """Raise a :class:`TypeError` with a suggestion if `options`, the unknown keywords of `function`, is not empty."""
     if not options:
         return
+
     parameters = inspect.signature(function).parameters.values()
     known = [parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY]
     for name in options:
@@ -205,6 +208,7 @@ def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, o
         if name == "name" and function.__name__ in ("live", "network"):
             call = f"weir.connect(url).{function.__name__}"
             raise TypeError(f"only a system on a server has a name; call {call}(..., name=...)")
+
         matches = (
             [SCIPY_OPTION_NAMES[name]]
             if name in SCIPY_OPTION_NAMES
@@ -300,6 +304,7 @@ class _SolveSummary:
         self.method = self.preconditioner = ""
         self.reasons: list[str] = []
         self.warnings: list[str] = []
+
         for frame in frames:
             match frame["type"]:
                 case "session_opened":
@@ -311,6 +316,7 @@ class _SolveSummary:
                     self.problem = frame["problem"]
                 case "end":
                     self.end = frame
+
             method = frame.get("effect", frame)
             self.method = frame.get("to") or method.get("method", self.method)
             self.preconditioner = method.get("preconditioner", self.preconditioner)
@@ -326,10 +332,13 @@ class _SolveSummary:
         if self.end is None:
             hint = "check the server's log and the timeouts of any proxy, then repeat the call"
             raise ConnectionLost("the server's response ended before the solve had finished", hint)
-        reason, session = self.end["reason"], self.end["session_id"]
+
+        reason = self.end["reason"]
+        session = self.end["session_id"]
         if reason in _LOST_SOLVES:
             cause, hint = _LOST_SOLVES[reason]
             raise ConnectionLost(f"the server ended the solve: {cause}", hint)
+
         x = server.request("GET", f"sessions/{session}/solution", accept="application/octet-stream").read_floats()
         if reason != "converged":
             # A solve that fails sends its problem only if that has a hint.
@@ -339,12 +348,14 @@ class _SolveSummary:
             if isinstance(error, SolveError):
                 error.x = x if len(x) else None
             raise error
+
         state = server.request_json("GET", f"sessions/{session}/solution?indices=0")
         bound = state["error_bound"]
         undetermined = parse_undetermined(state)
         self.warnings += solution_warnings(state)
         for warning in self.warnings:
             warn(warning)
+
         return Solution(
             x=x,
             residual_norm=self.end["residual_norm"],

@@ -138,18 +138,23 @@ class FollowedEntries:
         else:
             if indices.dtype == object:
                 known = {label: index for index, label in self._labels.items()}
-                indices = np.array([known.get(it, len(self._x)) if isinstance(it, str) else it for it in indices])
+                indices = np.array(
+                    [known.get(unknown, len(self._x)) if isinstance(unknown, str) else unknown for unknown in indices]
+                )
             values = np.where(indices < len(self._x), self._x.take(indices, mode="clip"), np.nan)
         values.setflags(write=False)
         return values
 
     def labels(self) -> tuple[str, ...] | None:
+        if not self._labels:
+            return None
         ids = range(len(self._x)) if self._indices is None else self._indices
-        return tuple(it if isinstance(it, str) else self._labels.get(it, "") for it in ids) if self._labels else None
+        return tuple(unknown if isinstance(unknown, str) else self._labels.get(unknown, "") for unknown in ids)
 
     def _resize(self, size: int) -> None:
         if size != len(self._x):
-            old, self._x = self._x[:size], np.zeros(size)
+            old = self._x[:size]
+            self._x = np.zeros(size)
             self._x[: len(old)] = old
 
 
@@ -157,7 +162,9 @@ class FrameStream:
     """Streams a session's frames over a dedicated connection, which another thread can interrupt."""
 
     def __init__(self, session: Session, follow: str | list[Any], query: str = "") -> None:
-        self._session, self._follow, self._query = session, [json.dumps(follow).encode()], query
+        self._session = session
+        self._follow = [json.dumps(follow).encode()]
+        self._query = query
         self._connection: Connection | None = None
         self._is_stopped = False
         self._subscribed_id = ""
@@ -196,23 +203,28 @@ class FrameStream:
         server = self._session.server
         if self._connection is not None:
             self._connection.close()
+
         target = f"sessions/{session}/stream?at_least={version}{self._query}"
         if session != self._subscribed_id:
             # The stream of a session that has ended would begin with its last `x`.
             self._session.fetch_status(session, version)
-            self._min_version, self._end_reason = version, ""
+            self._min_version = version
+            self._end_reason = ""
         elif self._end_reason == "deleted":
             raise_if_ended(self._end_reason)
         elif self._next_sequence:
             target += f"&from_sequence={self._next_sequence}"
+
         self._connection = server.connect()
         response = server.request(
             "POST", target, self._follow, "application/json", "application/x-ndjson", via=self._connection
         )
         if response.status == 204:
             raise_if_ended(self._end_reason)
+
         if session != self._subscribed_id:
-            self._subscribed_id, self._next_sequence = session, 0
+            self._subscribed_id = session
+            self._next_sequence = 0
         return response
 
 
@@ -226,12 +238,15 @@ class Subscription(FrameStream):
     def states(self) -> Generator[State]:
         """Yield the current state and then each new one, until the session is closed."""
         self._session.on_close.add(self.stop)
-        state, was_marked = None, False
+        state = None
+        was_marked = False
+
         try:
             while not self._is_stopped:
                 for frame in self._frames():
                     self._next_sequence = frame["sequence"] + 1
                     self._entries.apply(frame)
+
                     if frame["type"] == "restored":
                         _, self._min_version = self._session.synchronize()
                     elif frame["type"] == "end":
@@ -245,7 +260,8 @@ class Subscription(FrameStream):
                             state = parse_state(frame, self._entries.values(), self._entries.labels())
                             yield state
                     elif is_solver_error(frame) and state is not None:
-                        reason, version = frame["problem"]["detail"], frame["system_version"]
+                        reason = frame["problem"]["detail"]
+                        version = frame["system_version"]
                         yield replace(state, version=version, converged=False, unsolvable_reason=reason)
         except Closed:
             pass

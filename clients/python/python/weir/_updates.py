@@ -93,7 +93,8 @@ def merge_duplicates(
 ) -> tuple[Coords, Vector]:
     """Remove duplicate coordinates, combining their values with `merge`."""
     # The copies prevent the caller from modifying an update that may have to be resent.
-    coords, values = tuple(part.copy() for part in coords), values.copy()
+    coords = tuple(part.copy() for part in coords)
+    values = values.copy()
     if len(values) < 2:
         return coords, values
     keys, groups = np.unique(coords[0] if len(coords) == 1 else coords[0] * size + coords[1], return_inverse=True)

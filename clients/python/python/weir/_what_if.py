@@ -96,13 +96,16 @@ class Case(DeviceMethods):
         if self._actions:
             hint = "use set_edge(edge, weight=0) for an outage, or open a grid with weir.from_pandapower"
             raise InvalidOption("a case changes devices, but the system has none", "invalid_request", hint)
+
         document: Document = {} if self.name is None else {"name": self.name}
         if self._edges:
             document["edge_updates"] = list(self._edges.values())
+
         for position, value in self._added.items():
             field, keys = ("delta_costs", ["indices"]) if len(position) == 1 else ("delta_matrix", ["rows", "cols"])
             for key, item in zip([*keys, "values"], [*position, value]):
                 document.setdefault(field, {}).setdefault(key, []).append(item)
+
         for position, value in self._assigned.items():
             field, keys = ("b_updates", ["index"]) if len(position) == 1 else ("matrix_updates", ["row", "col"])
             document.setdefault(field, []).append({**dict(zip(keys, position)), "new_value": value})
@@ -333,8 +336,10 @@ class WhatIfResults:
     """
 
     def __init__(self, raw: RawResults, *, is_counted: bool) -> None:
-        self._case, self._count = raw.case, int(raw.totals["cases"])
-        self.version, self.base_violations = raw.version, raw.base_violations
+        self._case = raw.case
+        self._count = int(raw.totals["cases"])
+        self.version = raw.version
+        self.base_violations = raw.base_violations
         self.base_undetermined = raw.base_undetermined
         self._grid_effects = raw.effects
         self._lost_load = raw.lost_load
@@ -497,12 +502,14 @@ class WhatIfResults:
             )
             for index, case in self._documents()
         )
+
         counts = list(ViolationCounts._fields)
         losses = ["lost_load_mw", "lost_generation_mw"]
         columns = ["case", "violations", "island_count", "method", "error", *CaseEffects._fields, "imbalance", *counts]
         numbers = dict.fromkeys(("violations", "worst_loading", "imbalance", *losses, *counts), float)
         summary = table(rows, columns).astype(numbers)
         summary.loc[summary.violations.isna(), counts] = float("nan")
+
         summary["rank"] = self._ranks(summary)
         if self._device_names:
             worst_names = list(map(self._device_names.get, summary["worst_output"]))
@@ -514,6 +521,7 @@ class WhatIfResults:
         """Render the totals and the worst cases in a Jupyter notebook."""
         losses = ["lost load (MW)"] if self._lost_load else []
         rows = [["case", "worst output", "value", "loading", *ViolationCounts._fields, "islands", *losses]]
+
         for case in self._shown():
             name = next(iter(case.outputs), case.worst_output or "")
             first = case.outputs.get(name)
@@ -529,6 +537,7 @@ class WhatIfResults:
             if losses:
                 cells.append("" if case.lost_load_mw is None else f"{case.lost_load_mw:,.1f}")
             rows.append(list(map(str, cells)))
+
         head, *body = ("".join(f"<td>{escape(cell)}</td>" for cell in row) for row in rows)
         lines = "".join(f"<tr>{row}</tr>" for row in body)
         return f"<p>{self._totals()}</p><table><thead><tr>{head.replace('td>', 'th>')}</tr></thead>{lines}</table>"

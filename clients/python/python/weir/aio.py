@@ -27,7 +27,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 import weir
 from weir import _native
-from weir._arrays import Array
+from weir._arrays import Array, DenseLike
 from weir._client import Client, reset_after_fork
 from weir._names import as_edge_ids
 from weir._reports import Signer
@@ -55,7 +55,9 @@ class _Threads:
 
     async def run(self, server: Client | None, action: Callable[[], T]) -> T:
         """Run `action` in the pool. If the task is cancelled, interrupt its solve or its request to `server`."""
-        lock, active, cancellation = threading.Lock(), set[int](), _native.Cancellation()
+        lock = threading.Lock()
+        active = set[int]()
+        cancellation = _native.Cancellation()
 
         def work() -> T:
             thread = threading.get_ident()
@@ -98,7 +100,8 @@ class Live:
     """Asynchronous version of :class:`weir.Live`. Its methods are awaited, and its properties become methods."""
 
     def __init__(self, system: weir.Live, server: Client | None = None) -> None:
-        self._system, self._server = system, server
+        self._system = system
+        self._server = server
 
     add = _async_method(weir.Live.add)
     set = _async_method(weir.Live.set)
@@ -226,7 +229,7 @@ class RemoteLive(Live):
         self,
         agent: str,
         index: Any,
-        value: Any,
+        value: DenseLike,
         *,
         confidence: float = 1.0,
         sign: Signer | None = None,
@@ -306,7 +309,8 @@ class Feed:
     """Asynchronous version of :class:`weir.server.Feed`."""
 
     def __init__(self, feed: weir.server.Feed, server: Client) -> None:
-        self.add, self.set = _async_function(feed.add, server), _async_function(feed.set, server)
+        self.add = _async_function(feed.add, server)
+        self.set = _async_function(feed.set, server)
         self.delete = _async_function(feed.delete, server)
 
 

@@ -127,6 +127,7 @@ def _as_matrix(A: Any) -> tuple[Any, _Pattern]:
             detail = f"expected data to be a vector, found shape {tuple(data.shape)}"
             raise InvalidSystem(detail, "invalid_system", "use torch.func.vmap")
         return data, _Pattern(data, *A[1:])
+
     if not isinstance(A, torch.Tensor) or A.layout not in (torch.sparse_coo, torch.sparse_csr, torch.sparse_csc):
         found = f"a tensor with the layout {A.layout}" if isinstance(A, torch.Tensor) else type(A).__name__
         detail = f"expected A as a sparse tensor (COO, CSR or CSC), or as (data, indices, indptr), found {found}"
@@ -135,11 +136,13 @@ def _as_matrix(A: Any) -> tuple[Any, _Pattern]:
     if A.ndim != 2 or A.shape[0] != A.shape[1] or A.dense_dim():
         found = f"shape {tuple(A.shape)} with {A.dense_dim()} dense axes"
         raise InvalidSystem(f"expected A to be a square matrix with two sparse axes, found {found}", "invalid_system")
+
     is_csr = A.layout == torch.sparse_csr
     A = A if is_csr else A.to_sparse_coo().coalesce()
     data = A.values()
     if data.requires_grad:
         data.register_hook(_warn_of_second_derivatives)
+
     if is_csr:
         return data, _Pattern(data, A.col_indices(), A.crow_indices())
     rows, cols = _as_indices(A.indices(), "A")

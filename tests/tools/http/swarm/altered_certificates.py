@@ -83,7 +83,8 @@ for signers, is_valid in [((2, 0, 1), True), ((0, 1), False), ((0, 1, 1), False)
 
 # Unsigned fields beside a genuine certificate are rejected, because a reader could mistake them for certified data.
 genuine = originals()[0]
-statement, forged_x = genuine["statement"], [666.0, 666.0]
+statement = genuine["statement"]
+forged_x = [666.0, 666.0]
 for text in [
     json.dumps({"statement": {**statement, "nonce": "forged"}, "signatures": [], "certificate": genuine}),
     json.dumps({"x": forged_x, "certificate": genuine}),

@@ -41,16 +41,19 @@ class Recorder:
         if key not in self.sites and len(self.sites) >= MAX_SITES:
             key = key[0], "others", 0
         site = self.sites.get(key) or self.sites.setdefault(key, CallSite(*key))
+
         _, method, is_nearly_singular = outcome
         site.calls += 1
         site.seconds += seconds
         site.nearly_singular += is_nearly_singular
+
         if method in METHODS:
             site.methods[method] += 1
         else:
             site.methods["scipy"] += 1
             site.reasons[method] += 1
             site.reason_seconds[method] = site.reason_seconds.get(method, 0.0) + seconds
+
         if comparison and self.checks:
             site.scipy_seconds += comparison[0]
             site.difference = max(site.difference, comparison[1])
@@ -138,6 +141,7 @@ def run(key: Key, call: Callable[[], Outcome], reference: Callable[[], Any] | No
     outcome: Outcome = None, _reasons.INVALID, False
     earlier_seconds = _thread.solver_seconds
     start = perf_counter()
+
     try:
         outcome = call()
         return outcome[0]
@@ -163,10 +167,12 @@ def _compare(result: Any, reference: Callable[[], Any]) -> Comparison:
         except (RuntimeError, ValueError, MemoryError):
             return 0.0, np.inf
         seconds = perf_counter() - start
+
         if isinstance(result, tuple):  # An iterative solver also returns `info`.
             return seconds, _difference(result[0], expected[0])
         if sparse.issparse(result) or isinstance(result, np.ndarray):
             return seconds, _difference(result, expected)
+
         # The solves of a factorization are compared later. `factorized` returns only the method.
         factorization = getattr(result, "__self__", result)
         if hasattr(factorization, "_reference"):

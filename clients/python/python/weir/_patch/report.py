@@ -85,6 +85,7 @@ def merge(sites: Iterable[CallSite]) -> list[CallSite]:
     for site in sites:
         key = site.function, site.file, site.line
         total = totals.setdefault(key, CallSite(*key))
+
         total.calls += site.calls
         total.seconds += site.seconds
         total.methods.update(site.methods)
@@ -113,12 +114,14 @@ def render(sites: Iterable[CallSite], elapsed: float, workers: int | None = None
 def _summary(sites: list[CallSite], elapsed: float, workers: int | None) -> str:
     if not sites:
         return "weir: no solver of scipy.sparse.linalg was called" + (" in this process" if workers is None else "")
+
     total = _milliseconds(sum(site.seconds for site in sites))
     if workers:
         processes = f"{workers:,} worker process{'es' if workers > 1 else ''}"
         summary = f"weir: the solvers took {total} ms, including {processes}; the run took {1e3 * elapsed:,.0f} ms"
     else:
         summary = f"weir: the solvers took {total} ms in a run of {1e3 * elapsed:,.0f} ms"
+
     own = sum(site.seconds for site in sites if site.scipy_seconds)
     theirs = sum(site.scipy_seconds for site in sites)
     if own:
@@ -131,6 +134,7 @@ def _solved_table(sites: list[CallSite]) -> Table:
     is_checked = any(site.scipy_seconds or site.difference for site in sites)
     checked = ["SciPy (ms)", "speedup", "difference"] if is_checked else []
     rows = [["call site", "function", "calls", "time (ms)", *checked, "how"]]
+
     for site in sites:
         if site.methods["scipy"] == site.calls and not site.scipy_seconds:
             continue
@@ -140,6 +144,7 @@ def _solved_table(sites: list[CallSite]) -> Table:
             row.append(f"{site.scipy_seconds / site.seconds:.1f}" if site.seconds else "-")
             agreement = "-" if site.function in ("splu", "factorized") else "0"
             row.append(f"{site.difference:.0e}" if site.difference else agreement)
+
         counts = {name: site.methods[name] for name in METHODS} | {"left to SciPy": site.methods["scipy"]}
         remark = f" ({site.nearly_singular:,} nearly singular)" if site.nearly_singular else ""
         rows.append([*row, ", ".join(f"{count:,} {name}" for name, count in counts.items() if count) + remark])
