@@ -153,7 +153,7 @@ function createCards(onOpen) {
   return {
     cardOf: party => (cards.get(party) ?? cards.get(groupOf(party)))?.card,
     show: time => {
-      for (const { card, describe } of cards) updateCard(card, describe(time));
+      for (const { card, describe } of cards.values()) updateCard(card, describe(time));
     },
   };
 }

@@ -155,7 +155,14 @@ fn node_actors_do_not_import_each_other() {
         let Some(module) = source.module().filter(is_actor) else { continue };
         for (number, line) in source.lines() {
             for import in names_after(line, "crate::") {
-                let shared = ["lease", "messages", "name_registry", "store_health", "takeovers"];
+                let shared = [
+                    "lease",
+                    "messages",
+                    "name_registry",
+                    "placement",
+                    "store_health",
+                    "takeovers",
+                ];
                 if import != module && !shared.contains(&import) {
                     violations.push(source.violation(number, &format!("imports `{import}`")));
                 }

@@ -193,13 +193,19 @@ impl Factored {
             x.copy_from_slice(&self.iterate(Start::default(), b, options.orientation, cancel)?.x);
             return Ok(SolveReport { is_iterative: self.is_iterative(), ..SolveReport::default() });
         };
-        // Even an unchecked solve must be a solve with `A`. Only a `b` that is not finite is passed through.
+
+        // An inaccurate factor is refined even without a check, but its caller never pays for another one.
         let is_checked = options.refine != Refine::None;
-        let needs_check = !is_checked
+        let needs_refinement = !is_checked
             && !factors.first().condition().is_factor_accurate
             && kernel::max_abs(b).is_finite();
-        let options =
-            if needs_check { SolveOptions { refine: Refine::Lenient, ..options } } else { options };
+        let first_only = needs_refinement.then(|| factors.first_only());
+        let factors = first_only.as_ref().unwrap_or(factors);
+        let options = if needs_refinement {
+            SolveOptions { refine: Refine::Auto, ..options }
+        } else {
+            options
+        };
 
         let mut columns = Columns { factors, options, workspace, cancel, bounds: None };
         let worst = columns.solve(self.view(), b, x)?;

@@ -23,6 +23,11 @@ impl Factors {
         Self { first, next: OnceLock::new() }
     }
 
+    /// Returns the first factor, without any that has better pivots.
+    pub(crate) fn first_only(&self) -> Self {
+        Self { first: Arc::clone(&self.first), next: OnceLock::from(None) }
+    }
+
     pub(crate) fn first(&self) -> &Arc<Factor> {
         &self.first
     }

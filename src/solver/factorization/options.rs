@@ -68,8 +68,8 @@ pub enum Refine {
     /// makes `x` accurate to about 1e-16 unless `A` is nearly singular, at two to three times the cost.
     Extra,
     /// Returns the result of the substitution without a check, as suits a preconditioner. Its
-    /// normwise backward error is usually near 1e-16, but can reach 1e-6. If the test of the factor cannot
-    /// promise that, it works like `Lenient`. NaN and infinity in `b` propagate.
+    /// backward error is usually near 1e-16, but has no bound. A factor whose test has shown it to be
+    /// inaccurate is refined, but never replaced. NaN and infinity in `b` propagate.
     None,
 }
 

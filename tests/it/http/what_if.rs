@@ -303,7 +303,7 @@ fn command_prints_the_lines_of_the_endpoint_or_the_worst_cases() {
     let (code, text) = run("grid.json --worst 2");
     let listed =
         Vec::from_iter(text.lines().skip(4).filter_map(|line| line.split_whitespace().next()));
-    assert_eq!((code, listed.len(), listed[0]), (0, 2, "L1"), "{text}");
+    assert_eq!((code, listed), (0, vec!["spur", "L1"]), "{text}");
 
     let lines = parse(run("edges.csv --ground c --inject a=1 --json").1);
     assert_eq!(["cases", "with_islands"].map(|field| &lines.last().unwrap()[field]), [3, 1]);

@@ -33,7 +33,14 @@ impl WorstCases {
                 WhatIfLine::WhatIfStarted(_) | WhatIfLine::WhatIfEnded(_) => {}
             }
         }
+
         self.worst.sort_by_cached_key(|case| std::cmp::Reverse(case.severity()));
+
+        // Every outage of a radial line cuts off an island. Those must not hide all overloads.
+        let losing = self.worst.partition_point(|case| case.imbalance() > 0.0);
+        let others = self.worst.len() - losing;
+        let listed = self.capacity.div_ceil(2).max(self.capacity.saturating_sub(others));
+        self.worst.drain(listed.min(losing)..losing);
         self.worst.truncate(self.capacity);
         self.errors.truncate(MAX_ERRORS);
     }
@@ -43,16 +50,19 @@ impl CaseLine {
     /// Orders cases by the load that their islands lose, and then by their worst violation, or else their
     /// largest move. Magnitudes are ordered like their bits.
     fn severity(&self) -> [Option<u64>; 2] {
-        let unbalanced = self.result.islands.iter().filter(|island| !island.is_balanced);
-        let imbalance: f64 = unbalanced.map(|island| island.imbalance.abs()).sum();
-
         let values = self.result.values.iter().filter_map(|output| match self.result.violations {
             0 => Some(output.value? - output.base?),
             // A limit of 0 gives no loading.
             _ => Some(output.loading.unwrap_or(1.0)),
         });
         let bits = |value: f64| value.abs().to_bits();
-        [Some(bits(imbalance)), values.map(bits).max()]
+        [Some(bits(self.imbalance())), values.map(bits).max()]
+    }
+
+    /// Returns the total imbalance of the islands that cannot balance themselves.
+    fn imbalance(&self) -> f64 {
+        let unbalanced = self.result.islands.iter().filter(|island| !island.is_balanced);
+        unbalanced.map(|island| island.imbalance.abs()).sum()
     }
 
     /// Returns the name of the case, or else its position.

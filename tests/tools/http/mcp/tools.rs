@@ -78,12 +78,12 @@ fn network_is_screened_and_updated_by_name() {
         ["cases", "with_violations", "with_islands"].map(|field| &screened[field]),
         [6, 1, 2]
     );
-    assert_eq!(screened["worst"][0]["name"], "L1");
+    assert_eq!([0, 1, 2].map(|rank| &screened["worst"][rank]["name"]), ["spur", "G", "L1"]);
 
     let update = json!({ "session_id": "s", "edge_updates": [{ "edge": "L1", "weight": 0 }] });
     client.ok("update_session", update);
     let found = client.ok("sensitivities", json!({ "session_id": "s", "output": "L2" }));
-    let flows = [&found["output"], &screened["worst"][0]["values"][0]];
+    let flows = [&found["output"], &screened["worst"][2]["values"][0]];
     let [flow, predicted] = flows.map(|flow| flow["value"].as_f64().unwrap());
     assert!((flow - predicted).abs() < 1e-12 && found["b"][0]["unknown"] == "north", "{found}");
 
