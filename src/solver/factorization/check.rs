@@ -26,6 +26,9 @@ const EASY_PASS_FRACTION: f64 = 0.5;
 /// numbers to 0.
 const NEGLIGIBLE_FRACTION: f64 = 1e-250;
 
+/// A larger row gets no more room, because an underflow would then leave a residual of ordinary size.
+const MAX_ROW_NORM: f64 = 1e150;
+
 /// If all unknowns are larger than this, the room for underflow changes no bit of a check.
 const MAX_UNDERFLOWING: f64 = NEGLIGIBLE_FRACTION / (f64::EPSILON * f64::EPSILON);
 
@@ -80,7 +83,7 @@ impl<'a, const K: usize> Underflow<'a, K> {
     fn floors(self, row: usize) -> [f64; K] {
         match self.row_norms.get(row) {
             Some(&norm) => {
-                array!(lane < K => UNDERFLOW + norm.min(f64::MAX) * self.negligible[lane])
+                array!(lane < K => UNDERFLOW + norm.min(MAX_ROW_NORM) * self.negligible[lane])
             }
             None => [UNDERFLOW; K],
         }
