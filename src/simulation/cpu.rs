@@ -1,7 +1,7 @@
 //! The CPU of a simulated machine: its cores, and the threads that compete for them.
 //!
 //! Work is served in the order of its arrival. It needs a core and, unless it is a worker's, a thread
-//! of its kind. A worker gives up its core after each [`TIME_SLICE`], so a long job delays others but
+//! of its kind. A worker gives up its core after each `TIME_SLICE`, so a long job delays others but
 //! does not block them. Work of normal priority preempts workers of low priority: it does not wait for
 //! them, and delays their next slices.
 
