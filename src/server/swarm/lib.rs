@@ -1,5 +1,5 @@
 //! Communication and consensus between the nodes of a cluster. Request routing is in
-//! `node/relay.rs`.
+//! `node/relay/mod.rs`.
 //!
 //! Transport, from the bottom up: `chunk` frames messages, `message` defines them, and `connection`
 //! carries them. `peers` is the client side of a link, and `responder` is the server side.

@@ -29,8 +29,8 @@ use crate::cli::note_debug_build;
 use crate::cli::report::page;
 use crate::cli::simulate::{LoadedScenario, SimulateArguments};
 
-const MARKUP: &str = include_str!("../../../dashboards/report/workbench.html");
-const SCRIPT: &str = include_str!("../../../dashboards/report/workbench.js");
+const MARKUP: &str = include_str!("../../../../dashboards/report/workbench.html");
+const SCRIPT: &str = include_str!("../../../../dashboards/report/workbench.js");
 
 static SHIPPED: [(&str, Dir); 8] = [
     ("cluster", include_dir!("$CARGO_MANIFEST_DIR/scenarios/cluster")),
@@ -42,7 +42,7 @@ static SHIPPED: [(&str, Dir); 8] = [
     ("randomized", include_dir!("$CARGO_MANIFEST_DIR/scenarios/randomized")),
     ("capacity", include_dir!("$CARGO_MANIFEST_DIR/scenarios/capacity")),
 ];
-const DEFAULT_SCENARIO: &str = include_str!("../../../scenarios/cluster/swarm.yaml");
+const DEFAULT_SCENARIO: &str = include_str!("../../../../scenarios/cluster/swarm.yaml");
 
 /// The name under which the page saves a scenario.
 const FILE_NAME: &str = "scenario.yaml";

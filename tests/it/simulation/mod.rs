@@ -36,17 +36,18 @@ use weir_solver::advanced::{Correction, Strategy};
 use crate::support::simulation::{HEARTBEATS, SCENARIOS, shipped_scenarios};
 use crate::support::sweep::sample_or_full;
 
-const CONSTANT_STORM: &str = include_str!("../../scenarios/storms/running_solve.yaml");
-const DRIFT: &str = include_str!("../../scenarios/sessions/drift.yaml");
-const MEMORY_CORRUPTION: &str = include_str!("../../scenarios/sessions/memory_corruption.yaml");
-const ADVERSARIAL_UPDATES: &str = include_str!("../../scenarios/storms/adversarial_updates.yaml");
-const SWARM_OWNERS: &str = include_str!("../../scenarios/randomized/swarm_owners.yaml");
-const SWARM_DAY: &str = include_str!("../../scenarios/randomized/swarm_day.yaml");
-const SUBSCRIBERS: &str = include_str!("../../scenarios/randomized/subscribers.yaml");
+const CONSTANT_STORM: &str = include_str!("../../../scenarios/storms/running_solve.yaml");
+const DRIFT: &str = include_str!("../../../scenarios/sessions/drift.yaml");
+const MEMORY_CORRUPTION: &str = include_str!("../../../scenarios/sessions/memory_corruption.yaml");
+const ADVERSARIAL_UPDATES: &str =
+    include_str!("../../../scenarios/storms/adversarial_updates.yaml");
+const SWARM_OWNERS: &str = include_str!("../../../scenarios/randomized/swarm_owners.yaml");
+const SWARM_DAY: &str = include_str!("../../../scenarios/randomized/swarm_day.yaml");
+const SUBSCRIBERS: &str = include_str!("../../../scenarios/randomized/subscribers.yaml");
 
-const CRASH: &str = include_str!("../../scenarios/node/crash.yaml");
-const MIXED_FAULTS: &str = include_str!("../../scenarios/randomized/mixed_faults.yaml");
-const CLIENT_DISCONNECT: &str = include_str!("../../scenarios/sessions/client_disconnect.yaml");
+const CRASH: &str = include_str!("../../../scenarios/node/crash.yaml");
+const MIXED_FAULTS: &str = include_str!("../../../scenarios/randomized/mixed_faults.yaml");
+const CLIENT_DISCONNECT: &str = include_str!("../../../scenarios/sessions/client_disconnect.yaml");
 
 /// A seed with which the `DRIFT` scenario shows every kind of correction.
 const DRIFT_SEED: u64 = 43;

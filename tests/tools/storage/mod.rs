@@ -464,7 +464,7 @@ fn store_opens_only_with_the_configured_replicas() {
 #[test]
 fn the_manuals_acl_suffices() {
     let redis = Redis::start();
-    let manual = include_str!("../../docs/operations/clustering.md");
+    let manual = include_str!("../../../docs/operations/clustering.md");
     let command = manual.lines().find(|line| line.starts_with("ACL SETUSER")).unwrap();
     assert_eq!(redis.command(&Vec::from_iter(command.split(' '))), "OK\n");
     let url = format!("redis://weir:PASSWORD@{}", redis.socket());
