@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 use serde_json::{Value, json};
-use weir_protocol::request_encoder::json_request;
+use weir_protocol::solve::request_encoder::json_request;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::random::{uniform_index, uniform_signed};
 use weir_solver::gallery;

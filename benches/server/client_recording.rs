@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::time::Instant;
 
-use weir_protocol::cluster::TimedOperation;
+use weir_protocol::status::cluster::TimedOperation;
 use weir_runtime::client_request::RequestOutcome;
 use weir_runtime::clock::Clock;
 use weir_runtime::recording::{RecordedEvent, RecordedLine};

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 use weir_policy::ids::SessionId;
 use weir_protocol::costs::read_line;
-use weir_protocol::request_encoder::json_request;
 use weir_protocol::solve::SolveRequest;
+use weir_protocol::solve::request_encoder::json_request;
 use weir_solver::gallery;
 
 use crate::harness::{Contender, interleave, print_comparison};

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use serde_json::json;
-use weir_protocol::request_encoder::json_request;
+use weir_protocol::solve::request_encoder::json_request;
 
 use crate::harness::systems::System;
 use crate::harness::{percentiles, wall_time};

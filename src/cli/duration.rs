@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub(crate) use weir_protocol::duration::parse_duration;
+pub(crate) use weir_protocol::values::duration::parse_duration;
 
 /// Parses a timeout of at least 1 ms. A zero timeout would expire immediately.
 ///

@@ -10,8 +10,8 @@ use std::process::ExitCode;
 use clap::Args;
 use rand::RngExt;
 use weir_policy::ids::NodeId;
-use weir_protocol::keys::{Hex, SigningKey};
-use weir_protocol::validators::{ValidatorInfo, ValidatorSet};
+use weir_protocol::values::keys::{Hex, SigningKey};
+use weir_protocol::verification::validators::{ValidatorInfo, ValidatorSet};
 use weir_runtime::entropy::Entropy;
 
 use super::{OutputFormat, fail};

@@ -9,7 +9,7 @@ use tracing::level_filters::LevelFilter;
 use weir_http::server::HttpConfig;
 use weir_node::Node;
 use weir_policy::ids::NodeId;
-use weir_protocol::byte_size::parse_bytes;
+use weir_protocol::values::byte_size::parse_bytes;
 use weir_runtime::config::NodeConfig;
 use weir_telemetry::{LogFormat, LogWriter};
 

@@ -1,7 +1,7 @@
 //! The memory that this process may use, and how it is divided by default.
 
 use sysinfo::System;
-use weir_protocol::byte_size::parse_bytes;
+use weir_protocol::values::byte_size::parse_bytes;
 
 /// The least limit that may be requested.
 pub(crate) const MIN_LIMIT_BYTES: u64 = 128 << 20;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::Args;
 use comfy_table::{CellAlignment, Table};
 use serde_json::{Value, json};
-use weir_protocol::cluster::{ClusterStatus, DepartedNode, NodeReport, Severity, Takeover};
 use weir_protocol::status::HealthStatus;
+use weir_protocol::status::cluster::{ClusterStatus, DepartedNode, NodeReport, Severity, Takeover};
 use weir_solver::advanced::ByteSize;
 
 use crate::cli::api_client::{ApiClient, ApiError};

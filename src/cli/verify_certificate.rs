@@ -9,9 +9,11 @@ use clap::Args;
 use serde::Deserialize;
 use weir_formats::matrix_file::{MatrixFileError, read_b};
 use weir_formats::matrix_market::MatrixMarketError;
-use weir_protocol::certificate::{Certificate, Statement, matrix_digest, vector_digest};
 use weir_protocol::solve::{SolveRequest, invalid_system};
-use weir_protocol::validators::ValidatorSet;
+use weir_protocol::verification::certificate::{
+    Certificate, Statement, matrix_digest, vector_digest,
+};
+use weir_protocol::verification::validators::ValidatorSet;
 use weir_runtime::system_files::read_matrix_file;
 use weir_solver::CsrMatrix;
 use weir_solver::advanced::{LinearSystem, Replica, assemble};

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use weir_formats::edge_table::Injection;
 use weir_http::request::raw::{estimate_file_bytes, estimate_system_bytes, estimate_table_bytes};
 use weir_policy::request_memory::Reservation;
-use weir_protocol::options::RequestOptions;
+use weir_protocol::problem::warning::Warning;
 use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::solve::options::RequestOptions;
 use weir_protocol::solve::{PreparedSolve, SolveRequest};
-use weir_protocol::warning::Warning;
 use weir_runtime::system_files::{BSource, open, read_matrix_file, read_system, sibling_b_path};
 use weir_solver::advanced::LinearSystem;
 

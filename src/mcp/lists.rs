@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use weir_protocol::edges::{DefaultName, Edges, name_after_ends, name_after_position};
-use weir_protocol::id::{Id, Name};
-use weir_protocol::outputs::to_limits;
+use weir_protocol::network::edges::{DefaultName, Edges, name_after_ends, name_after_position};
+use weir_protocol::network::outputs::to_limits;
 use weir_protocol::parse::{Findings, Json, Request};
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::solve::build_network;
+use weir_protocol::values::id::{Id, Name};
 use weir_solver::advanced::{Decimal, MAX_VALUE};
 use weir_solver::{Edge, NetworkDefinition};
 

@@ -7,9 +7,9 @@ use weir_http::error::HttpProblem;
 use weir_http::request::params::DEFAULT_WAIT;
 use weir_policy::access::Permission;
 use weir_policy::ids::{SessionName, SystemVersion};
-use weir_protocol::accuracy::ErrorBoundDef;
 use weir_protocol::json::is_default;
 use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::values::accuracy::ErrorBoundDef;
 use weir_session::query::{ReadResult, Unknowns};
 use weir_solver::ErrorBound;
 

@@ -8,8 +8,8 @@ use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, Transform};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value};
-use weir_protocol::options::Options;
-use weir_protocol::schema::{non_null, normalize, optional_fields};
+use weir_protocol::json::schema::{non_null, normalize, optional_fields};
+use weir_protocol::solve::options::Options;
 
 // An object whose fields the argument's description lists, which is shorter than a schema.
 #[derive(JsonSchema)]

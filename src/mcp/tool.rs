@@ -12,8 +12,8 @@ use weir_http::access::Access;
 use weir_http::error::HttpProblem;
 use weir_policy::access::Permission;
 use weir_policy::ids::{SessionId, SessionName};
+use weir_protocol::parse::spelling::closest;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::spelling::closest;
 
 use crate::files::FileRoot;
 use crate::output::Output;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::invariants::Invariant;
-use weir_protocol::certificate::Statement;
-use weir_protocol::certification::{CertificateRequest, Freshness};
-use weir_protocol::cluster::TimedOperation;
+use weir_protocol::status::cluster::TimedOperation;
+use weir_protocol::verification::certificate::Statement;
+use weir_protocol::verification::certification::{CertificateRequest, Freshness};
 use weir_runtime::clock::Clock;
 use weir_runtime::traced_message::Label;
 use weir_session::error::NodeError;

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use weir_policy::invariants::Invariant;
-use weir_protocol::certificate::Digest;
-use weir_protocol::frame::{EndReason, Frame, FrameBody};
-use weir_protocol::keys::Hex;
+use weir_protocol::stream::frame::{EndReason, Frame, FrameBody};
+use weir_protocol::values::keys::Hex;
+use weir_protocol::verification::certificate::Digest;
 use weir_session::query::SolutionState;
 use weir_session::solve::{SourcedUpdate, UpdateContent};
 use weir_solver::advanced::{Edit, LinearSystem};
@@ -368,8 +368,8 @@ mod tests {
     use std::sync::Arc;
 
     use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
-    use weir_protocol::frame::CostsAccepted;
-    use weir_protocol::timestamp::Timestamp;
+    use weir_protocol::stream::frame::CostsAccepted;
+    use weir_protocol::values::timestamp::Timestamp;
     use weir_solver::{Accuracy, ErrorBound, gallery};
 
     use super::*;

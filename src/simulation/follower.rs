@@ -7,7 +7,7 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use weir_policy::ids::{FrameSequence, SessionId};
 use weir_policy::invariants::Invariant;
-use weir_protocol::frame::{Frame, FrameBody};
+use weir_protocol::stream::frame::{Frame, FrameBody};
 use weir_runtime::clock::Clock;
 use weir_stream::frame_channel::ClientSocket;
 use weir_swarm::labels;

@@ -1,7 +1,7 @@
 //! Formats frames for the trace.
 
 use weir_policy::ids::SystemVersion;
-use weir_protocol::frame::{CorrectionApplied, Frame, FrameBody};
+use weir_protocol::stream::frame::{CorrectionApplied, Frame, FrameBody};
 
 /// Returns text such as `, settled version 3` for a frame's trace line if the latest solved system
 /// version is older than the frame's version, and an empty string otherwise.

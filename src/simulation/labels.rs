@@ -1,9 +1,9 @@
 //! The labels of what clients receive, for protocol traces.
 
 use weir_node::{FeedReceipt, OpenedSession};
-use weir_protocol::certification::Certification;
-use weir_protocol::frame::{Frame, FrameBody};
 use weir_protocol::status::SessionStatus;
+use weir_protocol::stream::frame::{Frame, FrameBody};
+use weir_protocol::verification::certification::Certification;
 use weir_runtime::traced_message::{Label, variant_name};
 use weir_session::labels::Labeled;
 use weir_session::messages::{UpdateVerdicts, Verification};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use weir_policy::ids::{NodeId, SessionId};
-use weir_protocol::frame::Frame;
+use weir_protocol::stream::frame::Frame;
 use weir_runtime::clock::Clock;
 use weir_runtime::event::Event;
 use weir_runtime::measurement::Measurement;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use weir_policy::durability::epoch_start;
 use weir_policy::ids::{SessionId, SystemVersion};
-use weir_protocol::cluster::TimedOperation;
-use weir_protocol::frame::{Frame, FrameBody};
+use weir_protocol::status::cluster::TimedOperation;
+use weir_protocol::stream::frame::{Frame, FrameBody};
 use weir_runtime::client_request::{ClientRequest, RequestOutcome};
 use weir_runtime::moment::Moment;
 

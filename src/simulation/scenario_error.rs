@@ -1,7 +1,7 @@
 //! The error types for invalid scenarios.
 
 use serde_saphyr::{MessageFormatter, UserMessageFormatter};
-use weir_protocol::spelling::closest;
+use weir_protocol::parse::spelling::closest;
 use weir_solver::ParseNameError;
 use weir_solver::advanced::OptionError;
 

@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 
 use weir_policy::ids::SystemVersion;
 use weir_policy::invariants::Invariant;
-use weir_protocol::follow::Follow;
-use weir_protocol::frame::{Frame, FrameBody, XPartial};
+use weir_protocol::stream::follow::Follow;
+use weir_protocol::stream::frame::{Frame, FrameBody, XPartial};
 
 use crate::findings::CheckFailure;
 

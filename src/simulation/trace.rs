@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use weir_policy::durability::epoch_of;
 use weir_policy::ids::{NodeId, SessionId, SystemVersion};
-use weir_protocol::frame::{Frame, FrameBody, XPartial};
+use weir_protocol::stream::frame::{Frame, FrameBody, XPartial};
 use weir_runtime::event::Event;
 use weir_runtime::moment::Moment;
 use weir_runtime::origin::Scope;

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use rand::RngExt;
 use weir_policy::ids::NodeId;
-use weir_protocol::keys::SigningKey;
-use weir_protocol::validators::{ValidatorInfo, ValidatorSet};
+use weir_protocol::values::keys::SigningKey;
+use weir_protocol::verification::validators::{ValidatorInfo, ValidatorSet};
 use weir_runtime::clock::Clock;
 use weir_runtime::entropy::Entropy;
 use weir_runtime::keyring::{Keyring, Signer};

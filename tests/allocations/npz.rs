@@ -9,10 +9,10 @@ use rawzip::{CompressionMethod, ZipArchiveWriter};
 use weir_http::request::raw::RawRequest;
 use weir_http::router::ALL_ROUTES_DOCUMENT;
 use weir_policy::ids::SessionName;
-use weir_protocol::block::RightHandSides;
 use weir_protocol::costs::CostUpdate;
-use weir_protocol::options::RequestOptions;
+use weir_protocol::queries::block::RightHandSides;
 use weir_protocol::solve::SolveRequest;
+use weir_protocol::solve::options::RequestOptions;
 use weir_session::prepared::PreparedSession;
 use weir_solver::advanced::analysis::Analysis;
 

@@ -18,9 +18,9 @@ use weir_protocol::costs::{
     CostBody, CostOutcome, CostUpdate, InvalidUpdate, Line, LineBuffer, MAX_EDITS, MAX_NAME_BYTES,
     ParsedUpdate, read_body, read_line, write_acknowledgement, write_acknowledgements,
 };
-use weir_protocol::options::RequestOptions;
 use weir_protocol::problem::Problem;
 use weir_protocol::solve::SolveRequest;
+use weir_protocol::solve::options::RequestOptions;
 use weir_protocol::verification::{MAX_ROWS, RowSelection, VerifyRequest};
 use weir_runtime::clock::Clock;
 use weir_session::prepared::PreparedSession;

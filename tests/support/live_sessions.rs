@@ -2,7 +2,7 @@
 
 use weir_node::NewSession;
 use weir_policy::ids::SystemVersion;
-use weir_protocol::stream_options::StreamOptions;
+use weir_protocol::stream::options::StreamOptions;
 use weir_session::solve::{SourcedUpdate, UpdateVerdict};
 use weir_solver::advanced::{LinearSystem, Mode, PartialXLimit, SolverExt};
 use weir_solver::{Change, MethodName, Options, Solver, Update};

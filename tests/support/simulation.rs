@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use weir_protocol::cluster::TimedOperation;
+use weir_protocol::status::cluster::TimedOperation;
 use weir_runtime::measurement::LatencySample;
 use weir_simulation::details::Detail;
 use weir_simulation::runner;

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 use bytes::Bytes;
 use weir_policy::ids::SessionId;
-use weir_protocol::backup::{
+use weir_protocol::storage::backup::{
     BackupError, BackupHeader, BackupReader, BackupWriter, ManifestEntry, decode_session,
     from_export,
 };

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use weir_policy::names::NameKey;
-use weir_protocol::backup::{BackupError, BackupHeader, BackupReader, decode_session};
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::storage::backup::{BackupError, BackupHeader, BackupReader, decode_session};
+use weir_protocol::values::timestamp::Timestamp;
 use weir_solver::Network;
 use weir_solver::advanced::ByteSize;
 

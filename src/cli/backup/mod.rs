@@ -14,8 +14,8 @@ use std::process::ExitCode;
 use clap::Args;
 use server::Server;
 pub(crate) use startup::restore_at_startup;
-use weir_protocol::backup::{BackupError, qualified_name};
-use weir_protocol::record::SessionRecord;
+use weir_protocol::storage::backup::{BackupError, qualified_name};
+use weir_protocol::storage::record::SessionRecord;
 
 use crate::cli::api_client::ApiError;
 use crate::cli::{OutputFormat, fail};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Once;
 
-use weir_protocol::backup::{BackupReader, to_export};
+use weir_protocol::storage::backup::{BackupReader, to_export};
 
 use super::list::{open, summarize};
 use super::server::Server;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use weir_policy::ids::SessionId;
-use weir_protocol::backup::{BackupManifest, EXPORT_MEDIA_TYPE, ManifestEntry};
 use weir_protocol::problem::ProblemKind::{self, *};
 use weir_protocol::status::SessionStatus;
+use weir_protocol::storage::backup::{BackupManifest, EXPORT_MEDIA_TYPE, ManifestEntry};
 use weir_runtime::clock::Clock;
 
 use crate::cli::api_client::{ApiClient, ApiError};

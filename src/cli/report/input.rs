@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::Duration;
 
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::client_request::ClientRequest;
 use weir_runtime::recording::{RecordedEvent, RecordedLine};
 use weir_simulation::details::Activity;

@@ -176,7 +176,7 @@ fn intervals(updates: &[&ClientRequest], from: Duration, to: Duration) -> Vec<In
 
 #[cfg(test)]
 mod tests {
-    use weir_protocol::cluster::TimedOperation;
+    use weir_protocol::status::cluster::TimedOperation;
 
     use super::*;
 

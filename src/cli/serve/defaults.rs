@@ -5,9 +5,9 @@ use std::num::NonZeroU64;
 use clap::{ArgAction, Args, ValueEnum, value_parser};
 use weir_http::server::RequestDefaults;
 use weir_policy::verification::{DEFAULT_PROBES, MAX_PROBES};
-use weir_protocol::options::RequestOptions;
 use weir_protocol::parse::Query;
-use weir_protocol::stream_format::StreamFormat;
+use weir_protocol::solve::options::RequestOptions;
+use weir_protocol::stream::format::StreamFormat;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Defaults for requests")]

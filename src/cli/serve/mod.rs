@@ -27,7 +27,7 @@ use weir_http::transport::tls::TlsAcceptor;
 use weir_node::{Node, NodeParts, RestoreSummary};
 use weir_policy::ids::NodeId;
 use weir_policy::reports::membership::{DEFAULT_MAX_AGENTS, MAX_AGENTS};
-use weir_protocol::byte_size::parse_bytes;
+use weir_protocol::values::byte_size::parse_bytes;
 use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::links::tls::TlsLinks;

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use weir_protocol::byte_size::parse_bytes;
-use weir_protocol::keys::Hex;
-use weir_protocol::validators::ValidatorSet;
+use weir_protocol::values::byte_size::parse_bytes;
+use weir_protocol::values::keys::Hex;
+use weir_protocol::verification::validators::ValidatorSet;
 use weir_runtime::keyring::{Keyring, Signer};
 use weir_runtime::ledger::Ledger;
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use weir_protocol::spelling::closest;
+use weir_protocol::parse::spelling::closest;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_simulation::details::Detail;
 use weir_simulation::findings::Findings;

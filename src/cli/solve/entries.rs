@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use weir_protocol::entries::{
+use weir_protocol::problem::warning::Warning;
+use weir_protocol::queries::entries::{
     ComputedEntries, EntriesOptions, EntriesSource, MAX_ENTRIES, compute, to_json,
 };
-use weir_protocol::warning::Warning;
 use weir_runtime::clock::Clock;
 use weir_runtime::system_files::{BSource, read_system};
 use weir_solver::advanced::Decimal;

@@ -23,7 +23,7 @@ use report::{Report, Timing};
 use signal_hook::flag;
 use weir_formats::edge_table::EdgeTableError;
 use weir_memory::{Reserve, Shortage, Size};
-use weir_protocol::byte_size::parse_bytes;
+use weir_protocol::values::byte_size::parse_bytes;
 use weir_runtime::clock::Clock;
 use weir_runtime::system_files::{FileError, read_vector};
 use weir_solver::advanced::analysis::Analysis;

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::{Spanned, UserMessageFormatter};
-use weir_protocol::spelling::closest;
+use weir_protocol::parse::spelling::closest;
 
 /// Bounds the time for lookups, which scan the document.
 const MAX_ENTRIES: usize = 700;

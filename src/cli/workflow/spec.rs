@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Arg, Command};
 use weir_policy::quorum::quorum_size;
-use weir_protocol::validators::MAX_VALIDATORS;
+use weir_protocol::verification::validators::MAX_VALIDATORS;
 use weir_runtime::config::NodeConfig;
 
 use super::document::{Document, Field};

@@ -11,8 +11,8 @@ use weir_http::error::HttpProblem;
 use weir_policy::access::Permission;
 use weir_policy::request_memory::{Purpose, Reservation};
 use weir_protocol::problem::Problem;
+use weir_protocol::queries::system::SystemSnapshot;
 use weir_protocol::solve::SolveRequest;
-use weir_protocol::system::SystemSnapshot;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::advanced::analysis::Analysis;
 

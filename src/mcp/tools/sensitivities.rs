@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use weir_http::api::sensitivities::compute_sensitivities;
 use weir_policy::access::Permission;
-use weir_protocol::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
+use weir_protocol::queries::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
 use weir_solver::advanced::Decimal;
 
 use crate::output::{Output, describe_value};

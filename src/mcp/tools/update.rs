@@ -13,7 +13,7 @@ use weir_policy::access::Permission;
 use weir_policy::ids::{SessionName, SystemVersion};
 use weir_protocol::costs::{CostOutcome, SparseMatrix, SparseVector, read_line};
 use weir_protocol::problem::Problem;
-use weir_protocol::warning::Warning;
+use weir_protocol::problem::warning::Warning;
 use weir_solver::{Id, LimitState, OutputSelection, OutputValue};
 
 use crate::lists::{Injection, edits_to_columns};

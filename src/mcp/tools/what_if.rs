@@ -10,7 +10,7 @@ use weir_http::api::what_if::WhatIfRun;
 use weir_policy::access::Permission;
 use weir_policy::ids::SystemVersion;
 use weir_protocol::problem::Problem;
-use weir_protocol::what_if::{CaseLine, Counts, Started, WhatIfRequest, WorstCases};
+use weir_protocol::queries::what_if::{CaseLine, Counts, Started, WhatIfRequest, WorstCases};
 use weir_solver::advanced::Decimal;
 
 use crate::lists::{CostsForm, edits_to_columns};

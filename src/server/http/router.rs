@@ -7,8 +7,8 @@ use actix_web::http::Method;
 use actix_web::web::{self, Data, ServiceConfig};
 use actix_web::{HttpRequest, HttpResponse, ResponseError};
 use serde_json::{Value, json};
+use weir_protocol::json::schema::Components;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::schema::Components;
 
 use crate::access::{AccessControl, AccessRule, AccessRules};
 use crate::api::*;

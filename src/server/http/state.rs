@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use weir_policy::verification::DEFAULT_PROBES;
-use weir_protocol::options::RequestOptions;
-use weir_protocol::stream_format::StreamFormat;
+use weir_protocol::solve::options::RequestOptions;
+use weir_protocol::stream::format::StreamFormat;
 use weir_runtime::clock::Clock;
 
 use crate::request::decoder::DecoderPools;

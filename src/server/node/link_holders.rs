@@ -2,7 +2,7 @@
 //! They get half of each of a session's queues, and never learn an address.
 
 use weir_policy::ids::SessionId;
-use weir_protocol::certification::Freshness;
+use weir_protocol::verification::certification::Freshness;
 use weir_session::error::NodeError;
 use weir_session::query::Query;
 use weir_session::state::{MAX_PENDING_QUERIES, MAX_WAITING_READERS};

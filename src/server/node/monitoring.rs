@@ -7,7 +7,9 @@ use std::time::Duration;
 use rustix::system::uname;
 use weir_policy::access::Permission;
 use weir_policy::quorum::quorum_size;
-use weir_protocol::cluster::{ClusterNode, ClusterStatus, DepartedNode, NodeReport, SessionCounts};
+use weir_protocol::status::cluster::{
+    ClusterNode, ClusterStatus, DepartedNode, NodeReport, SessionCounts,
+};
 use weir_protocol::status::{Health, NodeStatus, StoreStatus};
 use weir_runtime::environment::Environment;
 use weir_runtime::event::Event;

@@ -13,7 +13,7 @@ use actix::{Message, Recipient};
 use weir_policy::access::Tenant;
 use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::names::{Binding, NameChange, NameKey, NameTable};
-use weir_protocol::stream_options::StreamOptions;
+use weir_protocol::stream::options::StreamOptions;
 use weir_session::error::NodeError;
 use weir_session::session_index::SessionIndex;
 

@@ -4,10 +4,10 @@
 use weir_policy::ids::SessionId;
 use weir_policy::request_memory::{MemoryError, Purpose, Reservation};
 use weir_policy::stored_bytes::checkpoint_bytes;
-use weir_protocol::follow::Follow;
-use weir_protocol::outputs::BYTES_PER_OUTPUT;
+use weir_protocol::network::outputs::BYTES_PER_OUTPUT;
+use weir_protocol::queries::system::SystemSnapshot;
 use weir_protocol::status::SessionStatus;
-use weir_protocol::system::SystemSnapshot;
+use weir_protocol::stream::follow::Follow;
 use weir_session::error::NodeError;
 use weir_session::query::{GetSystem, OutputsResult, Query, Unknowns};
 use weir_solver::{Id, Network, OutputSelection, OutputValue};

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use weir_protocol::cluster::Takeover;
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::status::cluster::Takeover;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 
 const MAX_TAKEOVERS: usize = 32;

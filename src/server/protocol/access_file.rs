@@ -11,8 +11,8 @@ use weir_policy::access::{Caller, Permission, Permissions, Tenant};
 use weir_policy::quota::{Limit, Limits, Quota};
 use weir_policy::tenant_quota::{QuotaTable, TenantQuotas};
 
-use crate::byte_size::parse_bytes;
-use crate::duration::parse_duration;
+use crate::values::byte_size::parse_bytes;
+use crate::values::duration::parse_duration;
 
 /// Prefix of every API key that `weir key` generates.
 pub const KEY_PREFIX: &str = "weir_";

@@ -12,12 +12,12 @@ use weir_policy::reports::membership::{MAX_TIME_TO_LIVE, MIN_TIME_TO_LIVE};
 use weir_policy::roster::{MAX_ROSTER_SIZE, Roster, RosterChange, RosterError};
 
 use crate::json::FieldError;
-use crate::keys::{Hex, KeyError, VerifyingKey};
-use crate::limits::MAX_NAME_BYTES;
+use crate::parse::limits::MAX_NAME_BYTES;
 use crate::parse::{Findings, Json};
+use crate::problem::warning::Warning;
 use crate::problem::{Problem, ProblemKind};
 use crate::status::whole_milliseconds;
-use crate::warning::Warning;
+use crate::values::keys::{Hex, KeyError, VerifyingKey};
 
 /// A time of silence after which an agent expires, in milliseconds.
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]

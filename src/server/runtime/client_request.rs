@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_protocol::cluster::TimedOperation;
+use weir_protocol::status::cluster::TimedOperation;
 
 use crate::measurement::LatencySample;
 

@@ -11,9 +11,9 @@ use weir_policy::correction::DriftKind;
 use weir_policy::history::VersionRange;
 use weir_policy::ids::{FeedName, SessionId, SessionName, SubscriptionId, SystemVersion, WorkerId};
 use weir_policy::scheduling::Lane;
-use weir_protocol::frame::EndReason;
 use weir_protocol::problem::ProblemKind;
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::stream::frame::EndReason;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_solver::MethodName;
 use weir_solver::advanced::{Correction, Strategy};
 

@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use weir_protocol::certificate::{Statement, ValidatorSignature, Vote, VoteKind};
-use weir_protocol::keys::SigningKey;
-use weir_protocol::validators::ValidatorSet;
+use weir_protocol::values::keys::SigningKey;
+use weir_protocol::verification::certificate::{Statement, ValidatorSignature, Vote, VoteKind};
+use weir_protocol::verification::validators::ValidatorSet;
 
 use crate::ledger::Ledger;
 

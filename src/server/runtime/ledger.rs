@@ -15,9 +15,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use weir_policy::ids::{SessionId, SystemVersion};
-use weir_protocol::certificate::{Digest, Statement};
-use weir_protocol::keys::Hex;
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::values::keys::Hex;
+use weir_protocol::values::timestamp::Timestamp;
+use weir_protocol::verification::certificate::{Digest, Statement};
 
 const SLOT_BYTES: usize = 128;
 /// The first byte of each slot. It is independent of the store's format, because a ledger must

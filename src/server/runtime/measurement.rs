@@ -5,8 +5,8 @@ use std::time::Duration;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::reports::membership::AgentState;
 use weir_policy::tenant_quota::QuotaKind;
-use weir_protocol::cluster::TimedOperation;
 use weir_protocol::problem::ProblemKind;
+use weir_protocol::status::cluster::TimedOperation;
 use weir_solver::MethodName;
 use weir_solver::advanced::Strategy;
 

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use weir_policy::ids::{SessionId, SystemVersion};
-use weir_protocol::cluster::TimedOperation;
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::status::cluster::TimedOperation;
+use weir_protocol::values::timestamp::Timestamp;
 
 use crate::client_request::RequestOutcome;
 use crate::event::Event;

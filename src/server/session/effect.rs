@@ -8,7 +8,7 @@ use weir_policy::correction::Drift;
 use weir_policy::ids::{SubscriptionId, SystemVersion};
 use weir_policy::residuals::Observation;
 use weir_policy::tenant_quota::QuotaError;
-use weir_protocol::frame::{EndReason, FrameBody};
+use weir_protocol::stream::frame::{EndReason, FrameBody};
 use weir_runtime::event::{Event, LeaveReason};
 use weir_runtime::origin::SpanIds;
 use weir_runtime::storage::StorageError;

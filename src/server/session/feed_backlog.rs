@@ -2,7 +2,7 @@
 //! without running it. Nothing is solved, so `x` does not change.
 
 use weir_policy::admission::MemoryAllowance;
-use weir_protocol::record::{Checkpoint, SessionRecord};
+use weir_protocol::storage::record::{Checkpoint, SessionRecord};
 use weir_runtime::moment::Moment;
 use weir_solver::advanced::{LinearSystem, NoSuggestions};
 

@@ -1,8 +1,8 @@
 //! Builds a new session from an exported one.
 
 use weir_policy::access::Tenant;
-use weir_protocol::backup::{decode_session, from_export};
 use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::storage::backup::{decode_session, from_export};
 
 use crate::messages::ImportedState;
 use crate::prepared::PreparedSession;

@@ -4,9 +4,9 @@
 use std::fmt::Debug;
 
 use weir_policy::durability::Persistence;
-use weir_protocol::certification::Certification;
-use weir_protocol::frame::FrameBody;
 use weir_protocol::status::SessionStatus;
+use weir_protocol::stream::frame::FrameBody;
+use weir_protocol::verification::certification::Certification;
 use weir_runtime::traced_message::{Label, Role, variant_name};
 
 use crate::effect::{Effect, Input};

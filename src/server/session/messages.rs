@@ -22,16 +22,18 @@ use weir_policy::reports::Reports;
 use weir_policy::residuals::{Observation, ResidualHistory};
 use weir_policy::stored_bytes::StoredBytes;
 use weir_policy::tenant_quota::QuotaError;
-use weir_protocol::certification::{CertificateRequest, Certification, ValidatorOutcome};
 use weir_protocol::feeds::FeedCursor;
-use weir_protocol::follow::Follow;
-use weir_protocol::frame::{ConvergenceSignal, EndReason};
-use weir_protocol::record::{Checkpoint, SessionRecord, UpdateRecord};
+use weir_protocol::problem::warning::Warning;
 use weir_protocol::status::SessionStatus;
-use weir_protocol::stream_options::StreamOptions;
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::storage::record::{Checkpoint, SessionRecord, UpdateRecord};
+use weir_protocol::stream::follow::Follow;
+use weir_protocol::stream::frame::{ConvergenceSignal, EndReason};
+use weir_protocol::stream::options::StreamOptions;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_protocol::verification::VerificationResult;
-use weir_protocol::warning::Warning;
+use weir_protocol::verification::certification::{
+    CertificateRequest, Certification, ValidatorOutcome,
+};
 use weir_runtime::event::LeaveReason;
 use weir_runtime::feed_log::FeedId;
 use weir_runtime::moment::Moment;

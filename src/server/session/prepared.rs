@@ -1,10 +1,10 @@
 //! Builds the solver for a new session from a system and options. Requests, restores, simulations
 //! and the CLI all go through this module.
 
+use weir_protocol::problem::warning::Warning;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::solve::PreparedSolve;
-use weir_protocol::stream_options::StreamOptions;
-use weir_protocol::warning::Warning;
+use weir_protocol::stream::options::StreamOptions;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Diagnosis, Labels, LinearSystem, Mode, SolverExt};
 use weir_solver::{Error, MethodName, Network, Options, Solver};

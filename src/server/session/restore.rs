@@ -9,11 +9,11 @@ use weir_policy::durability;
 use weir_policy::idempotency::AppliedUpdate;
 use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
 use weir_protocol::feeds::FeedCursor;
-use weir_protocol::record::{
+use weir_protocol::problem::warning::Warning;
+use weir_protocol::storage::record::{
     Checkpoint, RecordError, SessionRecord, UpdateRecord, close_marker_from_bytes, split_cursors,
 };
-use weir_protocol::timestamp::Timestamp;
-use weir_protocol::warning::Warning;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::storage::StoredSession;
 use weir_solver::advanced::{LinearSystem, SystemError, replay};
 

@@ -6,7 +6,7 @@ use std::mem;
 use tokio::sync::oneshot;
 use weir_policy::ids::FrameSequence;
 use weir_policy::verification::RowFaults;
-use weir_protocol::frame::FrameBody;
+use weir_protocol::stream::frame::FrameBody;
 use weir_runtime::environment::Environment;
 use weir_runtime::seeded_bug::SeededBug;
 

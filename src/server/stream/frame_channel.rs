@@ -12,8 +12,8 @@ use std::task::{Context, Poll, Waker, ready};
 
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use weir_policy::request_memory::Reservation;
-use weir_protocol::frame::{EndReason, Frame};
-use weir_protocol::published_frames::PublishedFrames;
+use weir_protocol::stream::frame::{EndReason, Frame};
+use weir_protocol::stream::published_frames::PublishedFrames;
 
 use crate::outbound_queue::{FrameBatch, OutboundQueue};
 use crate::position::StreamPosition;

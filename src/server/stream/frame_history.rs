@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use weir_policy::ids::FrameSequence;
-use weir_protocol::published_frames::PublishedFrames;
+use weir_protocol::stream::published_frames::PublishedFrames;
 
 /// A session's most recent frames, stored for replay to subscribers that reconnect. They are
 /// contiguous, grouped as they were published, and bounded in bytes.
@@ -91,9 +91,9 @@ impl FrameHistory {
 mod tests {
     use bytes::Bytes;
     use weir_policy::ids::{SessionId, SystemVersion};
-    use weir_protocol::frame::{Frame, FrameBody, Heartbeat};
-    use weir_protocol::stream_format::StreamFormat;
-    use weir_protocol::timestamp::Timestamp;
+    use weir_protocol::stream::format::StreamFormat;
+    use weir_protocol::stream::frame::{Frame, FrameBody, Heartbeat};
+    use weir_protocol::values::timestamp::Timestamp;
 
     use super::*;
 

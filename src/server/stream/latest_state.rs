@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use weir_policy::ids::FrameSequence;
-use weir_protocol::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial};
+use weir_protocol::stream::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial};
 use weir_solver::Accuracy;
 
 /// The latest progress frames of a session, and the `x` of a subscriber that has applied every

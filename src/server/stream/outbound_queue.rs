@@ -10,8 +10,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use weir_protocol::frame::{ConvergenceSignal, EndReason, Frame, FrameBody};
-use weir_protocol::published_frames::PublishedFrames;
+use weir_protocol::stream::frame::{ConvergenceSignal, EndReason, Frame, FrameBody};
+use weir_protocol::stream::published_frames::PublishedFrames;
 
 /// Number of progress frames queued for a slow subscriber at which newer ones start to be merged
 /// (conflated) instead of queued.
@@ -230,9 +230,11 @@ fn merge(older: &FrameBody, newer: &FrameBody) -> Option<FrameBody> {
 mod tests {
     use proptest::prelude::*;
     use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
-    use weir_protocol::frame::{ConvergenceCriteria, ConvergenceState};
-    use weir_protocol::frame::{CostsAccepted, Heartbeat, IterationUpdate, Performance, XPartial};
-    use weir_protocol::timestamp::Timestamp;
+    use weir_protocol::stream::frame::{ConvergenceCriteria, ConvergenceState};
+    use weir_protocol::stream::frame::{
+        CostsAccepted, Heartbeat, IterationUpdate, Performance, XPartial,
+    };
+    use weir_protocol::values::timestamp::Timestamp;
 
     use super::*;
 

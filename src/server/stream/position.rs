@@ -2,8 +2,8 @@
 //! to another node or is evicted.
 
 use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
-use weir_protocol::frame::{End, EndReason, Frame, FrameBody};
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::stream::frame::{End, EndReason, Frame, FrameBody};
+use weir_protocol::values::timestamp::Timestamp;
 
 use crate::outbound_queue::FrameBatch;
 

@@ -13,10 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use weir_policy::ids::{FrameSequence, SessionId, SessionName, SubscriptionId, SystemVersion};
-use weir_protocol::follow::Follow;
-use weir_protocol::frame::{CostsAccepted, Frame, FrameBody, Gap};
-use weir_protocol::published_frames::PublishedFrames;
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::stream::follow::Follow;
+use weir_protocol::stream::frame::{CostsAccepted, Frame, FrameBody, Gap};
+use weir_protocol::stream::published_frames::PublishedFrames;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::environment::Environment;
 use weir_runtime::seeded_bug::SeededBug;
 
@@ -412,8 +412,8 @@ fn is_retained(body: &FrameBody) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use weir_protocol::frame::{End, EndReason, Prepared};
-    use weir_protocol::timestamp::Timestamp;
+    use weir_protocol::stream::frame::{End, EndReason, Prepared};
+    use weir_protocol::values::timestamp::Timestamp;
     use weir_solver::{MethodName, PreconditionerName};
 
     use super::*;

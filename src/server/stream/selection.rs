@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use weir_protocol::follow::Follow;
-use weir_protocol::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial};
+use weir_protocol::stream::follow::Follow;
+use weir_protocol::stream::frame::{Frame, FrameBody, IterationUpdate, Solution, XPartial};
 
 /// Returns `frame` as a subscriber receives it, or `None` if it does not. O(k log n) for k selected
 /// entries.

@@ -3,9 +3,11 @@
 
 use std::sync::Arc;
 
-use weir_protocol::certificate::{Certificate, Statement, Vote, VoteKind};
-use weir_protocol::certification::{Certification, ValidatorOutcome, ValidatorReport};
-use weir_protocol::validators::ValidatorSet;
+use weir_protocol::verification::certificate::{Certificate, Statement, Vote, VoteKind};
+use weir_protocol::verification::certification::{
+    Certification, ValidatorOutcome, ValidatorReport,
+};
+use weir_protocol::verification::validators::ValidatorSet;
 use weir_runtime::environment::Environment;
 use weir_runtime::seeded_bug::SeededBug;
 

@@ -21,11 +21,11 @@ use actix::{
 use tokio::sync::oneshot;
 use weir_policy::durability::epoch_of;
 use weir_policy::ids::{SessionId, SystemVersion};
-use weir_protocol::certificate::{
+use weir_protocol::stream::frame::ConvergenceSignal;
+use weir_protocol::verification::certificate::{
     Certificate, Statement, Vote, VoteKind, matrix_digest, vector_digest,
 };
-use weir_protocol::certification::{CertificateRequest, Certification, Freshness};
-use weir_protocol::frame::ConvergenceSignal;
+use weir_protocol::verification::certification::{CertificateRequest, Certification, Freshness};
 use weir_runtime::environment::Environment;
 use weir_runtime::event::Event;
 use weir_runtime::keyring::Keyring;

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use weir_protocol::certificate::Vote;
-use weir_protocol::certification::Contradiction;
+use weir_protocol::verification::certificate::Vote;
+use weir_protocol::verification::certification::Contradiction;
 use weir_runtime::event::Event;
 use weir_runtime::recorder::Recorder;
 

@@ -17,14 +17,14 @@ use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use weir_policy::names::Binding;
 use weir_policy::residuals::ResidualHistory;
 use weir_protocol::agents::JoinedSession;
-use weir_protocol::certificate::ValidatorSignature;
-use weir_protocol::certification::{CertificateRequest, Certification};
-use weir_protocol::cluster::NodeReport;
-use weir_protocol::follow::Follow;
-use weir_protocol::frame::Frame;
 use weir_protocol::json::is_default;
+use weir_protocol::problem::warning::Warning;
+use weir_protocol::status::cluster::NodeReport;
 use weir_protocol::status::{ListPosition, SessionStatus};
-use weir_protocol::warning::Warning;
+use weir_protocol::stream::follow::Follow;
+use weir_protocol::stream::frame::Frame;
+use weir_protocol::verification::certificate::ValidatorSignature;
+use weir_protocol::verification::certification::{CertificateRequest, Certification};
 use weir_runtime::origin::Origin;
 use weir_session::error::NodeError;
 use weir_session::messages::{Challenge, UpdateVerdicts, Verification};
@@ -93,7 +93,7 @@ pub enum Operation {
     /// Opens a session. The reply is [`Response::Session`], followed by frames if the session is
     /// attached to its subscriber.
     Open {
-        /// An encoded [`SessionRecord`](weir_protocol::record::SessionRecord) with the
+        /// An encoded [`SessionRecord`](weir_protocol::storage::record::SessionRecord) with the
         /// placeholder session ID 0.
         record: Arc<ByteBuf>,
         warnings: Vec<Warning>,
@@ -164,7 +164,7 @@ pub enum Response {
     Verdicts(UpdateVerdicts),
     Verification(Box<Verification>),
     Picture(Box<SessionPicture>),
-    /// A [backup](weir_protocol::backup) with one session.
+    /// A [backup](weir_protocol::storage::backup) with one session.
     Export(ByteBuf),
     Deleted,
     Binding(Option<Binding>),

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, Weak};
 
-use weir_protocol::frame::FrameBody;
+use weir_protocol::stream::frame::FrameBody;
 use weir_session::query::QueryResult;
 
 use crate::message::Response;

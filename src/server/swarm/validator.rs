@@ -13,8 +13,10 @@ use actix::{Actor, AsyncContext, Context, Handler, Message};
 use tokio::sync::oneshot;
 use weir_policy::durability::epoch_of;
 use weir_policy::ids::{SessionId, SystemVersion};
-use weir_protocol::certificate::{MAX_NONCE_CHARS, Vote, VoteKind, matrix_digest, vector_digest};
-use weir_protocol::validators::ValidatorSet;
+use weir_protocol::verification::certificate::{
+    MAX_NONCE_CHARS, Vote, VoteKind, matrix_digest, vector_digest,
+};
+use weir_protocol::verification::validators::ValidatorSet;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::environment::Environment;
 use weir_runtime::event::Event;

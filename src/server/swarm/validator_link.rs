@@ -12,7 +12,7 @@ use actix::{Message, WeakRecipient};
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use weir_policy::ids::{SessionId, SystemVersion};
-use weir_protocol::certification::DEFAULT_TIMEOUT;
+use weir_protocol::verification::certification::DEFAULT_TIMEOUT;
 use weir_runtime::clock::Clock;
 use weir_solver::advanced::Replica;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use weir_policy::ids::SystemVersion;
-use weir_protocol::certificate::{Statement, ValidatorSignature, Vote};
+use weir_protocol::verification::certificate::{Statement, ValidatorSignature, Vote};
 use weir_solver::Update;
 use weir_solver::advanced::Replica;
 
@@ -103,7 +103,7 @@ mod packed {
 /// Encodes a replica as CSR arrays and `b`. Decoding validates them like any other input system.
 mod csr_arrays {
     use serde::{Serialize, Serializer};
-    pub(crate) use weir_protocol::system::system_arrays::deserialize;
+    pub(crate) use weir_protocol::queries::system::system_arrays::deserialize;
     use weir_solver::advanced::Rows;
 
     use super::Replica;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use weir_protocol::cluster::AlertStatus;
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::status::cluster::AlertStatus;
+use weir_protocol::values::timestamp::Timestamp;
 
 use crate::alerts::{Alert, Alerts};
 use crate::destination::{Destination, OutageLog};

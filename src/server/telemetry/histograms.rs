@@ -9,7 +9,7 @@ use flate2::read::ZlibDecoder;
 use hdrhistogram::Histogram;
 use hdrhistogram::serialization::{Deserializer, Serializer, V2DeflateSerializer};
 use serde::Serialize;
-use weir_protocol::cluster::TimedOperation;
+use weir_protocol::status::cluster::TimedOperation;
 use weir_runtime::measurement::LatencySample;
 
 /// The points of a percentile curve per power of ten, and the number of nines at which it ends.

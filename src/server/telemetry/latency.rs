@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_protocol::cluster::{Latency, TimedOperation};
+use weir_protocol::status::cluster::{Latency, TimedOperation};
 
 use crate::lock::lock;
 

@@ -11,7 +11,7 @@ use hdrhistogram::serialization::V2DeflateSerializer;
 use hdrhistogram::serialization::interval_log::{
     IntervalLogIterator, IntervalLogWriterBuilder, LogEntry, Tag,
 };
-use weir_protocol::cluster::TimedOperation;
+use weir_protocol::status::cluster::TimedOperation;
 
 use crate::histograms::{HistogramError, LatencyHistograms};
 

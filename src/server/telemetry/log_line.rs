@@ -3,8 +3,8 @@
 use tracing::Level;
 use weir_policy::correction::DriftKind;
 use weir_policy::names::displaced_name;
-use weir_protocol::frame::EndReason;
 use weir_protocol::problem::ProblemKind;
+use weir_protocol::stream::frame::EndReason;
 use weir_runtime::event::{Event, LeaveReason, RemovalReason, ServedRequest};
 
 /// Returns the level and the value of the `event` field, or `None` if the event is never logged.

@@ -7,7 +7,7 @@ use weir_policy::ids::PublicKey;
 use weir_policy::invariants::Invariant;
 use weir_policy::reports::{Action, CostReport, ReportError};
 use weir_protocol::costs::signed_bytes;
-use weir_protocol::keys::{Hex, SigningKey};
+use weir_protocol::values::keys::{Hex, SigningKey};
 use weir_runtime::traced_message::Label;
 use weir_session::error::NodeError;
 use weir_session::messages::UpdateVerdicts;

@@ -14,7 +14,7 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 use weir_policy::ids::SessionId;
-use weir_protocol::cluster::TimedOperation;
+use weir_protocol::status::cluster::TimedOperation;
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
 use weir_runtime::traced_message::Label;

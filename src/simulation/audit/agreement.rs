@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weir_policy::ids::SystemVersion;
 use weir_policy::invariants::Invariant::AgreementIsTrue;
-use weir_protocol::frame::{Frame, FrameBody};
+use weir_protocol::stream::frame::{Frame, FrameBody};
 use weir_runtime::event::Event;
 use weir_runtime::recorder::Record;
 

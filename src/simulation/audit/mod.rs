@@ -18,10 +18,10 @@ use weir_policy::ids::{NodeId, SessionId, SystemVersion};
 use weir_policy::invariants::Invariant::{
     self, NoFalseCertificates, QuorumsAreValid, ReplicasAreEqual,
 };
-use weir_protocol::certificate::{
+use weir_protocol::verification::certificate::{
     Certificate, Digest, Statement, ValidatorSignature, Vote, VoteKind,
 };
-use weir_protocol::validators::ValidatorSet;
+use weir_protocol::verification::validators::ValidatorSet;
 use weir_runtime::event::Event;
 use weir_runtime::moment::Moment;
 use weir_runtime::recorder::Record;

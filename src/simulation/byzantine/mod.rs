@@ -18,10 +18,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use futures_util::future::LocalBoxFuture;
 use weir_policy::durability::{epoch_of, epoch_start};
 use weir_policy::ids::{NodeId, PublicKey, SessionId, SystemVersion};
-use weir_protocol::certificate::{
+use weir_protocol::values::keys::SigningKey;
+use weir_protocol::verification::certificate::{
     Statement, ValidatorSignature, Vote, VoteKind, matrix_digest, vector_digest,
 };
-use weir_protocol::keys::SigningKey;
 use weir_runtime::clock::Clock;
 use weir_runtime::links::{ByteStream, Links};
 use weir_runtime::moment::Moment;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use weir_policy::ids::SessionId;
 use weir_policy::invariants::Invariant;
-use weir_protocol::frame::{EndReason, Frame, FrameBody, Solution};
+use weir_protocol::stream::frame::{EndReason, Frame, FrameBody, Solution};
 use weir_session::query::SolutionState;
 use weir_solver::Accuracy;
 use weir_stream::outbound_queue::FrameBatch;

@@ -6,7 +6,7 @@
 
 use rand::RngExt;
 use weir_policy::invariants::Invariant;
-use weir_protocol::system::SystemSnapshot;
+use weir_protocol::queries::system::SystemSnapshot;
 use weir_session::query::{GetSystem, SolutionState};
 use weir_session::solve::SourcedUpdate;
 use weir_solver::advanced::LinearSystem;

@@ -206,7 +206,7 @@ impl SimulatedCpu for Cpu {
 #[cfg(test)]
 mod tests {
     use futures_util::future::{join, join_all};
-    use weir_protocol::timestamp::Timestamp;
+    use weir_protocol::values::timestamp::Timestamp;
     use weir_runtime::timeline::Timeline;
 
     use super::*;

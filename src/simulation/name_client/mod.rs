@@ -12,7 +12,7 @@ use weir_node::{NewSession, Node};
 use weir_policy::ids::{SessionId, SessionName, SystemVersion, UpdateKey, UpdateSource};
 use weir_policy::invariants::Invariant;
 use weir_policy::names::NameError;
-use weir_protocol::frame::EndReason;
+use weir_protocol::stream::frame::EndReason;
 use weir_runtime::clock::Clock;
 use weir_runtime::tasks::race;
 use weir_session::error::NodeError;

@@ -231,7 +231,7 @@ mod tests {
     use futures_util::FutureExt;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::task::{LocalSet, spawn_local};
-    use weir_protocol::timestamp::Timestamp;
+    use weir_protocol::values::timestamp::Timestamp;
     use weir_runtime::timeline::Timeline;
 
     use super::*;

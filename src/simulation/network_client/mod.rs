@@ -15,7 +15,7 @@ use rand_chacha::ChaCha8Rng;
 use weir_node::NewSession;
 use weir_policy::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
 use weir_policy::invariants::Invariant;
-use weir_protocol::watch::Watch;
+use weir_protocol::stream::watch::Watch;
 use weir_runtime::clock::Clock;
 use weir_runtime::tasks::race;
 use weir_runtime::traced_message::Label;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use weir_policy::ids::{FeedName, FeedPosition, SessionName};
 use weir_policy::publish_interval::UpdateEvery;
 use weir_protocol::feeds::FeedCursor;
-use weir_protocol::stream_options::StreamOptions;
+use weir_protocol::stream::options::StreamOptions;
 use weir_solver::advanced::{FaultTarget, MemoryFault, PartialXLimit};
 use weir_solver::{MethodName, Options, PreconditionerName};
 

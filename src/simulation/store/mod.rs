@@ -759,7 +759,7 @@ impl Storage for MountedStore {
 #[cfg(test)]
 mod tests {
     use rand::SeedableRng;
-    use weir_protocol::timestamp::Timestamp;
+    use weir_protocol::values::timestamp::Timestamp;
     use weir_runtime::timeline::Timeline;
 
     use super::*;

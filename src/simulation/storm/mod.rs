@@ -23,7 +23,7 @@ use futures_util::future::{join, join_all};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use weir_policy::invariants::Invariant;
-use weir_protocol::cluster::TimedOperation;
+use weir_protocol::status::cluster::TimedOperation;
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
 use weir_runtime::tasks::race;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha8Rng;
-use weir_protocol::cluster::TimedOperation;
+use weir_protocol::status::cluster::TimedOperation;
 use weir_runtime::moment::Moment;
 use weir_runtime::traced_message::Label;
 use weir_session::messages::Challenge;

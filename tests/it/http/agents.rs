@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 use weir_protocol::costs::{read_line, signed_bytes};
-use weir_protocol::keys::SigningKey;
+use weir_protocol::values::keys::SigningKey;
 
 use crate::support::http::access::{ApiKey, AuthServer, UNLIMITED, access_yaml};
 use crate::support::http::backup::import;

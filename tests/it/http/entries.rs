@@ -1,7 +1,7 @@
 //! Tests `POST /api/v1/entries` against dense Gaussian elimination.
 
 use serde_json::{Value, json};
-use weir_protocol::request_encoder::json_request;
+use weir_protocol::solve::request_encoder::json_request;
 use weir_solver::advanced::{LinearSystem, Rows};
 use weir_solver::gallery;
 

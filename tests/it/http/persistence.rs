@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use weir_policy::durability::Durability;
 use weir_policy::ids::{SessionId, SystemVersion};
-use weir_protocol::request_encoder::json_request;
+use weir_protocol::solve::request_encoder::json_request;
 use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::{Storage, StorageWrite};
 use weir_solver::gallery;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 use weir_protocol::agents::JoinRequest;
-use weir_protocol::request_encoder::json_request;
+use weir_protocol::solve::request_encoder::json_request;
 use weir_solver::gallery;
 
 use crate::files::gzip;

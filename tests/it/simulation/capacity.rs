@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use weir_protocol::cluster::TimedOperation;
+use weir_protocol::status::cluster::TimedOperation;
 use weir_runtime::client_request::RequestOutcome;
 use weir_simulation::runner::RunOutcome;
 

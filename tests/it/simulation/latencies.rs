@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use weir_protocol::cluster::TimedOperation;
+use weir_protocol::status::cluster::TimedOperation;
 use weir_runtime::measurement::LatencySample;
 use weir_telemetry::Verdict::{Met, Missed, NotEnoughSamples};
 use weir_telemetry::{HistogramError, LatencyClock, LatencyHistograms, LatencyLog};

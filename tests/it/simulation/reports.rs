@@ -2,7 +2,7 @@
 
 use weir_policy::invariants::Invariant::{FalseReportsAreMasked, OnlySilentAgentsExpire};
 use weir_policy::reports::membership::AgentState;
-use weir_protocol::frame::FrameBody;
+use weir_protocol::stream::frame::FrameBody;
 
 use super::{frames_of, run};
 use crate::support::sweep::sample_or_full;

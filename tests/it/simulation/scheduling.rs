@@ -2,8 +2,8 @@
 
 use weir_node::{NewSession, Node};
 use weir_policy::ids::{SessionId, SystemVersion};
-use weir_protocol::follow::Follow;
-use weir_protocol::frame::FrameBody;
+use weir_protocol::stream::follow::Follow;
+use weir_protocol::stream::frame::FrameBody;
 use weir_session::messages::Challenge;
 use weir_session::query::Unknowns;
 use weir_session::solve::SourcedUpdate;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use weir_policy::invariants::Invariant;
-use weir_protocol::frame::FrameBody;
+use weir_protocol::stream::frame::FrameBody;
 use weir_runtime::event::Event;
 use weir_runtime::moment::Moment;
 use weir_runtime::recorder::Record;

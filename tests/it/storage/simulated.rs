@@ -6,7 +6,7 @@ use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 use tokio::runtime::Runtime;
 use weir_policy::ids::{NodeId, SessionId};
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::clock::Clock;
 use weir_runtime::storage::Storage;
 use weir_runtime::timeline::Timeline;

@@ -8,23 +8,23 @@ use weir_policy::correction::{Cause, DriftKind};
 use weir_policy::ids::{FrameSequence, ProbeId, SessionId, SystemVersion};
 use weir_policy::reports::membership::AgentState;
 use weir_policy::verification::Verdict;
-use weir_protocol::certification::SwarmConsensus;
-use weir_protocol::frame::{
+use weir_protocol::problem::ProblemKind;
+use weir_protocol::problem::warning::Warning;
+use weir_protocol::stream::format::StreamFormat;
+use weir_protocol::stream::frame::{
     AgentChanged, ConvergenceCriteria, ConvergenceSignal, ConvergenceState, CorrectionApplied,
     CorrectionCause, CorrectionEffect, CostsAccepted, DurabilityChanged, End, EndReason, Frame,
     FrameBody, Gap, Heartbeat, IterationUpdate, LastVerification, LiveStatus, MethodChanged,
     Performance, Prepared, Restored, SessionOpened, SettledVersion, Solution, StrategyStats,
     StreamError, SystemReplaced, XPartial,
 };
-use weir_protocol::frame_encoder::{FrameEncoder, shared_text};
-use weir_protocol::ndjson;
-use weir_protocol::problem::ProblemKind;
-use weir_protocol::published_frames::PublishedFrames;
-use weir_protocol::stream_format::StreamFormat;
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::stream::frame_encoder::{FrameEncoder, shared_text};
+use weir_protocol::stream::ndjson;
+use weir_protocol::stream::published_frames::PublishedFrames;
+use weir_protocol::stream::watch::WatchedOutputs;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_protocol::verification::VerificationResult;
-use weir_protocol::warning::Warning;
-use weir_protocol::watch::WatchedOutputs;
+use weir_protocol::verification::certification::SwarmConsensus;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{Claim, Correction, LinearSystem, MatrixArrays, RowProbe, Strategy};
 use weir_solver::{
@@ -608,7 +608,7 @@ fn chunked_labels_equal_the_whole_line() {
             _ => unreachable!(),
         }
         let mut whole = vec![];
-        weir_protocol::ndjson::write_line(&mut whole, &frame(7, body.clone()));
+        weir_protocol::stream::ndjson::write_line(&mut whole, &frame(7, body.clone()));
         assert!(
             serde_json::from_slice::<serde_json::Value>(&whole)
                 .unwrap()

@@ -5,17 +5,19 @@ use std::time::Duration;
 use weir_policy::access::Permission;
 use weir_policy::durability::Persistence;
 use weir_policy::ids::{FeedName, FeedPosition, SessionId, SystemVersion, UpdateKey};
-use weir_protocol::certification::{Certification, ValidatorOutcome, ValidatorReport};
 use weir_protocol::costs::{
     CostAcknowledgement, CostAcknowledgements, CostOutcome, OutcomeCounts, Receipt,
     write_acknowledgement, write_acknowledgements, write_stream_end,
 };
-use weir_protocol::entries::{self, ComputedEntries, EntriesOptions, EntriesSource};
 use weir_protocol::json::to_vec;
+use weir_protocol::problem::warning::Warning;
 use weir_protocol::problem::{Problem, ProblemEntry, ProblemExtensions, ProblemKind};
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::queries::entries::{self, ComputedEntries, EntriesOptions, EntriesSource};
+use weir_protocol::values::timestamp::Timestamp;
 use weir_protocol::verification::VerifyResponse;
-use weir_protocol::warning::Warning;
+use weir_protocol::verification::certification::{
+    Certification, ValidatorOutcome, ValidatorReport,
+};
 use weir_solver::advanced::entries::{
     AccuracyTarget, BoundKind, EntryMethod, EntryOutcome, EntryResult, EntrySetup,
 };

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use weir_protocol::backup::EXPORT_MEDIA_TYPE;
+use weir_protocol::storage::backup::EXPORT_MEDIA_TYPE;
 
 use crate::support::http::client::{Response, get, post_json, request};
 

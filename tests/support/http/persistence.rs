@@ -7,7 +7,7 @@ use std::time::Duration;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
-use weir_protocol::request_encoder::json_request;
+use weir_protocol::solve::request_encoder::json_request;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use weir_protocol::keys::SigningKey;
+use weir_protocol::values::keys::SigningKey;
 
 use crate::support::http::access::problem_code;
 use crate::support::http::client::{get, post_json};

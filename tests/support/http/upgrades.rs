@@ -1,6 +1,6 @@
 //! Records in a format of a later version.
 
-use weir_protocol::record::{FORMAT_VERSION, journal_to_bytes};
+use weir_protocol::storage::record::{FORMAT_VERSION, journal_to_bytes};
 
 /// Recomputes the checksum of an edited record.
 fn seal(record: &mut [u8]) {

@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Command;
 
 use weir_policy::ids::SessionId;
-use weir_protocol::record::FORMAT_VERSION;
+use weir_protocol::storage::record::FORMAT_VERSION;
 
 use crate::http::swarm::node::{LONG_LEASE, Node};
 use crate::support::http::client::{get, post_json, request};

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use weir_policy::access::Caller;
 use weir_policy::ids::{PublicKey, SessionId};
-use weir_protocol::follow::Follow;
+use weir_protocol::stream::follow::Follow;
 use weir_runtime::links::tls::TlsLinks;
 use weir_runtime::links::{ByteStream, Links};
 use weir_runtime::storage::Storage;

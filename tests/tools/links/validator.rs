@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use serde_json::json;
 use weir_policy::ids::{SessionId, SystemVersion};
-use weir_protocol::certificate::{
+use weir_protocol::values::keys::{Hex, SigningKey};
+use weir_protocol::verification::certificate::{
     Statement, ValidatorSignature, VoteKind, matrix_digest, vector_digest,
 };
-use weir_protocol::keys::{Hex, SigningKey};
-use weir_protocol::validators::ValidatorSet;
+use weir_protocol::verification::validators::ValidatorSet;
 use weir_solver::advanced::{LinearSystem, MatrixArrays};
 use weir_solver::{Change, Update};
 use weir_swarm::message::{Operation, Response};

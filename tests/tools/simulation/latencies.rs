@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use serde_json::Value;
-use weir_protocol::cluster::TimedOperation;
+use weir_protocol::status::cluster::TimedOperation;
 
 use crate::support::simulation::{SCENARIOS, assert_percentile, samples, sorted, weir};
 

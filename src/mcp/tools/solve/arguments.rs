@@ -5,12 +5,12 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use weir_http::error::HttpProblem;
 use weir_policy::request_memory::{Purpose, Reservation};
-use weir_protocol::edges::name_after_position;
-use weir_protocol::id::Name;
-use weir_protocol::matrix::{Matrix, Vector};
-use weir_protocol::options::RequestOptions;
+use weir_protocol::network::edges::name_after_position;
 use weir_protocol::problem::Problem;
+use weir_protocol::solve::matrix::{Matrix, Vector};
+use weir_protocol::solve::options::RequestOptions;
 use weir_protocol::solve::{PreparedSolve, SolveRequest};
+use weir_protocol::values::id::Name;
 use weir_session::prepared::PreparedSession;
 use weir_solver::{Id, MethodName};
 

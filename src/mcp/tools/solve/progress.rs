@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use weir_http::error::HttpProblem;
-use weir_protocol::frame::{End, EndReason, FrameBody, StreamError};
+use weir_protocol::problem::warning::Warning;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::warning::Warning;
+use weir_protocol::stream::frame::{End, EndReason, FrameBody, StreamError};
 use weir_runtime::moment::Moment;
 use weir_session::error::NodeError;
 use weir_session::query::ReadResult;

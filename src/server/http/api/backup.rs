@@ -6,9 +6,9 @@ use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
 use weir_policy::access::{Permission, Tenant};
-use weir_protocol::backup::{BackupManifest, EXPORT_MEDIA_TYPE};
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::status::SessionStatus;
+use weir_protocol::storage::backup::{BackupManifest, EXPORT_MEDIA_TYPE};
 use weir_session::import::ImportedSession;
 
 use crate::access::{Access, AccessRule};

@@ -13,9 +13,9 @@ use serde::Deserialize;
 use serde_json::json;
 use weir_policy::access::Permission;
 use weir_policy::ids::SystemVersion;
-use weir_protocol::block::{BlockSolveRequest, BlockSolveResponse, SolvedBlock};
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::system::SystemSnapshot;
+use weir_protocol::queries::block::{BlockSolveRequest, BlockSolveResponse, SolvedBlock};
+use weir_protocol::queries::system::SystemSnapshot;
 use weir_runtime::measurement::Measurement;
 use weir_solver::{Factorization, Matrix, Options, Orientation};
 

@@ -9,9 +9,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use weir_policy::access::Permission;
 use weir_policy::ids::{SessionId, SystemVersion};
-use weir_protocol::certificate::Certificate;
-use weir_protocol::certification::{CertificateRequest, Certification, Freshness};
 use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::verification::certificate::Certificate;
+use weir_protocol::verification::certification::{CertificateRequest, Certification, Freshness};
 
 use crate::access::{Access, AccessRule};
 use crate::api::solution::json_with_x;

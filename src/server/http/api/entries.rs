@@ -7,12 +7,12 @@ use actix_web::{HttpRequest, HttpResponse};
 use serde_json::json;
 use weir_policy::access::Permission;
 use weir_policy::request_memory::Purpose;
-use weir_protocol::entries::{
+use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::queries::entries::{
     ComputedEntries, EntriesBody, EntriesOptions, EntriesResponse, EntriesSource, EntriesUpload,
     PreparedEntries, SessionEntriesRequest, compute, to_json,
 };
-use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::upload::SystemUpload;
+use weir_protocol::solve::upload::SystemUpload;
 use weir_runtime::clock::Clock;
 use weir_session::error::NodeError;
 use weir_session::query::{EntriesQuery, EntriesResult};

@@ -4,8 +4,8 @@
 use actix_web::http::Method;
 use actix_web::{HttpRequest, HttpResponse};
 use weir_policy::access::Permission;
-use weir_protocol::cluster::ClusterStatus;
 use weir_protocol::problem::ProblemKind;
+use weir_protocol::status::cluster::ClusterStatus;
 
 use crate::access::{Access, AccessRule};
 use crate::endpoint::Endpoint;

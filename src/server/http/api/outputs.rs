@@ -9,7 +9,7 @@ use serde::Deserialize;
 use weir_policy::access::Permission;
 use weir_protocol::costs::CostAcknowledgement;
 use weir_protocol::json::to_reserved_vec;
-use weir_protocol::outputs::{BYTES_PER_OUTPUT, OutputsRequest, OutputsResponse};
+use weir_protocol::network::outputs::{BYTES_PER_OUTPUT, OutputsRequest, OutputsResponse};
 use weir_protocol::parse::Findings;
 use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::ProblemKind;

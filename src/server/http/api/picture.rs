@@ -4,8 +4,8 @@ use actix_web::http::Method;
 use actix_web::web::Path;
 use actix_web::{HttpRequest, HttpResponse};
 use weir_policy::access::Permission;
-use weir_protocol::picture::PictureResponse;
 use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::queries::picture::PictureResponse;
 use weir_session::query::SessionPicture;
 
 use crate::access::{Access, AccessRule};

@@ -10,7 +10,7 @@ use weir_policy::request_memory::Reservation;
 use weir_protocol::json::to_reserved_vec;
 use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::Problem;
-use weir_protocol::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
+use weir_protocol::queries::sensitivities::{SensitivitiesRequest, SensitivitiesResponse};
 
 use crate::access::{Access, AccessRule};
 use crate::api::download::{json_head, reserved_response};

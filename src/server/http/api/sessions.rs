@@ -17,7 +17,7 @@ use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::status::{
     ListPosition, NodeOverview, ResidualHistoryResponse, SessionLink, SessionPage, SessionStatus,
 };
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_session::error::NodeError;
 use weir_session::query::Unknowns;
 

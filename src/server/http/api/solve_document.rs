@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use actix_web::HttpResponse;
 use weir_policy::ids::SessionName;
-use weir_protocol::follow::Follow;
-use weir_protocol::frame::{End, EndReason, FrameBody, Solution};
+use weir_protocol::problem::warning::Warning;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::solution::SolveResponse;
-use weir_protocol::warning::Warning;
+use weir_protocol::solve::solution::SolveResponse;
+use weir_protocol::stream::follow::Follow;
+use weir_protocol::stream::frame::{End, EndReason, FrameBody, Solution};
 use weir_session::prepared::PreparedSession;
 use weir_solver::{Accuracy, ErrorBound, MethodName, PreconditionerName};
 use weir_stream::frame_channel::FrameReceiver;

@@ -10,12 +10,12 @@ use futures_util::future::{Either, select};
 use serde_json::json;
 use weir_node::{Creation, NewSession, OpenedSession};
 use weir_policy::access::Permission;
-use weir_protocol::options::Options;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::solution::SolveResponse;
 use weir_protocol::solve::SolveBody;
-use weir_protocol::stream_format::StreamFormat;
-use weir_protocol::upload::SystemUpload;
+use weir_protocol::solve::options::Options;
+use weir_protocol::solve::solution::SolveResponse;
+use weir_protocol::solve::upload::SystemUpload;
+use weir_protocol::stream::format::StreamFormat;
 use weir_session::prepared::PreparedSession;
 use weir_stream::frame_channel::ClientSocket;
 

@@ -13,11 +13,11 @@ use actix_web::{HttpRequest, HttpResponse};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
-use weir_protocol::frame::{End, Frame, FrameBody};
-use weir_protocol::frame_encoder::{FrameEncoder, shared_text};
-use weir_protocol::published_frames::PublishedFrames;
-use weir_protocol::sse;
-use weir_protocol::stream_format::StreamFormat;
+use weir_protocol::stream::format::StreamFormat;
+use weir_protocol::stream::frame::{End, Frame, FrameBody};
+use weir_protocol::stream::frame_encoder::{FrameEncoder, shared_text};
+use weir_protocol::stream::published_frames::PublishedFrames;
+use weir_protocol::stream::sse;
 use weir_runtime::clock::Clock;
 use weir_stream::frame_channel::FrameReceiver;
 

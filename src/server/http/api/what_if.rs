@@ -13,10 +13,12 @@ use futures_util::FutureExt;
 use weir_policy::access::Permission;
 use weir_policy::ids::{SessionId, SessionName, SystemVersion};
 use weir_policy::request_memory::{Purpose, Reservation};
-use weir_protocol::outputs::BYTES_PER_OUTPUT;
+use weir_protocol::network::outputs::BYTES_PER_OUTPUT;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::system::SystemSnapshot;
-use weir_protocol::what_if::{Screening, WhatIfBody, WhatIfLine, WhatIfRequest, query_problem};
+use weir_protocol::queries::system::SystemSnapshot;
+use weir_protocol::queries::what_if::{
+    Screening, WhatIfBody, WhatIfLine, WhatIfRequest, query_problem,
+};
 use weir_runtime::measurement::Measurement;
 use weir_runtime::tasks::race;
 use weir_solver::{CancelToken, Options, WhatIf};

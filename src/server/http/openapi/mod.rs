@@ -8,8 +8,8 @@ mod operation;
 
 pub(crate) use operation::{Operation, Tag};
 use serde_json::{Map, Value, json};
+use weir_protocol::json::schema::Components;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::schema::Components;
 
 /// Builds the OpenAPI document from its `paths` and the schemas that they refer to.
 pub(crate) fn document(paths: Value, components: Components) -> Value {

@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde_json::{Value, json};
 use weir_policy::access::Permission;
 use weir_protocol::costs::MAX_NAME_BYTES;
+use weir_protocol::json::schema::Components;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::schema::Components;
 
 use crate::access::AccessRule;
 use crate::request::params::IDEMPOTENCY_KEY;

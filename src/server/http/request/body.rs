@@ -13,8 +13,8 @@ use futures_util::future::{Either, select};
 use futures_util::{Stream, StreamExt};
 use weir_node::{Node, Slot};
 use weir_policy::request_memory::{Reservation, UNCHARGED_BYTES};
-use weir_protocol::backup::EXPORT_MEDIA_TYPE;
 use weir_protocol::problem::{Problem, ProblemKind};
+use weir_protocol::storage::backup::EXPORT_MEDIA_TYPE;
 use weir_runtime::clock::Clock;
 use weir_solver::advanced::ByteSize;
 

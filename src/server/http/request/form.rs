@@ -8,10 +8,10 @@ use actix_web::web::Payload;
 use futures_util::StreamExt;
 use weir_formats::numpy::inflated_bytes;
 use weir_policy::request_memory::Reservation;
-use weir_protocol::network::NetworkParts;
-use weir_protocol::options::{Options, RequestOptions};
 use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::{Problem, ProblemEntry, ProblemKind};
+use weir_protocol::solve::edge_table::NetworkParts;
+use weir_protocol::solve::options::{Options, RequestOptions};
 use weir_runtime::system_files::GZIP_MAGIC;
 
 use crate::request::body::{self, BodyLimits, BodyMeter};

@@ -3,7 +3,7 @@
 use actix_web::HttpRequest;
 use actix_web::http::header::{ACCEPT, HeaderMap, HeaderName};
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::stream_format::StreamFormat;
+use weir_protocol::stream::format::StreamFormat;
 
 use crate::error::HttpProblem;
 

@@ -4,14 +4,14 @@ use weir_formats::matrix_file::declared_entries;
 use weir_formats::numpy::{self, DeclaredSize};
 use weir_protocol::costs::{MAX_EDITS, MAX_INVALID_UPDATES, ReportBody, UpdateBody};
 use weir_protocol::json::MAX_ERRORS;
-use weir_protocol::network::NetworkParts;
-use weir_protocol::options::RequestOptions;
 use weir_protocol::parse::{
     BYTES_PER_NUMBER, Json, count_byte, decoded_bytes, decoded_field_bytes,
 };
 use weir_protocol::problem::Problem;
+use weir_protocol::queries::what_if::{MAX_MALFORMED_CASES, WhatIfBody};
+use weir_protocol::solve::edge_table::NetworkParts;
+use weir_protocol::solve::options::RequestOptions;
 use weir_protocol::solve::{SolveBody, SolveRequest};
-use weir_protocol::what_if::{MAX_MALFORMED_CASES, WhatIfBody};
 use weir_solver::CsrMatrix;
 
 /// Memory per line of a matrix file. In a symmetric matrix, a line becomes two COO entries (16

@@ -18,7 +18,7 @@ use tokio_rustls::StartHandshake;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::clock::Clock;
 use weir_runtime::file_version::FileVersion;
 use x509_cert::der::Decode;

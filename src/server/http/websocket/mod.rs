@@ -20,10 +20,10 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::mpsc;
-use weir_protocol::frame::Frame;
-use weir_protocol::options::FlushInterval;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::socket::{SocketRequest, SocketResponse};
+use weir_protocol::solve::options::FlushInterval;
+use weir_protocol::stream::frame::Frame;
 use weir_stream::frame_channel::ClientSocket;
 
 use crate::access::{Access, AccessRule};

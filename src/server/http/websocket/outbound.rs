@@ -15,11 +15,11 @@ use actix_web::web::{Bytes, BytesMut};
 use futures_util::task::AtomicWaker;
 use tokio::sync::mpsc;
 use weir_policy::request_memory::Reservation;
-use weir_protocol::frame::Frame;
-use weir_protocol::frame_encoder::FrameEncoder;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::socket::{Reply, RequestEnvelope};
-use weir_protocol::stream_format::StreamFormat;
+use weir_protocol::stream::format::StreamFormat;
+use weir_protocol::stream::frame::Frame;
+use weir_protocol::stream::frame_encoder::FrameEncoder;
 
 use crate::transport::abortable_body::AbortOnDrop;
 use crate::transport::chunk_source::{
@@ -386,9 +386,9 @@ mod tests {
     use actix_http::ws::{Codec, Frame as WireFrame};
     use tokio_util::codec::Decoder;
     use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
-    use weir_protocol::frame::{FrameBody, Heartbeat};
-    use weir_protocol::published_frames::PublishedFrames;
-    use weir_protocol::timestamp::Timestamp;
+    use weir_protocol::stream::frame::{FrameBody, Heartbeat};
+    use weir_protocol::stream::published_frames::PublishedFrames;
+    use weir_protocol::values::timestamp::Timestamp;
     use weir_stream::frame_channel::{ClientSocket, frame_channel};
 
     use super::*;

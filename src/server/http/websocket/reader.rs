@@ -31,13 +31,13 @@ use weir_policy::request_memory::{Purpose, Reservation};
 use weir_protocol::costs::CostOutcome;
 use weir_protocol::costs::{read_message, write_acknowledgement};
 use weir_protocol::json::to_reserved_vec;
+use weir_protocol::problem::warning::Warning;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::socket::{
     MessageKind, PartialJson, Reply, RequestEnvelope, SubscribeRequest, append_envelope,
     drop_envelope_warnings, read_session, read_token, subscription_problem,
 };
 use weir_protocol::verification::VerifyRequest;
-use weir_protocol::warning::Warning;
 use weir_runtime::clock::Sleep;
 use weir_runtime::moment::Moment;
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};

@@ -10,8 +10,8 @@ use std::task::{Context, Poll};
 use futures_util::stream::{AbortHandle, Abortable, SelectAll};
 use futures_util::{Stream, StreamExt};
 use weir_policy::ids::SessionId;
-use weir_protocol::frame::Frame;
-use weir_protocol::published_frames::PublishedFrames;
+use weir_protocol::stream::frame::Frame;
+use weir_protocol::stream::published_frames::PublishedFrames;
 use weir_stream::frame_channel::FrameReceiver;
 use weir_stream::outbound_queue::FrameBatch;
 

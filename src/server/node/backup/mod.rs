@@ -8,11 +8,11 @@ use weir_policy::access::Permission;
 use weir_policy::ids::SessionId;
 use weir_policy::names::{NameError, NameKey};
 use weir_policy::request_memory::{MemoryError, Reservation};
-use weir_protocol::backup::{
+use weir_protocol::status::{SessionState, SessionStatus};
+use weir_protocol::storage::backup::{
     BackupHeader, BackupManifest, ManifestEntry, encode_session, qualified_name, to_export,
 };
-use weir_protocol::record::SessionRecord;
-use weir_protocol::status::{SessionState, SessionStatus};
+use weir_protocol::storage::record::SessionRecord;
 use weir_session::error::NodeError;
 use weir_session::import::ImportedSession;
 use weir_session::prepared::PreparedSession;

@@ -3,9 +3,9 @@
 
 use weir_policy::ids::SessionId;
 use weir_policy::request_memory::Reservation;
-use weir_protocol::backup::qualified_name;
 use weir_protocol::feeds::FeedCursor;
-use weir_protocol::record::SessionRecord;
+use weir_protocol::storage::backup::qualified_name;
+use weir_protocol::storage::record::SessionRecord;
 use weir_runtime::feed_log::FeedId;
 use weir_runtime::storage::{StorageError, StoredSession};
 use weir_session::error::NodeError;

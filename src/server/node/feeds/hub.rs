@@ -16,7 +16,7 @@ use weir_policy::idempotency;
 use weir_policy::ids::{FeedPosition, UpdateKey, UpdateSource};
 use weir_protocol::costs::MAX_NAME_BYTES;
 use weir_protocol::feeds::FeedSummary;
-use weir_protocol::record::{feed_update_from_bytes, feed_update_to_bytes};
+use weir_protocol::storage::record::{feed_update_from_bytes, feed_update_to_bytes};
 use weir_runtime::environment::Environment;
 use weir_runtime::feed_log::{
     AppendOutcome, AppendResult, Entry, FeedError, FeedId, FeedLog, NewEntry, Page,

@@ -10,8 +10,8 @@ use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::names::Binding;
 use weir_policy::residuals::ResidualHistory;
 use weir_protocol::agents::JoinedSession;
-use weir_protocol::certification::{CertificateRequest, Certification};
 use weir_protocol::status::{SessionState, SessionStatus};
+use weir_protocol::verification::certification::{CertificateRequest, Certification};
 use weir_session::error::NodeError;
 use weir_session::messages::{Challenge, UpdateVerdicts, Verification};
 use weir_session::query::{

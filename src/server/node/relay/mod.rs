@@ -28,7 +28,7 @@ use spillover::TransitBudget;
 use tokio::sync::watch;
 use weir_policy::access::Permission;
 use weir_policy::ids::SessionId;
-use weir_protocol::cluster::NodeReport;
+use weir_protocol::status::cluster::NodeReport;
 use weir_protocol::status::{
     ListPosition, ListedSession, RejectedLinks, SessionPage, SessionStatus,
 };

@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 use weir_policy::access::Permission;
 use weir_policy::ids::{FrameSequence, SessionId, SubscriptionId};
-use weir_protocol::follow::Follow;
-use weir_protocol::frame::EndReason;
-use weir_protocol::published_frames::PublishedFrames;
 use weir_protocol::status::SessionStatus;
+use weir_protocol::stream::follow::Follow;
+use weir_protocol::stream::frame::EndReason;
+use weir_protocol::stream::published_frames::PublishedFrames;
 use weir_runtime::event::{Event, LeaveReason};
 use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::tasks::race;

@@ -30,8 +30,8 @@ use weir_policy::admission::{
 use weir_policy::ids::SessionId;
 use weir_policy::stored_bytes::{StoredBytes, StoredTotals};
 use weir_policy::tenant_quota::SharedQuotas;
-use weir_protocol::frame::EndReason;
 use weir_protocol::status::NodeStatus;
+use weir_protocol::stream::frame::EndReason;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::environment::Environment;
 use weir_runtime::event::{Event, RemovalReason};

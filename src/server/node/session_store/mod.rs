@@ -22,7 +22,7 @@ use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::names::Binding;
 use weir_policy::ownership::{LeaseState, Ownership};
 use weir_policy::roster::Roster;
-use weir_protocol::record::{UpdateRecord, close_marker_to_bytes, with_cursors};
+use weir_protocol::storage::record::{UpdateRecord, close_marker_to_bytes, with_cursors};
 use weir_runtime::environment::Environment;
 use weir_runtime::event::Event;
 use weir_runtime::measurement::{Measurement, StoreOperation};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use weir_policy::request_memory::{MemoryError, Purpose, Reservation};
-use weir_protocol::outputs::BYTES_PER_OUTPUT;
-use weir_protocol::watch::{Watch, WatchedOutputs};
+use weir_protocol::network::outputs::BYTES_PER_OUTPUT;
+use weir_protocol::stream::watch::{Watch, WatchedOutputs};
 use weir_solver::{LimitState, OutputSelection, OutputValue};
 
 use crate::Node;

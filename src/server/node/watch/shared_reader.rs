@@ -8,7 +8,7 @@ use tokio::sync::Mutex as AsyncMutex;
 use weir_policy::ids::SessionId;
 use weir_policy::request_memory::{MemoryError, Purpose, Reservation};
 use weir_policy::tenant_quota::Share;
-use weir_protocol::id::name_bytes;
+use weir_protocol::values::id::name_bytes;
 use weir_runtime::moment::Moment;
 use weir_session::error::NodeError;
 use weir_session::query::OutputsResult;

@@ -6,11 +6,11 @@ use serde::Deserialize;
 use serde_json::json;
 use weir_solver::{Assignments, Change, EdgeChange, Update};
 
-use crate::edges::{Edges, GroundedNode, name_after_ends};
-use crate::id::{EdgeId, Id, Ids, Name};
-use crate::limits::MAX_EDITS;
-use crate::outputs::{LimitUpdate, add_limits};
+use crate::network::edges::{Edges, GroundedNode, name_after_ends};
+use crate::network::outputs::{LimitUpdate, add_limits};
+use crate::parse::limits::MAX_EDITS;
 use crate::parse::{Findings, Numbers};
+use crate::values::id::{EdgeId, Id, Ids, Name};
 
 // An object with edits, and with the fields of `Header`. serde buffers a flattened field, so that is
 // the header and not the edits. It also moves the struct several times, so rare fields are boxed.

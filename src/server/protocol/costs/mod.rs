@@ -24,8 +24,8 @@ use schemars::JsonSchema;
 pub use update::{CostUpdate, Propagation, Target, UpdateBody, idempotency_key};
 use weir_policy::ids::{SessionName, UpdateKey};
 
-pub use super::limits::{MAX_EDITS, MAX_NAME_BYTES};
 use crate::parse::Json;
+pub use crate::parse::limits::{MAX_EDITS, MAX_NAME_BYTES};
 use crate::problem::{Problem, ProblemKind};
 
 /// Maximum length of one line in a client's NDJSON stream of updates, in bytes, excluding the

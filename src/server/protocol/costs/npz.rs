@@ -7,10 +7,10 @@ use weir_policy::ids::{SessionName, UpdateSource};
 use crate::costs::edits::{Edits, SparseMatrix, SparseVector};
 use crate::costs::update::Propagation;
 use crate::costs::{CostUpdate, MAX_EDITS, Receipt, Target};
-use crate::id::Ids;
 use crate::json::{FieldError, FieldErrors};
 use crate::parse::{Findings, Numbers};
 use crate::problem::{Problem, ProblemKind};
+use crate::values::id::Ids;
 
 const ARRAY_NAMES: [&str; 10] = [
     "delta_indices",

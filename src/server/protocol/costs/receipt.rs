@@ -8,8 +8,8 @@ use weir_solver::{NetworkError, NetworkField};
 
 use crate::costs::edits::EditCounts;
 use crate::json::{FieldError, FieldErrors};
+use crate::problem::warning::Warning;
 use crate::problem::{Problem, ProblemKind};
-use crate::warning::Warning;
 
 const NEW_KEY_HINT: &str = "send each new update with a new `sequence` or `update_id`";
 

@@ -17,10 +17,10 @@ use crate::costs::edits::SparseVector;
 use crate::costs::update::{Time, parse_timestamp_micros, target_session};
 use crate::costs::{CostUpdate, Propagation, Receipt, Target};
 use crate::json::{FieldError, FieldErrors};
-use crate::keys::Signature;
-use crate::limits::{MAX_EDITS, MAX_NAME_BYTES};
+use crate::parse::limits::{MAX_EDITS, MAX_NAME_BYTES};
 use crate::parse::{Findings, describe_string};
 use crate::problem::{Problem, ProblemKind};
+use crate::values::keys::Signature;
 
 /// Latest accepted timestamp (the year 2255), up to which an `f64` represents every microsecond.
 /// The limit rejects timestamps in smaller units, which would make all later reports of the agent

@@ -8,7 +8,7 @@ use weir_policy::ids::{FeedName, FeedPosition, SessionName, SystemVersion, Updat
 use crate::costs::Receipt;
 use crate::json::{JsonObject, to_vec};
 use crate::problem::Problem;
-use crate::warning::Warning;
+use crate::problem::warning::Warning;
 
 /// What happened to a client's update of `A` or `b`: it was applied to a session, appended to a
 /// feed, recognized as a duplicate, or rejected.

@@ -11,7 +11,7 @@ use weir_solver::Update;
 use crate::costs::Receipt;
 use crate::costs::edits::{Edits, require_an_edit};
 use crate::feeds::MAX_FEED_EDITS;
-use crate::limits::{MAX_EDITS, MAX_NAME_BYTES};
+use crate::parse::limits::{MAX_EDITS, MAX_NAME_BYTES};
 use crate::parse::{Findings, describe_string};
 
 /// An update to `b` or `A` in a live session. It is applied atomically.

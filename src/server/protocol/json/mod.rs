@@ -3,6 +3,7 @@
 
 mod error;
 mod field;
+pub mod schema;
 mod size;
 mod writer;
 

@@ -9,9 +9,11 @@
 
 mod deserializer;
 mod estimate;
+pub(crate) mod limits;
 mod numbers;
 mod query;
 mod rules;
+pub mod spelling;
 mod syntax;
 
 use deserializer::Reader;
@@ -25,8 +27,8 @@ use serde::de::DeserializeOwned;
 use syntax::syntax_problem;
 
 use crate::json::{FieldError, FieldErrors};
+use crate::problem::warning::Warning;
 use crate::problem::{Problem, ProblemKind};
-use crate::warning::Warning;
 
 /// Maximum number of warnings that are returned for one request.
 const MAX_WARNINGS: usize = 32;

@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::Value;
 
-use crate::spelling::closest;
+use crate::parse::spelling::closest;
 
 /// Maximum number of names that an error lists, which bounds its size.
 const MAX_LISTED_NAMES: usize = 14;

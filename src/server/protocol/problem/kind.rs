@@ -377,7 +377,7 @@ mod tests {
     use weir_solver::{MethodName, PreconditionerName};
 
     use super::*;
-    use crate::frame::EndReason;
+    use crate::stream::frame::EndReason;
 
     #[test]
     fn codes_are_unique_and_statuses_are_errors() {

@@ -3,6 +3,7 @@
 
 mod category;
 mod kind;
+pub mod warning;
 
 use std::time::Duration;
 

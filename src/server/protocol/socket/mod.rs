@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 use weir_policy::ids::{FrameSequence, SessionName, SystemVersion};
 
 use crate::costs::{ReportBody, UpdateBody};
-use crate::follow::{Follow, FollowField};
 use crate::parse::{Findings, Json};
+use crate::problem::warning::Warning;
 use crate::problem::{Problem, ProblemKind};
 use crate::solve::SolveBody;
+use crate::stream::follow::{Follow, FollowField};
+use crate::stream::watch::{DeadBand, Watch, WatchedField};
 use crate::verification::VerifyBody;
-use crate::warning::Warning;
-use crate::watch::{DeadBand, Watch, WatchedField};
 
 /// The fields of [`EnvelopeFields`], which the parser of a message's body skips.
 const ENVELOPE: [&str; 3] = ["type", "request_id", "at_least"];
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn every_kind_of_message_has_a_schema() {
-        let mut components = crate::schema::Components::default();
+        let mut components = crate::json::schema::Components::default();
         let references =
             [components.request::<SocketRequest>(), components.request::<MessageKind>()];
         let schemas = components.used_by(&serde_json::json!(references));

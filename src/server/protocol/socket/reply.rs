@@ -7,9 +7,9 @@ use weir_policy::ids::SessionName;
 use crate::costs::CostAcknowledgement;
 use crate::json::{JsonObject, to_vec};
 use crate::problem::Problem;
+use crate::problem::warning::Warning;
 use crate::socket::RequestEnvelope;
 use crate::verification::VerifyResponse;
-use crate::warning::Warning;
 
 /// A response that exists only on a WebSocket: the confirmation of a `subscribe`, `unsubscribe`,
 /// `cancel`, `authorize` or `ping` request, or an error.

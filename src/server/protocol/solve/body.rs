@@ -9,14 +9,14 @@ use weir_solver::advanced::Diagnosis;
 use weir_solver::{MethodName, Network, NetworkDefinition};
 
 use super::SolveRequest;
-use crate::edges::{Edges, GroundedNode, name_after_position};
 use crate::feeds::MAX_FEEDS_PER_SESSION;
-use crate::matrix::{Matrix, MatrixRequest, Vector};
-use crate::options::{Options, RequestOptions};
-use crate::outputs::{Output, validate_outputs};
+use crate::json::schema::non_null;
+use crate::network::edges::{Edges, GroundedNode, name_after_position};
+use crate::network::outputs::{Output, validate_outputs};
 use crate::parse::Findings;
 use crate::problem::{Problem, ProblemKind};
-use crate::schema::non_null;
+use crate::solve::matrix::{Matrix, MatrixRequest, Vector};
+use crate::solve::options::{Options, RequestOptions};
 
 /// A linear system `A x = b`, and how to solve it.
 #[derive(Debug, Deserialize, JsonSchema)]

@@ -2,17 +2,23 @@
 //! hundreds of milliseconds for large systems, so run them on a background thread.
 
 mod body;
+pub mod edge_table;
+pub mod matrix;
+pub mod options;
+pub mod request_encoder;
+pub mod solution;
+pub mod upload;
 
 pub use body::{SolveBody, build_network};
 use weir_solver::advanced::{LinearSystem, MatrixArrays, SystemError, matrix_errors};
 use weir_solver::{Network, Options};
 
-use crate::matrix::{Matrix, MatrixPointers, MatrixRequest};
-use crate::options::RequestOptions;
 use crate::parse::Json;
+use crate::problem::warning::Warning;
 use crate::problem::{Problem, ProblemKind};
-use crate::stream_options::StreamOptions;
-use crate::warning::Warning;
+use crate::solve::matrix::{Matrix, MatrixPointers, MatrixRequest};
+use crate::solve::options::RequestOptions;
+use crate::stream::options::StreamOptions;
 
 /// A parsed solve request. Field types are checked; [`assemble`](Self::assemble) checks that the
 /// arrays form a valid system.

@@ -8,7 +8,7 @@ use weir_policy::cost_merge::CostAggregation;
 use weir_policy::reports::Reports;
 use weir_policy::reports::membership::AgentState;
 
-use crate::timestamp::Timestamp;
+use crate::values::timestamp::Timestamp;
 
 /// The number of a session's agents, and the options that apply to them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,6 +1,7 @@
 //! Status and health responses for sessions, servers and the cluster.
 
 mod agents;
+pub mod cluster;
 mod list_position;
 mod session_node;
 mod verification;
@@ -16,11 +17,11 @@ use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
 use weir_policy::residuals::{ResidualHistory, Trend, TrendDirection};
 use weir_solver::{MethodName, Network, PreconditionerName};
 
-use crate::certification::{Contradiction, ValidatorStatus};
 use crate::feeds::FeedCursor;
-use crate::frame::{EndReason, StreamError};
 use crate::json::is_default;
-use crate::timestamp::Timestamp;
+use crate::stream::frame::{EndReason, StreamError};
+use crate::values::timestamp::Timestamp;
+use crate::verification::certification::{Contradiction, ValidatorStatus};
 
 /// A snapshot of one solver session for status requests: its state, system version, method,
 /// residual and resource usage.

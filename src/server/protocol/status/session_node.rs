@@ -4,8 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_policy::ids::SystemVersion;
 
-use crate::certification::ValidatorOutcome;
-use crate::timestamp::Timestamp;
+use crate::values::timestamp::Timestamp;
+use crate::verification::certification::ValidatorOutcome;
 
 /// A node that serves a session. The holder of a signed link gets no addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use weir_policy::ids::SystemVersion;
 use weir_policy::verification::RowFaults;
 
-use crate::timestamp::Timestamp;
+use crate::values::timestamp::Timestamp;
 
 /// The checks, drift and corrections of a session since it was opened or last restored.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

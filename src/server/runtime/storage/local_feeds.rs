@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use weir_policy::access::Tenant;
 use weir_policy::ids::{FeedPosition, SessionId, SystemVersion};
 use weir_protocol::feeds::FeedSummary;
-use weir_protocol::record::{RecordError, journal_from_bytes, journal_to_bytes};
+use weir_protocol::storage::record::{RecordError, journal_from_bytes, journal_to_bytes};
 
 use crate::clock::Clock;
 use crate::feed_log::{

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use weir_policy::ids::SystemVersion;
-use weir_protocol::accuracy::AccuracyFields;
 use weir_protocol::json::is_default;
 use weir_protocol::status::SessionStatus;
+use weir_protocol::values::accuracy::AccuracyFields;
 use weir_solver::{Accuracy, Id};
 
 /// A query for the solution. If a worker holds the solve, the read waits for it to

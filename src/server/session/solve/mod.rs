@@ -37,8 +37,8 @@ use weir_policy::reports::Reports;
 use weir_policy::reports::membership::Membership;
 use weir_policy::scheduling::{self, Lane, QuantumBudget};
 use weir_policy::stored_bytes::StoredBytes;
-use weir_protocol::frame::SystemReplaced;
-use weir_protocol::record::Checkpoint;
+use weir_protocol::storage::record::Checkpoint;
+use weir_protocol::stream::frame::SystemReplaced;
 use weir_runtime::environment::FaultInjector;
 use weir_runtime::stopwatch::Stopwatch;
 use weir_solver::advanced::{
@@ -591,7 +591,7 @@ mod tests {
     use weir_policy::idempotency::MIN_IDS;
     use weir_policy::ids::{UpdateKey, UpdateSource};
     use weir_policy::scheduling::QueueLength;
-    use weir_protocol::timestamp::Timestamp;
+    use weir_protocol::values::timestamp::Timestamp;
     use weir_runtime::clock::Clock;
     use weir_runtime::moment::Moment;
     use weir_runtime::stopwatch::WorkCost;

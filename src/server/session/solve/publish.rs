@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::publish_interval::{MeasurementBudget, SincePublished};
-use weir_protocol::frame::XPartial;
+use weir_protocol::stream::frame::XPartial;
 use weir_runtime::environment::FaultInjector;
 use weir_runtime::event::PublishedState;
 use weir_runtime::stopwatch::Stopwatch;

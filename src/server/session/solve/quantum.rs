@@ -12,7 +12,7 @@ use weir_policy::reports::ReportError;
 use weir_policy::reports::membership::DEFAULT_MAX_AGENTS;
 use weir_policy::scheduling::{Lane, QueueLength};
 use weir_policy::tenant_quota::QuotaError;
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 use weir_runtime::storage::NodeAddress;
 use weir_solver::advanced::{Correction, SetupResult, UpdateError};

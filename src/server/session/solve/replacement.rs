@@ -13,7 +13,7 @@ use weir_policy::idempotency::AppliedUpdate;
 use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::stored_bytes::network_bytes;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::system::system_arrays;
+use weir_protocol::queries::system::system_arrays;
 use weir_runtime::moment::Moment;
 use weir_solver::advanced::{Diagnosis, LinearSystem, SolverExt, Work};
 use weir_solver::{Error, Network, Solver};

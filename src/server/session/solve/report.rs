@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use weir_protocol::frame::{AgentChanged, Estimates, SystemReplaced, XPartial};
-use weir_protocol::record::{Checkpoint, UpdateRecord};
+use weir_protocol::storage::record::{Checkpoint, UpdateRecord};
+use weir_protocol::stream::frame::{AgentChanged, Estimates, SystemReplaced, XPartial};
 use weir_solver::advanced::{
     Correction, CorrectionReport, MethodSwitch, Outcome, Settlement, UpdateStats, WorkStats,
 };

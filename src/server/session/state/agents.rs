@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use weir_policy::reports::membership::Interruptions;
 use weir_protocol::status::{MembershipStatus, whole_milliseconds};
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::measurement::Measurement;
 use weir_runtime::moment::Moment;
 

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use weir_policy::ids::SystemVersion;
 use weir_policy::quorum::quorum_size;
-use weir_protocol::certification::SwarmConsensus;
-use weir_protocol::frame::{ConvergenceSignal, FrameBody};
-use weir_protocol::record::{Checkpoint, UpdateRecord};
+use weir_protocol::problem::warning::Warning;
 use weir_protocol::status::{LastVote, SessionNode};
-use weir_protocol::warning::Warning;
+use weir_protocol::storage::record::{Checkpoint, UpdateRecord};
+use weir_protocol::stream::frame::{ConvergenceSignal, FrameBody};
+use weir_protocol::verification::certification::SwarmConsensus;
 use weir_solver::advanced::{LinearSystem, Replica, SolverExt};
 
 use super::State;

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use weir_policy::correction::{Cause, Corrector, Drift, DriftKind};
 use weir_policy::residuals::Observation;
-use weir_protocol::frame::{CorrectionApplied, CorrectionCause, CorrectionEffect, FrameBody};
+use weir_protocol::stream::frame::{
+    CorrectionApplied, CorrectionCause, CorrectionEffect, FrameBody,
+};
 use weir_runtime::event::Event;
 use weir_solver::advanced::{Correction, CorrectionReport, MethodSwitch, SolverExt, StopReason};
 

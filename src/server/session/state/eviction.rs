@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
-use weir_protocol::frame::EndReason;
 use weir_protocol::status::SessionStatus;
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::stream::frame::EndReason;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::moment::Moment;
 

@@ -5,8 +5,8 @@
 
 use weir_policy::ids::{FeedName, FeedPosition};
 use weir_protocol::feeds::FeedCursor;
-use weir_protocol::frame::{FrameBody, StreamError};
 use weir_protocol::problem::ProblemKind;
+use weir_protocol::stream::frame::{FrameBody, StreamError};
 use weir_runtime::event::Event;
 
 use crate::effect::Effect;

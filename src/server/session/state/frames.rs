@@ -3,12 +3,12 @@
 
 use weir_policy::ids::SystemVersion;
 use weir_policy::residuals::Observation;
-use weir_protocol::frame::{
+use weir_protocol::problem::ProblemKind;
+use weir_protocol::problem::warning::Warning;
+use weir_protocol::stream::frame::{
     ConvergenceCriteria, ConvergenceSignal, ConvergenceState, FrameBody, IterationUpdate,
     MethodChanged, Prepared, Restored, StreamError,
 };
-use weir_protocol::problem::ProblemKind;
-use weir_protocol::warning::Warning;
 use weir_runtime::event::Event;
 use weir_solver::Error;
 use weir_solver::advanced::Settlement;

@@ -1,6 +1,6 @@
 //! The lifecycle states of a session.
 
-use weir_protocol::frame::EndReason;
+use weir_protocol::stream::frame::EndReason;
 
 use crate::query::SolutionState;
 use crate::solve::Solve;

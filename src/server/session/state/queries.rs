@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use tokio::sync::oneshot;
 use weir_policy::scheduling::Workload;
-use weir_protocol::frame::EndReason;
+use weir_protocol::stream::frame::EndReason;
 
 use crate::effect::Effect;
 use crate::error::NodeError;

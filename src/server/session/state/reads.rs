@@ -8,8 +8,8 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::oneshot;
 use weir_policy::ids::SystemVersion;
-use weir_protocol::frame::{EndReason, StreamError};
 use weir_protocol::status::{SessionState, SessionStatus};
+use weir_protocol::stream::frame::{EndReason, StreamError};
 use weir_solver::advanced::SolverExt;
 use weir_solver::{Accuracy, Id};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use weir_policy::ids::SubscriptionId;
-use weir_protocol::frame::{EndReason, FrameBody, Heartbeat};
+use weir_protocol::stream::frame::{EndReason, FrameBody, Heartbeat};
 use weir_runtime::event::{Event, LeaveReason};
 
 use crate::effect::{Effect, Timer};

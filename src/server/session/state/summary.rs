@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::reports::membership::Membership;
-use weir_protocol::frame::{
+use weir_protocol::problem::warning::Warning;
+use weir_protocol::status::NetworkStatus;
+use weir_protocol::stream::frame::{
     IterationUpdate, LiveStatus, Performance, SessionOpened, SettledVersion, Solution,
     StrategyStats,
 };
-use weir_protocol::status::NetworkStatus;
-use weir_protocol::stream_options::StreamOptions;
-use weir_protocol::warning::Warning;
+use weir_protocol::stream::options::StreamOptions;
 use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{ConsecutiveIterations, Labels, SolverExt};
 use weir_solver::{MethodName, PreconditionerName, Solver};

@@ -7,8 +7,8 @@
 use tokio::sync::oneshot;
 use weir_policy::ids::FrameSequence;
 use weir_policy::tenant_quota::QuotaError;
-use weir_protocol::frame::{End, EndReason, FrameBody, StreamError};
 use weir_protocol::problem::ProblemKind;
+use weir_protocol::stream::frame::{End, EndReason, FrameBody, StreamError};
 use weir_runtime::event::Event;
 use weir_solver::CancelToken;
 use weir_solver::advanced::{Diagnosis, Outcome, StopReason};

@@ -4,7 +4,7 @@ use rand::{RngExt, SeedableRng};
 use weir_policy::access::Tenant;
 use weir_policy::ids::{UpdateKey, UpdateSource};
 use weir_policy::scheduling::{QuantumBudget, QueueLength};
-use weir_protocol::record::UpdateRecord;
+use weir_protocol::storage::record::UpdateRecord;
 use weir_runtime::clock::Clock;
 use weir_runtime::stopwatch::{Stopwatch, WorkCost};
 use weir_runtime::storage::StoredSession;

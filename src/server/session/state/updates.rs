@@ -1,8 +1,8 @@
 //! The session's handlers for updates and store results. The bookkeeping is in `update_log`.
 
 use tokio::sync::oneshot;
-use weir_protocol::frame::{CostsAccepted, DurabilityChanged, EndReason, FrameBody};
-use weir_protocol::record::{Checkpoint, SessionRecord};
+use weir_protocol::storage::record::{Checkpoint, SessionRecord};
+use weir_protocol::stream::frame::{CostsAccepted, DurabilityChanged, EndReason, FrameBody};
 use weir_runtime::event::Event;
 use weir_runtime::measurement::Measurement;
 use weir_runtime::origin::SpanIds;

@@ -14,9 +14,9 @@ use weir_policy::ids::ProbeId;
 use weir_policy::verification::{
     CheckBudget, DEFAULT_INTERVAL, DEFAULT_PROBES, JITTER_RANGE, Schedule, can_afford_full_check,
 };
-use weir_protocol::frame::{FrameBody, LastVerification};
 use weir_protocol::status::{CheckSummary, VerificationStatus};
-use weir_protocol::stream_options::StreamOptions;
+use weir_protocol::stream::frame::{FrameBody, LastVerification};
+use weir_protocol::stream::options::StreamOptions;
 use weir_protocol::verification::VerificationResult;
 use weir_runtime::measurement::Measurement;
 

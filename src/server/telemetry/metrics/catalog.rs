@@ -6,8 +6,8 @@ use prometheus::{Counter, Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, 
 use weir_policy::correction::DriftKind;
 use weir_policy::reports::membership::AgentState;
 use weir_policy::tenant_quota::QuotaKind;
-use weir_protocol::frame::EndReason;
 use weir_protocol::problem::ProblemKind;
+use weir_protocol::stream::frame::EndReason;
 use weir_runtime::measurement::{StoreOperation, VerificationOutcome};
 use weir_solver::MethodName;
 use weir_solver::advanced::Correction;

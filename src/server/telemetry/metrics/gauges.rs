@@ -1,7 +1,7 @@
 //! The metrics that are read from the node at each scrape, instead of being counted from events.
 
 use prometheus::{Gauge, GaugeVec};
-use weir_protocol::cluster::{NodeReport, SessionCounts};
+use weir_protocol::status::cluster::{NodeReport, SessionCounts};
 
 use crate::metrics::registrar::Registrar;
 

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use weir_protocol::backup::from_export;
+use weir_protocol::storage::backup::from_export;
 
 use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};
 use crate::support::http::backup::{command, list};

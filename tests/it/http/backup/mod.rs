@@ -9,11 +9,11 @@ use std::fs;
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
-use weir_protocol::backup::{
+use weir_protocol::storage::backup::{
     BACKUP_VERSION, BackupHeader, EXPORT_MEDIA_TYPE, MAX_BYTES_PER_VALUE, from_export,
     import_bytes, to_export,
 };
-use weir_protocol::timestamp::Timestamp;
+use weir_protocol::values::timestamp::Timestamp;
 
 use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};
 use crate::support::http::backup::{

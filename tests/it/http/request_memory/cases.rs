@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use serde_json::{Value, json};
-use weir_protocol::backup::EXPORT_MEDIA_TYPE;
+use weir_protocol::storage::backup::EXPORT_MEDIA_TYPE;
 
 use crate::support::http::request_memory::{entries_of_diagonal, long_name};
 

@@ -23,8 +23,8 @@ use weir_protocol::costs::{
     Receipt, UpdateBody, read_body, write_acknowledgement, write_acknowledgements,
 };
 use weir_protocol::json::MAX_ERRORS;
+use weir_protocol::problem::warning::Warning;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::warning::Warning;
 use weir_runtime::measurement::Measurement;
 use weir_session::query::Unknowns;
 

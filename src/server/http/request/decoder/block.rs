@@ -4,9 +4,9 @@
 use actix_web::HttpRequest;
 use actix_web::web::Payload;
 use weir_policy::request_memory::Reservation;
-use weir_protocol::block::{BlockSolveRequest, RightHandSides};
 use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::Problem;
+use weir_protocol::queries::block::{BlockSolveRequest, RightHandSides};
 
 use super::{RequestDecoder, decompress};
 use crate::request::body::{self, BodyKind};

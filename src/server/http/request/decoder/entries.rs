@@ -4,11 +4,11 @@
 use actix_web::HttpRequest;
 use actix_web::web::Payload;
 use weir_policy::request_memory::{Purpose, Reservation};
-use weir_protocol::entries::{
-    EntriesBody, EntriesRequest, PreparedEntries, SessionEntriesRequest, SystemEntriesRequest,
-};
 use weir_protocol::parse::decoded_bytes;
 use weir_protocol::problem::Problem;
+use weir_protocol::queries::entries::{
+    EntriesBody, EntriesRequest, PreparedEntries, SessionEntriesRequest, SystemEntriesRequest,
+};
 
 use super::{MAX_INLINE_DECODE_BYTES, RequestDecoder, decompress};
 use crate::request::body::{self, BodyEncoding, BodyKind};

@@ -17,11 +17,11 @@ use weir_formats::numpy::Archive;
 use weir_node::Node;
 use weir_policy::access::Permission;
 use weir_policy::request_memory::{Purpose, Reservation};
-use weir_protocol::backup::{MAX_BYTES_PER_VALUE, USUAL_BYTES_PER_VALUE, import_bytes};
-use weir_protocol::options::RequestOptions;
 use weir_protocol::parse::Query;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::system::ReplacementRequest;
+use weir_protocol::queries::system::ReplacementRequest;
+use weir_protocol::solve::options::RequestOptions;
+use weir_protocol::storage::backup::{MAX_BYTES_PER_VALUE, USUAL_BYTES_PER_VALUE, import_bytes};
 use weir_session::prepared::PreparedSession;
 
 use crate::request::body::{self, BodyEncoding, BodyKind, BodyLimits, BodyMeter, BodyPermit};

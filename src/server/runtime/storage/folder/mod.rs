@@ -32,7 +32,9 @@ use sessions::Sessions;
 use weir_policy::access::Tenant;
 use weir_policy::ids::SessionId;
 use weir_policy::roster::{Roster, RosterChange};
-use weir_protocol::record::{FORMAT_VERSION, RecordError, roster_from_bytes, roster_to_bytes};
+use weir_protocol::storage::record::{
+    FORMAT_VERSION, RecordError, roster_from_bytes, roster_to_bytes,
+};
 
 use crate::clock::Clock;
 use crate::feed_log::FeedLog;

@@ -49,7 +49,7 @@ use weir_policy::ids::{PublicKey, SessionId, SessionName};
 use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_policy::ownership::Ownership;
 use weir_policy::roster::{Roster, RosterChange};
-use weir_protocol::record::FORMAT_VERSION;
+use weir_protocol::storage::record::FORMAT_VERSION;
 
 use crate::clock::Clock;
 use crate::feed_log::FeedLog;

@@ -1,0 +1,4 @@
+//! The edges and the outputs of a network, as requests and responses describe them.
+
+pub mod edges;
+pub mod outputs;

@@ -1,0 +1,62 @@
+//! The membership of a session in a backup.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use weir_policy::reports::Reports;
+use weir_policy::reports::membership::{AgentState, Member, Membership};
+
+use crate::status::whole_milliseconds;
+use crate::values::timestamp::Timestamp;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BackupMember {
+    name: String,
+    state: AgentState,
+    since: i64,
+    last_heard: i64,
+    reports: u64,
+    confidence: f64,
+    network_latency: Option<f64>,
+    time_to_live_ms: Option<u64>,
+}
+
+pub(crate) fn encode_members(membership: &Membership) -> Vec<BackupMember> {
+    let members = membership.iter().map(|(name, member)| BackupMember {
+        name: name.clone(),
+        state: member.state,
+        since: member.since,
+        last_heard: member.last_heard,
+        reports: member.reports,
+        confidence: member.confidence,
+        network_latency: member.network_latency,
+        time_to_live_ms: member.time_to_live.map(whole_milliseconds),
+    });
+    members.collect()
+}
+
+/// Returns the membership. An agent that has values in `reports` and is not among `members` becomes
+/// an active member, last heard at `last_activity`.
+pub(crate) fn decode_members(
+    members: Vec<BackupMember>,
+    reports: &Reports,
+    last_activity: Timestamp,
+) -> Membership {
+    let unlisted = Member::new(AgentState::Active, last_activity.unix_microseconds);
+    let with_values = reports.slots.keys().map(|name| (name.clone(), unlisted));
+
+    let listed = members.into_iter().map(|listed| {
+        let member = Member {
+            state: listed.state,
+            since: listed.since,
+            last_heard: listed.last_heard,
+            reports: listed.reports,
+            confidence: listed.confidence,
+            network_latency: listed.network_latency,
+            time_to_live: listed.time_to_live_ms.map(Duration::from_millis),
+        };
+        (listed.name, member)
+    });
+    with_values.chain(listed).collect()
+}

@@ -1,0 +1,143 @@
+//! Session and stream options, with their defaults and limits. `options` parses them, and the
+//! session applies them.
+
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use weir_policy::cost_merge::CostAggregation;
+use weir_policy::ids::SessionName;
+use weir_policy::publish_interval::UpdateEvery;
+use weir_solver::advanced::PartialXLimit;
+
+use crate::feeds::FeedCursor;
+use crate::json::{FieldError, FieldErrors};
+use crate::problem::{Problem, ProblemKind};
+use crate::stream::follow::Follow;
+
+/// Options that control a session's lifetime and the frames that it publishes. Build with
+/// `..Default::default()`.
+#[derive(Debug, Clone, PartialEq)]
+pub struct StreamOptions {
+    /// The `session_id` that the client chose.
+    pub name: Option<SessionName>,
+    /// Whether the session ends only when it is deleted. Implies `live`.
+    pub persistent: bool,
+    /// Digest of the request that created a named session, by which a retry is recognized. The node
+    /// sets it.
+    pub request_digest: u128,
+    /// The part of `x` that the subscriber that opens the session receives, if the client chose.
+    pub follow: Option<Follow>,
+    /// Time after opening at which the session, including a live one, ends with reason
+    /// `time_budget`. The server's maximum session duration applies in any case.
+    pub time_budget: Option<Duration>,
+    pub max_x_partial_entries: PartialXLimit,
+    pub update_every: UpdateEvery,
+    /// Whether to send the complete `x` before the stream ends.
+    pub include_solution: bool,
+    /// Time for which frames are buffered before a write, trading latency for CPU time. `None`
+    /// writes immediately.
+    pub flush_interval: Option<Duration>,
+    /// Time for which a session that was opened by a streaming request keeps running after its last
+    /// subscriber disconnects. `None` ends it immediately.
+    pub linger: Option<Duration>,
+    /// Whether the session stays open after the initial solve to accept updates.
+    pub live: bool,
+    /// The feeds that a live session follows, with its position in each.
+    pub feeds: Vec<FeedCursor>,
+    /// How a session merges the values that several agents report for the same entry of `b`.
+    pub cost_aggregation: CostAggregation,
+    /// Time of silence after which an agent expires, unless it has its own. `None` means never.
+    pub agent_time_to_live: Option<Duration>,
+    /// Whether validators certify the session's solutions. Implies `live`.
+    pub swarm_enabled: bool,
+    /// Fraction of validators that must confirm a solution for it to be signaled as converged, in
+    /// `(0, 1]`. `None` requires a quorum.
+    pub swarm_agreement: Option<f64>,
+    /// Whether the session verifies itself automatically: all rows of a state that it reports as
+    /// solved, and a random sample of rows otherwise.
+    pub verification_enabled: bool,
+    /// Initial number of iterations between automatic verifications. `None` selects the default,
+    /// which yields to a time budget.
+    pub verification_interval: Option<NonZeroU64>,
+}
+
+impl Default for StreamOptions {
+    fn default() -> Self {
+        Self {
+            name: None,
+            persistent: false,
+            request_digest: 0,
+            follow: None,
+            time_budget: None,
+            max_x_partial_entries: PartialXLimit::AtMost(16),
+            update_every: UpdateEvery::Auto,
+            include_solution: true,
+            flush_interval: None,
+            linger: None,
+            live: false,
+            feeds: vec![],
+            cost_aggregation: CostAggregation::default(),
+            agent_time_to_live: None,
+            swarm_enabled: false,
+            swarm_agreement: None,
+            verification_enabled: true,
+            verification_interval: None,
+        }
+    }
+}
+
+impl StreamOptions {
+    /// Returns the part of `x` that the subscriber that sent these options receives.
+    pub fn follow(&self) -> Follow {
+        Follow::from_options(self.follow.clone(), self.include_solution)
+    }
+
+    /// Returns whether a session that is opened by a streaming request ends when its last
+    /// subscriber leaves. A named live session is meant for other clients too, so it does not.
+    pub fn ends_with_subscriber(&self) -> bool {
+        self.linger.is_some() || !self.is_long_lived()
+    }
+
+    /// Returns whether the session is exempt from the maximum lifetime.
+    pub fn is_long_lived(&self) -> bool {
+        self.persistent || self.live && self.name.is_some()
+    }
+
+    /// Returns whether a feed has had a gap since the system was created or last replaced.
+    pub fn has_missed_feed_updates(&self) -> bool {
+        self.feeds.iter().any(|cursor| cursor.gaps > 0)
+    }
+
+    /// Checks the options against each other, and against the number of `unknowns`.
+    ///
+    /// # Errors
+    /// Returns a problem that lists the conflicting options.
+    pub fn check(&self, unknowns: usize) -> Result<(), Problem> {
+        let mut errors = FieldErrors::default();
+        let mut push = |option: &str, expected: String, found: String| {
+            errors.push(FieldError { pointer: format!("/options/{option}"), expected, found });
+        };
+        for (option, limit) in [("time_budget_ms", self.time_budget), ("linger_ms", self.linger)] {
+            if let Some(limit) = limit.filter(|_| self.persistent) {
+                let expected =
+                    "no value, because a persistent session ends only when it is deleted";
+                push(option, expected.to_owned(), limit.as_millis().to_string());
+            }
+        }
+        if let Some(index) = self.follow().last_index().filter(|index| *index >= unknowns) {
+            let expected = format!("indices below {unknowns}, the number of unknowns");
+            push("follow", expected, index.to_string());
+        }
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(Problem::from_field_errors(ProblemKind::InvalidRequest, &errors))
+        }
+    }
+}
+
+/// Maximum time budget that a client may request.
+pub const MAX_TIME_BUDGET: Duration = Duration::from_secs(3_600);
+/// Longest time for which a client may ask the server to buffer frames before writing them
+/// (`flush_interval`).
+pub const MAX_FLUSH_INTERVAL: Duration = Duration::from_secs(1);

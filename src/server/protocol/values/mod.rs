@@ -1,0 +1,8 @@
+//! Small values that occur in many documents, flags and settings.
+
+pub mod accuracy;
+pub mod byte_size;
+pub mod duration;
+pub mod id;
+pub mod keys;
+pub mod timestamp;
