@@ -5,39 +5,19 @@
 
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
-mod admission;
-mod agents;
-mod backup;
-mod consistency;
-mod creation;
-mod drift_detector;
-mod failover_supervisor;
+mod actors;
+mod api;
 mod feeds;
-mod lease;
 mod lifecycle;
-mod link_holders;
-mod lookup;
 pub mod messages;
-mod monitoring;
 mod name_registry;
-mod names;
 mod placement;
-mod queries;
 mod relay;
-mod reservations;
 mod restore;
-mod session_directory;
 mod session_factory;
-mod session_store;
-mod slots;
-mod solver_worker;
 mod store_handle;
 mod store_health;
 mod takeovers;
-mod uploads;
-mod verifier;
-mod watch;
-mod work_queue;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,11 +37,15 @@ use weir_session::error::NodeError;
 use weir_session::session_index::SessionIndex;
 use weir_telemetry::Telemetry;
 
-pub use crate::admission::{NewSession, OpenedSession};
-pub use crate::agents::AgentError;
-use crate::agents::Agents;
-pub use crate::creation::Creation;
-use crate::creation::CreationLocks;
+use crate::actors::session_directory::SessionDirectory;
+use crate::actors::verifier::Verifier;
+pub use crate::api::admission::{NewSession, OpenedSession};
+pub use crate::api::agents::AgentError;
+use crate::api::agents::Agents;
+pub use crate::api::creation::Creation;
+use crate::api::creation::CreationLocks;
+pub use crate::api::slots::Slot;
+use crate::api::slots::Slots;
 pub use crate::feeds::FeedReceipt;
 use crate::feeds::hub::FeedHub;
 pub use crate::lifecycle::NodeParts;
@@ -70,12 +54,8 @@ pub use crate::placement::{Placement, lower_thread_priority};
 use crate::relay::Relay;
 pub use crate::relay::SessionList;
 pub use crate::restore::RestoreSummary;
-use crate::session_directory::SessionDirectory;
-pub use crate::slots::Slot;
-use crate::slots::Slots;
 use crate::store_handle::StoreHandle;
 pub use crate::store_health::Membership;
-use crate::verifier::Verifier;
 
 /// A handle to a running node, scoped to one caller's tenant and permissions. It is cheap to clone.
 /// The handle returned at startup has every permission.
@@ -117,12 +97,12 @@ struct NodeInner {
     max_streams: usize,
     /// Limits the node to computing one picture (a layout for drawing `x`) at a time.
     picture_permit: Semaphore,
-    output_readers: watch::SharedReaders,
+    output_readers: api::watch::SharedReaders,
     agents: Agents,
     quotas: SharedQuotas,
     request_memory: Arc<RequestMemory>,
     uploads: Slots<Share>,
-    link_slots: Slots<(SessionId, link_holders::WaitQueue)>,
+    link_slots: Slots<(SessionId, api::link_holders::WaitQueue)>,
     max_local_feed_bytes: u64,
     /// Whether the stored sessions are being restored at startup.
     is_restoring: Watched<bool>,

@@ -31,22 +31,23 @@ use weir_session::error::NodeError;
 use weir_session::session_index::SessionIndex;
 use weir_telemetry::{Telemetry, TelemetryConfig};
 
-use crate::agents::Agents;
-use crate::creation::CreationLocks;
-use crate::failover_supervisor::FailoverSupervisor;
+use crate::actors::failover_supervisor::FailoverSupervisor;
+use crate::actors::session_directory::SessionDirectory;
+use crate::actors::solver_worker::SolverWorker;
+use crate::actors::verifier::Verifier;
+use crate::actors::work_queue::WorkQueue;
+use crate::api::agents::Agents;
+use crate::api::creation::CreationLocks;
+use crate::api::slots::Slots;
+use crate::api::watch;
 use crate::feeds::hub::FeedHub;
 use crate::messages::{CloseStore, Drain};
 use crate::name_registry::Names;
 use crate::placement::{Executor, Placement};
 use crate::relay::Relay;
-use crate::session_directory::SessionDirectory;
 use crate::session_factory::{SessionFactory, SessionThread};
-use crate::slots::Slots;
-use crate::solver_worker::SolverWorker;
 use crate::store_handle::StoreHandle;
-use crate::verifier::Verifier;
-use crate::work_queue::WorkQueue;
-use crate::{Node, NodeInner, watch};
+use crate::{Node, NodeInner};
 
 /// The default capacity of an actor's mailbox, which actix does not export.
 const MAILBOX_CAPACITY: usize = 16;

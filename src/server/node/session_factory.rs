@@ -15,14 +15,14 @@ use weir_session::handle::SessionHandle;
 use weir_session::messages::{SessionSeed, StaleSince};
 use weir_swarm::consensus_coordinator::{ConsensusCoordinator, CoordinatorContext};
 
-use crate::drift_detector::DriftDetector;
+use crate::actors::drift_detector::DriftDetector;
+use crate::actors::session_directory::SessionDirectory;
+use crate::actors::verifier::Verifier;
+use crate::actors::work_queue::WorkQueue;
 use crate::feeds::follower::Follower;
 use crate::feeds::hub::FeedHub;
 use crate::placement::Executor;
-use crate::session_directory::SessionDirectory;
 use crate::store_handle::StoreHandle;
-use crate::verifier::Verifier;
-use crate::work_queue::WorkQueue;
 
 /// A thread that hosts sessions. The actors that sessions call most often run on it too, to avoid
 /// cross-thread wakeups.

@@ -14,11 +14,11 @@ use weir_session::actor::StoreLink;
 use weir_session::write_queue::WriteQueue;
 
 use crate::Node;
-use crate::lease::{Lease, LeaseRenewer};
+use crate::actors::lease::{Lease, LeaseRenewer};
+use crate::actors::session_directory::SessionDirectory;
+use crate::actors::session_store::SessionStore;
 use crate::name_registry::lock;
 use crate::placement::Placement;
-use crate::session_directory::SessionDirectory;
-use crate::session_store::SessionStore;
 use crate::store_health::Membership;
 use crate::store_health::StoreHealth;
 

@@ -44,7 +44,7 @@ use weir_swarm::message::{Operation, Reply, Request, Response, SessionRequest};
 use weir_swarm::peers::{Call, Peers};
 use weir_telemetry::LatencyCounts;
 
-use crate::lease::LeaseRenewer;
+use crate::actors::lease::LeaseRenewer;
 use crate::messages::{RefreshPeers, RevokeLease};
 use crate::{Node, Placement, StoreHandle};
 

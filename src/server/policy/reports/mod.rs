@@ -1,6 +1,6 @@
 //! Validation and storage of the cost reports that agents send to a session.
 //!
-//! The session's owner authenticates each report (`node/agents.rs`), `membership` follows the agents,
+//! The session's owner authenticates each report (`node/api/agents.rs`), `membership` follows the agents,
 //! and `cost_merge` aggregates the values for each entry.
 
 pub mod membership;

@@ -19,9 +19,9 @@ use weir_session::messages::SessionSeed;
 use weir_session::timer::run_later;
 use weir_solver::MethodName;
 
+use crate::actors::session_directory::{Entry, Pool, SessionDirectory};
 use crate::messages::{OpenFailure, OpenSession};
 use crate::name_registry::NameState;
-use crate::session_directory::{Entry, Pool, SessionDirectory};
 
 /// Maximum number of sessions waiting for capacity. Each one already occupies memory.
 const MAX_QUEUED: usize = 16;

@@ -4,7 +4,7 @@ use weir_policy::tenant_quota::{QuotaError, QuotaKind, Share};
 use weir_runtime::measurement::Measurement;
 
 use crate::Node;
-use crate::slots::Slot;
+use crate::api::slots::Slot;
 
 impl Node {
     /// Returns the share that the caller's requests count toward.

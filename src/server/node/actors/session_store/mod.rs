@@ -36,7 +36,7 @@ use weir_session::messages::{DeleteStored, Persist, PersistDone, StoreWrite, Wri
 use weir_session::timer::run_later;
 use weir_session::write_queue::WriteQueue;
 
-use crate::lease::Lease;
+use crate::actors::lease::Lease;
 use crate::messages::{
     AcquireSession, CloseStore, FlushStore, ListAllStored, ListOrphans, ListPersistent, ListStored,
     OfferSession, ReleaseAll, ReleaseSession, StoredSessionChanged, SyncRoster,

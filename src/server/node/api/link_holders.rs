@@ -10,7 +10,7 @@ use weir_swarm::consensus_coordinator as coordinator;
 use weir_swarm::message::SessionRequest;
 
 use crate::Node;
-use crate::slots::Slot;
+use crate::api::slots::Slot;
 
 /// A bounded queue in which the requests for one session wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -15,10 +15,10 @@ use weir_session::error::NodeError;
 use weir_swarm::message::SessionRequest;
 
 use crate::Node;
+use crate::actors::session_store::SessionStore;
 use crate::messages::{GetEvictedStatus, IsStoreComplete, ListPersistent, NameLookup};
 use crate::name_registry::{MaintainNames, NameState, OwnedName, lock};
 use crate::restore::{POLL_INTERVAL, TAKEOVER_TIMEOUT};
-use crate::session_store::SessionStore;
 
 /// Minimum number of lease periods for which an unused route or name stays cached.
 const CACHE_LEASES: u32 = 20;

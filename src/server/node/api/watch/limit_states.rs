@@ -9,7 +9,7 @@ use weir_protocol::stream::watch::{Watch, WatchedOutputs};
 use weir_solver::{LimitState, OutputSelection, OutputValue};
 
 use crate::Node;
-use crate::watch::shared_reader::SharedOutputs;
+use crate::api::watch::shared_reader::SharedOutputs;
 
 /// Whether the session will still improve the values of a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

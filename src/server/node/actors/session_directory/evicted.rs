@@ -19,12 +19,12 @@ use weir_session::messages::{
     DeleteStored, Evict, EvictedSession, EvictionRequested, SessionIdleChanged,
 };
 
+use crate::actors::session_directory::{Entry, Pool, SessionDirectory};
 use crate::messages::{
     CapacityShortfall, DeleteOutcome, GetEvictedStatus, IsInMemory, RegisterEvicted,
     RestoreAbandoned, RestoreClaim, RestoreError, RestoreFailed, SessionLookup,
     StoredSessionChanged, TransitReceiver,
 };
-use crate::session_directory::{Entry, Pool, SessionDirectory};
 
 /// What a node remembers about a session that exists only in the store: its last status, its expiry
 /// time and the requests waiting for it to be restored.

@@ -9,8 +9,8 @@ use weir_policy::admission::{self, Admission, Capacity, Overload};
 use weir_policy::tenant_quota::{QuotaError, QuotaKind};
 use weir_runtime::measurement::Measurement;
 
+use crate::actors::session_directory::{Entry, Pool, SessionDirectory};
 use crate::messages::CheckCapacity;
-use crate::session_directory::{Entry, Pool, SessionDirectory};
 
 impl Pool {
     pub(super) fn contains(&self, entry: &Entry) -> bool {

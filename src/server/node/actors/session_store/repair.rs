@@ -12,7 +12,7 @@ use weir_session::timer::run_later;
 
 use super::SessionStore;
 use super::tombstone::Tombstone;
-use crate::lease::Lease;
+use crate::actors::lease::Lease;
 use crate::messages::{CheckStore, IsStoreComplete};
 
 /// Identifies a period during which the store is complete, by the number of resets before it.

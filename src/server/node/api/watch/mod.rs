@@ -26,9 +26,9 @@ use weir_session::error::NodeError;
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame_channel};
 
 use crate::Node;
-use crate::watch::limit_states::{Finality, LimitStates};
-use crate::watch::shared_reader::SharedReader;
-pub(crate) use crate::watch::shared_reader::SharedReaders;
+use crate::api::watch::limit_states::{Finality, LimitStates};
+use crate::api::watch::shared_reader::SharedReader;
+pub(crate) use crate::api::watch::shared_reader::SharedReaders;
 
 /// Delay before a failed read is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(100);

@@ -7,7 +7,7 @@ use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::storage::{StorageError, WriteFailures};
 
 use super::SessionStore;
-use crate::lease::Lease;
+use crate::actors::lease::Lease;
 use crate::messages::{NameLookup, SyncName};
 use crate::name_registry::MaintainNames;
 
