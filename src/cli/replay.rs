@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use weir_runtime::seeded_bug::SeededBug;
-use weir_simulation::details::{Detail, MAX_STEPS};
-use weir_simulation::duration::ScenarioDuration;
-use weir_simulation::protocol_trace::{self, Granularity, Line};
+use weir_simulation::scenario::duration::ScenarioDuration;
+use weir_simulation::trace::details::{Detail, MAX_STEPS};
+use weir_simulation::trace::protocol_trace::{self, Granularity, Line};
 
 use crate::cli::output::write_output;
 use crate::cli::simulate::{LoadedScenario, describe_violation, parse_bug};

@@ -10,12 +10,12 @@ use std::time::Duration;
 use weir_policy::invariants::Invariant;
 use weir_runtime::seeded_bug::SeededBug;
 
-use crate::duration::ScenarioDuration;
-use crate::faults::FaultPlan;
-use crate::findings::Violation;
-use crate::frame_format::counted;
+use crate::checks::findings::Violation;
 use crate::runner::{self, RunError};
 use crate::scenario::Scenario;
+use crate::scenario::duration::ScenarioDuration;
+use crate::scenario::faults::FaultPlan;
+use crate::trace::frame_format::counted;
 
 /// Maximum number of simulation runs spent on shrinking one failing scenario.
 const MAX_RUNS: usize = 400;

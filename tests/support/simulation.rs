@@ -7,9 +7,9 @@ use std::process::{Child, Command, Stdio};
 
 use weir_protocol::status::cluster::TimedOperation;
 use weir_runtime::measurement::LatencySample;
-use weir_simulation::details::Detail;
 use weir_simulation::runner;
 use weir_simulation::scenario::Scenario;
+use weir_simulation::trace::details::Detail;
 
 pub(crate) const BYZANTINE: &str = include_str!("../../scenarios/randomized/byzantine.yaml");
 pub(crate) const HEARTBEATS: &str = include_str!("../../scenarios/cluster/heartbeats.yaml");

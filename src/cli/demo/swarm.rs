@@ -4,9 +4,9 @@ use weir_policy::invariants::Invariant;
 use weir_runtime::client_request::RequestOutcome;
 use weir_runtime::moment::Moment;
 use weir_runtime::recording::RecordedEvent;
-use weir_simulation::details::{Activity, Detail};
 use weir_simulation::runner::{self, RunOutcome};
 use weir_simulation::scenario::Scenario;
+use weir_simulation::trace::details::{Activity, Detail};
 
 use crate::cli::demo::screen::Screen;
 use crate::cli::simulate::describe_violation;

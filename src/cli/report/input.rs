@@ -9,7 +9,7 @@ use std::time::Duration;
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::client_request::ClientRequest;
 use weir_runtime::recording::{RecordedEvent, RecordedLine};
-use weir_simulation::details::Activity;
+use weir_simulation::trace::details::Activity;
 use weir_telemetry::{LatencyClock, LatencyLog};
 
 use crate::cli::report::timeline::Timeline;

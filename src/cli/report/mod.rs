@@ -18,7 +18,7 @@ use latencies::Latencies;
 use page::Page;
 use timeline::microseconds;
 use traffic::Traffic;
-use weir_simulation::duration::ScenarioDuration;
+use weir_simulation::scenario::duration::ScenarioDuration;
 
 use crate::cli::output::{check_distinct, write_file, write_output};
 use crate::cli::text::{format_duration, plural};

@@ -3,10 +3,10 @@
 
 use serde::Serialize;
 use weir_runtime::moment::Moment;
-use weir_simulation::agents_plan::agent_name;
-use weir_simulation::details::{Details, Reading};
 use weir_simulation::scenario::Scenario;
-use weir_simulation::session_plan::SessionPlan;
+use weir_simulation::scenario::agents_plan::agent_name;
+use weir_simulation::scenario::session_plan::SessionPlan;
+use weir_simulation::trace::details::{Details, Reading};
 
 use crate::cli::report::timeline::{Thinned, microseconds};
 

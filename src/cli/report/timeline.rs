@@ -7,9 +7,9 @@ use std::time::Duration;
 use serde::Serialize;
 use weir_policy::ids::{NodeId, SessionId};
 use weir_runtime::recording::RecordedEvent;
-use weir_simulation::agents_plan::agent_name;
-use weir_simulation::details::Activity;
-use weir_simulation::faults::{FaultKind, FaultPlan};
+use weir_simulation::scenario::agents_plan::agent_name;
+use weir_simulation::scenario::faults::{FaultKind, FaultPlan};
+use weir_simulation::trace::details::Activity;
 
 use crate::cli::text::{format_duration, plural};
 

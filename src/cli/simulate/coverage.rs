@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use weir_policy::invariants::Invariant;
-use weir_simulation::faults::FaultKind;
-use weir_simulation::machine::FaultStats;
-use weir_simulation::phase::Phase;
+use weir_simulation::cluster::machine::FaultStats;
+use weir_simulation::scenario::faults::FaultKind;
+use weir_simulation::trace::phase::Phase;
 
 use crate::cli::text::{format_count, table};
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use weir_protocol::parse::spelling::closest;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_simulation::details::Detail;
-use weir_simulation::findings::Findings;
+use weir_simulation::checks::findings::Findings;
 use weir_simulation::minimize::{MinimalCase, minimize};
 use weir_simulation::runner::{self, RunOutcome};
 use weir_simulation::scenario::Scenario;
-use weir_simulation::scenario_error::InvalidScenario;
+use weir_simulation::scenario::error::InvalidScenario;
+use weir_simulation::trace::details::Detail;
 
 pub(crate) struct LoadedScenario {
     pub path: PathBuf,

@@ -15,11 +15,11 @@ pub(super) use loaded_scenario::{LoadedScenario, parse_bug};
 use sweep::SeedRange;
 use weir_runtime::client_request::ClientRequest;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_simulation::cpu::{Load, Utilization};
-use weir_simulation::details::Detail;
-use weir_simulation::findings::Violation;
+use weir_simulation::checks::findings::Violation;
+use weir_simulation::cluster::cpu::{Load, Utilization};
 use weir_simulation::runner::RunOutcome;
 use weir_simulation::scenario::Scenario;
+use weir_simulation::trace::details::Detail;
 use weir_telemetry::{LatencyClock, LatencyLog};
 
 use crate::cli::output::{check_distinct, write_file, write_output};

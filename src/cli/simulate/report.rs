@@ -6,12 +6,12 @@ use std::time::Duration;
 use weir_policy::ids::NodeId;
 use weir_policy::invariants::Invariant;
 use weir_runtime::moment::Moment;
-use weir_simulation::details::{Activity, Detail};
-use weir_simulation::findings::{Findings, Violation};
+use weir_simulation::checks::findings::{Findings, Violation};
 use weir_simulation::minimize::MinimalCase;
-use weir_simulation::protocol_trace::{self, Granularity};
 use weir_simulation::runner::RunOutcome;
 use weir_simulation::scenario::Scenario;
+use weir_simulation::trace::details::{Activity, Detail};
+use weir_simulation::trace::protocol_trace::{self, Granularity};
 
 use crate::cli::report::latencies::Latencies;
 use crate::cli::report::page::{Failure, InvariantRow, MessageRow, Page, Simulation};

@@ -11,12 +11,12 @@ use indicatif::{ProgressBar, ProgressStyle};
 use rayon::iter::{IntoParallelIterator, ParallelIterator};
 use weir_policy::invariants::Invariant;
 use weir_runtime::clock::Clock;
-use weir_simulation::details::Detail;
-use weir_simulation::faults::FaultKind;
-use weir_simulation::findings::LossCause;
-use weir_simulation::machine::FaultStats;
+use weir_simulation::checks::findings::LossCause;
+use weir_simulation::cluster::machine::FaultStats;
 use weir_simulation::minimize::MinimalCase;
 use weir_simulation::runner::RunOutcome;
+use weir_simulation::scenario::faults::FaultKind;
+use weir_simulation::trace::details::Detail;
 use weir_telemetry::LatencyLog;
 
 use crate::cli::output::write_file;

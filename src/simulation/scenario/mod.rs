@@ -1,7 +1,19 @@
 //! The scenario file format: nodes, links, sessions, faults and expectations.
 //! `runner` executes a scenario.
 
+pub mod agents_plan;
+pub mod cpu_costs;
+pub mod duration;
+pub mod error;
+pub mod faults;
+pub(crate) mod node_name;
+pub mod objective;
 mod place;
+pub mod script_plan;
+pub(crate) mod serde_defaults;
+pub mod session_plan;
+pub mod storm_plan;
+pub mod system_plan;
 mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,16 +29,16 @@ use weir_policy::ids::NodeId;
 use weir_runtime::client_request::ClientRequest;
 use weir_runtime::entropy::Entropy;
 
-use crate::cpu_costs::CpuCosts;
-use crate::duration::ScenarioDuration;
-use crate::faults::{FaultKind, FaultPlan, RandomFaults};
-use crate::objective::Objective;
-use crate::scenario_error::InvalidScenario;
-use crate::serde_defaults::is_default;
-use crate::serde_defaults::serialize_non_default;
-use crate::session_plan::SessionPlan;
-use crate::storm_plan::{RandomStorms, StormPlan};
-use crate::system_plan::SystemPlan;
+use crate::scenario::cpu_costs::CpuCosts;
+use crate::scenario::duration::ScenarioDuration;
+use crate::scenario::error::InvalidScenario;
+use crate::scenario::faults::{FaultKind, FaultPlan, RandomFaults};
+use crate::scenario::objective::Objective;
+use crate::scenario::serde_defaults::is_default;
+use crate::scenario::serde_defaults::serialize_non_default;
+use crate::scenario::session_plan::SessionPlan;
+use crate::scenario::storm_plan::{RandomStorms, StormPlan};
+use crate::scenario::system_plan::SystemPlan;
 
 /// The description of a simulation, as written in a YAML file: its nodes, network latencies,
 /// sessions and clients, the faults to inject and the events to expect.

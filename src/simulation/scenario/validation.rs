@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::place::Place;
 use super::{DurabilityPlan, REPLICAS, Scenario, StorePlan};
-use crate::faults::{FaultKind, FaultPlan};
-use crate::objective::Objective;
-use crate::scenario_error::ScenarioError;
-use crate::session_plan::{SessionPlan, is_user_of};
-use crate::storm_plan::{MAX_STORM_UPDATES, StormPlan};
+use crate::scenario::error::ScenarioError;
+use crate::scenario::faults::{FaultKind, FaultPlan};
+use crate::scenario::objective::Objective;
+use crate::scenario::session_plan::{SessionPlan, is_user_of};
+use crate::scenario::storm_plan::{MAX_STORM_UPDATES, StormPlan};
 
 /// Maximum number of nodes in a run.
 const MAX_NODES: u16 = 16;

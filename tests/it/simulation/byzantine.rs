@@ -6,9 +6,9 @@ use weir_policy::invariants::Invariant;
 use weir_runtime::event::Event;
 use weir_runtime::recorder::Record;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_simulation::faults::FaultKind;
 use weir_simulation::runner::{self, RunOutcome};
 use weir_simulation::scenario::Scenario;
+use weir_simulation::scenario::faults::FaultKind;
 use weir_simulation::trace::TraceEntry;
 
 use super::run;

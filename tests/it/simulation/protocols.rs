@@ -5,10 +5,10 @@ use std::fs;
 use std::time::Duration;
 
 use weir_runtime::seeded_bug::SeededBug;
-use weir_simulation::details::Detail;
-use weir_simulation::protocol_trace::{Granularity, Line, lines, to_text};
 use weir_simulation::runner;
 use weir_simulation::scenario::Scenario;
+use weir_simulation::trace::details::Detail;
+use weir_simulation::trace::protocol_trace::{Granularity, Line, lines, to_text};
 
 use super::CRASH;
 use crate::support::simulation::{BYZANTINE, SCENARIOS, weir};

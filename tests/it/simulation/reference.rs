@@ -6,8 +6,8 @@ use std::fs;
 use std::sync::LazyLock;
 
 use serde_json::Value;
-use weir_simulation::faults::FaultKind;
 use weir_simulation::scenario::Scenario;
+use weir_simulation::scenario::faults::FaultKind;
 
 use super::run;
 use crate::support::simulation::{SCENARIOS, shipped_scenarios};

@@ -7,10 +7,10 @@ use weir_policy::invariants::Invariant;
 use weir_runtime::client_request::{ClientRequest, RequestOutcome};
 use weir_runtime::event::Event;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_simulation::faults::FaultKind;
 use weir_simulation::minimize::minimize;
 use weir_simulation::runner::RunOutcome;
 use weir_simulation::scenario::Scenario;
+use weir_simulation::scenario::faults::FaultKind;
 
 use super::{events_of, run};
 use crate::support::sweep::sample_or_full;

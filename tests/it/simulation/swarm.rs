@@ -8,7 +8,7 @@ use weir_protocol::stream::frame::FrameBody;
 use weir_runtime::event::Event;
 use weir_runtime::moment::Moment;
 use weir_runtime::recorder::Record;
-use weir_simulation::findings::LossCause;
+use weir_simulation::checks::findings::LossCause;
 use weir_simulation::runner;
 use weir_simulation::scenario::Scenario;
 use weir_simulation::trace::TraceEntry;

@@ -10,9 +10,9 @@ use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::clock::Clock;
 use weir_runtime::storage::Storage;
 use weir_runtime::timeline::Timeline;
-use weir_simulation::duration::ScenarioDuration;
+use weir_simulation::cluster::store::Store;
 use weir_simulation::scenario::StorePlan;
-use weir_simulation::store::Store;
+use weir_simulation::scenario::duration::ScenarioDuration;
 
 use crate::support::storage::ownership::{ReplicatedStore, ownership_tests};
 use crate::support::storage::{HOUR, check_contract, checkpoint_write};

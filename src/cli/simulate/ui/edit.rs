@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use serde_saphyr::FlowMap;
-use weir_simulation::faults::FaultPlan;
 use weir_simulation::scenario::Scenario;
+use weir_simulation::scenario::faults::FaultPlan;
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -57,7 +57,7 @@ fn replace_faults(text: &str, faults: &[FaultPlan]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use weir_simulation::faults::FaultKind;
+    use weir_simulation::scenario::faults::FaultKind;
 
     use super::*;
 

@@ -8,10 +8,10 @@ use std::process::{Command, Output, Stdio};
 
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
-use weir_simulation::details::Detail;
-use weir_simulation::faults::{FaultKind, FaultPlan};
 use weir_simulation::scenario::Scenario;
-use weir_simulation::system_plan::SystemPlan;
+use weir_simulation::scenario::faults::{FaultKind, FaultPlan};
+use weir_simulation::scenario::system_plan::SystemPlan;
+use weir_simulation::trace::details::Detail;
 
 use super::edit::Edit;
 use crate::cli::output::write_output;

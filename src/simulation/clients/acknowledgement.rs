@@ -1,0 +1,54 @@
+//! What the response to an update has promised its sender.
+
+use weir_policy::durability::{Persistence, epoch_of};
+use weir_policy::ids::SystemVersion;
+use weir_runtime::moment::Moment;
+use weir_session::messages::UpdateVerdicts;
+use weir_session::solve::UpdateVerdict;
+
+use crate::cluster::store::Rollback;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Acknowledgement {
+    pub version: SystemVersion,
+    /// Time of the first attempt that may have produced `version`.
+    pub sent_at: Moment,
+    pub is_durable: bool,
+}
+
+impl Acknowledgement {
+    /// Reads the response to one update. Returns `None` unless the update is applied.
+    pub(crate) fn new(response: &UpdateVerdicts, sent_at: Moment) -> Option<Self> {
+        Self::for_verdict(&response.verdicts[0], response.persistence, sent_at)
+    }
+
+    /// Reads one of the verdicts on a batch. Returns `None` unless the update is applied.
+    pub(crate) fn for_verdict(
+        verdict: &UpdateVerdict,
+        persistence: Option<Persistence>,
+        sent_at: Moment,
+    ) -> Option<Self> {
+        let (UpdateVerdict::Accepted { system_version: version }
+        | UpdateVerdict::Duplicate { system_version: version }) = *verdict
+        else {
+            return None;
+        };
+        let is_durable = persistence == Some(Persistence::Durable);
+        Some(Self { version, sent_at, is_durable })
+    }
+
+    /// Returns the rollback that has destroyed the update, if any.
+    pub(crate) fn excuse<'a>(&self, rollbacks: &'a [Rollback]) -> Option<&'a Rollback> {
+        rollbacks.iter().find(|rollback| rollback.includes(self.version, self.sent_at))
+    }
+
+    /// Returns whether a state of `epoch` must include the update. After a rollback, an epoch no
+    /// longer identifies the process that has the pending updates.
+    pub(crate) fn must_survive(&self, epoch: u64, rollbacks: &[Rollback]) -> bool {
+        if self.is_durable {
+            self.excuse(rollbacks).is_none()
+        } else {
+            epoch_of(self.version.0) == epoch && rollbacks.is_empty()
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! Comparisons of outputs, what-if cases and sensitivities with a client's own edge table.
+
+use std::collections::BTreeMap;
+
+use weir_solver::{CaseResult, LimitState, OutputValue, Sensitivities};
+
+use crate::checks::edge_table::EdgeTable;
+
+/// Allowance for the rounding error of the oracle.
+const ROUNDING: f64 = 1e-11;
+/// Largest error of a value that is reported as solved, and of a derivative.
+const ACCURACY: f64 = 1e-4;
+/// Relative change of an edge in a central difference.
+const STEP: f64 = 1e-4;
+
+/// A description of the first difference from the oracle.
+pub(crate) type Comparison = Result<(), String>;
+
+/// What a client may expect of reported outputs.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Expectation {
+    /// Whether the values must be accurate, and not only within their error bounds.
+    pub is_solved: bool,
+    pub dead_band: f64,
+}
+
+const SOLVED: Expectation = Expectation { is_solved: true, dead_band: 0.0 };
+
+/// Checks the value, error bound and state of each of `outputs`.
+pub(crate) fn check_outputs(
+    table: &EdgeTable,
+    outputs: &[OutputValue],
+    expected: Expectation,
+) -> Comparison {
+    let exact = table.solve().values;
+    outputs.iter().try_for_each(|output| {
+        let index = (0..exact.len()).find(|index| table.output_name(*index) == output.name);
+        if index.is_none() && *output == OutputValue::cleared(output.name.clone()) {
+            return Ok(());
+        }
+        let index = index.ok_or_else(|| format!("there is no output `{}`", output.name))?;
+        let exact = exact[index];
+        let limit = table.limits[index];
+        let bound = error_bound(output);
+        let max_error = if expected.is_solved { bound.min(ACCURACY) } else { bound };
+        let is_true = match (output.value, exact) {
+            (Some(value), Some(exact)) => {
+                (value - exact).abs() <= max_error
+                    && is_possible(
+                        output.state,
+                        Some(exact.abs() - limit),
+                        bound,
+                        expected.dead_band,
+                    )
+            }
+            // The session may not have found the island yet, but then it must not claim a bound.
+            (Some(_), None) => !expected.is_solved && bound.is_infinite(),
+            (None, Some(_)) => false,
+            (None, None) => output.state == LimitState::Undetermined,
+        };
+        is_true.then_some(()).ok_or_else(|| format!("expected {exact:?}, found {output:?}"))
+    })
+}
+
+fn error_bound(output: &OutputValue) -> f64 {
+    output.error_bound + ROUNDING
+}
+
+/// Returns whether an output that exceeds its limit by `excess` may have `state`, if its value has
+/// the error `bound`.
+fn is_possible(state: LimitState, excess: Option<f64>, bound: f64, dead_band: f64) -> bool {
+    let Some(excess) = excess else { return state == LimitState::Undetermined };
+    match state {
+        LimitState::Within => excess <= ROUNDING,
+        LimitState::Violated => excess >= -dead_band - 2.0 * bound,
+        LimitState::Uncertain => excess.abs() <= 2.0 * bound,
+        LimitState::Undetermined => false,
+    }
+}
+
+/// Checks the state of every output as a watch of the limits has reported it. An output that is not
+/// among the `reported` ones counts as within its limits.
+pub(crate) fn check_states(
+    table: &EdgeTable,
+    reported: &[OutputValue],
+    dead_band: f64,
+) -> Comparison {
+    table.solve().values.into_iter().enumerate().try_for_each(|(index, exact)| {
+        let name = table.output_name(index);
+        let limit = table.limits[index];
+        let latest = reported.iter().rfind(|output| output.name == name);
+        let state = latest.map_or(LimitState::Within, |output| output.state);
+        let excess = exact.map(|exact| exact.abs() - limit);
+        is_possible(state, excess, latest.map_or(0.0, error_bound), dead_band)
+            .then_some(())
+            .ok_or_else(|| format!("`{name}` is {exact:?} with limit {limit}, but is {state:?}"))
+    })
+}
+
+/// Checks a case that takes the edges `outages` out of service and reports all outputs.
+pub(crate) fn check_case(table: &EdgeTable, outages: &[usize], case: &CaseResult) -> Comparison {
+    let mut changed = table.clone();
+    for edge in outages {
+        changed.weights[*edge] = 0.0;
+    }
+    let found = (case.values.len(), case.island_count);
+    let before = table.solve().islands;
+    let after = changed.solve().islands;
+    let expected =
+        (table.limits.len(), after.iter().filter(|island| !before.contains(island)).count());
+    let comparison = if found == expected {
+        check_outputs(&changed, &case.values, SOLVED)
+    } else {
+        Err(format!("expected (outputs, new islands) = {expected:?}, found {found:?}"))
+    };
+    comparison.map_err(|detail| format!("without the edges {outages:?}: {detail}"))
+}
+
+/// Compares all sensitivities of `output` with finite differences. Those that are not listed must
+/// be 0. Derivatives are not compared while the network has islands.
+pub(crate) fn check_sensitivities(
+    table: &EdgeTable,
+    output: usize,
+    found: &Sensitivities,
+) -> Comparison {
+    check_outputs(table, std::slice::from_ref(&found.output), SOLVED)?;
+    if !table.solve().islands.is_empty() {
+        return Ok(());
+    }
+
+    let inject: fn(&mut EdgeTable, usize, f64) = |table, bus, step| table.injection[bus] += step;
+    let scale: fn(&mut EdgeTable, usize, f64) = |table, edge, step| {
+        table.weights[edge] *= 1.0 + step;
+        table.offsets[edge] *= 1.0 + step;
+    };
+
+    let by_bus = found.b.iter().map(|bus| (bus.unknown.to_string(), bus.derivative));
+    let by_edge = found.edges.iter().map(|edge| (edge.edge.clone(), edge.derivative));
+    let derivatives = BTreeMap::from_iter(by_bus.chain(by_edge));
+
+    let label: fn(&EdgeTable, usize) -> String = EdgeTable::label;
+    for (count, name, change) in
+        [(table.injection.len(), label, inject), (table.ends.len(), EdgeTable::output_name, scale)]
+    {
+        for index in 0..count {
+            let value = |step| {
+                let mut changed = table.clone();
+                change(&mut changed, index, step);
+                changed.solve().values[output].expect("the network has no islands")
+            };
+            let exact = (value(STEP) - value(-STEP)) / (2.0 * STEP);
+            let name = name(table, index);
+            let found = derivatives.get(&name).unwrap_or(&0.0);
+            if !(0.0..=ACCURACY).contains(&(found - exact).abs()) {
+                return Err(format!("the derivative for {name} is {exact}, found {found}"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks a subscriber's labels and values of a solved state. It follows `listed`, or else all.
+pub(crate) fn check_nodes(
+    table: &EdgeTable,
+    listed: Option<&[String]>,
+    found: &[(String, f64)],
+) -> Comparison {
+    let exact = table.solve();
+    let is_followed =
+        |label: &String| listed.map_or(!label.is_empty(), |labels| labels.contains(label));
+    let mut expected =
+        BTreeMap::from_iter((0..table.injection.len()).map(|bus| (table.label(bus), bus)));
+    expected.retain(|label, _| is_followed(label));
+    for (label, value) in found.iter().filter(|(label, _)| is_followed(label)) {
+        let bus =
+            expected.remove(label).ok_or_else(|| format!("`{label}` is stale or repeated"))?;
+        if exact.islands.is_empty() && !(0.0..=ACCURACY).contains(&(value - exact.x[bus]).abs()) {
+            return Err(format!("x[{label}] is {}, found {value}", exact.x[bus]));
+        }
+    }
+    expected.keys().next().map_or(Ok(()), |label| Err(format!("`{label}` is missing")))
+}

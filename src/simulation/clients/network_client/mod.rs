@@ -1,0 +1,331 @@
+//! The simulated client of a network. It sends storms of outages, reconnections and other updates
+//! through random nodes, while it watches and queries the outputs. Between storms it leaves, so that
+//! the session can be evicted. Each result is recomputed for the version that it names.
+
+mod checks;
+mod readers;
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join3;
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use weir_node::NewSession;
+use weir_policy::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
+use weir_policy::invariants::Invariant;
+use weir_protocol::stream::watch::Watch;
+use weir_runtime::clock::Clock;
+use weir_runtime::tasks::race;
+use weir_runtime::traced_message::Label;
+use weir_session::error::NodeError;
+use weir_session::messages::UpdateVerdicts;
+use weir_session::prepared::PreparedSession;
+use weir_session::solve::{SourcedUpdate, UpdateVerdict};
+use weir_solver::{OutputSelection, Update};
+
+use crate::checks::edge_table::EdgeTable;
+use crate::checks::findings::{LossCause, SharedFindings};
+use crate::clients::acknowledgement::Acknowledgement;
+use crate::clients::network_client::checks::{
+    Comparison, Expectation, check_outputs, check_states,
+};
+use crate::clients::network_client::readers::Reported;
+use crate::clients::pool::MachinePool;
+use crate::scenario::session_plan::CostsPlan;
+use crate::trace::Trace;
+
+/// Delay before a request is retried, or the watches are compared again.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Time without faults within which a watch must report the current state.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// Probability that a storm pauses after an update until the watches have caught up.
+const CATCH_UP_PROBABILITY: f64 = 0.25;
+/// Dead band of the watch of the limits.
+const DEAD_BAND: f64 = 0.02;
+
+pub(crate) struct NetworkClient {
+    pub label: String,
+    /// The session's name in the trace.
+    pub name: String,
+    pub costs: CostsPlan,
+    pub opens_at: Duration,
+    /// The network as it is when the session is opened.
+    pub table: EdgeTable,
+    pub prepare: Box<dyn Fn() -> PreparedSession>,
+    pub clock: Clock,
+    pub trace: Trace,
+    pub machines: MachinePool,
+    pub findings: SharedFindings,
+}
+
+/// A client's record of its open session.
+struct NetworkSession<'a> {
+    client: &'a NetworkClient,
+    session: SessionId,
+    /// The network after each number of updates that were sent.
+    tables: RefCell<Vec<EdgeTable>>,
+    /// The updates that were acknowledged as durable, in order.
+    durable: RefCell<Vec<(SourcedUpdate, Acknowledgement)>>,
+    /// Each result, with the number of updates that were acknowledged when it arrived.
+    observations: RefCell<Vec<(Observation, usize)>>,
+    is_gone: Cell<bool>,
+}
+
+/// A result that is checked at the end, because it may name a version before its acknowledgement.
+struct Observation {
+    invariant: Invariant,
+    version: SystemVersion,
+    /// Number of updates that were acknowledged before the request.
+    min_updates: usize,
+    compare: Box<dyn Fn(&EdgeTable) -> Comparison>,
+}
+
+impl NetworkClient {
+    /// Sends the planned updates and checks all results. After a rollback has destroyed one of them, a
+    /// version no longer identifies a network, so the client checks what has survived and continues
+    /// in a new session.
+    pub(crate) async fn run(mut self, mut rng: ChaCha8Rng) -> bool {
+        self.clock.sleep(self.opens_at).await;
+        let mut session = Box::pin(self.open()).await;
+        let now = self.clock.now().since(Default::default());
+        self.clock.sleep(self.costs.starts_at.0.saturating_sub(now)).await;
+        self.machines = self.machines.load_balanced(ChaCha8Rng::from_rng(&mut rng));
+        let mut remaining = self.costs.updates;
+        loop {
+            remaining -= self.run_session(session, remaining, &mut rng).await;
+            if remaining == 0 {
+                return true;
+            }
+            session = Box::pin(self.open()).await;
+        }
+    }
+
+    /// Sends up to `updates` updates, and returns how many were acknowledged.
+    async fn run_session(&self, session: SessionId, updates: u64, rng: &mut ChaCha8Rng) -> u64 {
+        let session = NetworkSession {
+            client: self,
+            session,
+            tables: RefCell::new(vec![self.table.clone()]),
+            durable: RefCell::default(),
+            observations: RefCell::default(),
+            is_gone: Cell::new(false),
+        };
+        let remaining = || updates - session.durable.borrow().len() as u64;
+        while remaining() > 0 && session.is_intact() {
+            session.storm(remaining().min(self.costs.burst.into()), rng).await;
+            if remaining() > 0 && session.is_intact() {
+                self.clock.sleep(self.costs.every.0).await;
+            }
+        }
+        for (observation, acknowledged) in session.observations.take() {
+            session.check(&observation, acknowledged);
+        }
+        Box::pin(session.check_survivors()).await;
+        updates - remaining()
+    }
+
+    async fn open(&self) -> SessionId {
+        loop {
+            let process = self.machines.process().await;
+            let PreparedSession { solver, stream, warnings } = (self.prepare)();
+            let open = process.node.open(NewSession { solver, stream, warnings, subscriber: None });
+            let request = self.machines.request(&process, None, || Label::new("Open"), open);
+            if let Some(Ok(opened)) = request.await {
+                self.trace.name_session(opened.session, &self.name);
+                return opened.session;
+            }
+            self.clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl NetworkSession<'_> {
+    async fn storm(&self, updates: u64, rng: &mut ChaCha8Rng) {
+        let table = &self.client.table;
+        let listed =
+            (0..table.limits.len()).step_by(2).map(|index| table.output_name(index).into());
+        let listed = Watch { outputs: OutputSelection::Listed(listed.collect()), dead_band: 0.0 };
+        let limits = Watch { outputs: OutputSelection::Limited, dead_band: DEAD_BAND };
+        let states = Reported::default();
+        let values = Reported::default();
+        let reading = join3(
+            Box::pin(self.watch(limits, &states, ChaCha8Rng::from_rng(rng))),
+            Box::pin(self.watch(listed, &values, ChaCha8Rng::from_rng(rng))),
+            Box::pin(self.query(ChaCha8Rng::from_rng(rng))),
+        );
+
+        let sending = async {
+            for number in 1..=updates {
+                let mut table = self.latest_table();
+                let update = table.change(rng, self.client.costs.magnitude);
+                self.tables.borrow_mut().push(table);
+                Box::pin(self.deliver(update)).await;
+                if number == updates || rng.random_bool(CATCH_UP_PROBABILITY) {
+                    self.await_watches(&states, &values).await;
+                }
+            }
+        };
+
+        race(sending, reading.map(drop)).await;
+    }
+
+    /// Retries an update until it is acknowledged as durable.
+    async fn deliver(&self, update: Update) {
+        let NetworkClient { label, clock, .. } = self.client;
+        let number = self.durable.borrow().len() + 1;
+        let sent_at = clock.now();
+        let key = UpdateKey::Sequence(number as u64);
+        let source = UpdateSource { node: label.clone(), key, sent_at: None };
+        let update = SourcedUpdate::new(update, Some(source));
+        while self.is_intact() {
+            let response = self.send(number, &update).await;
+            let acknowledgement =
+                response.and_then(|response| Acknowledgement::new(&response, sent_at));
+            if let Some(durable) = acknowledgement
+                .filter(|acknowledgement| acknowledgement.is_durable && self.is_intact())
+            {
+                return self.durable.borrow_mut().push((update, durable));
+            }
+            clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Sends an update once. Returns `None` if it gets no verdict.
+    async fn send(&self, number: usize, update: &SourcedUpdate) -> Option<UpdateVerdicts> {
+        let NetworkClient { label, machines, clock, trace, .. } = self.client;
+        let process = machines.process().await;
+        let session = self.session;
+        let request = process.node.apply_updates(session, vec![update.clone()]);
+        let request_label = || Label::new("Update").detail(format!("update {number}"));
+        let response = machines.request(&process, Some(session), request_label, request).await?;
+        if let Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. }) = response {
+            self.is_gone.set(true);
+            if !self.durable.borrow().is_empty() {
+                self.record_loss(machines.absence_cause(session), "the session");
+            }
+        }
+        let response = response
+            .ok()
+            .filter(|response| response.verdicts != [UpdateVerdict::OutcomeUnknown])?;
+        trace.log(
+            clock.now(),
+            label,
+            format!("update {number} {}", response.verdicts[0].describe()),
+        );
+        Some(response)
+    }
+
+    /// Checks that the session has the last update that no injected fault has destroyed, and with it
+    /// all earlier ones.
+    async fn check_survivors(&self) {
+        let NetworkClient { machines, clock, .. } = self.client;
+        let durable = self.durable.borrow().clone();
+        for (index, (update, acknowledgement)) in durable.iter().enumerate().rev() {
+            let response = loop {
+                if self.is_gone.get() {
+                    return;
+                }
+                match self.send(index + 1, update).await {
+                    Some(response) => break response,
+                    None => clock.sleep(POLL_INTERVAL).await,
+                }
+            };
+            let survivor = UpdateVerdict::Duplicate { system_version: acknowledgement.version };
+            match acknowledgement.excuse(&machines.rollbacks(self.session)) {
+                Some(rollback) => self.record_loss(Some(rollback.cause), &rollback.to_string()),
+                None if response.verdicts == [survivor] => {
+                    return self.record(Invariant::AcknowledgedUpdatesSurvive, Ok(()));
+                }
+                None => return self.record_loss(None, &format!("update {}", index + 1)),
+            }
+        }
+    }
+
+    /// Records that durable data is missing, which is a violation unless it has a `cause`.
+    fn record_loss(&self, cause: Option<LossCause>, lost: &str) {
+        let NetworkClient { label, trace, findings, .. } = self.client;
+        match cause {
+            Some(cause) => {
+                trace.log(self.client.clock.now(), label, findings.record_loss(cause, lost))
+            }
+            None => {
+                self.record(Invariant::AcknowledgedUpdatesSurvive, Err(format!("{lost} was lost")))
+            }
+        }
+    }
+
+    /// Checks that both watches come to report the current state.
+    async fn await_watches(&self, states: &Reported, values: &Reported) {
+        let NetworkClient { machines, clock, .. } = self.client;
+        let table = self.latest_table();
+        let compare = || {
+            let states = states.borrow();
+            let values = values.borrow();
+            let (states, values) = states.as_ref().zip(values.as_ref()).ok_or("it has no frame")?;
+            check_states(&table, states, DEAD_BAND)?;
+            let last_frame =
+                &values[values.len().saturating_sub(self.client.table.limits.len().div_ceil(2))..];
+            check_outputs(&table, last_frame, Expectation { is_solved: true, dead_band: 0.0 })
+        };
+        let started = clock.now();
+        // The next update finds out whether a missing session returns.
+        while self.is_intact() && machines.absence_cause(self.session).is_none() {
+            let comparison = compare().map_err(|detail| format!("a watch is stale: {detail}"));
+            if comparison.is_ok() || machines.healthy_time_since(started) > WATCH_TIMEOUT {
+                return self.record(Invariant::WatchesAreCurrent, comparison);
+            }
+            clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Compares a result with the network of its version. A version that no acknowledgement names
+    /// comes from a restore or a lost write, and may include the update that was then in flight.
+    fn check(&self, observation: &Observation, acknowledged: usize) {
+        let Observation { invariant, version, min_updates, compare } = observation;
+        let tables = self.tables.borrow();
+        let durable = self.durable.borrow();
+        // After a rollback, later acknowledgements may have lower versions than this result.
+        let has_rollback = !self.client.machines.rollbacks(self.session).is_empty();
+        let durable = if has_rollback { &durable[..acknowledged] } else { &durable[..] };
+        let updates =
+            durable.partition_point(|(_, acknowledgement)| acknowledgement.version <= *version);
+        let named = durable[..updates]
+            .last()
+            .map_or(SystemVersion(0), |(_, acknowledgement)| acknowledgement.version);
+        let in_flight = tables.get(updates + 1).filter(|_| named != *version);
+        let comparison = if updates < *min_updates {
+            Err(format!("it lacks update {min_updates}, which was acknowledged before"))
+        } else {
+            compare(&tables[updates])
+                .or_else(|detail| in_flight.and_then(|table| compare(table).ok()).ok_or(detail))
+        };
+        self.record(
+            *invariant,
+            comparison.map_err(|detail| format!("at version {}: {detail}", version.0)),
+        );
+    }
+
+    fn latest_table(&self) -> EdgeTable {
+        self.tables.borrow().last().expect("the initial table is never removed").clone()
+    }
+
+    /// Returns `false` once the session is gone, or a rollback has destroyed a durable update.
+    fn is_intact(&self) -> bool {
+        let rollbacks = self.client.machines.rollbacks(self.session);
+        let durable = self.durable.borrow();
+        !self.is_gone.get() && durable.iter().all(|(_, sent)| sent.excuse(&rollbacks).is_none())
+    }
+
+    fn observe(&self, observation: Observation) {
+        if self.is_intact() {
+            self.observations.borrow_mut().push((observation, self.durable.borrow().len()));
+        }
+    }
+
+    fn record(&self, invariant: Invariant, comparison: Comparison) {
+        let failure = comparison.err().map(|detail| (invariant, detail));
+        self.client.findings.record(&[invariant], &self.client.label, failure);
+    }
+}

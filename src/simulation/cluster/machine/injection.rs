@@ -1,0 +1,220 @@
+//! The effect of each kind of fault on a machine, and the reboot that follows a crash or restart.
+
+use std::collections::BTreeSet;
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use weir_policy::ids::NodeId;
+use weir_runtime::traced_message::Label;
+
+use super::{FaultStats, Inner, Machine};
+use crate::cluster::store::{Damage, Store};
+use crate::scenario::duration::ScenarioDuration;
+use crate::scenario::faults::{CLOCK_SKEW_MICROS, FaultKind, FaultPlan, SLOW_COMMIT_DELAY};
+use crate::trace::details::Activity;
+use crate::trace::frame_format::counted;
+use crate::trace::phase::Phase;
+
+/// Delay before a rebooted simulated node tries again to restore its sessions from the store after
+/// a failure.
+const RESTART_DELAY: Duration = Duration::from_millis(100);
+
+/// Time after an injected fault ends during which a simulated node still counts as unhealthy, and
+/// is exempt from latency checks.
+const RECOVERY_MARGIN: Duration = Duration::from_millis(500);
+
+impl Machine {
+    /// Injects `faults` in order, each at its scheduled time. A crash, restart or power loss delays
+    /// later faults until the node is running again.
+    pub async fn run_faults(&self, faults: Vec<FaultPlan>) {
+        for fault in faults {
+            let now = self.clock().now().since(Default::default());
+            self.clock().sleep(fault.at.0.saturating_sub(now)).await;
+            self.inject(fault).await;
+        }
+    }
+
+    async fn inject(&self, fault: FaultPlan) {
+        let FaultPlan { kind, peer, duration: planned, .. } = fault;
+        let peer = peer.map(NodeId);
+        let clock = self.clock().clone();
+        let duration = planned.0;
+
+        let node_suffix =
+            if self.0.is_single_node { String::new() } else { format!(" on {}", self.name()) };
+        let duration_suffix = if duration.is_zero() {
+            String::new()
+        } else {
+            format!(" for {}", ScenarioDuration(duration))
+        };
+        let peer_suffix = peer.map_or(String::new(), |peer| format!(" toward {peer}"));
+        let message = format!("{}{node_suffix}{peer_suffix}{duration_suffix}", kind.as_str());
+        self.0.trace.log(clock.now(), "fault", message);
+        let label = Label::new("fault").detail(format!("{}{peer_suffix}", kind.as_str()));
+        let node = self.0.environment.node;
+        let label = label.values(duration_suffix.trim());
+        self.0.trace.log_activity(clock.now(), node, Activity::Fault(Box::new(fault)), label);
+
+        let Inner { link, network, injector, store, .. } = &*self.0;
+        let current_phases = self.current_phases();
+        self.mark_unhealthy_for(duration);
+        match (kind, store) {
+            (FaultKind::Crash, _) => self.crash(duration).await,
+            (FaultKind::Restart, _) => self.restart(duration).await,
+            (FaultKind::Freeze, _) => {
+                let until = Some(clock.now().after(duration));
+                self.0.frozen_until.set(until.max(self.0.frozen_until.get()));
+            }
+            (FaultKind::SlowNode, _) => injector.slow_down_for(clock.now(), duration),
+            (FaultKind::WorkerPanic, _) => injector.fail_worker(),
+            (FaultKind::QueueFull, _) => injector.fill_queues_for(clock.now(), duration),
+            (FaultKind::ClockAhead, _) => self.skew_clock(CLOCK_SKEW_MICROS, duration),
+            (FaultKind::ClockBehind, _) => self.skew_clock(-CLOCK_SKEW_MICROS, duration),
+            (FaultKind::Partition, _) => link.cut_for(duration),
+            (FaultKind::OneWayPartition, _) => link.drop_replies_for(duration),
+            (FaultKind::SlowLink, _) => link.slow_down_for(duration),
+            (FaultKind::PowerLoss, _) => {
+                network.cut(node, None, duration);
+                self.crash(duration).await;
+            }
+            (FaultKind::Cut, _) => network.cut(node, peer, duration),
+            (FaultKind::OneWayCut, _) => network.cut_one_way(node, peer, duration),
+            (FaultKind::LostReplies, _) => network.drop_replies(node, peer, duration),
+            (FaultKind::SlowPeer, _) => network.slow_down(node, duration),
+            (FaultKind::StoreDown, Some(store)) => store.fail_for(node, duration),
+            (FaultKind::StoreHangs, Some(store)) => store.hang_for(node, duration),
+            (FaultKind::LeaseDown, Some(store)) => store.fail_leases_for(node, duration),
+            (FaultKind::StoreFailsOver, Some(store)) if store.fail_over() => {
+                store.disconnect_for(node, duration)
+            }
+            (FaultKind::StoreSlow, Some(store)) => {
+                store.slow_down_for(node, duration, SLOW_COMMIT_DELAY)
+            }
+            (FaultKind::StoreFull, Some(store)) => store.fill_for(duration),
+            (FaultKind::PrimaryFails, Some(store)) if store.fail_over() => {}
+            (FaultKind::ReplicasStall, Some(store)) => store.stall_replicas(duration),
+            (FaultKind::ZoneCut, Some(store)) if self.cut_zone(store, duration) => {}
+            (FaultKind::StoreLosesAll, Some(store)) => store.lose_all(),
+            (FaultKind::BitFlip, Some(store)) if store.damage(Damage::BitFlip) => {}
+            (FaultKind::TornRecord, Some(store)) if store.damage(Damage::Truncation) => {}
+            // There is no store or no record to damage, or the store is partitioned already.
+            (kind, _) if kind.needs_store() => return,
+            (kind, _) => unreachable!("the injector does not handle {}", kind.as_str()),
+        }
+
+        self.mark_unhealthy_for(duration);
+        self.count_fault(kind, current_phases);
+    }
+
+    /// Returns what the sessions of this machine are doing.
+    pub(crate) fn current_phases(&self) -> BTreeSet<Phase> {
+        self.0.phases.lock().unwrap_or_else(PoisonError::into_inner).current()
+    }
+
+    /// Adds a fault that has met sessions in `current_phases` to this machine's statistics.
+    pub(crate) fn count_fault(&self, kind: FaultKind, current_phases: BTreeSet<Phase>) {
+        let mut stats = self.0.fault_stats.borrow_mut();
+        let FaultStats { count, phases } = stats.entry(kind).or_default();
+        *count += 1;
+        for phase in current_phases {
+            *phases.entry(phase).or_default() += 1;
+        }
+    }
+
+    /// Exempts the simulated machine from latency checks for a fault's `duration` plus a recovery
+    /// margin.
+    fn mark_unhealthy_for(&self, duration: Duration) {
+        // With a shared store, recovery may have to wait for other nodes' leases to expire.
+        let lease = self.0.store.as_ref().and_then(Store::lease).unwrap_or_default();
+        let until = self.clock().now().after(duration + RECOVERY_MARGIN + 3 * lease);
+        self.0.healthy_from.set(until.max(self.0.healthy_from.get()));
+    }
+
+    /// Cuts off this machine and the primary of `store`. Returns `false` during another partition.
+    fn cut_zone(&self, store: &Store, duration: Duration) -> bool {
+        let node = self.0.environment.node;
+        let Some(detection_time) = store.isolate_primary(node) else { return false };
+
+        if store.waits_for_replicas() {
+            self.0.network.cut(node, None, duration);
+        } else {
+            // The node holds a lease of the former primary, and may serve old states until it expires.
+            let isolation = duration + store.lease().unwrap_or_default();
+            self.0.network.cut(node, None, isolation);
+            self.0.link.cut_for(isolation);
+        }
+
+        let clock = self.clock().clone();
+        let store = store.clone();
+        actix_rt::spawn(async move {
+            clock.sleep(detection_time.min(duration)).await;
+            if detection_time < duration {
+                store.replace_isolated_primary();
+                clock.sleep(duration - detection_time).await;
+            }
+            store.heal();
+        });
+        true
+    }
+
+    fn skew_clock(&self, microseconds: i64, duration: Duration) {
+        let clock = self.clock().clone();
+        clock.set_skew(microseconds);
+        actix_rt::spawn(async move {
+            clock.sleep(duration).await;
+            clock.set_skew(0);
+        });
+    }
+
+    async fn crash(&self, duration: Duration) {
+        let Some(process) = self.0.running.replace(None) else { return };
+        process.is_alive.store(false, Ordering::Relaxed);
+        process.cpu.cancel_work();
+        if let Some(store) = &self.0.store {
+            store.unmount(self.0.environment.node);
+        }
+        // Stop the crashed process, whose work no longer matters.
+        actix_rt::spawn(async move { process.node.drain().await });
+        self.reboot(duration).await;
+    }
+
+    async fn restart(&self, duration: Duration) {
+        let process = self.process().await;
+        process.is_draining.set(true);
+        if let Some(store) = &self.0.store {
+            store.record_shutdown(self.0.environment.node);
+        }
+        process.node.drain().await;
+        if let Some(store) = &self.0.store {
+            store.record_exit(self.0.environment.node);
+        }
+        process.is_alive.store(false, Ordering::Relaxed);
+        self.0.running.replace(None);
+        self.reboot(duration).await;
+    }
+
+    async fn reboot(&self, delay: Duration) {
+        self.0.network.detach(self.0.environment.node);
+        self.clock().sleep(delay).await;
+        let process = self.boot();
+        let restored = loop {
+            match process.node.restore().await {
+                Ok(restored) => break restored,
+                // Retry until startup succeeds, as a service manager would.
+                Err(_) => self.clock().sleep(RESTART_DELAY).await,
+            }
+        };
+        let message = format!(
+            "restarted with {}, {} expired, {} unreadable",
+            counted(restored.restored as u64, "session", "sessions"),
+            restored.expired,
+            restored.failed.len()
+        );
+        self.0.trace.log(self.clock().now(), &self.name(), message);
+        self.0.trace.log_note(self.clock().now(), || (process.party(), Label::new("restarted")));
+        // Like a real server, refuse connections until the sessions are restored.
+        process.listen(self);
+        self.0.running.replace(Some(process));
+    }
+}

@@ -1,0 +1,104 @@
+//! Bindings of names and deletions that the store has lost. Only their author can repeat them.
+
+use weir_policy::ids::SessionId;
+use weir_policy::names::NameTable;
+use weir_runtime::moment::Moment;
+
+use super::{Contents, Store, Writer};
+use crate::checks::findings::LossCause;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ChangeKind {
+    Binding,
+    Deletion,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct LostChange {
+    session: SessionId,
+    kind: ChangeKind,
+    author: Writer,
+    at: Moment,
+    /// Whether the author's lease has expired before the repetition.
+    was_cut_off: bool,
+    repeated_at: Option<Moment>,
+}
+
+/// Why other nodes could not know of a lost change.
+#[derive(Debug, Clone, Copy)]
+pub struct Excuse {
+    pub cause: LossCause,
+    /// Time at which the author returned and repeated the change.
+    pub repeated_at: Option<Moment>,
+}
+
+impl Store {
+    /// Returns an excuse for each time that the store has lost this change of `session`, and its
+    /// author has not repeated it in time.
+    pub fn excuses(&self, session: SessionId, kind: ChangeKind) -> Vec<Excuse> {
+        let contents = self.contents();
+        let excuse = |lost: &LostChange| {
+            let pending = lost.repeated_at.is_none().then_some(lost.author);
+            let absence = pending.and_then(|author| contents.absence(author, lost.at));
+            let cause = absence.or(lost.was_cut_off.then_some(LossCause::OwnerCutOff))?;
+            Some(Excuse { cause, repeated_at: lost.repeated_at })
+        };
+        let changes = contents.lost_changes.iter();
+        changes
+            .filter(|lost| (lost.session, lost.kind) == (session, kind))
+            .filter_map(excuse)
+            .collect()
+    }
+}
+
+impl Contents {
+    pub(super) fn record_change(&mut self, session: SessionId, kind: ChangeKind, author: Writer) {
+        self.authors.insert((session, kind), author);
+    }
+
+    /// Ends the excuses for `author`'s lost changes of a session, whether or not its attempt succeeds.
+    pub(super) fn record_attempt(&mut self, session: SessionId, kind: ChangeKind, author: Writer) {
+        self.note_expired_lease(author);
+        let now = self.clock.now();
+        for lost in &mut self.lost_changes {
+            if (lost.session, lost.kind, lost.author) == (session, kind, author) {
+                lost.repeated_at.get_or_insert(now);
+            }
+        }
+    }
+
+    /// Marks the changes that `author` has yet to repeat, if its lease has expired.
+    pub(super) fn note_expired_lease(&mut self, author: Writer) {
+        let has_expired = self.has_lease_expired(author);
+        for lost in self.lost_changes.iter_mut().filter(|lost| lost.author == author) {
+            lost.was_cut_off |= has_expired && lost.repeated_at.is_none();
+        }
+    }
+
+    /// Records the loss of those `names` that the store no longer has.
+    pub(super) fn record_lost_names(&mut self, names: NameTable) {
+        for (key, binding) in names.0 {
+            if self.names.0.get(&key) != Some(&binding) {
+                self.record_lost_change(binding.session, ChangeKind::Binding);
+            }
+        }
+    }
+
+    /// Records the loss of a session's deletion, unless the store still has it.
+    pub(super) fn record_lost_deletion(&mut self, session: SessionId) {
+        if !self.sessions.get(&session).is_some_and(|entry| entry.has_ended) {
+            self.record_lost_change(session, ChangeKind::Deletion);
+        }
+    }
+
+    fn record_lost_change(&mut self, session: SessionId, kind: ChangeKind) {
+        self.lost_changes.push(LostChange {
+            session,
+            kind,
+            author: self.authors[&(session, kind)],
+            at: self.clock.now(),
+            was_cut_off: false,
+            repeated_at: None,
+        });
+    }
+}
