@@ -6,7 +6,27 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Folders whose files are also checked for import cycles.
-const GROUPS: [&str; 4] = ["http::api", "http::middleware", "http::request", "http::transport"];
+const GROUPS: &[&str] = &[
+    "node::api",
+    "protocol::queries",
+    "protocol::solve",
+    "protocol::storage",
+    "protocol::stream",
+    "protocol::verification",
+    "simulation::checks",
+    "simulation::clients",
+    "simulation::cluster",
+    "simulation::scenario",
+    "simulation::trace",
+    "http::api",
+    "http::middleware",
+    "http::request",
+    "http::transport",
+];
+
+/// The modules of a node that its actors may import.
+const SHARED_BY_ACTORS: [&str; 6] =
+    ["actors", "messages", "name_registry", "placement", "store_health", "takeovers"];
 
 /// External crates and modules that each pure layer must not use.
 const BANNED_IMPORTS: [(&str, &[&str]); 3] = [
@@ -55,8 +75,7 @@ fn layers_have_no_import_cycles() {
         // In the `GROUPS` folders, also check the imports between files.
         let folder = format!("{}::{module}", source.layer);
         if GROUPS.contains(&&*folder) {
-            let parts = source.path.iter().rev().take_while(|part| *part != &*module);
-            let file = Path::new(parts.last().unwrap()).file_stem().unwrap().to_str().unwrap();
+            let file = source.file_in(&module);
             let imported = names_after(code, &format!("{prefix}{module}::"));
             let others =
                 imported.into_iter().filter(|imported| *imported != file).map(str::to_owned);
@@ -125,47 +144,21 @@ fn pure_layers_use_no_clock_or_io() {
 #[test]
 fn node_actors_do_not_import_each_other() {
     let mut violations = Vec::new();
-    for source in sources().into_iter().filter(|source| source.layer == "node") {
-        // `lifecycle` wires the actors together. These other modules are parts of `Node` itself, not
-        // actors.
-        let is_actor = |module: &String| {
-            ![
-                "admission",
-                "agents",
-                "backup",
-                "consistency",
-                "creation",
-                "feeds",
-                "lifecycle",
-                "link_holders",
-                "lookup",
-                "monitoring",
-                "names",
-                "queries",
-                "relay",
-                "reservations",
-                "restore",
-                "session_factory",
-                "store_handle",
-                "uploads",
-                "watch",
-            ]
-            .contains(&module.as_str())
-        };
-        let Some(module) = source.module().filter(is_actor) else { continue };
+    let is_actor = |source: &Source| source.module().as_deref() == Some("actors");
+    let actors = Vec::from_iter(sources().into_iter().filter(is_actor));
+    assert!(!actors.is_empty(), "the actors have moved");
+
+    for source in actors {
+        // The store shares the lease with the actor that renews it.
+        let allowed_actors = [source.file_in("actors"), "lease"];
         for (number, line) in source.lines() {
-            for import in names_after(line, "crate::") {
-                let shared = [
-                    "lease",
-                    "messages",
-                    "name_registry",
-                    "placement",
-                    "store_health",
-                    "takeovers",
-                ];
-                if import != module && !shared.contains(&import) {
-                    violations.push(source.violation(number, &format!("imports `{import}`")));
-                }
+            let mut modules = names_after(line, "crate::");
+            modules.retain(|module| !SHARED_BY_ACTORS.contains(module));
+            let mut actors = names_after(line, "crate::actors::");
+            actors.retain(|actor| !allowed_actors.contains(actor));
+
+            for import in modules.into_iter().chain(actors) {
+                violations.push(source.violation(number, &format!("imports `{import}`")));
             }
         }
     }
@@ -199,6 +192,12 @@ impl Source {
         let mut parts = self.path.iter().skip_while(|part| *part != &*self.layer);
         let module = Path::new(parts.nth(1)?).file_stem()?.to_str()?;
         (module != "mod" && module != "lib").then(|| module.to_owned())
+    }
+
+    /// Returns the name of the file or subfolder of `folder` that contains this file.
+    fn file_in(&self, folder: &str) -> &str {
+        let parts = self.path.iter().rev().take_while(|part| *part != folder);
+        Path::new(parts.last().unwrap()).file_stem().unwrap().to_str().unwrap()
     }
 
     fn violation(&self, line: usize, message: &str) -> String {

@@ -8,7 +8,7 @@ use weir_protocol::solve::request_encoder::json_request;
 use weir_solver::gallery;
 
 use crate::files::gzip;
-use crate::http::file_formats::post_form;
+use crate::http::solves::file_formats::post_form;
 use crate::support::http::client::{Response, get, post_json, request};
 use crate::support::http::process::Process;
 use crate::support::http::replacements::{JSON, diagonal, open, put, system};

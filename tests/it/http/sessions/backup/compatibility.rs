@@ -16,7 +16,8 @@ use crate::support::http::backup::{command, list};
 use crate::support::http::client::{Response, request};
 use crate::support::http::process::Process;
 
-const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/http/backup/version-1.weir");
+const BACKUP: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/http/sessions/backup/version-1.weir");
 const REQUESTS: &str = include_str!("version-1.json");
 
 /// A server into which the backup has been restored.

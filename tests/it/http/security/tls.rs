@@ -9,8 +9,8 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::http::drain;
-use crate::http::subscribers::await_status;
+use crate::http::operations::drain;
+use crate::http::streams::subscribers::await_status;
 use crate::support::http::client::{get, post_json};
 use crate::support::http::process::Process;
 use crate::support::http::systems::long_running;

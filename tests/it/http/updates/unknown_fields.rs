@@ -131,7 +131,7 @@ fn envelope_fields_are_known_only_on_a_websocket() {
 fn misspelled_array_of_an_archive_is_rejected() {
     let server = TestServer::start();
     let session = Session::open(server.address, &grid());
-    let mut archive = include_bytes!("../cases/numpy/changes.npz").to_vec();
+    let mut archive = include_bytes!("../../cases/numpy/changes.npz").to_vec();
     for start in 0..archive.len() {
         if archive[start..].starts_with(b"delta_values") {
             archive[start..][..12].copy_from_slice(b"delta_vaules");

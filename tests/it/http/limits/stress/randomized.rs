@@ -15,7 +15,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use weir_runtime::clock::Clock;
 
-use crate::http::stress::limit_file_size;
+use crate::http::limits::stress::limit_file_size;
 use crate::support::http::client::{get, post_json, request, try_post_json};
 use crate::support::http::process::Process;
 use crate::support::storage::compact_folder;

@@ -68,7 +68,7 @@ fn unstructured_system_is_drawn_as_a_profile() {
 fn examples_match_the_repository_files() {
     let server = TestServer::start();
     let file = get(server.address, "/examples/ieee118.json").text();
-    assert_eq!(file, include_str!("../../../scenarios/systems/ieee118.json"));
+    assert_eq!(file, include_str!("../../../../scenarios/systems/ieee118.json"));
     let missing = get(server.address, "/examples/none.json");
     assert_eq!(missing.status, 404);
     assert!(missing.json()["hint"].as_str().unwrap().contains("case9241pegase.json"));

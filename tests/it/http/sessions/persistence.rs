@@ -15,7 +15,7 @@ use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::{Storage, StorageWrite};
 use weir_solver::gallery;
 
-use crate::http::subscribers::await_status;
+use crate::http::streams::subscribers::await_status;
 use crate::shared_storage::SharedStorage;
 use crate::support::http::client::{get, post_json, request};
 use crate::support::http::persistence::{

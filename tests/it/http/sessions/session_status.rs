@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::http::drift::overrelaxed;
+use crate::http::solves::drift::overrelaxed;
 use crate::support::http::client::{get, post_json};
 use crate::support::http::owner::is_relayed;
 use crate::support::http::server::TestServer;

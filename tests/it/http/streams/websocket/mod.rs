@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::http::subscribers::await_status;
+use crate::http::streams::subscribers::await_status;
 use crate::support::http::client::{get, post_json, request};
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::{long_running, poisson};

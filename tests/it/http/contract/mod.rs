@@ -1,0 +1,7 @@
+//! Tests that the API, its pages and its documentation agree.
+
+mod browser;
+mod docs;
+mod openapi;
+mod request_errors;
+mod specification;

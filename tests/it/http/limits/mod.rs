@@ -1,0 +1,6 @@
+//! Tests that no client can exhaust the resources of a server.
+
+mod connections;
+mod large_bodies;
+mod request_memory;
+mod stress;

@@ -1,0 +1,5 @@
+//! Tests of what an operator uses: monitoring, recording and graceful shutdown.
+
+pub(super) mod drain;
+mod monitoring;
+mod recording;

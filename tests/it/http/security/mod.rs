@@ -1,0 +1,5 @@
+//! Tests of authentication, TLS and the isolation of tenants.
+
+mod access;
+mod tenants;
+mod tls;

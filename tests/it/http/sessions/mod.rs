@@ -1,0 +1,8 @@
+//! Tests of the names, the status and the persistence of sessions.
+
+mod backup;
+mod names;
+mod persistence;
+mod session_status;
+mod swarm;
+mod upgrades;

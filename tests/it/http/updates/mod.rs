@@ -1,0 +1,10 @@
+//! Tests of updates, of those who send them, and of reads that wait for them.
+
+mod agents;
+mod costs;
+mod feeds;
+mod reads;
+mod replacements;
+mod reports;
+mod unknown_fields;
+mod waits;
