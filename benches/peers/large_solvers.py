@@ -89,7 +89,7 @@ class WeirSplu(Solver):
 
     def operations(self) -> float | None:
         """Inverts the private cost model, since weir reports no count. It is valid only for a multifrontal factor."""
-        outcome, costs = weir._scipy.factorize_within(self.problem.A, max_work=1.0)
+        outcome, costs = weir._factorization.drop_ins.factorize_within(self.problem.A, max_work=1.0)
         if outcome[0] is None:
             return None
 

@@ -42,7 +42,7 @@ def system(request: pytest.FixtureRequest) -> System:
 def factorizations(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """The number of factorizations in each call of the solver since the cache was empty."""
     import weir
-    from weir._batch import Matrices
+    from weir._factorization.batch import Matrices
 
     counts = []
     report = Matrices._report

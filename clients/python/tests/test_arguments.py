@@ -9,7 +9,7 @@ from scipy.sparse.linalg import aslinearoperator
 
 import weir
 from helpers import Backend
-from weir import _live
+from weir._live import system as live_system
 
 A = np.array([[4.0, 1.0, 0.0], [1.0, 3.0, 0.0], [0.0, 1.0, 2.0]])
 b = np.array([1.0, 2.0, 3.0])
@@ -81,14 +81,14 @@ def test_invalid_indices_are_rejected(backend: Backend, dtype: str) -> None:
 
 def test_indices_are_copied_before_they_are_validated(backend: Backend, monkeypatch: pytest.MonkeyPatch) -> None:
     indices = np.array([0, 1])
-    validate = _live.as_indices
+    validate = live_system.as_indices
 
     def validate_and_interfere(*arguments: Any) -> np.ndarray:
         result = validate(*arguments)
         indices[1] = 10**6
         return result
 
-    monkeypatch.setattr(_live, "as_indices", validate_and_interfere)
+    monkeypatch.setattr(live_system, "as_indices", validate_and_interfere)
     with backend.live(A, b) as system:
         np.testing.assert_allclose(system.entries(indices), x[:2], rtol=1e-3)
 

@@ -227,7 +227,7 @@ def test_lost_replacement_is_replayed_before_later_updates(
 def test_loss_beyond_the_log_is_reported_once(
     client: weir.server.Server, crash: Callable[[], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("weir._session.MAX_LOG_BYTES", 0)
+    monkeypatch.setattr("weir._remote.session.MAX_LOG_BYTES", 0)
     with client.live(np.eye(2), [1, 1], name="grid") as system:
         await_durable(system)
         # The first update after a pause can be written at once.

@@ -12,7 +12,7 @@ from numpy.testing import assert_allclose
 
 import weir
 from helpers import Backend
-from weir._npy import NPZ
+from weir._remote.npy import NPZ
 
 
 def test_changed_graph_has_the_potentials_of_its_laplacian(backend: Backend) -> None:

@@ -157,7 +157,7 @@ def test_rejected_update_is_rolled_back(backend: Backend) -> None:
 
 
 def test_oversized_update_is_atomic(backend: Backend, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weir._session.MAX_EDITS", 4)
+    monkeypatch.setattr("weir._remote.session.MAX_EDITS", 4)
     steps = ChangingGrid(seed=4, side=5)
     with backend.live(steps.A, steps.b) as system:
         invalid = np.r_[steps.b[:-1], 1e110]
@@ -228,7 +228,7 @@ def test_entries_include_acknowledged_feed_updates(server: weir.server.Server) -
 def test_entries_use_the_last_solution_if_updates_keep_overtaking_it(
     server: weir.server.Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("weir._remote.RemoteBackend._final_entries", lambda *_: None)
+    monkeypatch.setattr("weir._remote.backend.RemoteBackend._final_entries", lambda *_: None)
     with server.live(A, b) as system:
         found = system.entries([2, 0, 2])
     np.testing.assert_allclose(found, np.linalg.solve(A, b)[[2, 0, 2]])

@@ -106,7 +106,7 @@ weir._patch.direct.NO_MEMORY_LIMIT = 1 << 20
 with weir.patch_scipy() as patch:
     assert (linalg.spsolve(cube, np.ones(16**3)) == expected).all()
     linalg.splu(cube)
-assert [site.reasons for site in patch.sites] == [{weir._reasons.MEMORY: 1}] * 2
+assert [site.reasons for site in patch.sites] == [{weir._factorization.reasons.MEMORY: 1}] * 2
 assert weir.config.cache_info().size == 0
 """
 

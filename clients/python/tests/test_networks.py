@@ -20,8 +20,8 @@ from numpy.testing import assert_allclose
 import weir
 from helpers import Backend, start_server
 from networks import EdgeTable, values
-from weir._http import ConnectionLost
-from weir._remote_network import parse_what_if
+from weir._remote.http import ConnectionLost
+from weir._remote.network import parse_what_if
 
 LABELS = ["slack", "north", "south", "east", "far", "spare"]
 NAMES = ["L1", "L2", "a,b %2C", "L4", "spur", "tail", "idle"]

@@ -19,8 +19,9 @@ from scipy.sparse.linalg import spsolve as alias
 
 import textbook
 import weir
-from weir import _native, _reasons
-from weir._cache import CACHE
+from weir import _native
+from weir._factorization import reasons
+from weir._factorization.cache import CACHE
 
 A, b = sparse.csc_array([[4.0, 1], [2, 3]]), np.array([1.0, 2])
 SINGULAR = sparse.csc_array(np.ones((2, 2)))
@@ -129,7 +130,7 @@ def test_an_exception_from_a_signal_handler_is_not_an_internal_failure(monkeypat
         raise TimeoutError
 
     # The signal arrives during weir's attempt.
-    monkeypatch.setattr("weir._scipy.memory_option", lambda _: signal.raise_signal(signal.SIGUSR1))
+    monkeypatch.setattr("weir._factorization.drop_ins.memory_option", lambda _: signal.raise_signal(signal.SIGUSR1))
     earlier = signal.signal(signal.SIGUSR1, time_out)
     with weir.patch_scipy(), pytest.raises(TimeoutError):
         linalg.spsolve(A, b)
@@ -149,8 +150,8 @@ def test_after_an_internal_failure_scipy_solves_and_the_report_says_so(cache: An
     monkeypatch.setattr(CACHE, "native", cache)
     with weir.patch_scipy(iterative=True) as patch:
         np.testing.assert_array_equal(program(), expected)
-    assert [reason.partition(":")[0] for site in patch.sites for reason in site.reasons] == [_reasons.INTERNAL] * 3
-    assert patch.report().count(_reasons.INTERNAL) == 3
+    assert [reason.partition(":")[0] for site in patch.sites for reason in site.reasons] == [reasons.INTERNAL] * 3
+    assert patch.report().count(reasons.INTERNAL) == 3
     CACHE.accounts.clear()
 
 
@@ -165,7 +166,7 @@ def test_a_site_that_reads_the_factors_gets_scipys_until_it_stops() -> None:
                 np.testing.assert_allclose(np.log(abs(lu.U.diagonal())).sum(), np.linalg.slogdet(matrix.toarray())[1])
     (site,) = (site for site in patch.sites if site.function == "splu")
     # The first is weir's, and so are those after the one that was not read.
-    assert (site.calls, site.reasons) == (7, {_reasons.READS_FACTORS: 4})
+    assert (site.calls, site.reasons) == (7, {reasons.READS_FACTORS: 4})
 
 
 def test_the_report_gives_a_reason_and_a_hint_for_each_call_that_is_left_to_scipy() -> None:
@@ -180,10 +181,10 @@ def test_the_report_gives_a_reason_and_a_hint_for_each_call_that_is_left_to_scip
     assert [row.split()[1] for row in solved.splitlines()[2:]] == ["spsolve"]
     rows = {row.split()[1]: row for row in left.splitlines()[2:]}
     expected = {
-        "spsolve": (_reasons.SINGULAR, "fix one unknown"),
-        "cg": (_reasons.ITERATIVE, "--iterative"),
-        "gmres": (_reasons.OPERATOR, "nothing"),
-        "lsqr": (_reasons.NO_REPLACEMENT, "nothing"),
+        "spsolve": (reasons.SINGULAR, "fix one unknown"),
+        "cg": (reasons.ITERATIVE, "--iterative"),
+        "gmres": (reasons.OPERATOR, "nothing"),
+        "lsqr": (reasons.NO_REPLACEMENT, "nothing"),
     }
     assert rows.keys() == expected.keys()
     for function, (reason, hint) in expected.items():

@@ -103,7 +103,7 @@ def test_nothing_is_imported_before_the_program_imports_scipy(tmp_path: Path) ->
     assert not list(tmp_path.iterdir())
 
 
-@pytest.mark.parametrize("first", ["weir", "weir._scipy", "scipy.sparse.csgraph", "scipy.integrate"])
+@pytest.mark.parametrize("first", ["weir", "weir._factorization.drop_ins", "scipy.sparse.csgraph", "scipy.integrate"])
 def test_any_order_of_imports_is_patched(first: str) -> None:
     result = run("--report", "-c", f"import {first}\n{WORK}\nsolve(1)")
     assert count_calls(result.stderr) == 1

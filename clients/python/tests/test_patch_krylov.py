@@ -11,7 +11,7 @@ from scipy.sparse import linalg
 
 import textbook
 import weir
-from weir import _reasons
+from weir._factorization import reasons
 
 NAMES = "cg", "bicgstab", "gmres", "minres"
 HARD = textbook.laplacian(1, "dirichlet", 2_000)
@@ -55,14 +55,14 @@ def test_a_hard_system_switches_to_a_factor_and_meets_the_tolerance(name: str, d
 
 @pytest.mark.parametrize("name", NAMES)
 def test_an_easy_system_is_never_factorized(name: str) -> None:
-    assert_left_to_scipy(lambda: [getattr(linalg, name)(EASY, rhs(EASY)) for _ in range(200)], _reasons.CHEAPER)
+    assert_left_to_scipy(lambda: [getattr(linalg, name)(EASY, rhs(EASY)) for _ in range(200)], reasons.CHEAPER)
 
 
 def test_the_work_of_calls_adds_up_for_each_matrix() -> None:
     A = textbook.heat_step(2, 10.0, 10_000)
     _, counts = patched(lambda: [linalg.cg(A, rhs(A)) for _ in range(10)])
-    assert counts[_reasons.CHEAPER] > 0 and counts["factorized"] == 1 and counts["reused"] > 0
-    assert_left_to_scipy(lambda: [linalg.cg(k * A, rhs(A)) for k in range(1, 11)], _reasons.CHEAPER)
+    assert counts[reasons.CHEAPER] > 0 and counts["factorized"] == 1 and counts["reused"] > 0
+    assert_left_to_scipy(lambda: [linalg.cg(k * A, rhs(A)) for k in range(1, 11)], reasons.CHEAPER)
 
 
 def test_an_incomplete_factor_counts_as_work_on_its_matrix() -> None:
@@ -93,7 +93,7 @@ def test_a_matrix_that_is_changed_in_place_gets_a_new_factor() -> None:
 def test_a_good_guess_is_returned_although_there_is_a_factor() -> None:
     b = rhs(HARD)
     _, counts = patched(lambda: linalg.cg(HARD, b, linalg.cg(HARD, b)[0]))
-    assert counts == {"factorized": 1, _reasons.CHEAPER: 1}
+    assert counts == {"factorized": 1, reasons.CHEAPER: 1}
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -101,18 +101,18 @@ def test_info_reports_an_iteration_limit_and_an_unattainable_tolerance(name: str
     b = rhs(HARD)
     short = {"maxiter": 1, "restart": 2} if name == "gmres" else {"maxiter": 1}
     assert getattr(linalg, name)(HARD, b, **short)[1] > 0
-    assert_left_to_scipy(lambda: getattr(linalg, name)(HARD, b, **short), _reasons.CHEAPER)
-    assert_left_to_scipy(lambda: getattr(linalg, name)(HARD, b, rtol=1e-17, maxiter=200), _reasons.INACCURATE)
+    assert_left_to_scipy(lambda: getattr(linalg, name)(HARD, b, **short), reasons.CHEAPER)
+    assert_left_to_scipy(lambda: getattr(linalg, name)(HARD, b, rtol=1e-17, maxiter=200), reasons.INACCURATE)
 
 
 def test_scipy_continues_on_a_singular_matrix() -> None:
     A = textbook.laplacian(1, "neumann", 2_000)
-    assert_left_to_scipy(lambda: linalg.cg(A, A @ rhs(A), rtol=1e-10), _reasons.SINGULAR)
+    assert_left_to_scipy(lambda: linalg.cg(A, A @ rhs(A), rtol=1e-10), reasons.SINGULAR)
 
 
 def test_scipy_continues_if_the_factor_is_too_large(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weir._scipy.NO_MEMORY_LIMIT", 1_000)
-    assert_left_to_scipy(lambda: linalg.cg(HARD, rhs(HARD)), _reasons.MEMORY)
+    monkeypatch.setattr("weir._factorization.drop_ins.NO_MEMORY_LIMIT", 1_000)
+    assert_left_to_scipy(lambda: linalg.cg(HARD, rhs(HARD)), reasons.MEMORY)
 
 
 def test_a_switch_never_pays_for_a_second_factor() -> None:
@@ -130,10 +130,10 @@ def test_a_switch_never_pays_for_a_second_factor() -> None:
 
 def test_some_calls_are_only_timed() -> None:
     b = rhs(HARD)
-    assert_left_to_scipy(lambda: linalg.cg(HARD, b), _reasons.ITERATIVE, iterative=False)
-    assert_left_to_scipy(lambda: linalg.cg(HARD, b, callback=len), _reasons.CALLBACK)
-    assert_left_to_scipy(lambda: linalg.cg(linalg.aslinearoperator(HARD), b), _reasons.OPERATOR)
-    assert_left_to_scipy(lambda: linalg.minres(HARD, b, shift=1e-7), _reasons.UNSUPPORTED)
+    assert_left_to_scipy(lambda: linalg.cg(HARD, b), reasons.ITERATIVE, iterative=False)
+    assert_left_to_scipy(lambda: linalg.cg(HARD, b, callback=len), reasons.CALLBACK)
+    assert_left_to_scipy(lambda: linalg.cg(linalg.aslinearoperator(HARD), b), reasons.OPERATOR)
+    assert_left_to_scipy(lambda: linalg.minres(HARD, b, shift=1e-7), reasons.UNSUPPORTED)
 
 
 def test_an_error_of_the_preconditioner_is_raised_once() -> None:

@@ -12,7 +12,7 @@ from scipy import sparse
 from scipy.sparse import linalg
 
 import weir
-from weir._cache import SCIPY
+from weir._factorization.cache import SCIPY
 from weir._patch import direct, wrapper
 from weir._patch.patch import REPLACEMENTS
 
@@ -76,7 +76,7 @@ def test_a_parameter_of_a_later_scipy_is_left_to_it_only_if_it_is_used(monkeypat
 )
 def test_the_command_wraps_only_what_it_replaces_or_reports_on(options: list[str], expected: set[str]) -> None:
     program = (
-        "from scipy.sparse import linalg; import weir; from weir._cache import SCIPY\n"
+        "from scipy.sparse import linalg; import weir; from weir._factorization.cache import SCIPY\n"
         "def show(): print(*(name for name in SCIPY if getattr(linalg, name) is not SCIPY[name]))\n"
         "show(); weir.patch_scipy(iterative=True).undo(); show()"
     )

@@ -20,7 +20,8 @@ from scipy.sparse.linalg import spsolve
 import weir
 from helpers import ChangingGrid, assert_states_reach, get_json, only_session, wait_until
 from test_restarts import SharedServer, shared_server  # noqa: F401
-from weir import _http, aio
+from weir import aio
+from weir._remote import http as remote_http
 
 pytestmark = pytest.mark.server
 
@@ -178,15 +179,15 @@ def test_replacement_is_applied_once_if_its_acknowledgement_is_lost(
 ) -> None:
     system = remote.live(np.eye(2), [1, 1], name="grid")
     other = weir.server.Server(remote.url).open("grid")
-    request = _http.Connection.request
+    request = remote_http.Connection.request
 
     def lose_acknowledgement(*args: Any) -> None:
         monkeypatch.undo()
         request(*args).read()
         other.add(2, 1)
-        raise _http.ConnectionLost("the acknowledgement was lost")
+        raise remote_http.ConnectionLost("the acknowledgement was lost")
 
-    monkeypatch.setattr(_http.Connection, "request", lose_acknowledgement)
+    monkeypatch.setattr(remote_http.Connection, "request", lose_acknowledgement)
     system.replace(A, b)
     assert_holds(system, A, b + [0, 0, 1])
 
@@ -255,7 +256,7 @@ def test_any_end_reason_hides_the_last_solution(remote: weir.server.Server, monk
     request = remote.request
     request_json = remote.request_json
 
-    def with_end_reason(*args: Any, **kwargs: Any) -> _http.Response:
+    def with_end_reason(*args: Any, **kwargs: Any) -> remote_http.Response:
         response = request(*args, **kwargs)
         response.headers["weir-end-reason"] = "corrupted"
         return response
@@ -279,7 +280,7 @@ def test_evicted_system_is_restored_by_every_operation(tmp_path: Path) -> None:
 
 
 def test_sessions_are_listed_across_pages(remote: weir.server.Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weir._directory.PAGE_SIZE", 2)
+    monkeypatch.setattr("weir._remote.directory.PAGE_SIZE", 2)
     names = [f"grid-{number}" for number in range(5)]
     assert all(len(remote.live(A, b, name=name).x) == 3 for name in reversed(names))
     before = datetime.now(timezone.utc)

@@ -44,21 +44,21 @@ if not _IS_COMMAND:
     from weir import types as types
     from weir._adapters import from_networkx
     from weir._api import live, network, solve
-    from weir._batch import solve_batch
-    from weir._cholesky import Cholesky, cholesky
     from weir._errors import SingularMatrix, WeirError, WeirWarning
+    from weir._factorization.batch import solve_batch
+    from weir._factorization.cholesky import Cholesky, cholesky
+    from weir._factorization.drop_ins import Factorization, factorized, slogdet, splu, spsolve
     from weir._grid.grid import from_pandapower
-    from weir._live import Live
+    from weir._live.outputs import Edge, Output, Watch
+    from weir._live.system import Live
+    from weir._live.what_if import Case
     from weir._native import __version__ as __version__
-    from weir._outputs import Edge, Output, Watch
     from weir._pagerank import pagerank
     from weir._patch.magics import load_ipython_extension as load_ipython_extension
     from weir._patch.magics import unload_ipython_extension as unload_ipython_extension
     from weir._patch.patch import patch_scipy
-    from weir._scipy import Factorization, factorized, slogdet, splu, spsolve
-    from weir._server import connect
+    from weir._remote.server import connect
     from weir._solve import Solution
-    from weir._what_if import Case
 
 __all__ = [
     "patch_scipy",

@@ -9,10 +9,10 @@ import numpy as np
 
 from weir._api import network
 from weir._errors import warn
-from weir._live import Live
-from weir._names import edge_name as name_by_ends
-from weir._names import unknown_name
-from weir._server import Server
+from weir._live.names import edge_name as name_by_ends
+from weir._live.names import unknown_name
+from weir._live.system import Live
+from weir._remote.server import Server
 
 
 def from_networkx(

@@ -6,11 +6,11 @@ from collections.abc import Iterable
 from typing import Any, NoReturn
 
 from weir._arrays import DenseLike, MatrixLike, VectorLike
-from weir._complex import open_system, solve_system
-from weir._definition import edge_definition, matrix_definition
-from weir._in_process import InProcessBackend, solve_in_process
-from weir._live import Live
-from weir._outputs import Output
+from weir._live.complex import open_system, solve_system
+from weir._live.definition import edge_definition, matrix_definition
+from weir._live.in_process import InProcessBackend, solve_in_process
+from weir._live.outputs import Output
+from weir._live.system import Live
 from weir._solve import (
     Method,
     Preconditioner,

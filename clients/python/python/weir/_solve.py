@@ -16,10 +16,10 @@ from typing import Any, Literal, get_args
 import numpy as np
 
 from weir._arrays import Array, Vector, as_floats
-from weir._client import Client
 from weir._errors import InvalidOption, InvalidSystem, SessionGone, SolveError, error_from_problem, warn
-from weir._http import Buffer, ConnectionLost, Response
-from weir._npy import npy, npz, sparse_arrays
+from weir._remote.client import Client
+from weir._remote.http import Buffer, ConnectionLost, Response
+from weir._remote.npy import npy, npz, sparse_arrays
 
 Method = Literal["hybrid", "direct", "cg", "bicgstab", "gmres", "jacobi", "gauss_seidel"]
 Preconditioner = Literal["none", "jacobi", "ssor", "ilu", "amg"]

@@ -28,10 +28,10 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 import weir
 from weir import _native
 from weir._arrays import Array, DenseLike
-from weir._client import Client, reset_after_fork
-from weir._names import as_edge_ids
-from weir._reports import Signer
-from weir._states import State
+from weir._live.names import as_edge_ids
+from weir._live.states import State
+from weir._remote.client import Client, reset_after_fork
+from weir._remote.reports import Signer
 
 __all__ = ["Feed", "Live", "RemoteLive", "Server", "connect", "live", "network", "solve"]
 

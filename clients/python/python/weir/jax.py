@@ -19,8 +19,8 @@ import numpy as np
 from jax.custom_batching import custom_vmap
 
 from weir import _native
-from weir._batch import check_pattern, check_shapes, singular_error
 from weir._errors import InvalidSystem
+from weir._factorization.batch import check_pattern, check_shapes, singular_error
 
 __all__ = ["logdet", "spsolve"]
 

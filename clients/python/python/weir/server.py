@@ -1,11 +1,11 @@
 """The client of a shared server, which :func:`weir.connect` returns."""
 
-from weir._certificates import Certificate
-from weir._directory import SessionInfo
-from weir._feeds import Feed, FeedCursor, FeedInfo
-from weir._remote import RemoteLive
-from weir._reports import Agent, Aggregation
-from weir._server import Server
+from weir._remote.backend import RemoteLive
+from weir._remote.certificates import Certificate
+from weir._remote.directory import SessionInfo
+from weir._remote.feeds import Feed, FeedCursor, FeedInfo
+from weir._remote.reports import Agent, Aggregation
+from weir._remote.server import Server
 
 __all__ = [
     "Server",

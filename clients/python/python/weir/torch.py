@@ -15,8 +15,8 @@ import numpy as np
 import torch
 
 from weir._arrays import Array
-from weir._batch import Matrices, check_pattern, check_shapes
 from weir._errors import InvalidSystem, warn
+from weir._factorization.batch import Matrices, check_pattern, check_shapes
 
 __all__ = ["logdet", "spsolve"]
 

@@ -1,15 +1,15 @@
 """The types of results and options."""
 
-from weir._live import Entries, Verification
-from weir._network import Outputs
-from weir._outputs import OutputValue, OutputValues, Sensitivities
+from weir._factorization.drop_ins import Inertia
+from weir._live.network import Outputs
+from weir._live.outputs import OutputValue, OutputValues, Sensitivities
+from weir._live.states import State
+from weir._live.system import Entries, Verification
+from weir._live.what_if import CaseResult, Island, ViolationCounts, WhatIfResults
 from weir._pagerank import PageRank, TopRanks
 from weir._patch.patch import Patch
 from weir._patch.report import CallSite
-from weir._scipy import Inertia
 from weir._solve import Method, Preconditioner, Undetermined
-from weir._states import State
-from weir._what_if import CaseResult, Island, ViolationCounts, WhatIfResults
 
 __all__ = [
     "CallSite",

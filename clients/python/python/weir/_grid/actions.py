@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, TypeVar
 from weir._errors import InvalidOption
 from weir._grid.devices import is_device_pair
 from weir._grid.state import State
-from weir._names import aligned, as_list, per_item, reject_mapping
+from weir._live.names import aligned, as_list, per_item, reject_mapping
 
 Self = TypeVar("Self", bound="DeviceMethods")
 

@@ -13,7 +13,7 @@ from weir._arrays import Array, Vector
 from weir._grid.devices import BRANCHES, INJECTIONS, POWER_SIGNS, Devices
 from weir._grid.supply import first_connected
 from weir._grid.topology import Topology
-from weir._outputs import Document
+from weir._live.outputs import Document
 
 PRODUCERS = ("ext_grid", *(table for table, sign in POWER_SIGNS.items() if sign > 0))
 """In pandapower's results, the power of all other injections is positive if they consume."""

@@ -17,7 +17,7 @@ from weir._arrays import Array, Vector
 from weir._errors import InvalidOption, InvalidSystem, UnknownName, warn
 from weir._grid.parameters import IGNORED, UNSUPPORTED, branch_parameters, impedance_couplers
 from weir._grid.validation import numbers, reject, validate
-from weir._names import Converted, unknown_name
+from weir._live.names import Converted, unknown_name
 
 TRANSFORMERS = ("trafo", "trafo3w")
 BRANCHES = ("line", *TRANSFORMERS, "impedance")

@@ -15,7 +15,7 @@ from weir._arrays import Array, Vector
 from weir._grid.plans import Plan, Planner
 from weir._grid.table import Flows, addition, step_flows
 from weir._grid.topology import Losses, Topology
-from weir._outputs import Document
+from weir._live.outputs import Document
 
 RESOLUTION = 1e-9
 """A loading must exceed the maximum by this fraction of the rating. Otherwise rounding errors would set records."""

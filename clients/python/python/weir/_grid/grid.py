@@ -22,14 +22,14 @@ from weir._grid.screening import Screening
 from weir._grid.state import State
 from weir._grid.table import Flows, Table, difference
 from weir._grid.topology import Topology
-from weir._in_process import InProcessBackend
-from weir._live import Live
-from weir._names import EdgeId, aligned, as_list, has_index, has_labels, per_item, unknown_name
-from weir._network import NetworkBackend
-from weir._outputs import Document, OutputValues, title
-from weir._remote import RemoteLive
-from weir._server import Server
-from weir._what_if import Case, Report, WhatIfResults, as_count, report_document, worst_of_both
+from weir._live.in_process import InProcessBackend
+from weir._live.names import EdgeId, aligned, as_list, has_index, has_labels, per_item, unknown_name
+from weir._live.network import NetworkBackend
+from weir._live.outputs import Document, OutputValues, title
+from weir._live.system import Live
+from weir._live.what_if import Case, Report, WhatIfResults, as_count, report_document, worst_of_both
+from weir._remote.backend import RemoteLive
+from weir._remote.server import Server
 
 VALUES_PER_CHUNK = 1 << 21
 """Limits the number of steps times branches that are screened together."""

@@ -12,9 +12,9 @@ from weir._arrays import Array
 from weir._errors import InvalidOption, InvalidSystem
 from weir._grid.devices import BRANCHES, Devices
 from weir._grid.topology import Topology
-from weir._names import unknown_name
-from weir._network import NetworkBackend
-from weir._outputs import Document, OutputValues, WatchSource
+from weir._live.names import unknown_name
+from weir._live.network import NetworkBackend
+from weir._live.outputs import Document, OutputValues, WatchSource
 
 
 def supplied_bus(topology: Topology, bus: str) -> int:

@@ -16,8 +16,8 @@ from weir._grid.state import State
 from weir._grid.supply import Redispatch, Supply
 from weir._grid.table import difference
 from weir._grid.topology import Topology
-from weir._outputs import Document
-from weir._what_if import Case
+from weir._live.outputs import Document
+from weir._live.what_if import Case
 
 
 class Plan(NamedTuple):

@@ -19,8 +19,8 @@ from weir._grid.plans import as_case
 from weir._grid.table import find
 from weir._grid.topology import Topology, shares
 from weir._grid.validation import numbers
-from weir._outputs import MAX_REPR_LINES
-from weir._what_if import LOSS_RESOLUTION, case_device_name
+from weir._live.outputs import MAX_REPR_LINES
+from weir._live.what_if import LOSS_RESOLUTION, case_device_name
 
 NAMED_LOSSES = 3
 """The number of cases with lost load that a summary of loadings names."""

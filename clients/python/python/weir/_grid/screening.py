@@ -14,9 +14,9 @@ from weir._grid.plans import Planner, after, as_case, as_cases, translated, with
 from weir._grid.supply import Supply
 from weir._grid.table import Flows
 from weir._grid.topology import Losses, Topology
-from weir._network import NetworkBackend
-from weir._outputs import Document
-from weir._what_if import Case, CaseEffects, RawResults
+from weir._live.network import NetworkBackend
+from weir._live.outputs import Document
+from weir._live.what_if import Case, CaseEffects, RawResults
 
 BLOCK_CASES = 64
 """The number of neighboring cases whose effects are computed together."""

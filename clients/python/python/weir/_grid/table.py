@@ -10,9 +10,9 @@ import numpy as np
 from weir import _native
 from weir._api import network
 from weir._arrays import Array, Vector
-from weir._definition import edge_columns, limit_documents
-from weir._in_process import InProcessBackend
-from weir._outputs import Document
+from weir._live.definition import edge_columns, limit_documents
+from weir._live.in_process import InProcessBackend
+from weir._live.outputs import Document
 
 T = TypeVar("T")
 

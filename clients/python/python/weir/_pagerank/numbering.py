@@ -12,7 +12,7 @@ import numpy as np
 
 from weir._arrays import Array
 from weir._errors import InvalidSystem
-from weir._names import as_list, has_index
+from weir._live.names import as_list, has_index
 from weir._pagerank.edges import POSITION
 
 MAX_TABLE_ENTRIES_PER_EDGE = 4

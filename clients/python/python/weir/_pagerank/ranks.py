@@ -14,13 +14,13 @@ import numpy as np
 
 from weir._arrays import Vector
 from weir._errors import InvalidOption
-from weir._names import as_list
+from weir._live.names import as_list
+from weir._live.what_if import as_count
 from weir._pagerank.change import Change
 from weir._pagerank.rows import Row, check_row, read_multigraph_row, read_row, read_weight
 from weir._pagerank.system import RankSystem
 from weir._pagerank.tables import Schema, read_table, rows_to_remove
 from weir._pagerank.weights import as_distribution, as_weight
-from weir._what_if import as_count
 
 
 @dataclass(frozen=True)

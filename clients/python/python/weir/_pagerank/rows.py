@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from weir._errors import InvalidSystem
-from weir._names import as_list
+from weir._live.names import as_list
 from weir._pagerank.edges import POSITION, Edges
 from weir._pagerank.links import Keys, are_default_keys
 from weir._pagerank.tables import EdgeTable, Schema

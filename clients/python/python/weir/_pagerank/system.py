@@ -15,7 +15,7 @@ import numpy as np
 
 from weir._arrays import Vector
 from weir._errors import InvalidSystem
-from weir._in_process import InProcessBackend
+from weir._live.in_process import InProcessBackend
 from weir._pagerank.adjacency import Adjacency
 from weir._pagerank.change import Change, GraphKind
 from weir._pagerank.edges import Edges

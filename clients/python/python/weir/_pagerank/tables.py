@@ -12,7 +12,7 @@ from scipy import sparse
 
 from weir._arrays import Vector, check_structure
 from weir._errors import InvalidOption, InvalidSystem, warn
-from weir._names import as_list, has_index
+from weir._live.names import as_list, has_index
 from weir._pagerank.edges import POSITION, Edges
 from weir._pagerank.links import Keys
 from weir._pagerank.numbering import Numbering, number_nodes

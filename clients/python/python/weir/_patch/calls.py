@@ -13,11 +13,11 @@ from typing import Any
 import numpy as np
 from scipy import sparse
 
-from weir import _reasons
-from weir._cache import CACHE
 from weir._errors import SingularMatrix, WeirError
+from weir._factorization import reasons
+from weir._factorization.cache import CACHE
+from weir._factorization.drop_ins import Outcome, reason_for
 from weir._patch.report import METHODS, CallSite, Key
-from weir._scipy import Outcome, reason_for
 
 MAX_SITES = 1_000
 SUPPORTED_TYPES = "bBhHiIlLqQfdFD"
@@ -94,16 +94,16 @@ def attempt(own: Callable[[], Outcome]) -> Outcome:
         return own()
     except (SingularMatrix, Warning):  # These are SciPy's. A filter can turn a warning into an exception.
         raise
-    except _reasons.Declined as declined:
+    except reasons.Declined as declined:
         return None, declined.args[0], False
     except MemoryError:
-        return None, _reasons.MEMORY, False
+        return None, reasons.MEMORY, False
     except WeirError as error:
         return None, reason_for(error), False
     except Exception as error:
         if _is_from_program(error):
             raise
-        return None, f"{_reasons.INTERNAL}: {type(error).__name__}", False
+        return None, f"{reasons.INTERNAL}: {type(error).__name__}", False
 
 
 def _is_from_program(error: Exception) -> bool:
@@ -117,13 +117,13 @@ def replace(key: Key, own: Callable[[], Outcome], theirs: Callable[[], Any]) -> 
 
     def call() -> Outcome:
         outcome = attempt(own)
-        if outcome[1] == _reasons.MEMORY:
+        if outcome[1] == reasons.MEMORY:
             CACHE.reset()  # The factor may fit without the cached ones, and SuperLU's is larger.
             outcome = attempt(own)
         if outcome[0] is not None:
             return outcome
 
-        if outcome[1] == _reasons.MEMORY:
+        if outcome[1] == reasons.MEMORY:
             CACHE.reset()  # SciPy needs the memory.
         return in_scipy(theirs), outcome[1], False
 
@@ -138,7 +138,7 @@ def observe(key: Key, theirs: Callable[[], Any], reason: str) -> Any:
 def run(key: Key, call: Callable[[], Outcome], reference: Callable[[], Any] | None) -> Any:
     """Return the result of `call`, and record it. If a patch checks, compare it with that of `reference`."""
     recorders = ACTIVE.copy()
-    outcome: Outcome = None, _reasons.INVALID, False
+    outcome: Outcome = None, reasons.INVALID, False
     earlier_seconds = _thread.solver_seconds
     start = perf_counter()
 
@@ -146,7 +146,7 @@ def run(key: Key, call: Callable[[], Outcome], reference: Callable[[], Any] | No
         outcome = call()
         return outcome[0]
     except SingularMatrix as error:
-        outcome = None, _reasons.SINGULAR, True
+        outcome = None, reasons.SINGULAR, True
         raise RuntimeError(error.args[0]) from None
     finally:
         seconds = perf_counter() - start - (_thread.solver_seconds - earlier_seconds)
@@ -197,7 +197,7 @@ def _difference(found: Any, expected: Any) -> float:
 def supported(values: Any) -> Any:
     """Return a sparse or dense array, or decline the call if it is of a foreign type."""
     if not (type(values) is np.ndarray or sparse.issparse(values)) or values.dtype.char not in SUPPORTED_TYPES:
-        raise _reasons.Declined(_reasons.UNSUPPORTED)
+        raise reasons.Declined(reasons.UNSUPPORTED)
     return values
 
 

@@ -11,14 +11,14 @@ import numpy as np
 from scipy import sparse
 from scipy.sparse.linalg import SuperLU
 
-from weir import _reasons
-from weir._cache import SCIPY
 from weir._errors import warn
+from weir._factorization import reasons
+from weir._factorization.cache import SCIPY
+from weir._factorization.drop_ins import NO_MEMORY_LIMIT, Factorization, Outcome, Refine, solve_once, solve_triangular
 from weir._patch import calls
 from weir._patch.calls import MAX_SITES, supported
 from weir._patch.report import Key
 from weir._patch.wrapper import wrap
-from weir._scipy import NO_MEMORY_LIMIT, Factorization, Outcome, Refine, solve_once, solve_triangular
 
 FACTOR_ATTRIBUTES = "L", "U", "perm_r", "perm_c", "nnz"
 
@@ -52,7 +52,7 @@ def _spsolve_triangular(
 ) -> Outcome:
     b = supported(calls.as_array(b))
     if sparse.issparse(b):
-        raise _reasons.Declined(_reasons.UNSUPPORTED)
+        raise reasons.Declined(reasons.UNSUPPORTED)
     x = solve_triangular(supported(A), b, lower=bool(lower), unit_diagonal=bool(unit_diagonal))
     _warn_about_format(A, ("csc", "csr"), "CSC or CSR matrix format is required. Converting to CSC matrix.")
     return x, "substituted", False
@@ -70,11 +70,11 @@ def _splu(
     arguments = permc_spec, diag_pivot_thresh, relax, panel_size, options
     if key in _reading_sites:
         _reading_sites.discard(key)
-        return _WatchedSuperLU(SCIPY["splu"](A, *arguments), key), _reasons.READS_FACTORS, False
+        return _WatchedSuperLU(SCIPY["splu"](A, *arguments), key), reasons.READS_FACTORS, False
     _warn_about_format(supported(A), ("csc",), "splu converted its input to CSC format")
     lu = _PatchedFactorization(A, arguments, NO_MEMORY_LIMIT)
     if lu._method == "iterated":
-        raise _reasons.Declined(_reasons.MEMORY)
+        raise reasons.Declined(reasons.MEMORY)
     lu._site = key
     lu._solve_site = "solve", key[1], key[2]
     return lu, lu._method, lu._is_nearly_singular
@@ -110,7 +110,7 @@ class _PatchedFactorization(Factorization):
         def own() -> Outcome:
             b = np.asarray(rhs)
             if b.dtype != self._dtype and not np.can_cast(b.dtype, self._dtype):
-                raise _reasons.Declined(_reasons.UNSUPPORTED)
+                raise reasons.Declined(reasons.UNSUPPORTED)
             x, method, _ = self._solve(b, trans, refine)
             return x if b is rhs or not isinstance(rhs, np.ndarray) else x.view(type(rhs)), method, False
 
@@ -142,11 +142,11 @@ class _WatchedSuperLU:
 
     def solve(self, rhs: Any, trans: str = "N") -> Any:
         key = "solve", self._site[1], self._site[2]
-        return calls.observe(key, lambda: self._lu.solve(rhs, trans), _reasons.READS_FACTORS)
+        return calls.observe(key, lambda: self._lu.solve(rhs, trans), reasons.READS_FACTORS)
 
 
 def _decline() -> Outcome:
-    raise _reasons.Declined(_reasons.UNSUPPORTED)
+    raise reasons.Declined(reasons.UNSUPPORTED)
 
 
 def _replacement(name: str, own: Callable[..., Outcome]) -> Callable[..., Any]:

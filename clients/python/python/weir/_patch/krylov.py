@@ -19,12 +19,13 @@ from typing import Any, NamedTuple
 import numpy as np
 from scipy import sparse
 
-from weir import _native, _reasons
-from weir._cache import CACHE
+from weir import _native
+from weir._factorization import reasons
+from weir._factorization.cache import CACHE
+from weir._factorization.drop_ins import Outcome, factorize_within
 from weir._patch import calls
 from weir._patch.report import Key
 from weir._patch.wrapper import wrap
-from weir._scipy import Outcome, factorize_within
 
 SHARE = 0.6
 """A program that ends just after the switch takes ``1 + 1 / SHARE`` times as long as with SciPy alone. A share of 1
@@ -82,7 +83,7 @@ class Account:
     """The work of the earlier calls that an existing factor would have shortened."""
     operator_work: float = 0.0
     """The work of a preconditioner without entries. It is known only after ``spilu``, and otherwise not counted."""
-    reason: str = _reasons.CHEAPER
+    reason: str = reasons.CHEAPER
     """Why SciPy finishes the calls."""
 
 
@@ -135,9 +136,9 @@ class _Race:
         x, method, _ = calls.attempt(self._solve_with_factor)
         if x is not None:
             raise _Solved(((x, 0), method, False))
-        if method == _reasons.INACCURATE:  # Another call may have a wider tolerance.
+        if method == reasons.INACCURATE:  # Another call may have a wider tolerance.
             self._reason = method
-        elif method != _reasons.CHEAPER:
+        elif method != reasons.CHEAPER:
             self._account.price = math.inf
             self._account.reason = method
 
@@ -152,7 +153,7 @@ class _Race:
         account.credit = 0.0
         # A factor that has failed is tried again once the iterations have cost as much as the attempt.
         account.price = (1 + MAX_REFINEMENTS) * self._solve_work() if x is None else 0.0
-        return x, _reasons.INACCURATE if x is None else method, False
+        return x, reasons.INACCURATE if x is None else method, False
 
     def _refine(self, solve: Callable[[Any], Any]) -> Any:
         """Return a solution that meets the caller's tolerance, or None."""
@@ -193,15 +194,15 @@ def _reason_to_observe(arguments: dict[str, Any]) -> str | None:
     A: Any = arguments.get("A")
     b = calls.as_array(arguments.get("b"))
     if not sparse.issparse(A):
-        return _reasons.OPERATOR
+        return reasons.OPERATOR
     if arguments.get("callback") is not None:
-        return _reasons.CALLBACK
+        return reasons.CALLBACK
     # The others are `callback_type`, `shift`, `show` and `check`, whose defaults have no effect.
     others = (value for name, value in arguments.items() if name not in KEYWORDS and value is not None)
     has_others = any(not np.isscalar(value) or value for value in others)
     if has_others or not isinstance(b, np.ndarray) or not {A.dtype.char, b.dtype.char} <= set(calls.SUPPORTED_TYPES):
-        return _reasons.UNSUPPORTED
-    return None if _is_enabled() else _reasons.ITERATIVE
+        return reasons.UNSUPPORTED
+    return None if _is_enabled() else reasons.ITERATIVE
 
 
 def _is_enabled() -> bool:
@@ -214,7 +215,7 @@ def _replacement(name: str) -> Callable[..., Any]:
 
     def replacement(key: Key, theirs: functools.partial[Any]) -> Any:
         arguments = dict(zip(("A", "b", "x0"), theirs.args)) | theirs.keywords
-        if reason := _reasons.UNSUPPORTED if len(theirs.args) > 3 else _reason_to_observe(arguments):
+        if reason := reasons.UNSUPPORTED if len(theirs.args) > 3 else _reason_to_observe(arguments):
             return calls.observe(key, theirs, reason)
 
         def start() -> Outcome:
@@ -231,7 +232,7 @@ def _replacement(name: str) -> Callable[..., Any]:
 
 def _spilu(key: Key, theirs: functools.partial[Any]) -> Any:
     """Run SciPy's function. An incomplete factor is part of the work of iterating on `A`."""
-    factor = calls.observe(key, theirs, _reasons.NO_REPLACEMENT)
+    factor = calls.observe(key, theirs, reasons.NO_REPLACEMENT)
     A = theirs.args[0] if theirs.args else theirs.keywords["A"]
     if _is_enabled() and sparse.issparse(A):
         account = _find_account(A)

@@ -10,20 +10,20 @@ from time import perf_counter
 from types import ModuleType
 from typing import Any
 
-from weir import _reasons
-from weir._cache import SCIPY
-from weir._client import reset_after_fork
+from weir._factorization import reasons
+from weir._factorization.cache import SCIPY
+from weir._factorization.drop_ins import Outcome
 from weir._patch import calls, direct, krylov
 from weir._patch.journal import Directory, Journal
 from weir._patch.report import CallSite, Key, render
 from weir._patch.standard_error import print_to_stderr
 from weir._patch.wrapper import wrap
-from weir._scipy import Outcome
+from weir._remote.client import reset_after_fork
 
 OBSERVED = {
-    **dict.fromkeys(("bicg", "cgs", "gcrotmk", "lgmres", "qmr", "tfqmr"), _reasons.OTHER_ITERATIVE),
-    **dict.fromkeys(("expm_multiply", "lsmr", "lsqr"), _reasons.NO_REPLACEMENT),
-    **dict.fromkeys(("eigs", "eigsh", "lobpcg", "svds"), _reasons.NO_REPLACEMENT),
+    **dict.fromkeys(("bicg", "cgs", "gcrotmk", "lgmres", "qmr", "tfqmr"), reasons.OTHER_ITERATIVE),
+    **dict.fromkeys(("expm_multiply", "lsmr", "lsqr"), reasons.NO_REPLACEMENT),
+    **dict.fromkeys(("eigs", "eigsh", "lobpcg", "svds"), reasons.NO_REPLACEMENT),
 }
 """The solvers that are only timed."""
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from html import escape
 
-from weir._reasons import hint_for
+from weir._factorization.reasons import hint_for
 
 METHODS = ("reused", "updated", "refactorized", "factorized", "iterated", "substituted")
 """The ways in which weir solves a call. Any other description of a call is a reason to leave it to SciPy."""

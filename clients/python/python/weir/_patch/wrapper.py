@@ -12,7 +12,7 @@ from collections.abc import Callable
 from types import CellType, CodeType, FunctionType
 from typing import Any
 
-from weir._cache import SCIPY
+from weir._factorization.cache import SCIPY
 from weir._patch import calls
 from weir._patch.report import Key
 

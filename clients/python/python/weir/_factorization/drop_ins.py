@@ -18,12 +18,13 @@ import scipy
 from scipy import sparse
 from scipy.sparse.linalg import MatrixRankWarning
 
-from weir import _native, _reasons
+from weir import _native
 from weir._arrays import Array, MatrixLike, as_compressed, check_structure, is_complex
-from weir._cache import CACHE, EXACTLY_SINGULAR, SCIPY
 from weir._errors import InvalidOption, InvalidSystem, SingularMatrix, SolveError, WeirError, warn
-from weir._inversion import Invertible
-from weir._operands import (
+from weir._factorization import reasons
+from weir._factorization.cache import CACHE, EXACTLY_SINGULAR, SCIPY
+from weir._factorization.inversion import Invertible
+from weir._factorization.operands import (
     NEARLY_SINGULAR,
     NO_FACTOR,
     as_columns,
@@ -128,7 +129,7 @@ def solve_once(
     try:
         solved = CACHE.native.solve(matrix, as_columns(rhs, matrix.dtype), refine, options, needs_room)
         if solved is None:
-            raise _reasons.Declined(_reasons.MEMORY)
+            raise reasons.Declined(reasons.MEMORY)
         solution, method, is_nearly_singular = solved
         x: Any = shaped_like(rhs, solution)
     except (InvalidSystem, SolveError) as error:
@@ -157,7 +158,7 @@ def solve_once(
 
 def _solve_for_sparse(lu: Factorization, A: Any, b: Any, needs_room: bool) -> Outcome:
     if needs_room and lu._method == "iterated":
-        raise _reasons.Declined(_reasons.MEMORY)
+        raise reasons.Declined(reasons.MEMORY)
 
     columns = sparse.csc_array(check_structure(b, "b"))
     blocks = []
@@ -201,10 +202,10 @@ def factorize_within(A: Any, max_work: float) -> tuple[Outcome, tuple[float, flo
     matrix, matrix_type = as_matrix(A.astype(float) if A.dtype.kind in "iu" else A)
     found, cost = CACHE.native.factorize_within(matrix, max_work, memory_option(NO_MEMORY_LIMIT))
     if found is None:
-        return (None, _reasons.MEMORY if cost[0] == np.inf else _reasons.CHEAPER, False), cost
+        return (None, reasons.MEMORY if cost[0] == np.inf else reasons.CHEAPER, False), cost
     factor, method, is_nearly_singular = found
     if is_nearly_singular:
-        return (None, _reasons.SINGULAR, True), cost
+        return (None, reasons.SINGULAR, True), cost
 
     def solve(b: Array) -> Array:
         rhs, dtype = as_rhs(b.astype(float) if b.dtype.kind in "iu" else b, matrix.shape[0], matrix_type)
@@ -225,10 +226,10 @@ def solve_triangular(A: Any, b: Array, *, lower: bool, unit_diagonal: bool) -> A
 def reason_for(error: WeirError) -> str:
     """Return the reason to leave a call to SciPy after this `error`."""
     if isinstance(error, InvalidSystem | InvalidOption):
-        return _reasons.INVALID
+        return reasons.INVALID
     if isinstance(error, SolveError):
-        return {"singular": _reasons.SINGULAR, "memory_budget": _reasons.MEMORY}.get(error.reason, _reasons.INACCURATE)
-    return f"{_reasons.INTERNAL}: the solver panicked"
+        return {"singular": reasons.SINGULAR, "memory_budget": reasons.MEMORY}.get(error.reason, reasons.INACCURATE)
+    return f"{reasons.INTERNAL}: the solver panicked"
 
 
 def splu(
@@ -543,7 +544,7 @@ class Factorization(Invertible):
             except (InvalidSystem, SolveError) as error:  # `b` or `x` is not finite, or `x` is not backward stable.
                 if self._method == "iterated" or error.reason == "memory_budget":
                     raise
-                reason = _reasons.INVALID if isinstance(error, InvalidSystem) else _reasons.INACCURATE
+                reason = reasons.INVALID if isinstance(error, InvalidSystem) else reasons.INACCURATE
             else:
                 return rounded(shaped_like(b, x.conj() if is_conjugated else x), dtype), "reused", False
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import numpy as np
 
-from weir._http import Buffer
+from weir._remote.http import Buffer
 
 NPZ = "application/x-npz"
 

@@ -11,10 +11,10 @@ from scipy import sparse
 
 from weir import _native
 from weir._arrays import Array, DenseLike, MatrixLike, as_compressed
-from weir._cache import CACHE
 from weir._errors import InvalidOption, InvalidSystem, warn
-from weir._inversion import Invertible
-from weir._operands import (
+from weir._factorization.cache import CACHE
+from weir._factorization.inversion import Invertible
+from weir._factorization.operands import (
     NEARLY_SINGULAR,
     as_columns,
     as_matrix,

@@ -12,8 +12,8 @@ import numpy as np
 from scipy.sparse import csr_array, linalg
 
 from weir import _native
-from weir._client import reset_after_fork
 from weir._errors import InvalidOption
+from weir._remote.client import reset_after_fork
 
 SCIPY = {name: getattr(linalg, name) for name in linalg.__all__}
 """SciPy's own functions, where :func:`patch_scipy` does not replace them."""

@@ -11,21 +11,21 @@ from typing import Any, Protocol, cast
 
 import numpy as np
 
-from weir import _notebook
 from weir._arrays import Array, DenseLike, Vector, is_explicit
-from weir._certificates import Certificate, request_certificate
 from weir._errors import InvalidSystem, SolveError, error_from_problem, warn
-from weir._feeds import FeedCursor, warn_about_missed_updates
-from weir._live import INACCURATE, Entries, Live, Snapshot, Verification, warn_about_block
-from weir._names import name_list
-from weir._npy import NPZ, npz
-from weir._remote_network import RemoteNetwork
-from weir._reports import Agent, Signer, join_session, list_agents, remove_agent, send_report
-from weir._session import WAIT_MS, Session, raise_if_ended
+from weir._live import notebook
+from weir._live.names import name_list
+from weir._live.states import MAX_INDEX_LIST_LENGTH, Subscription
+from weir._live.system import INACCURATE, Entries, Live, Snapshot, Verification, warn_about_block
+from weir._live.updates import Coords, last_per_group, merge_duplicates, sum_per_group
+from weir._live.what_if import Case
+from weir._remote.certificates import Certificate, request_certificate
+from weir._remote.feeds import FeedCursor, warn_about_missed_updates
+from weir._remote.network import RemoteNetwork
+from weir._remote.npy import NPZ, npz
+from weir._remote.reports import Agent, Signer, join_session, list_agents, remove_agent, send_report
+from weir._remote.session import WAIT_MS, Session, raise_if_ended
 from weir._solve import Undetermined, as_finite_float, parse_undetermined, solution_warnings
-from weir._states import MAX_INDEX_LIST_LENGTH, Subscription
-from weir._updates import Coords, last_per_group, merge_duplicates, sum_per_group
-from weir._what_if import Case
 
 MAX_ENTRIES_PER_REQUEST = 600
 STATE_HEADERS = ("weir-settled", "weir-system-version", "weir-settled-version", "weir-iteration", "weir-residual-norm")
@@ -397,7 +397,7 @@ class RemoteBackend:
                 server.request_json("GET", f"sessions/{session}/residuals"),
             )
         )
-        return _notebook.render_status(status, self._session.update_count(), history["residual_norms"])
+        return notebook.render_status(status, self._session.update_count(), history["residual_norms"])
 
     def _needs_server(self) -> bool:
         """Return whether the system may have changed without an update through this object."""

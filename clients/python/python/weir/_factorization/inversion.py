@@ -11,7 +11,7 @@ from scipy import sparse
 from weir import _native
 from weir._arrays import Array, MatrixLike
 from weir._errors import InvalidOption, SolveError, warn
-from weir._operands import memory_option, rounded, to_sparse
+from weir._factorization.operands import memory_option, rounded, to_sparse
 
 T = TypeVar("T")
 

@@ -32,7 +32,6 @@ import numpy as np
 from scipy import sparse
 
 from weir._arrays import Vector, as_vector
-from weir._client import Client, reset_after_fork
 from weir._errors import (
     Closed,
     InvalidSystem,
@@ -47,11 +46,12 @@ from weir._errors import (
     ended_error,
     network_replacement_error,
 )
-from weir._http import ConnectionLost
-from weir._local_copy import LocalCopy
-from weir._npy import NPZ
+from weir._live.updates import Coords, Update, increment_update, replacement, set_update
+from weir._remote.client import Client, reset_after_fork
+from weir._remote.http import ConnectionLost
+from weir._remote.local_copy import LocalCopy
+from weir._remote.npy import NPZ
 from weir._solve import encode_system
-from weir._updates import Coords, Update, increment_update, replacement, set_update
 
 T = TypeVar("T")
 

@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 
 from weir._arrays import Matrix, Vector, as_vector
-from weir._updates import Coords
+from weir._live.updates import Coords
 
 CANCELLATION = 2.0**-42
 """The solver's limit below which a sum in `A` becomes 0, relative to the entry. The copy must have the same values."""

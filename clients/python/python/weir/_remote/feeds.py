@@ -12,10 +12,10 @@ from urllib.parse import quote
 import numpy as np
 
 from weir._arrays import Array, DenseLike, Vector, as_floats, is_explicit
-from weir._client import Client, reset_after_fork
 from weir._errors import InvalidSystem, warn
-from weir._session import UNKNOWN_SIZE
-from weir._updates import Coords, last_per_group, merge_duplicates, sum_per_group
+from weir._live.updates import Coords, last_per_group, merge_duplicates, sum_per_group
+from weir._remote.client import Client, reset_after_fork
+from weir._remote.session import UNKNOWN_SIZE
 
 
 @dataclass(frozen=True)

@@ -28,7 +28,7 @@ from weir._errors import (
     error_from_response,
     warn,
 )
-from weir._http import Address, Buffer, Connection, ConnectionLost, KeyRefreshed, Response
+from weir._remote.http import Address, Buffer, Connection, ConnectionLost, KeyRefreshed, Response
 
 if TYPE_CHECKING:
     import ssl

@@ -12,17 +12,18 @@ from typing import Any, Generic, TypeVar
 import numpy as np
 from scipy import sparse
 
-from weir import _native, _notebook
+from weir import _native
 from weir._arrays import Array, Vector
-from weir._client import reset_after_fork
 from weir._errors import Closed, SolveError, network_replacement_error, warn
-from weir._live import INACCURATE, Entries, Snapshot, Verification, warn_about_block
-from weir._names import EdgeId, Id, unknown_name
-from weir._outputs import Document, OutputValues
+from weir._live import notebook
+from weir._live.names import EdgeId, Id, unknown_name
+from weir._live.outputs import Document, OutputValues
+from weir._live.states import State
+from weir._live.system import INACCURATE, Entries, Snapshot, Verification, warn_about_block
+from weir._live.updates import Coords
+from weir._live.what_if import RawResults
+from weir._remote.client import reset_after_fork
 from weir._solve import LIMIT_HINTS, Solution, Undetermined, accuracy_warnings
-from weir._states import State
-from weir._updates import Coords
-from weir._what_if import RawResults
 
 T = TypeVar("T")
 
@@ -397,7 +398,7 @@ class InProcessBackend:
             status = self._open_solver().status()
         fields = {name: getattr(status, name) for name in ("nonzeros", "method", "preconditioner", "residual_norm")}
         fields |= {"unknowns": self.size, "settled": status.is_settled}
-        return _notebook.render_status(fields, self._updates, [])
+        return notebook.render_status(fields, self._updates, [])
 
 
 class InProcessSubscription(Generic[T]):

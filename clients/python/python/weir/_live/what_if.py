@@ -8,11 +8,11 @@ from functools import cached_property
 from html import escape
 from typing import Any, Literal, NamedTuple, TypeVar
 
-from weir._definition import edge_updates
 from weir._errors import InvalidOption, WeirError, error_from_problem, warn
 from weir._grid.actions import Action, DeviceMethods
-from weir._names import Id, aligned, as_edge_ids, as_ids, by_name, is_single, per_item, unknown_name
-from weir._outputs import (
+from weir._live.definition import edge_updates
+from weir._live.names import Id, aligned, as_edge_ids, as_ids, by_name, is_single, per_item, unknown_name
+from weir._live.outputs import (
     MAX_REPR_LINES,
     Document,
     OutputValues,

@@ -8,8 +8,8 @@ import numpy as np
 from scipy import sparse
 
 from weir._arrays import Array, as_dense, as_numbers, compressed, is_complex
-from weir._complex import join, split
 from weir._errors import InvalidOption, InvalidSystem
+from weir._live.complex import join, split
 
 NEARLY_SINGULAR = (
     "the matrix is nearly singular or badly scaled, so solutions may be inaccurate; "

@@ -12,10 +12,10 @@ from typing import Any, Literal
 from urllib.parse import quote
 
 from weir._errors import PermissionDenied, ServerError
-from weir._names import Id
-from weir._session import Session
+from weir._live.names import Id
+from weir._live.states import parse_time
+from weir._remote.session import Session
 from weir._solve import as_finite_float
-from weir._states import parse_time
 
 Aggregation = Literal["weighted_average", "sum", "median", "trimmed_mean", "last"]
 Signer = Callable[[bytes], bytes]

@@ -10,8 +10,8 @@ from typing import Any
 import numpy as np
 
 from weir._arrays import Array, Vector
-from weir._http import Buffer
-from weir._npy import NPZ, npz, sparse_arrays
+from weir._remote.http import Buffer
+from weir._remote.npy import NPZ, npz, sparse_arrays
 
 Coords = tuple[Array, ...]
 """Positions of entries: ``(indices,)`` for `b`, or ``(rows, cols)`` for `A`."""

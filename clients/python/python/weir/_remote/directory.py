@@ -11,14 +11,14 @@ from typing import Any
 from urllib.parse import quote
 
 from weir._arrays import Vector, check_structure
-from weir._client import Client
 from weir._errors import PermissionDenied, SessionGone, SessionNotFound, ended_error, warn
-from weir._http import Buffer
-from weir._local_copy import LocalCopy
-from weir._remote import RemoteLive
-from weir._session import INTERRUPTIONS, UNKNOWN_SIZE, Session, delete_if_exists, raise_if_ended
+from weir._live.states import parse_time
+from weir._remote.backend import RemoteLive
+from weir._remote.client import Client
+from weir._remote.http import Buffer
+from weir._remote.local_copy import LocalCopy
+from weir._remote.session import INTERRUPTIONS, UNKNOWN_SIZE, Session, delete_if_exists, raise_if_ended
 from weir._solve import encode_system
-from weir._states import parse_time
 
 PAGE_SIZE = 1_000
 

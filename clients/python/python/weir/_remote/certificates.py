@@ -10,7 +10,7 @@ import numpy as np
 
 from weir._arrays import Vector
 from weir._errors import ServerError
-from weir._session import Session
+from weir._remote.session import Session
 
 
 @dataclass(frozen=True, eq=False)

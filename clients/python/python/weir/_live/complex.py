@@ -22,14 +22,14 @@ import numpy as np
 from scipy import sparse
 
 from weir._arrays import Array, Vector, as_compressed, as_vector, is_complex
-from weir._definition import complex_network_error
 from weir._errors import SolveError
-from weir._live import Backend, Entries, LiveT, Snapshot, Verification
-from weir._network import NetworkBackend
-from weir._outputs import WatchSource
+from weir._live.definition import complex_network_error
+from weir._live.network import NetworkBackend
+from weir._live.outputs import WatchSource
+from weir._live.states import State
+from weir._live.system import Backend, Entries, LiveT, Snapshot, Verification
+from weir._live.updates import Coords
 from weir._solve import Solution, as_initial_guess
-from weir._states import State
-from weir._updates import Coords
 
 MODULUS_FACTOR = 1.4143
 """Slightly more than √2, so that a bound on both parts of a number times this factor bounds its modulus."""

@@ -6,16 +6,16 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from weir._arrays import DenseLike, MatrixLike, VectorLike, is_complex
-from weir._client import DEFAULT_RETRY_TIMEOUT, Client, Key
-from weir._complex import open_system, solve_system
-from weir._definition import edge_definition, matrix_definition
-from weir._directory import SessionInfo, create, delete_session, list_sessions, open_existing
 from weir._errors import InvalidOption, PermissionDenied, QuotaExceeded, ServerBusy, ServerError
-from weir._feeds import Feed, FeedInfo, list_feeds
-from weir._http import ConnectionLost
-from weir._outputs import Output
-from weir._remote import RemoteLive
-from weir._reports import Aggregation, to_milliseconds
+from weir._live.complex import open_system, solve_system
+from weir._live.definition import edge_definition, matrix_definition
+from weir._live.outputs import Output
+from weir._remote.backend import RemoteLive
+from weir._remote.client import DEFAULT_RETRY_TIMEOUT, Client, Key
+from weir._remote.directory import SessionInfo, create, delete_session, list_sessions, open_existing
+from weir._remote.feeds import Feed, FeedInfo, list_feeds
+from weir._remote.http import ConnectionLost
+from weir._remote.reports import Aggregation, to_milliseconds
 from weir._solve import (
     Method,
     Preconditioner,

@@ -26,12 +26,12 @@ from weir._arrays import (
     as_vector,
 )
 from weir._errors import Closed, InvalidOption, InvalidSystem, SessionEnded, warn
-from weir._names import aligned, as_list, has_index, has_labels, reject_mapping
-from weir._network import NetworkBackend, NetworkMethods
-from weir._outputs import Watch, WatchSource
+from weir._live.names import aligned, as_list, has_index, has_labels, reject_mapping
+from weir._live.network import NetworkBackend, NetworkMethods
+from weir._live.outputs import Watch, WatchSource
+from weir._live.states import State
+from weir._live.updates import Coords
 from weir._solve import Undetermined, as_finite_float
-from weir._states import State
-from weir._updates import Coords
 
 MAX_PROBES = 100
 INACCURATE = 1e-3

@@ -12,12 +12,12 @@ import numpy as np
 
 from weir._arrays import Array
 from weir._errors import Closed, InvalidOption, error_from_problem, warn
-from weir._http import ConnectionLost
-from weir._names import EdgeId, Id, name_list, unknown_name
-from weir._outputs import Document, OutputValues
-from weir._session import WAIT_MS, Session
-from weir._states import MAX_INDEX_LIST_LENGTH, FrameStream
-from weir._what_if import RawResults
+from weir._live.names import EdgeId, Id, name_list, unknown_name
+from weir._live.outputs import Document, OutputValues
+from weir._live.states import MAX_INDEX_LIST_LENGTH, FrameStream
+from weir._live.what_if import RawResults
+from weir._remote.http import ConnectionLost
+from weir._remote.session import WAIT_MS, Session
 
 
 class RemoteNetwork:

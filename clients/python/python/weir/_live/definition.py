@@ -10,8 +10,8 @@ import numpy as np
 
 from weir._arrays import Vector, as_floats, is_complex
 from weir._errors import InvalidSystem
-from weir._names import aligned, as_edge_ids, as_id, as_ids, as_list, as_names, broadcast, per_item
-from weir._outputs import Document, Output
+from weir._live.names import aligned, as_edge_ids, as_id, as_ids, as_list, as_names, broadcast, per_item
+from weir._live.outputs import Document, Output
 
 
 def complex_network_error() -> InvalidSystem:

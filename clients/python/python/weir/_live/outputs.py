@@ -10,7 +10,7 @@ from itertools import islice, repeat
 from typing import Any, Generic, Literal, NamedTuple, Protocol, TypeVar
 
 from weir._errors import UnknownName
-from weir._names import Id, by_name, unknown_name
+from weir._live.names import Id, by_name, unknown_name
 from weir._solve import BoundKind
 
 LimitState = Literal["within", "violated", "uncertain", "undetermined"]

@@ -13,10 +13,10 @@ import numpy as np
 
 from weir import _native
 from weir._arrays import Array, DenseLike, as_numbers
-from weir._cache import CACHE
 from weir._errors import InvalidOption, InvalidSystem, SingularMatrix, warn
-from weir._inversion import warn_before_solves
-from weir._operands import NEARLY_SINGULAR, NO_FACTOR, floating_type, memory_option, rounded
+from weir._factorization.cache import CACHE
+from weir._factorization.inversion import warn_before_solves
+from weir._factorization.operands import NEARLY_SINGULAR, NO_FACTOR, floating_type, memory_option, rounded
 
 _CSR_HINT = "pass the attributes data, indices and indptr of a scipy.sparse.csr_array, in this order"
 

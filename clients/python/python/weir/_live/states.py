@@ -13,9 +13,9 @@ import numpy as np
 
 from weir._arrays import Array, Vector
 from weir._errors import Closed
-from weir._feeds import warn_about_missed_updates
-from weir._http import Connection, ConnectionLost, Response
-from weir._session import Session, raise_if_ended
+from weir._remote.feeds import warn_about_missed_updates
+from weir._remote.http import Connection, ConnectionLost, Response
+from weir._remote.session import Session, raise_if_ended
 from weir._solve import BoundKind
 
 MAX_FOLLOWED_ENTRIES = 10_000

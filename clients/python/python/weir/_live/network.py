@@ -7,9 +7,9 @@ from contextlib import AbstractContextManager
 from typing import Any, Literal, Protocol, overload
 
 from weir._arrays import Array
-from weir._definition import edge_columns, edge_updates, limit_documents, output_documents
 from weir._errors import InvalidOption, UnknownName
-from weir._names import (
+from weir._live.definition import edge_columns, edge_updates, limit_documents, output_documents
+from weir._live.names import (
     EdgeId,
     Id,
     aligned,
@@ -20,7 +20,7 @@ from weir._names import (
     is_single,
     per_item,
 )
-from weir._outputs import (
+from weir._live.outputs import (
     Document,
     Edge,
     Output,
@@ -32,8 +32,8 @@ from weir._outputs import (
     edge_rows,
     parse_sensitivities,
 )
+from weir._live.what_if import Case, RawResults, Report, WhatIfResults, as_count, case_documents, report_document
 from weir._solve import as_finite_float
-from weir._what_if import Case, RawResults, Report, WhatIfResults, as_count, case_documents, report_document
 
 
 class NetworkBackend(Protocol):

@@ -1,0 +1,1 @@
+"""Factorizations, their cache, and the drop-in replacements for SciPy's functions."""

@@ -1,0 +1,1 @@
+"""The client of a server: HTTP, sessions, feeds, agents and certificates."""
