@@ -93,7 +93,7 @@ impl<T: Copy + Default + Send + Sync + std::ops::AddAssign> BlockedRows<T> {
     pub(crate) fn compute(
         rows: usize,
         cols: usize,
-        budget: &mut MemoryBudget,
+        budget: &MemoryBudget,
         max_entries: impl Fn(usize) -> usize + Sync,
         add_row: impl Fn(usize, &mut RowAccumulator<'_, T>) + Sync,
         check_entries: impl Fn(u64) -> Result<(), AmgError>,

@@ -21,7 +21,7 @@ pub(super) fn triple_product(
     restriction: &Transfer,
     prolongation: &SparseRows,
     coarse_rows: usize,
-    budget: &mut MemoryBudget,
+    budget: &MemoryBudget,
     check_entries: impl Fn(u64) -> Result<(), AmgError>,
 ) -> Result<BlockedRows<f64>, AmgError> {
     let longest = prolongation.pointers.windows(2).fold(0, |len, ends| len.max(ends[1] - ends[0]));

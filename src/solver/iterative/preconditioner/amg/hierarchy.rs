@@ -1,50 +1,19 @@
 //! The multigrid hierarchy: its setup, from `A` down to a dense coarsest level, and the V-cycle.
-//!
-//! For a nonsymmetric matrix, the restriction is smoothed with the transpose. Reusing the
-//! prolongator makes the coarse levels unstable under strong convection: at a velocity of 2,000 on
-//! 270 × 270 cells, BiCGStab then makes no progress in 60 iterations, whereas it converges in 7
-//! with the transpose.
 
-use super::aggregation::{aggregate, thresholds};
 use super::budget::MemoryBudget;
+use super::coarsening::{Coarsening, Transfers};
 use super::coarsest::DenseFactor;
 use super::cycle;
 use super::error::AmgError;
-use super::galerkin::triple_product;
-use super::level_matrix::{LevelMatrix, SparseRows, Symmetry};
-use super::prolongation::Transfer;
+use super::level_matrix::{LevelMatrix, Symmetry};
 use crate::sparse::csr::Rows;
 use crate::sparse::huge_pages;
 use crate::types::cancel::CancelToken;
 use crate::types::outcome::Work;
 
-/// Magnitude, relative to the unit diagonal, that an entry of a symmetric matrix must exceed to be
-/// a strong connection on level 0. It is halved on each coarser level, because aggregation makes
-/// the entries more uniform.
-const STRENGTH_THRESHOLD: f32 = 0.08;
-
-/// Factor by which the absolute strength threshold shrinks on each coarser level.
-const STRENGTH_DECAY: f32 = 0.5;
-
-/// In a symmetric matrix, an entry must exceed this fraction of its row's largest off-diagonal
-/// magnitude to be a strong connection, along which multigrid groups unknowns.
-const RELATIVE_THRESHOLD: f32 = 0.25;
-/// In a nonsymmetric matrix, an entry must exceed this fraction of its row's largest off-diagonal
-/// magnitude to be a strong connection, along which multigrid groups unknowns.
-const RELATIVE_THRESHOLD_GENERAL: f32 = 0.05;
-
-/// Magnitude, relative to the unit diagonal, that an entry of a nonsymmetric matrix must exceed to
-/// be a strong connection on multigrid level 0. It is lower than for symmetric ones so that
-/// couplings weakened by convection remain strong.
-const STRENGTH_THRESHOLD_GENERAL: f32 = 0.04;
-
 /// A multigrid level with at most this many rows becomes the coarsest: it is factorized as a dense
 /// matrix instead of coarsened.
 const MAX_DENSE_ROWS: usize = 256;
-
-/// Limit on the total matrix entries of all multigrid levels, as a multiple of the entries of `A`.
-/// Beyond it, the setup fails.
-const MAX_OPERATOR_COMPLEXITY: u64 = 3;
 
 /// Approximate time to build a multigrid hierarchy, in matrix-vector products.
 const SETUP_PASSES: u64 = 80;
@@ -96,23 +65,6 @@ struct Level {
     x: Vec<f32>,
 }
 
-/// The prolongation and restriction between a level and the next coarser one.
-#[derive(Debug, Clone)]
-struct Transfers {
-    prolongation: Transfer,
-    /// The transpose of the restriction operator. `None` for a symmetric matrix, where it equals
-    /// `prolongation`.
-    restriction: Option<Transfer>,
-}
-
-/// A smoothed prolongator, stored both by columns and by rows.
-struct Smoothed {
-    transfer: Transfer,
-    by_rows: SparseRows,
-    /// The near-null-space vector of the coarse level.
-    coarse_v: Vec<f64>,
-}
-
 impl Hierarchy {
     /// Builds the hierarchy for `A`, whose rows must have sorted columns, and returns early once
     /// `cancel` is set. Does about as much work as 30 matrix-vector products, and never uses more
@@ -127,107 +79,29 @@ impl Hierarchy {
         max_memory_bytes: u64,
         cancel: &CancelToken,
     ) -> Result<Self, AmgError> {
-        let mut budget = MemoryBudget::new(max_memory_bytes, cancel.clone());
-        let (mut matrix, scale) = LevelMatrix::scaled(rows, symmetry, &mut budget)?;
-        budget.reserve(8 * matrix.rows() as u64)?;
-        let mut v: Vec<f64> = scale.iter().map(|scale| 1.0 / scale).collect();
-
-        let mut level_sizes = vec![LevelSize::from_matrix(&matrix)];
-        let max_entries = MAX_OPERATOR_COMPLEXITY * matrix.entries() as u64;
-        let (strength, relative) = match symmetry {
-            Symmetry::Symmetric => (STRENGTH_THRESHOLD, RELATIVE_THRESHOLD),
-            Symmetry::General => (STRENGTH_THRESHOLD_GENERAL, RELATIVE_THRESHOLD_GENERAL),
-        };
+        let budget = MemoryBudget::new(max_memory_bytes, cancel.clone());
+        let (mut matrix, scale) = LevelMatrix::scaled(rows, symmetry, &budget)?;
+        let mut coarsening = Coarsening::new(&matrix, &scale, symmetry, &budget)?;
 
         let mut levels = vec![];
+        let mut level_sizes = vec![];
         let coarsest = loop {
-            let depth = levels.len();
+            level_sizes.push(LevelSize::from_matrix(&matrix));
             if matrix.rows() <= MAX_DENSE_ROWS {
-                let n = matrix.rows();
-                budget.reserve(DenseFactor::predicted_bytes(n) + 8 * n as u64)?;
-                let factor = DenseFactor::compute(&matrix, symmetry, depth)?;
-                budget.release(matrix.bytes());
-                break Some(factor);
+                break Some(factorize_coarsest(matrix, symmetry, levels.len(), &budget)?);
             }
-
-            let threshold = strength * STRENGTH_DECAY.powi(depth as i32);
-            budget.reserve(8 * matrix.rows() as u64)?;
-            let thresholds = thresholds(&matrix, threshold, relative);
-            let aggregates = aggregate(&matrix, &v, &thresholds);
-            if aggregates.count == 0 {
-                levels.push(Level::new(matrix, None, &mut budget)?);
+            let Some((coarse, transfers)) = coarsening.coarsen(&matrix)? else {
+                levels.push(Level::new(matrix, None, &budget)?);
                 break None;
-            }
-
-            let coarse_rows = aggregates.count;
-            let smoothed = |matrix: &LevelMatrix, budget: &mut MemoryBudget| {
-                let (by_rows, coarse_v) =
-                    SparseRows::smoothed_prolongator(matrix, &aggregates, &v, &thresholds, budget)?;
-                let bytes = SparseRows::bytes(coarse_rows, by_rows.cols.len());
-                budget.reserve(bytes)?;
-                let transfer = Transfer::from_rows(&by_rows, coarse_rows);
-                Ok::<_, AmgError>(Smoothed { transfer, by_rows, coarse_v })
             };
-            let Smoothed { transfer: mut prolongation, by_rows, coarse_v } =
-                smoothed(&matrix, &mut budget)?;
-            let by_rows_bytes = SparseRows::bytes(by_rows.row_count(), by_rows.cols.len());
-            let mut restriction = match symmetry {
-                Symmetry::Symmetric => None,
-                Symmetry::General => {
-                    let transposed = matrix.transposed(&mut budget)?;
-                    let Smoothed { transfer: restriction, by_rows, coarse_v } =
-                        smoothed(&transposed, &mut budget)?;
-                    budget.release(transposed.bytes() + 8 * coarse_v.len() as u64);
-                    budget.release(SparseRows::bytes(by_rows.row_count(), by_rows.cols.len()));
-                    Some(restriction)
-                }
-            };
-
-            let finer_entries: u64 = level_sizes.iter().map(|size| size.entries as u64).sum();
-            let check = |entries: u64| {
-                if finer_entries + entries > max_entries {
-                    let level = depth + 1;
-                    let limit = MAX_OPERATOR_COMPLEXITY;
-                    Err(AmgError::ExcessiveFill { level, entries: finer_entries + entries, limit })
-                } else {
-                    Ok(())
-                }
-            };
-            let product = triple_product(
-                &matrix,
-                restriction.as_ref().unwrap_or(&prolongation),
-                &by_rows,
-                coarse_rows,
-                &mut budget,
-                check,
-            )?;
-            drop(by_rows);
-            budget.release(by_rows_bytes);
-            budget.release(16 * matrix.rows() as u64);
-
-            let (coarse, coarse_scale) =
-                LevelMatrix::from_product(&product, aggregates.count, depth + 1, &mut budget)?;
-            budget.release(product.bytes() + 8 * coarse_scale.len() as u64);
-            prolongation.scale_columns(&coarse_scale);
-            if let Some(restriction) = &mut restriction {
-                restriction.scale_columns(&coarse_scale);
-            }
-            v = std::iter::zip(coarse_v, coarse_scale).map(|(v, scale)| v / scale).collect();
-
-            level_sizes.push(LevelSize::from_matrix(&coarse));
-            let transfers = Some(Transfers { prolongation, restriction });
-            levels.push(Level::new(matrix, transfers, &mut budget)?);
+            levels.push(Level::new(matrix, Some(transfers), &budget)?);
             matrix = coarse;
         };
+        drop(coarsening);
 
-        let coarsest_rows = match &coarsest {
-            Some(factor) => factor.rows(),
-            None => 0,
-        };
-        budget.release(8 * v.len() as u64);
-        let max_level_rows = levels.first().map_or(0, |level: &Level| level.x.len());
+        let coarsest_rows = coarsest.as_ref().map_or(0, DenseFactor::rows);
+        let max_level_rows = levels.first().map_or(0, |level| level.x.len());
         budget.reserve(4 * max_level_rows as u64)?;
-
         Ok(Self {
             scale,
             levels,
@@ -296,10 +170,10 @@ impl Hierarchy {
                 _ => cycle::sweep_forward(matrix, |i| b[i], x),
             }
             let coarse_b = coarser.first_mut().map_or(&mut *coarsest_b, |next| &mut next.b);
-            if let Some(Transfers { prolongation, restriction }) = transfers {
+            if let Some(transfers) = transfers {
                 let residual = &mut residual[..x.len()];
                 cycle::residual(matrix, x, residual);
-                cycle::restrict(restriction.as_ref().unwrap_or(prolongation), residual, coarse_b);
+                cycle::restrict(transfers.restriction(), residual, coarse_b);
             }
         }
 
@@ -361,7 +235,7 @@ impl Level {
     fn new(
         matrix: LevelMatrix,
         transfers: Option<Transfers>,
-        budget: &mut MemoryBudget,
+        budget: &MemoryBudget,
     ) -> Result<Self, AmgError> {
         let n = matrix.rows();
         budget.reserve(8 * n as u64)?;
@@ -371,19 +245,23 @@ impl Level {
     }
 }
 
-impl Transfers {
-    /// Returns the total entries of a level's prolongation and restriction matrices, which one
-    /// multigrid V-cycle reads.
-    fn entries(&self) -> usize {
-        let restriction = self.restriction.as_ref().unwrap_or(&self.prolongation);
-        self.prolongation.rows.cols.len() + restriction.rows.cols.len()
-    }
-}
-
 impl LevelSize {
     fn from_matrix(matrix: &LevelMatrix) -> Self {
         Self { rows: matrix.rows(), entries: matrix.entries() }
     }
+}
+
+/// Replaces the matrix of the coarsest level by its factor, and reserves that level's two vectors.
+fn factorize_coarsest(
+    matrix: LevelMatrix,
+    symmetry: Symmetry,
+    depth: usize,
+    budget: &MemoryBudget,
+) -> Result<DenseFactor, AmgError> {
+    let matrix = budget.adopt(matrix.bytes(), matrix);
+    let n = matrix.rows();
+    budget.reserve(DenseFactor::predicted_bytes(n) + 8 * n as u64)?;
+    DenseFactor::compute(&matrix, symmetry, depth)
 }
 
 /// Returns `max |rᵢ sᵢ|`, or NaN if any product is NaN.

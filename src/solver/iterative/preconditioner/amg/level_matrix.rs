@@ -145,7 +145,7 @@ impl LevelMatrix {
     pub(crate) fn scaled(
         rows: Rows<'_>,
         symmetry: Symmetry,
-        budget: &mut MemoryBudget,
+        budget: &MemoryBudget,
     ) -> Result<(Self, Vec<f64>), AmgError> {
         let n = rows.count();
         budget.reserve(8 * n as u64)?;
@@ -215,7 +215,7 @@ impl LevelMatrix {
         product: &BlockedRows<f64>,
         n: usize,
         level: usize,
-        budget: &mut MemoryBudget,
+        budget: &MemoryBudget,
     ) -> Result<(Self, Vec<f64>), AmgError> {
         budget.reserve(8 * n as u64)?;
         let mut scale = Vec::with_capacity(n);
@@ -273,15 +273,9 @@ impl LevelMatrix {
         self.upper.end_row();
     }
 
-    /// Returns a transposed copy of this multigrid level's matrix, and reserves its memory in
-    /// `budget`.
-    ///
-    /// # Errors
-    /// Returns [`AmgError::OutOfMemoryBudget`] if the copy does not fit.
-    pub(crate) fn transposed(&self, budget: &mut MemoryBudget) -> Result<Self, AmgError> {
-        budget.reserve(self.bytes())?;
+    pub(crate) fn transposed(&self) -> Self {
         let n = self.rows();
-        Ok(Self { lower: self.upper.transposed(n), upper: self.lower.transposed(n) })
+        Self { lower: self.upper.transposed(n), upper: self.lower.transposed(n) }
     }
 
     pub(crate) fn rows(&self) -> usize {

@@ -11,6 +11,7 @@
 mod aggregation;
 mod blocks;
 mod budget;
+mod coarsening;
 mod coarsest;
 mod cycle;
 mod error;

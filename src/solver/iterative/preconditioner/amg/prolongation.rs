@@ -73,7 +73,7 @@ impl SparseRows {
         aggregates: &Aggregates,
         v: &[f64],
         thresholds: &[f32],
-        budget: &mut MemoryBudget,
+        budget: &MemoryBudget,
     ) -> Result<(Self, Vec<f64>), AmgError> {
         let n = matrix.rows();
         let bytes = 4 * n as u64;
@@ -114,7 +114,7 @@ impl SparseRows {
     fn from_blocks(
         n: usize,
         blocks: &BlockedRows<f32>,
-        budget: &mut MemoryBudget,
+        budget: &MemoryBudget,
     ) -> Result<Self, AmgError> {
         let entries = blocks.entries();
         budget.reserve(Self::bytes(n, entries))?;
