@@ -56,6 +56,7 @@ pub(crate) use limits::FactorOptions;
 pub(crate) use ordering::{Graph, inverse, minimum_degree};
 use pivoted_lu::{PanelWorkspace, PivotedLu};
 pub(crate) use refinement::{Block, Convergence, Refinement, RefinementWorkspace, refine};
+pub(crate) use setup::Recomputed;
 pub(crate) use static_lu::{Asymmetry, EntryChange, find_asymmetry};
 use static_lu::{FrontWorkspace, NetChanges, StaticLu};
 

@@ -39,6 +39,16 @@ enum Step {
     NoNullVector,
 }
 
+/// How much of a factor had to be computed to make it ready, in increasing order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Recomputed {
+    Nothing,
+    /// The values, with the existing ordering and pivots.
+    Values,
+    /// The ordering or the kind of pivots too.
+    Analysis,
+}
+
 impl Factor {
     /// Runs the next step of the setup for `rows`: an ordering or a numeric factorization. The real
     /// form of a complex matrix is factorized as that, unless updates are expected.
@@ -61,19 +71,18 @@ impl Factor {
         Ok(Preparation { description: self.describe(step), work })
     }
 
-    /// Takes steps until the factor is ready, and returns their number.
+    /// Takes steps until the factor is ready.
     pub(crate) fn complete(
         &mut self,
         matrix: MatrixView,
         workspace: &mut FactorWorkspace,
         cancel: &CancelToken,
-    ) -> Result<u32, FactorError> {
-        let mut steps = 0;
+    ) -> Result<Recomputed, FactorError> {
+        let mut recomputed = Recomputed::Nothing;
         while !self.is_ready() {
-            self.take_step(matrix, workspace, cancel)?;
-            steps += 1;
+            recomputed = recomputed.max(self.take_step(matrix, workspace, cancel)?);
         }
-        Ok(steps)
+        Ok(recomputed)
     }
 
     /// Takes one step of [`complete`](Self::complete).
@@ -82,9 +91,17 @@ impl Factor {
         matrix: MatrixView,
         workspace: &mut FactorWorkspace,
         cancel: &CancelToken,
-    ) -> Result<(), FactorError> {
-        self.step(matrix, workspace, cancel)?;
-        if cancel.is_cancelled() { Err(FactorError::Cancelled) } else { Ok(()) }
+    ) -> Result<Recomputed, FactorError> {
+        let step = self.step(matrix, workspace, cancel)?;
+        if cancel.is_cancelled() {
+            return Err(FactorError::Cancelled);
+        }
+        Ok(match step {
+            Step::Ready => Recomputed::Values,
+            Step::Ordered | Step::Mismatch | Step::Escalated(_) | Step::NoNullVector => {
+                Recomputed::Analysis
+            }
+        })
     }
 
     fn step(

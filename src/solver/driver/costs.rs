@@ -61,7 +61,7 @@ impl Driver {
 
     /// Returns whether nothing has been spent on the iterative method, so that only its prediction counts.
     pub(super) fn is_method_untried(&self) -> bool {
-        self.iterative.cost().is_none() && !self.iterative.has_method()
+        !self.iterative.has_solved_a_version() && !self.iterative.has_method()
     }
 
     /// Returns whether the planner prefers a factor to the iterative method of the current rung.
@@ -75,7 +75,7 @@ impl Driver {
             Rung::Push | Rung::Surrogate(_) => None,
             Rung::CheapFactor(_) => {
                 // A method that has solved earlier versions need not wait for a job in the background.
-                let would_wait = self.iterative.cost().is_some()
+                let would_wait = self.iterative.has_solved_a_version()
                     && !self.background.is_idle()
                     && self.direct.needs_setup(self.system.size());
                 (would_wait || !self.prefers_factor()).then_some(RungOutcome::Declined)

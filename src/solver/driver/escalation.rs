@@ -142,7 +142,7 @@ impl Driver {
     /// Records that iterating has not paid. A method that has solved earlier versions keeps its setup, and
     /// the planner compares it with the factor again for the next one.
     fn yield_to_factor(&mut self) {
-        if self.iterative.cost().is_some() {
+        if self.iterative.has_solved_a_version() {
             let factor = self.direct.costs(self.system.size(), 0.0).with_factor();
             self.iterative.record_cost((self.attempt.iterative_work as f64 + factor) as u64);
             return;
@@ -169,7 +169,9 @@ impl Driver {
         let is_news = match self.engine() {
             _ if self.needs_selection() => return None,
             Engine::Push | Engine::Surrogate => false,
-            Engine::Direct => self.iterative.cost().is_none() && self.selector.report_direct(),
+            Engine::Direct => {
+                !self.iterative.has_solved_a_version() && self.selector.report_direct()
+            }
             // An ordering decides first whether this method runs at all.
             Engine::Iterative
                 if self.is_method_untried() && self.prefers_factor() && has_reason =>

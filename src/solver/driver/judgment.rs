@@ -95,7 +95,7 @@ impl Driver {
             _ if self.selector.deviation() > Deviation::None => RungOutcome::Outdated,
             // No iteration is more accurate, unless it has solved this system or a similar one.
             StopReason::PrecisionLimit { .. }
-                if self.iterative.cost().is_none() && !self.attempt.failures.is_at_floor =>
+                if !self.iterative.has_solved_a_version() && !self.attempt.failures.is_at_floor =>
             {
                 RungOutcome::Hopeless
             }

@@ -100,8 +100,13 @@ struct Rounds {
 }
 
 impl IterativeEngine {
+    /// Returns the smoothed work of solving one version, once that has been measured.
     pub(crate) fn cost(&self) -> Option<u64> {
         self.cost
+    }
+
+    pub(crate) fn has_solved_a_version(&self) -> bool {
+        self.cost.is_some()
     }
 
     pub(crate) fn record_cost(&mut self, work: u64) {

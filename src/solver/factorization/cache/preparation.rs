@@ -7,7 +7,7 @@ use super::demand::Demand;
 use super::entry::{Entry, State};
 use super::inheritance::{Inheritance, known_null_vector};
 use crate::direct::{
-    EliminationOrder, Factor, FactorCost, FactorError, FactorOptions, FactorWorkspace,
+    EliminationOrder, Factor, FactorCost, FactorError, FactorOptions, FactorWorkspace, Recomputed,
 };
 use crate::factorization::factored::Inverse;
 use crate::factorization::factors::Factors;
@@ -87,9 +87,13 @@ fn factorize(
 
     let solves = demand.solves() + inheritance.solves;
     match completed {
-        Ok(0) => Ok(Prepared::factorized(shared, Reuse::Update)),
-        Ok(1) if inheritance.was_factorized => Ok(Prepared::factorized(shared, Reuse::Analysis)),
-        Ok(_) => Ok(Prepared::factorized(shared, Reuse::Nothing)),
+        Ok(Recomputed::Nothing) => Ok(Prepared::factorized(shared, Reuse::Update)),
+        Ok(Recomputed::Values) if inheritance.was_factorized => {
+            Ok(Prepared::factorized(shared, Reuse::Analysis))
+        }
+        Ok(Recomputed::Values | Recomputed::Analysis) => {
+            Ok(Prepared::factorized(shared, Reuse::Nothing))
+        }
         Err(FactorError::Singular(_)) => {
             // An exact zero pivot leaves no factor. It typically comes from rows that sum to 0.
             let guess =
@@ -106,7 +110,7 @@ fn factorize(
     }
 }
 
-/// Makes `factor` ready within `max_work`, and returns the number of steps. The first ordering is free.
+/// Makes `factor` ready within `max_work`. The first ordering is free.
 ///
 /// # Errors
 /// [`FactorError::TooExpensive`] has the cost of the next step, and of any factor that has failed its test.
@@ -115,23 +119,22 @@ fn complete_within(
     matrix: MatrixView,
     max_work: f64,
     cancel: &CancelToken,
-) -> Result<u32, FactorError> {
+) -> Result<Recomputed, FactorError> {
     let size = MatrixSize::from(matrix);
     let workspace = &mut FactorWorkspace::default();
-    let mut steps = 0;
+    let mut recomputed = Recomputed::Nothing;
     let mut spent = 0.0;
     while !factor.is_ready() {
         let next = factor.cost(size).unwrap_or(FactorCost::least(size));
-        if steps > 0 || factor.cost(size).is_some() {
+        if recomputed != Recomputed::Nothing || factor.cost(size).is_some() {
             spent += next.setup;
             if spent + next.solve > max_work {
                 return Err(FactorError::TooExpensive(FactorCost { setup: spent, ..next }));
             }
         }
-        factor.take_step(matrix, workspace, cancel)?;
-        steps += 1;
+        recomputed = recomputed.max(factor.take_step(matrix, workspace, cancel)?);
     }
-    Ok(steps)
+    Ok(recomputed)
 }
 
 impl Prepared {

@@ -2,7 +2,7 @@
 
 use super::allocation::on_one_thread;
 use super::problem::{Number, Problem};
-use crate::direct::{Factor, FactorError, FactorOptions, FactorWorkspace};
+use crate::direct::{Factor, FactorError, FactorOptions, FactorWorkspace, Recomputed};
 use crate::sparse::csr::Rows;
 use crate::sparse::pattern::SquarePattern;
 use crate::sparse::size::MatrixSize;
@@ -37,15 +37,15 @@ fn pivoted_factor(max_memory_bytes: u64) -> Factor {
     factor
 }
 
-/// Factorizes `problem`, checks its solves, and returns the number of steps of the setup.
-fn check<T: Number>(factor: &mut Factor, problem: &Problem<T>, rng: &mut TestRng) -> u32 {
+/// Factorizes `problem`, checks its solves, and returns what the setup has recomputed.
+fn check<T: Number>(factor: &mut Factor, problem: &Problem<T>, rng: &mut TestRng) -> Recomputed {
     let matrix = Factorization::new(problem.matrix()).unwrap().to_matrix();
     let field = if size_of::<T>() == 8 { Field::Real } else { Field::Complex };
     let view =
         MatrixView::new(SquarePattern::of(&matrix), bytemuck::cast_slice(matrix.data()), field);
 
     factor.invalidate();
-    let steps =
+    let recomputed =
         factor.complete(view, &mut FactorWorkspace::default(), &CancelToken::new()).unwrap();
 
     let b = problem.right_hand_sides(rng, 1);
@@ -70,7 +70,7 @@ fn check<T: Number>(factor: &mut Factor, problem: &Problem<T>, rng: &mut TestRng
         let error = problem.backward_error(orientation, &b, &x);
         assert!(error < 1e-10, "{error:e}");
     }
-    steps
+    recomputed
 }
 
 fn check_kernel<T: Number>(seeds: std::ops::Range<u64>) {
@@ -79,16 +79,16 @@ fn check_kernel<T: Number>(seeds: std::ops::Range<u64>) {
         let (side, dimensions) = [(2, 1), (18, 1), (10, 2), (8, 3)][seed as usize % 4];
         let mut problem = Problem::<T>::grid(rng, side, dimensions, 0.3);
         let mut factor = pivoted_factor(u64::MAX);
-        assert_eq!(check(&mut factor, &problem, rng), 2);
+        assert_eq!(check(&mut factor, &problem, rng), Recomputed::Analysis);
         problem.rescale(rng, 1.1);
-        assert_eq!(check(&mut factor, &problem, rng), 1, "the ordering is reused");
+        assert_eq!(check(&mut factor, &problem, rng), Recomputed::Values);
         assert!(dimensions == 3 || !factor.has_best_pivots(), "the pivots are reused");
         // No pivot that was large stays so.
         problem
             .values
             .iter_mut()
             .for_each(|value| *value = T::random(rng) * 1e2_f64.powf(rng.number()));
-        assert_eq!(check(&mut factor, &problem, rng), 1, "the ordering is reused");
+        assert_eq!(check(&mut factor, &problem, rng), Recomputed::Values);
     }
 }
 
@@ -110,7 +110,7 @@ fn pivot_that_becomes_zero_is_not_reused() {
     check(&mut factor, &problem, rng);
     let diagonal = problem.values.len() - problem.n;
     problem.values[diagonal..].fill(0.0);
-    assert_eq!(check(&mut factor, &problem, rng), 1);
+    assert_eq!(check(&mut factor, &problem, rng), Recomputed::Values);
     assert!(factor.has_best_pivots());
 }
 
