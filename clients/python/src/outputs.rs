@@ -1,9 +1,8 @@
 //! Values of outputs, and the watches that report their changes.
 
-use std::collections::BTreeMap;
-
 use pyo3::prelude::*;
-use weir_solver::{Error, ErrorKind, Id, LimitState, OutputSelection, OutputValue, Solver};
+use weir_solver::advanced::{Alerts, WatchRules};
+use weir_solver::{Error, ErrorKind, Id, OutputSelection, OutputValue, Solver};
 
 /// Solves as far as possible, and returns outputs. Their bounds also hold if the solve has failed.
 pub(crate) fn read(
@@ -22,8 +21,8 @@ pub(crate) fn read(
 pub struct Watch {
     selection: OutputSelection,
     dead_band: f64,
-    /// The outputs that are not within their limits, or `None` before the first observation.
-    alerts: Option<BTreeMap<String, LimitState>>,
+    /// `None` before the first observation.
+    alerts: Option<Alerts>,
 }
 
 #[pymethods]
@@ -41,21 +40,12 @@ impl Watch {
     pub fn observe(&mut self, solver: &mut Solver) -> Result<Option<Vec<OutputValue>>, Error> {
         let outputs = read(solver, &self.selection)?;
         let is_first = self.alerts.is_none();
-        let is_listed = self.selection != OutputSelection::Limited;
-        let mut earlier = self.alerts.take().unwrap_or_default();
-        let alerts = self.alerts.insert(BTreeMap::new());
-        let mut values = vec![];
-        for output in outputs {
-            let before = earlier.remove(&output.name).unwrap_or(LimitState::Within);
-            let state = output.state_after(before, self.dead_band);
-            if state != LimitState::Within {
-                alerts.insert(output.name.clone(), state);
-            }
-            if is_listed || state != before {
-                values.push(OutputValue { state, ..output });
-            }
-        }
-        values.extend(earlier.into_keys().map(OutputValue::cleared));
+        let rules = WatchRules {
+            reports_only_changes: self.selection == OutputSelection::Limited,
+            dead_band: self.dead_band,
+            defers_uncertainty: false,
+        };
+        let values = self.alerts.get_or_insert_default().observe(&outputs, rules).outputs;
         Ok((is_first || !values.is_empty()).then_some(values))
     }
 }

@@ -30,6 +30,7 @@ pub use crate::driver::{
     SetupJob, SetupResult, Strategy, TrackedBounds, UpdateStats, WorkStats,
 };
 pub use crate::error::Diagnosis;
+pub use crate::network::alerts::{Alerts, Observation, WatchRules};
 pub use crate::network::labels::Labels;
 pub use crate::network::names::NoSuggestions;
 pub use crate::network::{Applied, ReplayError, replay};

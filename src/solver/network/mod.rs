@@ -1,5 +1,6 @@
 //! [`Network`]: the labels, edges and outputs of a system.
 
+pub(crate) mod alerts;
 pub(crate) mod edges;
 pub(crate) mod islands;
 pub(crate) mod labels;

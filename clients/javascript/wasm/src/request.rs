@@ -1,12 +1,11 @@
 //! The requests of `src/local.js`.
 
-use std::collections::BTreeMap;
-
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use weir_solver::advanced::Alerts;
 use weir_solver::{
-    Change, Id, LimitState, Matrix, NetworkDefinition, Options, OutputSelection, Report, Update,
+    Change, Id, Matrix, NetworkDefinition, Options, OutputSelection, Report, Update,
 };
 
 use crate::arrays::Arrays;
@@ -69,7 +68,7 @@ pub(crate) enum Request {
     /// Returns the outputs whose state is not the `reported` one, which by default is `within`.
     Alerts {
         id: u64,
-        reported: BTreeMap<String, LimitState>,
+        reported: Alerts,
         dead_band: f64,
     },
     Sensitivities {

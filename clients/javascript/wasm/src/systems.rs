@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use weir_solver::advanced::{Diagnosis, Mode, SolverExt};
+use weir_solver::advanced::{Alerts, Diagnosis, Mode, SolverExt, WatchRules};
 use weir_solver::{
-    CancelToken, Error, LimitState, Network, OutputSelection, OutputValue, Solver, Status, Update,
+    CancelToken, Error, LimitState, Network, OutputSelection, Solver, Status, Update,
 };
 
 use crate::arrays::Arrays;
@@ -154,18 +154,10 @@ impl System {
         Ok(json!({"size": self.solver.order(), "labels": labels}))
     }
 
-    fn alerts(
-        &mut self,
-        mut reported: BTreeMap<String, LimitState>,
-        dead_band: f64,
-    ) -> Result<Value, Error> {
-        let mut outputs = self.solver.outputs(&OutputSelection::Limited)?;
-        outputs.retain_mut(|output| {
-            let before = reported.remove(&output.name).unwrap_or(LimitState::Within);
-            output.state = output.state_after(before, dead_band);
-            output.state != before
-        });
-        outputs.extend(reported.into_keys().map(OutputValue::cleared));
+    fn alerts(&mut self, mut reported: Alerts, dead_band: f64) -> Result<Value, Error> {
+        let values = self.solver.outputs(&OutputSelection::Limited)?;
+        let rules = WatchRules { reports_only_changes: true, dead_band, defers_uncertainty: false };
+        let outputs = reported.observe(&values, rules).outputs;
         Ok(json!({"system_version": self.solver.version(), "outputs": outputs}))
     }
 

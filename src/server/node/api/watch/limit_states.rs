@@ -1,11 +1,11 @@
 //! What a watch has reported, and which outputs it must therefore report next.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use weir_policy::request_memory::{MemoryError, Purpose, Reservation};
 use weir_protocol::network::outputs::BYTES_PER_OUTPUT;
 use weir_protocol::stream::watch::{Watch, WatchedOutputs};
+use weir_solver::advanced::{Alerts, Observation, WatchRules};
 use weir_solver::{LimitState, OutputSelection, OutputValue};
 
 use crate::Node;
@@ -22,8 +22,7 @@ pub(crate) enum Finality {
 pub(crate) struct LimitStates {
     reports_only_changes: bool,
     dead_band: f64,
-    /// The outputs that were last reported as anything but `Within`, by name.
-    alerts: BTreeMap<String, LimitState>,
+    alerts: Alerts,
     alerts_memory: Reservation,
     previous: Option<SharedOutputs>,
 }
@@ -35,7 +34,7 @@ impl LimitStates {
         Self {
             reports_only_changes,
             dead_band,
-            alerts: BTreeMap::new(),
+            alerts: Alerts::default(),
             alerts_memory,
             previous: None,
         }
@@ -53,14 +52,14 @@ impl LimitStates {
     ) -> Result<Option<WatchedOutputs>, MemoryError> {
         let values = shared.0.values.iter();
         let new_alerts = values.filter(|output| {
-            output.state != LimitState::Within && !self.alerts.contains_key(&output.name)
+            output.state != LimitState::Within && !self.alerts.contains(&output.name)
         });
-        let alert_bytes = bytes(new_alerts.map(|output| &output.name).chain(self.alerts.keys()));
+        let alert_bytes = bytes(new_alerts.map(|output| &output.name).chain(self.alerts.names()));
         let frame_bytes = if self.reports_only_changes { alert_bytes } else { shared.1.bytes() };
         let mut memory = node.reserve(Purpose::Response, frame_bytes)?;
         self.alerts_memory.resize(alert_bytes)?;
         let outputs = self.update(shared, finality);
-        self.alerts_memory.shrink_to(bytes(self.alerts.keys()));
+        self.alerts_memory.shrink_to(bytes(self.alerts.names()));
         Ok(outputs.map(|outputs| {
             memory.shrink_to(bytes(outputs.iter().map(|output| &output.name)));
             WatchedOutputs { outputs, memory: Some(Arc::new(memory)) }
@@ -70,32 +69,15 @@ impl LimitStates {
     fn update(&mut self, shared: &SharedOutputs, finality: Finality) -> Option<Vec<OutputValue>> {
         let result = &shared.0;
         let previous = self.previous.replace(Arc::clone(shared));
-        let mut remaining = std::mem::take(&mut self.alerts);
-        // Otherwise every update could make all outputs uncertain for a moment.
-        let defers_doubt =
-            self.reports_only_changes && finality == Finality::Provisional && previous.is_some();
-
-        let mut outputs = vec![];
-        let mut has_changed = false;
-        for output in &result.values {
-            let before = remaining.remove(&output.name).unwrap_or(LimitState::Within);
-            let state = match output.state_after(before, self.dead_band) {
-                LimitState::Uncertain if defers_doubt => before,
-                state => state,
-            };
-            if state != LimitState::Within {
-                self.alerts.insert(output.name.clone(), state);
-            }
-            has_changed |= state != before;
-            if state != before || !self.reports_only_changes {
-                outputs.push(OutputValue { state, ..output.clone() });
-            }
-        }
-
-        has_changed |= !remaining.is_empty();
-        outputs.extend(
-            remaining.into_keys().filter(|_| self.reports_only_changes).map(OutputValue::cleared),
-        );
+        let rules = WatchRules {
+            reports_only_changes: self.reports_only_changes,
+            dead_band: self.dead_band,
+            // Otherwise every update could make all outputs uncertain for a moment.
+            defers_uncertainty: self.reports_only_changes
+                && finality == Finality::Provisional
+                && previous.is_some(),
+        };
+        let Observation { outputs, has_changed } = self.alerts.observe(&result.values, rules);
 
         let is_repeated = previous.as_deref().is_some_and(|(earlier, _)| {
             earlier.system_version == result.system_version
