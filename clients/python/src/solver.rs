@@ -6,6 +6,7 @@ use std::time::Instant;
 use numpy::{PyArray1, PyReadonlyArray1};
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyTuple};
+use weir_solver::advanced::UpdateDocument;
 use weir_solver::advanced::entries::AccuracyTarget;
 use weir_solver::advanced::{Diagnosis, Mode, SolverExt};
 use weir_solver::{
@@ -15,7 +16,7 @@ use weir_solver::{
 
 use crate::edits::Edits;
 use crate::factorization::largest_relative_error;
-use crate::network::{Definition, Document, Json};
+use crate::network::{Definition, Json};
 use crate::outputs::Watch;
 use crate::status::Status;
 use crate::what_if::WhatIf;
@@ -123,7 +124,7 @@ impl Solver {
     }
 
     /// Applies an update that refers to the network.
-    fn edit(&mut self, py: Python<'_>, document: Json<Document>) -> PyResult<()> {
+    fn edit(&mut self, py: Python<'_>, document: Json<UpdateDocument>) -> PyResult<()> {
         self.run(py, |this, _| this.solver.apply(&document.0.into()).map(drop))
     }
 

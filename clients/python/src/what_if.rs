@@ -7,11 +7,12 @@ use pyo3::exceptions::PyIndexError;
 use pyo3::prelude::*;
 use pyo3::types::IntoPyDict;
 use serde::Deserialize;
+use weir_solver::advanced::UpdateDocument;
 use weir_solver::{
     CaseResult, Error, Id, LimitState, OutputSelection, Report, Sensitivities, Update,
 };
 
-use crate::network::{Document, Json};
+use crate::network::Json;
 use crate::{call, error, memory};
 
 /// Maximum number of cases times values per case, as on a server.
@@ -42,7 +43,7 @@ impl WhatIf {
     fn evaluate(
         &self,
         py: Python<'_>,
-        cases: Json<Option<Vec<Document>>>,
+        cases: Json<Option<Vec<UpdateDocument>>>,
         report: Json<ReportFields>,
     ) -> PyResult<CaseResults> {
         let report = Report::from(report.0);
@@ -83,7 +84,7 @@ impl WhatIf {
     fn flows_above<'py>(
         &self,
         py: Python<'py>,
-        cases: Json<Vec<Document>>,
+        cases: Json<Vec<UpdateDocument>>,
         thresholds: PyReadonlyArray1<f64>,
     ) -> PyResult<FlowColumns<'py>> {
         let ranges =

@@ -61,6 +61,9 @@ struct Arguments {
     /// Each is {"edge": name, "weight"?, "shift"?, "offset"?}. Weight 0 is an outage.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     edge_updates: Option<Value>,
+    /// Each is {"output": name, "limit"?} or has "min"?, "max"?. It replaces both limits.
+    #[schemars(with = "Option<Vec<schema::AnyObject>>")]
+    limits: Option<Value>,
     #[schemars(with = "Option<Vec<String>>")]
     remove_edges: Option<Value>,
     /// Their edges are removed too.
@@ -69,6 +72,9 @@ struct Arguments {
     /// New labels, which the other fields can use.
     #[schemars(with = "Option<Vec<String>>")]
     add_nodes: Option<Value>,
+    /// The new nodes at which x is fixed. Each is a label or {"node", "potential"}.
+    #[schemars(with = "Option<Vec<Value>>")]
+    ground: Option<Value>,
     /// Each is {"from", "to", "weight", "name"?, "shift"?, "offset"?, "limit"?}. Or an array per field.
     #[schemars(with = "Option<schema::ListOr<schema::AnyObject>>")]
     add_edges: Option<Value>,
@@ -162,9 +168,11 @@ async fn apply(
         ("delta_matrix", arguments.delta_matrix),
         ("matrix_updates", arguments.matrix_updates),
         ("edge_updates", arguments.edge_updates),
+        ("limits", arguments.limits),
         ("remove_edges", arguments.remove_edges),
         ("remove_nodes", arguments.remove_nodes),
         ("add_nodes", arguments.add_nodes),
+        ("ground", arguments.ground),
         ("add_edges", arguments.add_edges),
         ("source_node", arguments.update_id.as_ref().map(|_| "mcp".into())),
         ("update_id", arguments.update_id.map(Value::from)),

@@ -14,12 +14,16 @@
 
 mod change_tracker;
 mod claim;
+#[cfg(feature = "serde")]
+mod document;
 mod float_environment;
 mod solver_ext;
 mod state;
 
 pub use change_tracker::{ChangeTracker, ChangedEntries, DenseChange, PartialXLimit};
 pub use claim::Claim;
+#[cfg(feature = "serde")]
+pub use document::{EdgeColumns, OutputDocument, UpdateDocument};
 pub use float_environment::{reset_float_environment, with_masked_traps};
 pub use solver_ext::SolverExt;
 pub use state::{SolverState, StepReport};

@@ -2,6 +2,7 @@
 //! document.
 
 mod command_line;
+mod edits;
 mod frames;
 mod openapi;
 pub(crate) mod reference;

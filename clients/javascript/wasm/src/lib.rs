@@ -9,7 +9,6 @@
 #![cfg(target_arch = "wasm32")]
 
 mod arrays;
-mod edits;
 mod queries;
 mod rejection;
 mod request;

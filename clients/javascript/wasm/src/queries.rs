@@ -2,22 +2,15 @@
 
 use std::collections::VecDeque;
 
-use serde::Deserialize;
 use serde_json::{Value, json};
+use weir_solver::advanced::UpdateDocument;
 use weir_solver::{CancelToken, Error, Report, Update, WhatIf};
 
-use crate::edits::{Edit, into_update};
 use crate::rejection::Rejection;
 
 /// The most cases and values of one call, which bound its time and the size of its reply.
 const BATCH_CASES: usize = 64;
 const BATCH_VALUES: usize = 4096;
-
-#[derive(Deserialize)]
-pub(crate) struct Case {
-    name: Option<String>,
-    edits: Vec<Edit>,
-}
 
 /// A what-if query in progress.
 pub(crate) struct Screening {
@@ -31,13 +24,13 @@ impl Screening {
     /// Without `cases`, screens the outage of each edge.
     pub(crate) fn new(
         snapshot: WhatIf,
-        cases: Option<Vec<Case>>,
+        cases: Option<Vec<UpdateDocument>>,
         report: Report,
     ) -> Result<Self, Rejection> {
         let batch_size = BATCH_VALUES / snapshot.report_length(&report)?.max(1);
         let remaining = match cases {
             Some(cases) => {
-                cases.into_iter().map(|case| (case.name, into_update(case.edits))).collect()
+                cases.into_iter().map(|case| (case.name.clone(), Update::from(case))).collect()
             }
             None if snapshot.network().has_edges() => {
                 snapshot.each_edge().map(|(name, case)| (Some(name.to_owned()), case)).collect()

@@ -3,14 +3,12 @@
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use weir_solver::advanced::Alerts;
+use weir_solver::advanced::{Alerts, UpdateDocument};
 use weir_solver::{
     Change, Id, Matrix, NetworkDefinition, Options, OutputSelection, Report, Update,
 };
 
 use crate::arrays::Arrays;
-use crate::edits::Edit;
-use crate::queries::Case;
 use crate::rejection::Rejection;
 
 #[derive(Deserialize)]
@@ -41,7 +39,7 @@ pub(crate) enum Request {
     /// Returns the size, and the positions and labels that have changed.
     Edit {
         id: u64,
-        edits: Vec<Edit>,
+        update: Box<UpdateDocument>,
     },
     Run {
         id: u64,
@@ -79,7 +77,7 @@ pub(crate) enum Request {
     /// Takes a snapshot for a what-if query, and returns the number of the query.
     StartQuery {
         id: u64,
-        cases: Option<Vec<Case>>,
+        cases: Option<Vec<UpdateDocument>>,
         report: Report,
     },
     ContinueQuery {

@@ -11,7 +11,6 @@ use weir_solver::{
 
 use crate::arrays::Arrays;
 use crate::clock;
-use crate::edits::into_update;
 use crate::queries::Screening;
 use crate::rejection::Rejection;
 use crate::request::{Goal, Request, parse_options};
@@ -75,7 +74,9 @@ impl Systems {
                 system.solver.apply(&change.take_update(&mut input))?;
                 system.strategy = None;
             }
-            Request::Edit { id, edits } => return Ok(self.get(id).edit(&into_update(edits))?),
+            Request::Edit { id, update } => {
+                return Ok(self.get(id).edit(&Update::from(*update))?);
+            }
             Request::Run { id, milliseconds, until } => {
                 return Ok(self.get(id).run(Duration::from_millis(milliseconds), &until));
             }

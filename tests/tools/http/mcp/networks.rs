@@ -107,6 +107,24 @@ fn updates_and_cases_take_lists_over_http() {
 }
 
 #[test]
+fn update_sets_limits_and_adds_a_grounded_node() {
+    let mut client = Client::stdio(ROOT);
+    client.ok(SOLVE, network());
+
+    // The new edge is parallel to `main`, and takes half of its flow of 5.
+    let edits = json!({
+        "session_id": "s",
+        "add_nodes": ["reserve"],
+        "ground": ["reserve"],
+        "add_edges": [{ "name": "spare", "from": "reserve", "to": "town", "weight": 2 }],
+        "limits": [{ "output": "main", "limit": 2 }],
+    });
+    let updated = client.ok("update_session", edits);
+
+    assert_flows(&updated["violations"], &[("main", 2.5)]);
+}
+
+#[test]
 fn update_that_reconnects_an_island_returns_its_flow() {
     let mut client = Client::stdio(ROOT);
     client.ok(SOLVE, network());
