@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use weir_http::api::costs::PendingUpdates;
+use weir_http::api::costs::{apply_single, count_outcomes};
 use weir_http::error::HttpProblem;
 use weir_http::request::params::DEFAULT_WAIT;
 use weir_policy::access::Permission;
@@ -72,8 +72,8 @@ struct Arguments {
     /// New labels, which the other fields can use.
     #[schemars(with = "Option<Vec<String>>")]
     add_nodes: Option<Value>,
-    /// The new nodes at which x is fixed. Each is a label or {"node", "potential"}.
-    #[schemars(with = "Option<Vec<Value>>")]
+    /// The labels in `add_nodes` that are at potential 0.
+    #[schemars(with = "Option<Vec<String>>")]
     ground: Option<Value>,
     /// Each is {"from", "to", "weight", "name"?, "shift"?, "offset"?, "limit"?}. Or an array per field.
     #[schemars(with = "Option<schema::ListOr<schema::AnyObject>>")]
@@ -180,17 +180,22 @@ async fn apply(
     let form = edits_to_columns(&mut edits, "")?;
     let body = edits.take().to_string().into_bytes();
 
-    let mut pending = PendingUpdates::default();
-    pending.push(None, read_line(&body, Some(name)));
-    let completed = pending.apply_all(&call.access, BACKPRESSURE_TIMEOUT).await.pop();
-    match completed.expect("every update has an outcome") {
-        (_, receipt, CostOutcome::Accepted(version, _)) => Ok((version, false, receipt.warnings)),
-        (_, receipt, CostOutcome::Duplicate(version, _)) => Ok((version, true, receipt.warnings)),
-        (_, _, CostOutcome::Rejected(mut problem)) => {
+    let (receipt, outcome) = match read_line(&body, Some(name)) {
+        Ok(update) => apply_single(&call.access, update, BACKPRESSURE_TIMEOUT).await,
+        Err(invalid) => {
+            let outcome = CostOutcome::Rejected(Box::new(invalid.problem));
+            count_outcomes(&call.access, [&outcome]);
+            (invalid.receipt, outcome)
+        }
+    };
+    match outcome {
+        CostOutcome::Accepted(version, _) => Ok((version, false, receipt.warnings)),
+        CostOutcome::Duplicate(version, _) => Ok((version, true, receipt.warnings)),
+        CostOutcome::Rejected(mut problem) => {
             form.relocate(&mut problem);
             Err(HttpProblem(problem))
         }
-        (_, _, CostOutcome::Published(..) | CostOutcome::AlreadyPublished(..)) => {
+        CostOutcome::Published(..) | CostOutcome::AlreadyPublished(..) => {
             unreachable!("the update names a session, not a feed")
         }
     }

@@ -171,7 +171,7 @@ fn apply_updates(
     updates: Vec<UpdateRecord>,
 ) -> Result<Checkpoint, RecoveryError> {
     let system = LinearSystem::new(checkpoint.matrix, checkpoint.b)?;
-    let system = replay(system, &mut checkpoint.network, updates.iter().map(|entry| &entry.delta))
+    let system = replay(system, &mut checkpoint.network, updates.iter().map(|entry| &*entry.delta))
         .map_err(|error| RecoveryError::System(error.to_string()))?;
     (checkpoint.matrix, checkpoint.b) = system.into_parts();
     for UpdateRecord { source, version, delta, report, .. } in updates {
@@ -179,7 +179,7 @@ fn apply_updates(
             checkpoint.reports.record(&report, version);
         }
         if let Some(source) = source {
-            checkpoint.accepted.insert(source, AppliedUpdate::new(&delta, version));
+            checkpoint.accepted.insert(source, AppliedUpdate::new(&*delta, version));
         }
         checkpoint.version = version;
     }

@@ -17,8 +17,8 @@ use crate::solve::replacement::Replacement;
 /// What an update changes in a session's system.
 #[derive(Debug, Clone, PartialEq)]
 pub enum UpdateContent {
-    /// Edits to `A`, `b` or the network.
-    Edits(Update),
+    /// Edits to `A`, `b` or the network. A sender that may have to retry shares them with the session.
+    Edits(Arc<Update>),
     /// An agent's values for entries of `b`, to be merged with those of other agents.
     Report(Box<CostReport>),
     /// A system that replaces the session's.
@@ -70,7 +70,7 @@ pub struct SourcedUpdate {
 impl SourcedUpdate {
     /// Creates an update that may be forwarded to the session's owner.
     pub fn new(update: Update, source: Option<UpdateSource>) -> Self {
-        Self::from_content(UpdateContent::Edits(update), source)
+        Self::from_content(UpdateContent::Edits(Arc::new(update)), source)
     }
 
     /// Wraps any content, which may be forwarded to the session's owner.
@@ -165,7 +165,7 @@ impl From<WireUpdate<Update, Box<CostReport>, Box<Replacement>, UpdateSource>> f
         let content = match (wire.replacement, wire.report) {
             (Some(replacement), _) => UpdateContent::Replacement(replacement),
             (None, Some(report)) => UpdateContent::Report(report),
-            (None, None) => UpdateContent::Edits(wire.update),
+            (None, None) => UpdateContent::Edits(Arc::new(wire.update)),
         };
         Self::from_content(content, wire.source)
     }

@@ -2,6 +2,7 @@
 //! for the log.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use weir_policy::admission::MemoryAllowance;
 use weir_policy::idempotency::{AppliedUpdate, Content, KeyStatus};
@@ -178,13 +179,13 @@ impl Solve {
     /// Checks and applies a client's edits. Returns the same as [`Self::commit`].
     pub(crate) fn apply_edits(
         &mut self,
-        update: Update,
+        update: Arc<Update>,
         source: Option<UpdateSource>,
         allowance: MemoryAllowance,
         now: Moment,
     ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
         self.go_live();
-        self.check_key(&update, source.as_ref(), now)?;
+        self.check_key(&*update, source.as_ref(), now)?;
         self.check_unreported(&update)?;
         if grows_network(&update) {
             self.admit_growth(&update, allowance)?;
@@ -207,7 +208,7 @@ impl Solve {
         let earlier_reports = has_edges.then(|| self.reports.clone());
         let update = self.merge_report(&mut report, agents)?;
 
-        let result = self.commit(update, Some(report), source);
+        let result = self.commit(Arc::new(update), Some(report), source);
         if result.is_err()
             && let Some(reports) = earlier_reports
         {
@@ -220,7 +221,7 @@ impl Solve {
     /// the log, and the positions whose nodes it has changed.
     fn commit(
         &mut self,
-        update: Update,
+        update: Arc<Update>,
         report: Option<Box<CostReport>>,
         source: Option<UpdateSource>,
     ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
@@ -238,7 +239,7 @@ impl Solve {
 
         let version = self.system_version();
         if let Some(source) = source.clone() {
-            self.accepted.insert(source, AppliedUpdate::new(&update, version));
+            self.accepted.insert(source, AppliedUpdate::new(&*update, version));
         }
         Ok((UpdateRecord { delta: update, translated, report, source, version }, nodes))
     }

@@ -30,10 +30,9 @@ use weir_session::query::Unknowns;
 
 use crate::access::{Access, AccessRule};
 use crate::api::costs::params::{CostParams, SessionParams, SwarmParams};
-use crate::api::costs::pending_updates::apply_single;
 pub(crate) use crate::api::costs::pending_updates::{CompletedUpdate, deliver};
 pub use crate::api::costs::pending_updates::{
-    PendingUpdates, apply_with_retry, count_outcomes, session_outcome,
+    PendingUpdates, apply_single, apply_with_retry, count_outcomes, session_outcome,
 };
 use crate::api::costs::stream::handle_ndjson;
 pub(crate) use crate::api::costs::stream::serve_in_memory;

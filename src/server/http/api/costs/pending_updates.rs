@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -320,7 +321,7 @@ impl PendingUpdates {
 
 /// Applies one update without queuing it, and returns its outcome. While its session's queue is
 /// full, it is retried until `timeout`.
-pub(super) async fn apply_single(
+pub async fn apply_single(
     access: &Access,
     update: CostUpdate,
     timeout: Duration,
@@ -342,7 +343,7 @@ fn split_update(update: CostUpdate) -> (Target, SourcedUpdate, Receipt) {
     let CostUpdate { target, delta, report, source, propagation, receipt } = update;
     let content = match report {
         Some(report) => UpdateContent::Report(report),
-        None => UpdateContent::Edits(delta),
+        None => UpdateContent::Edits(Arc::new(delta)),
     };
     let update = SourcedUpdate { propagation, ..SourcedUpdate::from_content(content, source) };
     (target, update, receipt)

@@ -1,6 +1,8 @@
 //! Binary records for feeds: an entry in a feed's log, a batch in its journal, and a session's
 //! updates combined with its feed cursors.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 use weir_policy::ids::{SystemVersion, UpdateSource};
@@ -29,7 +31,7 @@ pub fn journal_from_bytes<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, 
 /// Encodes an update as an entry of a feed's log. O(edits).
 pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Vec<u8> {
     let update = UpdateRecord {
-        delta: delta.clone(),
+        delta: Arc::new(delta.clone()),
         translated: None,
         report: None,
         source: source.cloned(),
@@ -44,7 +46,7 @@ pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Ve
 /// See [`RecordError`].
 pub fn feed_update_from_bytes(bytes: &[u8]) -> Result<(Update, Option<UpdateSource>), RecordError> {
     let update = decode_record::<EncodedUpdate<'_>>(KIND_FEED_UPDATE, bytes)?.decode();
-    Ok((update.delta, update.source))
+    Ok((Arc::unwrap_or_clone(update.delta), update.source))
 }
 
 /// Wraps a record of updates together with the session's feed cursors as of the last of those

@@ -8,6 +8,7 @@ mod feeds;
 
 use std::borrow::Cow;
 use std::num::NonZeroU64;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use feeds::{
@@ -73,7 +74,7 @@ pub struct Checkpoint {
 #[derive(Debug, Clone, PartialEq)]
 pub struct UpdateRecord {
     /// The edits that were applied to the system.
-    pub delta: Update,
+    pub delta: Arc<Update>,
     /// The plain edits of `A` and `b` that `delta` amounted to, if they differ from it. They are for
     /// the validators, and are not persisted.
     pub translated: Option<Update>,
@@ -640,7 +641,7 @@ impl<'a> EncodedUpdate<'a> {
 
     fn decode(self) -> UpdateRecord {
         UpdateRecord {
-            delta: self.delta.into(),
+            delta: Arc::new(self.delta.into()),
             translated: None,
             report: self.report.map(|report| Box::new(report.into_owned())),
             source: self.source,
@@ -708,12 +709,17 @@ mod tests {
         let key = UpdateKey::Id("x".into());
         let source = UpdateSource { node: "é".to_owned(), key, sent_at: Some(i64::MAX) };
         let version = SystemVersion(18);
-        let keyed =
-            UpdateRecord { delta, translated: None, report: None, source: Some(source), version };
+        let keyed = UpdateRecord {
+            delta: Arc::new(delta),
+            translated: None,
+            report: None,
+            source: Some(source),
+            version,
+        };
         let empty = UpdateRecord {
             translated: None,
             report: None,
-            delta: Update::default(),
+            delta: Arc::new(Update::default()),
             source: None,
             version: SystemVersion(u64::MAX),
         };
