@@ -169,8 +169,8 @@ impl Session {
         let session = self.id;
         self.environment.recorder.trace(session, || labels::of_effect(&effect));
         match effect {
-            Effect::Publish { system_version, bodies } => {
-                self.publisher.publish(system_version, bodies);
+            Effect::Publish { system_version, frames } => {
+                self.publisher.publish(system_version, frames);
             }
             Effect::Subscribe { subscription, subscribe } => {
                 let Subscribe { subscriber, audience, follow, from } = subscribe;

@@ -8,7 +8,7 @@ use weir_policy::correction::Drift;
 use weir_policy::ids::{SubscriptionId, SystemVersion};
 use weir_policy::residuals::Observation;
 use weir_policy::tenant_quota::QuotaError;
-use weir_protocol::stream::frame::{EndReason, FrameBody};
+use weir_protocol::stream::frame::EndReason;
 use weir_runtime::event::{Event, LeaveReason};
 use weir_runtime::origin::SpanIds;
 use weir_runtime::storage::StorageError;
@@ -16,6 +16,8 @@ use weir_solver::CancelToken;
 use weir_solver::advanced::{Outcome, SetupJob};
 
 use crate::error::NodeError;
+use weir_stream::publisher::NumberedBody;
+
 use crate::messages::{
     ApplyFeed, Challenge, FromCoordinator, RequestCertificate, SessionEnded, StoreWrite, Subscribe,
     ToCoordinator, UpdateVerdicts, Verification,
@@ -97,10 +99,10 @@ pub enum Reachability {
 /// An action that a session's I/O-free state machine asks its actor to perform, such as publishing
 /// frames, writing to the store or replying to a client.
 pub enum Effect {
-    /// Sends frames to all subscribers, with the next sequence numbers.
+    /// Sends frames to all subscribers.
     Publish {
         system_version: SystemVersion,
-        bodies: Vec<FrameBody>,
+        frames: Vec<NumberedBody>,
     },
     /// Adds a subscriber and brings it up to date.
     Subscribe {

@@ -184,7 +184,10 @@ pub(crate) fn of_input(input: &Input) -> Option<(Role, Role, Label)> {
 pub(crate) fn of_effect(effect: &Effect) -> Option<(Role, Role, Label)> {
     let new = Label::new;
     let (to, label) = match effect {
-        Effect::Publish { bodies, .. } => (Role::Node, new("Publish").detail(frame_types(bodies))),
+        Effect::Publish { frames, .. } => {
+            let types = frame_types(frames.iter().map(|frame| &frame.body));
+            (Role::Node, new("Publish").detail(types))
+        }
         Effect::RunQuantum(quantum) => {
             let input = &quantum.input;
             let work = [

@@ -92,9 +92,9 @@ impl SeededBugs {
                 ) => {
                     self.premature.push(Input::PersistDone { ticket: *ticket, result: Ok(()) });
                 }
-                (Effect::Publish { bodies, .. }, _) => {
-                    for body in bodies.iter_mut() {
-                        corrupt_frame(body, bug);
+                (Effect::Publish { frames, .. }, _) => {
+                    for frame in frames {
+                        corrupt_frame(&mut frame.body, bug);
                     }
                 }
                 (Effect::ReplyToQuery(_, Ok(QueryResult::Solution(read))), _) => {

@@ -32,12 +32,20 @@ const MAX_RETAINED_FRAMES: usize = 256;
 /// Maximum number of entries that are estimated for all subscribers of a session together.
 const MAX_ESTIMATED_ENTRIES: usize = 1_000;
 
-/// Numbers one session's frames, sends them to all of its subscribers, and stores those needed by
+/// The content of a frame, and the number that its session has given to it.
+#[derive(Debug)]
+pub struct NumberedBody {
+    pub sequence: FrameSequence,
+    pub body: FrameBody,
+}
+
+/// Sends one session's frames to all of its subscribers, and stores those needed by
 /// subscribers that join late or reconnect.
 pub struct Publisher {
     session: SessionId,
     name: Option<SessionName>,
     environment: Environment,
+    /// The number of the latest frame.
     sequence: FrameSequence,
     system_version: SystemVersion,
     retained: Vec<Arc<Frame>>,
@@ -102,7 +110,7 @@ impl Publisher {
         }
     }
 
-    /// Continues numbering after `sequence`, for a restored session.
+    /// Records that the frames of a restored session continue after `sequence`.
     ///
     /// `final_sequence` is the last frame published before the restore, if the session was closed
     /// cleanly.
@@ -224,8 +232,8 @@ impl Publisher {
         }))
     }
 
-    /// Turns `bodies` into numbered frames for `system_version` and sends them to every subscriber.
-    pub fn publish(&mut self, system_version: SystemVersion, bodies: Vec<FrameBody>) {
+    /// Turns `bodies` into frames for `system_version` and sends them to every subscriber.
+    pub fn publish(&mut self, system_version: SystemVersion, bodies: Vec<NumberedBody>) {
         if bodies.is_empty() {
             return;
         }
@@ -235,12 +243,12 @@ impl Publisher {
         let mut frames = Vec::with_capacity(bodies.len());
         let mut estimates = None;
         let relabeled_before = self.last_relabeled;
-        for body in bodies {
+        for NumberedBody { sequence, body } in bodies {
             if let FrameBody::Estimates(_) = body {
                 estimates = Some(body);
                 continue;
             }
-            self.sequence = self.sequence.next();
+            self.sequence = sequence;
             let frame = Arc::new(self.frame(body, timestamp));
             if is_retained(&frame.body) {
                 retain_frame(&mut self.retained, Arc::clone(&frame));

@@ -96,7 +96,7 @@ impl State {
 
     /// Returns the time since the last activity, or zero while there are subscribers or readers.
     fn idle_time(&self) -> Duration {
-        match self.published.subscribers {
+        match self.subscribers.count() {
             0 if !self.has_readers() => self.now.since(self.eviction.last_activity),
             _ => Duration::ZERO,
         }
@@ -132,7 +132,7 @@ impl State {
     /// subscriber. Neither is one whose agents can expire.
     fn is_evictable(&self) -> bool {
         self.is_quiescent()
-            && self.published.subscribers == 0
+            && self.subscribers.is_empty()
             && self.log.is_empty()
             && self.queries.is_empty()
             && !self.has_readers()

@@ -116,7 +116,7 @@ impl State {
     pub(super) fn measure_solve(&mut self, outcome: &'static str) {
         if !std::mem::replace(&mut self.latencies.has_reported_solve, true) {
             let method = self.summary.method;
-            let elapsed = self.now.since(self.opened);
+            let elapsed = self.clock.time_on_node(self.now);
             self.measure(Measurement::Solve { method, outcome, elapsed });
         }
     }

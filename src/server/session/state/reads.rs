@@ -299,8 +299,8 @@ impl State {
             feeds: self.stream.feeds.clone(),
             durability: self.log.durability().filter(|_| state != SessionState::Ended),
             sequence: self.published.sequence,
-            opened_at: self.opened_at,
-            last_activity: match self.published.subscribers {
+            opened_at: self.clock.opened_at(),
+            last_activity: match self.subscribers.count() {
                 0 => self.last_activity,
                 _ => self.wall_time(),
             },
@@ -320,7 +320,7 @@ impl State {
             verification_state: Some(self.verification_status()),
             tolerance: self.summary.tolerance,
             flops: self.progress.flops,
-            subscribers: self.published.subscribers,
+            subscribers: self.subscribers.count(),
             memory_usage_mb: self.memory_usage_mb(),
         }
     }

@@ -6,6 +6,7 @@ use weir_solver::advanced::SetupJob;
 use crate::effect::Effect;
 use crate::solve::FinishedSetup;
 use crate::state::State;
+use crate::state::memory::MemoryUsage;
 
 /// Whether a session's background setup, such as a factorization, is absent, running or finished,
 /// with the bytes charged for it until it is installed.
@@ -103,7 +104,7 @@ impl State {
         if self.is_evicted() || self.lifecycle.is_on_worker() || self.setup.is_running() {
             return;
         }
-        self.memory_bytes = self.retained_bytes();
-        self.effects.push(Effect::MemoryChanged(self.memory_bytes));
+        self.memory = MemoryUsage::reported(self.retained_bytes());
+        self.effects.push(Effect::MemoryChanged(self.memory.bytes()));
     }
 }

@@ -10,14 +10,43 @@ use crate::effect::{Effect, Timer};
 use crate::messages::Subscribe;
 use crate::state::State;
 
+/// The subscribers of a session. The publisher has their queues.
+#[derive(Debug, Default)]
+pub(super) struct Subscribers {
+    count: usize,
+    /// The number of subscribers that have ever joined, which is also the latest ID.
+    joined: u64,
+    /// Whether a subscriber's connection broke and no subscriber has joined since.
+    awaits_reconnect: bool,
+}
+
+impl Subscribers {
+    pub(super) fn count(&self) -> usize {
+        self.count
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    fn join(&mut self) -> SubscriptionId {
+        self.count += 1;
+        self.joined += 1;
+        self.awaits_reconnect = false;
+        SubscriptionId(self.joined)
+    }
+
+    fn leave(&mut self, cause: LeaveReason) {
+        self.count -= 1;
+        self.awaits_reconnect |= cause == LeaveReason::Aborted;
+    }
+}
+
 impl State {
     pub(super) fn on_subscribe(&mut self, subscribe: Subscribe) {
         self.effects.push(Effect::CancelTimer(Timer::Linger));
         self.record_activity();
-        self.published.subscriptions += 1;
-        self.published.subscribers += 1;
-        self.published.awaits_reconnect = false;
-        let subscription = SubscriptionId(self.published.subscriptions);
+        let subscription = self.subscribers.join();
         self.effects.push(Effect::Subscribe { subscription, subscribe });
     }
 
@@ -48,7 +77,7 @@ impl State {
     /// session for `outdated_ms`, or, with `None`, that ownership is confirmed again.
     pub(super) fn mark_outdated(&mut self, outdated_ms: Option<u32>) {
         self.published.outdated_ms = outdated_ms;
-        if self.published.subscribers > 0 && !self.has_ended() {
+        if !self.subscribers.is_empty() && !self.has_ended() {
             self.publish_heartbeat();
         }
     }
@@ -63,14 +92,13 @@ impl State {
 
     pub(super) fn on_subscriber_gone(&mut self, subscription: SubscriptionId, cause: LeaveReason) {
         self.effects.push(Effect::Unsubscribe(subscription));
-        self.published.subscribers -= 1;
-        self.published.awaits_reconnect |= cause == LeaveReason::Aborted;
+        self.subscribers.leave(cause);
 
-        if self.published.subscribers == 0 {
+        if self.subscribers.is_empty() {
             self.record_activity();
             match self.limits.linger {
                 _ if !self.is_attached => {}
-                linger if self.published.awaits_reconnect && !self.has_ended() => {
+                linger if self.subscribers.awaits_reconnect && !self.has_ended() => {
                     self.start_linger(linger.max(self.limits.restart_linger))
                 }
                 Duration::ZERO => self.request_end(EndReason::SubscriberDisconnected),

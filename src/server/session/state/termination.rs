@@ -20,6 +20,7 @@ use crate::query::SolutionState;
 use crate::solve::{Solve, WorkerFailure};
 use crate::state::State;
 use crate::state::lifecycle::{EndedSolve, Lifecycle, WorkerTask};
+use crate::state::memory::MemoryUsage;
 use crate::state::setup::PendingSetup;
 use crate::state::summary::{milliseconds, to_solution};
 
@@ -194,7 +195,7 @@ impl State {
         self.measure_solve(reason.as_str());
         self.record(Event::SessionEnded { session, reason, iteration, residual_norm });
         self.cancel.cancel();
-        self.ended_after = Some(self.uptime());
+        self.clock.stop(self.now);
         // A running setup holds its memory until it returns.
         if self.setup.is_finished() {
             self.setup = PendingSetup::None;
@@ -235,9 +236,9 @@ impl State {
         self.end_certification();
 
         if !is_on_worker {
-            self.memory_bytes = self.retained_bytes() + self.setup.bytes();
+            self.memory = MemoryUsage::reported(self.retained_bytes() + self.setup.bytes());
         }
-        let memory_bytes = self.memory_bytes;
+        let memory_bytes = self.memory.bytes();
         let is_released = !is_on_worker && !self.setup.is_running();
         let evicted = (reason == EndReason::Evicted).then(|| Box::new(self.evicted_session()));
         let has_moved = reason == EndReason::Moved;
@@ -270,7 +271,7 @@ impl State {
     }
 
     pub(super) fn notify_stop_waiters(&mut self) {
-        if self.published.subscribers == 0 && self.has_ended() {
+        if self.subscribers.is_empty() && self.has_ended() {
             self.effects.extend(self.stop_waiters.drain(..).map(Effect::ReplyToStop));
         }
     }

@@ -20,6 +20,7 @@ use crate::prepared::PreparedSession;
 use crate::query::{Query, QueryResult, RowSample};
 use crate::restore::{self, RestoredSession};
 use crate::solve::{FinishedSetup, UpdateVerdict};
+use crate::solve::{Quantum, SourcedUpdate, WorkerFailure};
 
 /// The solver memory limit of the test node.
 const MAX_SOLVER_BYTES: u64 = 1 << 30;

@@ -117,7 +117,7 @@ impl State {
         SessionRecord {
             session: self.id,
             tenant: self.tenant.clone(),
-            opened_at: self.opened_at,
+            opened_at: self.clock.opened_at(),
             last_activity: self.last_activity,
             is_attached: self.is_attached,
             options: self.log.options().clone(),

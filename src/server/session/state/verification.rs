@@ -143,7 +143,7 @@ impl State {
     /// Adds an automatic or requested check to the session's status.
     pub(super) fn count_check(&mut self, probe: &ProbeResult) {
         // A client can also request a check after the session has ended.
-        let timestamp = self.wall_time_at_age(self.age + self.now.since(self.opened));
+        let timestamp = self.clock.wall_time(self.now);
         let verdict = &probe.verdict;
         let status = &mut self.verification.status;
         status.checks += 1;

@@ -1,0 +1,266 @@
+//! The cycle of a session: it sends its solve to a worker for one quantum, and applies the report
+//! with which the solve returns.
+
+use std::time::Duration;
+
+use weir_policy::scheduling::{self, Lane, Workload};
+use weir_protocol::stream::frame::{EndReason, FrameBody};
+use weir_solver::advanced::{Outcome, SolverExt};
+
+use crate::effect::{Effect, Input};
+use crate::messages::ToCoordinator;
+use crate::query::Query;
+use crate::solve::{
+    Quantum, QuantumInput, QuantumReport, Report, Solve, SourcedUpdate, Stage, UpdateContent,
+    WorkerFailure,
+};
+use crate::state::State;
+use crate::state::lifecycle::{Lifecycle, WorkerTask};
+
+impl State {
+    /// Takes the solver back from a worker after a time slice, and persists, acknowledges and
+    /// publishes that slice's results.
+    pub(super) fn on_quantum_done(
+        &mut self,
+        result: Result<(Box<Solve>, QuantumReport), WorkerFailure>,
+    ) {
+        if self.has_ended() {
+            return self.on_quantum_done_after_end(result);
+        }
+
+        let end_reason = match self.lifecycle {
+            Lifecycle::Ending(reason) => Some(reason),
+            _ => None,
+        };
+        let (solve, mut report) = match result {
+            Ok(result) => result,
+            Err(failure) => {
+                self.lifecycle = Lifecycle::Lost;
+                return self.end_with_failure(&failure, end_reason);
+            }
+        };
+        if let Some(lane) = solve.unfinished_lane() {
+            return self.run_quantum(solve, QuantumInput::default(), lane, Workload::Other);
+        }
+
+        let outcome = report.outcome.take();
+        let elapsed = report.elapsed;
+        self.apply_quantum_report(solve, report, end_reason.is_some());
+        // Copying `x` for readers can be slow, so send the acknowledgements and frames first.
+        self.effects.push(Effect::Enqueue(Box::new(Input::QuantumPublished {
+            outcome,
+            end_reason,
+            elapsed,
+        })));
+    }
+
+    pub(super) fn on_quantum_published(
+        &mut self,
+        outcome: Option<Outcome>,
+        end_reason: Option<EndReason>,
+        elapsed: Duration,
+    ) {
+        self.verify_if_due(elapsed);
+        match (outcome, end_reason) {
+            (None | Some(Outcome::Converged { .. }), None) if self.must_evict => self.evict_now(),
+            (Some(Outcome::Converged { .. }), None) if self.stream.live => {
+                self.publish_solved();
+                self.advance();
+            }
+            // Convergence does not end a live session, so use the end reason requested during the
+            // quantum.
+            (Some(Outcome::Converged { .. }), Some(reason)) if self.stream.live => self.end(reason),
+            (Some(outcome), _) => self.end_with_outcome(outcome),
+            (None, Some(reason)) => self.end(reason),
+            (None, None) => self.advance(),
+        }
+    }
+
+    fn apply_quantum_report(
+        &mut self,
+        mut solve: Box<Solve>,
+        mut report: QuantumReport,
+        is_ending: bool,
+    ) {
+        if report.is_replaced() {
+            self.on_replaced(&mut solve, &report);
+        }
+        self.summary.labels.refresh(solve.solver().network(), &report.nodes);
+        if let Some(checkpoint) = report.checkpoint.as_ref().filter(|_| report.has_grown) {
+            self.send_replica(checkpoint, ToCoordinator::Replaced);
+        }
+        if let Some(job) = solve.take_setup_job() {
+            self.start_setup(job);
+        }
+
+        self.forward_to_coordinator(&report.updates);
+        let had_missed_feed_updates = self.stream.has_missed_feed_updates();
+        self.persist(&mut report);
+        if self.stream.has_missed_feed_updates() && !had_missed_feed_updates {
+            // The state that subscribers have is not marked, and a gap alone does not change it.
+            solve.request_publish();
+        }
+
+        self.summary.refresh(&solve);
+        self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
+        self.published.system_version = solve.system_version();
+        let iterations = solve.solver().iterations().saturating_sub(self.progress.iteration);
+        self.progress.iteration = solve.solver().iterations();
+        self.progress.settled_version = solve.settled_version();
+        self.run_costs.record(solve.flops() - self.progress.flops, solve.solver().is_settled());
+        self.progress.flops = solve.flops();
+        // An early update can make the solver live before its cold solve has finished.
+        self.has_solved |= solve.solver().is_settled();
+        let growth_means_divergence = solve.solver().state().growth_means_divergence;
+        self.lifecycle = Lifecycle::Local(solve);
+
+        if report.accepted.updates > 0 {
+            self.schedule_expiry_check();
+        }
+        self.observe(&report, growth_means_divergence);
+        self.complete_queries(&mut report, is_ending);
+        self.measure_quantum(iterations, report.accepted.updates, &report.reports);
+        self.measure_agents(&report);
+
+        let mut bodies: Vec<FrameBody> = self.complete_updates(&mut report).into_iter().collect();
+        bodies.append(&mut self.feed.errors);
+        for report in report.reports {
+            let signal = self.convergence_signal(&report);
+            let correction = match &report {
+                Report::Switched { switch, iteration, .. } => {
+                    self.switch_correction_frame(switch, *iteration)
+                }
+                _ => None,
+            };
+            bodies.extend(self.report_frame(report));
+            bodies.extend(correction);
+            bodies.extend(signal);
+        }
+        self.verification.count_corrections(&bodies);
+        self.publish(bodies);
+    }
+
+    /// Sends the solve to a worker with the pending updates, queries, setup and correction. Does
+    /// nothing unless the session holds the solve.
+    pub(super) fn request_quantum(&mut self) {
+        self.x_cache.invalidate();
+        let Some(mut solve) = self.lifecycle.take_solve() else { return };
+        solve.pause_at(self.verification.pause_iteration(solve.solver().iterations()));
+        if !solve.is_retired() {
+            let step_bytes = solve.solver().next().map_or(0, |next| next.bytes);
+            self.report_memory(solve.memory_bytes() + step_bytes + self.auxiliary_bytes());
+        }
+
+        // Queries that arrived before a replacement must see the old system.
+        let must_wait =
+            self.log.is_replacement_next() && self.queries.has_ready(self.log.batches_dispatched());
+        let mut updates = if must_wait { vec![] } else { self.log.dispatch() };
+        let growth = solve.growth_work(&updates);
+        let mut lane = solve.lane().max(growth.map_or(Lane::Short, scheduling::lane_for_step));
+        for SourcedUpdate { content, allowance, .. } in &mut updates {
+            let UpdateContent::Replacement(replacement) = content else { continue };
+            self.budget_replacement(replacement, allowance);
+            lane = lane.max(scheduling::lane_for_step(replacement.work()));
+        }
+
+        // The indices of later queries can be checked only once the new n is known.
+        let may_resize = growth.is_some() || updates.iter().any(SourcedUpdate::is_replacement);
+        let queries = if may_resize {
+            vec![]
+        } else {
+            self.queries.take(
+                self.log.batches_dispatched(),
+                self.summary.unknowns,
+                &mut self.effects,
+            )
+        };
+        let correction = self.corrections.take(&solve, self.uptime());
+        let lane = lane.max(scheduling::lane_for_step(solve.query_work(&queries)));
+
+        let setup = self.setup.take_finished();
+        let mut recording = self.log.recording();
+        recording.updates |= self.certification.is_some();
+        let has_other_work = setup.is_some() || correction.is_some() || recording.checkpoint;
+        let workload = if self.stream.live && !has_other_work && !may_resize {
+            request_workload(&solve, &updates, &queries)
+        } else {
+            Workload::Other
+        };
+        let (lane, task) = match (self.run_costs.lane(lane, workload), solve.stage()) {
+            (Lane::Heavy, Stage::Setup) if solve.lane() == Lane::Heavy => {
+                (Lane::Setup, WorkerTask::Setup)
+            }
+            (lane, _) => (lane, WorkerTask::Iterations),
+        };
+
+        self.lifecycle.mark_on_worker(task);
+        let is_awaited = workload != Workload::Other || !queries.is_empty();
+        let now = self.now;
+        let agents = self.agent_rules();
+        let input = QuantumInput { now, updates, agents, queries, setup, correction, recording };
+        self.run_quantum(solve, input, lane, workload);
+        if is_awaited {
+            self.expedite();
+        }
+    }
+
+    /// Moves the current quantum ahead in its queue, at most once.
+    pub(super) fn expedite(&mut self) {
+        if std::mem::take(&mut self.can_expedite) && self.lifecycle.is_on_worker() {
+            self.effects.push(Effect::Expedite);
+        }
+    }
+
+    pub(super) fn run_quantum(
+        &mut self,
+        solve: Box<Solve>,
+        input: QuantumInput,
+        lane: Lane,
+        workload: Workload,
+    ) {
+        self.can_expedite = matches!(lane, Lane::Short | Lane::Heavy);
+        // The queue stays bounded: each session has at most one quantum in flight.
+        self.effects.push(Effect::RunQuantum(Box::new(Quantum {
+            session: self.id,
+            solve,
+            input,
+            lane,
+            budget: scheduling::fair_share(self.limits.quantum, lane, workload),
+            pending_edits: self.log.pending_edits_gauge(),
+            requested_at: self.now,
+            cancel: self.cancel.clone(),
+        })));
+    }
+
+    /// Replies to clients that are waiting for the solution, and sends the solver to a worker for
+    /// another time slice if any work remains.
+    pub(super) fn advance(&mut self) {
+        self.serve_readers();
+        self.advance_certification();
+        self.queue_expiries();
+        let Lifecycle::Local(solve) = &self.lifecycle else { return };
+        let has_requests = !self.log.is_empty() || !self.queries.is_empty();
+        let is_due =
+            self.setup.is_finished() || self.corrections.is_due() || self.log.needs_checkpoint();
+        let may_step = solve.has_work() && !self.verification.is_awaited();
+        if may_step || has_requests || is_due {
+            self.request_quantum();
+        }
+    }
+}
+
+/// Classifies a time slice whose only inputs are `updates` and `queries`.
+fn request_workload(solve: &Solve, updates: &[SourcedUpdate], queries: &[Query]) -> Workload {
+    // The number of entries that a withdrawal changes is not known in advance.
+    let withdraws =
+        |update: &SourcedUpdate| update.content.as_report().is_some_and(|report| report.withdraws);
+    let has_only_probes = queries.iter().all(|query| matches!(query, Query::Probes(_)));
+    if solve.has_work() || !has_only_probes || updates.iter().any(withdraws) {
+        return Workload::Other;
+    }
+    let order = solve.solver().order();
+    let nonzeros = solve.solver().nonzeros();
+    let edits: usize = updates.iter().map(|update| update.edits().max(1)).sum();
+    let probed = solve.query_work(queries).nonzeros;
+    Workload::Requests { entries: (order + nonzeros) as u64, edits: edits as u64, probed }
+}
