@@ -26,7 +26,7 @@ use weir_solver::{Change, Options, Solver, Update, gallery};
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
 use crate::shared_storage::SharedStorage;
-use crate::support::system::TestSystem;
+use crate::support::system::{TestSystem, eventually_async};
 
 fn system(order: usize, seed: u64) -> LinearSystem {
     gallery::diagonally_dominant(order, 5 * order, seed).unwrap()
@@ -65,19 +65,12 @@ fn node_with_two_slots() -> (TempDir, SharedStorage, Node) {
     (directory, storage, node)
 }
 
-async fn poll_until<T>(mut poll: impl AsyncFnMut() -> Option<T>) -> T {
-    loop {
-        if let Some(value) = poll().await {
-            return value;
-        }
-        actix_web::rt::task::yield_now().await;
-    }
-}
-
 async fn open_and_wait(node: &Node, request: NewSession) -> SessionId {
     let session = node.open(request).await.unwrap().session;
-    poll_until(async || (session_state(node, session).await == SessionState::Live).then_some(()))
-        .await;
+    eventually_async("the session is live", async || {
+        (session_state(node, session).await == SessionState::Live).then_some(())
+    })
+    .await;
     session
 }
 
@@ -89,7 +82,7 @@ async fn session_state(node: &Node, session: SessionId) -> SessionState {
 /// becomes idle depends on the machine.
 async fn force_eviction(node: &Node, session: SessionId) -> Vec<SessionId> {
     let mut opened = vec![];
-    poll_until(async || {
+    eventually_async("a session makes room", async || {
         // A rejection means that no session is idle yet.
         if let Ok(result) = node.open(live_session(system(50, 9))).await {
             opened.push(result.session);
@@ -127,7 +120,7 @@ async fn kinds_until(frames: &mut FrameReceiver, last: &str) -> Vec<&'static str
 
 /// Waits for a converged state, then checks its residual `b − A x` independently of the node.
 async fn assert_solved(node: &Node, session: SessionId, system: &LinearSystem, b: &[f64]) {
-    let state = poll_until(async || {
+    let state = eventually_async("the solve converges", async || {
         let state = node.solution(session).await.unwrap();
         state.converged.then_some(state)
     })
@@ -158,7 +151,10 @@ async fn largest_idle_session_is_evicted_and_restored_on_demand() {
     assert!(matches!(reply.verdicts[..], [UpdateVerdict::Accepted { .. }]), "{reply:?}");
     assert_solved(&node, session, &large, &b).await;
     let third = open_and_wait(&node, live_session(system(50, 9))).await;
-    poll_until(async || (node.health().await.unwrap().idle_sessions == 3).then_some(())).await;
+    eventually_async("three sessions are idle", async || {
+        (node.health().await.unwrap().idle_sessions == 3).then_some(())
+    })
+    .await;
     let fourth = open_and_wait(&node, live_session(system(60, 9))).await;
     for resident in [small, third, fourth] {
         assert_ne!(session_state(&node, resident).await, SessionState::Evicted);
@@ -180,7 +176,7 @@ async fn largest_idle_session_is_evicted_and_restored_on_demand() {
         // There may be no capacity until another session becomes idle.
         let reply = match reply {
             Err(NodeError::Overloaded(_)) => {
-                poll_until(async || {
+                eventually_async("the update is accepted", async || {
                     node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.ok()
                 })
                 .await
@@ -200,7 +196,7 @@ async fn subscriber_resumes_evicted_session_without_gap() {
     let last = node.status(session).await.unwrap().sequence;
 
     let socket = ClientSocket::default();
-    let mut frames = poll_until(async || {
+    let mut frames = eventually_async("the subscription succeeds", async || {
         node.subscribe(session, Follow::All, Some(last.next()), &socket).await.ok()
     })
     .await;
@@ -221,7 +217,7 @@ async fn subscriber_resumes_evicted_session_without_gap() {
 
     // Resuming from a frame that is no longer in the history yields a `gap` frame.
     let socket = ClientSocket::default();
-    let mut frames = poll_until(async || {
+    let mut frames = eventually_async("the subscription succeeds", async || {
         node.subscribe(session, Follow::All, Some(FrameSequence(1)), &socket).await.ok()
     })
     .await;
@@ -237,9 +233,10 @@ async fn waiting_read_restores_session_and_prevents_eviction() {
     let version = SystemVersion(1);
     let timeout = Duration::from_secs(60);
     // There may be no capacity until another session becomes idle.
-    let result =
-        poll_until(async || node.read_solved(session, version, timeout, Unknowns::ALL).await.ok())
-            .await;
+    let result = eventually_async("the read succeeds", async || {
+        node.read_solved(session, version, timeout, Unknowns::ALL).await.ok()
+    })
+    .await;
     assert!(result.solves(Some(version)) && result.solves(None), "{:?}", result.status);
     // A session is not evicted while a read waits for a future version.
     let next_version = SystemVersion(result.status.system_version.0 + 1);
@@ -278,7 +275,10 @@ async fn session_that_expires_while_evicted_is_not_restored() {
     let session = open_and_wait(&node, live_session(system(300, 3))).await;
     let clock = Clock::system();
     let others = force_eviction(&node, session).await;
-    poll_until(async || (clock.now().since(Moment::default()) > max_duration).then_some(())).await;
+    eventually_async("the maximum duration has passed", async || {
+        (clock.now().since(Moment::default()) > max_duration).then_some(())
+    })
+    .await;
     // Free the capacity that a restore would need.
     for other in others {
         let _ = node.delete(other).await;
@@ -317,7 +317,10 @@ async fn startup_leaves_sessions_evicted_beyond_capacity() {
         after.delete(session).await.unwrap();
     }
     for session in sessions.into_iter().filter(|session| !resident.contains(session)) {
-        poll_until(async || is_resident(session).await.then_some(())).await;
+        eventually_async("the session is resident", async || {
+            is_resident(session).await.then_some(())
+        })
+        .await;
     }
 }
 
@@ -351,8 +354,10 @@ async fn sessions_are_not_evicted_without_a_store() {
         assert_eq!(error, expected);
     }
     // Poll, because the session may be in the middle of a periodic verification.
-    poll_until(async || (session_state(&node, session).await == SessionState::Live).then_some(()))
-        .await;
+    eventually_async("the session is live", async || {
+        (session_state(&node, session).await == SessionState::Live).then_some(())
+    })
+    .await;
 }
 
 #[actix_rt::test(system = "TestSystem")]
@@ -365,8 +370,10 @@ async fn idle_timeout_ends_session_and_deletes_it_from_store() {
         NewSession { subscriber: Some(ClientSocket::default()), ..live_session(system(50, 1)) };
     let subscribed = node.open(request).await.unwrap();
     let session = node.open(live_session(system(50, 2))).await.unwrap().session;
-    poll_until(async || (session_state(&node, session).await == SessionState::Ended).then_some(()))
-        .await;
+    eventually_async("the session ends", async || {
+        (session_state(&node, session).await == SessionState::Ended).then_some(())
+    })
+    .await;
     let ended = node.status(session).await.unwrap();
     assert_eq!(ended.end_reason, Some(EndReason::Idle));
     // As for any ended session, the last solution remains readable.

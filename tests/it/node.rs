@@ -17,7 +17,7 @@ use weir_solver::advanced::{LinearSystem, MatrixArrays, Mode, PartialXLimit, Sol
 use weir_solver::{MethodName, Options, Solver, gallery};
 use weir_stream::frame_channel::ClientSocket;
 
-use crate::support::system::TestSystem;
+use crate::support::system::{TestSystem, eventually_async};
 
 fn solver(side: usize, options: Options) -> Box<Solver> {
     let system = gallery::poisson_2d(side, 3).unwrap();
@@ -61,6 +61,11 @@ fn assert_gapless(frames: &[Frame]) {
         assert_eq!(frame.sequence.0, expected, "{:?}", frame.body.type_name());
         expected += 1;
     }
+}
+
+async fn await_end(node: &Node, session: SessionId) -> EndReason {
+    eventually_async("the session ends", async || node.status(session).await.unwrap().end_reason)
+        .await
 }
 
 #[actix_rt::test(system = "TestSystem")]
@@ -117,13 +122,7 @@ async fn session_ends_on_subscriber_disconnect_and_stays_readable() {
     let OpenedSession { session, frames } = opened.unwrap();
     assert_eq!(node.status(session).await.unwrap().end_reason, None);
     drop(frames);
-    let ended = loop {
-        let status = node.status(session).await.unwrap();
-        if let Some(reason) = status.end_reason {
-            break reason;
-        }
-        actix_web::rt::task::yield_now().await;
-    };
+    let ended = await_end(&node, session).await;
     assert_eq!(ended.as_str(), "subscriber_disconnected");
     assert_eq!(node.solution(session).await.unwrap().x.len(), 90_000);
 }
@@ -164,9 +163,7 @@ async fn late_subscriber_receives_catch_up_frames() {
         ..subscribed_session(16, MethodName::Cg, StreamOptions::default())
     };
     let session = node.open(request).await.unwrap().session;
-    while node.status(session).await.unwrap().end_reason.is_none() {
-        actix_web::rt::task::yield_now().await;
-    }
+    await_end(&node, session).await;
 
     let frames =
         node.subscribe(session, Follow::Progress, None, &ClientSocket::default()).await.unwrap();
@@ -343,14 +340,12 @@ async fn deleted_session_releases_memory_when_its_quantum_completes() {
     node.delete(session).await.unwrap();
     drop(frames);
     assert_eq!(node.status(session).await, Err(NodeError::UnknownSession(session)));
-    loop {
+    let status = eventually_async("the memory is released", async || {
         let status = node.health().await.unwrap();
-        if status.running_sessions == 0 && status.memory_usage_mb == 0.0 {
-            assert_eq!(status.ended_sessions, 0);
-            break;
-        }
-        actix_web::rt::task::yield_now().await;
-    }
+        (status.running_sessions == 0 && status.memory_usage_mb == 0.0).then_some(status)
+    })
+    .await;
+    assert_eq!(status.ended_sessions, 0);
 }
 
 #[actix_rt::test(system = "TestSystem")]

@@ -15,7 +15,7 @@ use weir_solver::advanced::{Mode, PartialXLimit, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
-use crate::support::system::TestSystem;
+use crate::support::system::{TestSystem, eventually_async};
 
 const SIDE: usize = 12;
 const ORDER: usize = SIDE * SIDE;
@@ -49,13 +49,11 @@ async fn wait_for_status(
     session: SessionId,
     predicate: impl Fn(SessionState, u64) -> bool,
 ) -> FrameSequence {
-    loop {
+    eventually_async("the session reaches the state", async || {
         let status = node.status(session).await.unwrap();
-        if predicate(status.state, status.system_version.0) {
-            return status.sequence;
-        }
-        actix_web::rt::task::yield_now().await;
-    }
+        predicate(status.state, status.system_version.0).then_some(status.sequence)
+    })
+    .await
 }
 
 /// The state that a client has accumulated over all of its subscriptions.

@@ -83,3 +83,18 @@ fn install_panic_hook() {
 fn is_in_thread_pool() -> bool {
     tokio::runtime::Handle::try_current().is_ok() || rayon::current_thread_index().is_some()
 }
+
+/// Works like `wait::eventually`, but lets the other tasks of the thread run between the calls.
+#[allow(clippy::disallowed_methods, reason = "a client waits between retries")]
+pub(crate) async fn eventually_async<T>(
+    description: &str,
+    mut poll: impl AsyncFnMut() -> Option<T>,
+) -> T {
+    for _ in 0..60_000 {
+        if let Some(found) = poll().await {
+            return found;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+    }
+    panic!("timed out waiting until {description}");
+}
