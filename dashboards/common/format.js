@@ -43,14 +43,18 @@ export function formatBytes(bytes) {
   return `${formatNumber(bytes / 1024 ** exponent)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][exponent]}`;
 }
 
+const PERIOD_UNITS = [
+  { unit: 'day', unitMs: 86_400_000 },
+  { unit: 'hour', unitMs: 3_600_000 },
+  { unit: 'minute', unitMs: 60_000 },
+];
+
 /** Formats a long duration in the largest unit that it contains twice. */
 export function formatPeriod(ms) {
-  const [unit, length] = [
-    ['day', 86_400_000],
-    ['hour', 3_600_000],
-    ['minute', 60_000],
-  ].find(([, length]) => ms >= 2 * length) ?? ['second', 1000];
-  return countOf(Math.floor(ms / length), unit);
+  for (const { unit, unitMs } of PERIOD_UNITS) {
+    if (ms >= 2 * unitMs) return countOf(Math.floor(ms / unitMs), unit);
+  }
+  return countOf(Math.floor(ms / 1000), 'second');
 }
 
 const VERSIONS_PER_EPOCH = 1e10;

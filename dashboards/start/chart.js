@@ -111,7 +111,9 @@ export class Chart {
     ]) {
       const plotted = recent.filter(point => isPlottable(point[series]));
       if (!plotted.length) continue;
-      context.strokeStyle = context.fillStyle = style.getPropertyValue(color);
+      const seriesColor = style.getPropertyValue(color);
+      context.strokeStyle = seriesColor;
+      context.fillStyle = seriesColor;
       context.lineWidth = 1.75;
       context.beginPath();
       for (const [i, point] of plotted.entries()) {

@@ -39,7 +39,8 @@ export class Editor {
       if (!gesture) return this.hover(hitAt(event), canvasPoint(event));
       if (gesture.node === undefined) return;
       if (!gesture.isDrag && Math.abs(event.clientY - gesture.startY) > 3) {
-        gesture.isDrag = picture.isDragging = true;
+        gesture.isDrag = true;
+        picture.isDragging = true;
         this.select(gesture.node);
         this.hover({});
       }
@@ -178,9 +179,10 @@ export class Editor {
     const [low, high] = picture.range;
     const margin = (high - low) / 4;
     if (!this.isMoving) Object.assign(slider, { min: low - margin, max: high + margin, value });
-    slider.disabled = $('undo').hidden = !this.session;
+    slider.disabled = !this.session;
     slider.setAttribute('aria-valuetext', this.formatValue(value));
     $('value').value = this.formatValue(value);
+    $('undo').hidden = !this.session;
     $('undo').disabled = !this.bDeltas.size && !this.disconnected.size;
 
     const edges = this.session && picture.couplings ? picture.incidentEdges[node].slice(0, MAX_EDGE_BUTTONS) : [];

@@ -116,21 +116,24 @@ let pendingBoundRefresh;
 
 /** Fetches and shows the error bound, whose improvements a stream does not report. Calls within 50 ms share one request. */
 function refreshErrorBound() {
-  return (pendingBoundRefresh ??= new Promise(resolve => setTimeout(resolve, 50)).then(async () => {
+  pendingBoundRefresh ??= new Promise(resolve => setTimeout(resolve, 50)).then(() => {
     pendingBoundRefresh = null;
-    const state = sessionInfo && session.state;
-    if (!state?.converged) return;
-    const { settled, error_bound } = await (await apiFetch(`api/v1/sessions/${session.id}/solution?indices=0`)).json();
-    if (
-      !settled ||
-      !error_bound ||
-      !sessionInfo ||
-      !session.state?.converged ||
-      session.state.version !== state.version
-    )
-      return;
-    showProgress({ ...state, errorBound: error_bound.absolute ?? Infinity, errorBoundKind: error_bound.kind });
-  }));
+    return fetchErrorBound();
+  });
+  return pendingBoundRefresh;
+}
+
+async function fetchErrorBound() {
+  const state = sessionInfo && session.state;
+  if (!state?.converged) return;
+
+  const response = await apiFetch(`api/v1/sessions/${session.id}/solution?indices=0`);
+  const { settled, error_bound } = await response.json();
+  if (!settled || !error_bound) return;
+
+  const isCurrent = sessionInfo && session.state?.converged && session.state.version === state.version;
+  if (!isCurrent) return;
+  showProgress({ ...state, errorBound: error_bound.absolute ?? Infinity, errorBoundKind: error_bound.kind });
 }
 
 /** Shows that the session is over, and removes its solution, which is no longer current. */
@@ -360,7 +363,8 @@ async function runDemo() {
   let center;
   for (; isActive(); await new Promise(resolve => setTimeout(resolve, DEMO_STEP_MS))) {
     if (document.hidden || !session.isConnected || !picture.values) continue;
-    const elapsed = performance.now() - (start ??= performance.now());
+    start ??= performance.now();
+    const elapsed = performance.now() - start;
     if (elapsed > DEMO_DURATION_MS) {
       await editor.cancelMoves();
       break;
@@ -392,7 +396,9 @@ let showCount = 0;
 /** Removes the displayed session, and labels the page with the `name` of the next one. */
 function clearSession(name) {
   session?.end();
-  session = sessionInfo = sessionStatus = null;
+  session = null;
+  sessionInfo = null;
+  sessionStatus = null;
   layoutVersions = { shown: -1, required: -1 };
   recentUpdates.length = 0;
 
@@ -405,8 +411,11 @@ function clearSession(name) {
   picture.clear();
 
   $('live').classList.remove('ended');
-  $('reopen').hidden = $('enable-editing').hidden = $('editor').hidden = true;
-  $('share').hidden = $('snippets').hidden = false;
+  $('reopen').hidden = true;
+  $('enable-editing').hidden = true;
+  $('editor').hidden = true;
+  $('share').hidden = false;
+  $('snippets').hidden = false;
   showName(name);
 }
 
@@ -428,7 +437,8 @@ function describeExample(name) {
 function showLoading(example) {
   clearSession('');
   describeExample(example);
-  $('share').hidden = $('snippets').hidden = true;
+  $('share').hidden = true;
+  $('snippets').hidden = true;
   $('loading').hidden = false;
 }
 

@@ -302,7 +302,8 @@ export class Picture {
       isAnimating ||= !hasArrived;
     }
 
-    context.lineCap = context.lineJoin = 'round';
+    context.lineCap = 'round';
+    context.lineJoin = 'round';
     this.points = this.positions.map((_, node) => this.project(node));
     this.paintAxes();
     if (this.kind === 'profile' && this.points.length <= 400) this.paintStems();
@@ -368,7 +369,9 @@ export class Picture {
       const color = this.colorOf((heights[corners[0]] + heights[corners[2]]) / 2);
       if (color !== pathColor) {
         if (pathColor) flush();
-        context.fillStyle = context.strokeStyle = pathColor = color;
+        pathColor = color;
+        context.fillStyle = color;
+        context.strokeStyle = color;
         context.beginPath();
       }
       context.moveTo(...points[corners[0]]);

@@ -47,7 +47,8 @@ export class Screening {
   /** Runs a query in place of the one in progress, and shows its error. */
   async run(query) {
     this.controller?.abort();
-    const { signal } = (this.controller = new AbortController());
+    this.controller = new AbortController();
+    const { signal } = this.controller;
     await query(signal).catch(error => {
       if (!signal.aborted)
         $('screening-summary').textContent = `Screening failed. ${toSentence(toPageError(error).message)}`;

@@ -48,7 +48,8 @@ export class Session {
   /** Returns the live system of the package. */
   async open() {
     const system = this.system ?? (await backend.open(this.id));
-    return (this.system ??= system);
+    this.system ??= system;
+    return this.system;
   }
 
   /** Follows the states of the system until `close`. */
@@ -56,7 +57,8 @@ export class Session {
     if (this.hasEnded) return;
     this.close();
 
-    const { signal } = (this.subscription = new AbortController());
+    this.subscription = new AbortController();
+    const { signal } = this.subscription;
     const { handlers } = this;
     const indices = this.follow === 'all' ? undefined : this.follow;
     const onFrame = frame => {

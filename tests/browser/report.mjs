@@ -1,13 +1,42 @@
 // Opens reports from files, uses their controls, and checks accessibility and overflow at two widths and in both color
 // schemes. With SCREENSHOTS=1, writes pictures beside each report.
-import { readFileSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
-import { require, withPage } from './chromium.mjs';
+import { withPage } from './chromium.mjs';
+import { LayoutChecker, fourViews } from './layout.mjs';
+
+const HEIGHT = 800;
+
+/** Checks that the player or the time axis is visible without scrolling, and that the labels of the bars are legible. */
+async function findTimelineProblems(page) {
+  const problems = [];
+
+  const axisBottoms = await page.$$eval('#timeline text:first-of-type', labels =>
+    labels.map(label => label.getBoundingClientRect().bottom),
+  );
+  const scrubber = (await page.isVisible('#player')) && (await page.locator('#scrubber').boundingBox());
+  const isOnFirstScreen = [...axisBottoms, scrubber.y].some(bottom => bottom <= HEIGHT);
+  if ((await page.isVisible('#timeline')) && !isOnFirstScreen) {
+    problems.push('neither the player nor the time axis is on the first screen');
+  }
+
+  const badLabels = await page.$$eval('.fault-label, .inside:not(:empty)', labels =>
+    labels
+      .filter(label => {
+        const text = label.getBoundingClientRect();
+        const bar = label.previousElementSibling.getBoundingClientRect();
+        const crossesEnd = [bar.left, bar.right].some(end => text.left < end && end < text.right);
+        return crossesEnd || (label.matches('.fault-label') && label.textContent.includes('_'));
+      })
+      .map(label => label.textContent),
+  );
+  for (const label of badLabels) problems.push(`"${label}" overflows its bar or is an identifier`);
+
+  return problems;
+}
 
 await withPage(async page => {
   const problems = [];
   const reports = [];
-  const axeSource = readFileSync(require.resolve('axe-core'), 'utf8');
   page.on('pageerror', error => problems.push(String(error)));
   page.on('request', request => {
     if (!/^(file|data):/.test(request.url())) problems.push(`requested ${request.url()}`);
@@ -15,41 +44,13 @@ await withPage(async page => {
   const texts = selector => page.locator(selector).allTextContents();
   for (const path of process.argv.slice(2)) {
     await page.goto(pathToFileURL(path).href);
-    await page.evaluate(axeSource);
-    for (const [width, colorScheme] of [
-      [390, 'light'],
-      [390, 'dark'],
-      [1280, 'dark'],
-      [1280, 'light'],
-    ]) {
-      await page.setViewportSize({ width, height: 800 });
-      await page.emulateMedia({ colorScheme });
-      await page.evaluate(() => new Promise(requestAnimationFrame));
-      const { violations } = await page.evaluate(() => axe.run());
-      problems.push(...violations.map(({ id, nodes }) => `${path} ${width} ${colorScheme} ${id}: ${nodes[0].html}`));
-      if ((await page.evaluate(() => document.documentElement.scrollWidth)) > width)
-        problems.push(`${path} overflows at ${width}`);
-      const axisBottoms = await page.$$eval('#timeline text:first-of-type', labels =>
-        labels.map(label => label.getBoundingClientRect().bottom),
-      );
-      const scrubber = (await page.isVisible('#player')) && (await page.locator('#scrubber').boundingBox());
-      if ((await page.isVisible('#timeline')) && ![...axisBottoms, scrubber.y].some(bottom => bottom <= 800)) {
-        problems.push(`${path} ${width}: neither the player nor the time axis is on the first screen`);
-      }
-      const badLabels = await page.$$eval('.fault-label, .inside:not(:empty)', labels =>
-        labels
-          .filter(label => {
-            const text = label.getBoundingClientRect();
-            const bar = label.previousElementSibling.getBoundingClientRect();
-            const crossesEnd = [bar.left, bar.right].some(end => text.left < end && end < text.right);
-            return crossesEnd || (label.matches('.fault-label') && label.textContent.includes('_'));
-          })
-          .map(label => label.textContent),
-      );
-      problems.push(...badLabels.map(label => `${path} ${width}: "${label}" overflows its bar or is an identifier`));
-      if (process.env.SCREENSHOTS)
-        await page.screenshot({ path: `${path}.${width}.${colorScheme}.png`, fullPage: true });
-    }
+
+    const layout = new LayoutChecker(fourViews(390, HEIGHT), process.env.SCREENSHOTS && path);
+    await layout.check(page, 'report', async width => {
+      for (const problem of await findTimelineProblems(page)) problems.push(`${path} ${width}: ${problem}`);
+    });
+    for (const problem of [...layout.violations, ...layout.overflows]) problems.push(`${path} ${problem}`);
+
     const report = {
       overview: await page.locator('#overview, #summary').allInnerTexts(),
       lanes: await texts('#timeline .name'),

@@ -1,14 +1,15 @@
 // Breaks the swarm of `weir simulate --ui` with the mouse and the keyboard, and saves its scenario in the directory of
 // the second argument. With SCREENSHOTS=1, also writes pictures there.
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
-import { require, withPage } from './chromium.mjs';
+import { withPage } from './chromium.mjs';
+import { LayoutChecker, fourViews } from './layout.mjs';
 
 const [url, directory] = process.argv.slice(2);
 
 await withPage(async page => {
-  const problems = [];
-  page.on('pageerror', error => problems.push(String(error)));
+  const errors = [];
+  const layout = new LayoutChecker(fourViews(360, 800), process.env.SCREENSHOTS && `${directory}/simulator`);
+  page.on('pageerror', error => errors.push(String(error)));
   page.setDefaultTimeout(60_000);
   await page.setViewportSize({ width: 1280, height: 800 });
 
@@ -29,25 +30,6 @@ await withPage(async page => {
     for (let presses = 0; !(await page.$eval(selector, target => target === document.activeElement)); presses++) {
       assert.ok(presses < 60, `${selector} cannot be reached with the keyboard`);
       await page.keyboard.press(key);
-    }
-  }
-
-  async function inspect(name) {
-    await page.evaluate(readFileSync(require.resolve('axe-core'), 'utf8'));
-    for (const width of [360, 1280]) {
-      for (const colorScheme of ['dark', 'light']) {
-        await page.setViewportSize({ width, height: 800 });
-        await page.emulateMedia({ colorScheme });
-        await page.evaluate(() => new Promise(requestAnimationFrame));
-
-        const { violations } = await page.evaluate(() => axe.run());
-        problems.push(...violations.map(({ id, nodes }) => `${width} ${colorScheme} ${id}: ${nodes[0].html}`));
-        if ((await page.evaluate(() => document.documentElement.scrollWidth)) > width)
-          problems.push(`overflow at ${width}`);
-        if (process.env.SCREENSHOTS) {
-          await page.screenshot({ path: `${directory}/${name}.${width}.${colorScheme}.png`, fullPage: true });
-        }
-      }
     }
   }
 
@@ -128,7 +110,7 @@ await withPage(async page => {
 
   await scrubTo(1.45);
   await card('node-1').click();
-  await inspect('attacked');
+  await layout.check(page, 'attacked');
 
   // An error leaves the run on the page, and a majority of false reports is reported as a violation.
   await page.fill('#yaml', initial.yaml.replace('nodes: 4', 'nodes: 400'));
@@ -144,7 +126,8 @@ await withPage(async page => {
   await rerun(() => page.selectOption('#shipped', { label: 'no faults' }));
   assert.match(await page.textContent('#title'), /without faults/);
   assert.equal(await page.getAttribute('#cut', 'aria-disabled'), 'true');
-  await inspect('single');
+  await layout.check(page, 'single');
 
+  const problems = [...errors, ...layout.violations, ...layout.overflows];
   return { problems, saved, shipped: await page.locator('#shipped optgroup option').count() };
 });

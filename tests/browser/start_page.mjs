@@ -2,8 +2,8 @@
 // and checks accessibility with axe. Prints how the drawn solution compares with the server's.
 // With a second argument, it saves screenshots under that prefix.
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
-import { require, withPage } from './chromium.mjs';
+import { withPage } from './chromium.mjs';
+import { LayoutChecker, fourViews } from './layout.mjs';
 
 const [url, screenshots] = process.argv.slice(2);
 const maxDifference = (a, b) => Math.max(...a.map((value, i) => Math.abs(value - b[i])));
@@ -169,19 +169,9 @@ await withPage(
       scrolled: await page.evaluate(() => scrollY),
     };
 
-    const violations = [];
-    await page.evaluate(readFileSync(require.resolve('axe-core'), 'utf8'));
-    for (const width of [390, 1280]) {
-      for (const colorScheme of ['light', 'dark']) {
-        await page.setViewportSize({ width, height: 844 });
-        await page.emulateMedia({ colorScheme });
-        const results = await page.evaluate(() => axe.run());
-        violations.push(
-          ...results.violations.map(({ id, nodes }) => `${width} ${colorScheme} ${id}: ${nodes[0].html}`),
-        );
-        if (screenshots) await page.screenshot({ path: `${screenshots}-${width}-${colorScheme}.png` });
-      }
-    }
+    const layout = new LayoutChecker(fourViews(390, 844), screenshots);
+    await layout.check(page, 'edited');
+
     return {
       status,
       initial_mismatch: initial.mismatch,
@@ -190,7 +180,7 @@ await withPage(
       click,
       keyboard,
       touch,
-      violations,
+      violations: layout.violations,
       errors,
       external_requests,
     };

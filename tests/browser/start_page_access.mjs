@@ -2,14 +2,15 @@
 // with limited permissions. Also revokes the first key while its page and a page opened by its link are connected.
 // With a seventh argument, it saves screenshots under that prefix.
 import { readFileSync, writeFileSync } from 'node:fs';
-import { exposeStartPage, require, withPage } from './chromium.mjs';
+import { exposeStartPage, withPage } from './chromium.mjs';
+import { LayoutChecker, twoViews } from './layout.mjs';
 
 const [url, accessFile, firstKey, nextKey, readerKey, meterKey, screenshots] = process.argv.slice(2);
 await withPage(async page => {
   const browser = page.context().browser();
   const errors = [];
   const rate_limited = [];
-  const violations = [];
+  const layout = new LayoutChecker(twoViews(390, 800), screenshots);
   const collectErrors = page => {
     page.on('pageerror', error => errors.push(String(error)));
     page.on('response', response => {
@@ -33,22 +34,6 @@ await withPage(async page => {
         .filter(element => element.checkVisibility())
         .map(element => element.id || element.textContent),
     );
-  const axeSource = readFileSync(require.resolve('axe-core'), 'utf8');
-  const checkAccessibility = async (page, name) => {
-    await page.evaluate(axeSource);
-    for (const [width, colorScheme] of [
-      [390, 'dark'],
-      [1280, 'light'],
-    ]) {
-      await page.setViewportSize({ width, height: 800 });
-      await page.emulateMedia({ colorScheme });
-      const results = await page.evaluate(() => axe.run());
-      violations.push(
-        ...results.violations.map(({ id, nodes }) => `${name} ${width} ${colorScheme} ${id}: ${nodes[0].html}`),
-      );
-      if (screenshots) await page.screenshot({ path: `${screenshots}-${name}-${width}.png` });
-    }
-  };
   const openInNewContext = async (url, key) => {
     const page = await (await browser.newContext()).newPage();
     await exposeStartPage(page.context());
@@ -62,7 +47,7 @@ await withPage(async page => {
   await page.goto(url);
   await waitForStatus(page, 'Authentication required');
   const signed_out_controls = await visibleControls(page);
-  await checkAccessibility(page, 'signed-out');
+  await layout.check(page, 'signed-out');
   await signIn(page, `${firstKey}x`);
   await waitForStatus(page, 'Invalid API key');
   await signIn(page, firstKey);
@@ -85,7 +70,7 @@ await withPage(async page => {
     id => ({ same_session: session.id === id, prompts_for_key: !$('sign-in').hidden }),
     id,
   );
-  await checkAccessibility(page, 'signed-in');
+  await layout.check(page, 'signed-in');
 
   // The shared link gives a guest without a key read access to this session only.
   await page.evaluate(() => {
@@ -108,7 +93,7 @@ await withPage(async page => {
     controls: await visibleControls(guestPage),
     editable: await guestPage.evaluate(() => Boolean(editor.session)),
   };
-  await checkAccessibility(guestPage, 'guest');
+  await layout.check(guestPage, 'guest');
 
   // Revoke the key. With another key, the page catches up with the updates that it has missed.
   const lines = readFileSync(accessFile, 'utf8').split('\n');
@@ -145,7 +130,7 @@ await withPage(async page => {
   await waitForStatus(meterPage, 'No read permission');
   await meterPage.click('#tab-curl');
   const meter_snippet = await meterPage.textContent('#snippet');
-  await checkAccessibility(meterPage, 'meter');
+  await layout.check(meterPage, 'meter');
 
   // A link to a named session has the internal ID in its URL, while the frames have the name.
   const post = async (path, body) => (await fetch(`${url}api/v1/${path}`, { method: 'POST', headers, body })).json();
@@ -169,7 +154,7 @@ await withPage(async page => {
     linked_name,
     key_after_sign_out,
     rate_limited,
-    violations,
+    violations: layout.violations,
     errors,
   };
 });

@@ -1,8 +1,8 @@
 // Lists named sessions on the start page and opens them. Follows one through updates, replacements (also by a system that
 // is too large to follow in full) and its deletion. With a second argument, it saves screenshots under that prefix.
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
-import { require, withPage } from './chromium.mjs';
+import { withPage } from './chromium.mjs';
+import { findViolations } from './layout.mjs';
 
 const [url, screenshots] = process.argv.slice(2);
 
@@ -79,8 +79,7 @@ await withPage(async page => {
   await page.waitForSelector('#next-page');
   const list = { first: await listed(), description: await page.textContent('#session-list span') };
   await screenshot('list');
-  await page.evaluate(readFileSync(require.resolve('axe-core'), 'utf8'));
-  const { violations } = await page.evaluate(() => axe.run());
+  const violations = await findViolations(page);
   await page.click('#next-page');
   await page.waitForSelector('#previous-page');
   list.second = await listed();
@@ -162,7 +161,7 @@ await withPage(async page => {
     shows_x,
     is_recreated_editable,
     deletes_by_internal_id: deletions.map(url => url.endsWith(internal_id)),
-    violations: violations.map(({ id, nodes }) => `${id}: ${nodes[0].html}`),
+    violations,
     errors,
   };
 });

@@ -1,7 +1,8 @@
 // Screens the outages of the 118-bus grid on the start page, shows the worst, and returns to the live grid. The oracle
 // is dense Gaussian elimination. With a second argument, it saves screenshots under that prefix.
 import { readFileSync } from 'node:fs';
-import { require, withPage } from './chromium.mjs';
+import { withPage } from './chromium.mjs';
+import { LayoutChecker, twoViews } from './layout.mjs';
 
 const [url, screenshots] = process.argv.slice(2);
 const { edges, vector } = JSON.parse(readFileSync('scenarios/systems/ieee118.json'));
@@ -40,7 +41,6 @@ const peak = ({ flows }) => Math.max(...flows.map((flow, k) => Math.abs(flow) / 
 await withPage(
   async page => {
     const errors = [];
-    const violations = [];
     page.on('pageerror', error => errors.push(String(error)));
     await page.goto(url);
     await page.waitForFunction(() => picture.flows && editor.session && !picture.pendingPaint);
@@ -67,17 +67,9 @@ await withPage(
     const shown = await page.evaluate(() => picture.outage);
     const expected = cases.find(({ name }) => name === shown.name);
 
-    await page.evaluate(readFileSync(require.resolve('axe-core'), 'utf8'));
-    for (const [width, colorScheme] of [
-      [390, 'dark'],
-      [1280, 'light'],
-    ]) {
-      await page.setViewportSize({ width, height: 844 });
-      await page.emulateMedia({ colorScheme });
-      const results = await page.evaluate(() => axe.run());
-      violations.push(...results.violations.map(({ id, nodes }) => `${width} ${colorScheme} ${id}: ${nodes[0].html}`));
-      if (screenshots) await page.screenshot({ path: `${screenshots}-${width}.png`, fullPage: true });
-    }
+    const layout = new LayoutChecker(twoViews(390, 844), screenshots);
+    await layout.check(page, 'outage');
+
     await page.click('#back');
     overloaded_pixels.push(await overloadedPixels());
     const summary = await page.textContent('#screening-summary');
@@ -92,7 +84,7 @@ await withPage(
       flow_error: Math.max(...expected.flows.map((flow, k) => Math.abs(flow - shown.flows[k]))),
       version: status.system_version,
       overloaded_pixels,
-      violations,
+      violations: layout.violations,
       errors,
     };
   },

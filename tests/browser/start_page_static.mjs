@@ -1,7 +1,7 @@
 // Serves the static build of the start page from a subdirectory. Screens the 118-bus grid. On the 9,241-bus grid, drags
 // a load, disconnects a bus and undoes both. With a second argument, it saves screenshots under that prefix.
-import { readFileSync } from 'node:fs';
-import { require, withPage } from './chromium.mjs';
+import { withPage } from './chromium.mjs';
+import { LayoutChecker, twoViews } from './layout.mjs';
 import { serveDirectory } from './static_host.mjs';
 
 const [site, screenshots] = process.argv.slice(2);
@@ -75,18 +75,9 @@ await withPage(
     drag.is_repainted = (await readPixels()) !== pixels;
     await page.mouse.up();
 
-    const violations = [];
-    await page.evaluate(readFileSync(require.resolve('axe-core'), 'utf8'));
-    for (const [width, colorScheme] of [
-      [390, 'dark'],
-      [1280, 'light'],
-    ]) {
-      await page.setViewportSize({ width, height: 844 });
-      await page.emulateMedia({ colorScheme });
-      const results = await page.evaluate(() => axe.run());
-      violations.push(...results.violations.map(({ id, nodes }) => `${width} ${colorScheme} ${id}: ${nodes[0].html}`));
-      if (screenshots) await page.screenshot({ path: `${screenshots}-${width}.png`, fullPage: true });
-    }
+    const layout = new LayoutChecker(twoViews(390, 844), screenshots);
+    await layout.check(page, 'dragged');
+    const { violations } = layout;
 
     // Without its only line, a bus with a load makes the system singular.
     const leaf = await page.evaluate(() =>

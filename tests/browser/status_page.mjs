@@ -1,7 +1,7 @@
 // Uses the status page of a server that requires authentication: without a key, with keys that lack a permission, and
 // with one that has both. Then simulates an outage and a failing cluster. Checks accessibility and overflow on the way.
-import { readFileSync } from 'node:fs';
-import { require, withPage } from './chromium.mjs';
+import { withPage } from './chromium.mjs';
+import { LayoutChecker, twoViews } from './layout.mjs';
 
 const [url, operatorKey, monitorKey, readerKey] = process.argv.slice(2);
 const headers = { authorization: `Bearer ${operatorKey}`, 'content-type': 'application/json' };
@@ -13,8 +13,7 @@ await (await fetch(`${url}api/v1/solve-stream?session_id=a-solve`, { method: 'PO
 await withPage(async page => {
   const errors = [];
   const external_requests = [];
-  const violations = [];
-  const overflows = [];
+  const layout = new LayoutChecker(twoViews(360, 800));
   const visible = {};
   page.on('pageerror', error => errors.push(String(error)));
   page.on('request', request => request.url().startsWith(url) || external_requests.push(request.url()));
@@ -35,25 +34,11 @@ await withPage(async page => {
         ),
       ),
     );
-  const axeSource = readFileSync(require.resolve('axe-core'), 'utf8');
-  const checkLayout = async name => {
-    await page.evaluate(axeSource);
-    for (const [width, colorScheme] of [
-      [360, 'dark'],
-      [1280, 'light'],
-    ]) {
-      await page.setViewportSize({ width, height: 800 });
-      await page.emulateMedia({ colorScheme });
-      const results = await page.evaluate(() => axe.run());
-      violations.push(...results.violations.map(({ id, nodes }) => `${name} ${width} ${id}: ${nodes[0].html}`));
-      if ((await page.evaluate(() => document.documentElement.scrollWidth)) > width) overflows.push(`${name} ${width}`);
-    }
-  };
 
   await page.goto(`${url}status`);
   await waitForText('#status', 'Authentication required');
   visible.signed_out = await visibleParts();
-  await checkLayout('signed out');
+  await layout.check(page, 'signed-out');
   await signIn(`${operatorKey}x`);
   await waitForText('#status', 'Invalid API key');
 
@@ -82,7 +67,7 @@ await withPage(async page => {
   );
   const latencies = await readTable('#latency-table');
   const sessions = await readTable('#session-table');
-  await checkLayout('healthy');
+  await layout.check(page, 'healthy');
 
   await page.context().setOffline(true);
   await waitForText('#status', 'Server unreachable');
@@ -109,7 +94,7 @@ await withPage(async page => {
   await page.route('**/api/v1/cluster', route => route.fulfill({ json: cluster }));
   await waitForText('#node-list', 'Unreachable');
   const troubled = { verdict: await page.textContent('#status'), injected_elements: await page.locator('img').count() };
-  await checkLayout('troubled');
+  await layout.check(page, 'troubled');
 
   // The start page uses the same key, and links back.
   await page.click('#session-table a');
@@ -126,7 +111,7 @@ await withPage(async page => {
     linked_session,
     errors,
     external_requests,
-    violations,
-    overflows,
+    violations: layout.violations,
+    overflows: layout.overflows,
   };
 });

@@ -2,9 +2,9 @@
 // Reads only what the pages display. With an argument, it saves screenshots under that prefix.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
 import { startCluster } from '../../clients/javascript/test/server.js';
-import { require, withPage } from './chromium.mjs';
+import { withPage } from './chromium.mjs';
+import { LayoutChecker, twoViews } from './layout.mjs';
 
 const [binary, screenshots] = process.argv.slice(2);
 process.env.TEST_SERVER = binary;
@@ -18,26 +18,11 @@ await once(example.stdout, 'data');
 
 async function observe(page) {
   const errors = [];
-  const violations = [];
-  const overflows = [];
+  const layout = new LayoutChecker(twoViews(360, 800), screenshots);
   page.on('pageerror', error => errors.push(String(error)));
 
   const waitForText = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
   const fact = term => page.locator('#facts div', { hasText: new RegExp(`^${term}`) }).locator('dd');
-  const checkLayout = async name => {
-    await page.evaluate(readFileSync(require.resolve('axe-core'), 'utf8'));
-    for (const [width, colorScheme] of [
-      [360, 'dark'],
-      [1280, 'light'],
-    ]) {
-      await page.setViewportSize({ width, height: 800 });
-      await page.emulateMedia({ colorScheme });
-      const results = await page.evaluate(() => axe.run());
-      violations.push(...results.violations.map(({ id, nodes }) => `${name} ${width} ${id}: ${nodes[0].html}`));
-      if ((await page.evaluate(() => document.documentElement.scrollWidth)) > width) overflows.push(`${name} ${width}`);
-      if (screenshots) await page.screenshot({ path: `${screenshots}-${name}-${width}.png`, fullPage: true });
-    }
-  };
 
   // The pages must come from a node that survives.
   const { owner } = await (await fetch(`${cluster.nodes[0].url}/api/v1/sessions/meters`)).json();
@@ -64,7 +49,7 @@ async function observe(page) {
     events: await page.locator('#event-list span').allTextContents(),
     snippet: await page.textContent('#snippet'),
   };
-  await checkLayout('session');
+  await layout.check(page, 'session');
 
   await page.goto(`${url}/status`);
   await waitForText('.node.departed', 'taken over');
@@ -75,8 +60,9 @@ async function observe(page) {
     owner: await page.textContent('.node:has(.owned a) h3'),
     takeovers: await page.locator('#takeover-list span').allTextContents(),
   };
-  await checkLayout('status');
+  await layout.check(page, 'status');
 
+  const { violations, overflows } = layout;
   return { killed: doomed.name, session, status, errors, violations, overflows };
 }
 

@@ -217,8 +217,10 @@ export interface Case {
   removeEdge?: Parameters<Live['removeEdge']>[];
   removeNode?: Parameters<Live['removeNode']>[];
   addNode?: Parameters<Live['addNode']>[];
+  addGroundedNode?: Parameters<Live['addGroundedNode']>[];
   addEdge?: Parameters<Live['addEdge']>[];
   setEdge?: Parameters<Live['setEdge']>[];
+  setLimits?: Parameters<Live['setLimits']>[];
   add?: Parameters<Live['add']>[];
   set?: Parameters<Live['set']>[];
 }
@@ -288,11 +290,18 @@ export interface Live {
   set(index: Index, value: number | Numbers): Promise<void>;
   /** Changes the weight, the shift or the offset of edges. */
   setEdge(edges: EdgeId | ArrayLike<EdgeId>, change: EdgeChange): Promise<void>;
+  /** Replaces both limits of edges or other outputs. A limit that is not given is removed, so `{}` removes both. */
+  setLimits(outputs: EdgeId | ArrayLike<EdgeId>, limits: Limits): Promise<void>;
   /**
    * Adds isolated nodes to a system with labels. Their entries of `b` are 0 by default. Other nodes keep their positions,
    * and `x` can grow by more positions than are needed.
    */
   addNode(labels: string | readonly string[], b?: number | Numbers): Promise<void>;
+  /**
+   * Adds isolated nodes to a network with labels, and fixes their entries of `x` at `potential`, by default 0. A single
+   * value applies to every node. An existing node cannot be grounded.
+   */
+  addGroundedNode(labels: string | readonly string[], potential?: number | Numbers): Promise<void>;
   /** Removes nodes with their edges, or else their rows and columns. No output may use them. Their positions become vacant. */
   removeNode(nodes: Id | Ids): Promise<void>;
   /** Adds edges between existing nodes of a network. */

@@ -22,7 +22,8 @@ const SOLVE_OPTIONS = [
   'max_memory_bytes',
 ];
 
-const NAME_TYPE = [value => typeof value === 'string' && /^[ -~]*$/.test(value), 'a name'];
+const NAME_TYPE = { expected: 'a name', isValid: value => typeof value === 'string' && /^[ -~]*$/.test(value) };
+const NUMBER_TYPE = { expected: 'a finite number', isValid: Number.isFinite };
 
 /** The check and the description of each option that is not a number. */
 const OPTION_TYPES = {
@@ -30,10 +31,11 @@ const OPTION_TYPES = {
   preconditioner: NAME_TYPE,
   name: NAME_TYPE,
   aggregation: NAME_TYPE,
-  certified: [value => typeof value === 'boolean', 'true or false'],
+  certified: { expected: 'true or false', isValid: value => typeof value === 'boolean' },
 };
 
 export const toSnakeCase = name => name.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`);
+const toCamelCase = name => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
 
 export const isList = value => typeof value === 'object' && isIndex(value?.length);
 export const isIndex = value => Number.isInteger(value) && value >= 0 && value < 2 ** 32;
@@ -78,26 +80,35 @@ function copy(Type, isValid, expected, list, name, code) {
   return copied;
 }
 
-export const floats = (...rest) => copy(Float64Array, Number.isFinite, 'a finite number', ...rest);
-const indices = (...rest) => copy(Uint32Array, isIndex, 'a non-negative integer', ...rest);
+export const floats = (list, name, code) => copy(Float64Array, Number.isFinite, 'a finite number', list, name, code);
+const indices = (list, name, code) => copy(Uint32Array, isIndex, 'a non-negative integer', list, name, code);
 const hasLabels = list => Array.isArray(list) && list.some(id => typeof id === 'string');
-const ids = (list, ...rest) =>
-  hasLabels(list) ? copy(Array, isId, 'an index or a label', list, ...rest) : indices(list, ...rest);
+
+function ids(list, name, code) {
+  if (hasLabels(list)) return copy(Array, isId, 'an index or a label', list, name, code);
+  return indices(list, name, code);
+}
+
+/** Returns the layout whose two index arrays are the only ones that `A` has, if there is one. */
+function findLayout(A) {
+  const given = ['rowIndices', 'colIndices', 'rowPointers', 'colPointers'].filter(name => A?.[name] !== undefined);
+  if (given.length !== 2) return undefined;
+  return Object.keys(LAYOUTS).find(layout => LAYOUTS[layout].every(name => given.includes(name)));
+}
 
 /** Returns `{ size, layout, first, second, values, b }`, where `first` and `second` are the arrays of `LAYOUTS[layout]`. */
 export function toSystem(A, b) {
   const code = 'invalid-system';
   if (isList(A)) A = fromDense(A);
-  const given = ['rowIndices', 'colIndices', 'rowPointers', 'colPointers'].filter(name => A?.[name] !== undefined);
-  const layout = Object.keys(LAYOUTS).find(
-    candidate => given.length === 2 && LAYOUTS[candidate].every(name => given.includes(name)),
-  );
+
+  const layout = findLayout(A);
   if (!layout) {
     const expected = 'an array of rows, or an object with `size`, `values` and the two index arrays of COO, CSR or CSC';
     throw invalid(code, 'A', expected, describe(A));
   }
   if (!isIndex(A.size)) throw invalid(code, 'A.size', 'the number of rows', describe(A.size));
   if (isList(b) && b.length !== A.size) throw invalid(code, 'b', `length ${A.size}`, `length ${b.length}`);
+
   const [first, second] = LAYOUTS[layout].map(name => indices(A[name], `A.${name}`, code));
   return { size: A.size, layout, first, second, values: floats(A.values, 'A.values', code), b: floats(b, 'b', code) };
 }
@@ -134,24 +145,17 @@ export function toEdits(change, index, value, ...excess) {
   const cols = isEntry ? ids(listed(index.col), 'index.col', code) : undefined;
   const values = floats(isList(value) ? value : Array(rows.length).fill(value), 'value', code);
 
-  for (const [name, { length }] of [
-    ['index.col', cols ?? rows],
-    ['value', values],
-  ]) {
-    if (length !== rows.length) throw invalid(code, name, `length ${rows.length}`, `length ${length}`);
-  }
+  const expected = `length ${rows.length}`;
+  if (cols && cols.length !== rows.length) throw invalid(code, 'index.col', expected, `length ${cols.length}`);
+  if (values.length !== rows.length) throw invalid(code, 'value', expected, `length ${values.length}`);
   return { change, rows, cols, values };
 }
 
 /** Returns the entries of `x` to follow, or `undefined` for all. */
 export function toFollowed(list) {
   if (hasLabels(list) && list.length > MAX_FOLLOWED_ENTRIES) {
-    throw invalid(
-      'invalid-request',
-      'indices',
-      `at most ${MAX_FOLLOWED_ENTRIES} labels; omit them to follow all`,
-      list.length,
-    );
+    const expected = `at most ${MAX_FOLLOWED_ENTRIES} labels; omit them to follow all`;
+    throw invalid('invalid-request', 'indices', expected, list.length);
   }
   return list === undefined ? undefined : ids(list, 'indices', 'unknown-index');
 }
@@ -174,11 +178,11 @@ export function toOptions(given, moreNames = []) {
   const options = {};
   for (const [name, value] of Object.entries(rest)) {
     if (!known.includes(toSnakeCase(name))) {
-      const names = known.map(option => option.replace(/_(.)/g, (_, letter) => letter.toUpperCase()));
+      const names = known.map(toCamelCase);
       throw invalid(code, 'options', `one of x0, signal, ${names.join(', ')}`, `the unknown option ${name}`);
     }
     if (value === undefined) continue;
-    const [isValid, expected] = OPTION_TYPES[name] ?? [Number.isFinite, 'a finite number'];
+    const { isValid, expected } = OPTION_TYPES[name] ?? NUMBER_TYPE;
     if (!isValid(value)) throw invalid(code, name, expected, describe(value));
     options[toSnakeCase(name)] = value;
   }
@@ -188,13 +192,16 @@ export function toOptions(given, moreNames = []) {
   return { options, x0: x0 === undefined ? undefined : floats(x0, 'x0', code), signal };
 }
 
-const isToken = value => typeof value === 'string' && /^[!-~]*$/.test(value);
+const TOKEN_TYPE = {
+  expected: 'a string without spaces',
+  isValid: value => typeof value === 'string' && /^[!-~]*$/.test(value),
+};
 const CONNECT_OPTIONS = {
-  key: [isToken, 'a string without spaces'],
-  link: [isToken, 'a string without spaces'],
-  fetch: [value => typeof value === 'function', 'a function'],
-  retryTimeoutMs: [value => typeof value === 'number' && value >= 0, 'a non-negative number'],
-  idleTimeoutMs: [value => Number.isFinite(value) && value > 0, 'a positive number'],
+  key: TOKEN_TYPE,
+  link: TOKEN_TYPE,
+  fetch: { expected: 'a function', isValid: value => typeof value === 'function' },
+  retryTimeoutMs: { expected: 'a non-negative number', isValid: value => typeof value === 'number' && value >= 0 },
+  idleTimeoutMs: { expected: 'a positive number', isValid: value => Number.isFinite(value) && value > 0 },
 };
 
 /** Checks the options of `connect`. Errors omit the values, which may be secret. */
@@ -206,7 +213,7 @@ export function checkConnectOptions(options) {
   for (const [name, value] of Object.entries(options)) {
     if (!Object.hasOwn(CONNECT_OPTIONS, name))
       throw invalid(code, 'options', `one of ${names}`, `the unknown option ${name}`);
-    const [isValid, expected] = CONNECT_OPTIONS[name];
+    const { isValid, expected } = CONNECT_OPTIONS[name];
     if (value != null && !isValid(value)) throw invalid(code, name, expected, `another ${typeof value}`);
   }
 }

@@ -1,5 +1,6 @@
 // The solver in WebAssembly.
 
+import { Editable, encodeCase, encodeEdits } from './edits.js';
 import { InvalidSystem, SolveError, closedError } from './errors.js';
 import { checkIndices, describe, invalid, toFollowed, toOptions, toSystem } from './input.js';
 import { latest } from './latest.js';
@@ -17,7 +18,6 @@ import {
   toEdgeSystem,
   toOutputQuery,
   toSensitivityQuery,
-  toUpdate,
   toWatch,
   toWhatIf,
 } from './network.js';
@@ -43,19 +43,25 @@ let lastYield = 0;
 
 const isYieldDue = () => performance.now() - lastYield > SLICE_MS;
 
-/** Resolves after other tasks have run. Unlike a timer, it is not throttled. */
-const nextTask = () =>
-  new Promise(resolve => {
-    if (globalThis.setImmediate) return globalThis.setImmediate(resolve);
-    const { port1, port2 } = new MessageChannel();
-    port1.onmessage = () => {
-      port1.close();
-      resolve(undefined);
-    };
-    port2.postMessage(null);
-  }).then(() => {
-    lastYield = performance.now();
-  });
+/** Calls `callback` after other tasks have run. Unlike a timer, it is not throttled. */
+function scheduleTask(callback) {
+  if (globalThis.setImmediate) {
+    globalThis.setImmediate(callback);
+    return;
+  }
+
+  const { port1, port2 } = new MessageChannel();
+  port1.onmessage = () => {
+    port1.close();
+    callback();
+  };
+  port2.postMessage(null);
+}
+
+async function nextTask() {
+  await new Promise(scheduleTask);
+  lastYield = performance.now();
+}
 
 const neededBytes = (entries, rows) => ENTRY_BYTES * entries + ROW_BYTES * rows;
 
@@ -76,16 +82,24 @@ function toLocalSystem(A, b) {
 }
 
 /** Sends a request that has a system, after checking that there is room for it. */
-function sendSystem(module, request, system, ...more) {
+function sendSystem(module, request, system, x0) {
   const { size, layout, first, second, values, b, network } = system;
   const entries = layout ? values.length : ENTRIES_PER_EDGE * network.edges.length;
   const bytes = neededBytes(entries, size);
   const freeBytes = MEMORY_BYTES - module.call({ type: 'usage' }).bytes;
   checkMemory(bytes, freeBytes);
-  // A live system can hold two factors for a moment.
-  const free_bytes = Math.max(1, Math.floor((freeBytes - bytes) / 2));
-  const arrays = [...(layout ? [first, second, values] : []), b, ...more];
-  return module.call({ ...request, size, layout, network: network && encodeNetwork(network, b), free_bytes }, arrays);
+
+  const arrays = layout ? [first, second, values, b] : [b];
+  if (x0) arrays.push(x0);
+
+  const fields = {
+    size,
+    layout,
+    network: network && encodeNetwork(network, b),
+    // A live system can hold two factors for a moment.
+    free_bytes: Math.max(1, Math.floor((freeBytes - bytes) / 2)),
+  };
+  return module.call({ ...request, ...fields }, arrays);
 }
 
 // These functions convert to and from the JSON of the solver's Rust types.
@@ -114,12 +128,6 @@ const encodeNetwork = ({ labels, edges, ground = [], outputs }, b) => ({
   outputs: outputs.map(encodeOutput),
 });
 
-function encodeEdit(edit) {
-  const { change, rows, cols, values, add_edges } = edit;
-  if (change) return { entries: { change, rows: [...rows], cols: cols && [...cols], values: [...values] } };
-  return add_edges ? { add_edges: add_edges.map(nestLimits) } : edit;
-}
-
 const encodeSelection = names => (Array.isArray(names) ? { Listed: names } : 'All');
 
 function encodeReport(report) {
@@ -131,13 +139,18 @@ function encodeReport(report) {
   };
 }
 
+/** Returns text that differs between states that are worth reporting. Background work changes at most the error bound. */
+function stateKey({ version, iteration, converged, errorBound, error }) {
+  return [version, iteration, converged, errorBound, error?.code].join();
+}
+
 /** Frees the systems that were never closed. */
 const abandoned = new FinalizationRegistry(({ module, id }) => {
   if (!module.hasFailed) module.call({ type: 'close', id });
 });
 
 /** @implements {api.Live} */
-class LocalLive {
+class LocalLive extends Editable {
   /** Resolves to the `module` and the system's `id` in it. */
   #opened;
   /** Resolves when all calls so far have finished. */
@@ -155,12 +168,16 @@ class LocalLive {
   #waiting = new Set();
 
   constructor(system, { options, x0 }, isLive) {
+    super(edits => this.#applyEdits(edits));
+
+    const { labels, edges, outputs } = system.network ?? {};
     this.#size = system.size;
-    if (system.network?.labels) this.#labels.update(system.size, system.network.labels.entries());
+    if (labels) this.#labels.update(system.size, labels.entries());
     this.#hasEdges = !system.layout;
-    this.#hasNetwork = Boolean(system.network?.labels || system.network?.edges || system.network?.outputs.length);
+    this.#hasNetwork = Boolean(labels || edges || outputs?.length);
+
     this.#opened = instance().then(module => {
-      const { id } = sendSystem(module, { type: 'open', options, is_live: isLive }, system, ...(x0 ? [x0] : []));
+      const { id } = sendSystem(module, { type: 'open', options, is_live: isLive }, system, x0);
       abandoned.register(this, { module, id }, this);
       return { module, id };
     });
@@ -189,34 +206,6 @@ class LocalLive {
     return this.#size;
   }
 
-  add(...call) {
-    return this.#edit('add', call);
-  }
-
-  set(...call) {
-    return this.#edit('set', call);
-  }
-
-  setEdge(...call) {
-    return this.#edit('setEdge', call);
-  }
-
-  addNode(...call) {
-    return this.#edit('addNode', call);
-  }
-
-  removeNode(...call) {
-    return this.#edit('removeNode', call);
-  }
-
-  addEdge(...call) {
-    return this.#edit('addEdge', call);
-  }
-
-  removeEdge(...call) {
-    return this.#edit('removeEdge', call);
-  }
-
   async replace(A, b) {
     if (this.#hasNetwork) throw networkReplacementError();
     const system = toLocalSystem(A, b);
@@ -229,20 +218,15 @@ class LocalLive {
 
   /** @param {api.Abortable} [options] */
   async read({ signal } = {}) {
-    const { method, iterations, ...solution } = await abortable(
-      this.#inOrder(opened => this.#settle(opened, signal)),
-      signal,
-    );
+    const settling = this.#inOrder(opened => this.#settle(opened, signal));
+    const { method, iterations, ...solution } = await abortable(settling, signal);
     return solution;
   }
 
   /** @param {api.Abortable} [options] */
   async readSystem({ signal } = {}) {
     if (this.#hasEdges) throw hasEdgesError();
-    const { arrays } = await abortable(
-      this.#inOrder(opened => this.#call(opened, { type: 'system' })),
-      signal,
-    );
+    const { arrays } = await this.#query({ type: 'system' }, signal);
     const [rowPointers, colIndices, values, b] = arrays;
     return { A: { size: b.length, values, rowPointers, colIndices }, b };
   }
@@ -255,16 +239,8 @@ class LocalLive {
 
   async outputs(options) {
     const { names, signal } = toOutputQuery(options);
-    return decodeOutputs(
-      await abortable(
-        this.#inOrder(async opened => {
-          // The outputs of an unsolvable system can still be determined outside of its islands.
-          await this.#run(opened, signal);
-          return this.#call(opened, { type: 'outputs', selection: encodeSelection(names) });
-        }),
-        signal,
-      ),
-    );
+    const reply = this.#runAndQuery({ type: 'outputs', selection: encodeSelection(names) }, signal);
+    return decodeOutputs(await abortable(reply, signal));
   }
 
   async sensitivities(...given) {
@@ -283,7 +259,7 @@ class LocalLive {
     // Not abortable, so that a query that has started is always ended.
     const { query, ...started } = await this.#query({
       type: 'start_query',
-      cases: cases === 'each_edge' ? null : cases.map(({ name, edits }) => ({ name, edits: edits.map(encodeEdit) })),
+      cases: cases === 'each_edge' ? null : cases.map(encodeCase),
       report: encodeReport(report),
     });
 
@@ -315,10 +291,7 @@ class LocalLive {
       const request = names
         ? { type: 'outputs', selection: encodeSelection(names) }
         : { type: 'alerts', reported: Object.fromEntries(alerts), dead_band: deadBand };
-      const reply = await this.#inOrder(async opened => {
-        await this.#run(opened, signal);
-        return this.#call(opened, request);
-      }).catch(failure => {
+      const reply = await this.#runAndQuery(request, signal).catch(failure => {
         if (!this.#isClosed) throw failure;
       });
       if (!reply) return;
@@ -333,21 +306,17 @@ class LocalLive {
   /** @param {api.FollowOptions} [options] */
   async *states({ indices, signal } = {}) {
     const followed = toFollowed(indices);
-    const opened = await abortable(
-      this.#inOrder(system => {
-        const missing = this.#labels.locate(followed ?? []).indexOf(undefined);
-        if (missing >= 0) throw invalid('unknown-name', `indices[${missing}]`, 'a label', describe(followed[missing]));
-        return system;
-      }),
-      signal,
-    );
+    const checking = this.#inOrder(opened => {
+      this.#checkLabels(followed ?? []);
+      return opened;
+    });
+    const opened = await abortable(checking, signal);
 
     const getState = () => (this.#isClosed ? undefined : this.#state(opened, followed));
+    const produce = (publish, stop) => this.#follow(opened, () => publish(getState), stop);
     let previous;
-    for await (const state of latest((publish, stop) => this.#follow(opened, () => publish(getState), stop), signal)) {
-      // Work in the background changes at most the error bound.
-      const key =
-        state && [state.version, state.iteration, state.converged, state.errorBound, state.error?.code].join();
+    for await (const state of latest(produce, signal)) {
+      const key = state && stateKey(state);
       if (state && key !== previous) yield state;
       previous = key;
     }
@@ -382,20 +351,34 @@ class LocalLive {
   }
 
   #query(request, signal) {
-    return abortable(
-      this.#inOrder(opened => this.#call(opened, request)),
-      signal,
-    );
+    const reply = this.#inOrder(opened => this.#call(opened, request));
+    return abortable(reply, signal);
   }
 
-  async #edit(method, call) {
-    const edits = toUpdate(method, call);
+  /** Also queries an unsolvable system, whose outputs can still be determined outside of its islands. */
+  #runAndQuery(request, signal) {
+    return this.#inOrder(async opened => {
+      await this.#run(opened, signal);
+      return this.#call(opened, request);
+    });
+  }
+
+  #checkLabels(followed) {
+    const missing = this.#labels.locate(followed).indexOf(undefined);
+    if (missing >= 0) throw invalid('unknown-name', `indices[${missing}]`, 'a label', describe(followed[missing]));
+  }
+
+  #applyEdits(edits) {
     const [{ change, rows, cols, values }] = edits;
-    await this.#inOrder(opened => {
-      if (change && !Array.isArray(rows) && !Array.isArray(cols)) {
-        this.#call(opened, { type: 'update', change }, [values, rows, ...(cols ? [cols] : [])]);
+    const hasLabels = Array.isArray(rows) || Array.isArray(cols);
+
+    return this.#inOrder(opened => {
+      if (change && !hasLabels) {
+        // Typed arrays are copied into the module without a conversion to JSON.
+        const arrays = cols ? [values, rows, cols] : [values, rows];
+        this.#call(opened, { type: 'update', change }, arrays);
       } else {
-        const { size, labels } = this.#call(opened, { type: 'edit', edits: edits.map(encodeEdit) });
+        const { size, labels } = this.#call(opened, { type: 'edit', update: encodeEdits(edits) });
         this.#size = size;
         if (labels.length) this.#labels.update(size, labels);
       }
@@ -417,14 +400,9 @@ class LocalLive {
     const error = await this.#run(opened, signal);
     if (error) throw toError(error);
 
-    const {
-      arrays: [x],
-      accuracyWarning,
-      errorBound,
-      ...rest
-    } = this.#call(opened, { type: 'solution' });
+    const { arrays, accuracyWarning, errorBound, ...rest } = this.#call(opened, { type: 'solution' });
     return {
-      x,
+      x: arrays[0],
       ...this.#labels.field(),
       errorBound: errorBound ?? Infinity,
       ...rest,
@@ -467,15 +445,10 @@ class LocalLive {
   #state(opened, followed) {
     checkIndices(followed, this.#size);
     const positions = followed && this.#labels.locate(followed);
-    const arrays = positions && [Uint32Array.from(positions, position => position ?? 0)];
-    const {
-      arrays: [x],
-      errorBound,
-      strategy,
-      error,
-      ...rest
-    } = this.#call(opened, { type: 'state' }, arrays);
+    const input = positions && [Uint32Array.from(positions, position => position ?? 0)];
+    const { arrays, errorBound, strategy, error, ...rest } = this.#call(opened, { type: 'state' }, input);
 
+    const [x] = arrays;
     for (const [k, position] of positions?.entries() ?? []) {
       if (position === undefined) x[k] = NaN;
     }
@@ -503,21 +476,30 @@ export async function live(A, b, given) {
 /** @type {typeof api.network} */
 export const network = async (definition, options) => LocalLive.open(toEdgeSystem(definition), options, true);
 
+/** Converts the `data` of a square matrix in the HTTP API to the argument of `live`. */
+function toMatrix(data, size) {
+  const { values, row_indices, col_indices, row_pointers, col_pointers } = data;
+
+  const isDense = Object.keys(data).length === 1 && values?.length === size * size;
+  if (isDense) {
+    const rowAt = row => Array.prototype.slice.call(values, row * size, (row + 1) * size);
+    return Array.from({ length: size }, (_, row) => rowAt(row));
+  }
+
+  return {
+    size,
+    values,
+    rowIndices: row_indices,
+    colIndices: col_indices,
+    rowPointers: row_pointers,
+    colPointers: col_pointers,
+  };
+}
+
 export class SublinearSolver extends LocalLive {
   constructor(data, rows, cols, vector, options) {
     if (rows !== cols) throw new InvalidSystem('invalid-system', `expected a square matrix, found ${rows} × ${cols}`);
-    const { values, row_indices, col_indices, row_pointers, col_pointers } = data ?? {};
-    const isDense = Object.keys(data ?? {}).length === 1 && values?.length === rows * cols;
-    const A = isDense
-      ? Array.from({ length: rows }, (_, row) => Array.prototype.slice.call(values, row * cols, (row + 1) * cols))
-      : {
-          size: rows,
-          values,
-          rowIndices: row_indices,
-          colIndices: col_indices,
-          rowPointers: row_pointers,
-          colPointers: col_pointers,
-        };
+    const A = toMatrix(data ?? {}, rows);
     super(toLocalSystem(A, vector), toOptions(options, ['update_tolerance']), true);
   }
 }

@@ -1,38 +1,21 @@
 // Networks and their queries: checks the caller's input, and converts results from the JSON that both backends return.
 
 import { InvalidOption, InvalidSystem } from './errors.js';
-import { describe, floats, invalid, isId, isIndex, isList, isName, listed, toEdits } from './input.js';
+import { describe, floats, invalid, isId, isList, isName, listed, toEdits } from './input.js';
+import { ANY, ARRAY, COUNT, ID, NAME, NUMBER, checked, checkedValue, listOf, optional, rule } from './rules.js';
 
 /** @import * as api from './index.js' */
 
-/** @typedef {[isValid: (value: any) => boolean, expected: string]} Rule */
+const IDS = listOf(ID);
+const NUMBERS = listOf(NUMBER);
+const NAMES = rule('a non-empty array of strings', list => listOf(NAME).isValid(list) && list.length > 0);
+const LABEL = rule('a string of at most 256 bytes', label => label === '' || isName(label));
+const END = rule('an index, a label, or null for the ground', end => end === null || isId(end));
+const SELECTION = rule('"all", or an array of indices and names', given => given === 'all' || IDS.isValid(given));
+const DEAD_BAND = rule('a non-negative number', value => Number.isFinite(value) && value >= 0);
+const SIGNAL = rule('an AbortSignal', signal => Boolean(signal.throwIfAborted));
 
-/** @type {Rule} */
-const ID = [isId, 'an index or a name'];
-/** @type {Rule} */
-const NAME = [isName, 'a string of 1 to 256 bytes'];
-/** @type {Rule} */
-const NUMBER = [Number.isFinite, 'a finite number'];
-/** @type {(rule: Rule) => Rule} */
-const optional = ([isValid, expected]) => [value => value == null || isValid(value), expected];
-/** @type {(rule: Rule) => Rule} */
-const listOf = ([isValid, expected]) => [
-  list => (Array.isArray(list) || ArrayBuffer.isView(list)) && Array.from(/** @type {any} */ (list)).every(isValid),
-  `an array in which each element is ${expected}`,
-];
-const LABELS = optional(listOf([label => label === '' || isName(label), 'a string of at most 256 bytes']));
-/** @type {Rule} */
-const COUNT = [count => isIndex(count) && count > 0, 'a positive integer'];
-/** @type {Rule} */
-const ARRAY = [Array.isArray, 'an array'];
-/** @type {Rule} */
-const ANY = [() => true, 'anything'];
-/** @type {Rule} */
-const NAMES = [list => listOf(NAME)[0](list) && list.length > 0, 'a non-empty array of strings'];
-const SIGNAL = optional([signal => Boolean(signal.throwIfAborted), 'an AbortSignal']);
 const LIMITS = { min: optional(NUMBER), max: optional(NUMBER), limit: optional(NUMBER) };
-/** @type {Rule} */
-const END = [end => end === null || isId(end), 'an index, a label, or null for the ground'];
 const EDGE = {
   name: optional(NAME),
   from: END,
@@ -42,24 +25,23 @@ const EDGE = {
   offset: optional(NUMBER),
   ...LIMITS,
 };
-const OUTPUT = { name: NAME, indices: listOf(ID), values: listOf(NUMBER), offset: optional(NUMBER), ...LIMITS };
+const OUTPUT = { name: NAME, indices: IDS, values: NUMBERS, offset: optional(NUMBER), ...LIMITS };
+const ANNOTATIONS = { labels: optional(listOf(LABEL)), outputs: optional(ARRAY) };
+const NETWORK = { edges: ARRAY, b: ANY, ground: ANY, ...ANNOTATIONS };
+const REPORT = { outputs: optional(SELECTION), entries: optional(IDS), largestMoves: optional(COUNT) };
 
-/**
- * Returns `object` if it has only `fields`, and each of them is valid.
- * @param {any} object
- * @param {Record<string, Rule>} fields
- * @param {string} path
- * @param {string} code
- */
-function checked(object, fields, path, code) {
-  if (typeof object !== 'object' || !object) throw invalid(code, path, 'an object', describe(object));
-  const unknown = Object.keys(object).find(name => !Object.hasOwn(fields, name));
-  if (unknown)
-    throw invalid(code, path, `the fields ${Object.keys(fields).join(', ')}`, `the unknown field ${unknown}`);
-  for (const [name, [isValid, expected]] of Object.entries(fields)) {
-    if (!isValid(object[name])) throw invalid(code, `${path}.${name}`, expected, describe(object[name]));
-  }
-  return object;
+/** Returns the rule for one number that applies to `count` items, or a number for each. */
+function numberPerItem(count, noun) {
+  return rule(`a finite number, or one for each ${noun}`, value => {
+    if (Number.isFinite(value)) return true;
+    return NUMBERS.isValid(value) && value.length === count;
+  });
+}
+
+/** Returns the number of item `k` from a value that satisfies `numberPerItem`, or `undefined` if there is no value. */
+function numberAt(value, k) {
+  if (isList(value)) return value[k];
+  return value ?? undefined;
 }
 
 /** Returns `{ min, max }`, either of which may be undefined. */
@@ -102,7 +84,7 @@ function toOutput(output, k) {
 export function takeNetwork(given) {
   if (given?.labels === undefined && given?.outputs === undefined) return { options: given };
   const { labels, outputs, ...options } = given;
-  checked({ labels, outputs }, { labels: LABELS, outputs: optional(ARRAY) }, 'options', 'invalid-system');
+  checked({ labels, outputs }, ANNOTATIONS, 'options', 'invalid-system');
   return {
     network: { labels: labels ? [...labels] : undefined, outputs: Array.from(outputs ?? [], toOutput) },
     options,
@@ -112,8 +94,7 @@ export function takeNetwork(given) {
 /** Returns `{ size, b, network }` for the argument of `network`. */
 export function toEdgeSystem(definition) {
   const code = 'invalid-system';
-  const fields = { edges: ARRAY, b: ANY, ground: ANY, labels: LABELS, outputs: optional(ARRAY) };
-  const { edges, ground, labels, outputs } = checked(definition, fields, 'network', code);
+  const { edges, ground, labels, outputs } = checked(definition, NETWORK, 'network', code);
   const b = floats(definition.b, 'b', code);
   const network = {
     ...takeNetwork({ labels, outputs: outputs ?? [] }).network,
@@ -123,31 +104,54 @@ export function toEdgeSystem(definition) {
   return { size: b.length, b, network };
 }
 
-const toNodes = (given, [isValid, expected]) =>
-  Array.from(listed(given), (node, k) => {
-    if (!isValid(node)) throw invalid('invalid-costs', `nodes[${k}]`, expected, describe(node));
-    return node;
-  });
+function toNodes(given, nodeRule) {
+  return Array.from(listed(given), (node, k) => checkedValue(node, nodeRule, `nodes[${k}]`, 'invalid-costs'));
+}
 
-const toEdgeIds = given =>
-  Array.from(listed(given), (edge, k) => {
+/** Returns the IDs of edges or outputs. `path` names the argument in errors. */
+function toEdgeIds(given, path = 'edges') {
+  return Array.from(listed(given), (edge, k) => {
     if (isId(edge)) return edge;
-    const { from, to } = checked(edge, { from: NAME, to: NAME }, `edges[${k}]`, 'invalid-costs');
+    const { from, to } = checked(edge, { from: NAME, to: NAME }, `${path}[${k}]`, 'invalid-costs');
     return [from, to];
   });
+}
+
+function toNewEdges(given) {
+  const nameByEnds = ({ from, to }) => `${from ?? 'ground'}-${to ?? 'ground'}`;
+  return Array.from(listed(given), (edge, k) => toEdge(edge, k, 'invalid-costs', nameByEnds));
+}
 
 function toEdgeUpdates(given, change) {
   const code = 'invalid-costs';
   const edges = toEdgeIds(given);
-  const isValid = value => Number.isFinite(value) || (listOf(NUMBER)[0](value) && value.length === edges.length);
-  const values = optional([isValid, 'a finite number, or one for each edge']);
+
+  const values = optional(numberPerItem(edges.length, 'edge'));
   const { weight, shift, offset } = checked(change, { weight: values, shift: values, offset: values }, 'change', code);
   if ((weight ?? shift ?? offset) == null) throw invalid(code, 'change', 'a weight, a shift or an offset', 'none');
-  const at = (value, k) => (isList(value) ? value[k] : (value ?? undefined));
-  return edges.map((edge, k) => ({ edge, weight: at(weight, k), shift: at(shift, k), offset: at(offset, k) }));
+
+  return edges.map((edge, k) => ({
+    edge,
+    weight: numberAt(weight, k),
+    shift: numberAt(shift, k),
+    offset: numberAt(offset, k),
+  }));
 }
 
-const nameByEnds = ({ from, to }) => `${from ?? 'ground'}-${to ?? 'ground'}`;
+function toLimitUpdates(given, limits) {
+  const code = 'invalid-costs';
+  const outputs = toEdgeIds(given, 'outputs');
+  checked(limits, LIMITS, 'limits', code);
+  const { min, max } = toLimits(limits, 'limits', code);
+  return outputs.map(output => ({ output, min, max }));
+}
+
+function toGroundedNodeEdits(labels, potential = 0) {
+  const nodes = toNodes(labels, NAME);
+  checkedValue(potential, numberPerItem(nodes.length, 'node'), 'potential', 'invalid-costs');
+  const ground = nodes.map((node, k) => ({ node, potential: numberAt(potential, k) }));
+  return [{ add_nodes: nodes }, { ground }];
+}
 
 /**
  * Converts the arguments of each method that updates a system to a list of edits. An edit is a result of `toEdits`, or
@@ -157,10 +161,10 @@ const EDITS = {
   removeEdge: edges => [{ remove_edges: toEdgeIds(edges) }],
   removeNode: nodes => [{ remove_nodes: toNodes(nodes, ID) }],
   addNode: (labels, b = 0) => [{ add_nodes: toNodes(labels, NAME) }, toEdits('add', labels, b)],
-  addEdge: edges => [
-    { add_edges: Array.from(listed(edges), (edge, k) => toEdge(edge, k, 'invalid-costs', nameByEnds)) },
-  ],
+  addGroundedNode: toGroundedNodeEdits,
+  addEdge: edges => [{ add_edges: toNewEdges(edges) }],
   setEdge: (edges, change) => [{ edge_updates: toEdgeUpdates(edges, change) }],
+  setLimits: (outputs, limits) => [{ limits: toLimitUpdates(outputs, limits) }],
   add: (...call) => [toEdits('add', ...call)],
   set: (...call) => [toEdits('set', ...call)],
 };
@@ -173,15 +177,20 @@ export function toUpdate(method, call) {
   return EDITS[method](...call);
 }
 
+const CALLS = optional(listOf(ARRAY));
 const CASE = {
   name: optional(NAME),
-  ...Object.fromEntries(Object.keys(EDITS).map(method => [method, optional(listOf(ARRAY))])),
+  ...Object.fromEntries(Object.keys(EDITS).map(method => [method, CALLS])),
 };
 
 /** Returns `{ name, edits }`. */
 function toCase(given, k) {
   const { name } = checked(given, CASE, `cases[${k}]`, 'invalid-request');
-  const edits = Object.keys(EDITS).flatMap(method => (given[method] ?? []).flatMap(call => toUpdate(method, call)));
+
+  const edits = [];
+  for (const method of Object.keys(EDITS)) {
+    for (const call of given[method] ?? []) edits.push(...toUpdate(method, call));
+  }
   return { name: name ?? undefined, edits };
 }
 
@@ -190,29 +199,12 @@ function toReport(report) {
   if (report === 'limits') return report;
 
   const code = 'invalid-request';
-  const [isIds] = listOf(ID);
   if (typeof report !== 'object' || Object.keys(report).length !== 1) {
-    throw invalid(
-      code,
-      'report',
-      '"limits", or an object with one of outputs, entries and largestMoves',
-      describe(report),
-    );
+    const expected = '"limits", or an object with one of outputs, entries and largestMoves';
+    throw invalid(code, 'report', expected, describe(report));
   }
-  const { outputs, entries, largestMoves } = checked(
-    report,
-    {
-      outputs: optional([
-        selection => selection === 'all' || isIds(selection),
-        '"all", or an array of indices and names',
-      ]),
-      entries: optional(listOf(ID)),
-      largestMoves: optional(COUNT),
-    },
-    'report',
-    code,
-  );
 
+  const { outputs, entries, largestMoves } = checked(report, REPORT, 'report', code);
   if (outputs) return { outputs: outputs === 'all' ? outputs : [...outputs] };
   if (entries) return { entries: [...entries] };
   if (largestMoves == null) throw invalid(code, 'report', 'a field with a value', 'none');
@@ -220,7 +212,7 @@ function toReport(report) {
 }
 
 const checkedOptions = (given, fields) =>
-  checked(given ?? {}, { ...fields, signal: SIGNAL }, 'options', 'invalid-request');
+  checked(given ?? {}, { ...fields, signal: optional(SIGNAL) }, 'options', 'invalid-request');
 
 export function toWhatIf(cases, given) {
   const { report, signal } = checkedOptions(given, { report: ANY });
@@ -239,15 +231,14 @@ export function toOutputQuery(given) {
 }
 
 export function toWatch(given) {
-  const band = optional([value => Number.isFinite(value) && value >= 0, 'a non-negative number']);
-  const { names, deadBand, signal } = checkedOptions(given, { names: optional(NAMES), deadBand: band });
+  const { names, deadBand, signal } = checkedOptions(given, { names: optional(NAMES), deadBand: optional(DEAD_BAND) });
   if (names && deadBand != null) throw invalid('invalid-request', 'options', 'either names or deadBand', 'both');
   return { names: names ? [...names] : undefined, deadBand: deadBand ?? undefined, signal };
 }
 
 export function toSensitivityQuery(output, given) {
   const { largest, signal } = checkedOptions(given, { largest: optional(COUNT) });
-  if (!isId(output)) throw invalid('invalid-request', 'output', ID[1], describe(output));
+  checkedValue(output, ID, 'output', 'invalid-request');
   return { output, largest: largest ?? 10, signal };
 }
 
@@ -308,32 +299,36 @@ export const decodeSensitivities = ({ system_version, output, b = [], edges = []
   entries,
 });
 
+function decodeEdge({ from, to, shift, offset, ...rest }) {
+  return { ...compact(rest), from, to, shift: shift ?? 0, offset: offset ?? 0 };
+}
+
 /** Takes a network whose edges are objects. */
-export const decodeNetwork = ({ labels, edges, b, ground = [], outputs = [] }) =>
-  compact({
+export function decodeNetwork({ labels, edges, b, ground = [], outputs = [] }) {
+  return compact({
     labels,
-    edges: edges?.map(({ from, to, shift, offset, ...rest }) => ({
-      ...compact(rest),
-      from,
-      to,
-      shift: shift ?? 0,
-      offset: offset ?? 0,
-    })),
+    edges: edges?.map(decodeEdge),
     b: edges && Float64Array.from(b),
     ground: edges && ground,
     outputs: outputs.map(({ offset, ...rest }) => ({ ...compact(rest), offset: offset ?? 0 })),
   });
+}
+
+async function collect(generator) {
+  const items = [];
+  for await (const item of generator) items.push(item);
+  return items;
+}
 
 /** Makes an async generator also a promise of its remaining items. */
 export function awaitable(generator) {
   let promise;
-  const collect = async () => {
-    const items = [];
-    for await (const item of generator) items.push(item);
-    return items;
-  };
-  for (const method of ['then', 'catch', 'finally'])
-    generator[method] = (...handlers) => (promise ??= collect())[method](...handlers);
+  for (const method of ['then', 'catch', 'finally']) {
+    generator[method] = (...handlers) => {
+      promise ??= collect(generator);
+      return promise[method](...handlers);
+    };
+  }
   return generator;
 }
 
@@ -379,9 +374,11 @@ export class Labels {
   /** Returns `{ labels }` for `positions` or for all of them, or nothing if there are no labels. */
   field(positions) {
     if (this.#size === undefined) return undefined;
-    const at = position => this.#byPosition.get(position) ?? '';
-    return {
-      labels: positions?.map(at) ?? (this.#all ??= Object.freeze(Array.from({ length: this.#size }, (_, i) => at(i)))),
-    };
+
+    const labelAt = position => this.#byPosition.get(position) ?? '';
+    if (positions) return { labels: positions.map(labelAt) };
+
+    this.#all ??= Object.freeze(Array.from({ length: this.#size }, (_, position) => labelAt(position)));
+    return { labels: this.#all };
   }
 }

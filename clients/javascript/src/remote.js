@@ -57,21 +57,19 @@ class Server {
   }
 
   async #live(system, given) {
-    const {
-      options: { name, aggregation, certified, ...options },
-      x0,
-      signal,
-    } = toOptions(given, SESSION_OPTIONS);
+    const { options: allOptions, x0, signal } = toOptions(given, SESSION_OPTIONS);
+    const { name, aggregation, certified, ...otherOptions } = allOptions;
 
     const persistent = name !== undefined;
-    // A name makes the request idempotent, so every session gets one.
-    Object.assign(options, {
+    const options = {
+      ...otherOptions,
       live: true,
       persistent,
+      // A name makes the request idempotent, so every session gets one.
       session_id: name ?? randomId(),
       cost_aggregation: aggregation,
       swarm_enabled: certified,
-    });
+    };
     const body = { ...encodeSystem(system, x0), options };
 
     try {

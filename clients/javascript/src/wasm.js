@@ -10,7 +10,11 @@ async function compile() {
   const url = new URL('./weir.wasm', import.meta.url);
   // The name is not a literal, so that bundlers for browsers leave it alone.
   const files = 'node:fs/promises';
-  if (url.protocol === 'file:') return WebAssembly.compile(await (await import(files)).readFile(url));
+  if (url.protocol === 'file:') {
+    const { readFile } = await import(files);
+    return WebAssembly.compile(await readFile(url));
+  }
+
   const response = await fetch(url);
   if (!response.ok) throw new Error(`HTTP status ${response.status}`);
   return WebAssembly.compile(await response.arrayBuffer());
@@ -41,7 +45,8 @@ export function instance() {
     current = undefined;
     throw loadError(cause);
   });
-  return (current ??= compiled.then(module => new Instance().start(module)));
+  current ??= compiled.then(module => new Instance().start(module));
+  return current;
 }
 
 class Instance {
@@ -86,13 +91,17 @@ class Instance {
       this.#exports = undefined;
       const hint = 'create the system again; unless it is too large, this is a bug in weir, so please report it';
       const message = `the WebAssembly solver has failed: ${this.#panic ?? /** @type {Error} */ (cause).message}`;
-      throw (this.#failure = new WeirError('internal-error', message, { cause, hint }));
+      this.#failure = new WeirError('internal-error', message, { cause, hint });
+      throw this.#failure;
     }
 
     if (reply.rejected) throw toError(reply.rejected);
-    const read = ([width, at, length]) =>
-      new (width === 8 ? Float64Array : Uint32Array)(this.#exports.memory.buffer, at, length).slice();
-    return { ...reply.value, arrays: reply.arrays.map(read) };
+    return { ...reply.value, arrays: reply.arrays.map(array => this.#copyArray(array)) };
+  }
+
+  #copyArray([width, at, length]) {
+    const Type = width === 8 ? Float64Array : Uint32Array;
+    return new Type(this.#exports.memory.buffer, at, length).slice();
   }
 
   #text(at, length) {

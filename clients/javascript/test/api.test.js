@@ -241,6 +241,89 @@ for (const [name, backend] of [
     );
   });
 
+  testGrid('setLimits replaces both limits of edges and outputs', async grid => {
+    const read = async name => {
+      const { outputs } = await grid.outputs({ names: [name] });
+      const [{ state, min, max }] = outputs;
+      return { state, min: min ?? null, max: max ?? null };
+    };
+
+    // L1 carries 2, and S and the spread are 1.
+    await grid.setLimits(['L1', 'spread'], { limit: 1.5 });
+    assert.deepEqual(await read('L1'), { state: 'violated', min: -1.5, max: 1.5 });
+    assert.deepEqual(await read('spread'), { state: 'within', min: -1.5, max: 1.5 });
+
+    await grid.setLimits({ from: 'spur', to: 'south' }, { min: 2, max: 3 });
+    assert.deepEqual(await read('S'), { state: 'violated', min: 2, max: 3 });
+
+    await grid.setLimits('S', { max: 3 });
+    assert.deepEqual(await read('S'), { state: 'within', min: null, max: 3 });
+
+    await grid.setLimits('L1', {});
+    assert.deepEqual(await read('L1'), { state: 'within', min: null, max: null });
+  });
+
+  testGrid('a grounded node stays at its potential and absorbs flow', async grid => {
+    const potentialsOf = async names => {
+      const { x, labels } = await grid.read();
+      return names.map(name => x[labels.indexOf(name)]);
+    };
+
+    // The 4 units that reach the south leave it as 4 · south + 4 · (south − 2).
+    await grid.addGroundedNode(['sea', 'lake'], [2, 7]);
+    await grid.addEdge({ name: 'T', from: 'south', to: 'sea', weight: 4 });
+    assertClose(await potentialsOf(['north', 'south', 'sea', 'lake']), [2.5, 1.5, 2, 7]);
+    assertClose(valuesOf((await grid.outputs({ names: ['G', 'T'] })).outputs), [6, -2]);
+
+    // Another 4 · south flows to the earth.
+    await grid.addGroundedNode('earth');
+    await grid.addEdge({ from: 'south', to: 'earth', weight: 4 });
+    assertClose(await potentialsOf(['south', 'earth']), [1, 0]);
+  });
+
+  testGrid('cases set limits and add grounded nodes', async grid => {
+    const before = await grid.readNetwork();
+
+    const [derated] = await grid.whatIf([{ setLimits: [['L1', { limit: 1.5 }]] }]);
+    assert.deepEqual(statesOf(derated.values), { L1: 'violated' });
+    assertClose([derated.values[0].value, derated.values[0].max], [2, 1.5]);
+
+    // The 4 units that reach the south leave it as 4 · south + 4 · (south − 2).
+    const tie = {
+      addGroundedNode: [['sea', 2]],
+      addEdge: [[{ from: 'south', to: 'sea', weight: 4 }]],
+      setLimits: [['G', { max: 5 }]],
+    };
+    const [tied] = await grid.whatIf([tie], { report: { outputs: ['G'] } });
+    assert.deepEqual(statesOf(tied.values), { G: 'violated' });
+    assertClose([tied.values[0].value, tied.values[0].base], [6, 4]);
+
+    assert.deepEqual(await grid.readNetwork(), before);
+  });
+
+  testGrid('invalid limits and grounded nodes are rejected, and change nothing', async grid => {
+    const before = await grid.readNetwork();
+    for (const [code, method, ...call] of [
+      ['unknown-name', 'setLimits', ['L1', 'L9'], { limit: 1 }],
+      ['invalid-costs', 'setLimits', -1, { limit: 1 }],
+      ['invalid-costs', 'setLimits', 'L1'],
+      ['invalid-costs', 'setLimits', 'L1', 2],
+      ['invalid-costs', 'setLimits', 'L1', { rating: 2 }],
+      ['invalid-costs', 'setLimits', 'L1', { max: NaN }],
+      ['invalid-costs', 'setLimits', 'L1', { limit: 2, max: 3 }],
+      ['invalid-costs', 'setLimits', 'L1', { min: 2, max: 1 }],
+      ['invalid-costs', 'addGroundedNode', ['sea', 'north']],
+      ['invalid-costs', 'addGroundedNode', 7],
+      ['invalid-costs', 'addGroundedNode', 'sea', 'lake'],
+      ['invalid-costs', 'addGroundedNode', 'sea', Infinity],
+      ['invalid-costs', 'addGroundedNode', ['sea', 'lake'], [1]],
+    ]) {
+      await rejects(grid[method](...call), weir.InvalidSystem, code);
+    }
+
+    assert.deepEqual(await grid.readNetwork(), before);
+  });
+
   testGrid('an invalid item rejects a whole structural update', async grid => {
     const before = await grid.readNetwork();
     const edge = { from: 'north', to: null, weight: 1 };
@@ -276,7 +359,9 @@ for (const [name, backend] of [
     for await (const { x, size, error, converged } of grid.states({ indices: ['west', 3] })) {
       assert.equal(size, 4);
       if (converged) return assertClose(x, [2, 2]);
-      if (error) await (connecting ??= grid.addEdge({ from: 'west', to: null, weight: 1 }));
+      if (!error) continue;
+      connecting ??= grid.addEdge({ from: 'west', to: null, weight: 1 });
+      await connecting;
     }
   });
 
@@ -291,7 +376,10 @@ for (const [name, backend] of [
 
   test(`${name}: random structural updates match a solve from scratch`, async () => {
     let seed = 1;
-    const random = count => (seed = (seed * 48271) % (2 ** 31 - 1)) % count;
+    const random = count => {
+      seed = (seed * 48271) % (2 ** 31 - 1);
+      return seed % count;
+    };
     const pick = list => list[random(list.length)];
     const edge = (from, to) => ({ from, to, weight: 1 + random(4), shift: random(3), offset: random(2) });
     const followed = ['70', 'a, b'];
@@ -332,11 +420,13 @@ for (const [name, backend] of [
         await toggleNode(client, pick(pick([followed, pool, [...absent, 'n0']])));
       const chosen = edges.filter(({ to }) => to && to !== 'source' && !random(8));
       const ends = chosen.map(({ from, to }) => ({ from, to }));
-      if (step % 5) await client.setEdge(ends, { weight: chosen.map(edge => (edge.weight = 1 + random(4))) });
-      else
-        await client.removeEdge(ends).then(() => {
-          edges = edges.filter(edge => !chosen.includes(edge));
-        });
+      if (step % 5) {
+        for (const edge of chosen) edge.weight = 1 + random(4);
+        await client.setEdge(ends, { weight: chosen.map(edge => edge.weight) });
+      } else {
+        await client.removeEdge(ends);
+        edges = edges.filter(edge => !chosen.includes(edge));
+      }
 
       const expected = potentials(nodes, edges, ground);
       const solution = await grid.read();

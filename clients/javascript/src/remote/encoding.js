@@ -1,19 +1,14 @@
 // Converts between the forms of this package and the JSON of the HTTP API.
 
+import { toHex } from '../bytes.js';
+import { encodeEdges } from '../edits.js';
 import { LAYOUTS, toSnakeCase } from '../input.js';
 
 /** @import * as api from '../index.js' */
 
 /** Unlike `crypto.randomUUID`, this also works on a page without HTTPS. */
 export function randomId() {
-  return Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, '0')).join('');
-}
-
-const EDGE_FIELDS = ['name', 'from', 'to', 'weight', 'shift', 'offset', 'min', 'max'];
-
-function encodeEdges(edges) {
-  const fields = EDGE_FIELDS.filter(field => field !== 'shift' || edges.some(edge => edge.shift));
-  return Object.fromEntries(fields.map(field => [field, edges.map(edge => edge[field] ?? null)]));
+  return toHex(crypto.getRandomValues(new Uint8Array(16)));
 }
 
 function encodeMatrix({ size, layout, first, second, values }) {
@@ -35,37 +30,24 @@ export function encodeSystem(system, x0) {
   };
 }
 
+/** Replaces the `limit` of an edge or output with `min` and `max`. */
+function expandLimit({ limit, ...rest }) {
+  if (limit == null) return rest;
+  return { ...rest, min: -limit, max: limit };
+}
+
+/** Returns an object for each row of the columns. */
+function decodeEdges(columns) {
+  const edges = columns.weight.map(() => ({}));
+  for (const [field, column] of Object.entries(columns)) {
+    for (const [k, edge] of edges.entries()) edge[field] = column[k];
+  }
+  return edges.map(expandLimit);
+}
+
 /** Returns the network of a system, with an object for each edge, and with `min` and `max` in place of `limit`. */
 export function readNetworkFields({ labels, edges, vector, ground, outputs }) {
-  /** @type {(item: any) => object} */
-  const expand = ({ limit, ...rest }) => (limit == null ? rest : { ...rest, min: -limit, max: limit });
-  const columns = Object.entries(edges ?? {});
-  const edgeAt = (_, k) => expand(Object.fromEntries(columns.map(([field, column]) => [field, column[k]])));
-  return { labels, edges: edges?.weight.map(edgeAt), b: vector, ground, outputs: outputs?.map(expand) };
-}
-
-/** Merges edits into one update. */
-export function encodeEdits(edits) {
-  const append = (earlier, later) => {
-    if (Array.isArray(later)) {
-      for (const item of later) earlier.push(item);
-    } else {
-      for (const [field, value] of Object.entries(later))
-        earlier[field] = earlier[field] ? append(earlier[field], value) : value;
-    }
-    return earlier;
-  };
-  const { add_edges, ...update } = edits.map(encodeEdit).reduce(append, {});
-  return { ...update, add_edges: add_edges && encodeEdges(add_edges) };
-}
-
-function encodeEdit(edit) {
-  const { change, rows, cols, values } = edit;
-  if (!change) return edit;
-  const prefix = change === 'add' ? 'delta' : 'set';
-  return cols
-    ? { [`${prefix}_matrix`]: { rows: [...rows], cols: [...cols], values: [...values] } }
-    : { [`${prefix}_costs`]: { indices: [...rows], values: [...values] } };
+  return { labels, edges: edges && decodeEdges(edges), b: vector, ground, outputs: outputs?.map(expandLimit) };
 }
 
 export function decodeSystem({ matrix: { rows, data }, vector }) {

@@ -173,7 +173,8 @@ class Exchange {
   async start(fetch, url, request) {
     const uploadMs = (request.body?.length ?? 0) / MIN_UPLOAD_BYTES_PER_MS;
     const { signal } = this.#controller;
-    return (this.#response = await this.#await(() => fetch(url, { ...request, signal }), uploadMs));
+    this.#response = await this.#await(() => fetch(url, { ...request, signal }), uploadMs);
+    return this.#response;
   }
 
   async *chunks() {

@@ -1,5 +1,6 @@
 // A live system on a server.
 
+import { Editable } from '../edits.js';
 import { closedError } from '../errors.js';
 import { toFollowed, toSystem } from '../input.js';
 import { latest } from '../latest.js';
@@ -11,7 +12,6 @@ import {
   networkReplacementError,
   toOutputQuery,
   toSensitivityQuery,
-  toUpdate,
   toWatch,
   toWhatIf,
 } from '../network.js';
@@ -31,7 +31,7 @@ import { UpdateQueue } from './updates.js';
 const ORDERED_READ_MS = 250;
 
 /** @implements {api.RemoteLive} */
-export class RemoteLive {
+export class RemoteLive extends Editable {
   /** @type {Session} */
   #session;
   /** @type {UpdateQueue} */
@@ -52,6 +52,7 @@ export class RemoteLive {
 
   /** `release` deletes the session, if this object owns it. */
   constructor(session, release) {
+    super(edits => this.#applyEdits(edits));
     this.#session = session;
     this.#queue = new UpdateQueue(session);
     this.#release = release;
@@ -67,34 +68,6 @@ export class RemoteLive {
 
   get size() {
     return this.#session.size;
-  }
-
-  add(...call) {
-    return this.#edit('add', call);
-  }
-
-  set(...call) {
-    return this.#edit('set', call);
-  }
-
-  setEdge(...call) {
-    return this.#edit('setEdge', call);
-  }
-
-  addNode(...call) {
-    return this.#edit('addNode', call);
-  }
-
-  removeNode(...call) {
-    return this.#edit('removeNode', call);
-  }
-
-  addEdge(...call) {
-    return this.#edit('addEdge', call);
-  }
-
-  removeEdge(...call) {
-    return this.#edit('removeEdge', call);
   }
 
   async replace(A, b) {
@@ -187,7 +160,8 @@ export class RemoteLive {
 
   async *#whatIf(...given) {
     const query = toWhatIf(...given);
-    for await (const result of await this.#inOrder(() => startWhatIf(this.#session, query), query.signal)) {
+    const results = await this.#inOrder(() => startWhatIf(this.#session, query), query.signal);
+    for await (const result of results) {
       query.signal?.throwIfAborted();
       if (this.#isClosed) throw closedError();
       yield result;
@@ -221,21 +195,21 @@ export class RemoteLive {
   }
 
   close() {
-    return (this.#closing ??= this.#queue.drained().then(async () => {
+    this.#closing ??= this.#queue.drained().then(async () => {
       this.#isClosed = true;
       for (const controller of this.#active) controller.abort(closedError());
       await this.#release?.();
-    }));
+    });
+    return this.#closing;
   }
 
   #checkOpen() {
     if (this.#closing) throw closedError();
   }
 
-  async #edit(method, call) {
-    const edits = toUpdate(method, call);
+  #applyEdits(edits) {
     this.#checkOpen();
-    await this.#queue.edit(edits);
+    return this.#queue.edit(edits);
   }
 
   #request(method, resource, options) {

@@ -1,8 +1,8 @@
 // What-if queries, outputs and watches of a session.
 
+import { encodeCase } from '../edits.js';
 import { ServerError } from '../errors.js';
 import { decodeCase, decodeOutputs, recordAlerts } from '../network.js';
-import { encodeEdits } from './encoding.js';
 import { problemError } from './problems.js';
 import { maxWaitMs } from './solution.js';
 import { Subscription } from './subscription.js';
@@ -10,11 +10,10 @@ import { Subscription } from './subscription.js';
 /** @import { Session } from './session.js' */
 
 /** The server splits the list at commas, and then decodes each name. A plain `limits` would be the keyword. */
-const encodeNames = names =>
-  names
-    ?.map(encodeURIComponent)
-    .join()
-    .replace(/^limits$/, '%6Cimits');
+function encodeNames(names) {
+  const list = names?.map(encodeURIComponent).join();
+  return list === 'limits' ? '%6Cimits' : list;
+}
 
 /**
  * Returns the outputs once the system has been solved or found to be unsolvable.
@@ -25,9 +24,10 @@ export async function readOutputs(session, { names, signal }) {
   for (;;) {
     const result = await session.request('GET', '/outputs', { query, signal });
     if (result.converged) return decodeOutputs(result);
+
     const status = await session.request('GET', '/solution', { query: { indices: 0 }, signal });
-    if (status.system_version === result.system_version && (status.unsolvable_reason || status.end_reason))
-      return decodeOutputs(result);
+    const hasStopped = status.unsolvable_reason || status.end_reason;
+    if (hasStopped && status.system_version === result.system_version) return decodeOutputs(result);
   }
 }
 
@@ -36,11 +36,9 @@ export async function readOutputs(session, { names, signal }) {
  * @param {Session} session
  */
 export async function startWhatIf(session, { cases, report, signal }) {
-  const body = {
-    cases: Array.isArray(cases) ? cases.map(({ name, edits }) => ({ name, ...encodeEdits(edits) })) : cases,
-    report,
-  };
-  return decodeWhatIf(await session.http.retry(() => session.frames({ body, signal }, '/what-if'), signal), report);
+  const body = { cases: cases === 'each_edge' ? cases : cases.map(encodeCase), report };
+  const lines = await session.http.retry(() => session.frames({ body, signal }, '/what-if'), signal);
+  return decodeWhatIf(lines, report);
 }
 
 async function* decodeWhatIf(lines, report) {
@@ -98,13 +96,8 @@ export function watchOutputs(session, { names, deadBand }, publish, signal) {
     if (isNewConnection) {
       // A connection starts with all alerts instead of the changes.
       const current = new Set(outputs.map(({ name }) => name));
-      outputs = outputs.concat(
-        await readCleared(
-          session,
-          [...received.keys()].filter(name => !current.has(name)),
-          signal,
-        ),
-      );
+      const cleared = [...received.keys()].filter(name => !current.has(name));
+      outputs = outputs.concat(await readCleared(session, cleared, signal));
       isNewConnection = false;
     }
 

@@ -87,11 +87,10 @@ export class Replica {
 
   #overwrite(frame) {
     this.#restart(frame.unknowns);
-    if (frame.labels)
-      this.#labels.update(
-        frame.unknowns,
-        frame.labels.map((label, i) => [frame.indices?.[i] ?? i, label]),
-      );
+    if (frame.labels) {
+      const labelsByPosition = frame.labels.map((label, i) => [frame.indices?.[i] ?? i, label]);
+      this.#labels.update(frame.unknowns, labelsByPosition);
+    }
     this.#write(frame.indices, frame.x);
     this.#progress = frame;
   }

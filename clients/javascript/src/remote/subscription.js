@@ -16,9 +16,12 @@ const epochOf = version => Math.floor(version / 1e10);
 
 /** Returns the list of entries to ask for, or `undefined` for all. */
 function listToFollow(indices) {
+  if (!indices) return undefined;
   // `progress` would omit the `solution` frame, which is the converged state of the first solve.
-  const distinct = indices && [...new Set(indices.length ? indices : [0])];
-  return distinct?.length <= MAX_FOLLOWED_ENTRIES ? distinct : undefined;
+  if (!indices.length) return [0];
+
+  const distinct = [...new Set(indices)];
+  return distinct.length <= MAX_FOLLOWED_ENTRIES ? distinct : undefined;
 }
 
 export class Subscription {
@@ -71,7 +74,10 @@ export class Subscription {
         return await this.#consume(frames);
       } catch (error) {
         if (signal.aborted || !isTransient(error) || error.hasTimedOut) throw error;
-        const emptyMs = performance.now() - (this.#emptySince ??= performance.now());
+
+        const now = performance.now();
+        this.#emptySince ??= now;
+        const emptyMs = now - this.#emptySince;
         if (emptyMs > this.#session.http.retryTimeoutMs) throw error;
         onConnection?.(error);
         await sleep(Math.min(MIN_PAUSE_MS + emptyMs / 2, MAX_PAUSE_MS), signal);
@@ -141,6 +147,7 @@ export class Subscription {
     // The next request reports what is wrong with the credentials.
     if (reason === 'access_ended') throw connectionError(detail);
     const error = endError(this.#session.name, reason, detail);
-    throw (error instanceof SolveError && this.#replica.error) || error;
+    if (error instanceof SolveError) throw this.#replica.error ?? error;
+    throw error;
   }
 }

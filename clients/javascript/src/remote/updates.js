@@ -1,8 +1,10 @@
 // Sends a session's updates in order and exactly once.
 
-import { encodeEdits, encodeSystem, randomId } from './encoding.js';
+import { countEdits, encodeEdits } from '../edits.js';
+import { encodeSystem, randomId } from './encoding.js';
 import { isTransient, problemError } from './problems.js';
 
+/** @import * as api from '../index.js' */
 /** @import { Session } from './session.js' */
 
 /**
@@ -12,6 +14,26 @@ import { isTransient, problemError } from './problems.js';
 const MAX_BATCH_UPDATES = 2048;
 const MAX_BATCH_EDITS = 32_768;
 
+/** Updates that are sent in one request. */
+class Batch {
+  /** @type {object[]} */
+  updates = [];
+  /** Resolves to the acknowledgement of each update, once the batch has been queued and sent. */
+  results;
+  #editCount = 0;
+
+  hasRoomFor(editCount) {
+    return this.updates.length < MAX_BATCH_UPDATES && this.#editCount + editCount <= MAX_BATCH_EDITS;
+  }
+
+  /** Adds an update, and returns its position. */
+  add(update, editCount) {
+    this.updates.push(update);
+    this.#editCount += editCount;
+    return this.updates.length - 1;
+  }
+}
+
 export class UpdateQueue {
   /** @type {Session} */
   #session;
@@ -19,7 +41,10 @@ export class UpdateQueue {
   #sequence = 0;
   /** Resolves when all tasks so far have finished. */
   #tail = Promise.resolve();
-  /** The last task, if it is a batch that has not been sent yet. */
+  /**
+   * The last task, if it is a batch that has not been sent yet.
+   * @type {Batch | undefined}
+   */
   #openBatch;
   /** The last error that outlasted its retries. */
   #timeout;
@@ -36,8 +61,13 @@ export class UpdateQueue {
   /** Runs `task` after all earlier ones. If one of them times out, `task` fails with the same error. */
   run(task) {
     this.#openBatch = undefined;
-    const earlier = this.#timeout;
-    const result = this.#tail.then(() => (this.#timeout === earlier ? task() : Promise.reject(this.#timeout)));
+
+    const earlierTimeout = this.#timeout;
+    const result = this.#tail.then(() => {
+      if (this.#timeout !== earlierTimeout) throw this.#timeout;
+      return task();
+    });
+
     this.#tail = result
       .catch(error => {
         if (error?.hasTimedOut) this.#timeout = error;
@@ -52,12 +82,14 @@ export class UpdateQueue {
   }
 
   async edit(edits) {
-    const batch = this.#batchFor(
-      edits.reduce((count, edit) => count + (edit.values ?? Object.values(edit)[0]).length, 0),
-    );
-    const position = batch.updates.push({ ...this.#nextKey(), ...encodeEdits(edits) }) - 1;
-    const { problem, error } = (await batch.results)[position];
-    if (problem ?? error) throw error ?? problemError(problem);
+    const editCount = countEdits(edits);
+    const batch = this.#openBatch?.hasRoomFor(editCount) ? this.#openBatch : this.#startBatch();
+    const position = batch.add({ ...this.#nextKey(), ...encodeEdits(edits) }, editCount);
+
+    const results = await batch.results;
+    const { problem, error } = results[position];
+    if (error) throw error;
+    if (problem) throw problemError(problem);
   }
 
   replace(system) {
@@ -65,51 +97,65 @@ export class UpdateQueue {
     const query = { ...this.#nextKey(), at_least: undefined };
     return this.run(async () => {
       const acknowledgement = await this.#write('PUT', '/system', { query, body: encodeSystem(system) });
-      Object.assign(this.#session, { version: acknowledgement.system_version, size: system.size });
+      this.#session.version = acknowledgement.system_version;
+      this.#session.size = system.size;
     });
   }
 
   #nextKey() {
-    return { source_node: this.#source, sequence: ++this.#sequence };
+    this.#sequence++;
+    return { source_node: this.#source, sequence: this.#sequence };
   }
 
-  #batchFor(editCount) {
-    let batch = this.#openBatch;
-    if (!batch || batch.updates.length === MAX_BATCH_UPDATES || batch.editCount + editCount > MAX_BATCH_EDITS) {
-      const close = () => {
-        if (this.#openBatch === batch) this.#openBatch = undefined;
-      };
-      batch = { updates: [], editCount: 0 };
-      batch.results = this.run(() => {
-        close();
-        return this.#send(batch.updates);
-      }).finally(close);
-      this.#openBatch = batch;
-    }
-    batch.editCount += editCount;
+  /** Queues an empty batch, which takes updates until it is sent or another task is queued. */
+  #startBatch() {
+    const batch = new Batch();
+    const close = () => {
+      if (this.#openBatch === batch) this.#openBatch = undefined;
+    };
+    const send = () => {
+      close();
+      return this.#send(batch.updates);
+    };
+
+    // After an earlier task has timed out, the batch fails without a call of `send`.
+    batch.results = this.run(send).finally(close);
+    this.#openBatch = batch;
     return batch;
   }
 
   /** Returns the acknowledgement of each update. */
-  async #send(body) {
-    const session = this.#session;
-    const results = await this.#write('POST', '/costs', { body, check: checkBatch }).catch(async error => {
-      if (error.code !== 'body-too-large') throw error;
-      if (body.length === 1) return [{ error }];
-      const half = body.length >> 1;
-      return [...(await this.#send(body.slice(0, half))), ...(await this.#send(body.slice(half)))];
-    });
-    session.version = Math.max(session.version, ...results.map(result => result.system_version ?? 0));
+  async #send(updates) {
+    let results;
+    try {
+      results = await this.#write('POST', '/costs', { body: updates, check: checkBatch });
+    } catch (error) {
+      if (/** @type {api.WeirError} */ (error).code !== 'body-too-large') throw error;
+      return updates.length === 1 ? [{ error }] : this.#sendInHalves(updates);
+    }
+
+    for (const { system_version } of results) {
+      this.#session.version = Math.max(this.#session.version, system_version ?? 0);
+    }
     return results;
+  }
+
+  async #sendInHalves(updates) {
+    const half = Math.floor(updates.length / 2);
+    const first = await this.#send(updates.slice(0, half));
+    const second = await this.#send(updates.slice(half));
+    return [...first, ...second];
   }
 
   /** @param {Parameters<Session['request']>} request */
   async #write(...request) {
-    if (this.#inDoubt)
+    if (this.#inDoubt) {
       await this.#session.request(...this.#inDoubt).catch(error => {
         if (error.hasTimedOut) throw error;
       });
-    this.#inDoubt = undefined;
+      this.#inDoubt = undefined;
+    }
+
     return this.#session.request(...request).catch(error => {
       if (error.hasTimedOut) this.#inDoubt = request;
       throw error;
@@ -120,8 +166,10 @@ export class UpdateQueue {
 /** Throws the problems that concern the session and not an update. A retry resends the whole batch. */
 function checkBatch({ results }) {
   for (const { problem } of results) {
-    const error = problem && problemError(problem);
-    if (isTransient(error) || ['session_not_found', 'session_ended'].includes(problem?.category)) throw error;
+    if (!problem) continue;
+    const error = problemError(problem);
+    const isSessionGone = ['session_not_found', 'session_ended'].includes(problem.category);
+    if (isSessionGone || isTransient(error)) throw error;
   }
   return results;
 }

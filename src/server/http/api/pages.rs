@@ -65,6 +65,7 @@ macro_rules! module {
 const CLIENT_MODULES: &[(&str, &str)] = &[
     module!("blake3.js"),
     module!("bytes.js"),
+    module!("edits.js"),
     module!("errors.js"),
     module!("index.js"),
     module!("input.js"),
@@ -81,10 +82,11 @@ const CLIENT_MODULES: &[(&str, &str)] = &[
     module!("remote/queries.js"),
     module!("remote/replica.js"),
     module!("remote/session.js"),
-    module!("signals.js"),
     module!("remote/solution.js"),
     module!("remote/subscription.js"),
     module!("remote/updates.js"),
+    module!("rules.js"),
+    module!("signals.js"),
     module!("wasm.js"),
 ];
 
