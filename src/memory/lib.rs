@@ -138,7 +138,7 @@ pub fn free_in_container() -> Option<u64> {
 }
 
 /// Returns the memory that this process can still allocate, if that is known.
-pub fn free_bytes() -> Option<u64> {
+pub(crate) fn free_bytes() -> Option<u64> {
     [free_physical_memory(), free_address_space()].into_iter().flatten().min()
 }
 

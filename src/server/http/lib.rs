@@ -13,6 +13,6 @@ pub mod request;
 pub mod router;
 pub mod server;
 pub mod standby;
-pub mod state;
+mod state;
 pub mod transport;
 mod websocket;

@@ -9,7 +9,7 @@ mod actors;
 mod api;
 mod feeds;
 mod lifecycle;
-pub mod messages;
+mod messages;
 mod name_registry;
 mod placement;
 mod relay;

@@ -32,7 +32,7 @@ use weir_stream::frame_channel::FrameSender;
 /// capacity. The reply is the session's ID or the rejection.
 #[derive(Message)]
 #[rtype(result = "Result<SessionId, OpenFailure>")]
-pub struct OpenSession {
+pub(crate) struct OpenSession {
     /// The request that opens or restores the session, if any.
     pub origin: Option<Arc<Origin>>,
     /// The tenant that owns the session.
@@ -53,13 +53,13 @@ pub struct OpenSession {
 
 impl OpenSession {
     /// Returns the memory that the session needs to be admitted.
-    pub fn memory_bytes(&self) -> u64 {
+    pub(crate) fn memory_bytes(&self) -> u64 {
         self.solver.memory_bytes()
             + self.imported.as_ref().map_or(0, |imported| imported.memory_bytes())
     }
 
     /// Returns what the session counts toward its tenant's `stored_bytes` quota.
-    pub fn stored_bytes(&self) -> u64 {
+    pub(crate) fn stored_bytes(&self) -> u64 {
         let history = self.checkpoint.as_ref().map_or(0, |checkpoint| {
             checkpoint.accepted.memory_bytes() + checkpoint.reports.memory_bytes()
         });
@@ -70,7 +70,7 @@ impl OpenSession {
 
 /// The error with which a node rejected a new session (overloaded or shutting down), with the
 /// original request so that another node can be tried.
-pub struct OpenFailure {
+pub(crate) struct OpenFailure {
     pub error: NodeError,
     /// The original request, returned so that it can be tried on another node; `None` if the
     /// directory has stopped.
@@ -81,13 +81,13 @@ pub struct OpenFailure {
 /// admit, counting what it could free by evicting idle sessions.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "FreeCapacity")]
-pub struct GetCapacity;
+pub(crate) struct GetCapacity;
 
 /// Node → SessionDirectory: checks that this node and the quotas of `tenant` have room for a session
 /// of `needed_bytes`, counting what evicting idle sessions could free.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "Result<(), Overload>")]
-pub struct CheckCapacity {
+pub(crate) struct CheckCapacity {
     pub tenant: Tenant,
     pub needed_bytes: u64,
 }
@@ -96,16 +96,16 @@ pub struct CheckCapacity {
 /// replaced.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "MemoryAllowance")]
-pub struct GetMemoryAllowance(pub SessionId);
+pub(crate) struct GetMemoryAllowance(pub SessionId);
 
 /// Node → SessionDirectory: looks up a session by ID.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "SessionLookup")]
-pub struct FindSession(pub SessionId);
+pub(crate) struct FindSession(pub SessionId);
 
 /// The reply to [`FindSession`]: the session's handle if it is in this node's memory, or else that
 /// it is moving to or from the store, that it is unknown, or that the node is shutting down.
-pub enum SessionLookup {
+pub(crate) enum SessionLookup {
     Local(Arc<SessionHandle>),
     /// The session is evicted, or is being evicted or restored. Repeat the lookup when `done`
     /// resolves without an error. The first caller to request an evicted session receives the
@@ -122,14 +122,14 @@ pub enum SessionLookup {
 /// The obligation to restore a session from the store. If it is dropped without being accepted, for
 /// example because the request was cancelled, it passes to the next caller.
 #[derive(Debug)]
-pub struct RestoreClaim {
+pub(crate) struct RestoreClaim {
     session: SessionId,
     shortfall: Option<CapacityShortfall>,
     on_abandon: Option<Recipient<RestoreAbandoned>>,
 }
 
 impl RestoreClaim {
-    pub fn new(
+    pub(crate) fn new(
         session: SessionId,
         shortfall: Option<CapacityShortfall>,
         directory: Recipient<RestoreAbandoned>,
@@ -139,7 +139,7 @@ impl RestoreClaim {
 
     /// Commits the caller to restoring the session. Returns the shortfall if the previous attempt
     /// failed for lack of capacity.
-    pub fn accept(mut self) -> Option<CapacityShortfall> {
+    pub(crate) fn accept(mut self) -> Option<CapacityShortfall> {
         self.on_abandon = None;
         self.shortfall.take()
     }
@@ -157,15 +157,15 @@ impl Drop for RestoreClaim {
 /// the store went away before starting, so another waiting request must do it.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct RestoreAbandoned(pub SessionId);
+pub(crate) struct RestoreAbandoned(pub SessionId);
 
 /// Resolves when a session's eviction or restore has finished.
-pub type TransitReceiver = oneshot::Receiver<Result<(), RestoreError>>;
+pub(crate) type TransitReceiver = oneshot::Receiver<Result<(), RestoreError>>;
 
 /// Why a stored session did not fit on this node: its tenant, the bytes of memory that it needs,
 /// and the limit that was exceeded.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CapacityShortfall {
+pub(crate) struct CapacityShortfall {
     pub tenant: Tenant,
     pub needed_bytes: u64,
     /// The size of its system in the store.
@@ -175,7 +175,7 @@ pub struct CapacityShortfall {
 
 /// The reason why a session could not be restored from the store.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub enum RestoreError {
+pub(crate) enum RestoreError {
     /// This node refused to reopen the stored session because it is shutting down. The session
     /// remains in the store.
     #[error(transparent)]
@@ -200,7 +200,7 @@ pub enum RestoreError {
 /// for it receive `error`.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub struct RestoreFailed {
+pub(crate) struct RestoreFailed {
     pub session: SessionId,
     pub error: RestoreError,
 }
@@ -209,7 +209,7 @@ pub struct RestoreFailed {
 /// evicted.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
-pub struct RegisterEvicted {
+pub(crate) struct RegisterEvicted {
     pub session: SessionId,
     /// Time until the evicted session reaches its maximum lifetime and is deleted from the store.
     pub expires_after: Duration,
@@ -221,28 +221,28 @@ pub struct RegisterEvicted {
 /// `None` if no such status is known.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Option<Box<SessionStatus>>")]
-pub struct GetEvictedStatus(pub SessionId);
+pub(crate) struct GetEvictedStatus(pub SessionId);
 
 /// Node → SessionDirectory: asks whether a session is in this node's memory, and not being evicted.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "bool")]
-pub struct IsInMemory(pub SessionId);
+pub(crate) struct IsInMemory(pub SessionId);
 
 /// Node → SessionDirectory: requests the handles of all resident sessions, and the last
 /// statuses of evicted sessions.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "(Vec<Arc<SessionHandle>>, Vec<SessionStatus>)")]
-pub struct ListSessions;
+pub(crate) struct ListSessions;
 
 /// Node → SessionDirectory: stops a session if it is running, and removes it.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "DeleteOutcome")]
-pub struct DeleteSession(pub SessionId);
+pub(crate) struct DeleteSession(pub SessionId);
 
 /// The reply to [`DeleteSession`]: the session was deleted, was not found, or is moving to or from
 /// the store, in which case the caller must retry.
 #[derive(Debug)]
-pub enum DeleteOutcome {
+pub(crate) enum DeleteOutcome {
     Deleted,
     NotFound,
     /// The session is being evicted or restored. Retry when the receiver resolves.
@@ -252,19 +252,19 @@ pub enum DeleteOutcome {
 /// Node → SessionDirectory: requests the node's session counts and memory usage.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "NodeStatus")]
-pub struct GetNodeStatus;
+pub(crate) struct GetNodeStatus;
 
 /// Node → SessionDirectory: stops admitting sessions and ends the running ones. The reply is sent
 /// when every stream has received its end frame or the drain timeout has expired.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct Drain;
+pub(crate) struct Drain;
 
 /// Node → SessionStore: commits the pending writes and deletions now, except for updates held back
 /// after a lease expiry. The reply is the given session's error in this commit, if any.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<(), StorageError>")]
-pub struct FlushStore {
+pub(crate) struct FlushStore {
     pub session: SessionId,
     /// Whether to delete the session in this commit. If the deletion were a separate message, an
     /// earlier commit could receive its error.
@@ -275,25 +275,25 @@ pub struct FlushStore {
 /// other nodes to take over.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct ReleaseAll;
+pub(crate) struct ReleaseAll;
 
 /// Node → SessionStore, at shutdown: commits pending writes and closes the store. The reply is the
 /// number of sessions with a failed write plus the number of writes and deletions still pending.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "usize")]
-pub struct CloseStore;
+pub(crate) struct CloseStore;
 
 /// LeaseRenewer → SessionStore: the lease was renewed, or waits for a repair. The store may have to be
 /// verified.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct CheckStore;
+pub(crate) struct CheckStore;
 
 /// Node → LeaseRenewer: renews this node's lease and rereads its peers' leases, unless that has
 /// been attempted after `since`.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct RefreshPeers {
+pub(crate) struct RefreshPeers {
     pub since: Moment,
 }
 
@@ -301,13 +301,13 @@ pub struct RefreshPeers {
 /// failover need not wait for the lease to expire.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct RevokeLease(pub Contact);
+pub(crate) struct RevokeLease(pub Contact);
 
 /// Node → SessionStore: adds or removes an agent if `change` is given, and returns the tenant's
 /// roster of registered agents and their public keys.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<Roster, StorageError>")]
-pub struct SyncRoster {
+pub(crate) struct SyncRoster {
     pub tenant: Tenant,
     pub change: Option<RosterChange>,
 }
@@ -316,14 +316,14 @@ pub struct SyncRoster {
 /// binding.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<NameLookup, StorageError>")]
-pub struct SyncName {
+pub(crate) struct SyncName {
     pub key: NameKey,
     pub change: Option<NameChange>,
 }
 
 /// A name's binding in the store.
 #[derive(Debug, Clone, Copy)]
-pub struct NameLookup {
+pub(crate) struct NameLookup {
     pub binding: Option<Binding>,
     /// Whether the store was complete. Otherwise the binding may be an outdated one, and a new session
     /// has not got the name.
@@ -334,61 +334,61 @@ pub struct NameLookup {
 /// lease after it has lost data.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "bool")]
-pub struct IsStoreComplete;
+pub(crate) struct IsStoreComplete;
 
 /// Node → SessionStore: lists a tenant's persistent sessions in the shared store.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<Vec<(SessionName, Binding)>, StorageError>")]
-pub struct ListPersistent(pub Tenant);
+pub(crate) struct ListPersistent(pub Tenant);
 
 /// Node → SessionStore: lists the IDs of the stored sessions.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<Vec<SessionId>, StorageError>")]
-pub struct ListStored;
+pub(crate) struct ListStored;
 
 /// Node → SessionStore: reports that a session's owner has released it for this node.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct OfferSession(pub SessionId);
+pub(crate) struct OfferSession(pub SessionId);
 
 /// Node → SessionStore: commits the pending writes, and lists the stored sessions of all nodes.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<Vec<SessionId>, StorageError>")]
-pub struct ListAllStored;
+pub(crate) struct ListAllStored;
 
 /// Node → SessionStore: commits the pending writes, and reads a session's records without acquiring
 /// it. The reply is `None` if it is not stored, or another node owns it.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<Option<StoredSession>, StorageError>")]
-pub struct ReadStored(pub SessionId);
+pub(crate) struct ReadStored(pub SessionId);
 
 /// Node → SessionStore: deletes a session if the store has lost its log, and replies whether it did.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<bool, StorageError>")]
-pub struct DeleteLost(pub SessionId);
+pub(crate) struct DeleteLost(pub SessionId);
 
 /// Node → SessionStore: commits the pending writes, and checks that none of this session's has
 /// failed or is held back. The reply is sent once the commit has completed.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<(), StorageError>")]
-pub struct ConfirmStored(pub SessionId);
+pub(crate) struct ConfirmStored(pub SessionId);
 
 /// FailoverSupervisor → SessionStore: lists sessions without a live owner, up to the given limit.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<Vec<SessionId>, StorageError>")]
-pub struct ListOrphans(pub usize);
+pub(crate) struct ListOrphans(pub usize);
 
 /// Node → SessionStore: releases an acquired session that cannot run here, so that other nodes can
 /// take it over. Fails while its last checkpoint is not stored.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<(), StorageError>")]
-pub struct ReleaseSession(pub SessionId);
+pub(crate) struct ReleaseSession(pub SessionId);
 
 /// SessionStore → SessionDirectory: a session that is not resident has been taken over by another
 /// node, or has lost data in the store.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub struct StoredSessionChanged {
+pub(crate) struct StoredSessionChanged {
     pub session: SessionId,
     pub error: StorageError,
 }
@@ -396,13 +396,13 @@ pub struct StoredSessionChanged {
 /// Node → SessionStore: acquires ownership of a stored session and reads its records.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<AcquireOutcome, StorageError>")]
-pub struct AcquireSession(pub SessionId);
+pub(crate) struct AcquireSession(pub SessionId);
 
 /// SolverWorker → WorkQueue: the worker is idle and can take one job (a time slice of a solve, or a
 /// setup) from `lane`, the queue of short or of heavy jobs.
 #[derive(Message)]
 #[rtype(result = "()")]
-pub struct WorkerReady {
+pub(crate) struct WorkerReady {
     pub worker: WorkerId,
     pub lane: Lane,
     pub run: Recipient<RunQuantum>,

@@ -117,7 +117,7 @@ impl Drift {
 
     /// Returns the correction (damp, remeasure, precondition, restart or repair) that the drift's
     /// kind and severity suggest, ignoring the session's history.
-    pub fn recommended(&self) -> Correction {
+    pub(crate) fn recommended(&self) -> Correction {
         match self.kind {
             DriftKind::Corrupted => Correction::Repair,
             DriftKind::Trend | DriftKind::Gap | DriftKind::Untracked => match () {

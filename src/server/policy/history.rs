@@ -63,7 +63,7 @@ impl History {
     }
 
     /// Adds the write with this `number` to the current term.
-    pub fn with_write(mut self, number: u64) -> Self {
+    pub(crate) fn with_write(mut self, number: u64) -> Self {
         self.terms[0].last_write = number;
         self
     }

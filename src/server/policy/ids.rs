@@ -64,7 +64,7 @@ impl FromStr for SessionId {
 pub struct SessionName([u8; Self::MAX_LEN]);
 
 impl SessionName {
-    pub const MAX_LEN: usize = 64;
+    pub(crate) const MAX_LEN: usize = 64;
     /// The form of a valid name, for error messages.
     pub const EXPECTED: &str = "a UUID, or a name of 1 to 64 ASCII letters, digits, `_`, `-` or `.` \
                                 that starts with a letter or digit";
@@ -148,7 +148,7 @@ pub enum UpdateKey {
 pub struct FeedName(Arc<str>);
 
 impl FeedName {
-    pub const MAX_LEN: usize = 64;
+    pub(crate) const MAX_LEN: usize = 64;
 
     /// The form of a valid name, for error messages.
     pub const EXPECTED: &str = "a name of 1 to 64 ASCII letters, digits, `_`, `-` or `.`";

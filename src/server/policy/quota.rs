@@ -28,7 +28,7 @@ impl Quota {
     /// when it would be full without that request.
     ///
     /// The request exceeds the quota if the result is longer than the window.
-    pub fn refill_time_after_request(self, full_at: Duration, now: Duration) -> Duration {
+    pub(crate) fn refill_time_after_request(self, full_at: Duration, now: Duration) -> Duration {
         full_at.saturating_sub(now) + self.window / self.requests.max(1)
     }
 }

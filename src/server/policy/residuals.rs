@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of residual norms in a session's history, one per published state.
-pub const HISTORY_LEN: usize = 1_000;
+pub(crate) const HISTORY_LEN: usize = 1_000;
 
 /// Maximum number of recent residual norms used to fit whether the residual is falling, flat or
 /// rising.
@@ -22,7 +22,7 @@ const EWMA_WEIGHT: f64 = 0.1;
 /// Largest relative drift that is tolerated without a correction. It applies to the rise of the
 /// smoothed residual norm above its minimum, and to the gap between the tracked and the true
 /// residual.
-pub const MIN_DRIFT: f64 = 0.1;
+pub(crate) const MIN_DRIFT: f64 = 0.1;
 
 /// The residual norm of a published state.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]

@@ -7,9 +7,9 @@ use weir_policy::ids::{FeedName, FeedPosition};
 
 /// Maximum number of feeds (named logs of updates that several sessions share) that one session can
 /// follow.
-pub const MAX_FEEDS_PER_SESSION: usize = 8;
+pub(crate) const MAX_FEEDS_PER_SESSION: usize = 8;
 /// Maximum number of edits in a feed update, which corresponds to about 1 MB in the feed's log.
-pub const MAX_FEED_EDITS: usize = 1 << 15;
+pub(crate) const MAX_FEED_EDITS: usize = 1 << 15;
 
 /// How far a session has read in a feed (a named log of updates that several sessions share), with
 /// counts of rejected updates and possible losses.

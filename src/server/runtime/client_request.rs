@@ -18,7 +18,7 @@ use crate::measurement::LatencySample;
 pub const FAILURE_LATENCY: Duration = Duration::from_secs(10);
 
 /// The latency up to which a request counts toward the availability.
-pub const AVAILABILITY_DEADLINE: Duration = Duration::from_secs(1);
+pub(crate) const AVAILABILITY_DEADLINE: Duration = Duration::from_secs(1);
 
 /// One request, with all of its retries. Times are measured from the start of the run.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -27,7 +27,7 @@ pub const MAX_FEED_BYTES: usize = 16 << 20;
 pub const ENTRY_OVERHEAD_BYTES: usize = 192;
 /// Size at which one read from a feed stops collecting updates. The last update may take the total
 /// past it.
-pub const PAGE_BYTES: usize = 256 << 10;
+pub(crate) const PAGE_BYTES: usize = 256 << 10;
 
 /// Storage for all tenants' feeds: named, append-only logs of updates that sessions follow. Calls
 /// block on disk or network I/O. Only `append` fails because Redis is full.

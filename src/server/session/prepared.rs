@@ -52,7 +52,7 @@ impl PreparedSession {
     ///
     /// # Errors
     /// Fails if `hybrid` cannot handle the system either.
-    pub fn for_restore(
+    pub(crate) fn for_restore(
         system: LinearSystem,
         x: Vec<f64>,
         options: Options,

@@ -16,7 +16,7 @@ use crate::messages::SubscriberGone;
 
 /// Watches one subscriber's stream, disconnects it if it stalls, and notifies the session when the
 /// subscriber is gone.
-pub struct SubscriberWatchdog {
+pub(crate) struct SubscriberWatchdog {
     pub session: SessionId,
     pub subscription: SubscriptionId,
     pub monitor: SubscriberMonitor,
@@ -25,7 +25,7 @@ pub struct SubscriberWatchdog {
 
 impl SubscriberWatchdog {
     /// Runs until the subscriber leaves or stalls, then notifies the session.
-    pub async fn run(self, environment: Environment, stall_timeout: Duration) {
+    pub(crate) async fn run(self, environment: Environment, stall_timeout: Duration) {
         let Self { session, subscription, monitor, gone } = self;
         let recorder = &environment.recorder;
         recorder.record(Event::SubscriberJoined { session, subscription });

@@ -236,7 +236,7 @@ impl FrameSender {
     }
 
     /// Returns whether any frames are queued for the subscriber.
-    pub fn is_lagging(&self) -> bool {
+    pub(crate) fn is_lagging(&self) -> bool {
         !self.channel.state().queue.is_empty()
     }
 

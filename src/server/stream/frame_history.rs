@@ -12,7 +12,7 @@ use weir_protocol::stream::published_frames::PublishedFrames;
 /// A session's most recent frames, stored for replay to subscribers that reconnect. They are
 /// contiguous, grouped as they were published, and bounded in bytes.
 #[derive(Debug)]
-pub struct FrameHistory {
+pub(crate) struct FrameHistory {
     published: VecDeque<Arc<PublishedFrames>>,
     /// Number of the newest groups of frames in the replay history that may still cache their
     /// serialized text.
@@ -23,13 +23,13 @@ pub struct FrameHistory {
 }
 
 impl FrameHistory {
-    pub fn new(max_bytes: usize) -> Self {
+    pub(crate) fn new(max_bytes: usize) -> Self {
         Self { published: VecDeque::new(), rendered_count: 0, frames: 0, bytes: 0, max_bytes }
     }
 
     /// Appends a group of frames and drops the oldest groups that exceed the memory limit.
     /// Amortized O(1).
-    pub fn push(&mut self, published: Arc<PublishedFrames>) {
+    pub(crate) fn push(&mut self, published: Arc<PublishedFrames>) {
         self.release_texts();
         self.frames += published.frames().len();
         self.bytes += published.memory_bytes();
@@ -62,7 +62,7 @@ impl FrameHistory {
     ///
     /// `latest` is the sequence number of the last published frame. Subscribers that replay the
     /// same groups share their rendered text. Linear in the size of the history.
-    pub fn since(
+    pub(crate) fn since(
         &mut self,
         from: FrameSequence,
         latest: FrameSequence,

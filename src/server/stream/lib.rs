@@ -4,7 +4,7 @@
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
 pub mod frame_channel;
-pub mod frame_history;
+mod frame_history;
 mod latest_state;
 pub mod outbound_queue;
 

@@ -66,7 +66,7 @@ impl FrameBatch {
 /// A published group that needs no conflation is queued intact, so its rendered text is shared with
 /// other subscribers.
 #[derive(Debug, Default)]
-pub struct OutboundQueue {
+pub(crate) struct OutboundQueue {
     /// The frames of a catch-up. They are sent first and never conflated.
     missed: VecDeque<Arc<PublishedFrames>>,
     queue: VecDeque<Arc<PublishedFrames>>,
@@ -84,32 +84,32 @@ pub struct OutboundQueue {
 }
 
 impl OutboundQueue {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.missed.is_empty() && self.queue.is_empty() && self.held.is_empty()
     }
 
     /// Returns whether frames that cannot be conflated have exceeded the queue's memory limit.
-    pub fn is_overflowing(&self) -> bool {
+    pub(crate) fn is_overflowing(&self) -> bool {
         let max_entries = OVERFLOW_FACTOR * MAX_ENTRIES.max(self.largest_group);
         self.frames + self.held.len() > MAX_FRAMES
             || self.entries + self.solution_entries > max_entries
     }
 
     /// Returns the size of the entries of `x` that are being conflated, which no other queue shares.
-    pub fn conflated_bytes(&self) -> u64 {
+    pub(crate) fn conflated_bytes(&self) -> u64 {
         let updates = self.held.iter().filter_map(|frame| frame.update());
         updates.map(|update| 12 * update.x_partial.size() as u64).sum()
     }
 
     /// Sets the frames to replay ahead of all others. Call this before pushing any frame.
-    pub fn replay(&mut self, missed: Vec<Arc<PublishedFrames>>) {
+    pub(crate) fn replay(&mut self, missed: Vec<Arc<PublishedFrames>>) {
         self.missed = missed.into();
     }
 
     /// Appends frames and returns the number of frames replaced by conflation.
     ///
     /// O(1) while the queue has capacity; otherwise linear in the entries of `x` that are merged.
-    pub fn push(&mut self, published: &Arc<PublishedFrames>) -> u64 {
+    pub(crate) fn push(&mut self, published: &Arc<PublishedFrames>) -> u64 {
         if self.conflatable < MAX_CONFLATABLE && self.entries < MAX_ENTRIES {
             self.flush_held();
             self.enqueue(Arc::clone(published));
@@ -164,7 +164,7 @@ impl OutboundQueue {
 
     /// Dequeues the oldest groups of frames, up to about the batch limits. Returns at least one
     /// group unless the queue is empty.
-    pub fn take_batch(&mut self) -> FrameBatch {
+    pub(crate) fn take_batch(&mut self) -> FrameBatch {
         let mut batch = vec![];
         let mut frames = 0;
         let mut entries = 0;

@@ -34,10 +34,10 @@ use crate::message::{Message, VERSION};
 const MAX_QUEUED_MESSAGES: usize = 256;
 /// Maximum number of requests and streams that may be in progress at once on one connection between
 /// two nodes.
-pub const MAX_OPEN_CALLS: usize = 1 << 16;
+pub(crate) const MAX_OPEN_CALLS: usize = 1 << 16;
 /// Number of keepalive pings per idle timeout, which is the longer of the two nodes' lease
 /// durations.
-pub const PINGS_PER_LEASE: u32 = 3;
+pub(crate) const PINGS_PER_LEASE: u32 = 3;
 
 /// Why a connection between two cluster nodes failed or closed, or a message could not be sent on
 /// it.
@@ -204,7 +204,7 @@ impl Outbox {
 
     /// Enqueues a small control message without waiting for a slot. The queue stays bounded because
     /// there is at most one control message per regular message.
-    pub fn send_control(&self, message: &Message) {
+    pub(crate) fn send_control(&self, message: &Message) {
         let bytes = message.to_bytes(MAX_CHUNK_BYTES).expect("a control message fits in one chunk");
         // A closed connection is reported by `Connection::run`.
         let _ = self.queue.send(Outgoing { bytes, _permit: None });

@@ -27,7 +27,7 @@ impl Evidence {
 
     /// Records evidence against the signer of `vote` if it contradicts `others`. The votes in
     /// `others` must agree with each other, and all signatures must have been verified.
-    pub fn check_contradiction(&self, vote: &Vote, others: &[Vote]) {
+    pub(crate) fn check_contradiction(&self, vote: &Vote, others: &[Vote]) {
         if !others.first().is_some_and(|other| vote.contradicts(other)) {
             return;
         }

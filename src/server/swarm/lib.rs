@@ -18,7 +18,7 @@ pub mod labels;
 pub mod message;
 pub mod peers;
 pub mod responder;
-pub mod solution_cache;
+mod solution_cache;
 pub mod validator;
 pub mod validator_link;
 pub mod validator_message;

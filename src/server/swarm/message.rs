@@ -183,7 +183,7 @@ pub enum Response {
 /// Selects one of the two connections to a peer, so that short calls never queue behind a large
 /// transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TrafficClass {
+pub(crate) enum TrafficClass {
     Short,
     Long,
 }
@@ -205,7 +205,7 @@ impl Operation {
         })
     }
 
-    pub fn traffic_class(&self) -> TrafficClass {
+    pub(crate) fn traffic_class(&self) -> TrafficClass {
         let is_short = match self {
             Self::Session(_, request) => request.is_short(),
             Self::TakeOver(_)

@@ -15,12 +15,12 @@ const MIN_UNKNOWNS: usize = 1_024;
 /// Weak references to the solution vectors received on one connection from another node, so that
 /// identical copies of `x` can share one allocation.
 #[derive(Debug, Default)]
-pub struct SolutionCache(Vec<Weak<Vec<f64>>>);
+pub(crate) struct SolutionCache(Vec<Weak<Vec<f64>>>);
 
 impl SolutionCache {
     /// Replaces each `x` in `response` with a bitwise equal cached vector, if there is one. The
     /// worst-case cost is linear in the total size of the cached vectors.
-    pub fn deduplicate(&mut self, response: &mut Response) {
+    pub(crate) fn deduplicate(&mut self, response: &mut Response) {
         if let Response::Query(QueryResult::Solution(result)) = response
             && let Some(state) = &mut result.state
         {

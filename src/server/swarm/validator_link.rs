@@ -56,7 +56,7 @@ pub struct ValidatorReplied {
 
 /// An ordered queue of updates and proposals for one validator. Dropping it tells the validator to
 /// drop its replica.
-pub struct ValidatorLink {
+pub(crate) struct ValidatorLink {
     queue: mpsc::UnboundedSender<QueueItem>,
     edit_permits: Arc<Semaphore>,
 }
@@ -92,7 +92,12 @@ impl Round {
 impl ValidatorLink {
     /// Spawns a task on the current thread that delivers one session's updates and proposed
     /// solutions to one validator in order, and returns the handle to its queue.
-    pub fn start(call: CallValidator, clock: Clock, validator: usize, session: SessionId) -> Self {
+    pub(crate) fn start(
+        call: CallValidator,
+        clock: Clock,
+        validator: usize,
+        session: SessionId,
+    ) -> Self {
         let (queue, receiver) = mpsc::unbounded_channel();
         let task = LinkTask {
             call,
@@ -109,7 +114,7 @@ impl ValidatorLink {
 
     /// Queues updates for a validator to apply to its copy of the session's system, or drops them
     /// if the queue is full.
-    pub fn send(&self, updates: &Arc<UpdateBatch>, edits: usize) {
+    pub(crate) fn send(&self, updates: &Arc<UpdateBatch>, edits: usize) {
         let edits = edits.min(MAX_QUEUED_EDITS) as u32;
         if let Ok(permit) = Arc::clone(&self.edit_permits).try_acquire_many_owned(edits) {
             // The task stops only when the node does.
@@ -117,7 +122,7 @@ impl ValidatorLink {
         }
     }
 
-    pub fn propose(&self, round: &Arc<Round>) {
+    pub(crate) fn propose(&self, round: &Arc<Round>) {
         let _ = self.queue.send(QueueItem::Round(Arc::downgrade(round)));
     }
 }

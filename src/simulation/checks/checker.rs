@@ -30,7 +30,7 @@ const RELATIVE_SLACK: f64 = 1e-6;
 
 /// The client's own copy of a session's system, used as an oracle.
 #[derive(Debug, Clone)]
-pub struct ReferenceModel {
+pub(crate) struct ReferenceModel {
     /// Entries of `A`, keyed by (row, column). Clones share them until one changes.
     entries: Arc<BTreeMap<(usize, usize), f64>>,
     b: Vec<f64>,
@@ -38,7 +38,7 @@ pub struct ReferenceModel {
 }
 
 impl ReferenceModel {
-    pub fn new(system: &LinearSystem, tolerance: f64) -> Self {
+    pub(crate) fn new(system: &LinearSystem, tolerance: f64) -> Self {
         let entries_of = |row| {
             let (cols, values) = system.rows().row(row);
             let positions = cols.iter().map(move |&col| (row, col as usize));
@@ -49,7 +49,7 @@ impl ReferenceModel {
     }
 
     /// Returns the number of unknowns.
-    pub fn order(&self) -> usize {
+    pub(crate) fn order(&self) -> usize {
         self.b.len()
     }
 
@@ -64,13 +64,13 @@ impl ReferenceModel {
     }
 
     /// Iterates over the positions and values of the entries of `A`, in row-major order.
-    pub fn entries(&self) -> impl Iterator<Item = ((usize, usize), f64)> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = ((usize, usize), f64)> {
         self.entries.iter().map(|(&position, &value)| (position, value))
     }
 
     /// Applies an update or a replacement. Returns `false`, and changes nothing, if an index is out
     /// of range, as it can be after a replacement was lost.
-    pub fn apply_sent(&mut self, sent: &SourcedUpdate) -> bool {
+    pub(crate) fn apply_sent(&mut self, sent: &SourcedUpdate) -> bool {
         let update = match &sent.content {
             UpdateContent::Edits(update) => update,
             // The merged values of a report are known only to the session.
@@ -93,7 +93,7 @@ impl ReferenceModel {
     }
 
     /// Applies an accepted update's set and add operations to this reference copy of `A` and `b`.
-    pub fn apply(&mut self, update: &Update) {
+    pub(crate) fn apply(&mut self, update: &Update) {
         let new_value = |change: Change, current: f64| match change {
             Change::Set(value) => value,
             Change::Add(added) => current + added,
@@ -112,7 +112,7 @@ impl ReferenceModel {
     }
 
     /// Returns the residual vector `b − A x`.
-    pub fn residual_rows(&self, x: &[f64]) -> Vec<f64> {
+    pub(crate) fn residual_rows(&self, x: &[f64]) -> Vec<f64> {
         let mut residual = self.b.clone();
         for (&(row, col), value) in self.entries.iter() {
             residual[row] -= value * x[col];
@@ -130,14 +130,14 @@ impl ReferenceModel {
     }
 
     /// Returns lower bounds on `‖b − A x‖₂` and on its ratio to `‖b‖₂`.
-    pub fn residual_lower_bounds(&self, x: &[f64]) -> [f64; 2] {
+    pub(crate) fn residual_lower_bounds(&self, x: &[f64]) -> [f64; 2] {
         let (found, rounding) = self.residual(x);
         let scale = norm(&self.b);
         [found - rounding, (found - rounding) / if scale == 0.0 { 1.0 } else { scale }]
     }
 
     /// Returns the digests of `A` and `b` as defined for certificates.
-    pub fn digests(&self) -> [Digest; 2] {
+    pub(crate) fn digests(&self) -> [Digest; 2] {
         let mut hasher = blake3::Hasher::new();
         for (&(row, col), value) in self.entries.iter().filter(|(_, value)| **value != 0.0) {
             hasher
@@ -151,7 +151,7 @@ impl ReferenceModel {
     /// Returns the invariants that [`check`](Self::check) tests for a session's solution `state`:
     /// no update is lost or applied twice, the reported residual is true, and the error bound holds
     /// if it is proven.
-    pub fn checked_invariants(state: &SolutionState) -> &'static [Invariant] {
+    pub(crate) fn checked_invariants(state: &SolutionState) -> &'static [Invariant] {
         const ALL: [Invariant; 4] = [
             Invariant::AcknowledgedUpdatesSurvive,
             Invariant::UpdatesApplyOnce,
@@ -163,7 +163,7 @@ impl ReferenceModel {
 
     /// Checks the residual and the error bound of `state` against this system, and returns the
     /// first failure.
-    pub fn check(&self, state: &SolutionState) -> Option<CheckFailure> {
+    pub(crate) fn check(&self, state: &SolutionState) -> Option<CheckFailure> {
         let (found, rounding) = self.residual(&state.x);
         let allowed = self.tolerance * norm(&self.b);
         let slack = RELATIVE_SLACK * allowed + rounding;
@@ -249,7 +249,7 @@ pub(crate) fn solve_augmented(mut rows: Vec<Vec<f64>>) -> Option<Vec<f64>> {
 
 /// Describes the memory corruption that `frame` reports, if any. For an uncorrupted session, such a
 /// frame is a false alarm.
-pub fn corruption_claim(frame: &Frame) -> Option<String> {
+pub(crate) fn corruption_claim(frame: &Frame) -> Option<String> {
     match &frame.body {
         FrameBody::VerificationResult(result) => {
             let row = result.faults.first_row?;
@@ -264,13 +264,13 @@ pub fn corruption_claim(frame: &Frame) -> Option<String> {
 
 /// Returns whether `frame` tells the client that the session has found corrupted memory or has
 /// corrected its solve.
-pub fn is_warning(frame: &Frame) -> bool {
+pub(crate) fn is_warning(frame: &Frame) -> bool {
     corruption_claim(frame).is_some() || matches!(frame.body, FrameBody::Correction(_))
 }
 
 /// Returns the BLAKE3 hash of a vector's little-endian values, with −0 treated as 0, which is how
 /// certificates identify `b` and `x`.
-pub fn vector_digest(values: &[f64]) -> Digest {
+pub(crate) fn vector_digest(values: &[f64]) -> Digest {
     let bytes: Vec<_> = values.iter().map(|value| (value + 0.0).to_le_bytes()).collect();
     Hex(blake3::hash(bytes.as_flattened()).into())
 }
@@ -281,7 +281,7 @@ fn norm(values: &[f64]) -> f64 {
 
 /// Checks the sequence numbers of one stream for duplicates, reordering and unreported gaps.
 #[derive(Debug, Default)]
-pub struct SequenceChecker {
+pub(crate) struct SequenceChecker {
     last: u64,
     missing: u64,
     conflated: u64,
@@ -292,7 +292,7 @@ pub struct SequenceChecker {
 
 impl SequenceChecker {
     /// Lets the numbers start over at `frame`, at most once for each of the session's `rollbacks`.
-    pub fn allow_restart(&mut self, frame: &Frame, rollbacks: usize) {
+    pub(crate) fn allow_restart(&mut self, frame: &Frame, rollbacks: usize) {
         if frame.sequence.0 < self.last && self.restarts < rollbacks {
             *self = Self { restarts: self.restarts + 1, ..Self::default() };
         }
@@ -300,7 +300,7 @@ impl SequenceChecker {
 
     /// Checks that a received frame's sequence number is higher than the previous frame's, and
     /// counts any numbers that were skipped.
-    pub fn check_frame(&mut self, frame: &Frame) -> Option<CheckFailure> {
+    pub(crate) fn check_frame(&mut self, frame: &Frame) -> Option<CheckFailure> {
         let number = frame.sequence.0;
         self.gap_reported |= matches!(
             frame.body,
@@ -343,7 +343,7 @@ impl SequenceChecker {
 
     /// Checks, at the end of a stream, that the number of missing frames equals the number reported
     /// as conflated. Always passes after a snapshot, gap or restored frame.
-    pub fn check_complete(&self) -> Option<CheckFailure> {
+    pub(crate) fn check_complete(&self) -> Option<CheckFailure> {
         let Self { missing, conflated, gap_reported, .. } = self;
         (missing != conflated && !gap_reported).then(|| {
             let detail =
@@ -353,7 +353,7 @@ impl SequenceChecker {
     }
 
     /// Returns the sequence number that follows the last frame received.
-    pub fn next_sequence(&self) -> u64 {
+    pub(crate) fn next_sequence(&self) -> u64 {
         self.last + 1
     }
 }

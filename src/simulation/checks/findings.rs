@@ -72,28 +72,33 @@ pub struct Findings {
 /// A shared handle through which all simulated clients count their invariant checks and record
 /// violations.
 #[derive(Clone)]
-pub struct SharedFindings {
+pub(crate) struct SharedFindings {
     findings: Rc<RefCell<Findings>>,
     clock: Clock,
 }
 
 impl SharedFindings {
-    pub fn new(clock: Clock) -> Self {
+    pub(crate) fn new(clock: Clock) -> Self {
         Self { findings: Rc::default(), clock }
     }
 
     /// Records a check that was made now. See [`Findings::record`].
-    pub fn record(&self, invariants: &[Invariant], source: &str, failure: Option<CheckFailure>) {
+    pub(crate) fn record(
+        &self,
+        invariants: &[Invariant],
+        source: &str,
+        failure: Option<CheckFailure>,
+    ) {
         self.borrow_mut().record(self.clock.now(), invariants, source, failure);
     }
 
     /// Records that a client has missed durable data, which `lost` names. Returns a line for the trace.
-    pub fn record_loss(&self, cause: LossCause, lost: &str) -> String {
+    pub(crate) fn record_loss(&self, cause: LossCause, lost: &str) -> String {
         self.borrow_mut().losses.insert(cause);
         format!("missed {lost}: {}", cause.description())
     }
 
-    pub fn borrow_mut(&self) -> RefMut<'_, Findings> {
+    pub(crate) fn borrow_mut(&self) -> RefMut<'_, Findings> {
         self.findings.borrow_mut()
     }
 }

@@ -1,7 +1,7 @@
 //! Reference models against which responses are checked, and the results of the checks. They know
 //! nothing of the simulated cluster.
 
-pub mod checker;
+pub(crate) mod checker;
 pub(crate) mod edge_table;
 pub mod findings;
 pub(crate) mod subscriber_copy;

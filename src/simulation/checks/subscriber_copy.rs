@@ -16,7 +16,7 @@ const LISTED: [u32; 3] = [0, 2, 5];
 
 /// A hash of the length of `x` and of the bits of its selected entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct StateDigest(u64);
+pub(crate) struct StateDigest(u64);
 
 /// The entries of `x` that a simulated subscriber follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

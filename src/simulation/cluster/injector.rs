@@ -78,32 +78,32 @@ impl PlannedInjector {
 
     /// Schedules corruptions of values of `x`, `A` or `b` in a simulated session's memory, each at
     /// its planned time.
-    pub fn plan_memory_faults(&self, session: SessionId, faults: &[MemoryFaultPlan]) {
+    pub(crate) fn plan_memory_faults(&self, session: SessionId, faults: &[MemoryFaultPlan]) {
         self.pending().memory.extend(faults.iter().map(|fault| (session, *fault)));
     }
 
     /// Returns the time at which a session's memory was first corrupted.
-    pub fn corrupted_at(&self, session: SessionId) -> Option<Moment> {
+    pub(crate) fn corrupted_at(&self, session: SessionId) -> Option<Moment> {
         self.pending().corrupted_at.get(&session).copied()
     }
 
     /// Makes the next worker that runs a session whose system is already solved panic.
-    pub fn fail_worker(&self) {
+    pub(crate) fn fail_worker(&self) {
         self.pending().worker_failures += 1;
     }
 
-    pub fn slow_down_for(&self, now: Moment, duration: Duration) {
+    pub(crate) fn slow_down_for(&self, now: Moment, duration: Duration) {
         let pending = &mut *self.pending();
         pending.slow_until = pending.slow_until.max(now.after(duration));
     }
 
-    pub fn fill_queues_for(&self, now: Moment, duration: Duration) {
+    pub(crate) fn fill_queues_for(&self, now: Moment, duration: Duration) {
         let pending = &mut *self.pending();
         pending.queues_full_until = pending.queues_full_until.max(now.after(duration));
     }
 
     /// Returns whether `session` had a state with this digest at one of `versions`.
-    pub fn has_published(
+    pub(crate) fn has_published(
         &self,
         session: SessionId,
         digest: StateDigest,

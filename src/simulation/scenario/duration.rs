@@ -35,7 +35,7 @@ impl std::str::FromStr for ScenarioDuration {
 }
 
 impl ScenarioDuration {
-    pub fn is_zero(&self) -> bool {
+    pub(crate) fn is_zero(&self) -> bool {
         self.0.is_zero()
     }
 

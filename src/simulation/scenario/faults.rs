@@ -121,7 +121,7 @@ impl FaultPlan {
     }
 
     /// Returns whether this fault makes one of the honest agents of `session` lie.
-    pub fn corrupts_agent_of(&self, session: &SessionPlan) -> bool {
+    pub(crate) fn corrupts_agent_of(&self, session: &SessionPlan) -> bool {
         self.kind == FaultKind::FalseReports
             && self.session.as_ref().is_none_or(|name| is_user_of(&session.name, name))
             && session.agents.as_ref().is_some_and(|agents| self.agent() < agents.honest)
@@ -339,11 +339,11 @@ impl FaultKind {
     }
 
     /// Returns whether the fault destroys stored data, which no replica protects against.
-    pub fn destroys_data(self) -> bool {
+    pub(crate) fn destroys_data(self) -> bool {
         matches!(self, Self::StoreLosesAll | Self::BitFlip | Self::TornRecord)
     }
 
-    pub fn needs_store(self) -> bool {
+    pub(crate) fn needs_store(self) -> bool {
         let local = [Self::StoreDown, Self::StoreSlow, Self::BitFlip, Self::TornRecord];
         local.contains(&self) || self.needs_shared_store()
     }
@@ -358,7 +358,7 @@ impl FaultKind {
     }
 
     /// Returns whether the fault requires several nodes that share a store.
-    pub fn needs_cluster(self) -> bool {
+    pub(crate) fn needs_cluster(self) -> bool {
         self.needs_shared_store()
             || self.has_peer()
             || matches!(self, Self::PowerLoss | Self::SlowPeer)
@@ -415,10 +415,10 @@ impl FaultKind {
 }
 
 /// Offset of a skewed wall clock, in microseconds.
-pub const CLOCK_SKEW_MICROS: i64 = 600_000_000;
+pub(crate) const CLOCK_SKEW_MICROS: i64 = 600_000_000;
 
 /// Extra latency of a commit to a slow store.
-pub const SLOW_COMMIT_DELAY: Duration = Duration::from_millis(50);
+pub(crate) const SLOW_COMMIT_DELAY: Duration = Duration::from_millis(50);
 
 /// Random faults generated from the seed. Each run picks a random subset of the fault kinds, and
 /// then the number of faults and their start times and durations.

@@ -2,17 +2,17 @@
 //! `runner` executes a scenario.
 
 pub mod agents_plan;
-pub mod cpu_costs;
+pub(crate) mod cpu_costs;
 pub mod duration;
 pub mod error;
 pub mod faults;
 pub(crate) mod node_name;
-pub mod objective;
+pub(crate) mod objective;
 mod place;
-pub mod script_plan;
+pub(crate) mod script_plan;
 pub(crate) mod serde_defaults;
 pub mod session_plan;
-pub mod storm_plan;
+pub(crate) mod storm_plan;
 pub mod system_plan;
 mod validation;
 

@@ -80,7 +80,7 @@ impl StormPlan {
 
     /// Returns the time from the start of the storm until the update with this zero-based `number` is
     /// due.
-    pub fn due_after(&self, number: u64) -> Duration {
+    pub(crate) fn due_after(&self, number: u64) -> Duration {
         let earlier = (number - number % u64::from(self.burst)) as f64;
         if earlier == 0.0 {
             return Duration::ZERO;

@@ -94,14 +94,14 @@ impl Trace {
     }
 
     /// Adds a message to the protocol trace. `describe` is called only if there is one.
-    pub fn log_message(&self, at: Moment, describe: impl FnOnce() -> TracedMessage) {
+    pub(crate) fn log_message(&self, at: Moment, describe: impl FnOnce() -> TracedMessage) {
         if self.traces_messages() {
             self.accept_message(at, describe());
         }
     }
 
     /// Adds a note about `party` to the protocol trace. `describe` is called only if there is one.
-    pub fn log_note(&self, at: Moment, describe: impl FnOnce() -> (Party, Label)) {
+    pub(crate) fn log_note(&self, at: Moment, describe: impl FnOnce() -> (Party, Label)) {
         if self.traces_messages() {
             let (party, label) = describe();
             self.with(|log| log.details.push_step(at, Step::Note(party, label)));
@@ -109,7 +109,7 @@ impl Trace {
     }
 
     /// Adds an injected fault or a lie to the lane of `node` and to the protocol trace.
-    pub fn log_activity(&self, at: Moment, node: NodeId, activity: Activity, label: Label) {
+    pub(crate) fn log_activity(&self, at: Moment, node: NodeId, activity: Activity, label: Label) {
         self.log_note(at, || (Party::Node(node, Role::Node), label));
         if self.traces_messages() {
             self.with(|log| log.details.activity.push((at, node, activity)));
@@ -126,7 +126,7 @@ impl Trace {
     }
 
     /// Sets the name that replaces a session's ID in the text form.
-    pub fn name_session(&self, session: SessionId, name: &str) {
+    pub(crate) fn name_session(&self, session: SessionId, name: &str) {
         self.with(|log| log.names.insert(session, name.to_owned()));
     }
 
@@ -139,7 +139,7 @@ impl Trace {
 
     /// Appends a frame that a client received to the simulation's log, without its entries of `x`
     /// if there are many.
-    pub fn log_frame(&self, at: Moment, source: &str, frame: &Arc<Frame>) {
+    pub(crate) fn log_frame(&self, at: Moment, source: &str, frame: &Arc<Frame>) {
         let frame = if entry_count(frame) > MAX_TRACED_ENTRIES {
             Arc::new(without_entries(frame))
         } else {
@@ -150,7 +150,7 @@ impl Trace {
     }
 
     /// Returns the node that last accepted updates for `target` in the epoch of `version`.
-    pub fn accepted_by(&self, target: SessionId, version: SystemVersion) -> Option<NodeId> {
+    pub(crate) fn accepted_by(&self, target: SessionId, version: SystemVersion) -> Option<NodeId> {
         let acceptor = |entry: &TraceEntry| {
             let TraceEntry::Event(Record { node, event, .. }) = entry else { return None };
             let Event::CostsAccepted { session, system_version, .. } = event else { return None };
@@ -245,7 +245,7 @@ impl TraceLog {
     /// Checks a scenario's expectation that an event does (or never does) appear in the
     /// simulation's log within a time window. Returns a message about the missing or forbidden
     /// event, or `None` if the expectation is met.
-    pub fn check_expectation(&self, expected: &Expectation) -> Option<String> {
+    pub(crate) fn check_expectation(&self, expected: &Expectation) -> Option<String> {
         let Expectation { source, event, after, by, never } = expected;
         let is_match = |entry: &&TraceEntry| {
             let since = entry.at().since(Moment::default());

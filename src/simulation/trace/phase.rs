@@ -41,7 +41,7 @@ impl Phase {
 /// Follows a simulated node's events to know whether each of its sessions is opening, solving,
 /// setting up or idle when a fault is injected.
 #[derive(Debug, Default)]
-pub struct PhaseTracker(BTreeMap<SessionId, Activity>);
+pub(crate) struct PhaseTracker(BTreeMap<SessionId, Activity>);
 
 #[derive(Debug, Default)]
 struct Activity {
@@ -51,7 +51,7 @@ struct Activity {
 }
 
 impl PhaseTracker {
-    pub fn observe(&mut self, event: &Event) {
+    pub(crate) fn observe(&mut self, event: &Event) {
         match event {
             Event::SessionOpened { session, .. } => {
                 self.0.insert(*session, Activity::default());
@@ -79,7 +79,7 @@ impl PhaseTracker {
 
     /// Returns the distinct activities (opening, working, setting up, idle) of the node's sessions,
     /// or only `Empty` if it has none.
-    pub fn current(&self) -> BTreeSet<Phase> {
+    pub(crate) fn current(&self) -> BTreeSet<Phase> {
         if self.0.is_empty() {
             return BTreeSet::from([Phase::Empty]);
         }

@@ -559,7 +559,7 @@ impl Authenticator {
     }
 
     /// Returns the request that [`check_rate_limit`](Self::check_rate_limit) has charged.
-    pub fn refund_request(&self, identity: &Identity) {
+    pub(crate) fn refund_request(&self, identity: &Identity) {
         let quotas = request_quotas(self.config().settings.limits, identity);
         self.rate_limiter().refund(&quotas);
     }

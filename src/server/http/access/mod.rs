@@ -25,7 +25,8 @@ pub use authenticator::{Authenticator, Credential, KeySource, KeySourceError, St
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 pub use proxies::TrustedProxy;
-pub use request_context::{REQUEST_ID, RequestContext, RoutedRequest};
+pub(crate) use request_context::REQUEST_ID;
+pub use request_context::{RequestContext, RoutedRequest};
 pub use rule::{AccessRule, AccessRules};
 use weir_node::Node;
 use weir_policy::access::{Caller, Permission, Tenant};
@@ -75,7 +76,7 @@ impl AccessControl {
     }
 
     /// Returns whether authentication is disabled.
-    pub fn is_disabled(&self) -> bool {
+    pub(crate) fn is_disabled(&self) -> bool {
         self.authenticator.is_none()
     }
 
@@ -105,7 +106,7 @@ impl AccessControl {
     }
 
     /// Returns whether requests wait until the node has restored its sessions.
-    pub fn is_restoring(&self) -> bool {
+    pub(crate) fn is_restoring(&self) -> bool {
         self.node.is_restoring()
     }
 
@@ -113,7 +114,7 @@ impl AccessControl {
     ///
     /// # Errors
     /// [`NodeError::Stopped`].
-    pub async fn public_health(&self) -> Result<Health, NodeError> {
+    pub(crate) async fn public_health(&self) -> Result<Health, NodeError> {
         let health = Health::new(self.node.health().await?, self.node.outdated_ms());
         Ok(Health { status: health.status, version: None, node: None })
     }
@@ -190,7 +191,10 @@ impl Access {
     /// # Errors
     /// 403 if the caller lacks the permission, 404 if there is no such name, 503 if the store is
     /// unavailable.
-    pub async fn authorize_session(&self, name: SessionName) -> Result<SessionId, HttpProblem> {
+    pub(crate) async fn authorize_session(
+        &self,
+        name: SessionName,
+    ) -> Result<SessionId, HttpProblem> {
         let permission = self.rule.permission.unwrap_or(Permission::Read);
         self.node.resolve(permission, name).await.map_err(|error| {
             let caller = self.auth.as_ref().map(|auth| &auth.identity.caller);
@@ -203,12 +207,12 @@ impl Access {
     }
 
     /// Returns whether the caller has presented a signed link.
-    pub fn is_link_holder(&self) -> bool {
+    pub(crate) fn is_link_holder(&self) -> bool {
         self.auth.as_ref().is_some_and(|auth| auth.identity.caller.session_scope.is_some())
     }
 
     /// Returns whether the caller may learn values of `A` and `b` from a rejected update.
-    pub fn current_values(&self) -> CurrentValues {
+    pub(crate) fn current_values(&self) -> CurrentValues {
         match self.node.require(Permission::Read) {
             Ok(()) => CurrentValues::Shown,
             Err(_) => CurrentValues::Hidden,
@@ -226,7 +230,7 @@ impl Access {
     ///
     /// # Errors
     /// 403 without the `admin` permission.
-    pub fn in_requested_tenant(self, request: &HttpRequest) -> Result<Self, NodeError> {
+    pub(crate) fn in_requested_tenant(self, request: &HttpRequest) -> Result<Self, NodeError> {
         let tenant = query(request).0.into_iter().rfind(|(name, _)| name == "tenant");
         let Some((_, tenant)) = tenant else { return Ok(self) };
         Ok(Self { node: self.node.for_tenant(Tenant::new(&tenant))?, ..self })
@@ -234,7 +238,7 @@ impl Access {
 
     /// Prepares to send the request's next batch of updates, of which only a sample is traced.
     #[must_use]
-    pub fn for_update_batch(self) -> Self {
+    pub(crate) fn for_update_batch(self) -> Self {
         match self.request.next_batch_origin() {
             Some(origin) => Self { node: self.node.with_origin(origin), ..self },
             None => self,
@@ -243,7 +247,7 @@ impl Access {
 
     /// Waits until the request may send another batch of updates that needs the store. Without a limit,
     /// one stream of unknown or evicted sessions would delay the lookups of all other clients.
-    pub async fn lookup_permit(&self) -> tokio::sync::SemaphorePermit<'_> {
+    pub(crate) async fn lookup_permit(&self) -> tokio::sync::SemaphorePermit<'_> {
         self.request.lookups.0.acquire().await.expect("the semaphore is never closed")
     }
 
@@ -351,7 +355,7 @@ impl Access {
     ///
     /// # Errors
     /// Fails if the token is invalid, belongs to another caller or has fewer permissions.
-    pub async fn reauthenticate(&self, token: String) -> Result<Self, Problem> {
+    pub(crate) async fn reauthenticate(&self, token: String) -> Result<Self, Problem> {
         let Some(auth) = &self.auth else { return Ok(self.clone()) };
         let AuthContext { authenticator, identity: previous, address, .. } = &**auth;
         let credential = Credential::Bearer(token);
@@ -487,7 +491,10 @@ impl Access {
 
     /// Returns a future that yields the stream's `end` frame when the caller loses access, or
     /// `None` if authentication is disabled.
-    pub fn end_on_revocation(&self, session: SessionId) -> Option<LocalBoxFuture<'static, End>> {
+    pub(crate) fn end_on_revocation(
+        &self,
+        session: SessionId,
+    ) -> Option<LocalBoxFuture<'static, End>> {
         self.auth.as_ref()?;
         let access = self.clone();
         let end_frame = async move {
@@ -542,7 +549,7 @@ fn permissions_changed() -> Problem {
 
 /// Middleware that adds the `RateLimit` and `RateLimit-Policy` headers (IETF draft
 /// `ratelimit-headers`, revision 12).
-pub async fn add_rate_limit_headers<B: MessageBody>(
+pub(crate) async fn add_rate_limit_headers<B: MessageBody>(
     request: ServiceRequest,
     next: Next<B>,
 ) -> Result<ServiceResponse<B>, Error> {

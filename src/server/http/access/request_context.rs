@@ -15,7 +15,7 @@ use weir_telemetry::{Sampling, Telemetry};
 
 use crate::access::rule::{AccessRule, AccessRules};
 
-pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 const MAX_REQUEST_ID_BYTES: usize = 64;
 
@@ -81,7 +81,7 @@ impl RoutedRequest {
 }
 
 impl RequestContext {
-    pub fn routed(&self) -> Option<&RoutedRequest> {
+    pub(crate) fn routed(&self) -> Option<&RoutedRequest> {
         self.routed.get()
     }
 

@@ -17,7 +17,7 @@ pub struct AccessRule {
 
 impl AccessRule {
     /// No credential is needed. The handler takes no [`Access`](super::Access).
-    pub const PUBLIC: Self = Self {
+    pub(crate) const PUBLIC: Self = Self {
         is_authenticated: false,
         allows_anonymous: false,
         permission: None,
@@ -44,7 +44,7 @@ impl AccessRule {
 
     /// Makes the credential optional. The handler calls
     /// [`Access::optional`](super::Access::optional).
-    pub const fn or_anonymous(self) -> Self {
+    pub(crate) const fn or_anonymous(self) -> Self {
         Self { allows_anonymous: true, ..self }
     }
 

@@ -30,7 +30,7 @@ struct CertificateParams {
     include_solution: bool,
 }
 
-pub const GET_CERTIFICATE: Endpoint = Endpoint {
+pub(crate) const GET_CERTIFICATE: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/certificate",
     access: AccessRule::requires(Permission::Read),

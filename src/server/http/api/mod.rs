@@ -19,7 +19,7 @@ pub(super) mod pages;
 pub(super) mod picture;
 pub mod resource_metadata;
 pub mod sensitivities;
-pub mod sessions;
+pub(crate) mod sessions;
 pub mod solution;
 pub(super) mod solve_document;
 pub mod solve_stream;

@@ -17,7 +17,7 @@ use crate::request::params::base_url;
 
 pub const MCP_PATH: &str = "/mcp";
 
-pub const GET_METADATA: Endpoint = Endpoint {
+pub(crate) const GET_METADATA: Endpoint = Endpoint {
     method: Method::GET,
     path: "/.well-known/oauth-protected-resource",
     access: AccessRule::PUBLIC,
@@ -27,7 +27,7 @@ pub const GET_METADATA: Endpoint = Endpoint {
     },
 };
 
-pub const GET_MCP_METADATA: Endpoint =
+pub(crate) const GET_MCP_METADATA: Endpoint =
     Endpoint { path: "/.well-known/oauth-protected-resource/mcp", ..GET_METADATA };
 
 /// Where to get an OAuth token for a resource (RFC 9728).

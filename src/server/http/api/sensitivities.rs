@@ -21,7 +21,7 @@ use crate::openapi::Tag;
 use crate::request::negotiation::negotiate;
 use crate::request::params::{at_least_param, parse_session_name};
 
-pub const GET_SENSITIVITIES: Endpoint = Endpoint {
+pub(crate) const GET_SENSITIVITIES: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/sessions/{id}/sensitivities",
     access: AccessRule::requires(Permission::Read),

@@ -48,7 +48,7 @@ struct CreateParams {
     wait_ms: Option<WaitMs>,
 }
 
-pub const CREATE_SESSION: Endpoint = Endpoint {
+pub(crate) const CREATE_SESSION: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/sessions",
     access: AccessRule::requires(Permission::Solve),
@@ -119,7 +119,7 @@ async fn create(
     Ok(created.json(status))
 }
 
-pub const GET_SESSION: Endpoint = Endpoint {
+pub(crate) const GET_SESSION: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}",
     access: AccessRule::requires(Permission::Read),
@@ -132,7 +132,7 @@ pub const GET_SESSION: Endpoint = Endpoint {
     },
 };
 
-pub const GET_STATUS: Endpoint =
+pub(crate) const GET_STATUS: Endpoint =
     Endpoint { path: "/api/v1/status/{id}", operation: describe_status, ..GET_SESSION };
 
 #[derive(Deserialize, JsonSchema)]
@@ -169,7 +169,7 @@ async fn status(
     Ok(reserved_json(&access, &status)?)
 }
 
-pub const GET_RESIDUALS: Endpoint = Endpoint {
+pub(crate) const GET_RESIDUALS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/residuals",
     access: AccessRule::requires(Permission::Read),
@@ -198,7 +198,7 @@ async fn residuals(
     Ok(HttpResponse::Ok().insert_header(("cache-control", "no-store")).json(body))
 }
 
-pub const DELETE_SESSION: Endpoint = Endpoint {
+pub(crate) const DELETE_SESSION: Endpoint = Endpoint {
     method: Method::DELETE,
     path: "/api/v1/sessions/{id}",
     access: AccessRule::requires(Permission::Solve),
@@ -237,7 +237,7 @@ struct LinkParams {
     expires_in_s: Option<u64>,
 }
 
-pub const CREATE_LINK: Endpoint = Endpoint {
+pub(crate) const CREATE_LINK: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/sessions/{id}/link",
     access: AccessRule::requires(Permission::Read),
@@ -291,7 +291,7 @@ struct ListParams {
     after: Option<String>,
 }
 
-pub const LIST_SESSIONS: Endpoint = Endpoint {
+pub(crate) const LIST_SESSIONS: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions",
     access: AccessRule::requires(Permission::Read),
@@ -328,7 +328,7 @@ async fn list(request: HttpRequest, access: Access) -> Result<HttpResponse, Http
     Ok(reserved_json(&access, &page)?)
 }
 
-pub const GET_OVERVIEW: Endpoint = Endpoint {
+pub(crate) const GET_OVERVIEW: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/status",
     access: AccessRule::requires(Permission::Read),

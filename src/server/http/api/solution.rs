@@ -39,7 +39,7 @@ const ENTRIES_PER_CHUNK: usize = 8_192;
 /// Maximum number of entries of `x` that one solution request may select with `indices`.
 const MAX_INDICES: usize = 10_000;
 
-pub const GET_SOLUTION: Endpoint = Endpoint {
+pub(crate) const GET_SOLUTION: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/solution",
     access: AccessRule::requires(Permission::Read).without_rate_limit(),
@@ -119,7 +119,7 @@ async fn solution(
 
 /// Reads entries of `x` after waiting as `params` say. Returns the result
 /// and whether it is settled.
-pub async fn wait_for_solution(
+pub(crate) async fn wait_for_solution(
     access: &Access,
     session: SessionId,
     params: &WaitParams,
@@ -298,7 +298,7 @@ fn document(result: &ReadResult, settled: bool) -> SolutionResponse<'_> {
 }
 
 /// Responds with `document` and, as its last field, `x`, which is written in chunks.
-pub fn json_with_x(
+pub(crate) fn json_with_x(
     access: &Access,
     mut response: HttpResponseBuilder,
     document: &impl Serialize,

@@ -50,7 +50,7 @@ pub const SOLVE: Endpoint = Endpoint {
 };
 
 /// Adds the body, options and problems of a request that creates a session to an OpenAPI operation.
-pub fn describe_system(operation: Operation<'_>) -> Operation<'_> {
+pub(crate) fn describe_system(operation: Operation<'_>) -> Operation<'_> {
     use ProblemKind::*;
     describe_files(operation)
         .query::<Options>()
@@ -61,7 +61,7 @@ pub fn describe_system(operation: Operation<'_>) -> Operation<'_> {
 }
 
 /// Adds the bodies that upload a system as files to an OpenAPI operation.
-pub fn describe_files(operation: Operation<'_>) -> Operation<'_> {
+pub(crate) fn describe_files(operation: Operation<'_>) -> Operation<'_> {
     let file = json!({ "type": "string", "description": "A square matrix; `b` is all ones." });
     let parts = json!({ "matrix": SystemUpload::EXAMPLE_MATRIX, "vector": "1\n2\n3\n" });
     let archive = json!({

@@ -34,7 +34,7 @@ use crate::request::params::{
 };
 
 /// Maximum number of systems that a node sends to clients at a time. Each is a full copy.
-pub const MAX_DOWNLOADS: usize = 8;
+pub(crate) const MAX_DOWNLOADS: usize = 8;
 
 /// How long a replacement waits for capacity in its session's queue.
 const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -46,7 +46,7 @@ struct SystemParams {
     version: VersionParams,
 }
 
-pub const GET_SYSTEM: Endpoint = Endpoint {
+pub(crate) const GET_SYSTEM: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/system",
     access: AccessRule::requires(Permission::Read),
@@ -75,7 +75,7 @@ pub const GET_SYSTEM: Endpoint = Endpoint {
     },
 };
 
-pub const REPLACE_SYSTEM: Endpoint = Endpoint {
+pub(crate) const REPLACE_SYSTEM: Endpoint = Endpoint {
     method: Method::PUT,
     path: "/api/v1/sessions/{id}/system",
     access: AccessRule::requires(Permission::Change),
@@ -168,7 +168,7 @@ async fn replace_system(
 }
 
 /// An authorized `PUT` of a session's system or outputs, which is acknowledged like an update.
-pub struct PutRequest {
+pub(crate) struct PutRequest {
     pub access: Access,
     session: SessionName,
     source: Option<UpdateSource>,
@@ -177,7 +177,7 @@ pub struct PutRequest {
 
 impl PutRequest {
     /// Parses the URL and checks the caller's permissions.
-    pub fn authorize(
+    pub(crate) fn authorize(
         request: &HttpRequest,
         path: &str,
         access: Access,
@@ -195,7 +195,7 @@ impl PutRequest {
 
     /// Applies `update` under the request's idempotency key. `memory`, its reservation, is held
     /// until the session has applied or rejected it.
-    pub async fn apply(
+    pub(crate) async fn apply(
         self,
         update: SourcedUpdate,
         warnings: Vec<Warning>,

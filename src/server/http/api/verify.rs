@@ -26,7 +26,7 @@ use crate::request::body::{BodyKind, content_format};
 use crate::request::negotiation::negotiate;
 use crate::request::params::{VersionParams, at_least_param};
 
-pub const VERIFY: Endpoint = Endpoint {
+pub(crate) const VERIFY: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/verify",
     access: AccessRule::requires(Permission::Read),

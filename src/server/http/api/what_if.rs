@@ -36,7 +36,7 @@ use crate::request::raw::estimate_what_if_bytes;
 
 const NDJSON: &str = "application/x-ndjson";
 
-pub const WHAT_IF: Endpoint = Endpoint {
+pub(crate) const WHAT_IF: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/sessions/{id}/what-if",
     access: AccessRule::requires(Permission::Read),

@@ -172,12 +172,12 @@ impl<'c> Operation<'c> {
 
     /// Documents in OpenAPI that an endpoint accepts a request body of `media_type`, with the JSON
     /// Schema of `T`.
-    pub fn typed_body<T: JsonSchema>(self, media_type: &str) -> Self {
+    pub(crate) fn typed_body<T: JsonSchema>(self, media_type: &str) -> Self {
         let schema = self.components.request::<T>();
         self.body(media_type, schema)
     }
 
-    pub fn body_example(mut self, media_type: &str, example: impl Into<Value>) -> Self {
+    pub(crate) fn body_example(mut self, media_type: &str, example: impl Into<Value>) -> Self {
         self.json["requestBody"]["content"][media_type]["example"] = example.into();
         self
     }
@@ -210,7 +210,7 @@ impl<'c> Operation<'c> {
 
     /// Documents in OpenAPI that an endpoint's response with this HTTP status can have a body of
     /// `media_type`, with the JSON Schema of `T`.
-    pub fn typed_content<T: JsonSchema>(self, status: u16, media_type: &str) -> Self {
+    pub(crate) fn typed_content<T: JsonSchema>(self, status: u16, media_type: &str) -> Self {
         let schema = self.components.response::<T>();
         self.content(status, media_type, schema)
     }
@@ -230,7 +230,7 @@ impl<'c> Operation<'c> {
 
     /// Finishes an endpoint's OpenAPI operation object and returns it as JSON. Each error status
     /// lists its problems as examples.
-    pub fn into_json(mut self) -> Value {
+    pub(crate) fn into_json(mut self) -> Value {
         let schema = self.components.response::<Problem>();
         for kind in BTreeSet::from_iter(std::mem::take(&mut self.problems)) {
             let response = self.response_mut(kind.status());

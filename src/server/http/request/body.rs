@@ -22,7 +22,7 @@ use crate::request::fair_semaphore::{FairPermit, FairSemaphore};
 
 /// Bodies up to this size bypass the memory budget and the `uploads` quota, so that small requests
 /// are served even when those are exhausted.
-pub const UNMETERED_BYTES: usize = 32 << 10;
+pub(crate) const UNMETERED_BYTES: usize = 32 << 10;
 
 /// Initial capacity of a body's buffer. The full `Content-Length` is allocated only after
 /// `PREALLOCATION_THRESHOLD` bytes have arrived.
@@ -67,7 +67,7 @@ pub struct BodyMeter {
 
 /// Counts a large body as an upload, and holds its part of the memory budget.
 #[derive(Debug)]
-pub struct BodyPermit {
+pub(crate) struct BodyPermit {
     memory_kib: FairPermit,
     _upload: Slot,
 }
@@ -88,9 +88,10 @@ pub enum BodyKind {
 
 impl BodyKind {
     /// The media types accepted for a linear system.
-    pub const FOR_SYSTEMS: [Self; 4] = [Self::Json, Self::MatrixMarket, Self::Numpy, Self::Form];
+    pub(crate) const FOR_SYSTEMS: [Self; 4] =
+        [Self::Json, Self::MatrixMarket, Self::Numpy, Self::Form];
     /// The media types accepted for updates.
-    pub const FOR_UPDATES: [Self; 3] = [Self::Json, Self::Ndjson, Self::Numpy];
+    pub(crate) const FOR_UPDATES: [Self; 3] = [Self::Json, Self::Ndjson, Self::Numpy];
 
     fn from_content_type(content_type: &str) -> Option<Self> {
         match content_type {
@@ -143,7 +144,7 @@ impl BodyMeter {
 
     /// Creates a meter for a message of unknown length, such as an NDJSON line or a WebSocket
     /// message.
-    pub fn for_message(limits: &BodyLimits, node: &Node) -> Self {
+    pub(crate) fn for_message(limits: &BodyLimits, node: &Node) -> Self {
         let rate_window = (Duration::ZERO, 0);
         Self {
             limits: limits.clone(),
@@ -188,7 +189,11 @@ impl BodyMeter {
     ///
     /// # Errors
     /// 408 if the data rate is below the minimum.
-    pub fn record_progress(&mut self, bytes: usize, waited: Duration) -> Result<(), Problem> {
+    pub(crate) fn record_progress(
+        &mut self,
+        bytes: usize,
+        waited: Duration,
+    ) -> Result<(), Problem> {
         let (window_elapsed, window_bytes) = &mut self.rate_window;
         *window_elapsed += waited;
         *window_bytes += bytes;
@@ -242,13 +247,13 @@ impl BodyMeter {
 
     /// Returns the share of the request body memory budget that was reserved while reading, if any.
     /// Hold it for as long as the data that was read.
-    pub fn into_permit(self) -> Option<BodyPermit> {
+    pub(crate) fn into_permit(self) -> Option<BodyPermit> {
         self.permit
     }
 }
 
 /// Awaits `future`, or fails with 408 after the idle timeout.
-pub async fn with_idle_timeout<T>(
+pub(crate) async fn with_idle_timeout<T>(
     limits: &BodyLimits,
     future: impl Future<Output = T>,
 ) -> Result<T, Problem> {
@@ -390,7 +395,7 @@ pub fn inflate(
     )))
 }
 
-pub fn content_length(request: &HttpRequest) -> Option<usize> {
+pub(crate) fn content_length(request: &HttpRequest) -> Option<usize> {
     header(request, &CONTENT_LENGTH)?.parse().ok()
 }
 

@@ -27,12 +27,12 @@ impl FairSemaphore {
 
     /// Creates a semaphore that allows each tenant `per_tenant` permits, and has one to spare for
     /// the others.
-    pub fn with_spare(per_tenant: usize) -> Self {
+    pub(crate) fn with_spare(per_tenant: usize) -> Self {
         Self::new(per_tenant + 1, per_tenant)
     }
 
     /// Takes `count` permits, unless the node or `share` has fewer left.
-    pub fn try_acquire(&self, share: &Share, count: usize) -> Option<FairPermit> {
+    pub(crate) fn try_acquire(&self, share: &Share, count: usize) -> Option<FairPermit> {
         let count = u32::try_from(count).ok()?;
         let levels = self.levels(share).into_iter();
         let permits = levels.map(|level| level.try_acquire_many_owned(count).ok());
@@ -51,7 +51,7 @@ impl FairSemaphore {
     }
 
     /// Returns the number of permits that `share` may hold.
-    pub fn size_of(&self, share: &Share) -> usize {
+    pub(crate) fn size_of(&self, share: &Share) -> usize {
         if share.is_link { self.per_tenant.div_ceil(2) } else { self.per_tenant }
     }
 

@@ -13,12 +13,12 @@ use weir_protocol::problem::{Problem, ProblemKind};
 use crate::error::HttpProblem;
 use crate::transport::connection::Connection;
 
-pub const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
+pub(crate) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 /// Timeout for a request that waits for a solution and does not set `wait_ms`.
 pub const DEFAULT_WAIT: Duration = Duration::from_secs(10);
 /// Longest time that a request may ask, with `wait_ms`, to wait for a solution.
-pub const MAX_WAIT: Duration = Duration::from_secs(300);
+pub(crate) const MAX_WAIT: Duration = Duration::from_secs(300);
 
 /// Returns the decoded query parameters, except the `link` credential.
 pub fn query(request: &HttpRequest) -> Query {
@@ -37,7 +37,7 @@ pub fn params<T: Request>(request: &HttpRequest) -> Result<T, Problem> {
 
 #[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
 #[schemars(inline)]
-pub struct WaitMs(#[schemars(range(max = MAX_WAIT.as_millis() as u64))] u64);
+pub(crate) struct WaitMs(#[schemars(range(max = MAX_WAIT.as_millis() as u64))] u64);
 
 impl From<WaitMs> for Duration {
     fn from(WaitMs(milliseconds): WaitMs) -> Self {
@@ -48,7 +48,7 @@ impl From<WaitMs> for Duration {
 /// The parameter of a read that does not wait.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[schemars(extend("additionalProperties" = true))]
-pub struct VersionParams {
+pub(crate) struct VersionParams {
     /// Read the session only if it contains this version. If that was lost in a restart or
     /// failover, the request fails with `update-lost`.
     pub at_least: Option<SystemVersion>,
@@ -58,19 +58,19 @@ pub struct VersionParams {
 ///
 /// # Errors
 /// 400 if `at_least` is not a version.
-pub fn at_least_param(request: &HttpRequest) -> Result<Option<SystemVersion>, Problem> {
+pub(crate) fn at_least_param(request: &HttpRequest) -> Result<Option<SystemVersion>, Problem> {
     params(request).map(|VersionParams { at_least }| at_least)
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-pub struct TenantParams {
+pub(crate) struct TenantParams {
     /// The tenant of the session. One other than the caller's requires the `admin` permission.
     pub tenant: Option<String>,
 }
 
 /// The parameters with which a read waits for a solution.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
-pub struct WaitParams {
+pub(crate) struct WaitParams {
     /// Wait until the current version is solved.
     #[serde(default)]
     pub settled: bool,
@@ -84,7 +84,7 @@ pub struct WaitParams {
 
 impl WaitParams {
     /// Returns the maximum time to wait, or `None` if the request does not wait.
-    pub fn timeout(&self) -> Option<Duration> {
+    pub(crate) fn timeout(&self) -> Option<Duration> {
         let default = (self.settled || self.at_least.is_some()).then_some(DEFAULT_WAIT);
         self.wait_ms.map(Duration::from).or(default)
     }
@@ -92,7 +92,7 @@ impl WaitParams {
 
 /// The parameters of a request that changes a system.
 #[derive(Debug, Deserialize, JsonSchema)]
-pub struct WriteParams {
+pub(crate) struct WriteParams {
     /// The sender's name, for a body that has no field for it.
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     source_node: Option<String>,
@@ -117,7 +117,7 @@ pub struct WriteOptions {
 }
 
 impl WriteParams {
-    pub fn validate(self, request: &HttpRequest, findings: &mut Findings) -> WriteOptions {
+    pub(crate) fn validate(self, request: &HttpRequest, findings: &mut Findings) -> WriteOptions {
         let mut source = idempotency_key(self.source_node, self.sequence, self.update_id, findings);
         // The header is the `update_id` of a sender of the same name.
         for header in request.headers().get_all(IDEMPOTENCY_KEY) {
@@ -139,11 +139,11 @@ impl WriteParams {
 
 /// Splits a comma-separated list of names, and percent-decodes each of them again, so that a name
 /// can contain a comma.
-pub fn split_names(list: &str) -> impl Iterator<Item = String> {
+pub(crate) fn split_names(list: &str) -> impl Iterator<Item = String> {
     list.split_terminator(',').map(decode_name)
 }
 
-pub fn decode_name(name: &str) -> String {
+pub(crate) fn decode_name(name: &str) -> String {
     percent_encoding::percent_decode_str(name).decode_utf8_lossy().into_owned()
 }
 
@@ -162,7 +162,7 @@ pub fn path_prefix(request: &HttpRequest) -> &str {
 
 /// Returns the server's base URL as the client sees it, such as `https://weir.example` or
 /// `https://example.com/weir`.
-pub fn base_url(request: &HttpRequest) -> String {
+pub(crate) fn base_url(request: &HttpRequest) -> String {
     let info = request.connection_info();
     let is_encrypted = request.conn_data::<Connection>().is_some_and(Connection::is_encrypted);
     let scheme = if is_encrypted { "https" } else { info.scheme() };

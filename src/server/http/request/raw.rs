@@ -55,7 +55,7 @@ impl RawRequest {
     /// Returns an upper bound on the memory for the decoded arrays, in bytes. It counts items
     /// rather than input bytes, because the shortest tokens expand the most. Takes time linear in
     /// the input size.
-    pub fn max_decoded_bytes(&self) -> u64 {
+    pub(crate) fn max_decoded_bytes(&self) -> u64 {
         match self {
             Self::Json(text, _) => estimate_system_bytes(text),
             Self::Files { matrix, vector, initial_guess, .. } => {

@@ -55,11 +55,11 @@ struct Supervision {
 pub struct ConnectionIo(Rc<ConnectionInner>);
 
 /// Counts an HTTP request as open until the guard is dropped.
-pub struct RequestGuard(Connection);
+pub(crate) struct RequestGuard(Connection);
 
 /// Marks a connection as in use by a streaming request or WebSocket until the guard is dropped, so
 /// that it is not shut down as unused.
-pub struct StreamGuard(Connection);
+pub(crate) struct StreamGuard(Connection);
 
 impl Connection {
     /// Returns the socket. Only one writer may use it at a time (see [`flushed`](Self::flushed)),
@@ -74,7 +74,7 @@ impl Connection {
 
     /// Marks the connection as carrying TLS, so that responses are never written to the socket
     /// directly.
-    pub fn mark_encrypted(&self) {
+    pub(crate) fn mark_encrypted(&self) {
         self.0.is_encrypted.set(true);
     }
 
@@ -87,12 +87,12 @@ impl Connection {
     }
 
     /// Exempts the connection from the limits and timeouts of HTTP clients.
-    pub fn end_supervision(&self) {
+    pub(crate) fn end_supervision(&self) {
         self.0.supervision.take();
     }
 
     /// Protects the connection from eviction while it has a request in progress.
-    pub fn mark_authenticated(&self) {
+    pub(crate) fn mark_authenticated(&self) {
         if let Some(supervision) = &mut *self.0.supervision.borrow_mut() {
             supervision.slot.mark_authenticated();
         }
@@ -100,7 +100,7 @@ impl Connection {
 
     /// Returns a receiver that resolves when the dispatcher has flushed its output to the kernel.
     /// The dispatcher then writes nothing until the response body yields a chunk.
-    pub fn flushed(&self) -> oneshot::Receiver<()> {
+    pub(crate) fn flushed(&self) -> oneshot::Receiver<()> {
         let (sender, flushed) = oneshot::channel();
         self.0.flushed.set(Some(sender));
         flushed
@@ -108,7 +108,7 @@ impl Connection {
 
     /// Counts an open request until the guard is dropped. Shuts down the connection if too many are
     /// open, since HTTP/2 sets no limit of its own.
-    pub fn track_request(&self, version: Version) -> RequestGuard {
+    pub(crate) fn track_request(&self, version: Version) -> RequestGuard {
         if version >= Version::HTTP_2 {
             self.0.with_timer(RequestTimer::mark_multiplexed);
         }
@@ -120,7 +120,7 @@ impl Connection {
 
     /// Marks the connection as in use by a streaming request or WebSocket until the guard is
     /// dropped, so that it is not shut down as unused.
-    pub fn track_stream(&self) -> StreamGuard {
+    pub(crate) fn track_stream(&self) -> StreamGuard {
         self.0.streams.set(self.0.streams.get() + 1);
         StreamGuard(self.clone())
     }
@@ -138,7 +138,7 @@ impl Connection {
 
     /// Shuts down the connection in both directions, unless a stream still uses it. Queued data is
     /// lost.
-    pub fn shut_down_if_unused(&self) {
+    pub(crate) fn shut_down_if_unused(&self) {
         if self.0.streams.get() == 0 {
             self.shut_down();
         }
@@ -182,7 +182,7 @@ impl Drop for Supervision {
 
 impl StreamGuard {
     /// Shuts down the read side, which closes the connection once the queued output is sent.
-    pub fn stop_reading(&self) {
+    pub(crate) fn stop_reading(&self) {
         // Fails only if the peer has already closed the connection.
         let _ = shutdown(self.0.socket(), Shutdown::Read);
     }

@@ -176,7 +176,7 @@ impl Table {
 
 impl ConnectionSlot {
     /// Protects the connection from eviction while it is busy, unless it has been evicted already.
-    pub fn mark_authenticated(&mut self) {
+    pub(crate) fn mark_authenticated(&mut self) {
         if !self.is_authenticated {
             let mut table = self.limits.table();
             let entry = table.unauthenticated.remove(&self.id);
@@ -186,7 +186,7 @@ impl ConnectionSlot {
     }
 
     /// Records the number of requests in progress.
-    pub fn set_open_requests(&self, count: usize) {
+    pub(crate) fn set_open_requests(&self, count: usize) {
         self.entry.is_busy.store(count > 0, Ordering::Relaxed);
     }
 

@@ -29,7 +29,7 @@ use crate::transport::connection::ConnectionIo;
 pub type Transport = Either<ConnectionIo, Box<TlsStream<ConnectionIo>>>;
 
 /// The first byte of a TLS connection: the `handshake` record type (RFC 8446 §5.1).
-pub const TLS_HANDSHAKE_BYTE: u8 = 22;
+pub(crate) const TLS_HANDSHAKE_BYTE: u8 = 22;
 
 /// Accepts TLS connections, and reloads the certificate and key when their files change.
 #[derive(Debug)]
@@ -195,7 +195,7 @@ fn read_pem<T>(
 }
 
 /// Responds to a plain HTTP request with a 400 error that tells the client to use HTTPS.
-pub async fn reject_plaintext(mut socket: ConnectionIo) -> io::Result<()> {
+pub(crate) async fn reject_plaintext(mut socket: ConnectionIo) -> io::Result<()> {
     let mut problem =
         Problem::new(ProblemKind::HttpsRequired, "this server does not accept plain HTTP")
             .with_hint("use `https://` instead of `http://` in the URL")

@@ -23,7 +23,7 @@ pub const MAX_ENTRIES: usize = 8_000_000;
 pub const BYTES_PER_ENTRY: u64 = 25;
 /// Maximum number of nodes in a picture. Larger systems are downsampled, so that each node
 /// represents its neighborhood.
-pub const MAX_NODES: usize = 10_000;
+pub(crate) const MAX_NODES: usize = 10_000;
 const MAX_EDGES: usize = 4 * MAX_NODES;
 
 /// Maximum mean node degree of a graph that is drawn. A denser graph would be an unreadable tangle.

@@ -23,7 +23,7 @@ pub const MAX_AGENTS: usize = 4_096;
 pub const DEFAULT_MAX_AGENTS: usize = 1_024;
 /// Maximum number of agents that a session remembers. Every agent of a roster fits beside the
 /// active ones, so a server that requires signatures forgets none.
-pub const MAX_TRACKED_AGENTS: usize = MAX_AGENTS + MAX_ROSTER_SIZE;
+pub(crate) const MAX_TRACKED_AGENTS: usize = MAX_AGENTS + MAX_ROSTER_SIZE;
 pub const MIN_TIME_TO_LIVE: Duration = Duration::from_millis(100);
 pub const MAX_TIME_TO_LIVE: Duration = Duration::from_secs(86_400);
 

@@ -41,7 +41,7 @@ impl FieldErrors {
     }
 
     /// Turns the pointers into an object into those of query parameters.
-    pub fn point_into_query(&mut self) {
+    pub(crate) fn point_into_query(&mut self) {
         for error in &mut self.list {
             error.pointer = error.pointer.replacen('/', "?", 1);
         }

@@ -10,4 +10,4 @@ mod writer;
 pub use error::{FieldError, FieldErrors, MAX_ERRORS};
 pub use field::{finite, is_default};
 pub use size::{string_bytes, to_reserved_vec};
-pub use writer::{JsonObject, to_vec, write_f64, write_string, write_u64};
+pub use writer::{JsonObject, to_vec, write_f64, write_u64};

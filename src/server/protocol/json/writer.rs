@@ -28,7 +28,7 @@ pub fn write_u64(out: &mut Vec<u8>, value: u64) {
 }
 
 /// Appends `text` as a quoted and escaped JSON string (RFC 8259 §7).
-pub fn write_string(out: &mut Vec<u8>, text: &str) {
+pub(crate) fn write_string(out: &mut Vec<u8>, text: &str) {
     out.push(b'"');
     let mut plain_from = 0;
     for (index, byte) in text.bytes().enumerate() {
@@ -82,7 +82,7 @@ impl<'a> JsonObject<'a> {
     }
 
     /// Writes a string that is known to need no escaping, such as a name, an ID or a timestamp.
-    pub fn plain_text(&mut self, name: &str, value: &[u8]) -> &mut Self {
+    pub(crate) fn plain_text(&mut self, name: &str, value: &[u8]) -> &mut Self {
         let out = self.key(name);
         out.push(b'"');
         out.extend_from_slice(value);
@@ -96,7 +96,7 @@ impl<'a> JsonObject<'a> {
     }
 
     /// Writes a field whose value is a number, or `null` for `None`.
-    pub fn optional_number(&mut self, name: &str, value: Option<f64>) -> &mut Self {
+    pub(crate) fn optional_number(&mut self, name: &str, value: Option<f64>) -> &mut Self {
         match value {
             Some(value) => self.number(name, value),
             None => self.value(name, &()),
@@ -135,7 +135,7 @@ impl<'a> JsonObject<'a> {
     }
 
     /// Removes the last field written. `field` must be its exact text, including the leading comma.
-    pub fn remove_last(&mut self, field: &str) {
+    pub(crate) fn remove_last(&mut self, field: &str) {
         assert!(self.out.ends_with(field.as_bytes()), "expected the last field to be {field}");
         self.out.truncate(self.out.len() - field.len());
     }

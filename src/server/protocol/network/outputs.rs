@@ -90,7 +90,10 @@ impl OutputsRequest {
 }
 
 /// Converts the field `outputs`.
-pub fn validate_outputs(outputs: Vec<Output>, findings: &mut Findings) -> Vec<weir_solver::Output> {
+pub(crate) fn validate_outputs(
+    outputs: Vec<Output>,
+    findings: &mut Findings,
+) -> Vec<weir_solver::Output> {
     let outputs = outputs.into_iter().enumerate().map(|(index, output)| {
         let Output { name, indices, values: Numbers(values), offset, min, max, limit } = output;
         let pointer = format_args!("/outputs/{index}/values");
@@ -106,7 +109,7 @@ pub fn validate_outputs(outputs: Vec<Output>, findings: &mut Findings) -> Vec<we
 }
 
 /// Adds the field `limits` to `update`.
-pub fn add_limits(limits: Vec<LimitUpdate>, update: &mut Update, findings: &mut Findings) {
+pub(crate) fn add_limits(limits: Vec<LimitUpdate>, update: &mut Update, findings: &mut Findings) {
     for (index, LimitUpdate { output, min, max, limit }) in limits.into_iter().enumerate() {
         let limits = to_limits([min, max, limit], format_args!("/limits/{index}/limit"), findings);
         update.set_limits(output.0, limits);

@@ -66,7 +66,7 @@ impl<'a> Json<'a> {
     }
 
     /// Ignores these top-level fields, which belong to the transport.
-    pub fn skipping(self, skipped: &'a [&'a str]) -> Self {
+    pub(crate) fn skipping(self, skipped: &'a [&'a str]) -> Self {
         Self { skipped, ..self }
     }
 
@@ -102,7 +102,7 @@ impl<'a> Json<'a> {
     }
 
     /// Passes the name and the text of each top-level field to `visit`, up to the first syntax error.
-    pub fn for_each_field(self, mut visit: impl FnMut(&str, &'a [u8])) {
+    pub(crate) fn for_each_field(self, mut visit: impl FnMut(&str, &'a [u8])) {
         let mut tokens = Jiter::new(self.text);
         let mut scan = || {
             let mut next = tokens.next_object()?.map(str::to_owned);
@@ -123,7 +123,7 @@ impl<'a> Json<'a> {
     ///
     /// # Errors
     /// Fails if the text is not a well-formed array.
-    pub fn for_each_item(self, mut visit: impl FnMut(&'a [u8])) -> Result<(), Problem> {
+    pub(crate) fn for_each_item(self, mut visit: impl FnMut(&'a [u8])) -> Result<(), Problem> {
         let mut tokens = Jiter::new(self.text);
         let mut scan = || {
             let mut next = tokens.next_array()?;
@@ -183,13 +183,13 @@ impl Findings {
     }
 
     /// Warns about a field that is accepted for compatibility, if it is present.
-    pub fn warn_if_present<T>(&mut self, pointer: &str, field: &Option<T>) {
+    pub(crate) fn warn_if_present<T>(&mut self, pointer: &str, field: &Option<T>) {
         if field.is_some() {
             self.warn(pointer, "accepted for compatibility, but has no effect");
         }
     }
 
-    pub fn take_warnings(&mut self) -> Vec<Warning> {
+    pub(crate) fn take_warnings(&mut self) -> Vec<Warning> {
         std::mem::take(&mut self.warnings)
     }
 

@@ -310,7 +310,7 @@ problem_kinds! {
 
 /// The fields that all RFC 9457 error responses of one kind share.
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub struct ProblemType {
+pub(crate) struct ProblemType {
     /// A URL that explains this kind of problem.
     #[schemars(extend("enum" = ProblemKind::ALL.map(ProblemKind::url).to_vec()))]
     r#type: String,

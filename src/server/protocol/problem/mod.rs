@@ -8,7 +8,8 @@ pub mod warning;
 use std::time::Duration;
 
 pub use category::ProblemCategory;
-pub use kind::{ProblemKind, ProblemType};
+pub use kind::ProblemKind;
+pub(crate) use kind::ProblemType;
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use weir_policy::access::Permission;

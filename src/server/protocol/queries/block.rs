@@ -14,7 +14,7 @@ use crate::problem::{Problem, ProblemKind};
 use crate::values::accuracy::ErrorBoundDef;
 
 /// Maximum number of right-hand sides in one request.
-pub const MAX_COLUMNS: usize = 4_096;
+pub(crate) const MAX_COLUMNS: usize = 4_096;
 
 /// The name of the only array in an archive.
 const ARRAY: &str = "b";

@@ -11,7 +11,7 @@ use crate::problem::Problem;
 use crate::queries::what_if::query_problem;
 use crate::values::id::EdgeId;
 
-pub const DEFAULT_LARGEST: usize = 10;
+pub(crate) const DEFAULT_LARGEST: usize = 10;
 /// Maximum length of each list of derivatives.
 pub const MAX_LARGEST: usize = 1 << 16;
 

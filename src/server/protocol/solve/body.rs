@@ -141,7 +141,7 @@ impl ParsedSystem {
     ///
     /// # Errors
     /// Fails if the network is invalid.
-    pub fn into_request(self) -> Result<SolveRequest, Problem> {
+    pub(crate) fn into_request(self) -> Result<SolveRequest, Problem> {
         let Self { matrix, mut definition, initial_guess, options } = self;
         let Some(matrix) = matrix else {
             let request = SolveRequest::from_edges(build_network(definition)?, options);

@@ -161,7 +161,7 @@ pub enum UpdateInterval {
 }
 
 /// The memory limit of a request that has none of its own. The node lowers it to what it has free.
-pub const NO_MEMORY_LIMIT: u64 = 1 << 50;
+pub(crate) const NO_MEMORY_LIMIT: u64 = 1 << 50;
 
 fn defaults() -> RequestOptions {
     RequestOptions::default()

@@ -12,7 +12,7 @@ use crate::problem::Problem;
 use crate::values::id::{self, name_bytes, parse_id, solver_ids};
 
 /// Maximum number of entries that a subscriber can list.
-pub const MAX_FOLLOWED_ENTRIES: usize = 10_000;
+pub(crate) const MAX_FOLLOWED_ENTRIES: usize = 10_000;
 /// Memory per listed entry: its index, its current position, and its value in one state.
 const BYTES_PER_ENTRY: u64 = 16;
 

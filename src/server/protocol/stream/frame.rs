@@ -58,7 +58,7 @@ impl Frame {
     }
 
     /// Returns the [`size`](XPartial::size) of an iteration update, or 0 for other frames.
-    pub fn update_entry_count(&self) -> usize {
+    pub(crate) fn update_entry_count(&self) -> usize {
         self.update().map_or(0, |update| update.x_partial.size())
     }
 

@@ -56,7 +56,7 @@ pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
 }
 
 /// Appends the start of a solution frame, up to and including `"x":[`.
-pub fn write_solution_head(out: &mut Vec<u8>, frame: &Frame, solution: &Solution) {
+pub(crate) fn write_solution_head(out: &mut Vec<u8>, frame: &Frame, solution: &Solution) {
     let mut object = open_envelope(out, frame);
     write_solution_fields(&mut object, solution);
     object.key("x").push(b'[');
@@ -79,14 +79,14 @@ fn write_solution_fields(object: &mut JsonObject<'_>, solution: &Solution) {
 }
 
 /// Appends the start of an iteration update, up to and including `"x_partial":{"indices":[`.
-pub fn write_update_head(out: &mut Vec<u8>, frame: &Frame, update: &IterationUpdate) {
+pub(crate) fn write_update_head(out: &mut Vec<u8>, frame: &Frame, update: &IterationUpdate) {
     let mut object = open_envelope(out, frame);
     object.integer("iteration", update.iteration);
     JsonObject::open(object.key("x_partial")).key("indices").push(b'[');
 }
 
 /// Appends the rest of an iteration update, after its last value.
-pub fn write_update_tail(out: &mut Vec<u8>, update: &IterationUpdate) {
+pub(crate) fn write_update_tail(out: &mut Vec<u8>, update: &IterationUpdate) {
     out.push(b']');
     let mut x_partial = JsonObject::resume(out);
     write_partial_state(&mut x_partial, &update.x_partial);

@@ -137,7 +137,7 @@ impl StreamOptions {
 }
 
 /// Maximum time budget that a client may request.
-pub const MAX_TIME_BUDGET: Duration = Duration::from_secs(3_600);
+pub(crate) const MAX_TIME_BUDGET: Duration = Duration::from_secs(3_600);
 /// Longest time for which a client may ask the server to buffer frames before writing them
 /// (`flush_interval`).
-pub const MAX_FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const MAX_FLUSH_INTERVAL: Duration = Duration::from_secs(1);

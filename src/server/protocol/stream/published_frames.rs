@@ -13,7 +13,7 @@ use crate::verification::VerificationResult;
 const MAX_BATCH_FRAMES: usize = 32;
 /// Maximum number of entries of `x` in a shared batch, about 50 kB of text. A larger iteration
 /// update gets its own batch, and is rendered in chunks for each subscriber separately.
-pub const MAX_SHARED_ENTRIES: usize = 2_048;
+pub(crate) const MAX_SHARED_ENTRIES: usize = 2_048;
 /// The same for the outputs in one frame, if they have the longest names.
 const MAX_SHARED_OUTPUTS: usize = 32;
 

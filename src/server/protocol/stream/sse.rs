@@ -33,7 +33,7 @@ pub fn parse_last_event_id(last_event_id: &str, session: SessionId) -> Option<Fr
 
 /// Appends the part of an event that precedes the frame's JSON. The event ID includes the session
 /// ID, so that it cannot be used to resume a different session.
-pub fn write_event_head(out: &mut Vec<u8>, frame: &Frame) {
+pub(crate) fn write_event_head(out: &mut Vec<u8>, frame: &Frame) {
     out.extend_from_slice(b"event: ");
     out.extend_from_slice(frame.body.type_name().as_bytes());
     out.extend_from_slice(b"\nid: ");
@@ -45,4 +45,4 @@ pub fn write_event_head(out: &mut Vec<u8>, frame: &Frame) {
 }
 
 /// The blank line that ends an event, after the newline of its data line.
-pub const EVENT_END: &[u8] = b"\n";
+pub(crate) const EVENT_END: &[u8] = b"\n";

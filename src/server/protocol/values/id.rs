@@ -47,7 +47,7 @@ impl JsonSchema for EdgeId {
 }
 
 /// Converts IDs to those of the solver.
-pub fn solver_ids(ids: Vec<Id>) -> Vec<weir_solver::Id> {
+pub(crate) fn solver_ids(ids: Vec<Id>) -> Vec<weir_solver::Id> {
     ids.into_iter().map(|Id(id)| id).collect()
 }
 
@@ -65,11 +65,11 @@ impl Ids {
     }
 
     /// Returns the IDs if all are indices.
-    pub fn as_indices(&self) -> Option<&[u32]> {
+    pub(crate) fn as_indices(&self) -> Option<&[u32]> {
         self.rest.is_empty().then_some(&self.indices)
     }
 
-    pub fn into_ids(self) -> impl Iterator<Item = weir_solver::Id> {
+    pub(crate) fn into_ids(self) -> impl Iterator<Item = weir_solver::Id> {
         self.indices.into_iter().map(|index| (index as usize).into()).chain(self.rest)
     }
 }

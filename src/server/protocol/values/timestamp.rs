@@ -23,7 +23,7 @@ impl Timestamp {
     }
 
     /// Formats as `2025-09-19T19:26:51.605Z`. Saturates outside the years 0 to 9999.
-    pub fn to_rfc3339(self) -> [u8; 24] {
+    pub(crate) fn to_rfc3339(self) -> [u8; 24] {
         const YEAR_ZERO: i64 = -62_167_219_200_000_000;
         const PRINTER: DateTimePrinter = DateTimePrinter::new().precision(Some(3));
         let time = jiff::Timestamp::from_microsecond(self.unix_microseconds.max(YEAR_ZERO))

@@ -11,7 +11,7 @@ use crate::verification::certificate::{Certificate, Vote};
 /// Default time that a certificate request waits for the system to be solved and for the validators
 /// to vote on the solution.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
-pub const MAX_TIMEOUT: Duration = Duration::from_secs(300);
+pub(crate) const MAX_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A client's request for a validator-signed certificate of a session's solution: how recent it
 /// must be, whether to include `x`, and how long to wait.

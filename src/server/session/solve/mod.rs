@@ -147,7 +147,7 @@ impl Solve {
 
     /// Sets the version of a restored system, and the idempotency keys and agent reports that it
     /// already includes.
-    pub fn start_at_version(
+    pub(crate) fn start_at_version(
         &mut self,
         version: SystemVersion,
         accepted: IdempotencyTable,
@@ -168,22 +168,22 @@ impl Solve {
         self.is_retired = true;
     }
 
-    pub fn is_retired(&self) -> bool {
+    pub(crate) fn is_retired(&self) -> bool {
         self.is_retired
     }
 
     /// Enables verification of every row of the final state before it is published. O(nnz), once.
-    pub fn with_verification(self) -> Self {
+    pub(crate) fn with_verification(self) -> Self {
         Self { verifies_result: true, ..self }
     }
 
     /// Makes a failed solve wait for an update instead of ending, unless its memory is corrupted.
-    pub fn outliving_failures(self) -> Self {
+    pub(crate) fn outliving_failures(self) -> Self {
         Self { outlives_failures: true, ..self }
     }
 
     /// Ends the next quantum once the solver has run this many iterations in total.
-    pub fn pause_at(&mut self, iteration: Option<u64>) {
+    pub(crate) fn pause_at(&mut self, iteration: Option<u64>) {
         self.pause_iteration = iteration;
     }
 
@@ -195,7 +195,7 @@ impl Solve {
         &self.reports.members
     }
 
-    pub fn solver_mut(&mut self) -> &mut Solver {
+    pub(crate) fn solver_mut(&mut self) -> &mut Solver {
         &mut self.solver
     }
 
@@ -205,7 +205,7 @@ impl Solve {
     }
 
     /// Takes the setup that the solver wants to run in the background, to be sent to a worker.
-    pub fn take_setup_job(&mut self) -> Option<Box<SetupJob>> {
+    pub(crate) fn take_setup_job(&mut self) -> Option<Box<SetupJob>> {
         self.setup_job.take()
     }
 
@@ -224,7 +224,7 @@ impl Solve {
 
     /// Returns the measured `‖b − A x‖₂`, and the accuracy of `x` unless a cold solve is still
     /// running.
-    pub fn residual_and_accuracy(&mut self) -> (f64, Option<Accuracy>) {
+    pub(crate) fn residual_and_accuracy(&mut self) -> (f64, Option<Accuracy>) {
         (self.solver.residual_norm(), self.solver.accuracy())
     }
 

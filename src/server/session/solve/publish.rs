@@ -20,18 +20,18 @@ use super::report::{LastPublished, LiveReport, QuantumReport, Report, StateRepor
 
 impl Solve {
     /// Makes a live session's next quantum publish its state, even if that is unchanged.
-    pub fn request_publish(&mut self) {
+    pub(crate) fn request_publish(&mut self) {
         self.has_unpublished_state = true;
     }
 
     /// Records that subscribers have been sent all of `x`, so that only its changes follow.
-    pub fn mark_published(&mut self, x: &[f64]) {
+    pub(crate) fn mark_published(&mut self, x: &[f64]) {
         self.changes.mark_published(x);
         self.notify_observer();
     }
 
     /// Makes a simulation's `observer` receive each `x` that is published.
-    pub fn set_observer(&mut self, session: SessionId, observer: Arc<dyn FaultInjector>) {
+    pub(crate) fn set_observer(&mut self, session: SessionId, observer: Arc<dyn FaultInjector>) {
         self.observer = Some((session, observer));
     }
 
@@ -65,7 +65,7 @@ impl Solve {
 
     /// Returns the version and residual norm of the last state in a quantum's `report`, or `None`
     /// if it published no state.
-    pub fn last_state(&self, report: &QuantumReport) -> Option<PublishedState> {
+    pub(crate) fn last_state(&self, report: &QuantumReport) -> Option<PublishedState> {
         let state = report.reports.iter().rev().find_map(|report| match report {
             Report::State(state) => Some(state),
             _ => None,

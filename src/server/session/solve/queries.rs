@@ -58,7 +58,7 @@ impl QueryBatch {
 
 impl Solve {
     /// Predicts the work of `queries`.
-    pub fn query_work(&self, queries: &[Query]) -> Work {
+    pub(crate) fn query_work(&self, queries: &[Query]) -> Work {
         let entries = queries.iter().map(|query| match query {
             Query::Entries(request) => request.entries.len(),
             _ => 0,

@@ -112,7 +112,7 @@ pub struct QuantumReport {
 
 impl QuantumReport {
     /// Returns whether the quantum replaced the system.
-    pub fn is_replaced(&self) -> bool {
+    pub(crate) fn is_replaced(&self) -> bool {
         self.reports.iter().any(|report| matches!(report, Report::Replaced(_)))
     }
 }

@@ -18,7 +18,7 @@ pub(super) fn system_bytes(solver: &Solver) -> u64 {
 
 impl Solve {
     /// Makes the solve keep `stored` equal to the size of its system.
-    pub fn account_in(&mut self, stored: Weak<StoredBytes>) {
+    pub(crate) fn account_in(&mut self, stored: Weak<StoredBytes>) {
         self.stored = stored;
     }
 

@@ -164,7 +164,7 @@ impl Solve {
     }
 
     /// Predicts the work of making room for the nodes that `updates` add, if there is too little.
-    pub fn growth_work(&self, updates: &[SourcedUpdate]) -> Option<Work> {
+    pub(crate) fn growth_work(&self, updates: &[SourcedUpdate]) -> Option<Work> {
         let edits =
             updates.iter().filter_map(|sourced| sourced.content.as_edits()?.network_edits());
         let growth =

@@ -51,7 +51,7 @@ impl State {
     }
 
     /// Returns the error with which the session currently rejects updates, if any.
-    pub fn update_rejection(&self) -> Option<NodeError> {
+    pub(crate) fn update_rejection(&self) -> Option<NodeError> {
         match &self.lifecycle {
             _ if !self.stream.live => Some(NodeError::NotLive),
             Lifecycle::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {

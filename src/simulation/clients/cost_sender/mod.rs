@@ -561,7 +561,7 @@ impl CostSender {
 
 impl SessionPlan {
     /// Returns whether `frame` reports that the version of the last planned update is solved.
-    pub fn is_last_state(&self, frame: &Frame) -> bool {
+    pub(crate) fn is_last_state(&self, frame: &Frame) -> bool {
         let FrameBody::ConvergenceSignal(signal) = frame.body else { return false };
         let settled = signal.settled_version.filter(|_| signal.converged);
         self.costs.zip(settled).is_some_and(|(costs, version)| version.0 >= costs.updates)

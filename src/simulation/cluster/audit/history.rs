@@ -11,7 +11,7 @@ use weir_solver::Update;
 use crate::checks::checker::ReferenceModel;
 
 #[derive(Debug)]
-pub struct SystemHistory {
+pub(crate) struct SystemHistory {
     initial: ReferenceModel,
     sent: Vec<SourcedUpdate>,
     /// Index in `sent` of the update that produced each version, for acknowledged updates.
@@ -25,7 +25,7 @@ pub struct SystemHistory {
 }
 
 impl SystemHistory {
-    pub fn new(initial: ReferenceModel) -> Self {
+    pub(crate) fn new(initial: ReferenceModel) -> Self {
         Self {
             initial,
             sent: vec![],
@@ -35,28 +35,28 @@ impl SystemHistory {
         }
     }
 
-    pub fn record_sent(&mut self, update: &SourcedUpdate) {
+    pub(crate) fn record_sent(&mut self, update: &SourcedUpdate) {
         self.sent.push(update.clone());
     }
 
     /// Records that the update at `index`, in sending order, produced `version`.
-    pub fn record_applied(&mut self, index: usize, version: SystemVersion) {
+    pub(crate) fn record_applied(&mut self, index: usize, version: SystemVersion) {
         self.applied.insert(version.0, index);
     }
 
     /// Records the report or the storm's update that produced `version`. Its owner reports that, because too many
     /// acknowledgements can be lost at once to try every order.
-    pub fn record_observed(&mut self, version: SystemVersion, update: Update) {
+    pub(crate) fn record_observed(&mut self, version: SystemVersion, update: Update) {
         self.observed.insert(version.0, SourcedUpdate::new(update, None));
     }
 
-    pub fn record_restore(&mut self, epoch: u64, durable_version: SystemVersion) {
+    pub(crate) fn record_restore(&mut self, epoch: u64, durable_version: SystemVersion) {
         self.epoch_bases.entry(epoch).or_default().insert(durable_version);
     }
 
     /// Returns the candidate systems at `version`, usually exactly one. If an acknowledgement was
     /// lost at the end of an epoch, any sent update may have produced its version.
-    pub fn systems_at(&self, version: SystemVersion) -> Vec<ReferenceModel> {
+    pub(crate) fn systems_at(&self, version: SystemVersion) -> Vec<ReferenceModel> {
         let epoch = epoch_of(version.0);
         let update_count = (self.sent.len() + self.observed.len()) as u64;
         let mut systems = match self.epoch_bases.get(&epoch) {

@@ -82,7 +82,12 @@ impl Auditor {
         Self(Arc::new(Mutex::new(state)))
     }
 
-    pub fn register_session(&self, label: &str, session: SessionId, initial: ReferenceModel) {
+    pub(crate) fn register_session(
+        &self,
+        label: &str,
+        session: SessionId,
+        initial: ReferenceModel,
+    ) {
         self.state().histories.insert(session, (label.to_owned(), SystemHistory::new(initial)));
     }
 
@@ -92,7 +97,7 @@ impl Auditor {
 
     /// Calls `write` on the record of a registered session's sent and applied updates, from which
     /// its system is rebuilt when certificates are checked.
-    pub fn with_history(&self, session: SessionId, write: impl FnOnce(&mut SystemHistory)) {
+    pub(crate) fn with_history(&self, session: SessionId, write: impl FnOnce(&mut SystemHistory)) {
         write(
             &mut self
                 .state()
@@ -105,7 +110,7 @@ impl Auditor {
 
     /// Records the votes of a certificate. Returns a failure if any signature is invalid or
     /// repeated, or if the signers do not form a quorum.
-    pub fn observe_certificate(
+    pub(crate) fn observe_certificate(
         &self,
         Certificate { statement, signatures, x }: &Certificate,
     ) -> Option<CheckFailure> {
@@ -128,25 +133,25 @@ impl Auditor {
         })
     }
 
-    pub fn observe_vote(&self, vote: &Vote) {
+    pub(crate) fn observe_vote(&self, vote: &Vote) {
         if vote.stance == VoteKind::Confirmed {
             self.state().record_confirmation(&vote.statement, &vote.signed);
         }
     }
 
-    pub fn observe_solution(&self, x: &Arc<Vec<f64>>) {
+    pub(crate) fn observe_solution(&self, x: &Arc<Vec<f64>>) {
         self.state().solutions.insert(vector_digest(x), Arc::clone(x));
     }
 
-    pub fn observe_forged_system(&self, statement: &Statement, system: &LinearSystem) {
+    pub(crate) fn observe_forged_system(&self, statement: &Statement, system: &LinearSystem) {
         self.state().forged.insert(version_key(statement), ReferenceModel::new(system, 0.0));
     }
 
-    pub fn observe_stale_epoch(&self, statement: &Statement) {
+    pub(crate) fn observe_stale_epoch(&self, statement: &Statement) {
         self.state().stale_epoch_versions.insert(version_key(statement));
     }
 
-    pub fn observe_owner_fault(&self, statement: &Statement, now: Moment) {
+    pub(crate) fn observe_owner_fault(&self, statement: &Statement, now: Moment) {
         self.state()
             .last_owner_fault
             .insert((statement.session_id, epoch_of(statement.system_version.0)), now);
@@ -154,7 +159,7 @@ impl Auditor {
 
     /// Returns, for each session, the latest statement that the honest validator `node` is known to
     /// have confirmed.
-    pub fn latest_votes(&self, node: NodeId) -> BTreeMap<SessionId, Statement> {
+    pub(crate) fn latest_votes(&self, node: NodeId) -> BTreeMap<SessionId, Statement> {
         let state = self.state();
         let name = node.to_string();
         let own = state
@@ -168,7 +173,7 @@ impl Auditor {
 
     /// Returns the time of the owner's last Byzantine fault in the epoch of `version`, or the start
     /// of the run if there was none.
-    pub fn last_owner_fault_at(&self, session: SessionId, version: SystemVersion) -> Moment {
+    pub(crate) fn last_owner_fault_at(&self, session: SessionId, version: SystemVersion) -> Moment {
         self.state()
             .last_owner_fault
             .get(&(session, epoch_of(version.0)))

@@ -91,13 +91,17 @@ impl Adversary {
 
     /// Wraps the connections that `node` opens to other nodes, so that Byzantine faults can rewrite
     /// its messages. The wrapper has no effect on an honest node.
-    pub fn wrap_links(self: &Arc<Self>, node: NodeId, inner: Arc<dyn Links>) -> Arc<dyn Links> {
+    pub(crate) fn wrap_links(
+        self: &Arc<Self>,
+        node: NodeId,
+        inner: Arc<dyn Links>,
+    ) -> Arc<dyn Links> {
         Arc::new(ByzantineLinks { inner, adversary: Arc::clone(self), node })
     }
 
     /// Wraps a connection of `node` in an interceptor that rewrites its votes and proposals, if
     /// that node is Byzantine. `peer` is `None` for an accepted connection.
-    pub fn wrap_stream(
+    pub(crate) fn wrap_stream(
         self: &Arc<Self>,
         node: NodeId,
         peer: Option<NodeId>,
@@ -120,7 +124,7 @@ impl Adversary {
 
     /// Returns how often each Byzantine fault was injected. Kinds that never had an opportunity are
     /// absent.
-    pub fn fault_counts(&self) -> BTreeMap<FaultKind, u64> {
+    pub(crate) fn fault_counts(&self) -> BTreeMap<FaultKind, u64> {
         self.fault_counts.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 

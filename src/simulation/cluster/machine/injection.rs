@@ -27,7 +27,7 @@ const RECOVERY_MARGIN: Duration = Duration::from_millis(500);
 impl Machine {
     /// Injects `faults` in order, each at its scheduled time. A crash, restart or power loss delays
     /// later faults until the node is running again.
-    pub async fn run_faults(&self, faults: Vec<FaultPlan>) {
+    pub(crate) async fn run_faults(&self, faults: Vec<FaultPlan>) {
         for fault in faults {
             let now = self.clock().now().since(Default::default());
             self.clock().sleep(fault.at.0.saturating_sub(now)).await;

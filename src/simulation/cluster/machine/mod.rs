@@ -46,7 +46,7 @@ use crate::trace::phase::{Phase, PhaseTracker};
 
 /// A simulated machine, which runs one node process at a time. Clones share state.
 #[derive(Clone)]
-pub struct Machine(Rc<Inner>);
+pub(crate) struct Machine(Rc<Inner>);
 
 struct Inner {
     config: NodeConfig,
@@ -118,17 +118,17 @@ pub struct Process {
 
 impl Process {
     /// Returns the process's node as a party of the protocol trace.
-    pub fn party(&self) -> Party {
+    pub(crate) fn party(&self) -> Party {
         Party::Node(NodeId(self.machine_index as u16), Role::Node)
     }
 
     /// Returns whether a graceful shutdown has started.
-    pub fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.is_draining.get()
     }
 
     /// Returns whether the process has links to other nodes.
-    pub fn is_clustered(&self) -> bool {
+    pub(crate) fn is_clustered(&self) -> bool {
         self.port.is_some()
     }
 
@@ -200,7 +200,7 @@ impl EventSink for ProcessSink {
 impl Machine {
     /// Creates a simulated machine, boots its first node process and, in a cluster, starts
     /// accepting connections from other nodes.
-    pub fn start(parts: MachineParts) -> Self {
+    pub(crate) fn start(parts: MachineParts) -> Self {
         let MachineParts {
             config,
             environment,
@@ -311,13 +311,17 @@ impl Machine {
 
     /// Returns the node process that is running on this simulated machine, waiting for a restart if
     /// the machine is down.
-    pub async fn process(&self) -> Process {
+    pub(crate) async fn process(&self) -> Process {
         self.0.running.wait_for(Option::clone).await
     }
 
     /// Awaits a simulated client's `request` to a node process, subject to network faults. Returns
     /// `None` if the process exits or the connection breaks first.
-    pub async fn call<T>(&self, process: &Process, request: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn call<T>(
+        &self,
+        process: &Process,
+        request: impl Future<Output = T>,
+    ) -> Option<T> {
         let exchange = self.0.link.round_trip(request);
         match select(pin!(self.wait_for_exit(process)), pin!(exchange)).await {
             Either::Left(_) => None,
@@ -327,28 +331,28 @@ impl Machine {
 
     /// Returns the simulated machine's current node process, or `None` between a crash or shutdown
     /// and the restart.
-    pub fn running(&self) -> Option<Process> {
+    pub(crate) fn running(&self) -> Option<Process> {
         self.0.running.borrow().clone()
     }
 
     /// Returns the extra latency that currently applies to a client message.
-    pub fn message_delay(&self) -> Duration {
+    pub(crate) fn message_delay(&self) -> Duration {
         self.0.link.delay()
     }
 
     /// Returns the number of restorable sessions in the store, including those of other nodes.
-    pub fn stored_session_count(&self) -> usize {
+    pub(crate) fn stored_session_count(&self) -> usize {
         self.0.store.as_ref().map_or(0, Store::stored_session_count)
     }
 
     /// Returns the node's name as it appears in the trace.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         self.0.environment.node.to_string()
     }
 
     /// Schedules corruptions of values of `x`, `A` or `b` in the memory of a session on this
     /// simulated machine.
-    pub fn plan_memory_faults(&self, session: SessionId, faults: &[MemoryFaultPlan]) {
+    pub(crate) fn plan_memory_faults(&self, session: SessionId, faults: &[MemoryFaultPlan]) {
         self.0.injector.plan_memory_faults(session, faults);
     }
 
@@ -356,45 +360,45 @@ impl Machine {
         &self.0.cpu
     }
 
-    pub fn trace(&self) -> &Trace {
+    pub(crate) fn trace(&self) -> &Trace {
         &self.0.trace
     }
 
-    pub fn injector(&self) -> &PlannedInjector {
+    pub(crate) fn injector(&self) -> &PlannedInjector {
         &self.0.injector
     }
 
     /// Returns the time since a session's memory was first corrupted.
-    pub fn corrupted_for(&self, session: SessionId) -> Option<Duration> {
+    pub(crate) fn corrupted_for(&self, session: SessionId) -> Option<Duration> {
         self.0.injector.corrupted_at(session).map(|since| self.clock().now().since(since))
     }
 
     /// Returns the interval at which an idle live session verifies its memory.
-    pub fn memory_check_interval(&self) -> Duration {
+    pub(crate) fn memory_check_interval(&self) -> Duration {
         self.0.config.heartbeat_interval
     }
 
-    pub fn store(&self) -> Option<&Store> {
+    pub(crate) fn store(&self) -> Option<&Store> {
         self.0.store.as_ref()
     }
 
     /// Returns a session's epoch as recorded in the store, if the session is stored.
-    pub fn stored_epoch(&self, session: SessionId) -> Option<u64> {
+    pub(crate) fn stored_epoch(&self, session: SessionId) -> Option<u64> {
         self.0.store.as_ref()?.stored_epoch(session)
     }
 
     /// Returns the start of the node's current store outage, if any.
-    pub fn store_unreachable_since(&self) -> Option<Moment> {
+    pub(crate) fn store_unreachable_since(&self) -> Option<Moment> {
         self.0.store.as_ref()?.unreachable_since(self.0.environment.node)
     }
 
     /// Returns whether the machine's wall clock is skewed.
-    pub fn has_clock_skew(&self) -> bool {
+    pub(crate) fn has_clock_skew(&self) -> bool {
         self.clock().skew() != 0
     }
 
     /// Waits until `process` has exited.
-    pub async fn wait_for_exit(&self, process: &Process) {
+    pub(crate) async fn wait_for_exit(&self, process: &Process) {
         let is_same = |current: &Process| current.incarnation == process.incarnation;
         self.0
             .running
@@ -403,13 +407,13 @@ impl Machine {
     }
 
     /// Returns the time since `start` or since recovery from the last fault, whichever is shorter.
-    pub fn healthy_time_since(&self, start: Moment) -> Duration {
+    pub(crate) fn healthy_time_since(&self, start: Moment) -> Duration {
         self.clock().now().since(start.max(self.0.healthy_from.get()))
     }
 
     /// Returns, for each kind of fault, how often it was injected into this simulated machine and
     /// what its sessions were doing at the time.
-    pub fn fault_stats(&self) -> BTreeMap<FaultKind, FaultStats> {
+    pub(crate) fn fault_stats(&self) -> BTreeMap<FaultKind, FaultStats> {
         self.0.fault_stats.borrow().clone()
     }
 }

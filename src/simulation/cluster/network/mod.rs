@@ -55,7 +55,7 @@ struct State {
 /// The handle through which one node process opens and accepts connections on the simulated
 /// network.
 #[derive(Debug, Clone)]
-pub struct Port {
+pub(crate) struct Port {
     network: Network,
     node: NodeId,
     key: PublicKey,
@@ -80,14 +80,14 @@ impl Network {
 
     /// Registers a newly booted process of `node` on the simulated network, and returns its handle
     /// for connections. It refuses connections until it listens.
-    pub fn attach(&self, node: NodeId, key: PublicKey) -> Port {
+    pub(crate) fn attach(&self, node: NodeId, key: PublicKey) -> Port {
         self.state().live_keys.insert(node, key);
         Port { network: self.clone(), node, key }
     }
 
     /// Removes a node's exited process from the simulated network, which resets its connections and
     /// refuses new ones.
-    pub fn detach(&self, node: NodeId) {
+    pub(crate) fn detach(&self, node: NodeId) {
         let mut state = self.state();
         state.live_keys.remove(&node);
         state.listeners.remove(&node);
@@ -100,7 +100,7 @@ impl Network {
     }
 
     /// Blocks traffic from `node` to `peer` for `duration`, or to all nodes if `peer` is `None`.
-    pub fn cut_one_way(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
+    pub(crate) fn cut_one_way(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
         let mut state = self.state();
         for peer in state.peers(node, peer) {
             let until = state.cuts.entry((node, peer)).or_default();
@@ -120,7 +120,7 @@ impl Network {
 
     /// Drops everything that `node` sends on its current connections to `peer` (or to all nodes if
     /// `peer` is `None`), and resets them after `duration`.
-    pub fn drop_replies(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
+    pub(crate) fn drop_replies(&self, node: NodeId, peer: Option<NodeId>, duration: Duration) {
         let mut state = self.state();
         let reset_at = self.clock.now().after(duration);
         for peer in state.peers(node, peer) {
@@ -131,7 +131,7 @@ impl Network {
     }
 
     /// Makes `node` read slowly from all its connections for `duration`.
-    pub fn slow_down(&self, node: NodeId, duration: Duration) {
+    pub(crate) fn slow_down(&self, node: NodeId, duration: Duration) {
         let mut state = self.state();
         let until = state.slow_readers.entry(node).or_default();
         *until = self.clock.now().after(duration).max(*until);
@@ -165,7 +165,7 @@ impl State {
 impl Port {
     /// Starts listening. The returned future calls `serve` with each connection and its dialer's
     /// key, until the process exits.
-    pub fn listen(
+    pub(crate) fn listen(
         self,
         serve: impl Fn(Box<dyn ByteStream>, PublicKey),
     ) -> impl Future<Output = ()> {

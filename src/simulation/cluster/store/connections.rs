@@ -45,7 +45,7 @@ impl Outage {
 
 impl Store {
     /// Makes the store unreachable from `node` for `duration`.
-    pub fn fail_for(&self, node: NodeId, duration: Duration) {
+    pub(crate) fn fail_for(&self, node: NodeId, duration: Duration) {
         let now = self.contents().clock.now();
         self.extend_outage(node, duration, |outage| {
             if outage.down_until <= now {
@@ -56,36 +56,36 @@ impl Store {
     }
 
     /// Makes calls on `node`'s data connection fail at once for `duration`.
-    pub fn disconnect_for(&self, node: NodeId, duration: Duration) {
+    pub(crate) fn disconnect_for(&self, node: NodeId, duration: Duration) {
         self.extend_outage(node, duration, |outage| &mut outage.data_down_until);
     }
 
     /// Makes calls on `node`'s data connection block for `duration`, and then fail.
-    pub fn hang_for(&self, node: NodeId, duration: Duration) {
+    pub(crate) fn hang_for(&self, node: NodeId, duration: Duration) {
         self.extend_outage(node, duration, |outage| &mut outage.hangs_until);
     }
 
     /// Makes calls on `node`'s lease connection fail for `duration`.
-    pub fn fail_leases_for(&self, node: NodeId, duration: Duration) {
+    pub(crate) fn fail_leases_for(&self, node: NodeId, duration: Duration) {
         self.extend_outage(node, duration, |outage| &mut outage.lease_down_until);
     }
 
     /// Adds `latency` to each of `node`'s commits for `duration`.
-    pub fn slow_down_for(&self, node: NodeId, duration: Duration, latency: Duration) {
+    pub(crate) fn slow_down_for(&self, node: NodeId, duration: Duration, latency: Duration) {
         self.extend_outage(node, duration, |outage| {
             outage.slow_latency = latency;
             &mut outage.slow_until
         });
     }
 
-    pub fn hang_remaining(&self, node: NodeId) -> Duration {
+    pub(crate) fn hang_remaining(&self, node: NodeId) -> Duration {
         let contents = self.contents();
         contents.outage(node).hangs_until.since(contents.clock.now())
     }
 
     /// Returns the time since which `node` has had no connection to the store, or to the replicas that
     /// its writes need, if that is so now.
-    pub fn unreachable_since(&self, node: NodeId) -> Option<Moment> {
+    pub(crate) fn unreachable_since(&self, node: NodeId) -> Option<Moment> {
         let contents = self.contents();
         let outage = contents.outage(node);
         let down_since = (contents.clock.now() < outage.down_until).then_some(outage.down_since);

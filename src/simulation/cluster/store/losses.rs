@@ -46,7 +46,7 @@ impl Loss {
 /// Versions that an injected fault has destroyed for good. The range is empty if the store lost only
 /// a takeover. The session may then issue an epoch, its versions and its frame numbers again.
 #[derive(Debug, Clone)]
-pub struct Rollback {
+pub(crate) struct Rollback {
     versions: RangeInclusive<u64>,
     at: Moment,
     pub cause: LossCause,
@@ -54,7 +54,7 @@ pub struct Rollback {
 
 impl Rollback {
     /// Returns whether this includes the update that was sent at `sent_at` and got `version`.
-    pub fn includes(&self, version: SystemVersion, sent_at: Moment) -> bool {
+    pub(crate) fn includes(&self, version: SystemVersion, sent_at: Moment) -> bool {
         sent_at <= self.at && self.versions.contains(&version.0)
     }
 }
@@ -67,17 +67,17 @@ impl fmt::Display for Rollback {
 
 impl Store {
     /// Records that a worker of `node` panics while it has the only copy of `session` in memory.
-    pub fn record_worker_failure(&self, node: NodeId, session: SessionId) {
+    pub(crate) fn record_worker_failure(&self, node: NodeId, session: SessionId) {
         self.contents().dropped.insert((node, session));
     }
 
     /// Returns the rollbacks of a session, oldest first.
-    pub fn rollbacks(&self, session: SessionId) -> Vec<Rollback> {
+    pub(crate) fn rollbacks(&self, session: SessionId) -> Vec<Rollback> {
         self.contents().rollbacks.get(&session).cloned().unwrap_or_default()
     }
 
     /// Returns the first epoch of a session that the store has issued twice, after a rollback.
-    pub fn first_reissued_epoch(&self, session: SessionId) -> Option<u64> {
+    pub(crate) fn first_reissued_epoch(&self, session: SessionId) -> Option<u64> {
         let contents = self.contents();
         contents.rollbacks.get(&session)?.first()?;
         let epochs = contents.issued_epochs.get(&session)?;
@@ -86,7 +86,7 @@ impl Store {
     }
 
     /// Returns why a node may report the session as missing, or `None` if no node may.
-    pub fn absence_cause(&self, session: SessionId) -> Option<LossCause> {
+    pub(crate) fn absence_cause(&self, session: SessionId) -> Option<LossCause> {
         let contents = self.contents();
         // The response may reach the client after the owner has rewritten the session.
         let is_recent = |at| Some(contents.clock.now().since(at)) < contents.lease;

@@ -278,13 +278,13 @@ impl Store {
 
     /// Records that `node`'s process has crashed, and rolls back a random suffix of its commits in
     /// flight.
-    pub fn unmount(&self, node: NodeId) {
+    pub(crate) fn unmount(&self, node: NodeId) {
         self.contents().kill_process(node);
     }
 
     /// Returns the stored epoch of a session. A writer with an earlier epoch is no longer the
     /// owner.
-    pub fn stored_epoch(&self, session: SessionId) -> Option<u64> {
+    pub(crate) fn stored_epoch(&self, session: SessionId) -> Option<u64> {
         self.contents().acknowledged_entry(session).map(|entry| entry.epoch)
     }
 
@@ -352,7 +352,7 @@ impl Store {
     }
 
     /// Returns the number of stored sessions that could be restored.
-    pub fn stored_session_count(&self) -> usize {
+    pub(crate) fn stored_session_count(&self) -> usize {
         let contents = self.contents();
         contents
             .sessions

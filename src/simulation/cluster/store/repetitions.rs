@@ -8,7 +8,7 @@ use super::{Contents, Store, Writer};
 use crate::checks::findings::LossCause;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ChangeKind {
+pub(crate) enum ChangeKind {
     Binding,
     Deletion,
 }
@@ -26,7 +26,7 @@ pub(super) struct LostChange {
 
 /// Why other nodes could not know of a lost change.
 #[derive(Debug, Clone, Copy)]
-pub struct Excuse {
+pub(crate) struct Excuse {
     pub cause: LossCause,
     /// Time at which the author returned and repeated the change.
     pub repeated_at: Option<Moment>,
@@ -35,7 +35,7 @@ pub struct Excuse {
 impl Store {
     /// Returns an excuse for each time that the store has lost this change of `session`, and its
     /// author has not repeated it in time.
-    pub fn excuses(&self, session: SessionId, kind: ChangeKind) -> Vec<Excuse> {
+    pub(crate) fn excuses(&self, session: SessionId, kind: ChangeKind) -> Vec<Excuse> {
         let contents = self.contents();
         let excuse = |lost: &LostChange| {
             let pending = lost.repeated_at.is_none().then_some(lost.author);

@@ -167,7 +167,7 @@ impl Store {
     }
 
     /// Returns whether a write counts only once replicas have it.
-    pub fn waits_for_replicas(&self) -> bool {
+    pub(crate) fn waits_for_replicas(&self) -> bool {
         self.contents().plan.replicas > 0
     }
 }

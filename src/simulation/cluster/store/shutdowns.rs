@@ -16,7 +16,7 @@ pub(super) struct Shutdown {
 impl Store {
     /// Records that `node` begins to shut down, and so must replace any damaged records of the
     /// sessions in its memory.
-    pub fn record_shutdown(&self, node: NodeId) {
+    pub(crate) fn record_shutdown(&self, node: NodeId) {
         let mut contents = self.contents();
         let writer = Writer { node, process: contents.processes[&node] };
         contents.shutdowns.insert(writer, Shutdown::default());
@@ -27,7 +27,7 @@ impl Store {
     }
 
     /// Records that `node` has shut down, even if it could not release its lease.
-    pub fn record_exit(&self, node: NodeId) {
+    pub(crate) fn record_exit(&self, node: NodeId) {
         let mut contents = self.contents();
         let writer = Writer { node, process: contents.processes[&node] };
         contents.finish_shutdown(writer);

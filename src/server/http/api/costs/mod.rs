@@ -31,9 +31,10 @@ use weir_session::query::Unknowns;
 use crate::access::{Access, AccessRule};
 use crate::api::costs::params::{CostParams, SessionParams, SwarmParams};
 pub(crate) use crate::api::costs::pending_updates::{CompletedUpdate, deliver};
-pub use crate::api::costs::pending_updates::{
-    PendingUpdates, apply_single, apply_with_retry, count_outcomes, session_outcome,
+pub(crate) use crate::api::costs::pending_updates::{
+    PendingUpdates, apply_with_retry, session_outcome,
 };
+pub use crate::api::costs::pending_updates::{apply_single, count_outcomes};
 use crate::api::costs::stream::handle_ndjson;
 pub(crate) use crate::api::costs::stream::serve_in_memory;
 use crate::api::download::{json_head, reserved_response};
@@ -51,7 +52,7 @@ const BYTES_PER_OUTCOME: u64 = 1_024;
 /// How long each batch of an update array waits for capacity in its session's queue.
 const ARRAY_BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub const UPDATE_COSTS: Endpoint = Endpoint {
+pub(crate) const UPDATE_COSTS: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/sessions/{id}/costs",
     access: AccessRule::requires(Permission::Change).without_rate_limit(),
@@ -62,7 +63,7 @@ pub const UPDATE_COSTS: Endpoint = Endpoint {
     },
 };
 
-pub const UPDATE_SWARM_COSTS: Endpoint = Endpoint {
+pub(crate) const UPDATE_SWARM_COSTS: Endpoint = Endpoint {
     method: Method::POST,
     path: "/api/v1/swarm/costs",
     access: AccessRule::requires(Permission::Change).without_rate_limit(),
@@ -305,7 +306,7 @@ async fn wait_until_settled(
 
 /// Waits at most `wait` for `version` to be solved, and returns the latest solved version. Returns
 /// `None` if there is none or the session can no longer be read.
-pub async fn await_settled_version(
+pub(crate) async fn await_settled_version(
     access: &Access,
     session: SessionName,
     version: SystemVersion,
@@ -361,6 +362,6 @@ async fn handle_array(
     Ok(reserved_response(access, json_head(), body, memory, ()))
 }
 
-pub fn json_response(body: Vec<u8>) -> HttpResponse {
+pub(crate) fn json_response(body: Vec<u8>) -> HttpResponse {
     json_head().body(body)
 }

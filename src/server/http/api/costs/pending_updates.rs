@@ -59,7 +59,7 @@ type Verdicts = Result<UpdateVerdicts, NodeError>;
 
 /// The reply to a batch of updates to `A` or `b`: a session's verdict on each update, or a feed's
 /// receipt for publishing them.
-pub enum BatchResult {
+pub(crate) enum BatchResult {
     Session(Verdicts, CurrentValues),
     Feed(Result<FeedReceipt, NodeError>),
 }
@@ -67,7 +67,7 @@ pub enum BatchResult {
 /// Updates that have not been acknowledged yet. Sends them in batches per session or feed, and
 /// returns their outcomes in arrival order.
 #[derive(Default)]
-pub struct PendingUpdates {
+pub(crate) struct PendingUpdates {
     slots: VecDeque<Slot>,
     /// Zero-based arrival index of the oldest unacknowledged update, which equals the number of
     /// updates removed from the queue so far.
@@ -107,17 +107,17 @@ struct TargetQueue {
 pub(crate) type CompletedUpdate = (Option<u64>, Receipt, CostOutcome);
 
 impl PendingUpdates {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
-    pub fn has_capacity(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.slots.len() < MAX_PENDING_UPDATES && self.weight < MAX_PENDING_WEIGHT
     }
 
     /// Resizes `memory` to cover these updates, and returns whether a stream may read another one.
     /// A lack of memory thus slows a stream down, but does not end it.
-    pub fn reserve(&self, memory: &mut Reservation) -> bool {
+    pub(crate) fn reserve(&self, memory: &mut Reservation) -> bool {
         let is_within_window =
             self.slots.len() < MAX_STREAMED_UPDATES && self.weight < MAX_PENDING_WEIGHT;
         let bytes = self.bytes + BYTES_PER_TARGET * self.queues.len() as u64;
@@ -128,7 +128,7 @@ impl PendingUpdates {
 
     /// Returns the memory for the batches of `updates`, if they are pushed while there
     /// [is capacity](Self::has_capacity).
-    pub fn batch_bytes(updates: &[ParsedUpdate]) -> u64 {
+    pub(crate) fn batch_bytes(updates: &[ParsedUpdate]) -> u64 {
         let mut targets = BTreeSet::new();
         for update in updates.iter().flatten() {
             if targets.len() < MAX_PENDING_UPDATES {
@@ -140,7 +140,7 @@ impl PendingUpdates {
 
     /// Queues a client's update for the next batch to its session or feed. An update that failed to
     /// parse is recorded as a rejection at the same position.
-    pub fn push(&mut self, line: Option<u64>, parsed: ParsedUpdate) {
+    pub(crate) fn push(&mut self, line: Option<u64>, parsed: ParsedUpdate) {
         let number = self.first_number + self.slots.len() as u64;
         let max_outcome_bytes = max_outcome_bytes(&parsed);
         let (receipt, weight, outcome) = match parsed {
@@ -170,7 +170,7 @@ impl PendingUpdates {
 
     /// Calls `deliver` with the queued updates of each session or feed that is not still processing
     /// an earlier batch.
-    pub fn send(
+    pub(crate) fn send(
         &mut self,
         mut deliver: impl FnMut(Target, Vec<SourcedUpdate>) -> LocalBoxFuture<'static, BatchResult>,
     ) {
@@ -192,7 +192,7 @@ impl PendingUpdates {
 
     /// Waits until a session or feed has replied to at least one batch of updates. Never resolves
     /// if no batch is in flight. Cancel safe.
-    pub async fn wait_for_batch(&mut self) {
+    pub(crate) async fn wait_for_batch(&mut self) {
         poll_fn(|context| {
             let mut progress = Poll::Pending;
             while let Poll::Ready(Some((target, numbers, result))) =
@@ -208,7 +208,7 @@ impl PendingUpdates {
 
     /// Works like [`wait_for_batch`](Self::wait_for_batch), but resolves at once if the oldest update
     /// is complete.
-    pub async fn wait_for_outcome(&mut self) {
+    pub(crate) async fn wait_for_outcome(&mut self) {
         if self.slots.front().is_some_and(|oldest| oldest.outcome.is_none()) {
             self.wait_for_batch().await;
         }
@@ -216,7 +216,7 @@ impl PendingUpdates {
 
     /// Awaits `work`, and polls the batches in flight meanwhile. Other requests may be waiting for a
     /// session that one of them is restoring.
-    pub async fn poll_during<T>(&mut self, work: impl Future<Output = T>) -> T {
+    pub(crate) async fn poll_during<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         loop {
             if let Either::Left((output, _)) = select(&mut work, pin!(self.wait_for_batch())).await
@@ -286,7 +286,7 @@ impl PendingUpdates {
     }
 
     /// Removes and returns the completed updates, up to the first one that is still pending.
-    pub fn take_completed(&mut self) -> Vec<CompletedUpdate> {
+    pub(crate) fn take_completed(&mut self) -> Vec<CompletedUpdate> {
         let mut completed = vec![];
         while let Some(Slot { line, receipt, weight, bytes, outcome }) =
             self.slots.pop_front_if(|slot| slot.outcome.is_some())
@@ -300,13 +300,17 @@ impl PendingUpdates {
     }
 
     /// Takes the first error that shows that a session permanently rejects updates.
-    pub fn take_fatal_error(&mut self) -> Option<Problem> {
+    pub(crate) fn take_fatal_error(&mut self) -> Option<Problem> {
         self.fatal_error.take()
     }
 
     /// Applies all updates and returns their outcomes. A batch whose session's queue is full is
     /// retried until `timeout`.
-    pub async fn apply_all(mut self, access: &Access, timeout: Duration) -> Vec<CompletedUpdate> {
+    pub(crate) async fn apply_all(
+        mut self,
+        access: &Access,
+        timeout: Duration,
+    ) -> Vec<CompletedUpdate> {
         loop {
             self.send(|target, updates| deliver(access.clone(), target, updates, timeout));
             if self.in_flight.is_empty() {
@@ -389,7 +393,7 @@ pub(crate) fn deliver(
 }
 
 /// Applies `updates` to `session`, retrying until `timeout` while the session's queue is full.
-pub async fn apply_with_retry(
+pub(crate) async fn apply_with_retry(
     access: Access,
     session: SessionName,
     updates: Vec<SourcedUpdate>,
@@ -434,7 +438,7 @@ fn ends_stream(error: &NodeError) -> bool {
 }
 
 /// Converts a session's verdict on an update to the outcome that its sender receives.
-pub fn session_outcome(
+pub(crate) fn session_outcome(
     receipt: &Receipt,
     verdict: Option<UpdateVerdict>,
     persistence: Option<Persistence>,

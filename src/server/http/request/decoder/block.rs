@@ -15,7 +15,7 @@ use crate::request::form::check_inflated_size;
 use crate::request::raw::{estimate_numpy_bytes, max_json_items};
 
 /// Decoded right-hand sides, with their memory reservation and their position in the queue.
-pub struct BlockJob {
+pub(crate) struct BlockJob {
     pub b: RightHandSides,
     pub reservation: Reservation,
     pub queue_permit: FairPermit,
@@ -26,7 +26,7 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// Fails if the body is invalid or a limit is exceeded.
-    pub async fn read_block(
+    pub(crate) async fn read_block(
         &self,
         request: &HttpRequest,
         payload: Payload,

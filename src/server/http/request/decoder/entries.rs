@@ -110,7 +110,7 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// Returns the error of `compute`, 503 if memory is short, or 500 if it panics.
-    pub async fn run_entries_job(
+    pub(crate) async fn run_entries_job(
         &self,
         job: SystemEntriesJob,
         compute: impl FnOnce(PreparedEntries, u64) -> Result<Vec<u8>, Problem> + Send + 'static,

@@ -94,7 +94,7 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// Fails if the options or the body are invalid, or if a limit is exceeded.
-    pub async fn read_session(
+    pub(crate) async fn read_session(
         &self,
         request: &HttpRequest,
         payload: Payload,
@@ -110,7 +110,7 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// Fails if the body is invalid or a limit is exceeded.
-    pub async fn read_replacement(
+    pub(crate) async fn read_replacement(
         &self,
         request: &HttpRequest,
         payload: Payload,
@@ -131,7 +131,7 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// Fails if the body is invalid or a limit is exceeded.
-    pub async fn read_export<T: Send + 'static>(
+    pub(crate) async fn read_export<T: Send + 'static>(
         &self,
         request: &HttpRequest,
         payload: Payload,
@@ -253,7 +253,7 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// Fails if the body cannot be read or decoded, or if a limit is exceeded.
-    pub async fn read_archive<T: Send + 'static>(
+    pub(crate) async fn read_archive<T: Send + 'static>(
         &self,
         request: &HttpRequest,
         payload: Payload,
@@ -279,7 +279,7 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// 503 if the decode queue is full or memory is short.
-    pub async fn decode_message<T: Send + 'static>(
+    pub(crate) async fn decode_message<T: Send + 'static>(
         &self,
         text: Vec<u8>,
         estimate_bytes: fn(&[u8]) -> u64,
@@ -309,7 +309,7 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// Fails if the request is invalid or the decode queue is full.
-    pub async fn prepare_from_json(
+    pub(crate) async fn prepare_from_json(
         &self,
         text: String,
         permit: Option<BodyPermit>,
@@ -326,7 +326,7 @@ impl RequestDecoder {
 
     /// Creates a meter that enforces the size limit, minimum data rate and memory budget for one
     /// NDJSON line or WebSocket message.
-    pub fn new_meter(&self) -> BodyMeter {
+    pub(crate) fn new_meter(&self) -> BodyMeter {
         BodyMeter::for_message(&self.pools.limits, &self.node)
     }
 

@@ -18,7 +18,7 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// Fails if the body is invalid or a limit is exceeded.
-    pub async fn read_query<T: Send + 'static>(
+    pub(crate) async fn read_query<T: Send + 'static>(
         &self,
         request: &HttpRequest,
         payload: Payload,
@@ -34,7 +34,7 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// Fails if the copies and vectors do not fit into the budget.
-    pub fn reserve_solver(
+    pub(crate) fn reserve_solver(
         &self,
         memory: &mut Reservation,
         matrix: &CsrMatrix,
@@ -50,7 +50,7 @@ impl RequestDecoder {
     ///
     /// # Errors
     /// Returns the error of either step, or 500 if the second one panics.
-    pub async fn run_query<T: Send + 'static, F>(
+    pub(crate) async fn run_query<T: Send + 'static, F>(
         &self,
         prepare: impl Future<Output = Result<F, Problem>>,
     ) -> Result<T, Problem>

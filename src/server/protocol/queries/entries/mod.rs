@@ -10,7 +10,7 @@ use std::time::Duration;
 
 pub use request::{
     EntriesBody, EntriesOptions, EntriesRequest, EntriesUpload, EntrySelection, MAX_ENTRIES,
-    MAX_TIME_BUDGET, PreparedEntries, SessionEntriesRequest, SystemEntriesRequest,
+    PreparedEntries, SessionEntriesRequest, SystemEntriesRequest,
 };
 pub use response::{EntriesResponse, to_json};
 use weir_policy::ids::{SessionName, SystemVersion};

@@ -26,7 +26,7 @@ use crate::values::id::{self, solver_ids};
 pub const MAX_ENTRIES: usize = 1_000;
 
 /// Largest `time_budget_ms` that a client may set when it requests individual entries of `x`.
-pub const MAX_TIME_BUDGET: Duration = Duration::from_secs(60);
+pub(crate) const MAX_TIME_BUDGET: Duration = Duration::from_secs(60);
 
 /// A system or the ID of a live session, and the entries of its solution to compute.
 #[derive(Debug, Deserialize, JsonSchema)]

@@ -6,10 +6,7 @@ mod response;
 mod screening;
 mod summary;
 
-pub use request::{
-    Cases, MAX_CASES, MAX_LISTED, MAX_MALFORMED_CASES, MAX_REPORTED_VALUES, WhatIfBody,
-    WhatIfRequest,
-};
+pub use request::{Cases, MAX_CASES, MAX_LISTED, MAX_MALFORMED_CASES, WhatIfBody, WhatIfRequest};
 pub use response::{CaseError, CaseLine, Counts, Started, WhatIfLine};
 pub use screening::{Screening, query_problem};
 pub use summary::WorstCases;

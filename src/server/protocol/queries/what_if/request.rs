@@ -23,7 +23,7 @@ const MAX_CASE_EDITS: usize = 1 << 16;
 /// Maximum number of outputs or entries that a report lists.
 pub const MAX_LISTED: usize = 1 << 16;
 /// Maximum of the number of cases times the number of values that the report can have per case.
-pub const MAX_REPORTED_VALUES: usize = 1 << 24;
+pub(crate) const MAX_REPORTED_VALUES: usize = 1 << 24;
 /// Maximum number of malformed cases. Beyond it, the whole request is rejected.
 pub const MAX_MALFORMED_CASES: usize = 1 << 10;
 /// Memory for a case or an edit, apart from the text of its names.

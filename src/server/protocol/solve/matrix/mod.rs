@@ -44,7 +44,7 @@ pub struct MatrixPointers {
 
 impl MatrixPointers {
     /// Returns the pointers for a system whose matrix and vector were uploaded as separate files.
-    pub fn for_files() -> Self {
+    pub(crate) fn for_files() -> Self {
         Self { arrays: "matrix", values: "matrix", nested_cols: None, vector: "vector" }
     }
 

@@ -33,7 +33,7 @@ pub struct NodeIdentity {
 
 /// What a node's lease says about it, as stored in JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lease {
+pub(crate) struct Lease {
     pub run: u64,
     pub name: String,
     pub host: String,
@@ -78,7 +78,7 @@ impl NodeIdentity {
         }
     }
 
-    pub fn to_lease(&self, sessions: usize, repaired_run: Option<StoreRun>) -> Lease {
+    pub(crate) fn to_lease(&self, sessions: usize, repaired_run: Option<StoreRun>) -> Lease {
         Lease {
             run: self.run,
             name: self.name.clone(),
@@ -97,7 +97,7 @@ impl NodeIdentity {
 }
 
 impl Lease {
-    pub fn to_peer(&self, socket: SocketAddr, lease_remaining: Duration) -> Peer {
+    pub(crate) fn to_peer(&self, socket: SocketAddr, lease_remaining: Duration) -> Peer {
         Peer {
             name: self.name.clone(),
             address: NodeAddress { socket, is_encrypted: self.is_encrypted },
