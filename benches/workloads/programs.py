@@ -34,11 +34,13 @@ def pandapower_series():
     pp.runpp(net, lightsim2grid=False)  # Compiles the Numba functions.
 
     def run():
-        random, voltages = np.random.default_rng(0), []
+        random = np.random.default_rng(0)
+        voltages = []
         for hour in range(24):
             level = 0.95 + 0.05 * np.cos(hour * np.pi / 12)
             net.load["scaling"] = level * random.normal(1, 0.01, len(net.load))
-            net.gen["scaling"] = net.sgen["scaling"] = level
+            net.gen["scaling"] = level
+            net.sgen["scaling"] = level
             pp.runpp(net, init="results" if hour else "dc", lightsim2grid=False)
             voltages.append(net.res_bus.vm_pu.to_numpy().copy())
         return voltages
@@ -67,9 +69,11 @@ def pypsa_snapshots():
     from pandapower.converter.pypower import to_ppc
     from pandapower.networks import case1354pegase
 
-    case, network = to_ppc(case1354pegase(), init="flat"), pypsa.Network()
+    case = to_ppc(case1354pegase(), init="flat")
+    network = pypsa.Network()
     tables = {"bus": case["bus"][:, :13], "gen": case["gen"][:, :21], "branch": case["branch"][:, :13].real}
     network.import_from_pypower_ppc({"version": "2", "baseMVA": case["baseMVA"], **tables}, overwrite_zero_s_nom=1e3)
+
     network.set_snapshots(range(24))
     levels = np.random.default_rng(0).normal(1, 0.02, (24, len(network.loads)))
     network.loads_t.p_set = pandas.DataFrame(levels, network.snapshots, network.loads.index) * network.loads.p_set
@@ -123,12 +127,15 @@ def fipy_cahn_hilliard():
     def run():
         phi = fipy.CellVariable(mesh=mesh, value=np.random.default_rng(0).normal(0.5, 0.1, 3600))
         mu = fipy.CellVariable(mesh=mesh)
-        slope, curvature = phi * (1 - phi) * (1 - 2 * phi), 1 - 6 * phi * (1 - phi)
+        slope = phi * (1 - phi) * (1 - 2 * phi)
+        curvature = 1 - 6 * phi * (1 - phi)
+
         transport = fipy.TransientTerm(var=phi) == fipy.DiffusionTerm(1.0, var=mu)
         potential = fipy.ImplicitSourceTerm(1.0, var=mu) == (
             fipy.ImplicitSourceTerm(curvature, var=phi) - curvature * phi + slope - fipy.DiffusionTerm(1.0, var=phi)
         )
         equations = transport & potential
+
         for step in range(20):
             equations.solve(dt=0.01 * 1.4**step, solver=fipy.LinearLUSolver())
         return phi.value
@@ -144,10 +151,13 @@ def skfem_navier_stokes():
 
     velocity = skfem.Basis(skfem.MeshTri().refined(5), skfem.ElementVector(skfem.ElementTriP2()))
     pressure = velocity.with_element(skfem.ElementTriP1())
+
     viscous = skfem.BilinearForm(lambda u, v, _: ddot(grad(u), grad(v))).assemble(velocity)
     B = skfem.BilinearForm(lambda u, q, _: -div(u) * q).assemble(velocity, pressure)
     convection = skfem.BilinearForm(lambda u, v, w: dot(mul(grad(u), w.flow) + mul(grad(w.flow), u), v))
-    fixed, n = np.append(velocity.get_dofs().all(), velocity.N), velocity.N
+
+    n = velocity.N
+    fixed = np.append(velocity.get_dofs().all(), n)
 
     def run():
         x = np.zeros(n + pressure.N)
@@ -169,15 +179,18 @@ def skfem_obstacle():
     from skfem.models import laplace, unit_load
 
     basis = skfem.Basis(skfem.MeshTri().refined(7), skfem.ElementTriP1())
-    K, load = laplace.assemble(basis), -10 * unit_load.assemble(basis)
-    boundary, floor = basis.get_dofs().all(), -0.2 - 0.1 * basis.doflocs[0]
+    K = laplace.assemble(basis)
+    load = -10 * unit_load.assemble(basis)
+    boundary = basis.get_dofs().all()
+    floor = -0.2 - 0.1 * basis.doflocs[0]
 
     def run():
         contact = np.zeros(basis.N, bool)
         while True:
             fixed = np.union1d(boundary, np.flatnonzero(contact))
             u = skfem.solve(*skfem.enforce(K, load, x=np.where(contact, floor, 0), D=fixed))
-            previous, contact = contact, np.where(contact, K @ u - load > 0, u < floor)
+            previous = contact
+            contact = np.where(previous, K @ u - load > 0, u < floor)
             if np.array_equal(previous, contact):
                 return u
 
@@ -199,7 +212,8 @@ def brusselator(method):
 
     def jacobian(_, state):
         u, v = state.reshape(2, -1)
-        uv, uu = 2 * u * v, sparse.diags(u * u)
+        uv = 2 * u * v
+        uu = sparse.diags(u * u)
         return sparse.bmat([[L + sparse.diags(uv - 4.4), uu], [sparse.diags(3.4 - uv), L - uu]], "csc")
 
     return lambda: solve_ivp(rate, (0, 6), start, method, jac=jacobian).y[:, -1]
@@ -222,11 +236,15 @@ def scipy_interior_point():
     """A production plan over 150 periods, by SciPy's interior point method on the normal equations."""
     from scipy.optimize import linprog
 
-    random, periods, products = np.random.default_rng(0), 150, 20
+    random = np.random.default_rng(0)
+    periods = 150
+    products = 20
     n = periods * products
+
     stock = sparse.kron(sparse.eye(periods, k=-1) - sparse.eye(periods), sparse.eye(products))
     usage = sparse.random(5, products, 0.5, random_state=0)
     machines = sparse.kron(sparse.eye(periods), usage)
+
     problem = {
         "c": np.append(random.uniform(1, 3, n), np.full(n, 0.1)),
         "A_eq": sparse.hstack([sparse.eye(n), stock]),
@@ -269,18 +287,22 @@ def bw2calc_monte_carlo():
     import bw2calc
     import bw_processing as bwp
 
-    random, n = np.random.default_rng(0), 8000
-    consumers = np.repeat(np.arange(n), 10)
+    random = np.random.default_rng(0)
+    n = 8000
+    products = np.arange(n)
+
+    consumers = np.repeat(products, 10)
     nearby = (consumers + random.integers(1, 30, consumers.size)).clip(max=n - 1)
     suppliers = np.where(random.random(consumers.size) < 0.5, nearby, random.zipf(1.5, consumers.size) * 37 % n)
-    products, amounts = np.arange(n), random.lognormal(-4.5, 1.5, consumers.size).clip(max=0.3)
+    amounts = random.lognormal(-4.5, 1.5, consumers.size).clip(max=0.3)
     package = bwp.create_datapackage()
 
     def add(matrix, rows, columns, values, **more):
         indices = np.array(list(zip(rows, columns)), bwp.INDICES_DTYPE)
         package.add_persistent_vector(matrix=matrix, indices_array=indices, data_array=values, **more)
 
-    lognormal = np.array([(2, np.log(a), 0.2, np.nan, np.nan, np.nan, False) for a in amounts], bwp.UNCERTAINTY_DTYPE)
+    uncertainties = [(2, np.log(amount), 0.2, np.nan, np.nan, np.nan, False) for amount in amounts]
+    lognormal = np.array(uncertainties, bwp.UNCERTAINTY_DTYPE)
     inputs = {"flip_array": np.ones(amounts.size, bool), "distributions_array": lognormal}
     add("technosphere_matrix", products, products, np.ones(n))
     add("technosphere_matrix", suppliers, consumers, amounts, **inputs)
@@ -313,6 +335,7 @@ def openpnm_clogging():
             flow.set_value_BC(network.pores("right"), 1e5)
             flow.run(solver=openpnm.solvers.ScipySpsolve())
             rates.append(flow.rate(pores=network.pores("left"))[0])
+
             busiest = np.argsort(flow.rate(throats=network.Ts, mode="single"))[-5:]
             phase["throat.hydraulic_conductance"][busiest] *= 1e-3
         return rates
@@ -325,7 +348,8 @@ def qutip_sweep():
     """Steady states of a driven cavity with an atom for 15 detunings: complex systems."""
     import qutip
 
-    a, atom = qutip.destroy(30) & qutip.qeye(2), qutip.qeye(30) & qutip.destroy(2)
+    a = qutip.destroy(30) & qutip.qeye(2)
+    atom = qutip.qeye(30) & qutip.destroy(2)
     coupling = a.dag() * atom + atom.dag() * a + 0.6 * (a + a.dag())
 
     def photons(detuning):
@@ -354,17 +378,28 @@ def graphslam_growing():
     from graphslam.pose.se2 import PoseSE2
     from graphslam.vertex import Vertex
 
-    lines = map(str.split, (resources.files("gtsam") / "Data/w10000.graph").read_text().splitlines())
-    rows = [(int(f[1]), int(f[2]), [*map(float, f[3:6])]) for f in lines if f and f[0] == "EDGE2"]
-    edges = [(i, j, PoseSE2(z[:2], z[2])) for i, j, z in rows if max(i, j) < 800]
-    odometry = {max(i, j): z if i < j else z.inverse for i, j, z in edges if abs(i - j) == 1}
+    edges = []
+    odometry = {}
+    for line in (resources.files("gtsam") / "Data/w10000.graph").read_text().splitlines():
+        fields = line.split()
+        if not fields or fields[0] != "EDGE2":
+            continue
+        i, j = map(int, fields[1:3])
+        if max(i, j) >= 800:
+            continue
+
+        x, y, angle = map(float, fields[3:6])
+        motion = PoseSE2([x, y], angle)
+        edges.append((i, j, motion))
+        if abs(i - j) == 1:
+            odometry[max(i, j)] = motion if i < j else motion.inverse
 
     def run():
         vertices = [Vertex(0, PoseSE2.identity())]
         for size in range(500, 801, 25):
             for i in range(len(vertices), size):
                 vertices.append(Vertex(i, vertices[-1].pose + odometry[i]))
-            known = [EdgeOdometry([i, j], np.eye(3), z) for i, j, z in edges if max(i, j) < size]
+            known = [EdgeOdometry([i, j], np.eye(3), motion) for i, j, motion in edges if max(i, j) < size]
             Graph(known, vertices).optimize(max_iter=1, verbose=False)
         return [vertex.pose.position for vertex in vertices]
 
@@ -385,14 +420,22 @@ def quantecon_policies():
     """Policy iteration for saving under income risk, with 10,500 states. Fewer rows change in each step."""
     import quantecon
 
-    income, assets, moves = quantecon.markov.tauchen(7, 0.9, 0.1), np.linspace(0, 20, 1500), np.arange(-20, 21, 2)
+    income = quantecon.markov.tauchen(7, 0.9, 0.1)
+    assets = np.linspace(0, 20, 1500)
+    moves = np.arange(-20, 21, 2)
+
     now, level, move = (grid.ravel() for grid in np.meshgrid(np.arange(1500), np.arange(7), moves, indexing="ij"))
     allowed = (now + move >= 0) & (now + move < 1500)
-    now, level, later = now[allowed], level[allowed], (now + move)[allowed]
+    now = now[allowed]
+    level = level[allowed]
+    move = move[allowed]
+    later = now + move
+
     utility = np.log(1.03 * assets[now] + np.exp(income.state_values[level]) - assets[later])
     targets = (7 * later[:, None] + np.arange(7)).ravel()
     Q = sparse.csr_matrix((income.P[level].ravel(), targets, 7 * np.arange(now.size + 1)))
-    states, actions = 7 * now + level, (move[allowed] + 20) // 2
+    states = 7 * now + level
+    actions = (move + 20) // 2
 
     def run():
         return quantecon.markov.DiscreteDP(utility, Q, 0.96, states, actions).solve("policy_iteration").v
@@ -411,6 +454,7 @@ def simpeg_resistivity():
 
     widths = [(5, 4, -1.5), (5, 14), (5, 4, 1.5)]
     mesh = discretize.TensorMesh([widths, widths, [(5, 4, -1.5), (5, 10)]], "CCN")
+
     line = np.c_[np.linspace(-30, 30, 13), np.zeros((13, 2))]
     receivers = [dc.receivers.Dipole(line[i + 2 : -1], line[i + 3 :]) for i in range(10)]
     sources = [dc.sources.Dipole([receiver], line[i], line[i + 1]) for i, receiver in enumerate(receivers)]
@@ -419,7 +463,9 @@ def simpeg_resistivity():
         solver = pymatsolver.wrap_direct(linalg.splu, factorize=True)
         simulation = dc.Simulation3DNodal(mesh, survey=dc.Survey(sources), sigmaMap=maps.ExpMap(mesh), solver=solver)
         model = np.full(mesh.n_cells, -4.0)
-        observed = simulation.dpred(model + (np.linalg.norm(mesh.cell_centers - [0, 0, -15], axis=1) < 12))
+        is_anomaly = np.linalg.norm(mesh.cell_centers - [0, 0, -15], axis=1) < 12
+        observed = simulation.dpred(model + is_anomaly)
+
         for _ in range(5):
             fields = simulation.fields(model)
             gradient = simulation.Jtvec(model, (simulation.dpred(model, fields) - observed) / observed**2, fields)
@@ -480,8 +526,10 @@ def spreg_lag():
     import libpysal
     import spreg
 
-    weights, random = libpysal.weights.lat2W(30, 30, rook=False), np.random.default_rng(0)
+    weights = libpysal.weights.lat2W(30, 30, rook=False)
     weights.transform = "r"
+
+    random = np.random.default_rng(0)
     X = random.normal(size=(900, 3))
     noisy = X @ [1, -0.5, 0.3] + random.normal(size=900)
     y = linalg.spsolve(sparse.identity(900, format="csr") - 0.6 * weights.sparse, noisy)[:, None]
@@ -500,7 +548,8 @@ def integrate_bvp():
 
     def run():
         x = np.linspace(0, 10, 2000)
-        y, shear = np.array([x - 1 + np.exp(-x), 1 - np.exp(-x), np.exp(-x)]), []
+        y = np.array([x - 1 + np.exp(-x), 1 - np.exp(-x), np.exp(-x)])
+        shear = []
         for beta in np.linspace(1, -0.18, 40):
             result = solve_bvp(
                 lambda x, f, beta=beta: np.array([f[1], f[2], -f[0] * f[2] - beta * (1 - f[1] ** 2)]),
@@ -510,7 +559,8 @@ def integrate_bvp():
                 tol=1e-6,
                 max_nodes=20_000,
             )
-            x, y = result.x, result.y
+            x = result.x
+            y = result.y
             shear.append(y[2, 0])
         return shear
 
@@ -529,7 +579,8 @@ def skimage_walker():
     """Random walker segmentation of 300 × 300 pixels into three classes, with the default of CG and Jacobi."""
     from skimage.segmentation import random_walker
 
-    classes, random = np.digitize(blobs((300, 300)), [-0.5, 0.5]), np.random.default_rng(1)
+    random = np.random.default_rng(1)
+    classes = np.digitize(blobs((300, 300)), [-0.5, 0.5])
     image = classes + random.normal(0, 0.25, classes.shape)
     seeds = np.where(random.random(classes.shape) < 0.005, classes + 1, 0)
     return lambda: random_walker(image, seeds, return_full_prob=True)
@@ -552,7 +603,9 @@ def discretize_groundwater():
 
     def run():
         A = (200 * sparse.identity(mesh.n_cells) - mesh.face_divergence @ conductivity @ mesh.cell_gradient).tocsr()
-        jacobi, head = sparse.diags(1 / A.diagonal()), np.zeros(mesh.n_cells)
+        jacobi = sparse.diags(1 / A.diagonal())
+
+        head = np.zeros(mesh.n_cells)
         for _ in range(10):
             head, failed = linalg.cg(A, 200 * head - well, x0=head, rtol=1e-8, M=jacobi)
             assert not failed
@@ -569,7 +622,9 @@ def discretize_transport():
     def run():
         drift = sparse.diags(mesh.face_normals @ [1.0, 0.3, 0]) @ mesh.average_cell_to_face
         flux = drift - 0.03 * conductivity @ mesh.cell_gradient
-        A, plume = (20 * sparse.identity(mesh.n_cells) + mesh.face_divergence @ flux).tocsr(), well
+        A = (20 * sparse.identity(mesh.n_cells) + mesh.face_divergence @ flux).tocsr()
+
+        plume = well
         for _ in range(5):
             plume, failed = linalg.bicgstab(A, 20 * plume, x0=plume, rtol=1e-8)
             assert not failed
@@ -603,9 +658,11 @@ def discretize_pollutant():
 @workload
 def river_routing():
     """200 steps of Muskingum routing through 20,000 reaches, with `spsolve_triangular`."""
-    random, n = np.random.default_rng(0), 20_000
+    random = np.random.default_rng(0)
+    n = 20_000
     downstream = np.minimum(np.arange(n - 1) + random.geometric(0.02, n - 1), n - 1)
     inflow = sparse.csr_array((np.ones(n - 1), (downstream, np.arange(n - 1))), (n, n))
+
     travel = random.uniform(0.8, 2, n)
     c1, c2, c3 = np.array([0.5 - 0.2 * travel, 0.5 + 0.2 * travel, 0.8 * travel - 0.5]) / (0.8 * travel + 0.5)
     A = sparse.csr_array(sparse.eye_array(n) - sparse.diags_array(c1) @ inflow)

@@ -24,6 +24,18 @@ class System:
         rows = np.repeat(np.arange(n), np.diff(self.indptr))
         return np.einsum("ik,jk->ijk", np.eye(n)[:, rows], np.eye(n)[:, self.indices]).astype(self.data.dtype)
 
+    def batches(self, axes: tuple[int | None, int | None], is_single: bool) -> list[np.ndarray]:
+        """Return `data` and `b` in single or double precision. One whose axis is not None is a batch of 2 × 3."""
+        single = np.complex64 if np.iscomplexobj(self.data) else np.float32
+        dtype = single if is_single else self.data.dtype
+        scales = np.random.default_rng(0).uniform(0.5, 2, (2, 3, len(self.data)))
+
+        arrays = []
+        for array, axis in zip((self.data, self.b), axes):
+            batch = array if axis is None else array * scales[..., : len(array)]
+            arrays.append(batch.astype(dtype))
+        return arrays
+
 
 @pytest.fixture(params=["d", "D"])
 def system(request: pytest.FixtureRequest) -> System:
@@ -32,10 +44,13 @@ def system(request: pytest.FixtureRequest) -> System:
     n = 6
 
     def numbers(count: int) -> np.ndarray:
-        return rng.standard_normal(count) + (1j * rng.standard_normal(count) if request.param == "D" else 0)
+        real = rng.standard_normal(count)
+        return real + 1j * rng.standard_normal(count) if request.param == "D" else real
 
     indices = np.c_[rng.integers(n, size=(n, 2)), (np.arange(n) + 1) % n].ravel()
-    return System(numbers(3 * n) + np.tile([0, 0, 5], n), indices, np.arange(0, 3 * n + 1, 3), numbers(n))
+    indptr = np.arange(0, 3 * n + 1, 3)
+    data = numbers(3 * n) + np.tile([0, 0, 5], n)
+    return System(data, indices, indptr, b=numbers(n))
 
 
 @pytest.fixture

@@ -34,6 +34,13 @@ def logdets(system):
     )
 
 
+def scalar_functions(system):
+    """Return two real functions of `data`: one that solves, and the log-determinant."""
+    solve, _ = solvers(system)
+    logdet, _ = logdets(system)
+    return lambda data: solve(data, system.b).sum().real, logdet
+
+
 @pytest.mark.parametrize("columns", [None, 2])
 def test_solve_passes_the_gradient_checker_to_second_order(system, columns):
     b = system.b if columns is None else np.c_[system.b, system.b[::-1]]
@@ -51,26 +58,31 @@ def test_logdet_passes_the_gradient_checker_to_second_order(system):
 @pytest.mark.parametrize("is_single", [False, True])
 @pytest.mark.parametrize("axes", [(0, 0), (0, None), (None, 0)])
 def test_compiled_batched_gradients_match_the_dense_ones(system, axes, is_single):
-    dtype = np.dtype(system.data.dtype.char.translate(str.maketrans("dD", "fF") if is_single else {}))
-    scales = np.random.default_rng(0).uniform(0.5, 2, (2, 3, 18))
-    arguments = [
-        (array if axis is None else array * scales[..., : len(array)]).astype(dtype)
-        for array, axis in zip((system.data, system.b), axes)
-    ]
+    arguments = system.batches(axes, is_single)
+    dtype = arguments[0].dtype
 
     def gradients(solve, logdet):
-        loss = lambda data, b: (abs(solve(data, b)) ** 2).sum() + logdet(data)  # noqa: E731
-        return jax.jit(jax.vmap(jax.vmap(jax.value_and_grad(loss, (0, 1)), axes), axes))(*arguments)
+        def loss(data, b):
+            return (abs(solve(data, b)) ** 2).sum() + logdet(data)
 
-    found, expected = (jax.tree.leaves(gradients(*pair)) for pair in zip(solvers(system), logdets(system)))
+        batched = jax.vmap(jax.vmap(jax.value_and_grad(loss, (0, 1)), axes), axes)
+        return jax.tree.leaves(jax.jit(batched)(*arguments))
+
+    own_solve, dense_solve = solvers(system)
+    own_logdet, dense_logdet = logdets(system)
+    found = gradients(own_solve, own_logdet)
+    expected = gradients(dense_solve, dense_logdet)
+
     assert [leaf.dtype for leaf in found] == [np.finfo(dtype).dtype, dtype, dtype]
     for own, dense in zip(found, expected):
         assert_allclose(own, dense, atol=200 * np.finfo(dtype).eps * abs(dense).max())
 
 
 def test_pattern_can_be_an_argument_of_a_compiled_function(system):
+    def loss(data, *pattern):
+        return weir.jax.spsolve(data, *pattern, system.b).sum().real
+
     _, dense = solvers(system)
-    loss = lambda data, *pattern: weir.jax.spsolve(data, *pattern, system.b).sum().real  # noqa: E731
     expected = jax.grad(lambda data: dense(data, system.b).sum().real)(system.data)
     assert_allclose(jax.jit(jax.grad(loss))(system.data, *system.pattern), expected, atol=1e-14)
 
@@ -91,7 +103,12 @@ def test_compiled_solve_uses_the_current_cache(system, factorizations):
 
 
 def test_compiled_gradient_has_no_python_callback(system):
-    loss = lambda data: solvers(system)[0](data, system.b).sum().real + logdets(system)[0](data)  # noqa: E731
+    solve, _ = solvers(system)
+    logdet, _ = logdets(system)
+
+    def loss(data):
+        return solve(data, system.b).sum().real + logdet(data)
+
     program = jax.jit(jax.value_and_grad(loss)).lower(system.data).as_text()
     assert "custom_call" in program
     assert "python_cpu_callback" not in program
@@ -122,11 +139,14 @@ def test_right_hand_side_with_nan_does_not_spoil_the_others(system):
     assert_allclose(x[:, 1], dense(system.data, system.b), atol=1e-14)
 
 
-def test_empty_system_and_empty_batch_are_solved(system):
-    own, _ = solvers(system)
+def test_empty_system_is_solved():
     empty = np.zeros(0), np.zeros(0, int), [0]
     assert weir.jax.spsolve(*empty, np.zeros(0)).shape == (0,)
     assert weir.jax.logdet(*empty) == 0
+
+
+def test_empty_batch_is_solved(system):
+    own, _ = solvers(system)
     assert jax.vmap(own, (0, None))(system.data[None][:0], system.b).shape == (0, 6)
 
 
@@ -202,15 +222,20 @@ def test_nearly_singular_matrix_prints_one_warning():
 
 
 def test_singular_matrix_raises_unless_the_call_is_compiled(system):
-    own, _ = solvers(system)
-    batch = np.stack([system.data, system.data * (np.arange(18) >= 3)])
-    for function in lambda data: own(data, system.b).sum().real, logdets(system)[0]:
+    singular = system.data * (np.arange(18) >= 3)
+    batch = np.stack([system.data, singular])
+    for function in scalar_functions(system):
         assert np.isnan(jax.jit(jax.vmap(function))(batch)).tolist() == [False, True]
-        assert np.isnan(jax.jit(jax.grad(function))(batch[1])).all()
-        assert np.isnan(function(system.data * np.nan))
-        for transformed, data in (function, batch[1]), (jax.grad(function), batch[1]), (jax.vmap(function), batch):
+        assert np.isnan(jax.jit(jax.grad(function))(singular)).all()
+
+        for transformed, data in (function, singular), (jax.grad(function), singular), (jax.vmap(function), batch):
             with pytest.raises(weir.SingularMatrix):
                 transformed(data)
+
+
+def test_matrix_with_nan_gives_nan_instead_of_an_error(system):
+    for function in scalar_functions(system):
+        assert np.isnan(function(system.data * np.nan))
 
 
 @pytest.mark.parametrize("changes", [{"data": [[1, 1]]}, {"indices": [0, 2]}, {"indptr": [0, 1]}, {"b": [1]}], ids=str)

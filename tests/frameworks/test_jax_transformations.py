@@ -46,7 +46,9 @@ def model(solver, dtype):
 
     def function(point):
         data = DATA + phase * point @ np.cos(np.arange(21.0)).reshape(3, 7) / 4
-        return solver(data.astype(dtype), INDICES, INDPTR, (1 + phase * point).astype(dtype)).real.astype(point.dtype)
+        b = 1 + phase * point
+        result = solver(data.astype(dtype), INDICES, INDPTR, b.astype(dtype))
+        return result.real.astype(point.dtype)
 
     return function
 
@@ -58,7 +60,12 @@ def mesh(axis_type=AxisType.Auto):
 def over_batch(transform):
     def transformation(function):
         mapped = transform(function)
-        return lambda point: (mapped(jnp.stack([point, point / 2])) * np.float32([[1.0], [-0.5]])).sum(axis=0)
+
+        def weighted_sum(point):
+            results = mapped(jnp.stack([point, point / 2]))
+            return (results * np.float32([[1.0], [-0.5]])).sum(axis=0)
+
+        return weighted_sum
 
     return transformation
 
@@ -81,9 +88,15 @@ def scan(function):
 
 def while_loop(function):
     def step(state):
-        return state[0] + 1, function(state[1]) / 8
+        count, x = state
+        return count + 1, function(x) / 8
 
-    return lambda point: jax.lax.while_loop(lambda state: state[0] < 1 + (point[0] > 0.2), step, (0, point))[1]
+    def loop(point):
+        steps = 1 + (point[0] > 0.2)
+        _, x = jax.lax.while_loop(lambda state: state[0] < steps, step, (0, point))
+        return x
+
+    return loop
 
 
 TRANSFORMATIONS = {
@@ -153,8 +166,10 @@ def batches(dtype):
     """Return two values of each argument. The second `indptr` leaves the last entry as padding."""
     phase = 1 + 0.5j if np.dtype(dtype).kind == "c" else 1
     data = np.stack([DATA, DATA + phase * np.arange(7) / 8]).astype(dtype)
+    indices = np.stack([INDICES, (INDICES + 1) % 3])
+    indptr = np.stack([INDPTR, [0, 3, 5, 6]])
     b = np.stack([POINT, phase - POINT]).astype(dtype)
-    return data, np.stack([INDICES, (INDICES + 1) % 3]), np.stack([INDPTR, [0, 3, 5, 6]]), b
+    return data, indices, indptr, b
 
 
 @pytest.mark.parametrize(("order", "dtype"), list(zip([(0, 1, 2, 3), (3, 0, 2, 1)] * 2, DTYPES)), ids=str)
@@ -176,7 +191,8 @@ def test_shard_map_over_one_argument_matches_the_dense_solve(argument):
     own = jax.shard_map(jax.vmap(with_weir, axes), mesh=mesh(), in_specs=specs, out_specs=P("devices"))
 
     found = jax.jit(value_and_gradients(own))(*arguments)
-    assert_close(found, jax.jit(value_and_gradients(jax.vmap(with_dense, axes)))(*arguments), "float64")
+    expected = jax.jit(value_and_gradients(jax.vmap(with_dense, axes)))(*arguments)
+    assert_close(found, expected, "float64")
 
 
 def test_logdet_in_a_batched_cond_in_shard_map_matches_the_dense_one():

@@ -26,6 +26,7 @@ def test_factor_in_the_same_order_equals_that_of_cholmod(A, order):
     factor = weir.cholesky(A, ordering=other.perm)
     assert abs(factor.L - other.get_factor("LL")).max() < 1e-11
     assert factor.logdet() == pytest.approx(other.logdet(), abs=1e-9)
+
     b = np.random.default_rng(0).standard_normal(A.shape[0])
     for system in "A", "L", "Lt":
         assert_allclose(factor.solve(b, system), other.solve(b, system=system), rtol=1e-8, atol=1e-10)

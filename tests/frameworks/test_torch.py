@@ -44,11 +44,16 @@ def test_solve_passes_the_gradient_checkers_to_second_order(system, columns):
     assert gradgradcheck(own, arguments, check_fwd_over_rev=True)
 
 
-def test_logdet_passes_the_gradient_checker_and_has_no_second_derivative(system):
+def test_logdet_passes_the_gradient_checker(system):
     (data,) = leaves(system.data)
     own, dense = logdets(system)
     assert_close(own(data), dense(data))
     assert gradcheck(own, data, check_forward_ad=True)
+
+
+def test_logdet_has_no_second_derivative(system):
+    (data,) = leaves(system.data)
+    own, _ = logdets(system)
     (gradient,) = torch.autograd.grad(own(data), data, create_graph=True)
     with pytest.raises(NotImplementedError):
         gradient.abs().sum().backward()
@@ -60,14 +65,22 @@ def test_sparse_tensor_gets_the_dense_gradient_on_its_pattern(system, layout):
     A = dense.detach().to_sparse(layout=layout).requires_grad_()
     (weir.torch.spsolve(A, b).abs().sum() + weir.torch.logdet(A)).backward()
     (torch.linalg.solve(dense, b).abs().sum() + torch.linalg.slogdet(dense).logabsdet).backward()
+
     assert A.grad.layout == layout
     assert_close(A.grad.to_dense(), dense.grad * (dense != 0))
+
+
+def test_csc_tensor_is_solved(system):
+    dense, b = leaves(system.scatter @ system.data, system.b)
     assert_close(weir.torch.spsolve(dense.detach().to_sparse_csc(), b), torch.linalg.solve(dense, b))
 
 
 def test_duplicates_of_a_coordinate_tensor_are_summed_and_differentiated(system):
     positions = torch.tensor(np.array([np.repeat(np.arange(6), 3), system.indices]))
-    solve = lambda data, b: weir.torch.spsolve(torch.sparse_coo_tensor(positions, data, (6, 6)), b)  # noqa: E731
+
+    def solve(data, b):
+        return weir.torch.spsolve(torch.sparse_coo_tensor(positions, data, (6, 6)), b)
+
     data, b = leaves(system.data, system.b)
     assert gradcheck(solve, (data, b))
     with pytest.warns(weir.WeirWarning, match="second derivatives"):
@@ -77,25 +90,25 @@ def test_duplicates_of_a_coordinate_tensor_are_summed_and_differentiated(system)
 @pytest.mark.parametrize("is_single", [False, True])
 @pytest.mark.parametrize("axes", [(0, 0), (0, None), (None, 0)])
 def test_batched_functional_gradients_match_the_dense_ones(system, axes, is_single):
-    dtype = np.dtype(system.data.dtype.char.translate(str.maketrans("dD", "fF") if is_single else {}))
-    scales = np.random.default_rng(0).uniform(0.5, 2, (2, 3, 18))
-    arguments = [
-        torch.tensor((array if axis is None else array * scales[..., : len(array)]).astype(dtype))
-        for array, axis in zip((system.data, system.b), axes)
-    ]
+    arguments = [torch.tensor(array) for array in system.batches(axes, is_single)]
 
     def gradients(solve, logdet):
-        loss = lambda data, b: solve(data, torch.stack([b, b**2], 1)).abs().square().sum() + logdet(data)  # noqa: E731
+        def loss(data, b):
+            return solve(data, torch.stack([b, b**2], 1)).abs().square().sum() + logdet(data)
+
         return torch.vmap(torch.vmap(torch.func.grad_and_value(loss, (0, 1)), axes), axes)(*arguments)
 
-    assert_close(*(gradients(*pair) for pair in zip(solvers(system), logdets(system))))
+    own_solve, dense_solve = solvers(system)
+    own_logdet, dense_logdet = logdets(system)
+    assert_close(gradients(own_solve, own_logdet), gradients(dense_solve, dense_logdet))
 
 
 @pytest.mark.parametrize("system", ["d"], indirect=True)
 @pytest.mark.parametrize("transform", [torch.func.jacrev, torch.func.jacfwd, torch.func.hessian])
 def test_jacobians_and_hessians_match_the_dense_ones(system, transform):
     arguments = torch.tensor(system.data), torch.tensor(system.b)
-    assert_close(*(transform(solve, (0, 1))(*arguments) for solve in solvers(system)))
+    own, dense = solvers(system)
+    assert_close(transform(own, (0, 1))(*arguments), transform(dense, (0, 1))(*arguments))
 
 
 @pytest.mark.parametrize("system", ["d"], indirect=True)
@@ -105,13 +118,19 @@ def test_nested_modes_match_the_derivatives_of_the_inverse(system, modes):
     directions = torch.tensor(np.random.default_rng(0).standard_normal((18, 2)))
     own, _ = solvers(system)
 
+    def dense(data, b):
+        return torch.linalg.inv(torch.tensor(system.scatter) @ data) @ b
+
     def derivative(solve, modes):
-        function = lambda point: solve(torch.tensor(system.data) + directions @ point**2, b * point[0])  # noqa: E731
+        def solution(point):
+            return solve(torch.tensor(system.data) + directions @ point**2, b * point[0])
+
+        function = solution
         for mode in modes:
-            function = {"f": torch.func.jacfwd, "r": torch.func.jacrev}[mode](function)
+            jacobian = torch.func.jacfwd if mode == "f" else torch.func.jacrev
+            function = jacobian(function)
         return function(torch.tensor([0.3, 0.4], dtype=torch.double))
 
-    dense = lambda data, b: torch.linalg.inv(torch.tensor(system.scatter) @ data) @ b  # noqa: E731
     assert_close(derivative(own, modes), derivative(dense, "r" * len(modes)))
 
 
@@ -155,8 +174,11 @@ def test_derivatives_need_no_tensor_larger_than_the_arguments(modes, is_batched)
         return lambda values: torch.func.jvp(function, (values,), (torch.ones_like(values),))[1]
 
     function = functools.reduce(differentiate, modes, loss)
+    if is_batched:
+        function = torch.vmap(function)
+
     with LargestTensor() as largest:
-        (torch.vmap(function) if is_batched else function)(data)
+        function(data)
     assert b.nbytes <= largest.size <= 2 * b.nbytes
 
 
@@ -168,9 +190,11 @@ def test_adjoint_solve_reuses_the_factor(system, factorizations):
 
 
 def test_singular_matrix_raises(system):
-    own, _ = solvers(system)
+    solve, _ = solvers(system)
+    logdet, _ = logdets(system)
     batch = torch.tensor(np.stack([system.data, system.data * (np.arange(18) >= 3)]))
-    for function in lambda data: own(data, torch.tensor(system.b)), logdets(system)[0]:
+
+    for function in functools.partial(solve, b=torch.tensor(system.b)), logdet:
         for transformed, data in (function, batch[1]), (torch.vmap(function), batch):
             with pytest.raises(weir.SingularMatrix):
                 transformed(data)

@@ -30,6 +30,18 @@ def model(net: Any) -> tuple[Any, ...]:
     return grid.read_edges(), list(grid.b)
 
 
+def diagnostics(net: Any, original: tuple[Any, ...]) -> str | None:
+    """Return the text of the error or the warnings for `net`, or None if it has the `original` model."""
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        try:
+            if model(net) == original:
+                return None
+        except weir.errors.InvalidSystem as error:
+            return str(error)
+    return " ".join(str(warning.message) for warning in caught)
+
+
 @pytest.mark.parametrize("table", TABLES)
 def test_invalid_value_in_any_column_is_named_or_has_no_effect(mixed: Any, table: str) -> None:
     original = model(mixed)
@@ -38,15 +50,8 @@ def test_invalid_value_in_any_column_is_named_or_has_no_effect(mixed: Any, table
         for value in np.nan, -np.inf, "n/a":
             net = copy.copy(mixed)
             net[table] = net[table].assign(**{column: [value, *net[table][column][1:]]})
-            with warnings.catch_warnings(record=True) as caught:
-                warnings.simplefilter("always")
-                try:
-                    if model(net) == original:
-                        continue
-                    message = " ".join(str(warning.message) for warning in caught)
-                except weir.errors.InvalidSystem as error:
-                    message = str(error)
-            if f"{table} 0: {column}" not in message:
+            message = diagnostics(net, original)
+            if message is not None and f"{table} 0: {column}" not in message:
                 unnamed.append((column, value, message))
     assert not unnamed
 
@@ -79,21 +84,28 @@ def test_invalid_device_out_of_service_gets_a_warning(mixed: Any, table: str, co
     valid[table].loc[0, "in_service"] = False
     net = copy.deepcopy(valid)
     net[table].loc[0, column] = np.nan
+
     with pytest.warns(weir.WeirWarning, match=f"{table} 0: {column}"):
         grid = weir.from_pandapower(net)
     with pytest.raises(weir.errors.InvalidSystem, match=column):
         grid.restore((table, 0))
+
     assert_flows(grid.outputs[:], valid, column)
     assert grid.update(grid.to_pandapower()) == 0
     assert grid.what_if().summary().worst_loading.notna().all()
 
 
-def test_tap_out_of_range_and_gap_in_a_profile_are_named(mixed: Any) -> None:
+def test_tap_out_of_range_is_named(mixed: Any) -> None:
     net = copy.deepcopy(mixed)
     net.trafo3w["tap_pos"] = 11
     net.trafo3w["tap_max"] = 10
     with pytest.warns(weir.WeirWarning, match="trafo3w 0: tap_pos"):
-        grid = weir.from_pandapower(net)
-    for value in np.nan, "n/a":
-        with pytest.raises(weir.errors.InvalidSystem, match="`load 2` in step noon"):
-            grid.worst_loadings_over_time(pd.DataFrame({"load 2": [1, value]}, ["dawn", "noon"]))
+        weir.from_pandapower(net)
+
+
+@pytest.mark.parametrize("value", [np.nan, "n/a"])
+def test_gap_in_a_profile_is_named(mixed: Any, value: Any) -> None:
+    grid = weir.from_pandapower(mixed)
+    profile = pd.DataFrame({"load 2": [1, value]}, ["dawn", "noon"])
+    with pytest.raises(weir.errors.InvalidSystem, match="`load 2` in step noon"):
+        grid.worst_loadings_over_time(profile)

@@ -16,10 +16,15 @@ import weir
 # Several tests give weights to nodes that they add later.
 pytestmark = pytest.mark.filterwarnings("ignore:.*these nodes are not in the graph")
 
+ROWS = [(0, 1, 2), (1, 2, 1), (0, 2, 5), (2, 3, 1)]
+FOLLOWERS = [("ann", "bob"), ("bob", "cy"), ("bob", "ann")]
+MISSPELLED_SEEDS = {"ann": 1, "bbo": 1}
+
 
 def assert_matches(ranks: weir.types.PageRank, graph: Any, **arguments: Any) -> None:
     expected = nx.pagerank(graph, tol=1e-15, max_iter=2_000, **arguments)
-    assert set(ranks) == set(graph) and len(ranks) == len(graph)
+    assert set(ranks) == set(graph)
+    assert len(ranks) == len(graph)
     assert list(ranks.values()) == ranks.to_numpy().tolist()
     assert max(abs(ranks[node] - rank) for node, rank in expected.items()) <= ranks.error_bound < 1e-5
 
@@ -30,14 +35,22 @@ def assert_matches(ranks: weir.types.PageRank, graph: Any, **arguments: Any) -> 
     [{}, {"personalization": {0: 1, 33: 2}, "weight": None}, {"alpha": 0.5, "dangling": {0: 1, 5: 3, 34: 1}}],
 )
 def test_random_changes_match_networkx(kind: Any, arguments: dict[str, Any]) -> None:
-    rng, graph = random.Random(1), kind(nx.gnm_random_graph(25, 40, seed=1, directed=True))
+    rng = random.Random(1)
+    graph = kind(nx.gnm_random_graph(25, 40, seed=1, directed=True))
     ranks = weir.pagerank(graph, **arguments)
+
     for _ in range(150):
-        u, v, weight, action = rng.randrange(1, 40), rng.randrange(40), rng.choice([0, 0.1, 1, 7]), rng.random()
+        u = rng.randrange(1, 40)
+        v = rng.randrange(40)
+        weight = rng.choice([0, 0.1, 1, 7])
+        action = rng.random()
         edge = rng.choice(list(graph.edges()))
+
         for target in (graph, ranks):
-            if action < 0.2:
-                (target.remove_node if u in target else target.add_node)(u)
+            if action < 0.2 and u in target:
+                target.remove_node(u)
+            elif action < 0.2:
+                target.add_node(u)
             elif action < 0.3:
                 target.remove_edge(*edge)
             elif action < 0.5:
@@ -45,6 +58,7 @@ def test_random_changes_match_networkx(kind: Any, arguments: dict[str, Any]) -> 
             else:
                 target.add_edge(u, v, weight=weight)
         assert_matches(ranks, graph, **arguments)
+
     assert_matches(pickle.loads(pickle.dumps(ranks)), graph, **arguments)
     assert_matches(weir.pagerank(graph, nstart=ranks, **arguments), graph, **arguments)
 
@@ -65,17 +79,28 @@ def test_threads_change_a_large_graph() -> None:
     assert_matches(ranks, graph)
 
 
-def test_graph_can_be_arrays_or_empty() -> None:
-    rows, graph, grown = [(0, 1, 2), (1, 2, 1), (0, 2, 5), (2, 3, 1)], nx.DiGraph(), weir.pagerank([])
-    graph.add_weighted_edges_from(rows)
-    assert dict(grown) == {} and grown.top().nodes == ()
-    grown.add_edges_from(rows)
-    for ranks in (grown, *map(weir.pagerank, (rows, np.array(rows), tuple(np.array(rows).T)))):
-        assert_matches(ranks, graph)
+def test_graph_can_be_rows_an_array_or_columns() -> None:
+    graph = nx.DiGraph()
+    graph.add_weighted_edges_from(ROWS)
+    array = np.array(ROWS)
+    for edges in ROWS, array, tuple(array.T):
+        assert_matches(weir.pagerank(edges), graph)
+
+
+def test_graph_can_start_empty() -> None:
+    ranks = weir.pagerank([])
+    assert dict(ranks) == {}
+    assert ranks.top().nodes == ()
+
+    graph = nx.DiGraph()
+    graph.add_weighted_edges_from(ROWS)
+    ranks.add_edges_from(ROWS)
+    assert_matches(ranks, graph)
 
 
 def test_top_does_not_prove_a_tie() -> None:
-    tops = list(map(weir.pagerank(nx.path_graph(3)).top, (1, 2, 5)))
+    ranks = weir.pagerank(nx.path_graph(3))
+    tops = [ranks.top(count) for count in (1, 2, 5)]
     assert [(top.set_is_proven, top.order_is_proven) for top in tops] == [(True, True), (False, False), (True, False)]
     assert dict(tops[0]) == {1: pytest.approx(18 / 37)}
 
@@ -97,12 +122,18 @@ def test_rejected_change_is_not_applied() -> None:
 
 
 def test_copy_is_independent_and_can_become_dense() -> None:
-    ranks, dense = weir.pagerank(nx.MultiGraph([(0, 1)])), nx.complete_graph(80, nx.MultiGraph)
+    ranks = weir.pagerank(nx.MultiGraph([(0, 1)]))
+    dense = nx.complete_graph(80, nx.MultiGraph)
     other = copy.copy(ranks)
-    with pytest.raises(weir.errors.InvalidSystem):
-        other.add_edges_from(dense.edges(keys=True))
     other.add_edges_from(list(dense.edges())[1:])
     assert_matches(other, dense)
+    assert_matches(ranks, nx.path_graph(2))
+
+
+def test_multigraph_rejects_a_number_that_may_be_a_key_or_a_weight() -> None:
+    ranks = weir.pagerank(nx.MultiGraph([(0, 1)]))
+    with pytest.raises(weir.errors.InvalidSystem):
+        ranks.add_edges_from(nx.complete_graph(3, nx.MultiGraph).edges(keys=True))
     assert_matches(ranks, nx.path_graph(2))
 
 
@@ -112,6 +143,7 @@ def test_tables_of_any_size_match_networkx(kind: Any, arguments: dict[str, Any])
     rng = np.random.default_rng(1)
     graph = kind(nx.gnm_random_graph(200, 300, seed=1, directed=True))
     ranks = weir.pagerank(graph, **arguments)
+
     for step, size in enumerate([1, 4, 4, 8, 150] * 5):
         ends = rng.integers(rng.choice([6, 200 + 5 * step]), size=(2, size))
         weights = rng.choice([0, 0.5, 7], size)
@@ -121,6 +153,7 @@ def test_tables_of_any_size_match_networkx(kind: Any, arguments: dict[str, Any])
         else:
             ranks.add_edges_from(ends.T)
             graph.add_edges_from(ends.T.tolist())
+
         for target in (graph, ranks):
             target.remove_edge(*ends[:, 0])
             target.remove_nodes_from({ends[1, -1]} - {0})
@@ -132,6 +165,7 @@ def test_keys_of_parallel_edges_match_networkx(kind: Any) -> None:
     rng = random.Random(1)
     graph = kind([(0, 1, "a", {"weight": 3}), (0, 1, 2, {}), (0, 1), (1, 2), (1, 2)])
     ranks = weir.pagerank(graph)
+
     for step in range(200):
         u, v = rng.choices(range(3), k=2)
         key = rng.choice([None, None, "a", 1, 4])
@@ -140,16 +174,20 @@ def test_keys_of_parallel_edges_match_networkx(kind: Any) -> None:
             ranks.add_edges_from(([u], [v], [step]))
         else:
             ranks.add_edge(u, v, step, key=key)
+
         u, v, key = rng.choice(list(graph.edges))
         graph.edges[u, v, key]["weight"] = step / 2
         ranks.set_weight(u, v, step / 2, key=key)
+
         for target in (graph, ranks):
             if step % 50 == 25:
                 target.remove_node(u)
             elif step % 2:
                 target.remove_edges_from([(u, v, key)])
+
         for u, v, key, weight in graph.edges(keys=True, data="weight", default=1):
             assert ranks.get_weight(u, v, key=key) == weight
+
     assert_matches(ranks, graph)
 
 
@@ -158,8 +196,10 @@ def test_option_overrides_the_rule_for_repeated_edges(kind: Any, repeated: Any, 
     ranks = weir.pagerank(nx.path_graph(3, kind), repeated=repeated)
     ranks.add_edge(0, 1, 4)
     assert ranks.get_weight(1, 0) == total
+
     ranks.set_weight(1, 0, 2)
     assert_matches(ranks, nx.Graph([(0, 1, {"weight": 2}), (1, 2)]))
+
     ranks.remove_edge(0, 1)
     assert not ranks.has_edge(1, 0)
 
@@ -208,6 +248,7 @@ def test_state_stays_bounded_while_nodes_and_edges_come_and_go() -> None:
     rng = random.Random(1)
     graph = nx.cycle_graph(200, nx.MultiDiGraph)
     ranks = weir.pagerank(graph)
+
     sizes = []
     for step in range(2_000):
         u, v = rng.sample(range(200), 2)
@@ -216,24 +257,34 @@ def test_state_stays_bounded_while_nodes_and_edges_come_and_go() -> None:
         ranks.remove_node(str(step))
         if step % 200 == 0:
             sizes.append(len(pickle.dumps(ranks)))
+
     assert max(sizes) < 1.3 * sizes[0]
     assert_matches(ranks, graph)
 
 
 @pytest.mark.parametrize("convert", [dict, pd.Series])
-def test_unknown_seed_is_reported_and_ignored_as_in_networkx(convert: Any) -> None:
-    graph = nx.DiGraph([("ann", "bob"), ("bob", "cy"), ("bob", "ann")])
-    seeds = {"ann": 1, "bbo": 1}
-    for option in "personalization", "dangling":
-        with pytest.warns(weir.WeirWarning, match=f"{option}.*'bbo'"):
-            ranks = weir.pagerank(graph, **{option: convert(seeds)})
-        assert_matches(pickle.loads(pickle.dumps(ranks)), graph, **{option: seeds})
-        with pytest.warns(weir.WeirWarning, match="'bbo'"):
-            weir.pagerank([], **{option: convert(seeds)})
-        with pytest.raises(weir.errors.InvalidSystem, match="'bbo'"):
-            weir.pagerank(graph, **{option: convert({"bbo": 1})})
+@pytest.mark.parametrize("option", ["personalization", "dangling"])
+def test_unknown_seed_is_reported_and_ignored_as_in_networkx(option: str, convert: Any) -> None:
+    graph = nx.DiGraph(FOLLOWERS)
+    with pytest.warns(weir.WeirWarning, match=f"{option}.*'bbo'"):
+        ranks = weir.pagerank(graph, **{option: convert(MISSPELLED_SEEDS)})
+    assert_matches(pickle.loads(pickle.dumps(ranks)), graph, **{option: MISSPELLED_SEEDS})
 
+    with pytest.warns(weir.WeirWarning, match="'bbo'"):
+        weir.pagerank([], **{option: convert(MISSPELLED_SEEDS)})
+
+
+@pytest.mark.parametrize("convert", [dict, pd.Series])
+@pytest.mark.parametrize("option", ["personalization", "dangling"])
+def test_seeds_that_are_all_unknown_are_rejected(option: str, convert: Any) -> None:
+    with pytest.raises(weir.errors.InvalidSystem, match="'bbo'"):
+        weir.pagerank(nx.DiGraph(FOLLOWERS), **{option: convert({"bbo": 1})})
+
+
+@pytest.mark.parametrize("convert", [dict, pd.Series])
+def test_unknown_seed_in_a_new_personalization_is_reported_and_ignored(convert: Any) -> None:
+    graph = nx.DiGraph(FOLLOWERS)
     ranks = weir.pagerank(graph, personalization=convert({"ann": 1}))
     with pytest.warns(weir.WeirWarning, match="'bbo'"):
-        ranks.set_personalization(convert(seeds))
-    assert_matches(ranks, graph, personalization=seeds)
+        ranks.set_personalization(convert(MISSPELLED_SEEDS))
+    assert_matches(ranks, graph, personalization=MISSPELLED_SEEDS)

@@ -26,6 +26,7 @@ def assert_solves(ranks: weir.types.PageRank, weights: Any, nodes: Any = range(5
     np.add.at(links, (SOURCES, TARGETS), weights)
     links[links.sum(axis=1) == 0] = 1
     expected = np.linalg.solve(np.eye(5) - 0.85 * links.T / links.sum(axis=1), np.full(5, 0.15 / 5))
+
     assert len(ranks) == 5
     assert abs(expected - [ranks[node] for node in nodes]).max() <= ranks.error_bound < 1e-6
 
@@ -112,6 +113,7 @@ def test_tables_can_be_removed() -> None:
     [
         *map(np.ones, [(2, 2), (3, 3), (4, 4), (2, 9)]),
         pd.DataFrame(np.ones((3, 3)), list("abc"), list("abc")),
+        [[0, 1, 1], [1, 0, 0], [0, 1, 0]],
         ((0, 1), (2, 3)),
         (SOURCES, TARGETS[1:]),
         (["a"], [None]),
@@ -162,16 +164,12 @@ def test_pandas_and_networkx_are_optional() -> None:
     subprocess.run([sys.executable, "-c", code], check=True)
 
 
-def test_table_that_may_be_misread_gets_a_warning_or_an_error() -> None:
+def test_ignored_numeric_column_gets_a_warning() -> None:
     frame = pd.DataFrame({"source": ["a", "a"], "target": ["b", "c"], "year": [1, 9]})
     for names in {}, {"source": "source", "target": "target"}:
         with pytest.warns(weir.WeirWarning, match="year"):
             ranks = weir.pagerank(frame, **names)
         assert ranks["b"] == pytest.approx(ranks["c"])
-    with pytest.raises(weir.errors.InvalidOption):
-        weir.pagerank(pd.DataFrame({"Target": ["b"], "src": ["a"]}))
-    with pytest.raises(weir.errors.InvalidSystem):
-        weir.pagerank([[0, 1, 1], [1, 0, 0], [0, 1, 0]])
 
 
 @pytest.mark.parametrize("options", [{}, {"weight": None}], ids=str)
@@ -185,6 +183,7 @@ def test_table_that_may_be_misread_gets_a_warning_or_an_error() -> None:
         ["Unnamed: 0", "payee"],
         ["index", "payee"],
         ["dst", "src"],
+        ["Target", "src"],
         ["to_id", "from_id"],
         ["TargetID", "SourceID"],
         ["ToNodeId", "FromNodeId"],
@@ -206,4 +205,5 @@ def test_ambiguous_columns_are_rejected_wherever_edges_are_read(columns: list[An
 @pytest.mark.parametrize("columns", [["SourceID", "TargetID"], ["node1", "node2"], ["TOPIC", "Fromage"]], ids=str)
 def test_columns_whose_names_fit_their_order_are_read_by_position(columns: list[str]) -> None:
     edges = [(1, 2), (1, 3), (1, 4)]
-    assert dict(weir.pagerank(pd.DataFrame(edges, columns=columns))) == pytest.approx(dict(weir.pagerank(edges)))
+    ranks = weir.pagerank(pd.DataFrame(edges, columns=columns))
+    assert dict(ranks) == pytest.approx(dict(weir.pagerank(edges)))

@@ -23,7 +23,8 @@ from weir import _native
 from weir._factorization import reasons
 from weir._factorization.cache import CACHE
 
-A, b = sparse.csc_array([[4.0, 1], [2, 3]]), np.array([1.0, 2])
+A = sparse.csc_array([[4.0, 1], [2, 3]])
+b = np.array([1.0, 2])
 SINGULAR = sparse.csc_array(np.ones((2, 2)))
 MESH = (textbook.laplacian(2, "dirichlet", 100) + sparse.diags_array(np.linspace(0, 1, 100))).tocsc()
 CALLS = {
@@ -62,13 +63,17 @@ CALLS = {
 
 def observe(call: Any) -> tuple[Any, list[tuple[type, str]]]:
     """Return the result of a call, and its warnings and error."""
+    result = 0
+    errors = []
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         try:
-            result, errors = call(), []
+            result = call()
         except Exception as error:
-            result, errors = 0, [error]
-    return result, [(type(it), str(it)) for it in (*(warning.message for warning in caught), *errors)]
+            errors.append(error)
+
+    problems = [warning.message for warning in caught] + errors
+    return result, [(type(problem), str(problem)) for problem in problems]
 
 
 @pytest.mark.parametrize("check", [False, True])
@@ -83,15 +88,21 @@ def test_a_patched_call_returns_warns_and_raises_like_scipy(call: Any, check: bo
 
 
 def test_patches_nest_and_are_undone() -> None:
-    original, outer = linalg.spsolve, weir.patch_scipy()
+    original = linalg.spsolve
+    outer = weir.patch_scipy()
     with weir.patch_scipy() as inner:
         saved = linalg.spsolve
     saved(A, b)
+
     outer.undo()
     outer.undo()
     saved(A, b)
-    assert alias is linalg.spsolve is original is not saved
-    assert ([site.calls for site in outer.sites], inner.sites) == ([1], [])
+
+    assert linalg.spsolve is original
+    assert alias is original
+    assert saved is not original
+    assert [site.calls for site in outer.sites] == [1]
+    assert inner.sites == []
 
 
 def test_the_check_finds_a_difference() -> None:
@@ -99,7 +110,9 @@ def test_the_check_finds_a_difference() -> None:
     with weir.patch_scipy(check=True) as patch:
         linalg.splu(single).solve(np.ones(1_000, "f"))
     (site,) = (site for site in patch.sites if site.function == "solve")
-    assert 1e-6 < site.difference < 0.1 and site.scipy_seconds > 0 and site.file == __file__
+    assert 1e-6 < site.difference < 0.1
+    assert site.scipy_seconds > 0
+    assert site.file == __file__
 
 
 @pytest.mark.parametrize(("matrix_type", "rhs_type"), list(itertools.product("bqfdFD", "bfdD")))
@@ -108,9 +121,11 @@ def test_a_triangular_solve_matches_scipy(matrix_type: str, rhs_type: str) -> No
     dense = rng.integers(-1, 2, (6, 6)) * (1 + 1j if matrix_type in "FD" else 1) + 4 * np.eye(6)
     shapes = (6,), (6, 1), (6, 3)
     for layout, lower, unit, shape in itertools.product(("csr", "csc"), (True, False), (True, False), shapes):
-        matrix = (sparse.tril if lower else sparse.triu)(dense.astype(matrix_type), format=layout)
+        triangle = sparse.tril if lower else sparse.triu
+        matrix = triangle(dense.astype(matrix_type), format=layout)
         rhs = rng.integers(1, 9, shape).astype(rhs_type)
         expected = linalg.spsolve_triangular(matrix, rhs, lower, unit_diagonal=unit)
+
         with weir.patch_scipy() as patch:
             found = linalg.spsolve_triangular(matrix, rhs, lower, unit_diagonal=unit)
         np.testing.assert_allclose(found, expected, rtol=1e-5, atol=1e-6, strict=True)
@@ -150,7 +165,9 @@ def test_after_an_internal_failure_scipy_solves_and_the_report_says_so(cache: An
     monkeypatch.setattr(CACHE, "native", cache)
     with weir.patch_scipy(iterative=True) as patch:
         np.testing.assert_array_equal(program(), expected)
-    assert [reason.partition(":")[0] for site in patch.sites for reason in site.reasons] == [reasons.INTERNAL] * 3
+
+    given = [reason for site in patch.sites for reason in site.reasons]
+    assert [reason.partition(":")[0] for reason in given] == [reasons.INTERNAL] * 3
     assert patch.report().count(reasons.INTERNAL) == 3
     CACHE.accounts.clear()
 
@@ -160,13 +177,16 @@ def test_a_site_that_reads_the_factors_gets_scipys_until_it_stops() -> None:
     with weir.patch_scipy() as patch:
         for step, matrix in enumerate(matrices):
             lu = linalg.splu(matrix)
-            assert isinstance(lu, linalg.SuperLU) and lu.shape == (100, 100)
+            assert isinstance(lu, linalg.SuperLU)
+            assert lu.shape == (100, 100)
             np.testing.assert_allclose(matrix @ lu.solve(np.ones(100)), 1)
             if step < 4:
                 np.testing.assert_allclose(np.log(abs(lu.U.diagonal())).sum(), np.linalg.slogdet(matrix.toarray())[1])
+
     (site,) = (site for site in patch.sites if site.function == "splu")
+    assert site.calls == 7
     # The first is weir's, and so are those after the one that was not read.
-    assert (site.calls, site.reasons) == (7, {reasons.READS_FACTORS: 4})
+    assert site.reasons == {reasons.READS_FACTORS: 4}
 
 
 def test_the_report_gives_a_reason_and_a_hint_for_each_call_that_is_left_to_scipy() -> None:
@@ -177,8 +197,10 @@ def test_the_report_gives_a_reason_and_a_hint_for_each_call_that_is_left_to_scip
         linalg.cg(MESH, ones)
         linalg.gmres(linalg.aslinearoperator(MESH), ones)
         linalg.lsqr(MESH, ones)
+
     solved, left = patch.report().split("\n\n")
     assert [row.split()[1] for row in solved.splitlines()[2:]] == ["spsolve"]
+
     rows = {row.split()[1]: row for row in left.splitlines()[2:]}
     expected = {
         "spsolve": (reasons.SINGULAR, "fix one unknown"),
@@ -188,7 +210,8 @@ def test_the_report_gives_a_reason_and_a_hint_for_each_call_that_is_left_to_scip
     }
     assert rows.keys() == expected.keys()
     for function, (reason, hint) in expected.items():
-        assert reason in rows[function] and rows[function].endswith(hint)
+        assert reason in rows[function]
+        assert rows[function].endswith(hint)
 
 
 def test_the_time_of_a_nested_solver_counts_once(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -225,7 +248,9 @@ def test_a_sparse_solution_stores_exactly_its_nonzeros(dtype: str) -> None:
 def flushing_subnormals() -> Iterator[None]:
     """Set the flags in the C library's `fenv_t`, as JAX and libraries built with fast math do."""
     is_x86 = platform.machine() == "x86_64"
-    word = {"linux": 7 if is_x86 else 0, "darwin": 1 if is_x86 else 2}[sys.platform]
+    words = {"linux": 7, "darwin": 1} if is_x86 else {"linux": 0, "darwin": 2}
+    word = words[sys.platform]
+
     library = ctypes.CDLL(None)
     saved = (ctypes.c_uint32 * 8)()
     library.fegetenv(saved)

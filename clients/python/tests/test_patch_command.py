@@ -53,8 +53,11 @@ def test_the_command_runs_a_program_and_reports(target: list[str], tmp_path: Pat
         "def finish(): pickle.dumps(finish); print(__name__, *sys.argv[1:])\n"
         "atexit.register(finish); sys.exit(3)"
     )
+
     result = run("--check", *target, "--report", "-m", cwd=tmp_path)
-    assert (result.returncode, result.stdout) == (3, "__main__ --report -m\n")
+    assert result.returncode == 3
+    assert result.stdout == "__main__ --report -m\n"
+
     solved, left = (line for line in result.stderr.splitlines() if "program.py:2 " in line)
     assert solved.endswith("1 reused, 1 factorized, 1 left to SciPy (1 nearly singular)")
     assert left.endswith("fix one unknown")
@@ -77,7 +80,8 @@ def test_source_bytecode_and_standard_input_run_as_with_python(target: list[str]
         return subprocess.run(command, cwd=tmp_path, input=code, capture_output=True, text=True, check=True)
 
     result = launch("-m", "weir", "--report")
-    assert (result.stdout, count_calls(result.stderr)) == (launch().stdout, 1)
+    assert result.stdout == launch().stdout
+    assert count_calls(result.stderr) == 1
 
 
 @pytest.mark.parametrize("parent_calls", [0, 1])
@@ -114,7 +118,8 @@ def test_a_child_still_runs_its_own_sitecustomize(tmp_path: Path) -> None:
     child = f"import sitecustomize; assert sitecustomize.IS_OWN\n{WORK}\nsolve(1)"
     program = f"import subprocess, sys; subprocess.run([sys.executable, '-c', {child!r}], check=True)"
     result = run("--report", "-c", program, PYTHONPATH=str(tmp_path))
-    assert result.returncode == 0 and count_calls(result.stderr) == 1
+    assert result.returncode == 0, result.stderr
+    assert count_calls(result.stderr) == 1
 
 
 def test_another_installation_of_python_is_not_patched(tmp_path: Path) -> None:
@@ -122,7 +127,8 @@ def test_another_installation_of_python_is_not_patched(tmp_path: Path) -> None:
     python = str(tmp_path / ("Scripts" if os.name == "nt" else "bin") / "python")
     child = f"import sys; sys.path += {sys.path!r}\n{WORK}\nsolve(1); assert 'weir' not in sys.modules"
     result = run("-c", f"import subprocess; subprocess.run([{python!r}, '-c', {child!r}], check=True)")
-    assert (result.returncode, result.stderr) == (0, "")
+    assert result.stderr == ""
+    assert result.returncode == 0
 
 
 def test_the_startup_file_has_only_the_syntax_of_old_interpreters() -> None:
@@ -146,8 +152,10 @@ def test_options_of_the_interpreter_take_effect(options: list[str], tmp_path: Pa
     code = f"{WORK}\nsolve(1); import sys; print(sys.flags, sys.warnoptions, sys._xoptions, sys.stdout.write_through)"
     code += "; print(sys.argv)"
     (tmp_path / "a.py").write_text(code)
-    arguments = [*options, *([code] if options[-1].endswith("c") else []), "-u", "--report"]
+    inline_code = [code] if options[-1].endswith("c") else []
+    arguments = [*options, *inline_code, "-u", "--report"]
 
     expected = subprocess.run([sys.executable, *arguments], cwd=tmp_path, capture_output=True, text=True, check=True)
     result = run("--report", *arguments, cwd=tmp_path)
-    assert (result.stdout, count_calls(result.stderr)) == (expected.stdout, 1)
+    assert result.stdout == expected.stdout
+    assert count_calls(result.stderr) == 1

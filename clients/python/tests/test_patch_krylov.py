@@ -27,7 +27,10 @@ def patched(program: Callable[[], Any], **options: bool) -> tuple[Any, Counter[s
     weir.config.clear_cache()
     with weir.patch_scipy(**{"iterative": True} | options) as patch:
         result = program()
-    counts = sum((site.methods + site.reasons for site in patch.sites), Counter[str]())
+
+    counts = Counter[str]()
+    for site in patch.sites:
+        counts += site.methods + site.reasons
     del counts["scipy"]
     return result, counts
 
@@ -46,10 +49,13 @@ def test_a_hard_system_switches_to_a_factor_and_meets_the_tolerance(name: str, d
     b = rhs(A)
     if name == "minres" and dtype == "D":
         A = A.real
+
     results, counts = patched(lambda: [getattr(linalg, name)(A, k * b[:, None], rtol=1e-9) for k in (1, 2)])
     assert counts == {"factorized": 1, "reused": 1}
     for k, (x, info) in enumerate(results, 1):
-        assert (info, x.shape, x.dtype) == (0, b.shape, np.result_type(A.dtype, float))
+        assert info == 0
+        assert x.shape == b.shape
+        assert x.dtype == np.result_type(A.dtype, float)
         assert np.linalg.norm(k * b - A @ x) <= 1e-9 * np.linalg.norm(k * b)
 
 
@@ -61,7 +67,10 @@ def test_an_easy_system_is_never_factorized(name: str) -> None:
 def test_the_work_of_calls_adds_up_for_each_matrix() -> None:
     A = textbook.heat_step(2, 10.0, 10_000)
     _, counts = patched(lambda: [linalg.cg(A, rhs(A)) for _ in range(10)])
-    assert counts[reasons.CHEAPER] > 0 and counts["factorized"] == 1 and counts["reused"] > 0
+    assert counts[reasons.CHEAPER] > 0
+    assert counts["factorized"] == 1
+    assert counts["reused"] > 0
+
     assert_left_to_scipy(lambda: [linalg.cg(k * A, rhs(A)) for k in range(1, 11)], reasons.CHEAPER)
 
 
@@ -72,8 +81,11 @@ def test_an_incomplete_factor_counts_as_work_on_its_matrix() -> None:
         linalg.gmres(A, rhs(A), M=linalg.LinearOperator(A.shape, ilu.solve), restart=10, maxiter=1)
 
     earlier = linalg.spilu(A.tocsc())
-    assert "factorized" not in patched(lambda: solve(earlier))[1]
-    assert "factorized" in patched(lambda: solve(linalg.spilu(A.tocsc())))[1]
+    _, counts = patched(lambda: solve(earlier))
+    assert "factorized" not in counts
+
+    _, counts = patched(lambda: solve(linalg.spilu(A.tocsc())))
+    assert "factorized" in counts
 
 
 def test_a_matrix_that_is_changed_in_place_gets_a_new_factor() -> None:
@@ -97,11 +109,18 @@ def test_a_good_guess_is_returned_although_there_is_a_factor() -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_info_reports_an_iteration_limit_and_an_unattainable_tolerance(name: str) -> None:
+def test_info_reports_an_iteration_limit(name: str) -> None:
+    solve = getattr(linalg, name)
     b = rhs(HARD)
     short = {"maxiter": 1, "restart": 2} if name == "gmres" else {"maxiter": 1}
-    assert getattr(linalg, name)(HARD, b, **short)[1] > 0
-    assert_left_to_scipy(lambda: getattr(linalg, name)(HARD, b, **short), reasons.CHEAPER)
+    _, info = solve(HARD, b, **short)
+    assert info > 0
+    assert_left_to_scipy(lambda: solve(HARD, b, **short), reasons.CHEAPER)
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_an_unattainable_tolerance_is_left_to_scipy(name: str) -> None:
+    b = rhs(HARD)
     assert_left_to_scipy(lambda: getattr(linalg, name)(HARD, b, rtol=1e-17, maxiter=200), reasons.INACCURATE)
 
 
@@ -123,6 +142,7 @@ def test_a_switch_never_pays_for_a_second_factor() -> None:
         for _ in range(8):
             linalg.gmres(A, rhs(A), maxiter=1)
     one_factor = weir.config.cache_info().size
+
     # The checked solve adds a second factor, with partial pivoting.
     weir.spsolve(A, rhs(A))
     assert weir.config.cache_info().size > 2 * one_factor
@@ -138,7 +158,12 @@ def test_some_calls_are_only_timed() -> None:
 
 def test_an_error_of_the_preconditioner_is_raised_once() -> None:
     seen = []
-    M = linalg.LinearOperator(HARD.shape, lambda r: seen.append(r) or 1 / 0, dtype=float)
+
+    def precondition(residual: np.ndarray) -> None:
+        seen.append(residual)
+        raise ZeroDivisionError
+
+    M = linalg.LinearOperator(HARD.shape, precondition, dtype=float)
     with pytest.raises(ZeroDivisionError):
         patched(lambda: linalg.cg(HARD, rhs(HARD), M=M))
     assert len(seen) == 1

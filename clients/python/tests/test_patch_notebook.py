@@ -51,9 +51,13 @@ def test_the_magic_reports_on_one_cell_each_time(run: Run) -> None:
     for number, how in (3, "1 factorized"), (4, "1 reused"):
         outputs = run("%%weir\n\nx = spsolve(A, [6])\ncg(A, x)\nfloat(x[0])")
         assert value(outputs) == "3.0"
+
         solved, left = rows(outputs["display_data"])
-        assert (*solved[:3], solved[-1]) == (f"In[{number}]:3", "spsolve", "1", how)
-        assert (left[1], left[-1]) == ("cg", "--iterative")
+        assert solved[:3] == [f"In[{number}]:3", "spsolve", "1"]
+        assert solved[-1] == how
+        assert left[1] == "cg"
+        assert left[-1] == "--iterative"
+
     assert "execute_result" not in run("%%weir\nx;")
     assert value(run(f"x.size and {OWNER}")) == "True"
 
@@ -61,8 +65,13 @@ def test_the_magic_reports_on_one_cell_each_time(run: Run) -> None:
 def test_an_error_fails_the_cell_and_still_shows_the_report(run: Run) -> None:
     run("%load_ext weir")
     outputs = run("%%weir --check\nspsolve(A, [6])\n1 / 0")
-    assert not outputs["ok"] and outputs["error"]["ename"] == "ZeroDivisionError"
+    assert not outputs["ok"]
+    assert outputs["error"]["ename"] == "ZeroDivisionError"
     assert len(rows(outputs["display_data"])) == 1
+
+
+def test_an_unknown_option_fails_the_cell(run: Run) -> None:
+    assert run("%load_ext weir")["ok"]
     assert not run("%%weir --fast\npass")["ok"]
 
 

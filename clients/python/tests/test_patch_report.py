@@ -82,6 +82,7 @@ def test_a_replaced_journal_is_written_again(
     other = tmp_path / "results.csv"
     other.write_bytes(b"x" * path.stat().st_size)
     content = other.read_bytes()
+
     path.unlink()
     plant(other, path)
     assert journal.read_journals(directory).processes == []
@@ -101,7 +102,8 @@ def test_a_replaced_directory_is_neither_written_nor_removed(directory: journal.
 
     journal.Journal(directory).write(SITE, [SITE])
     directory.remove()
-    assert not list(other.iterdir()) and os.path.exists(directory.path)
+    assert not list(other.iterdir())
+    assert os.path.exists(directory.path)
 
 
 def test_there_is_no_directory_if_none_is_writable(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -123,14 +125,16 @@ TROUBLES = {
 @pytest.mark.parametrize("trouble", TROUBLES.values(), ids=TROUBLES)
 def test_the_report_has_the_main_process_and_says_what_is_missing(trouble: str, tmp_path: Path) -> None:
     result = run("--report", "-c", PRELUDE + trouble, TMPDIR=str(tmp_path))
-    assert (result.returncode, count_calls(result.stderr)) == (0, 1)
+    assert result.returncode == 0, result.stderr
+    assert count_calls(result.stderr) == 1
     assert result.stderr.endswith(f"{INCOMPLETE}\n")
 
 
 def test_the_program_still_chooses_its_temporary_directory(tmp_path: Path) -> None:
     program = f"import os, tempfile; os.environ['TMPDIR'] = {str(tmp_path)!r}; print(tempfile.gettempdir())"
     result = run("--report", "-c", program, TMPDIR=str(tmp_path / "missing"))
-    assert result.stdout == f"{tmp_path}\n" and INCOMPLETE not in result.stderr
+    assert result.stdout == f"{tmp_path}\n"
+    assert INCOMPLETE not in result.stderr
 
 
 REDIRECTIONS = {
@@ -148,7 +152,9 @@ REDIRECTIONS = {
 def test_the_report_never_goes_to_a_file_of_the_program(redirection: str, tmp_path: Path) -> None:
     (tmp_path / "data").touch()
     result = run("--report", "-c", PRELUDE + redirection, cwd=tmp_path)
-    assert (result.returncode, result.stdout, (tmp_path / "data").read_text()) == (0, "", "")
+    assert result.returncode == 0, result.stderr
+    assert result.stdout == ""
+    assert (tmp_path / "data").read_text() == ""
     assert count_calls(result.stderr) == REDIRECTIONS[redirection]
 
 
@@ -182,8 +188,11 @@ def test_sigterm_has_its_usual_effect_and_the_report_is_printed(handler: str, tm
     )
     expected = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     result = run("--report", "-c", program, TMPDIR=str(tmp_path))
-    assert (result.returncode, result.stdout) == (expected.returncode, expected.stdout)
-    assert count_calls(result.stderr) == 1 and not list(tmp_path.iterdir())
+
+    assert result.returncode == expected.returncode
+    assert result.stdout == expected.stdout
+    assert count_calls(result.stderr) == 1
+    assert not list(tmp_path.iterdir())
 
 
 def test_sigterm_ends_a_waiting_program() -> None:
@@ -192,7 +201,8 @@ def test_sigterm_ends_a_waiting_program() -> None:
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         process.stdout.readline()
         process.terminate()
-        assert count_calls(process.communicate(timeout=300)[1]) == 1
+        _, report = process.communicate(timeout=300)
+    assert count_calls(report) == 1
     assert process.returncode == -signal.SIGTERM
 
 
@@ -209,4 +219,5 @@ for _ in range(50):
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == -signal.SIGTERM
 """
     result = run("--report", "-c", program)
-    assert (result.returncode, len(result.stderr.splitlines())) == (0, 1)
+    assert result.returncode == 0, result.stderr
+    assert len(result.stderr.splitlines()) == 1

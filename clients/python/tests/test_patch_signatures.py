@@ -81,5 +81,8 @@ def test_the_command_wraps_only_what_it_replaces_or_reports_on(options: list[str
         "show(); weir.patch_scipy(iterative=True).undo(); show()"
     )
     command = [sys.executable, "-m", "weir", *options, "-c", program]
-    before, after = subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()
-    assert set(before.split()) == set(after.split()) == expected
+    result = subprocess.run(command, capture_output=True, text=True, check=True)
+
+    before, after = result.stdout.splitlines()
+    assert set(before.split()) == expected
+    assert set(after.split()) == expected

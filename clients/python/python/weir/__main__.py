@@ -45,11 +45,16 @@ def main() -> None:
     sys.argv[:] = command_line.program
 
     hook = prepare_hook(options)
-    # `weir/__init__.py` has skipped its imports for this command. The next import runs it in full.
-    for name in [name for name in sys.modules if name.partition(".")[0] == "weir"]:
-        del sys.modules[name]
+    unload_package()
     hook.install()
     run_program(options)
+
+
+def unload_package() -> None:
+    """Let the next import run `weir/__init__.py` in full. For this command it has skipped its imports."""
+    loaded = [name for name in sys.modules if name.partition(".")[0] == "weir"]
+    for name in loaded:
+        del sys.modules[name]
 
 
 def split_arguments(arguments: list[str]) -> CommandLine:
@@ -57,7 +62,7 @@ def split_arguments(arguments: list[str]) -> CommandLine:
     interpreter: list[str] = []
     own: list[str] = []
     rest = list(arguments)
-    while rest and rest[0].startswith("-") and rest[0] != STDIN and own[-1:] not in (["-m"], ["-c"]):
+    while rest and is_option(rest[0]) and not expects_module_or_code(own):
         argument = rest.pop(0)
         option = argument[:2]
         attached = argument[2:]
@@ -70,13 +75,23 @@ def split_arguments(arguments: list[str]) -> CommandLine:
             interpreter.append(argument)
         elif len(option) == 2 and option[1] in INTERPRETER_FLAGS:
             interpreter.append(option)
-            rest[:0] = [f"-{attached}"] if attached else []
+            if attached:
+                rest.insert(0, f"-{attached}")
         elif option in ("-m", "-c"):
             own.append(option)
-            rest[:0] = [attached] if attached else []
+            if attached:
+                rest.insert(0, attached)
         else:
             own.append(argument)
     return CommandLine(interpreter, own, rest)
+
+
+def is_option(argument: str) -> bool:
+    return argument.startswith("-") and argument != STDIN
+
+
+def expects_module_or_code(options: list[str]) -> bool:
+    return options[-1:] in (["-m"], ["-c"])
 
 
 def parse_options(command_line: CommandLine) -> argparse.Namespace:
@@ -94,15 +109,17 @@ def parse_options(command_line: CommandLine) -> argparse.Namespace:
 
     if not command_line.program:
         parser.error("expected a script, -m and a module, or -c and code")
-    if not (options.m or options.c or command_line.program[0] == STDIN or os.path.exists(command_line.program[0])):
-        parser.error(f"cannot open {command_line.program[0]}: no such file")
+    target = command_line.program[0]
+    is_path = not (options.m or options.c or target == STDIN)
+    if is_path and not os.path.exists(target):
+        parser.error(f"cannot open {target}: no such file")
     return options
 
 
 def restart_interpreter(command_line: CommandLine) -> NoReturn:
     """Run the command again with Python's options in front, because they take effect only at startup."""
     launcher = sys.orig_argv[1 : len(sys.orig_argv) - len(sys.argv) + 1]  # It ends with `-m weir`.
-    separator = [] if command_line.own[-1:] in (["-m"], ["-c"]) else ["--"]
+    separator = [] if expects_module_or_code(command_line.own) else ["--"]
     command = [sys.executable, *command_line.interpreter, *launcher, *command_line.own, *separator]
     command += command_line.program
 
@@ -131,15 +148,20 @@ def prepare_hook(options: argparse.Namespace) -> _weir_hook.Hook:
         "command_pid": os.getpid(),
     }
     os.environ[_weir_hook.VARIABLE] = json.dumps(settings)
-    folders = os.path.dirname(os.path.abspath(_weir_hook.__file__)), os.environ.get("PYTHONPATH")
-    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, folders))
-    if sys.flags.ignore_environment or sys.flags.no_site:
-        print("weir: with -E, -I or -S, only forked worker processes are patched", file=sys.stderr)
+    add_hook_to_python_path()
 
     hook = _weir_hook.Hook(os.environ[_weir_hook.VARIABLE])
     if has_report:
         report_at_end(hook, journals)
     return hook
+
+
+def add_hook_to_python_path() -> None:
+    hook_folder = os.path.dirname(os.path.abspath(_weir_hook.__file__))
+    inherited = os.environ.get("PYTHONPATH")
+    os.environ["PYTHONPATH"] = hook_folder + os.pathsep + inherited if inherited else hook_folder
+    if sys.flags.ignore_environment or sys.flags.no_site:
+        print("weir: with -E, -I or -S, only forked worker processes are patched", file=sys.stderr)
 
 
 def report_at_end(hook: _weir_hook.Hook, journals: Directory | None) -> None:
@@ -167,10 +189,12 @@ def report_at_end(hook: _weir_hook.Hook, journals: Directory | None) -> None:
 
 def run_program(options: argparse.Namespace) -> None:
     # The public functions of runpy remove this module again, although threads and exit handlers still pickle from it.
-    module = sys.modules["__main__"] = ModuleType("__main__")
+    module = ModuleType("__main__")
+    sys.modules["__main__"] = module
     variables = vars(module)
     variables["__builtins__"] = builtins
     variables["__loader__"] = BuiltinImporter
+
     run_module = runpy._run_module_as_main  # type: ignore[attr-defined]
     has_first_folder = not (sys.flags.isolated or getattr(sys.flags, "safe_path", False))
     target = sys.argv[0]

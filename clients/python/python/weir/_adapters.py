@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any
+from collections.abc import Hashable, Iterable
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
@@ -14,11 +15,14 @@ from weir._live.names import unknown_name
 from weir._live.system import Live
 from weir._remote.server import Server
 
+if TYPE_CHECKING:
+    import networkx  # type: ignore[import, unused-ignore]
+
 
 def from_networkx(
-    graph: Any,
+    graph: networkx.Graph[Any],
     *,
-    ground: Any,
+    ground: Hashable | Iterable[Hashable],
     weight: str | None = "weight",
     b: str | None = "injection",
     offset: str | None = "offset",
@@ -81,6 +85,6 @@ def from_networkx(
     )
 
 
-def _check_attribute(name: str | None, default: str, present: set[Any]) -> None:
+def _check_attribute(name: str | None, default: str, present: set[Hashable]) -> None:
     if name not in (None, default, *present):
         raise unknown_name(f"an attribute that the graph has as {default}", str(name), map(str, present))

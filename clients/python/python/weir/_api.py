@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, NoReturn
+from typing import NoReturn
 
 from weir._arrays import DenseLike, MatrixLike, VectorLike
 from weir._live.complex import open_system, solve_system
 from weir._live.definition import edge_definition, matrix_definition
 from weir._live.in_process import InProcessBackend, solve_in_process
+from weir._live.names import EndsLike, GroundLike, LimitsLike, NamesLike
 from weir._live.outputs import Output
 from weir._live.system import Live
 from weir._solve import (
@@ -103,7 +104,7 @@ def live(
     b: VectorLike,
     *,
     x0: VectorLike | None = None,
-    labels: Any = None,
+    labels: NamesLike | None = None,
     outputs: Iterable[Output] | None = None,
     method: Method = "hybrid",
     preconditioner: Preconditioner | None = None,
@@ -170,19 +171,19 @@ def live(
 
 
 def network(
-    from_: Any,
-    to: Any,
+    from_: EndsLike,
+    to: EndsLike,
     weight: DenseLike,
     b: DenseLike,
     *,
-    ground: Any = None,
+    ground: GroundLike = None,
     shift: DenseLike = 0.0,
     offset: DenseLike = 0.0,
-    limit: Any = None,
-    min: Any = None,
-    max: Any = None,
-    edge_names: Any = None,
-    labels: Any = None,
+    limit: LimitsLike = None,
+    min: LimitsLike = None,
+    max: LimitsLike = None,
+    edge_names: NamesLike | None = None,
+    labels: NamesLike | None = None,
     outputs: Iterable[Output] | None = None,
     method: Method = "hybrid",
     preconditioner: Preconditioner | None = None,

@@ -14,6 +14,9 @@ from weir._errors import InvalidSystem
 
 Array = np.ndarray[Any, Any]
 Vector = np.ndarray[Any, np.dtype[np.float64]]
+Coords = tuple[Array, ...]
+"""Positions of entries: ``(indices,)`` for `b`, or ``(rows, cols)`` for `A`."""
+CompressedMatrix: TypeAlias = sparse.csr_array | sparse.csc_array | sparse.csr_matrix | sparse.csc_matrix
 
 
 class SparseMatrix(Protocol):
@@ -22,12 +25,22 @@ class SparseMatrix(Protocol):
     def tocsr(self) -> Any: ...
 
 
+class SupportsArray(Protocol):
+    """An array, or an object that NumPy converts to one, such as a pandas Series."""
+
+    def __array__(self) -> Array: ...
+
+
 DenseLike: TypeAlias = ArrayLike | Sequence[Any]
 """An array_like argument. `ArrayLike` alone makes mypy reject a nested list that mixes integers and floats."""
 MatrixLike: TypeAlias = DenseLike | SparseMatrix
 """A sparse or dense matrix."""
 VectorLike: TypeAlias = DenseLike | SparseMatrix
 """A vector, or a sparse or dense column."""
+IntegersLike: TypeAlias = int | np.integer[Any] | SupportsArray | Sequence["IntegersLike"]
+"""An integer or an array_like of them."""
+IndexLike: TypeAlias = int | np.integer[Any] | np.bool_ | str | slice | SupportsArray | Sequence["IndexLike"]
+"""A NumPy-style index, which may contain labels. A tuple of two selects entries of `A`."""
 
 _INTEGERS = (int, np.integer)
 _SHORT = 16
@@ -44,7 +57,7 @@ def is_complex(values: Any) -> bool:
         return False  # The conversion to real numbers reports what is wrong.
 
 
-def as_compressed(A: Any, dtype: type = np.float64) -> Any:
+def as_compressed(A: MatrixLike, dtype: type = np.float64) -> CompressedMatrix:
     """Convert `A` to a CSR or CSC matrix of `dtype`, without a copy if it already is one.
 
     The indices of a real result may be invalid, because the solver checks them. Call :func:`check_structure` before
@@ -62,7 +75,7 @@ def as_compressed(A: Any, dtype: type = np.float64) -> Any:
     return array
 
 
-def compressed(A: Any, dtype: type = np.float64) -> Any:
+def compressed(A: Any, dtype: type = np.float64) -> CompressedMatrix:
     """Like `as_compressed`, but without checking for non-finite entries."""
     if not sparse.issparse(A):
         _check_has_entries(A)
@@ -84,7 +97,7 @@ def compressed(A: Any, dtype: type = np.float64) -> Any:
     return type(A)((A.data[: A.nnz], A.indices[: A.nnz], A.indptr), shape=A.shape) if _has_unused_storage(A) else A
 
 
-def _check_has_entries(A: Any) -> None:
+def _check_has_entries(A: object) -> None:
     """Reject objects that other libraries accept in place of a matrix. Their packages are not imported."""
     classes = {base.__name__ for base in type(A).__mro__}
     if "LinearOperator" in classes:
@@ -95,14 +108,14 @@ def _check_has_entries(A: Any) -> None:
         raise InvalidSystem(detail, "invalid_system", "open the grid with weir.from_pandapower(net)")
 
 
-def _has_unused_storage(A: Any) -> bool:
+def _has_unused_storage(A: CompressedMatrix) -> bool:
     return bool(len(A.indptr) and not A.indptr[-1] == len(A.data) == len(A.indices))
 
 
 def check_structure(array: Any, name: str) -> Any:
     """Return a sparse array, or raise :class:`InvalidSystem` if it has invalid indices, which would crash SciPy."""
 
-    def require(condition: Any, expected: str) -> None:
+    def require(condition: object, expected: str) -> None:
         if not condition:
             raise InvalidSystem(f"{name} is not a valid {array.format.upper()} array: {expected}", "invalid_system")
 
@@ -145,7 +158,7 @@ def _check_finite(rows: Array, cols: Array, values: Vector) -> None:
         raise InvalidSystem(f"expected finite numbers, but {entry} is {values[invalid[0]]}", "invalid_system")
 
 
-def as_vector(b: Any, rows: int, dtype: type = np.float64) -> Vector:
+def as_vector(b: object, rows: int, dtype: type = np.float64) -> Vector:
     """Convert `b`, a vector or a sparse or dense column, to a vector of `dtype`.
 
     Raises
@@ -161,7 +174,7 @@ def as_vector(b: Any, rows: int, dtype: type = np.float64) -> Vector:
     return vector.reshape(rows)
 
 
-def as_numbers(values: Any, name: str, dimensions: int | None = None, dtype: type = np.float64) -> Vector:
+def as_numbers(values: object, name: str, dimensions: int | None = None, dtype: type = np.float64) -> Vector:
     """Convert `values` to an array of `dtype` and the same shape, without a copy if it already is one."""
     try:
         array = np.asarray(values)
@@ -180,7 +193,7 @@ def as_numbers(values: Any, name: str, dimensions: int | None = None, dtype: typ
     return floats
 
 
-def as_floats(values: Any, name: str, dimensions: int | None = None, dtype: type = np.float64) -> Vector:
+def as_floats(values: object, name: str, dimensions: int | None = None, dtype: type = np.float64) -> Vector:
     """Like `as_numbers`, but reject NaN and infinity."""
     floats = as_numbers(values, name, dimensions, dtype)
     if floats.ndim == 1 and len(floats) <= _SHORT and cmath.isfinite(sum(floats.tolist())):
@@ -193,7 +206,7 @@ def as_floats(values: Any, name: str, dimensions: int | None = None, dtype: type
     return floats
 
 
-def as_indices(indices: Any, size: int, name: str) -> Array:
+def as_indices(indices: object, size: int, name: str) -> Array:
     """Convert a NumPy-style index (integers, possibly negative, a slice or a mask) to non-negative int64 indices.
 
     The result is a copy, so that another thread cannot make it invalid. `name` identifies the index in error messages.
@@ -234,7 +247,7 @@ def as_indices(indices: Any, size: int, name: str) -> Array:
     return np.where(array < 0, array + size, array)
 
 
-def is_explicit(indices: Any, size: int) -> bool:
+def is_explicit(indices: object, size: int) -> bool:
     """Return whether `indices` consists of integers from 0 to ``size - 1``, whose meaning does not depend on `size`."""
     array = np.asarray(indices)
     return array.dtype.kind in "iu" and bool(((array >= 0) & (array < size)).all())
@@ -246,21 +259,21 @@ class Matrix:
     As in SciPy, entries that become 0 remain stored.
     """
 
-    def __init__(self, A: Any) -> None:
+    def __init__(self, A: MatrixLike) -> None:
         self._array = check_structure(as_compressed(A), "A").copy()
         self._array.sum_duplicates()
         self.size: int = self._array.shape[0]
 
     @property
-    def array(self) -> Any:
+    def array(self) -> CompressedMatrix:
         """The underlying SciPy matrix. Callers must not modify it."""
         return self._array
 
-    def __getitem__(self, coords: tuple[Array, ...]) -> Vector:
+    def __getitem__(self, coords: Coords) -> Vector:
         """Return the values at ``(rows, cols)``, with 0 for entries that are not stored."""
         return _values_at(self._array, *coords)
 
-    def set(self, coords: tuple[Array, ...], values: Vector) -> None:
+    def set(self, coords: Coords, values: Vector) -> None:
         """Set the distinct entries at ``(rows, cols)``.
 
         Takes O(k log r) for k entries in rows of length r, or O(nnz) if an entry has to be inserted.
@@ -272,7 +285,7 @@ class Matrix:
             positions, _ = _find(self._array, rows, cols)
         self._array.data[positions] = values
 
-    def replace_with(self, A: Any) -> tuple[tuple[Array, Array], Vector]:
+    def replace_with(self, A: MatrixLike) -> tuple[tuple[Array, Array], Vector]:
         """Replace the matrix with `A`. Return the coordinates and new values of the changed entries.
 
         Takes O(nnz), and is fastest if `A` has the same format and sparsity pattern as before.
@@ -323,7 +336,7 @@ class Matrix:
         self._array = array
 
 
-def _values_at(array: Any, rows: Array, cols: Array) -> Vector:
+def _values_at(array: CompressedMatrix, rows: Array, cols: Array) -> Vector:
     """Return the values of `array` at ``(rows, cols)``, with 0 for entries that are not stored."""
     positions, is_stored = _find(array, rows, cols)
     values = np.zeros(len(positions))
@@ -331,7 +344,7 @@ def _values_at(array: Any, rows: Array, cols: Array) -> Vector:
     return values
 
 
-def _find(array: Any, rows: Array, cols: Array) -> tuple[Array, Array]:
+def _find(array: CompressedMatrix, rows: Array, cols: Array) -> tuple[Array, Array]:
     """Return the position (or insertion point) of each entry in ``array.data``, and a mask of the stored entries.
 
     This is a vectorized binary search: O(k log r) for k entries in rows of length r.

@@ -7,7 +7,7 @@ import re
 import sys
 import warnings
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict
 
 import numpy as np
 
@@ -188,6 +188,22 @@ class WeirWarning(UserWarning):
     """Warning about a system or its solution, such as low accuracy or a solution that is not unique."""
 
 
+class _Problem(TypedDict):
+    type: str
+    category: str
+    detail: str
+
+
+class Problem(_Problem, total=False):
+    """The fields of a problem document that the client reads."""
+
+    title: str
+    hint: str | None
+    closest: str
+    required_permission: str
+    retry_after_s: float
+
+
 ERRORS_BY_CATEGORY: dict[str, type[WeirError]] = {
     "invalid_data": InvalidSystem,
     "invalid_option": InvalidOption,
@@ -227,7 +243,7 @@ def error_from_response(status: int, body: bytes | bytearray) -> WeirError:
     return error_from_problem(problem, detail)
 
 
-def error_from_problem(problem: dict[str, Any], detail: str) -> WeirError:
+def error_from_problem(problem: Problem, detail: str) -> WeirError:
     """Return the exception for a problem document."""
     reason = str(problem.get("type", "")).rpartition("/")[2].replace("-", "_")
     category = problem.get("category", "")

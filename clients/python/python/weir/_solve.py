@@ -1,32 +1,26 @@
-"""A single solve: its options, its request and its result."""
+"""A single solve: its options and its result."""
 
 from __future__ import annotations
 
 import difflib
 import inspect
-import json
 import math
 import numbers
-import uuid
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import Any, Literal, get_args
 
 import numpy as np
+from numpy.typing import DTypeLike
 
-from weir._arrays import Array, Vector, as_floats
-from weir._errors import InvalidOption, InvalidSystem, SessionGone, SolveError, error_from_problem, warn
-from weir._remote.client import Client
-from weir._remote.http import Buffer, ConnectionLost, Response
-from weir._remote.npy import npy, npz, sparse_arrays
+from weir._arrays import Array, Vector, VectorLike, as_floats
+from weir._errors import InvalidOption, InvalidSystem
 
 Method = Literal["hybrid", "direct", "cg", "bicgstab", "gmres", "jacobi", "gauss_seidel"]
 Preconditioner = Literal["none", "jacobi", "ssor", "ilu", "amg"]
 BoundKind = Literal["proven", "estimated", "none"]
-
-LINGER_MS = 5_000
-"""How long a solve continues after its token has expired, so that the client can reconnect with a new one."""
+Options = dict[str, Any]
+"""The `options` object of the HTTP API, which the extension module also reads."""
 
 
 @dataclass(frozen=True)
@@ -107,7 +101,7 @@ class Solution:
     undetermined: tuple[Undetermined, ...]
     warnings: tuple[str, ...]
 
-    def __array__(self, dtype: Any = None, copy: bool | None = None) -> Array:
+    def __array__(self, dtype: DTypeLike | None = None, copy: bool | None = None) -> Array:
         if copy is False and dtype not in (None, self.x.dtype):
             raise ValueError("cannot convert the solution to another dtype without a copy; omit copy=False")
         return np.array(self.x, dtype) if copy else np.asarray(self.x, dtype)
@@ -140,7 +134,7 @@ def describe_method(method: str, preconditioner: str) -> str:
     return method if preconditioner == "none" else f"{method} with {preconditioner}"
 
 
-def as_initial_guess(x0: Any, rows: int, dtype: type = np.float64) -> Vector | None:
+def as_initial_guess(x0: VectorLike | None, rows: int, dtype: type = np.float64) -> Vector | None:
     """Convert `x0` to a vector of `dtype`, unless it is None."""
     if x0 is None:
         return None
@@ -160,7 +154,7 @@ def build_options(
     restart: int | None,
     damping: float | None,
     max_memory: int | None,
-) -> dict[str, Any]:
+) -> Options:
     """Convert keyword arguments to the `options` object of the HTTP API."""
     for name, value, names in (("method", method, Method), ("preconditioner", preconditioner, Preconditioner)):
         if value is not None and not isinstance(value, str):
@@ -188,14 +182,14 @@ SCIPY_OPTION_NAMES = {"tol": "tolerance", "rtol": "tolerance", "maxiter": "max_i
 """SciPy's option names and their equivalents in weir, for suggestions."""
 
 
-def as_finite_float(name: str, value: Any) -> float:
+def as_finite_float(name: str, value: object) -> float:
     """Return the value of an option as a float. Raise :class:`InvalidOption` unless it is a finite number."""
     if not isinstance(value, numbers.Real) or not math.isfinite(value):
         raise InvalidOption(f"{name}: expected a finite number, found {value!r}", "invalid_request")
     return float(value)
 
 
-def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, object]) -> None:
+def reject_unknown_options(function: Callable[..., object], options: Mapping[str, object]) -> None:
     """Raise a :class:`TypeError` with a suggestion if `options`, the unknown keywords of `function`, is not empty."""
     if not options:
         return
@@ -218,176 +212,8 @@ def reject_unknown_options(function: Callable[..., Any], options: Mapping[str, o
         raise TypeError(f"unknown option {name} for weir.{function.__name__}; {hint}")
 
 
-def encode_system(A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> tuple[list[Buffer], str]:
-    """Encode a system as a multipart form, and return the body and its content type. `A` must be CSR or CSC."""
-    matrix = npz(sparse_arrays(A))
-    boundary = uuid.uuid4().hex
-    parts: dict[str, list[Buffer]] = {"matrix": matrix, "vector": npy(b), "options": [json.dumps(options).encode()]}
-    if x0 is not None:
-        parts["initial_guess"] = npy(x0)
-    body: list[Buffer] = []
-    for name, content in parts.items():
-        body.append(f'--{boundary}\r\ncontent-disposition: form-data; name="{name}"\r\n\r\n'.encode())
-        body += [*content, b"\r\n"]
-    return [*body, f"--{boundary}--\r\n".encode()], f"multipart/form-data; boundary={boundary}"
-
-
-_RETRY_HINT = "repeat the call, or pass a larger retry_timeout to weir.connect"
-
-_FAILED_SOLVES = {
-    "max_iterations",
-    "time_budget",
-    "breakdown",
-    "indefinite",
-    "diverged",
-    "stagnated",
-    "singular",
-    "precision_limit",
-    "unsuitable_preconditioner",
-    "memory_budget",
-}
-"""The end reasons of a solve that has found no solution."""
-
-_LOST_SOLVES = {
-    "draining": ("the server is shutting down", "repeat the call after it has restarted, or use another server"),
-    "expired": ("it reached the server's time limit", "ask the server's operator to increase --max-session-duration"),
-    "deleted": ("its session was deleted", _RETRY_HINT),
-    "lost": ("its session was lost or became unreachable", _RETRY_HINT),
-}
-"""The cause and the hint for each reason for which the server ends a solve that is then retried."""
-
-
-def solve_once(server: Client, A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> Solution:
-    """Solve a validated system on `server`."""
-    # The stream only reports progress. Fetching x separately in binary is faster.
-    stream_options: dict[str, Any] = {"follow": "progress"}
-    if server.address().key:
-        stream_options["linger_ms"] = LINGER_MS
-    body, content_type = encode_system(A, b, x0, stream_options | options)
-
-    def attempt() -> Solution:
-        response = server.request("POST", "solve-stream", body, content_type, "application/x-ndjson")
-        try:
-            # On any exception, including Ctrl-C, disconnect: the server then cancels the solve.
-            summary = _SolveSummary(_frames(server, response))
-        except BaseException:
-            server.close_connection()
-            raise
-        try:
-            return summary.solution(server)
-        except SessionGone as error:
-            raise ConnectionLost("the server discarded the solution before it was read", _RETRY_HINT) from error
-
-    return server.retry(attempt)
-
-
-def _frames(server: Client, response: Response) -> Iterator[dict[str, Any]]:
-    """Yield the frames of a solve. If the token expires, resume the stream with a new one."""
-    while True:
-        for line in response.lines():
-            frame = json.loads(line)
-            if frame["type"] == "end" and frame["reason"] == "access_ended":
-                break
-            yield frame
-        else:
-            return
-        target = f"sessions/{frame['session_id']}/stream?follow=progress&from_sequence={frame['sequence'] + 1}"
-        response = server.retry(partial(server.request, "GET", target, accept="application/x-ndjson"))
-
-
-class _SolveSummary:
-    """The method, warnings and outcome of a solve, collected from its frames."""
-
-    def __init__(self, frames: Iterable[dict[str, Any]]) -> None:
-        self.end: dict[str, Any] | None = None
-        self.problem: dict[str, Any] = {}
-        self.method = self.preconditioner = ""
-        self.reasons: list[str] = []
-        self.warnings: list[str] = []
-
-        for frame in frames:
-            match frame["type"]:
-                case "session_opened":
-                    self.reasons += frame["reasons"]
-                    self.warnings += [f"{warning['pointer']}: {warning['detail']}" for warning in frame["warnings"]]
-                case "method_changed":
-                    self.reasons.append(frame["reason"])
-                case "error":
-                    self.problem = frame["problem"]
-                case "end":
-                    self.end = frame
-
-            method = frame.get("effect", frame)
-            self.method = frame.get("to") or method.get("method", self.method)
-            self.preconditioner = method.get("preconditioner", self.preconditioner)
-
-    def solution(self, server: Client) -> Solution:
-        """Fetch the result of the solve.
-
-        Raises
-        ------
-        SolveError
-            If the solve did not converge.
-        """
-        if self.end is None:
-            hint = "check the server's log and the timeouts of any proxy, then repeat the call"
-            raise ConnectionLost("the server's response ended before the solve had finished", hint)
-
-        reason = self.end["reason"]
-        session = self.end["session_id"]
-        if reason in _LOST_SOLVES:
-            cause, hint = _LOST_SOLVES[reason]
-            raise ConnectionLost(f"the server ended the solve: {cause}", hint)
-
-        x = server.request("GET", f"sessions/{session}/solution", accept="application/octet-stream").read_floats()
-        if reason != "converged":
-            # A solve that fails sends its problem only if that has a hint.
-            category = "unsolvable" if reason in _FAILED_SOLVES else "rejected"
-            problem = {"type": reason, "category": category, "hint": LIMIT_HINTS.get(reason), **self.problem}
-            error = error_from_problem(problem, self.problem.get("detail") or self.end["detail"])
-            if isinstance(error, SolveError):
-                error.x = x if len(x) else None
-            raise error
-
-        state = server.request_json("GET", f"sessions/{session}/solution?indices=0")
-        bound = state["error_bound"]
-        undetermined = parse_undetermined(state)
-        self.warnings += solution_warnings(state)
-        for warning in self.warnings:
-            warn(warning)
-
-        return Solution(
-            x=x,
-            residual_norm=self.end["residual_norm"],
-            relative_residual=self.end["relative_residual"],
-            error_bound=bound.get("absolute", math.inf),
-            error_bound_kind=bound["kind"],
-            rounding_limited=state.get("rounding_limited", False),
-            method=self.method,
-            preconditioner=self.preconditioner,
-            reasons=tuple(self.reasons),
-            iterations=self.end["iterations"],
-            elapsed=self.end["elapsed_ms"] / 1e3,
-            undetermined=undetermined,
-            warnings=tuple(self.warnings),
-        )
-
-
 LIMIT_HINTS = {"max_iterations": "increase max_iterations", "time_budget": "increase time_budget"}
 """Hints for solves that stopped at a limit that the caller controls."""
-
-
-def parse_undetermined(state: dict[str, Any]) -> tuple[Undetermined, ...]:
-    """Parse the undetermined unknowns from the server's solution document."""
-    parts = state.get("undetermined", ())
-    return tuple(
-        Undetermined(**part | {key: tuple(part.get(key, ())) for key in ("unknowns", "labels")}) for part in parts
-    )
-
-
-def solution_warnings(state: dict[str, Any]) -> list[str]:
-    """Return the warnings about uniqueness and accuracy for the server's solution document."""
-    return accuracy_warnings(parse_undetermined(state), state.get("accuracy_warning"))
 
 
 def accuracy_warnings(undetermined: Sequence[Undetermined], accuracy_warning: str | None) -> list[str]:

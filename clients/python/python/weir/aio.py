@@ -27,10 +27,14 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 import weir
 from weir import _native
-from weir._arrays import Array, DenseLike
-from weir._live.names import as_edge_ids
+from weir._arrays import Array, DenseLike, IndexLike
+from weir._fork import reset_after_fork
+from weir._live.names import (
+    EdgesLike,
+    as_edge_ids,
+)
 from weir._live.states import State
-from weir._remote.client import Client, reset_after_fork
+from weir._remote.client import Client
 from weir._remote.reports import Signer
 
 __all__ = ["Feed", "Live", "RemoteLive", "Server", "connect", "live", "network", "solve"]
@@ -167,20 +171,22 @@ class Live:
         """See :attr:`weir.Live.undetermined`."""
         return await _threads.run(self._server, lambda: self._system.undetermined)
 
-    async def outputs(self, names: Any = None) -> weir.types.OutputValues:
+    async def outputs(self, names: EdgesLike | None = None) -> weir.types.OutputValues:
         """Return a mapping of the listed :attr:`weir.Live.outputs`, or of all of them."""
         ids = None if names is None else as_edge_ids(names, "names")
         return await _threads.run(self._server, partial(self._system._outputs, ids))
 
-    def states(self, indices: Any = None) -> AsyncIterator[State]:
+    def states(self, indices: IndexLike | None = None) -> AsyncIterator[State]:
         """See :meth:`weir.Live.states`."""
         return self._iterate(partial(self._system.states, indices))
 
-    def watch(self, names: Any = None, *, dead_band: float = 0.0) -> AsyncIterator[weir.types.OutputValues]:
+    def watch(
+        self, names: EdgesLike | None = None, *, dead_band: float = 0.0
+    ) -> AsyncIterator[weir.types.OutputValues]:
         """See :meth:`weir.Live.watch`."""
         return self._iterate(partial(self._system.watch, names, dead_band=dead_band))
 
-    async def _iterate(self, subscribe: Callable[[], weir.Watch[Any]]) -> AsyncIterator[Any]:
+    async def _iterate(self, subscribe: Callable[[], weir.Watch[T]]) -> AsyncIterator[T]:
         watch = await _threads.run(self._server, subscribe)
         # Use a dedicated thread: it can block indefinitely, waiting for updates that need the shared pool.
         thread = ThreadPoolExecutor(1, "weir-states")
@@ -228,7 +234,7 @@ class RemoteLive(Live):
     async def report(
         self,
         agent: str,
-        index: Any,
+        index: IndexLike,
         value: DenseLike,
         *,
         confidence: float = 1.0,

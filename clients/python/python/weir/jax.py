@@ -11,7 +11,7 @@ from __future__ import annotations
 import re
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
 import jax
 import jax.numpy as jnp
@@ -19,17 +19,20 @@ import numpy as np
 from jax.custom_batching import custom_vmap
 
 from weir import _native
+from weir._arrays import DenseLike
 from weir._errors import InvalidSystem
 from weir._factorization.batch import check_pattern, check_shapes, singular_error
 
 __all__ = ["logdet", "spsolve"]
+
+ArrayLike: TypeAlias = "jax.Array | DenseLike"
 
 _MIN_JAX_VERSION = (0, 6, 2)
 _FFI_MAJOR_VERSION = 0
 """The version of XLA's foreign function interface that the handlers declare. Its minor versions are compatible."""
 
 
-def spsolve(data: Any, indices: Any, indptr: Any, b: Any) -> Any:
+def spsolve(data: ArrayLike, indices: ArrayLike, indptr: ArrayLike, b: ArrayLike) -> jax.Array:
     """Solve ``A x = b``, like ``jax.experimental.sparse.linalg.spsolve``.
 
     It has derivatives of any order with respect to `data` and `b`. The adjoint solve finds the factor in the cache of
@@ -72,12 +75,13 @@ def spsolve(data: Any, indices: Any, indptr: Any, b: Any) -> Any:
     if b.ndim not in (1, 2) or len(b) != len(indptr) - 1:
         detail = f"expected b as a vector or matrix with {len(indptr) - 1:,} rows, found shape {b.shape}"
         raise InvalidSystem(detail, "invalid_system")
+
     dtype = _floating_type(data, b)
     x = _spsolve(data.astype(dtype), indices, indptr, _rows(indices, indptr), b.astype(dtype))
     return _checked(x, data, b)
 
 
-def logdet(data: Any, indices: Any, indptr: Any) -> Any:
+def logdet(data: ArrayLike, indices: ArrayLike, indptr: ArrayLike) -> jax.Array:
     """Compute the natural logarithm of the absolute value of the determinant of `A`.
 
     Its gradient with respect to `data` costs a selected inversion. A second derivative costs two solves per row
@@ -106,19 +110,25 @@ def logdet(data: Any, indices: Any, indptr: Any) -> Any:
 
 def _register_handlers() -> None:
     """Check the version first, because XLA would report a mismatch only when it starts, and then not start at all."""
+    _check_jax_version()
+    _check_ffi_version()
+    for name, handler in _native.xla_handlers().items():
+        jax.ffi.register_ffi_target(name, handler, platform="cpu")
+
+
+def _check_jax_version() -> None:
     if jax.__version_info__ < _MIN_JAX_VERSION:
         needed = ".".join(map(str, _MIN_JAX_VERSION))
         raise ImportError(f"weir.jax needs JAX {needed} or later, found {jax.__version__}; run `pip install -U jax`")
 
+
+def _check_ffi_version() -> None:
     header = Path(jax.ffi.include_dir(), "xla", "ffi", "api", "c_api.h")
     text = header.read_text(encoding="utf-8") if header.exists() else ""
     major = re.search(r"#define XLA_FFI_API_MAJOR (\d+)", text)
     if major and int(major[1]) != _FFI_MAJOR_VERSION:
         detail = f"JAX {jax.__version__} has version {major[1]} of XLA's foreign function interface"
         raise ImportError(f"{detail}, but weir.jax needs {_FFI_MAJOR_VERSION}; upgrade weir, or install an older JAX")
-
-    for name, handler in _native.xla_handlers().items():
-        jax.ffi.register_ffi_target(name, handler, platform="cpu")
 
 
 def _as_array(array: Any, name: str) -> Any:
@@ -127,20 +137,31 @@ def _as_array(array: Any, name: str) -> Any:
     except (TypeError, ValueError) as error:
         detail = f"expected {name} as a dense array of numbers, found {type(array).__name__}"
         raise InvalidSystem(detail, "invalid_system") from error
-    is_traced = isinstance(array, jax.core.Tracer)
-    device = jax.config.jax_default_device or jax.default_backend() if is_traced else next(iter(array.devices()))
-    if (platform := getattr(device, "platform", device)) != "cpu":
+
+    platform = _platform_of(array)
+    if platform != "cpu":
         hint = 'call it within `with jax.default_device(jax.devices("cpu")[0])`, with arrays on that device'
         raise InvalidSystem(f"weir runs on the CPU, but {name} is on the {platform.upper()}", "invalid_system", hint)
     return _replicated(array)
+
+
+def _platform_of(array: jax.Array) -> str:
+    if isinstance(array, jax.core.Tracer):
+        device = jax.config.jax_default_device or jax.default_backend()
+    else:
+        device = next(iter(array.devices()))
+    return str(getattr(device, "platform", device))
 
 
 def _as_matrix(data: Any, indices: Any, indptr: Any) -> tuple[Any, Any, Any]:
     """Check the arrays of a matrix, and remove or zero its padding. The index arrays are NumPy's unless traced."""
     if data.ndim != 1:
         raise InvalidSystem(f"expected data to be a vector, found shape {data.shape}", "invalid_system", "use jax.vmap")
+
     is_traced = isinstance(indices, jax.core.Tracer) or isinstance(indptr, jax.core.Tracer)
-    indices, indptr = map(jnp.asarray if is_traced else np.asarray, (indices, indptr))
+    asarray = jnp.asarray if is_traced else np.asarray
+    indices = asarray(indices)
+    indptr = asarray(indptr)
     check_shapes(data.shape, indices, indptr)
 
     if is_traced:
@@ -156,7 +177,9 @@ def _as_matrix(data: Any, indices: Any, indptr: Any) -> tuple[Any, Any, Any]:
 def _as_int32(array: Any) -> Any:
     """Convert traced indices. One that overflows becomes -1, which the solver rejects."""
     narrow = array.astype(np.int32)
-    return narrow if array.dtype.itemsize <= 4 else jnp.where(narrow.astype(array.dtype) == array, narrow, -1)
+    if array.dtype.itemsize <= 4:
+        return narrow
+    return jnp.where(narrow.astype(array.dtype) == array, narrow, -1)
 
 
 def _rows(indices: Any, indptr: Any) -> Any:
@@ -185,7 +208,9 @@ def _checked(result: Any, *arguments: Any) -> Any:
 
 @jax.jit
 def _has_new_nan(result: Any, *arguments: Any) -> Any:
-    return jnp.isnan(result).any() & jnp.array([jnp.isfinite(argument).all() for argument in arguments]).all()
+    has_nan = jnp.isnan(result).any()
+    is_finite = jnp.array([jnp.isfinite(argument).all() for argument in arguments])
+    return has_nan & is_finite.all()
 
 
 @custom_vmap
@@ -256,7 +281,9 @@ def _native_logdet(data: Any, indices: Any, indptr: Any, rows: Any) -> Any:
 
 @_native_logdet.defjvp
 def _native_logdet_jvp(primals: tuple[Any, ...], tangents: tuple[Any, ...]) -> tuple[Any, Any]:
-    return _native_logdet(*primals), (_transposed_inverse(*primals) * tangents[0]).real.sum()
+    value = _native_logdet(*primals)
+    gradient = _transposed_inverse(*primals)
+    return value, (gradient * tangents[0]).real.sum()
 
 
 @jax.custom_jvp

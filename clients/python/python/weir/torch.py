@@ -9,22 +9,26 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, TypeAlias
 
 import numpy as np
 import torch
 
-from weir._arrays import Array
+from weir._arrays import Array, DenseLike
 from weir._errors import InvalidSystem, warn
 from weir._factorization.batch import Matrices, check_pattern, check_shapes
 
 __all__ = ["logdet", "spsolve"]
 
+TensorLike: TypeAlias = "torch.Tensor | DenseLike"
+SparseLike: TypeAlias = "torch.Tensor | tuple[TensorLike, TensorLike, TensorLike]"
+"""A sparse tensor, or ``(data, indices, indptr)``."""
+
 PRODUCTS_PER_BLOCK = 1 << 16
 """Derivatives multiply each value of `A` with each right-hand side. Blocks of this many products stay in the cache."""
 
 
-def spsolve(A: Any, b: Any) -> Any:
+def spsolve(A: SparseLike, b: TensorLike) -> torch.Tensor:
     """Solve ``A x = b``.
 
     It has derivatives of any order with respect to `data` and `b`, and first derivatives for a sparse tensor. The
@@ -69,7 +73,7 @@ def spsolve(A: Any, b: Any) -> Any:
     return _Solve.apply(data.to(dtype), b.to(dtype).t(), pattern, False).t()
 
 
-def logdet(A: Any) -> Any:
+def logdet(A: SparseLike) -> torch.Tensor:
     """Compute the natural logarithm of the absolute value of the determinant of `A`.
 
     Its gradient with respect to the stored values of `A` costs a selected inversion. It has no second derivative.
@@ -96,16 +100,18 @@ def logdet(A: Any) -> Any:
 class _Pattern:
     """The valid CSR pattern of `A`. It is not a tensor, so transforms leave it alone."""
 
-    def __init__(self, data: Any, indices: Any, indptr: Any) -> None:
+    def __init__(self, data: torch.Tensor, indices: TensorLike, indptr: TensorLike) -> None:
         self.indices = _as_indices(indices, "indices")
         self.indptr = _as_indices(indptr, "indptr")
         self.order = check_shapes(tuple(data.shape), self.indices, self.indptr)
         check_pattern(self.indices, self.indptr)
 
-    def matrices(self, data: Any) -> Matrices:
+    def matrices(self, data: torch.Tensor) -> Matrices:
         return Matrices(data.numpy(force=True), self.indices, self.indptr)
 
-    def blocks(self, transposed: bool, batch_shape: tuple[int, ...]) -> Iterator[tuple[slice, Any, Any]]:
+    def blocks(
+        self, transposed: bool, batch_shape: tuple[int, ...]
+    ) -> Iterator[tuple[slice, torch.Tensor, torch.Tensor]]:
         """Iterate over ranges of the values, with the row and the column of each value, or the reverse."""
         rows = torch.from_numpy(np.repeat(np.arange(self.order), np.diff(self.indptr)))
         cols = torch.from_numpy(self.indices.astype(np.int64))
@@ -118,7 +124,7 @@ class _Pattern:
             yield block, rows[block], cols[block]
 
 
-def _as_matrix(A: Any) -> tuple[Any, _Pattern]:
+def _as_matrix(A: SparseLike) -> tuple[torch.Tensor, _Pattern]:
     if isinstance(A, tuple):
         if len(A) != 3:
             raise InvalidSystem(f"expected A as (data, indices, indptr), found {len(A)} items", "invalid_system")
@@ -149,7 +155,7 @@ def _as_matrix(A: Any) -> tuple[Any, _Pattern]:
     return data, _Pattern(data, cols, np.searchsorted(rows, np.arange(len(A) + 1)))
 
 
-def _warn_of_second_derivatives(_grad: Any) -> None:
+def _warn_of_second_derivatives(_grad: torch.Tensor) -> None:
     if torch.is_grad_enabled():
         warn(
             "if you differentiate this gradient again, pass A as (data, indices, indptr); "
@@ -157,7 +163,7 @@ def _warn_of_second_derivatives(_grad: Any) -> None:
         )
 
 
-def _as_tensor(values: Any, name: str) -> Any:
+def _as_tensor(values: TensorLike, name: str) -> torch.Tensor:
     tensor = torch.as_tensor(values)
     if tensor.device.type != "cpu":
         detail = f"weir runs on the CPU, but {name} is on the device {tensor.device}"
@@ -165,14 +171,14 @@ def _as_tensor(values: Any, name: str) -> Any:
     return tensor
 
 
-def _as_indices(indices: Any, name: str) -> Array:
+def _as_indices(indices: TensorLike, name: str) -> Array:
     """Return a copy, which stays valid until the backward pass."""
     if isinstance(indices, torch.Tensor):
         return _ToNumPy.apply(_as_tensor(indices, name))()  # type: ignore[no-any-return]
     return np.array(indices)
 
 
-def _floating_type(dtype: Any) -> Any:
+def _floating_type(dtype: torch.dtype) -> torch.dtype:
     return torch.promote_types(dtype, torch.float32)
 
 

@@ -111,7 +111,13 @@ class Matrices:
     """A batch of matrices. With `nan_if_singular`, a singular one gives NaN instead of an error."""
 
     def __init__(
-        self, data: Any, indices: Any, indptr: Any, max_memory: int | None = None, *, nan_if_singular: bool = False
+        self,
+        data: DenseLike,
+        indices: DenseLike,
+        indptr: DenseLike,
+        max_memory: int | None = None,
+        *,
+        nan_if_singular: bool = False,
     ) -> None:
         self._dtype = floating_type(data)
         self._data = as_numbers(data, "data", dtype=_double(self._dtype))
@@ -123,7 +129,7 @@ class Matrices:
         self._options = memory_option(max_memory)
         self._nan_if_singular = nan_if_singular
 
-    def solve(self, b: Any, transposed: bool = False) -> Array:
+    def solve(self, b: DenseLike, transposed: bool = False) -> Array:
         """Solve with each matrix, or with its transpose."""
         dtype = np.promote_types(self._dtype, floating_type(b))
         rhs = as_numbers(b, "b", dtype=_double(dtype))

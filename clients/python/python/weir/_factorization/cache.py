@@ -12,8 +12,9 @@ import numpy as np
 from scipy.sparse import csr_array, linalg
 
 from weir import _native
+from weir._arrays import CompressedMatrix
 from weir._errors import InvalidOption
-from weir._remote.client import reset_after_fork
+from weir._fork import reset_after_fork
 
 SCIPY = {name: getattr(linalg, name) for name in linalg.__all__}
 """SciPy's own functions, where :func:`patch_scipy` does not replace them."""
@@ -37,8 +38,8 @@ class CacheInfo(NamedTuple):
 
 
 class _SuperLUEntry(NamedTuple):
-    key: tuple[Any, ...]
-    factor: Any
+    key: tuple[object, ...]
+    factor: linalg.SuperLU
     size: int
 
 
@@ -62,7 +63,7 @@ class Cache:
     def size(self) -> int:
         return self.native.memory_bytes() + sum(entry.size for entry in self._superlu)
 
-    def superlu(self, A: Any, arguments: tuple[Any, ...]) -> Any:
+    def superlu(self, A: CompressedMatrix, arguments: tuple[object, ...]) -> linalg.SuperLU:
         """Return SciPy's ``splu(A, *arguments)`` for a CSC matrix."""
         if threading.current_thread() is not threading.main_thread():
             return _splu(A, arguments)  # SciPy leaks a factor that another thread frees.
@@ -87,7 +88,7 @@ class Cache:
         return found.factor
 
 
-def _splu(A: Any, arguments: tuple[Any, ...]) -> Any:
+def _splu(A: CompressedMatrix, arguments: tuple[object, ...]) -> linalg.SuperLU:
     """Call SuperLU, unless the matrix is structurally singular, which can make it corrupt its memory."""
     from scipy.sparse.csgraph import structural_rank
 
@@ -99,7 +100,7 @@ def _splu(A: Any, arguments: tuple[Any, ...]) -> Any:
     return SCIPY["splu"](_copy(A), *arguments)
 
 
-def _copy(A: Any) -> Any:
+def _copy(A: CompressedMatrix) -> CompressedMatrix:
     """Copy a valid matrix, which ``splu`` would sort in place. ``A.copy()`` takes several times as long."""
     own = copy.copy(A)
     own.data = A.data.copy()
@@ -108,7 +109,7 @@ def _copy(A: Any) -> Any:
     return own
 
 
-def _as_limit(value: Any, name: str) -> int:
+def _as_limit(value: object, name: str) -> int:
     if isinstance(value, bool) or not (isinstance(value, int | float | np.integer) and 0 <= value < 2**64):
         detail = f"{name}: expected a number of bytes, or 0 to turn the cache off, found {value!r}"
         raise InvalidOption(detail, "invalid_request")

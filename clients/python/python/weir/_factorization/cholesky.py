@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cached_property
-from typing import Any, Literal
+from typing import Literal, TypeAlias
 
 import numpy as np
 from scipy import sparse
 
 from weir import _native
-from weir._arrays import Array, DenseLike, MatrixLike, as_compressed
+from weir._arrays import Array, DenseLike, IntegersLike, MatrixLike, as_compressed
 from weir._errors import InvalidOption, InvalidSystem, warn
 from weir._factorization.cache import CACHE
 from weir._factorization.inversion import Invertible
@@ -26,11 +26,13 @@ from weir._factorization.operands import (
     without_rounding_asymmetry,
 )
 
+Ordering: TypeAlias = Literal["auto", "natural"] | IntegersLike
+
 
 def cholesky(
     A: MatrixLike,
     *,
-    ordering: Any = "auto",
+    ordering: Ordering = "auto",
     triangle: Literal["lower", "upper"] | None = None,
     max_memory: int | None = None,
 ) -> Cholesky:
@@ -95,7 +97,7 @@ class Cholesky(Invertible):
     """
 
     def __init__(
-        self, A: Any, ordering: Any = "auto", triangle: str | None = None, max_memory: int | None = None
+        self, A: MatrixLike, ordering: Ordering = "auto", triangle: str | None = None, max_memory: int | None = None
     ) -> None:
         matrix, self._dtype = as_matrix(A)
         if self._dtype.kind == "c":
@@ -121,7 +123,7 @@ class Cholesky(Invertible):
     def _native_factor(self) -> _native.Factorization:
         return self._factor
 
-    def __reduce__(self) -> tuple[Any, ...]:
+    def __reduce__(self) -> tuple[object, ...]:
         matrix = to_sparse(sparse.csr_array, self._factor.csr_arrays(), self._dtype).asformat(self._format)
         return Cholesky, (matrix, self.perm, None, self._max_memory)
 
@@ -129,7 +131,7 @@ class Cholesky(Invertible):
         return f"<weir.Cholesky of {self.shape[0]:,} unknowns>"
 
     @cached_property
-    def L(self) -> Any:
+    def L(self) -> sparse.csc_array:
         """The lower triangular factor, as a ``csc_array`` without explicit zeros. The first access copies it."""
         return to_sparse(sparse.csc_array, self._cholesky.lower_arrays(), self._dtype)
 
@@ -191,12 +193,12 @@ class Cholesky(Invertible):
         """Return the natural logarithm of the determinant of `A`, in O(n) time."""
         return self._cholesky.logdet()
 
-    def _apply(self, operator: Callable[[Array], Array], rhs: Any) -> Array:
+    def _apply(self, operator: Callable[[Array], Array], rhs: MatrixLike) -> Array:
         b, dtype = as_rhs(rhs, self.shape[0], self._dtype)
         return rounded(shaped_like(b, operator(as_columns(b, self._dtype))), dtype)
 
 
-def _as_ordering(ordering: Any) -> str | Array:
+def _as_ordering(ordering: object) -> str | Array:
     """Return the name of an ordering, or its indices as ``uint32``. The solver checks that they are a permutation."""
     if isinstance(ordering, str) and ordering in ("auto", "natural"):
         return ordering

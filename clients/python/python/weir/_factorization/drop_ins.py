@@ -8,18 +8,26 @@ NaN spreads. Those systems are therefore left to SuperLU.
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import cached_property
-from typing import Any, Literal, NamedTuple, get_args
+from typing import Any, Literal, NamedTuple, get_args, overload
 
 import numpy as np
 import scipy
 from scipy import sparse
-from scipy.sparse.linalg import MatrixRankWarning
+from scipy.sparse.linalg import MatrixRankWarning, SuperLU
 
 from weir import _native
-from weir._arrays import Array, MatrixLike, as_compressed, check_structure, is_complex
+from weir._arrays import (
+    Array,
+    CompressedMatrix,
+    DenseLike,
+    MatrixLike,
+    as_compressed,
+    check_structure,
+    is_complex,
+)
 from weir._errors import InvalidOption, InvalidSystem, SingularMatrix, SolveError, WeirError, warn
 from weir._factorization import reasons
 from weir._factorization.cache import CACHE, EXACTLY_SINGULAR, SCIPY
@@ -36,6 +44,7 @@ from weir._factorization.operands import (
     to_sparse,
     without_rounding_asymmetry,
 )
+from weir._solve import Options
 
 Outcome = tuple[Any, str, bool]
 """A result, how weir obtained it (`CallSite.methods`) or why SciPy did, and whether the matrix is nearly singular."""
@@ -53,6 +62,31 @@ _ONE = sparse.csc_array([[1.0]])
 _DEFAULT_CLASS = SCIPY["spsolve"].__globals__.get("csc_array", sparse.csc_matrix)
 """The class to which the installed SciPy converts other formats. It determines the meaning of ``*`` for a result."""
 _HAS_SINGLE_TRIANGULAR = np.lib.NumpyVersion(scipy.__version__) >= "1.14.0"
+
+
+@overload
+def spsolve(
+    A: MatrixLike,
+    b: DenseLike,
+    permc_spec: str | None = None,
+    use_umfpack: bool = True,
+    *,
+    refine: Refine = "auto",
+    max_memory: int | None = None,
+) -> Array: ...
+
+
+# The result for a sparse `b` depends on its number of columns.
+@overload
+def spsolve(
+    A: MatrixLike,
+    b: MatrixLike,
+    permc_spec: str | None = None,
+    use_umfpack: bool = True,
+    *,
+    refine: Refine = "auto",
+    max_memory: int | None = None,
+) -> Any: ...
 
 
 def spsolve(
@@ -114,7 +148,13 @@ def spsolve(
 
 
 def solve_once(
-    A: Any, b: Any, permc_spec: Any, max_memory: int | None, refine: Refine = "auto", *, needs_room: bool = False
+    A: MatrixLike,
+    b: Any,
+    permc_spec: str | None,
+    max_memory: int | None,
+    refine: Refine = "auto",
+    *,
+    needs_room: bool = False,
 ) -> Outcome:
     """Work like :func:`spsolve`, without weir's own warning. With `needs_room`, decline if no factor fits in memory."""
     if type(b) is not np.ndarray and sparse.issparse(b) and b.ndim == 2 and b.shape[1] != 1:
@@ -238,7 +278,7 @@ def splu(
     diag_pivot_thresh: float | None = None,
     relax: int | None = None,
     panel_size: int | None = None,
-    options: dict[str, Any] | None = None,
+    options: Mapping[str, object] | None = None,
     *,
     refine: Refine = "auto",
     max_memory: int | None = None,
@@ -382,7 +422,7 @@ class Factorization(Invertible):
     """
 
     def __init__(
-        self, A: Any, arguments: tuple[Any, ...] = (), max_memory: int | None = None, refine: Refine = "auto"
+        self, A: MatrixLike, arguments: tuple[object, ...] = (), max_memory: int | None = None, refine: Refine = "auto"
     ) -> None:
         matrix, self._dtype = as_matrix(A)
         self._arguments = _check_arguments(arguments)
@@ -407,7 +447,7 @@ class Factorization(Invertible):
             self._matrix = check_structure(matrix, "A").tocsc().astype(self._dtype)
             self._solving_factor = _superlu(self._matrix, self._arguments)
 
-    def _original(self) -> Any:
+    def _original(self) -> CompressedMatrix:
         if self._factor is None:
             return self._matrix.copy()
         return to_sparse(sparse.csr_array, self._factor.csr_arrays(), self._dtype).tocsc()
@@ -428,41 +468,43 @@ class Factorization(Invertible):
         raise SingularMatrix("the matrix is singular to working precision, or too badly scaled", "singular", hint)
 
     @property
-    def _superlu(self) -> Any:
+    def _superlu(self) -> SuperLU:
         """SciPy's factorization. It is not taken from the cache, because callers can modify its attributes."""
         if self._scipy_factor is None:
             self._scipy_factor = SCIPY["splu"](self._original(), *self._arguments)
         return self._scipy_factor
 
-    def _explicit_factors(self) -> Any:
+    def _explicit_factors(self) -> SuperLU:
         return self._superlu
 
     @property
-    def L(self) -> Any:
+    def L(self) -> sparse.csc_array | sparse.csc_matrix:
         """The lower triangular factor with unit diagonal, in CSC format."""
         return self._explicit_factors().L
 
     @property
-    def U(self) -> Any:
+    def U(self) -> sparse.csc_array | sparse.csc_matrix:
         """The upper triangular factor, in CSC format."""
         return self._explicit_factors().U
 
     @property
-    def perm_r(self) -> Any:
+    def perm_r(self) -> Array:
         """The row permutation: ``Pr[perm_r[i], i] == 1``."""
-        return self._explicit_factors().perm_r
+        permutation: Array = self._explicit_factors().perm_r
+        return permutation
 
     @property
-    def perm_c(self) -> Any:
+    def perm_c(self) -> Array:
         """The column permutation: ``Pc[i, perm_c[i]] == 1``."""
-        return self._explicit_factors().perm_c
+        permutation: Array = self._explicit_factors().perm_c
+        return permutation
 
     @property
     def nnz(self) -> int:
         """The number of nonzeros in `L` and `U`."""
         return int(self._explicit_factors().nnz)
 
-    def __reduce__(self) -> tuple[Any, ...]:
+    def __reduce__(self) -> tuple[object, ...]:
         return Factorization, (self._original().asformat(self._format), self._arguments, self._max_memory, self._refine)
 
     def __repr__(self) -> str:
@@ -526,7 +568,7 @@ class Factorization(Invertible):
                 factor = Factorization(symmetric, (), self._max_memory)._native_factor()
         return Inertia(*factor.inertia(), 0)
 
-    def _solve(self, rhs: Any, trans: str, refine: Refine | None = None) -> Outcome:
+    def _solve(self, rhs: MatrixLike, trans: str, refine: Refine | None = None) -> Outcome:
         if trans not in ("N", "T", "H", "n", "t", "h"):
             raise InvalidOption(f"trans must be N, T, or H; found {trans!r}", "invalid_request")
 
@@ -554,7 +596,7 @@ class Factorization(Invertible):
         return rounded(shaped_like(b, x), dtype), reason, False
 
 
-def _factor_options(max_memory: int | None, arguments: tuple[Any, ...]) -> dict[str, Any]:
+def _factor_options(max_memory: int | None, arguments: tuple[object, ...]) -> Options:
     """Return the solver's options for the optional `arguments` of ``splu``."""
     options = memory_option(max_memory)
     if not arguments:
@@ -572,7 +614,7 @@ def _check_refine(refine: Refine) -> Refine:
     return refine
 
 
-def _check_arguments(arguments: tuple[Any, ...]) -> tuple[Any, ...]:
+def _check_arguments(arguments: tuple[object, ...]) -> tuple[object, ...]:
     """Return a copy of the optional arguments of ``splu``, or raise SciPy's error about them."""
     if all(value is None for value in arguments):
         return ()
@@ -580,7 +622,7 @@ def _check_arguments(arguments: tuple[Any, ...]) -> tuple[Any, ...]:
     return tuple(map(copy.copy, arguments))
 
 
-def _superlu(matrix: Any, arguments: tuple[Any, ...]) -> Any:
+def _superlu(matrix: CompressedMatrix, arguments: tuple[object, ...]) -> SuperLU:
     try:
         return CACHE.superlu(matrix, arguments)
     except RuntimeError as error:

@@ -12,6 +12,7 @@ from weir import _native
 from weir._arrays import Array, MatrixLike
 from weir._errors import InvalidOption, SolveError, warn
 from weir._factorization.operands import memory_option, rounded, to_sparse
+from weir._solve import Options
 
 T = TypeVar("T")
 
@@ -28,7 +29,7 @@ def warn_before_solves(invert: Callable[[bool], T]) -> T:
     return invert(True)
 
 
-def _as_positions(pattern: Any, shape: tuple[int, int]) -> Any:
+def _as_positions(pattern: object, shape: tuple[int, int]) -> sparse.coo_array:
     """Return the positions of `pattern` as a ``coo_array`` without duplicates."""
     try:
         stored = sparse.coo_array(pattern if sparse.issparse(pattern) else np.asarray(pattern) != 0)
@@ -54,7 +55,7 @@ class Invertible:
     def _native_factor(self) -> _native.Factorization:
         raise NotImplementedError
 
-    def _invert(self, method: Callable[[bool, dict[str, Any]], T]) -> T:
+    def _invert(self, method: Callable[[bool, Options], T]) -> T:
         options = memory_option(self._max_memory)
         return warn_before_solves(lambda allows_slow: method(allows_slow, options))
 
@@ -74,7 +75,9 @@ class Invertible:
         """
         return rounded(self._invert(self._native_factor().inverse_diagonal), self._dtype)
 
-    def selected_inverse(self, pattern: MatrixLike | None = None, *, transposed_pattern: bool = False) -> Any:
+    def selected_inverse(
+        self, pattern: MatrixLike | None = None, *, transposed_pattern: bool = False
+    ) -> sparse.csr_array | sparse.csc_array:
         """Compute the entries of the inverse on a sparsity pattern, by default that of `A`.
 
         An entry outside the pattern is not stored, although it is usually not 0 in the inverse. A formula such as
@@ -128,7 +131,7 @@ class Invertible:
         array_class = sparse.csc_array if transposed_pattern else sparse.csr_array
         return to_sparse(array_class, arrays, self._dtype).asformat(self._format)
 
-    def _inverse_at(self, positions: Any) -> Any:
+    def _inverse_at(self, positions: sparse.coo_array) -> sparse.csr_array | sparse.csc_array:
         factor = self._native_factor()
         rows = positions.row.astype(np.uint32)
         cols = positions.col.astype(np.uint32)

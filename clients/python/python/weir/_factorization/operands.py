@@ -7,9 +7,10 @@ from typing import Any
 import numpy as np
 from scipy import sparse
 
-from weir._arrays import Array, as_dense, as_numbers, compressed, is_complex
+from weir._arrays import Array, CompressedMatrix, as_dense, as_numbers, compressed, is_complex
 from weir._errors import InvalidOption, InvalidSystem
 from weir._live.complex import join, split
+from weir._solve import Options
 
 NEARLY_SINGULAR = (
     "the matrix is nearly singular or badly scaled, so solutions may be inaccurate; "
@@ -24,7 +25,7 @@ _COMPRESSED = sparse.csr_array, sparse.csc_array, sparse.csr_matrix, sparse.csc_
 _DOUBLE = np.dtype(np.float64), np.dtype(np.complex128)
 
 
-def as_matrix(A: Any) -> tuple[Any, np.dtype[Any]]:
+def as_matrix(A: Any) -> tuple[CompressedMatrix, np.dtype[Any]]:
     """Return `A` in CSR or CSC format and double precision, and the type in which SciPy would factorize it."""
     if type(A) in _COMPRESSED and A.data.dtype in _DOUBLE and A.shape == (len(A.indptr) - 1,) * 2:
         if A.indptr[-1] == len(A.data) == len(A.indices):
@@ -35,7 +36,7 @@ def as_matrix(A: Any) -> tuple[Any, np.dtype[Any]]:
     return compressed(A, np.complex128 if dtype.kind == "c" else np.float64), dtype
 
 
-def without_rounding_asymmetry(matrix: Any, dtype: np.dtype[Any]) -> Any:
+def without_rounding_asymmetry(matrix: CompressedMatrix, dtype: np.dtype[Any]) -> CompressedMatrix:
     """Return a CSR or CSC `matrix` in which the mirrored entries that agree at the precision `dtype` are conjugates.
 
     The solver judges symmetry in double precision. The pattern does not change. If no value does, it returns `matrix`.
@@ -62,7 +63,7 @@ def without_rounding_asymmetry(matrix: Any, dtype: np.dtype[Any]) -> Any:
     return result
 
 
-def as_rhs(rhs: Any, size: int, matrix_type: np.dtype[Any]) -> tuple[Array, np.dtype[Any]]:
+def as_rhs(rhs: object, size: int, matrix_type: np.dtype[Any]) -> tuple[Array, np.dtype[Any]]:
     """Return `rhs` as a dense array in double precision, and the type of the solution."""
     if type(rhs) is np.ndarray and rhs.dtype == matrix_type in _DOUBLE and rhs.shape == (size,):
         return rhs, matrix_type
@@ -75,7 +76,7 @@ def as_rhs(rhs: Any, size: int, matrix_type: np.dtype[Any]) -> tuple[Array, np.d
     return b, dtype
 
 
-def floating_type(values: Any) -> np.dtype[Any]:
+def floating_type(values: object) -> np.dtype[Any]:
     """Return single precision if that holds every value of the type, as it does for ``int16`` and ``bool``."""
     dtype = getattr(values, "dtype", None)
     if not isinstance(dtype, np.dtype):
@@ -102,7 +103,7 @@ def rounded(x: Array, dtype: np.dtype[Any]) -> Array:
         return x.astype(dtype)
 
 
-def memory_option(max_memory: Any) -> dict[str, Any]:
+def memory_option(max_memory: object) -> Options:
     if max_memory is None:
         return {}
     if not (isinstance(max_memory, int | float | np.number) and 0 < max_memory < 2**64):
@@ -110,7 +111,7 @@ def memory_option(max_memory: Any) -> dict[str, Any]:
     return {"max_memory_bytes": int(max_memory)}
 
 
-def to_sparse(array_class: type, arrays: list[Array], dtype: np.dtype[Any]) -> Any:
+def to_sparse(array_class: type, arrays: list[Array], dtype: np.dtype[Any]) -> CompressedMatrix:
     """Return a square CSR or CSC array, from the values, the indices and the pointers of the solver."""
     values, indices, pointers = arrays
     index_type = np.int32 if len(values) < 2**31 else np.int64

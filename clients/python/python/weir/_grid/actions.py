@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple, TypeVar
 
+from weir._arrays import DenseLike
 from weir._errors import InvalidOption
-from weir._grid.devices import is_device_pair
+from weir._grid.devices import DevicesLike, Slack, is_device_pair
 from weir._grid.state import State
 from weir._live.names import aligned, as_list, per_item, reject_mapping
 
@@ -18,7 +19,7 @@ class Action(NamedTuple):
 
     method: Callable[..., None]
     calls: list[tuple[Any, ...]]
-    slack: Any = "single"
+    slack: Slack = "single"
 
 
 def as_devices(items: Any) -> list[Any]:
@@ -32,7 +33,7 @@ class DeviceMethods:
     def _act(self: Self, action: Action) -> Self:
         raise NotImplementedError
 
-    def outage(self: Self, devices: Any, *, slack: Any = "single", all_circuits: bool = False) -> Self:
+    def outage(self: Self, devices: DevicesLike, *, slack: Slack = "single", all_circuits: bool = False) -> Self:
         """Take devices out of service. Whatever they cut off is out as well, and so is an HVDC link that ends there.
 
         Parameters
@@ -50,20 +51,20 @@ class DeviceMethods:
         calls = [(device, all_circuits) for device in as_devices(devices)]
         return self._act(Action(State.outage, calls, _as_slack(slack)))
 
-    def restore(self: Self, devices: Any) -> Self:
+    def restore(self: Self, devices: DevicesLike) -> Self:
         """Put devices in service, with all of their circuits. Their switches do not change."""
         return self._act(Action(State.restore, [(device,) for device in as_devices(devices)]))
 
-    def open_switch(self: Self, switches: Any, *, slack: Any = "single") -> Self:
+    def open_switch(self: Self, switches: DevicesLike, *, slack: Slack = "single") -> Self:
         """Open switches or bus couplers. `slack` replaces what they cut off, as in :meth:`outage`."""
         calls = [(switch, False) for switch in as_devices(switches)]
         return self._act(Action(State.set_switch, calls, _as_slack(slack)))
 
-    def close_switch(self: Self, switches: Any) -> Self:
+    def close_switch(self: Self, switches: DevicesLike) -> Self:
         """Close switches or bus couplers."""
         return self._act(Action(State.set_switch, [(switch, True) for switch in as_devices(switches)]))
 
-    def set_power(self: Self, devices: Any, p_mw: Any) -> Self:
+    def set_power(self: Self, devices: DevicesLike, p_mw: DenseLike) -> Self:
         """Set ``p_mw`` of loads, generators, static generators, storage units or HVDC links (``dcline``).
 
         pandapower's sign, scaling and losses apply. Power limits are not enforced. A device's share of a distributed
@@ -71,7 +72,7 @@ class DeviceMethods:
         """
         return self._act(Action(State.set_power, _with_values(devices, p_mw, "p_mw")))
 
-    def set_tap(self: Self, transformers: Any, tap_pos: Any) -> Self:
+    def set_tap(self: Self, transformers: DevicesLike, tap_pos: DenseLike) -> Self:
         """Set ``tap_pos`` of phase shifters or other transformers, within their ``tap_min`` and ``tap_max``.
 
         pandapower computes the new shift and weight, which takes a few milliseconds for each transformer.
@@ -79,14 +80,16 @@ class DeviceMethods:
         return self._act(Action(State.set_tap, _with_values(transformers, tap_pos, "tap_pos")))
 
 
-def _with_values(devices: Any, values: Any, name: str) -> list[tuple[Any, ...]]:
+def _with_values(devices: DevicesLike, values: DenseLike, name: str) -> list[tuple[Any, ...]]:
     listed = as_devices(devices)
-    return list(zip(listed, per_item(aligned(values, listed, name), len(listed), name)))
+    ordered = aligned(values, listed, name)
+    return list(zip(listed, per_item(ordered, len(listed), name)))
 
 
-def _as_slack(slack: Any) -> Any:
+def _as_slack(slack: Slack) -> Slack:
     if isinstance(slack, Mapping):
-        slack = dict(zip(slack, weights := per_item(list(slack.values()), len(slack), "slack")))
+        weights = per_item(list(slack.values()), len(slack), "slack")
+        slack = dict(zip(slack, weights))
         is_valid = any(weights) and min(weights) >= 0
     else:
         is_valid = isinstance(slack, str) and slack in ("single", "distributed")

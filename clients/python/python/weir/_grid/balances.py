@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from weir._arrays import Array, Vector
-from weir._grid.devices import BRANCHES, INJECTIONS, POWER_SIGNS, Devices
+from weir._grid.columns import POWER_SIGNS
+from weir._grid.devices import BRANCHES, INJECTIONS, Devices
 from weir._grid.supply import first_connected
 from weir._grid.topology import Topology
 from weir._live.outputs import Document
@@ -41,6 +42,7 @@ class Balance(NamedTuple):
         state = "undetermined" if output["value"] is None else "within"
         if output["value"] is None or "none" in kinds:
             return output | {"state": state, "error_bound": None, "error_bound_kind": "none"}
+
         errors = [flows[edge]["error_bound"] for edge in self.coefficients]
         rounding = 4 * sys.float_info.epsilon * math.fsum([*np.abs(self._terms(flows, "value")), *errors])
         kind = "estimated" if "estimated" in kinds else "proven"
@@ -54,22 +56,32 @@ def find_balanced(devices: Devices, item: Any) -> str | None:
     device = devices.lookup(item, (*BRANCHES, "switch")) or devices.lookup(item, INJECTIONS)
     if device is None:
         return None
+
     kind, rows = devices.rows[device]
-    return device if kind == "injections" or (kind == "switches" and devices.switches.edge[rows[0]] < 0) else None
+    is_ideal_coupler = kind == "switches" and devices.switches.edge[rows[0]] < 0
+    return device if is_ideal_coupler or kind == "injections" else None
 
 
 def balance(topology: Topology, device: str) -> Balance:
     """Return the power of an ideal coupler or an injection, with pandapower's sign."""
-    supply = topology.supply
-    kind, (row, *_) = topology.state.devices.rows[device]
+    kind, rows = topology.state.devices.rows[device]
     if kind == "switches":
-        return _coupler_flow(topology, row)
-    own = topology.power[row] * supply.is_running[row] * (1 if device.split()[0] in PRODUCERS else -1)
+        return _coupler_flow(topology, rows[0])
+    sign = 1 if device.split()[0] in PRODUCERS else -1
+    return _injection_power(topology, rows[0], sign)
+
+
+def _injection_power(topology: Topology, row: int, sign: int) -> Balance:
+    """Return the power of an injection. A slack adds an equal share of the deficit of its node."""
+    supply = topology.supply
+    own = topology.power[row] * supply.is_running[row] * sign
     if not supply.is_slack[row]:
         return Balance({}, own)
+
     buses = topology.state.devices.injections.bus
     is_joined = supply.first == supply.first[buses[row]]
-    deficit = _surplus(topology, is_joined, -1 / is_joined[buses[supply.is_slack]].sum())
+    slack_count = is_joined[buses[supply.is_slack]].sum()
+    deficit = _surplus(topology, is_joined, -1 / slack_count)
     return Balance(deficit.coefficients, np.append(deficit.constants, own))
 
 
@@ -80,11 +92,13 @@ def _coupler_flow(topology: Topology, row: int) -> Balance:
     ends = np.array([devices.switches.bus, devices.switches.other])
     if not (supply.joins[row] and supply.is_supplied[ends[0, row]]):
         return Balance({}, np.zeros(1))
+
     is_other = np.arange(len(supply.joins)) != row
     sides = first_connected(ends[:, supply.joins & is_other], len(supply.first))
     near, far = sides[ends[:, row]]
+    slack_sides = sides[devices.injections.bus[supply.is_slack]]
     for side, sign in (near, 1), (far, -1):
-        if near != far and side not in sides[devices.injections.bus[supply.is_slack]]:
+        if near != far and side not in slack_sides:
             return _surplus(topology, sides == side, sign)
     return Balance({}, np.full(1, np.nan))
 
@@ -94,7 +108,9 @@ def _surplus(topology: Topology, is_inside: Array, scale: float) -> Balance:
     devices = topology.state.devices
     starts_inside, ends_inside = is_inside[devices.edges.ends] & topology.is_active
     edges = np.flatnonzero(starts_inside != ends_inside)
-    coefficients = dict(zip(devices.edges.name[edges], np.where(ends_inside[edges], scale, -scale).tolist()))
+    factors = np.where(ends_inside[edges], scale, -scale)
+    coefficients = dict(zip(devices.edges.name[edges], factors.tolist()))
+
     powers = topology.power[is_inside[devices.injections.bus], 0]
     constants = np.concatenate([powers, topology.state.added[is_inside], -devices.buses.shunt[is_inside]])
     return Balance(coefficients, scale * constants)
@@ -112,8 +128,8 @@ class Selection:
     def balances(self, topology: Topology) -> dict[str, Balance]:
         """Return the balance of each device, and add its edges to `ids`."""
         balances = {device: balance(topology, device) for device in self.devices}
-        for coefficients, _ in balances.values():
-            self._needed |= coefficients
+        for device_balance in balances.values():
+            self._needed |= device_balance.coefficients
         return balances
 
     @property

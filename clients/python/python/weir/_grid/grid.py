@@ -4,26 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from importlib import import_module
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import numpy as np
 
 from weir._api import network
-from weir._arrays import Array, Vector
+from weir._arrays import Array, DenseLike, Vector, VectorLike
 from weir._errors import InvalidOption, InvalidSystem, warn
 from weir._grid import envelope, plans
 from weir._grid.actions import Action, DeviceMethods, as_devices
 from weir._grid.balances import Selection
-from weir._grid.devices import BRANCHES, SETTABLE, TABLES, Devices, is_device_pair, listing
+from weir._grid.devices import BRANCHES, TABLES, Devices, Slack, is_device_pair
 from weir._grid.names import ByDevice
-from weir._grid.plans import as_case, as_cases
+from weir._grid.plans import CaseLike, CasesLike, as_case, as_cases
+from weir._grid.profiles import read_profiles
 from weir._grid.results import Branches, CaseNames, LoadingSeries, compare_with_ac, largest_losses, to_net
 from weir._grid.screening import Screening
 from weir._grid.state import State
 from weir._grid.table import Flows, Table, difference
 from weir._grid.topology import Topology
+from weir._grid.validation import listing
 from weir._live.in_process import InProcessBackend
-from weir._live.names import EdgeId, aligned, as_list, has_index, has_labels, per_item, unknown_name
+from weir._live.names import EdgeId, aligned, has_labels, per_item, unknown_name
 from weir._live.network import NetworkBackend
 from weir._live.outputs import Document, OutputValues, title
 from weir._live.system import Live
@@ -31,11 +33,15 @@ from weir._live.what_if import Case, Report, WhatIfResults, as_count, report_doc
 from weir._remote.backend import RemoteLive
 from weir._remote.server import Server
 
+if TYPE_CHECKING:
+    import pandas  # type: ignore[import, unused-ignore]
+    from pandapower import pandapowerNet  # type: ignore[import, unused-ignore]
+
 VALUES_PER_CHUNK = 1 << 21
 """Limits the number of steps times branches that are screened together."""
 
 
-def from_pandapower(net: Any, *, server: Server | None = None, **options: Any) -> Grid:
+def from_pandapower(net: pandapowerNet, *, server: Server | None = None, **options: Any) -> Grid:
     """Open the DC model of a pandapower grid, the one that ``pandapower.rundcpp`` solves.
 
     The DC model tells nothing about voltage magnitudes, reactive power or losses; see :meth:`Grid.check_ac`.
@@ -60,7 +66,9 @@ def from_pandapower(net: Any, *, server: Server | None = None, **options: Any) -
     topology = Topology(State(Devices(net)))
     grid = cast(Grid, topology.table.open(network if server is None else server.network, **options))
     grid.__class__ = Grid if server is None else RemoteGrid
-    grid._topology, grid._known_version = topology, 0
+
+    grid._topology = topology
+    grid._known_version = 0
     grid._is_foreign = grid.version > 0 and bool(difference(grid._read_table(), topology.table))
     return grid
 
@@ -87,7 +95,7 @@ class Grid(DeviceMethods, Live):
 
     _topology: Topology
     _known_version: int
-    """The version of the system that `_topology` describes."""
+    """The version of the system that `_topology` describes. One statement sets both, so Ctrl-C cannot split them."""
     _is_foreign: bool
     """Whether the session had been changed before it was opened, so that the state of its devices is unknown."""
 
@@ -109,8 +117,11 @@ class Grid(DeviceMethods, Live):
             if self._is_foreign:
                 hint = "call update(net) with the current net, or use server.open(name) without devices"
                 raise InvalidSystem("the session already existed, and differs from the net", "invalid_system", hint)
-            if (version := self.version) != self._known_version:
-                self._topology, self._known_version = self._topology.with_values(self._read_table()), version
+
+            version = self.version
+            if version != self._known_version:
+                topology = self._topology.with_values(self._read_table())
+                self._topology, self._known_version = topology, version
             return self._topology
 
     def _read_table(self) -> Table:
@@ -121,10 +132,7 @@ class Grid(DeviceMethods, Live):
             old = self._current()
             new = Topology(plans.changed(old.state, [action]))
             self._move(old.table, new)
-        devices = new.state.devices
-        cut = devices.injections.device[old.supply.is_running & ~new.supply.is_running & new.state.injections]
-        if titles := [title(device, devices.given_names.get(device)) for device in dict.fromkeys(cut)]:
-            warn(f"these devices have lost their supply: {listing(titles)}")
+        _warn_of_lost_supply(old, new)
         return self
 
     def _edit_edges(self, updates: list[Document]) -> None:
@@ -137,35 +145,40 @@ class Grid(DeviceMethods, Live):
 
     def _move(self, old: Table, new: Topology) -> Document:
         new.state.is_set[:] = False
-        if update := difference(old, new.table):
+        update = difference(old, new.table)
+        if update:
             self._backend.network.edit(update)
         self._topology, self._known_version = new, self._known_version + bool(update)
         return update
 
-    def add(self, index: Any, value: Any) -> None:
+    def add(self, index: Any, value: DenseLike) -> None:
         """Add to the injections at buses, in MW. They stay with their buses when couplers open."""
         self._inject(index, value, is_assigned=False)
 
-    def set(self, index: Any, value: Any) -> None:
+    def set(self, index: Any, value: DenseLike) -> None:
         """Set the injections at the nodes of buses, in MW. The differences stay with these buses when couplers open."""
         self._inject(index, value, is_assigned=True)
 
-    def _inject(self, index: Any, value: Any, *, is_assigned: bool) -> None:
+    def _inject(self, index: Any, value: DenseLike, *, is_assigned: bool) -> None:
         with self._backend.lock:
             edit = super().set if is_assigned else super().add
             buses = as_devices(index)
             if not (has_labels(buses) or any(map(is_device_pair, buses))):
                 return edit(index, value)
+
             devices = self._topology.state.devices
-            found = {item: devices.lookup(bus, ("bus",)) for item, bus in enumerate(buses)}
-            rows = {item: devices.rows[bus][1][0] for item, bus in found.items() if bus}
+            rows = _bus_rows(devices, buses)
             # The solver records an injection only by node, and none at a slack.
-            has_slack = np.isfinite(self._topology.table.potential[self._topology.node[[*rows.values()]]]).any()
-            if not (has_slack or (devices.switches.edge < 0).any()):
+            nodes = self._topology.node[list(rows.values())]
+            has_slack = np.isfinite(self._topology.table.potential[nodes]).any()
+            has_coupler = (devices.switches.edge < 0).any()
+            if not (has_slack or has_coupler):
                 return edit(index, value)
+
             topology = self._current() if is_assigned else self._topology
             values = per_item(aligned(value, buses, "value"), len(buses), "value")
             edit(buses, values)
+
             added = topology.state.added.copy()
             injected = topology.injected(topology.power)[:, 0] if is_assigned else None
             for item, row in rows.items():
@@ -179,13 +192,14 @@ class Grid(DeviceMethods, Live):
         selection = Selection(self._topology.state.devices, ids or [])
         if not selection.devices:
             return self._network.outputs(ids)
+
         with self._backend.lock:
             topology = self._current()
             balances = selection.balances(topology)
             found = self._network.outputs(selection.ids)
         return OutputValues(selection.outputs(found._documents, balances), found.version, found._device_names)
 
-    def update(self, A: Any = None, b: Any = None) -> int:
+    def update(self, A: pandapowerNet | None = None, b: VectorLike | None = None) -> int:
         """Make the grid match an edited pandapower net, in one atomic update of what differs.
 
         Parameters
@@ -202,14 +216,16 @@ class Grid(DeviceMethods, Live):
         """
         if A is None or b is not None:
             return super().update(A, b)
+
         new = Topology(State(Devices(A)))
         with self._backend.lock:
             is_known = self.version == self._known_version
-            update = self._move(self._topology.table if is_known else self._read_table(), new)
+            old = self._topology.table if is_known else self._read_table()
+            update = self._move(old, new)
             self._is_foreign = False
-        return sum(len(next(iter(it.values())) if isinstance(it, dict) else it) for it in update.values())
+        return _count_edits(update)
 
-    def to_pandapower(self, case: Any = None) -> Any:
+    def to_pandapower(self, case: CaseLike | None = None) -> pandapowerNet:
         """Return a copy of the net in its current state, or in one `case` of :meth:`what_if`.
 
         Added and redistributed injections become static generators.
@@ -217,28 +233,25 @@ class Grid(DeviceMethods, Live):
         base = self._current()
         return to_net(base if case is None else plans.after(base, as_case(base.state.devices, case)))
 
-    def contingencies(self, *tables: str, slack: Any = "single", all_circuits: bool = False) -> list[Case]:
+    def contingencies(self, *tables: str, slack: Slack = "single", all_circuits: bool = False) -> list[Case]:
         """Return the outage of each device in `tables` that is in service, by default of each branch.
 
         External grids and slack generators are omitted.
         For example, ``grid.contingencies("line", "gen", slack="distributed")``. See :meth:`outage` for the options.
         """
-        for table in set(tables) - set(TABLES):
-            raise unknown_name("the name of a table", table, TABLES)
-        base = self._current()
-        state, devices, supplied = base.state, base.state.devices, base.node >= 0
-        is_running = base.supply.is_running & ~base.supply.is_slack
-        masks = {
-            "buses": supplied,
-            "edges": base.table.weight != 0,
-            "switches": state.switches,
-            "injections": is_running,
-        }
-        listed = dict.fromkeys(it for kind, mask in masks.items() for it in getattr(devices, kind).device[mask])
-        selected = (it for it in listed if it.rpartition(" ")[0] in (tables or BRANCHES))
-        return [Case(it).outage(it, slack=slack, all_circuits=all_circuits) for it in selected]
+        for table in tables:
+            if table not in TABLES:
+                raise unknown_name("the name of a table", table, TABLES)
 
-    def what_if(self, cases: Any = "each_edge", *, report: Report = "limits") -> WhatIfResults:
+        selected = tables or BRANCHES
+        cases = []
+        for device in _devices_that_can_fail(self._current()):
+            table, _, _ = device.rpartition(" ")
+            if table in selected:
+                cases.append(Case(device).outage(device, slack=slack, all_circuits=all_circuits))
+        return cases
+
+    def what_if(self, cases: CasesLike = "each_edge", *, report: Report = "limits") -> WhatIfResults:
         """Evaluate cases without applying them, as :meth:`Live.what_if` does.
 
         Parameters
@@ -261,10 +274,11 @@ class Grid(DeviceMethods, Live):
 
     def _snapshot(self) -> tuple[Topology, Flows]:
         with self._backend.lock:
-            base, backend = self._current(), self._backend
-            return base, Flows(base.table, backend.queries()[0] if isinstance(backend, InProcessBackend) else None)
+            base = self._current()
+            snapshot = self._backend.queries()[0] if isinstance(self._backend, InProcessBackend) else None
+            return base, Flows(base.table, snapshot)
 
-    def worst_loadings(self, cases: Any = "each_edge") -> Any:
+    def worst_loadings(self, cases: CasesLike = "each_edge") -> pandas.DataFrame:
         """Find the worst loading of each branch and its cause, like pandapower's ``run_contingency`` with ``rundcpp``.
 
         It runs in this process, also for a grid on a server, and needs O(branches) memory.
@@ -288,7 +302,13 @@ class Grid(DeviceMethods, Live):
         found, has_island = envelope.of_state(base, solver, listed)
         return Branches(base).worst_loadings(found, has_island, CaseNames(base.state.devices, listed))
 
-    def worst_loadings_over_time(self, p_mw: Any, cases: Any = "each_edge", *, progress: bool = True) -> LoadingSeries:
+    def worst_loadings_over_time(
+        self,
+        p_mw: pandas.DataFrame | Mapping[Any, pandas.DataFrame],
+        cases: CasesLike = "each_edge",
+        *,
+        progress: bool = True,
+    ) -> LoadingSeries:
         """Compute :meth:`worst_loadings` for every step of a time series. The grid does not change.
 
         Parameters
@@ -307,20 +327,22 @@ class Grid(DeviceMethods, Live):
         listed = as_cases(base, cases)
         if any(isinstance(case, Case) and case._assigned for case in listed):
             raise InvalidOption("cases: a time series cannot set a bus", "invalid_request", "use add or set_power")
-        steps, rows, values = _profiles(base.state.devices, p_mw)
-        size = max(VALUES_PER_CHUNK // max(len(base.rating), len(base.state.p)), 1)
-        style = {"unit": " cases", "unit_scale": True, "delay": 1, "disable": not progress}
+
+        steps, rows, values = read_profiles(base.state.devices, p_mw)
+        values_per_step = max(len(base.rating), len(base.state.p))
+        size = max(VALUES_PER_CHUNK // values_per_step, 1)
+        chunks = np.hsplit(values, range(size, len(steps), size))
 
         def screen(chunk: Vector) -> envelope.Envelope:
             p = np.repeat(base.state.p[:, None], chunk.shape[1], 1)
             p[rows] = chunk
             return envelope.Series(base, solver, p).screen(listed, bar.update)
 
+        style = {"unit": " cases", "unit_scale": True, "delay": 1, "disable": not progress}
         with import_module("tqdm.auto").tqdm(total=len(steps) * len(listed), **style) as bar:
-            envelopes = map(screen, np.hsplit(values, range(size, len(steps), size)))
-            return Branches(base).series(envelopes, steps, CaseNames(base.state.devices, listed))
+            return Branches(base).series(map(screen, chunks), steps, CaseNames(base.state.devices, listed))
 
-    def check_ac(self, cases: Any = 5, **options: Any) -> Any:
+    def check_ac(self, cases: int | CasesLike = 5, **options: Any) -> pandas.DataFrame:
         """Run pandapower's AC power flow for some cases, and show the DC and AC loadings side by side.
 
         Parameters
@@ -339,48 +361,75 @@ class Grid(DeviceMethods, Live):
             the case may be a voltage collapse. ``lost_buses`` counts the buses that lose their supply.
         """
         if isinstance(cases, int | np.integer):
-            worst = self.worst_loadings()
-            ranking = np.argsort(-(worst.max_loading_percent / worst.limit_percent).to_numpy())
-            causes = list(worst.cause.iloc[ranking].dropna().unique())
-            losing = [f"{element} {index}" for element, index in largest_losses(worst.lost_load_mw).index]
-            cases = worst_of_both(losing, causes, as_count("cases", cases))
+            cases = self._worst_outages(cases)
         base, solver = self._snapshot()
-        devices, listed, tables = base.state.devices, as_cases(base, cases) or [Case("base")], []
+        devices = base.state.devices
+        listed = as_cases(base, cases) or [Case("base")]
         branches = Branches(base)
         names = CaseNames(devices, listed)
+
+        tables = []
         for case, device_name in zip(listed, names.device_names):
             topology = plans.after(base, as_case(devices, case))
-            dc = branches.percent(envelope.loadings(topology, solver.all([difference(base.table, topology.table)])))
-            is_cut = (base.supply.is_supplied & ~topology.supply.is_supplied)[: len(devices.net.bus)]
+            flows = solver.all([difference(base.table, topology.table)])
+            dc = branches.percent(envelope.loadings(topology, flows))
             table = compare_with_ac(topology, branches, dc[:, 0], options)
-            tables.append(table.assign(lost_buses=is_cut.sum(), case_device_name=device_name))
+
+            is_cut = base.supply.is_supplied & ~topology.supply.is_supplied
+            lost_buses = is_cut[: len(devices.net.bus)].sum()
+            tables.append(table.assign(lost_buses=lost_buses, case_device_name=device_name))
         return import_module("pandas").concat(tables, keys=list(names.names[:-1]), names=["case"])
+
+    def _worst_outages(self, count: int) -> list[str]:
+        """Return the branches whose outages lose the most load or cause the worst loadings, about half of each."""
+        worst = self.worst_loadings()
+        usage = (worst.max_loading_percent / worst.limit_percent).to_numpy()
+        causes = list(worst.cause.iloc[np.argsort(-usage)].dropna().unique())
+        losing = [f"{element} {index}" for element, index in largest_losses(worst.lost_load_mw).index]
+        return worst_of_both(losing, causes, as_count("cases", count))
 
 
 class RemoteGrid(Grid, RemoteLive):
     """A grid on a server. Other clients see its nodes and edges, but not its devices, so only one may change those."""
 
 
-def _profiles(devices: Devices, p_mw: Any) -> tuple[Any, list[int], Vector]:
-    """Return the steps, the rows of the injections, and their power with one column per step."""
-    frames = []
-    for key, frame in p_mw.items() if isinstance(p_mw, Mapping) else [(None, p_mw)]:
-        table, column = key if isinstance(key, tuple) else (key, "p_mw")
-        if not has_index(frame) or frame.ndim != 2 or column not in ("p_mw", "q_mvar", "vm_pu"):
-            raise InvalidOption("p_mw: expected a DataFrame, or a dict of them by table", "invalid_request")
-        if column == "p_mw" and frame.size:
-            frames.append((frame, [it if table is None else (table, it) for it in as_list(frame.columns)]))
-    if not frames or not all(frame.index.equals(frames[0][0].index) for frame, _ in frames):
-        raise InvalidOption("p_mw: expected non-empty frames of active power with the same steps", "invalid_request")
-    listed = [devices.find(column, SETTABLE) for _, columns in frames for column in columns]
-    if len(set(listed)) < len(listed):
-        raise InvalidOption("p_mw: a device has several columns", "invalid_request")
-    steps = frames[0][0].index
-    given = np.hstack([frame.to_numpy() for frame, _ in frames])
-    setpoints = import_module("pandas").to_numeric(given.ravel(), "coerce").astype(float).reshape(given.shape)
-    for step, item in np.argwhere(~np.isfinite(setpoints)):
-        detail = f"p_mw of `{listed[item]}` in step {steps[step]}: expected a finite number, found {given[step, item]}"
-        raise InvalidSystem(detail, "invalid_system")
-    rows = [row for device in listed for row in devices.rows[device][1]]
-    powers = [power for pair in zip(listed, setpoints.T) for power in devices.terminal_powers(*pair)]
-    return steps, rows, np.array(powers)
+def _warn_of_lost_supply(old: Topology, new: Topology) -> None:
+    devices = new.state.devices
+    is_cut_off = old.supply.is_running & ~new.supply.is_running & new.state.injections
+    cut_off = dict.fromkeys(devices.injections.device[is_cut_off])
+    titles = [title(device, devices.given_names.get(device)) for device in cut_off]
+    if titles:
+        warn(f"these devices have lost their supply: {listing(titles)}")
+
+
+def _bus_rows(devices: Devices, items: list[Any]) -> dict[int, int]:
+    """Return the row of each of `items` that is a bus, by its position in the list."""
+    rows = {}
+    for position, item in enumerate(items):
+        bus = devices.lookup(item, ("bus",))
+        if bus is not None:
+            _, bus_rows = devices.rows[bus]
+            rows[position] = bus_rows[0]
+    return rows
+
+
+def _count_edits(update: Document) -> int:
+    """Count the items in the fields of an update, each of which is a list or has columns."""
+    count = 0
+    for edits in update.values():
+        items = next(iter(edits.values())) if isinstance(edits, dict) else edits
+        count += len(items)
+    return count
+
+
+def _devices_that_can_fail(topology: Topology) -> list[str]:
+    """Return the devices that are in operation, except for slacks."""
+    devices = topology.state.devices
+    supply = topology.supply
+    operating = [
+        *devices.buses.device[topology.node >= 0],
+        *devices.edges.device[topology.table.weight != 0],
+        *devices.switches.device[topology.state.switches],
+        *devices.injections.device[supply.is_running & ~supply.is_slack],
+    ]
+    return list(dict.fromkeys(operating))

@@ -6,8 +6,6 @@ from collections.abc import Generator
 from contextlib import closing
 from typing import Any
 
-import numpy as np
-
 from weir._arrays import Array
 from weir._errors import InvalidOption, InvalidSystem
 from weir._grid.devices import BRANCHES, Devices
@@ -30,7 +28,9 @@ def node_label(topology: Topology, item: Any) -> Any:
     devices = topology.state.devices
     if bus := devices.lookup(item, ("bus",)):
         return topology.table.labels[topology.node[supplied_bus(topology, bus)]]
-    if (other := devices.lookup(item)) and devices.rows[other][0] != "buses":
+
+    other = devices.lookup(item)
+    if other and devices.rows[other][0] != "buses":
         hint = "change a load or a generator with set_power"
         raise InvalidSystem(f"expected a bus, found `{other}`", "invalid_system", hint)
     return item
@@ -41,26 +41,37 @@ def edge_name(topology: Topology, item: Any, weight: float | None = None) -> Any
     devices = topology.state.devices
     if isinstance(item, int) and item < len(devices.edge_rows):
         item = devices.edges.name[item]  # The solver's order changes when buses split.
+
     if item not in devices.edge_rows:
-        if (device := devices.lookup(item, (*BRANCHES, "switch")) or devices.lookup(item)) is None:
+        device = devices.lookup(item, (*BRANCHES, "switch")) or devices.lookup(item)
+        if device is None:
             return tuple(node_label(topology, end) for end in item) if isinstance(item, tuple) else item
-        kind, rows = devices.rows[device]
-        edges = devices.switches.edge[rows] if kind == "switches" else np.array(rows if kind == "edges" else [-1])
-        if len(edges) > 1 or edges[0] < 0:
-            hints = {"edges": f'name a winding, as in "{device} hv", or use outage', "buses": "use entries or outage"}
-            hint = hints.get(kind, "read its power with outputs or what_if, or switch it with outage")
-            raise InvalidSystem(f"`{device}` is not a single branch with a flow", "invalid_system", hint)
-        item = devices.edges.name[edges[0]]
+        item = devices.edges.name[_only_edge(devices, device)]
+
     if weight and not topology.is_active[devices.edge_rows[item]]:
         detail = f"`{item}` is out of service, behind an open switch or not supplied"
         raise InvalidSystem(detail, "invalid_system", "connect it with restore or close_switch")
     return item
 
 
+def _only_edge(devices: Devices, device: str) -> int:
+    """Return the row of the edge of a branch or a switch, or raise an error if `device` has none or several."""
+    kind, rows = devices.rows[device]
+    if kind == "edges" and len(rows) == 1:
+        return rows[0]
+    if kind == "switches" and devices.switches.edge[rows[0]] >= 0:
+        return int(devices.switches.edge[rows[0]])
+
+    hints = {"edges": f'name a winding, as in "{device} hv", or use outage', "buses": "use entries or outage"}
+    hint = hints.get(kind, "read its power with outputs or what_if, or switch it with outage")
+    raise InvalidSystem(f"`{device}` is not a single branch with a flow", "invalid_system", hint)
+
+
 def edge_row(topology: Topology, update: Document) -> int:
     """Return the row of the edge in an item of ``edge_updates``."""
     rows = topology.state.devices.edge_rows
     name = edge_name(topology, update["edge"], update.get("weight"))
+
     if isinstance(name, tuple):
         sources, targets = topology.table.ends
         found = topology.table.names[(sources == name[0]) & (targets == name[1])]
@@ -68,6 +79,7 @@ def edge_row(topology: Topology, update: Document) -> int:
             found = topology.table.names[(sources == name[1]) & (targets == name[0])]
         if len(found) == 1:
             name = edge_name(topology, found[0], update.get("weight"))
+
     if name not in rows:
         raise unknown_name("the name or the ends of one branch", name, rows)
     return rows[name]
@@ -77,7 +89,8 @@ class ByDevice:
     """A :class:`NetworkBackend` that also accepts devices in place of labels and names."""
 
     def __init__(self, network: NetworkBackend, topology: Topology) -> None:
-        self._network, self._topology = network, topology
+        self._network = network
+        self._topology = topology
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._network, name)
@@ -114,7 +127,7 @@ class ByDevice:
 
     def what_if(self, cases: Any, report: Any) -> Any:
         if isinstance(report, dict):
-            report = {kind: (self._nodes if kind == "entries" else self._edges)(ids) for kind, ids in report.items()}
+            report = {kind: self._nodes(ids) if kind == "entries" else self._edges(ids) for kind, ids in report.items()}
         return self._network.what_if(cases, report)
 
 

@@ -35,41 +35,81 @@ def branch_parameters(net: Any, invalid: Container[str] = ()) -> tuple[dict[str,
     pandapower computes them, so that tap changers and characteristics are treated as in `rundcpp`. It has no public
     function for elements that are out of service. An `invalid` branch gets zeros.
     """
-    run, build = import_module("pandapower.run"), import_module("pandapower.pd2ppc")
-    buses, branches = (import_module(f"pandapower.pypower.idx_{table}") for table in ("bus", "brch"))
-    net = copy.copy(net)
-    net.bus, net.switch = net.bus.assign(in_service=True), impedance_couplers(net).assign(closed=True)
-    net.line, net.trafo = net.line.assign(parallel=1), net.trafo.assign(parallel=1)
     is_valid = {}
     for table in "line", "trafo", "trafo3w", "impedance":
         is_valid[table] = np.array([f"{table} {index}" not in invalid for index in net[table].index], bool)
-        net[table] = net[table][is_valid[table]]
-    net.shunt = net.shunt[net.shunt.in_service.astype(bool)]
-    for table, unused in AC_COLUMNS.items():
-        net[table] = net[table].assign(**dict.fromkeys(unused, 0.0))
-    for table in ("ward", "xward", *UNSUPPORTED, *IGNORED):
-        if table in net:
-            net[table] = net[table].iloc[:0]
-    # Unlike `rundcpp`, these options do not log a warning about numba.
-    settings = {"check_connectivity": False, "numba": False, "calculate_voltage_angles": True, "init": "flat"}
-    defaults = {name: it.default for name, it in inspect.signature(run.runpp).parameters.items()}
-    net.user_pf_options = {}
-    run._init_runpp_options(**defaults | settings | {"net": net, "lightsim2grid": False, "voltage_depend_loads": False})
-    net._options["mode"] = "dc"
-    net._is_elements = build._select_is_elements_numba(net)
-    model = build._init_ppc(net, mode="dc")
-    for step in (build._build_bus_ppc, build._build_branch_ppc, build._calc_shunts_and_add_on_ppc):
-        step(net, model)
-    reactance, tap, shift = model["branch"].real[:, [branches.BR_X, branches.TAP, branches.SHIFT]].T
-    with np.errstate(divide="ignore"):
-        columns = np.array([model["baseMVA"] / (reactance * np.where(tap == 0, 1, tap)), np.deg2rad(shift)])
-    parameters = {table: columns[:, start:end] for table, (start, end) in net._pd2ppc_lookups["branch"].items()}
+
+    net = _passive_copy(net, is_valid)
+    model = _build_model(net)
+    lookups = net._pd2ppc_lookups
+
+    columns = _weights_and_shifts(model)
+    parameters = {table: columns[:, start:end] for table, (start, end) in lookups["branch"].items()}
     for table, rows in is_valid.items():
         windings = np.tile(rows, 3 if table == "trafo3w" else 1)
         complete = np.zeros((2, len(windings)))
         complete[:, windings] = parameters.get(table, 0)
         parameters[table] = complete
-    return parameters, model["bus"][net._pd2ppc_lookups["bus"][net.bus.index], buses.GS].real
+
+    conductance_column = import_module("pandapower.pypower.idx_bus").GS
+    shunts = model["bus"][lookups["bus"][net.bus.index], conductance_column].real
+    return parameters, shunts
+
+
+def _passive_copy(net: Any, is_valid: dict[str, Array]) -> Any:
+    """Return a shallow copy with all buses in service, one circuit of each valid branch, and the shunts."""
+    net = copy.copy(net)
+    net.bus = net.bus.assign(in_service=True)
+    net.switch = impedance_couplers(net).assign(closed=True)
+    net.line = net.line.assign(parallel=1)
+    net.trafo = net.trafo.assign(parallel=1)
+    for table, rows in is_valid.items():
+        net[table] = net[table][rows]
+    net.shunt = net.shunt[net.shunt.in_service.astype(bool)]
+
+    for table, unused in AC_COLUMNS.items():
+        net[table] = net[table].assign(**dict.fromkeys(unused, 0.0))
+    for table in ("ward", "xward", *UNSUPPORTED, *IGNORED):
+        if table in net:
+            net[table] = net[table].iloc[:0]
+    return net
+
+
+def _build_model(net: Any) -> Any:
+    """Return pandapower's internal DC model, and store its options and lookup tables in `net`."""
+    run = import_module("pandapower.run")
+    build = import_module("pandapower.pd2ppc")
+
+    defaults = {name: parameter.default for name, parameter in inspect.signature(run.runpp).parameters.items()}
+    # Unlike `rundcpp`, these options do not log a warning about numba.
+    settings = {
+        "net": net,
+        "check_connectivity": False,
+        "numba": False,
+        "calculate_voltage_angles": True,
+        "init": "flat",
+        "lightsim2grid": False,
+        "voltage_depend_loads": False,
+    }
+    net.user_pf_options = {}
+    run._init_runpp_options(**defaults | settings)
+    net._options["mode"] = "dc"
+    net._is_elements = build._select_is_elements_numba(net)
+
+    model = build._init_ppc(net, mode="dc")
+    build._build_bus_ppc(net, model)
+    build._build_branch_ppc(net, model)
+    build._calc_shunts_and_add_on_ppc(net, model)
+    return model
+
+
+def _weights_and_shifts(model: Any) -> Array:
+    """Return a row of weights in MW per radian and a row of shifts in radians, with one column per branch."""
+    column = import_module("pandapower.pypower.idx_brch")
+    reactance, tap, shift = model["branch"].real[:, [column.BR_X, column.TAP, column.SHIFT]].T
+    with np.errstate(divide="ignore"):
+        weight = model["baseMVA"] / (reactance * np.where(tap == 0, 1, tap))
+    return np.array([weight, np.deg2rad(shift)])
 
 
 def parameters_at_tap(net: Any, device: str, position: float) -> Vector:
@@ -79,13 +119,18 @@ def parameters_at_tap(net: Any, device: str, position: float) -> Vector:
     row = net[table].loc[[int(index)]].assign(tap_pos=position)
     for other in "line", "trafo", "trafo3w", "impedance", "switch", "shunt":
         net[other] = row if other == table else net[other].iloc[:0]
+
     (low,) = numbers(row, "tap_min", -np.inf)
     (high,) = numbers(row, "tap_max", np.inf)
     if not low <= position <= high:
         detail = f"expected a tap position of `{device}` from {low:g} to {high:g}, found {position:g}"
         raise InvalidOption(detail, "invalid_request")
-    for _, description in [*missing_tap_data(net, table, True), *check_transformers(net, table)]:
+
+    problems = [*missing_tap_data(net, table, True), *check_transformers(net, table)]
+    if problems:
+        _, description = problems[0]
         hint = "complete its tap changer in the net and call update(net), or use set_edge(..., shift=radians)"
         raise InvalidOption(f"the tap of `{device}` cannot be set: {description}", "invalid_request", hint)
+
     parameters, _ = branch_parameters(net)
     return parameters[table]

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import Any, NamedTuple
+from collections.abc import Iterable
+from typing import Any, NamedTuple, TypeAlias
 
 import numpy as np
 
 from weir._arrays import Vector
 from weir._errors import InvalidOption
 from weir._grid.actions import Action, as_devices
-from weir._grid.devices import Devices
+from weir._grid.devices import Devices, DevicesLike
 from weir._grid.names import edge_name, edge_row, supplied_bus
 from weir._grid.state import State
 from weir._grid.supply import Redispatch, Supply
@@ -18,6 +19,11 @@ from weir._grid.table import difference
 from weir._grid.topology import Topology
 from weir._live.outputs import Document
 from weir._live.what_if import Case
+
+CaseLike: TypeAlias = Case | DevicesLike
+"""A case, or the devices that fail in it."""
+CasesLike: TypeAlias = CaseLike | Iterable[CaseLike]
+"""One or several cases, or ``"each_edge"``."""
 
 
 class Plan(NamedTuple):
@@ -30,14 +36,14 @@ class Plan(NamedTuple):
     """What each node in the ``delta_costs`` of `document` takes over, per MW that `edge` has carried."""
 
 
-def as_cases(base: Topology, cases: Any) -> list[Any]:
+def as_cases(base: Topology, cases: CasesLike) -> list[Any]:
     """Return a list of devices, lists of devices and :class:`Case` objects."""
     if isinstance(cases, str) and cases == "each_edge":
         return list(dict.fromkeys(base.state.devices.edges.device[base.table.weight != 0]))
     return as_devices(cases)
 
 
-def as_case(devices: Devices, case: Any) -> Case:
+def as_case(devices: Devices, case: CaseLike) -> Case:
     if isinstance(case, Case):
         return case
     if isinstance(case, str) and case in devices.edge_rows and case not in devices.rows:
@@ -62,9 +68,11 @@ class Planner:
         edge = self._devices.edge_rows.get(case) if isinstance(case, str) else None
         if edge is not None and self.is_simple[edge]:
             return self._outage(case, edge)
+
         case = as_case(self._devices, case)
         if case._count() == 1 and (plan := self._single_outage(case)):
             return plan
+
         topology = after(self._base, case)
         return Plan({"name": case.name} | difference(self._base.table, topology.table), topology=topology)
 
@@ -79,6 +87,7 @@ class Planner:
                 return None
         if edge is None or not self.is_simple[edge]:
             return None
+
         weights = self._devices.slack_weights(slack)
         supply = self._base.supply
         if weights is None or not supply.bridges.is_bridge[edge]:
@@ -95,10 +104,14 @@ class Planner:
         buses = self._devices.injections.bus
         from_bus = self._devices.edges.ends[0, bridge]
         is_cut = supply.bridges.is_behind(bridge)
-        rows = np.flatnonzero(weights * supply.is_running * ((supply.area == supply.area[from_bus]) & ~is_cut)[buses])
+        is_remaining = (supply.area == supply.area[from_bus]) & ~is_cut
+
+        rows = np.flatnonzero(weights * supply.is_running * is_remaining[buses])
         fractions = weights[rows] / weights[rows].sum()
+        labels = base.table.labels[base.node[buses[rows]]]
+
         export = base.table.b[np.unique(base.node[is_cut])].sum()
-        costs = {"indices": base.table.labels[base.node[buses[rows]]].tolist(), "values": (export * fractions).tolist()}
+        costs = {"indices": labels.tolist(), "values": (export * fractions).tolist()}
         document = self._outage(name, bridge).document | {"delta_costs": costs}
         return Plan(document, bridge, shares=fractions if is_cut[from_bus] else -fractions)
 
@@ -109,7 +122,8 @@ def translated(base: Topology, case: Case) -> Document:
     for key, update in case._edges.items():
         plain._edges[key] = update | {"edge": edge_name(base, key, update.get("weight"))}
     for bus, value, is_assigned in _bus_edits(base, case):
-        (plain.set if is_assigned else plain.add)(base.table.labels[base.node[bus]], value)
+        edit = plain.set if is_assigned else plain.add
+        edit(base.table.labels[base.node[bus]], value)
     return plain._document()
 
 
@@ -181,7 +195,8 @@ def _bus_edits(topology: Topology, case: Case) -> list[tuple[int, float, bool]]:
     for position, value in (case._added | case._assigned).items():
         bus = topology.state.devices.find(position if len(position) == 2 else position[0], ("bus",))
         edits.append((supplied_bus(topology, bus), value, position in case._assigned))
-    uses = Counter(topology.node[edit[0]] for edit in edits)
+
+    uses = Counter(topology.node[bus] for bus, _, _ in edits)
     if any(is_assigned and uses[topology.node[bus]] > 1 for bus, _, is_assigned in edits):
         raise InvalidOption("a case sets a node and also edits it by another name", "invalid_request", "use one name")
     return edits

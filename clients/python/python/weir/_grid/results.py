@@ -7,20 +7,26 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
 from importlib import import_module
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
 from weir._arrays import Array, Vector
 from weir._errors import InvalidSystem
-from weir._grid.devices import POWER_SIGNS, TABLES, Devices, listing
+from weir._grid.columns import POWER_SIGNS
+from weir._grid.devices import TABLES, Devices
 from weir._grid.envelope import RESOLUTION, Envelope
 from weir._grid.plans import as_case
+from weir._grid.state import State
 from weir._grid.table import find
 from weir._grid.topology import Topology, shares
-from weir._grid.validation import numbers
+from weir._grid.validation import listing, numbers
 from weir._live.outputs import MAX_REPR_LINES
 from weir._live.what_if import LOSS_RESOLUTION, case_device_name
+
+if TYPE_CHECKING:
+    import pandas  # type: ignore[import, unused-ignore]
+    from matplotlib.axes import Axes  # type: ignore[import, unused-ignore]
 
 NAMED_LOSSES = 3
 """The number of cases with lost load that a summary of loadings names."""
@@ -43,16 +49,16 @@ class LoadingSeries:
         :meth:`Grid.worst_loadings`.
     """
 
-    max_loading_percent: Any
-    cause: Any
-    lost_load_mw: Any
-    lost_generation_mw: Any
-    worst: Any
+    max_loading_percent: pandas.DataFrame
+    cause: pandas.DataFrame
+    lost_load_mw: pandas.DataFrame
+    lost_generation_mw: pandas.DataFrame
+    worst: pandas.DataFrame
     _device_names: Array
     _cases: Array
 
     @cached_property
-    def cause_name(self) -> Any:
+    def cause_name(self) -> pandas.DataFrame:
         """Like `cause`, with the ``name`` of each device that fails."""
         return _frame(self._device_names[self._cases], self.cause.index, self.cause.columns)
 
@@ -64,7 +70,7 @@ class LoadingSeries:
         return "<" + "\n".join(lines) + ">"
 
 
-def largest_losses(lost_load: Any) -> Any:
+def largest_losses(lost_load: pandas.Series) -> pandas.Series:
     """Return the items of a ``pandas.Series`` of lost load that are not 0, in descending order."""
     return lost_load[lost_load > LOSS_RESOLUTION].sort_values(ascending=False, kind="stable")
 
@@ -88,37 +94,42 @@ class CaseNames:
     def __init__(self, devices: Devices, cases: list[Any]) -> None:
         names: list[Any] = []
         for index, case in enumerate(cases):
-            name = case if isinstance(case, str) and case in devices.edge_rows else as_case(devices, case).name
+            is_edge = isinstance(case, str) and case in devices.edge_rows
+            name = case if is_edge else as_case(devices, case).name
             names.append(index if name is None else name)
+
+        device_names = [case_device_name(name, devices.given_names) for name in names]
         self.names = np.array([*names, None], object)
-        self.device_names = np.array([*(case_device_name(name, devices.given_names) for name in names), None], object)
+        self.device_names = np.array([*device_names, None], object)
 
 
 class Branches:
     """The rows of a table of loadings: the branches and the rated switches. Three windings make one row."""
 
     def __init__(self, topology: Topology) -> None:
-        devices, given = topology.state.devices, np.fmin(*np.abs(topology.state.limits))
-        edges, rated = devices.edges, devices.switches.rated
+        devices = topology.state.devices
+        edges = devices.edges
+        rated = devices.switches.rated
         self._windings = np.flatnonzero(edges.element == "trafo3w").reshape(3, -1)
-        self._first = rows = np.delete(np.arange(len(edges.name) + len(rated)), self._windings[1:].ravel())
-        levels = (
-            np.append(edges.element, ["switch"] * len(rated)),
-            np.append(edges.index, devices.net.switch.index[rated]),
-        )
-        self.index = import_module("pandas").MultiIndex.from_arrays(
-            [it[rows] for it in levels], names=["element", "index"]
-        )
-        self.devices = np.append(edges.device, devices.switches.device[rated])[rows]
+        self._first = np.delete(np.arange(len(edges.name) + len(rated)), self._windings[1:].ravel())
+
+        elements = np.append(edges.element, ["switch"] * len(rated))
+        indices = np.append(edges.index, devices.net.switch.index[rated])
+        levels = [elements[self._first], indices[self._first]]
+        self.index = import_module("pandas").MultiIndex.from_arrays(levels, names=["element", "index"])
+        self.devices = np.append(edges.device, devices.switches.device[rated])[self._first]
+        self._names = [devices.names[device] for device in self.devices]
+
+        given = np.fmin(*np.abs(topology.state.limits))
         rating = topology.rating[: len(given)]
         is_given = ~np.isnan(given) & np.isfinite(rating)
         share = np.divide(given, rating, out=edges.share.copy(), where=is_given)
-        self.limit = 100 * np.append(share, np.ones(len(rated)))[rows]
-        self._names = [devices.names[device] for device in self.devices]
+        self.limit = 100 * np.append(share, np.ones(len(rated)))[self._first]
 
     def select(self, loading: Vector, values: Array) -> Array:
         """Return `values`, which has the shape of `loading`, at the most loaded winding of each row."""
-        values, worst = values.copy(), np.nan_to_num(loading[self._windings]).argmax(0)
+        worst = np.nan_to_num(loading[self._windings]).argmax(0)
+        values = values.copy()
         values[self._windings[0]] = np.take_along_axis(values[self._windings], worst[None], 0)[0]
         return np.asarray(values[self._first])
 
@@ -127,32 +138,38 @@ class Branches:
 
     def worst(self, envelope: Envelope) -> tuple[Vector, Array]:
         """Return the loadings in percent and the numbers of their cases, which are -1 if no case matters."""
-        percent = self.percent(
-            np.where((envelope.loading < 0) | envelope.is_unrated[:, None], np.nan, envelope.loading)
-        )
-        is_flat = np.isnan(percent) | (np.abs(percent - self.percent(envelope.base_loading)) < 200 * RESOLUTION)
+        has_no_loading = (envelope.loading < 0) | envelope.is_unrated[:, None]
+        percent = self.percent(np.where(has_no_loading, np.nan, envelope.loading))
+        change = percent - self.percent(envelope.base_loading)
+        is_flat = np.isnan(percent) | (np.abs(change) < 200 * RESOLUTION)
         return percent, np.where(is_flat, -1, self.select(envelope.loading, envelope.cause))
 
-    def table(self, **columns: Any) -> Any:
-        return import_module("pandas").DataFrame(
-            {"name": self._names, **columns, "limit_percent": self.limit}, self.index
-        )
+    def table(self, **columns: Any) -> pandas.DataFrame:
+        all_columns = {"name": self._names, **columns, "limit_percent": self.limit}
+        return import_module("pandas").DataFrame(all_columns, self.index)
 
-    def worst_loadings(self, envelope: Envelope, has_island: Array, cases: CaseNames) -> Any:
+    def worst_loadings(self, envelope: Envelope, has_island: Array, cases: CaseNames) -> pandas.DataFrame:
+        base = self.percent(envelope.base_loading)
         percent, cause = self.worst(envelope)
-        own = find(self.devices, cases.names)
-        load, generation = np.append(envelope.losses()[..., 0], [[np.nan, np.nan]], 0)[own].T
+
+        own_case = find(self.devices, cases.names)
+        losses = np.append(envelope.losses()[..., 0], [[np.nan, np.nan]], 0)
+        load, generation = losses[own_case].T
         return self.table(
-            **_loading_columns(self.percent(envelope.base_loading)[:, 0], percent[:, 0], cause[:, 0], cases),
-            causes_island=np.append(has_island, False)[own],
+            **_loading_columns(base[:, 0], percent[:, 0], cause[:, 0], cases),
+            causes_island=np.append(has_island, False)[own_case],
             lost_load_mw=load,
             lost_generation_mw=generation,
         )
 
     def series(self, envelopes: Iterable[Envelope], steps: Any, cases: CaseNames) -> LoadingSeries:
         """Join the `envelopes` of consecutive `steps`."""
-        chunks = [(self.percent(chunk.base_loading), *self.worst(chunk), chunk.losses()) for chunk in envelopes]
+        chunks = []
+        for envelope in envelopes:
+            percent, cause = self.worst(envelope)
+            chunks.append((self.percent(envelope.base_loading), percent, cause, envelope.losses()))
         base, percent, cause, lost = (np.concatenate(parts, -1) for parts in zip(*chunks))
+
         worst_step = np.fmax(percent, -1).argmax(1)
         peaks = np.arange(len(percent)), worst_step
         columns = _loading_columns(base[peaks], percent[peaks], cause[peaks], cases)
@@ -172,68 +189,134 @@ def _loading_columns(base: Vector, worst: Vector, cause: Array, cases: CaseNames
     return loadings | {"cause": cases.names[cause], "cause_name": cases.device_names[cause]}
 
 
-def _frame(values: Array, steps: Any, columns: Any) -> Any:
+def _frame(values: Array, steps: Any, columns: Any) -> pandas.DataFrame:
     return import_module("pandas").DataFrame(values, steps, columns, values.dtype)
 
 
 def to_net(topology: Topology) -> Any:
     """Return a copy of the net in the state of `topology`."""
-    state, devices, pandapower = topology.state, topology.state.devices, import_module("pandapower")
-    weight, shift = state.nominal
-    is_trafo = devices.edges.element == "trafo"
-    is_shifted = (state.shift != shift) & ~is_trafo
-    is_scaled = ~np.isclose(state.weight, weight, 1e-12, 0, equal_nan=True)
+    state = topology.state
+    devices = state.devices
     is_cut = (state.weight == 0) & ~np.isin(devices.edges.element, ["trafo3w", "switch"])
-    if len(edited := devices.edges.name[(is_scaled & ~is_cut) | is_shifted | (state.offset != 0)]):
-        detail = f"pandapower has no equivalent of the weights, shifts or offsets that were set for {listing(edited)}"
-        raise InvalidSystem(detail, "invalid_system", "edit the net, and call update(net)")
+    _check_has_equivalent(state, is_cut)
+
     net = copy.deepcopy(devices.net)
-    # pandapower would let an HVDC link deliver power although its other end is cut off.
-    is_stopped = devices.injections.is_link & ~topology.supply.is_running
-    on = vars(state) | {"edges": state.edges & ~is_cut, "injections": state.injections & ~is_stopped}
-    for name in TABLES:
-        if found := [devices.rows[f"{name} {index}"] for index in net[name].index]:
-            rows = [rows[0] for _, rows in found]
-            net[name]["closed" if name == "switch" else "in_service"] = on[found[0][0]][rows]
-            if name in POWER_SIGNS:
-                net[name]["p_mw"] = state.p[rows]
-            elif name in ("line", "trafo"):
-                net[name]["parallel"] = state.circuits[rows].astype(int)
-    for (device, column), value in state.settings.items():
-        name, index = device.split()
-        net[name][column] = np.where(net[name].index == int(index), value, numbers(net[name], column))
-    for device in devices.injections.device[topology.supply.is_reference]:
-        net.gen.loc[int(device.split()[1]), "slack"] = True
-    net.trafo["shift_degree"] += np.rad2deg(state.shift - shift)[is_trafo]
-    taken = shares(state, state.p[:, None])[:, 0] * topology.supply.is_running
-    shared = np.bincount(devices.injections.bus, taken, len(state.added))
-    if len(buses := np.flatnonzero(np.abs(added := state.added + shared) > 1e-9)):
-        pandapower.create_sgens(net, net.bus.index[buses], added[buses], name="added injection")
+    _write_devices(net, topology, is_cut)
+    _write_settings(net, topology)
+    _write_added_injections(net, topology)
     return net
 
 
-def compare_with_ac(topology: Topology, branches: Branches, dc: Vector, options: dict[str, Any]) -> Any:
+def _check_has_equivalent(state: State, is_cut: Array) -> None:
+    """Reject direct edits of edges, except the shift of a ``trafo`` and the weight 0 of those that are cut."""
+    edges = state.devices.edges
+    weight, shift = state.nominal
+    is_shifted = (state.shift != shift) & (edges.element != "trafo")
+    is_scaled = ~np.isclose(state.weight, weight, 1e-12, 0, equal_nan=True)
+
+    edited = edges.name[(is_scaled & ~is_cut) | is_shifted | (state.offset != 0)]
+    if len(edited):
+        detail = f"pandapower has no equivalent of the weights, shifts or offsets that were set for {listing(edited)}"
+        raise InvalidSystem(detail, "invalid_system", "edit the net, and call update(net)")
+
+
+def _write_devices(net: Any, topology: Topology, is_cut: Array) -> None:
+    """Write which devices are in service, their power and their number of circuits."""
+    state = topology.state
+    devices = state.devices
+    # pandapower would let an HVDC link deliver power although its other end is cut off.
+    is_stopped = devices.injections.is_link & ~topology.supply.is_running
+    is_on = {
+        "buses": state.buses,
+        "edges": state.edges & ~is_cut,
+        "switches": state.switches,
+        "injections": state.injections & ~is_stopped,
+    }
+
+    for name in TABLES:
+        table = net[name]
+        if not len(table):
+            continue
+        found = [devices.rows[f"{name} {index}"] for index in table.index]
+        kind, _ = found[0]
+        rows = [device_rows[0] for _, device_rows in found]
+
+        table["closed" if name == "switch" else "in_service"] = is_on[kind][rows]
+        if name in POWER_SIGNS:
+            table["p_mw"] = state.p[rows]
+        elif name in ("line", "trafo"):
+            table["parallel"] = state.circuits[rows].astype(int)
+
+
+def _write_settings(net: Any, topology: Topology) -> None:
+    """Write the taps, the setpoints of HVDC links, the slacks of islands and the shifts of transformers."""
+    state = topology.state
+    for (device, column), value in state.settings.items():
+        name, index = device.split()
+        net[name][column] = np.where(net[name].index == int(index), value, numbers(net[name], column))
+
+    for device in state.devices.injections.device[topology.supply.is_reference]:
+        _, index = device.split()
+        net.gen.loc[int(index), "slack"] = True
+
+    _, nominal_shift = state.nominal
+    is_trafo = state.devices.edges.element == "trafo"
+    net.trafo["shift_degree"] += np.rad2deg(state.shift - nominal_shift)[is_trafo]
+
+
+def _write_added_injections(net: Any, topology: Topology) -> None:
+    """Create a static generator at each bus with added or redistributed power."""
+    state = topology.state
+    taken = shares(state, state.p[:, None])[:, 0] * topology.supply.is_running
+    added = state.added + np.bincount(state.devices.injections.bus, taken, len(state.added))
+    buses = np.flatnonzero(np.abs(added) > 1e-9)
+    if len(buses):
+        import_module("pandapower").create_sgens(net, net.bus.index[buses], added[buses], name="added injection")
+
+
+def compare_with_ac(topology: Topology, branches: Branches, dc: Vector, options: dict[str, Any]) -> pandas.DataFrame:
     """Return the branches that are overloaded or most loaded in either model."""
-    net, pandapower = to_net(topology), import_module("pandapower")
+    net = to_net(topology)
+    has_slack = not np.isinf(topology.table.potential).all()
+    if has_slack and _run_ac(net, options):
+        ac = _ac_loadings(net, branches.index)
+        min_voltage = net.res_bus.vm_pu.min()
+        max_voltage = net.res_bus.vm_pu.max()
+    else:
+        ac = np.full(len(dc), np.nan)
+        min_voltage = np.nan
+        max_voltage = np.nan
+
+    shown = _critical_rows(branches.table(dc_loading_percent=dc, ac_loading_percent=ac))
+    shown = shown.sort_values(["ac_loading_percent", "dc_loading_percent"], ascending=False)
+    return shown.assign(converged=not np.isnan(min_voltage), min_vm_pu=min_voltage, max_vm_pu=max_voltage)
+
+
+def _run_ac(net: Any, options: dict[str, Any]) -> bool:
+    """Run the AC power flow, and return whether it converges."""
+    pandapower = import_module("pandapower")
     try:
-        if np.isinf(topology.table.potential).all():
-            raise pandapower.LoadflowNotConverged
         pandapower.runpp(net, **options)
     except pandapower.LoadflowNotConverged:
-        ac, voltages = np.nan, [np.nan, np.nan]
-    else:
-        results = {it: net[f"res_{it}"].reindex(columns=["loading_percent"]) for it in branches.index.unique("element")}
-        ac = import_module("pandas").concat(results).loading_percent.reindex(branches.index).to_numpy(float)
-        voltages = [net.res_bus.vm_pu.min(), net.res_bus.vm_pu.max()]
-    table = branches.table(dc_loading_percent=dc, ac_loading_percent=ac)
+        return False
+    return True
+
+
+def _ac_loadings(net: Any, index: pandas.MultiIndex) -> Vector:
+    results = {table: net[f"res_{table}"].reindex(columns=["loading_percent"]) for table in index.unique("element")}
+    loadings: Vector = import_module("pandas").concat(results).loading_percent.reindex(index).to_numpy(float)
+    return loadings
+
+
+def _critical_rows(table: pandas.DataFrame) -> pandas.DataFrame:
+    """Return the rows that exceed their limit or come closest to it in a column of loadings, or else the first."""
     usage = table.filter(like="loading").div(table.limit_percent, axis=0)
-    is_shown = ((usage > 1) | (usage.fillna(-1).rank(method="first", ascending=False) == 1) & usage.notna()).any(axis=1)
-    shown = table[is_shown] if is_shown.any() else table[:1]
-    shown = shown.sort_values(["ac_loading_percent", "dc_loading_percent"], ascending=False)
-    return shown.assign(converged=not np.isnan(voltages[0]), min_vm_pu=voltages[0], max_vm_pu=voltages[1])
+    is_highest = (usage.fillna(-1).rank(method="first", ascending=False) == 1) & usage.notna()
+    is_critical = ((usage > 1) | is_highest).any(axis=1)
+    return table[is_critical] if is_critical.any() else table[:1]
 
 
-def plot_loadings(loadings: Any, count: int = 15, *, ax: Any = None) -> Any:
+def plot_loadings(loadings: pandas.DataFrame | LoadingSeries, count: int = 15, *, ax: Axes | None = None) -> Axes:
     """Draw the most loaded branches with Matplotlib: their loading without and with their worst case.
 
     The title names the cases that lose the most load, if any do.
@@ -258,29 +341,50 @@ def plot_loadings(loadings: Any, count: int = 15, *, ax: Any = None) -> Any:
     if "cause_name" not in getattr(loadings, "columns", ()):
         expected = "the result of worst_loadings or worst_loadings_over_time"
         raise TypeError(f"loadings: expected {expected}, found {type(loadings).__name__}")
+
     table = loadings.nlargest(count, "max_loading_percent")[::-1]
     if ax is None:
-        ax = import_module("matplotlib.pyplot").subplots(figsize=(9, 1.3 + 0.3 * len(table)), layout="constrained")[1]
-    rows, worst = np.arange(len(table)), table.max_loading_percent.to_numpy()
-    is_over = worst > table.limit_percent.to_numpy()
-    for selected, color, label in ((is_over, "#d55e00", "worst case, overloaded"), (~is_over, "#9ecae1", "worst case")):
-        if selected.any():
-            ax.barh(rows[selected], worst[selected], color=color, label=label)
-    ax.barh(rows, table.loading_percent, 0.3, color="#1f3b57", label="base case")
-    ax.vlines(table.limit_percent, rows - 0.5, rows + 0.5, color="black", label="limit")
-    ax.set_yticks(rows, _titles(table.name, map(_label, table.index)))
-    causes = ax.secondary_yaxis("right")
-    titles = _titles(table.cause_name, table.cause)
-    if "step" in table:
-        titles = [f"{title} at {step}" for title, step in zip(titles, table.step)]
-    causes.set_yticks(rows, titles)
-    causes.set_ylabel("cause")
-    ax.set(xlabel="DC loading (%)", ymargin=0.01)
-    ax.legend(loc="lower center", bbox_to_anchor=(0.5, 1), ncols=4, frameon=False)
-    if lost_load is not None and (lines := _describe_losses(lost_load)):
+        size = (9, 1.3 + 0.3 * len(table))
+        ax = import_module("matplotlib.pyplot").subplots(figsize=size, layout="constrained")[1]
+    _draw_bars(ax, table)
+    _label_axes(ax, table)
+
+    lines = [] if lost_load is None else _describe_losses(lost_load)
+    if lines:
         ax.set_title(lines[0], fontsize="medium", pad=30)
     return ax
 
 
-def _titles(names: Any, defaults: Any) -> list[str]:
-    return [next((it for it in pair if isinstance(it, str) and it), "") for pair in zip(names, defaults)]
+def _draw_bars(ax: Axes, table: pandas.DataFrame) -> None:
+    rows = np.arange(len(table))
+    worst = table.max_loading_percent.to_numpy()
+    is_over = worst > table.limit_percent.to_numpy()
+    for selected, color, label in ((is_over, "#d55e00", "worst case, overloaded"), (~is_over, "#9ecae1", "worst case")):
+        if selected.any():
+            ax.barh(rows[selected], worst[selected], color=color, label=label)
+
+    ax.barh(rows, table.loading_percent, 0.3, color="#1f3b57", label="base case")
+    ax.vlines(table.limit_percent, rows - 0.5, rows + 0.5, color="black", label="limit")
+
+
+def _label_axes(ax: Axes, table: pandas.DataFrame) -> None:
+    rows = np.arange(len(table))
+    ax.set_yticks(rows, _titles(table.name, map(_label, table.index)))
+
+    titles = _titles(table.cause_name, table.cause)
+    if "step" in table:
+        titles = [f"{title} at {step}" for title, step in zip(titles, table.step)]
+    causes = ax.secondary_yaxis("right")
+    causes.set_yticks(rows, titles)
+    causes.set_ylabel("cause")
+
+    ax.set(xlabel="DC loading (%)", ymargin=0.01)
+    ax.legend(loc="lower center", bbox_to_anchor=(0.5, 1), ncols=4, frameon=False)
+
+
+def _titles(names: Iterable[Any], defaults: Iterable[Any]) -> list[str]:
+    return [_text(name) or _text(default) for name, default in zip(names, defaults)]
+
+
+def _text(value: Any) -> str:
+    return value if isinstance(value, str) else ""

@@ -10,7 +10,7 @@ import numpy as np
 from weir._arrays import Array, Vector
 from weir._errors import InvalidOption, UnknownName
 from weir._grid.balances import Balance, Selection
-from weir._grid.plans import Planner, after, as_case, as_cases, translated, with_edges
+from weir._grid.plans import CasesLike, Planner, after, as_case, as_cases, translated, with_edges
 from weir._grid.supply import Supply
 from weir._grid.table import Flows
 from weir._grid.topology import Losses, Topology
@@ -43,7 +43,7 @@ class _Record(NamedTuple):
 class Screening:
     """One query, whose `results` refer back to it."""
 
-    def __init__(self, base: Topology, network: NetworkBackend, cases: Any, report: str | Document) -> None:
+    def __init__(self, base: Topology, network: NetworkBackend, cases: CasesLike, report: str | Document) -> None:
         devices = base.state.devices
         listed = report.get("outputs") if isinstance(report, dict) else None
         self._base = base
@@ -53,53 +53,83 @@ class Screening:
         self._balances = self._selection.balances(base)
         self._records: list[_Record] | None = None
         self._blocks: dict[int, dict[int, CaseEffects]] = {}
+
         is_plain = all(self._planner.is_simple) and not len(devices.net.trafo3w) and not self._balances
-        if not (is_plain and isinstance(cases, str) and cases == "each_edge"):
-            self._records = list(map(self._record, as_cases(base, cases)))
-            cases = [record.document for record in self._records]
-            if "entries" in report and any(case.keys() & {"add_nodes", "remove_nodes"} for case in cases):
-                detail = "report: angles are not available for a case that splits or joins buses"
-                raise InvalidOption(detail, "invalid_request", "apply the case to copy.copy(grid), and read them")
-        self._raw = network.what_if(cases, {"outputs": self._selection.ids} if self._balances else report)
+        is_each_edge = isinstance(cases, str) and cases == "each_edge"
+        query: Any = cases
+        if not (is_plain and is_each_edge):
+            self._records = [self._record(case) for case in as_cases(base, cases)]
+            query = [record.document for record in self._records]
+            if "entries" in report:
+                _check_has_angles(query)
+
+        self._raw = network.what_if(query, {"outputs": self._selection.ids} if self._balances else report)
 
     def results(self) -> RawResults:
-        names = self._base.state.devices.given_names
-        split = (self._raw.case(index) for index, record in enumerate(self._records or ()) if record.islands)
-        uncounted = sum(not (case.get("island_count") or _has_failed(case)) for case in split)
-        totals = self._raw.totals | {"with_islands": self._raw.totals["with_islands"] + uncounted}
+        with_islands = self._raw.totals["with_islands"] + self._count_unreported_islands()
         return self._raw._replace(
-            totals=totals, case=self._case, effects=self._effects, lost_load=self._lost_load, device_names=names
+            totals=self._raw.totals | {"with_islands": with_islands},
+            case=self._case,
+            effects=self._effects,
+            lost_load=self._lost_load,
+            device_names=self._base.state.devices.given_names,
         )
+
+    def _count_unreported_islands(self) -> int:
+        """Return the number of cases whose islands all keep running."""
+        count = 0
+        for index, record in enumerate(self._records or ()):
+            if record.islands:
+                case = self._raw.case(index)
+                if not (case.get("island_count") or _has_failed(case)):
+                    count += 1
+        return count
 
     def _record(self, case: Any) -> _Record:
         base = self._base
         is_plain = isinstance(case, Case) and not case._actions
         if is_plain and not (self._balances or (case._edges and base.has_side_effects)):
             return _Record(translated(base, case))
+
         try:
-            document, edge, topology, _ = self._planner.plan(case)
+            plan = self._planner.plan(case)
         except UnknownName:
             if not is_plain:
                 raise
             return _Record(translated(base, case))  # The solver reports the unknown edge in the place of the case.
-        if topology is None and self._balances and base.supply.bridges.is_bridge[edge]:
+
+        topology = plan.topology
+        if topology is None and self._balances and base.supply.bridges.is_bridge[plan.edge]:
             topology = after(base, as_case(base.state.devices, case))
         if topology is None:
-            return _Record(document, edge)
+            return _Record(plan.document, plan.edge)
+
         limits = topology.table.limits
-        changed = {row: limits[:, row].copy() for row in np.flatnonzero((limits != base.table.limits).any(0)).tolist()}
-        lost = self._losses.of_case(topology.supply)
-        islands = tuple(_island(topology, buses) for buses in topology.supply.running_islands(base.supply))
-        return _Record(document, edge, lost, changed, self._selection.balances(topology), islands)
+        changed_rows = np.flatnonzero((limits != base.table.limits).any(0)).tolist()
+        return _Record(
+            plan.document,
+            plan.edge,
+            lost=self._losses.of_case(topology.supply),
+            limits={row: limits[:, row].copy() for row in changed_rows},
+            balances=self._selection.balances(topology),
+            islands=tuple(_island(topology, buses) for buses in topology.supply.running_islands(base.supply)),
+        )
+
+    def _record_at(self, index: int, case: Document) -> _Record:
+        return self._records[index] if self._records else self._record(case["name"])
 
     def _case(self, index: int) -> Document:
         case = self._raw.case(index)
-        if self._records and self._balances and not _has_failed(case):
-            balances = self._records[index].balances or self._balances
+        if not self._records or _has_failed(case):
+            return case
+
+        record = self._records[index]
+        if self._balances:
+            balances = record.balances or self._balances
             case["values"] = self._selection.outputs(case.get("values", []), balances, self._balances)
-        if self._records and (running := self._records[index].islands) and not _has_failed(case):
-            islands = [*case.get("islands", ()), *running][:LISTED_ISLANDS]
-            return case | {"islands": islands, "island_count": case.get("island_count", 0) + len(running)}
+        if record.islands:
+            islands = [*case.get("islands", ()), *record.islands][:LISTED_ISLANDS]
+            return case | {"islands": islands, "island_count": case.get("island_count", 0) + len(record.islands)}
         return case
 
     def _lost_load(self, index: int) -> float:
@@ -107,23 +137,31 @@ class Screening:
         case = self._raw.case(index)
         if _has_failed(case) or not (self._records or case.get("island_count")):
             return 0.0
-        record = self._records[index] if self._records else self._record(case["name"])
+        record = self._record_at(index, case)
         return float(self._lost(record, case)[0, 0])
 
     def _effects(self, index: int) -> CaseEffects:
         start = index - index % BLOCK_CASES
         if start not in self._blocks:
-            self._blocks[start] = self._compute_effects(range(self._raw.totals["cases"])[start:][:BLOCK_CASES])
+            indices = range(self._raw.totals["cases"])
+            self._blocks[start] = self._compute_effects(indices[start:][:BLOCK_CASES])
         return self._blocks[start].get(index, CaseEffects())
 
     def _compute_effects(self, indices: range) -> dict[int, CaseEffects]:
-        cases = {index: case for index in indices if not _has_failed(case := self._raw.case(index))}
-        records = [self._records[index] if self._records else self._record(cases[index]["name"]) for index in cases]
+        cases = {}
+        for index in indices:
+            case = self._raw.case(index)
+            if not _has_failed(case):
+                cases[index] = case
+
+        records = [self._record_at(index, case) for index, case in cases.items()]
         worst = self._worst_loadings(records, self._level)
-        return {
-            index: CaseEffects(*found, *self._lost(record, case)[:, 0].tolist())
-            for (index, case), record, found in zip(cases.items(), records, worst)
-        }
+
+        effects = {}
+        for index, record, (loading, branch) in zip(cases, records, worst):
+            load, generation = self._lost(record, cases[index])[:, 0].tolist()
+            effects[index] = CaseEffects(loading, branch, load, generation)
+        return effects
 
     def _lost(self, record: _Record, case: Document) -> Vector:
         if record.lost is not None:
@@ -153,24 +191,41 @@ class Screening:
 
     def _worst_loadings(self, records: list[_Record], level: float) -> list[tuple[Any, Any]]:
         """Return the highest loading in each case, and its branch. Start with the flows above the loading `level`."""
-        table = self._base.table
-        thresholds = np.abs(table.limits).min(0)
-        thresholds[np.isfinite(thresholds)] *= level
-        changed = [(index, *item) for index, record in enumerate(records) for item in (record.limits or {}).items()]
-        thresholds[[row for _, row, _ in changed]] = 0
-        case, edge, flows, _ = self._flows.above([record.document for record in records], thresholds)
-        limits = table.limits[:, edge]
-        for index, row, sides in changed:
-            limits[:, (case == index) & (edge == row)] = sides[:, None]
-        loadings = _loadings(flows, limits)
+        case, edge, loadings = self._loadings_above(records, level)
         worst: list[tuple[Any, Any]] = [(None, None)] * len(records)
         for row in _largest_by_group(case, loadings):
             if loadings[row] >= level:
-                worst[case[row]] = float(loadings[row]), table.names[edge[row]]
-        if level and (missing := [index for index, (loading, _) in enumerate(worst) if loading is None]):
-            for index, found in zip(missing, self._worst_loadings([records[index] for index in missing], 0)):
+                worst[case[row]] = float(loadings[row]), self._base.table.names[edge[row]]
+
+        missing = [index for index, (loading, _) in enumerate(worst) if loading is None]
+        if level and missing:
+            relieved = [records[index] for index in missing]
+            for index, found in zip(missing, self._worst_loadings(relieved, 0)):
                 worst[index] = found
         return worst
+
+    def _loadings_above(self, records: list[_Record], level: float) -> tuple[Array, Array, Vector]:
+        """Return the case, edge and loading of the flows that may reach the loading `level`."""
+        table = self._base.table
+        thresholds = np.abs(table.limits).min(0)
+        thresholds[np.isfinite(thresholds)] *= level
+        for record in records:
+            for row in record.limits or {}:
+                thresholds[row] = 0
+
+        case, edge, flows, _ = self._flows.above([record.document for record in records], thresholds)
+
+        limits = table.limits[:, edge]
+        for index, record in enumerate(records):
+            for row, sides in (record.limits or {}).items():
+                limits[:, (case == index) & (edge == row)] = sides[:, None]
+        return case, edge, _loadings(flows, limits)
+
+
+def _check_has_angles(cases: list[Document]) -> None:
+    if any(case.keys() & {"add_nodes", "remove_nodes"} for case in cases):
+        detail = "report: angles are not available for a case that splits or joins buses"
+        raise InvalidOption(detail, "invalid_request", "apply the case to copy.copy(grid), and read them")
 
 
 def _island(topology: Topology, buses: Array) -> Document:
@@ -192,4 +247,5 @@ def _loadings(flows: Vector, limits: Vector) -> Vector:
 
 def _largest_by_group(groups: Array, values: Vector) -> Array:
     order = np.lexsort((-values, groups))
-    return order[np.unique(groups[order], return_index=True)[1]]
+    _, first_in_group = np.unique(groups[order], return_index=True)
+    return order[first_in_group]

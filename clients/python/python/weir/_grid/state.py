@@ -53,6 +53,7 @@ class State:
         arrays["weight"] = np.where(self.weight == 0, other.weight, self.weight)
         if all(np.array_equal(array, getattr(self, name), equal_nan=True) for name, array in arrays.items()):
             return self
+
         union = copy.copy(self)
         vars(union).update(arrays)
         return union
@@ -86,7 +87,10 @@ class State:
     def set_tap(self, transformer: Any, position: float) -> None:
         device = self.devices.find_valid(self.devices.find(transformer, TRANSFORMERS))
         _, rows = self.devices.rows[device]
-        weight, shift = self.nominal[:, rows] = parameters_at_tap(self.devices.net, device, position)
+        parameters = parameters_at_tap(self.devices.net, device, position)
+        weight, shift = parameters
+
+        self.nominal[:, rows] = parameters
         self.weight[rows] = np.where(self.weight[rows] == 0, 0, weight)
         self.shift[rows] = shift
         self.settings[device, "tap_pos"] = position

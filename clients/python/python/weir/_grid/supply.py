@@ -37,18 +37,22 @@ class Supply:
         edges = state.devices.edges
         switches = state.devices.switches
         injections = state.devices.injections
+
         coupled = np.array([switches.bus, switches.other])
         self.joins: Array = state.switches & (switches.edge < 0) & state.buses[coupled].all(0)
         self.first = first_connected(coupled[:, self.joins], len(state.buses))
+
         self.is_closed: Array = state.edges & state.buses[edges.ends].all(0) & (state.circuits > 0)
         self.is_closed[switches.edge[~state.switches & (switches.edge >= 0)]] = False
         self.conducts: Array = self.is_closed & (state.weight != 0)
         self.area = self.areas(self.conducts)
+
         self.is_on: Array = state.injections & state.buses[injections.bus]
         is_given_slack = self.is_on & np.isfinite(injections.angle)
         self.is_reference = self._active_references(is_given_slack)
         self.is_slack: Array = is_given_slack | self.is_reference
         self.is_supplied: Array = np.isin(self.area, self.area[injections.bus[self.is_slack]])
+
         terminals = np.flatnonzero(injections.is_link).reshape(2, -1)
         self.is_on[terminals] &= self.is_supplied[injections.bus[terminals]].all(0)
         self.is_running: Array = self.is_on & self.is_supplied[injections.bus]
@@ -70,7 +74,8 @@ class Supply:
         island = islands[injections.bus]
         is_inside = self.is_on & (island >= 0)
 
-        is_eligible = is_inside & (weights > 0) & np.isin(island, islands[self._has_load() & (islands >= 0)])
+        islands_with_load = islands[self._has_load() & (islands >= 0)]
+        is_eligible = is_inside & (weights > 0) & np.isin(island, islands_with_load)
         is_eligible[is_eligible] = [device.startswith("gen ") for device in injections.device[is_eligible]]
         return _first_in_group(is_eligible, island)
 
@@ -123,12 +128,15 @@ class Bridges:
         edges = np.flatnonzero(supply.conducts & supply.is_supplied[devices.edges.ends[0]])
         ends = supply.first[devices.edges.ends[:, edges]]
         slacks = supply.first[devices.injections.bus[supply.is_slack]]
-        roots = slacks[np.unique(supply.area[slacks], return_index=True)[1]]
-        positions, stops = _search(ends, roots, len(supply.first))
+        _, first_in_area = np.unique(supply.area[slacks], return_index=True)
+        positions, stops = _search(ends, slacks[first_in_area], len(supply.first))
+
+        # An edge is a bridge if no other one leaves the subtree at its lower end.
         upper, lower = np.sort(positions[ends], axis=0)
         leaving = np.bincount(lower, minlength=len(stops)) - np.bincount(upper, minlength=len(stops))
         totals = np.append(0, leaving.cumsum())
         is_bridge = (totals[stops[lower]] - totals[lower] == 1) & (upper != lower)
+
         self._positions = positions[supply.first]
         self._ranges = np.zeros((len(supply.conducts), 2), int)
         self._ranges[edges[is_bridge]] = np.column_stack([lower, stops[lower]])[is_bridge]
@@ -152,7 +160,9 @@ class Bridges:
         # In this order `reduceat` spends no time on the gaps between the ranges.
         order = np.argsort(-self._ranges[bridges, 0])
         ordered = sum_by(self._positions, values, len(values) + 2)
-        return np.asarray(np.add.reduceat(ordered, self._ranges[bridges[order]].ravel())[::2][np.argsort(order)])
+        boundaries = self._ranges[bridges[order]].ravel()
+        sums = np.add.reduceat(ordered, boundaries)[::2]
+        return np.asarray(sums[np.argsort(order)])
 
 
 class Redispatch(NamedTuple):
@@ -210,7 +220,8 @@ def _first_in_group(is_selected: Array, groups: Array) -> Array:
 def sum_by(groups: Array, values: Vector, count: int) -> Vector:
     """Return the sums of the rows of `values` in each of `count` groups."""
     size = len(groups)
-    return np.asarray(sparse.csc_array((np.ones(size), groups, np.arange(size + 1)), (count, size)) @ values)
+    membership = sparse.csc_array((np.ones(size), groups, np.arange(size + 1)), (count, size))
+    return np.asarray(membership @ values)
 
 
 def first_connected(ends: Array, count: int) -> Array:
@@ -220,7 +231,8 @@ def first_connected(ends: Array, count: int) -> Array:
     if not ends.size:
         return np.arange(count)
     _, parts = connected_components(_graph(ends, count), directed=False)
-    return np.asarray(np.unique(parts, return_index=True)[1][parts])
+    _, first_in_part = np.unique(parts, return_index=True)
+    return np.asarray(first_in_part[parts])
 
 
 def _search(ends: Array, roots: Array, count: int) -> tuple[Array, Array]:
@@ -231,8 +243,11 @@ def _search(ends: Array, roots: Array, count: int) -> tuple[Array, Array]:
     order, predecessors = depth_first_order(_graph(links, count + 1), count, directed=False)
     positions = np.zeros(count + 1, int)
     positions[order] = np.arange(len(order))
+
     sizes = [1] * len(order)
-    for position, parent in zip(range(len(order) - 1, 0, -1), positions[predecessors[order[:0:-1]]].tolist()):
+    last_to_first = range(len(order) - 1, 0, -1)
+    parents = positions[predecessors[order[:0:-1]]].tolist()
+    for position, parent in zip(last_to_first, parents):
         sizes[parent] += sizes[position]
     return positions, np.arange(len(order)) + sizes
 

@@ -33,15 +33,28 @@ class Table(NamedTuple):
 
     @classmethod
     def parse(cls, definition: Document, b: Vector) -> Table:
-        labels, edges = np.array([*definition["labels"], None], object), definition["edges"]
-        potential, nodes = np.full(len(b), np.inf), labels[:-1] != ""
+        labels = np.array([*definition["labels"], None], object)  # The index -1 selects no node.
+        is_node = labels[:-1] != ""
+        potential = np.full(len(b), np.inf)
         for grounded in definition.get("ground", ()):
             potential[grounded["node"]] = grounded["potential"]
-        ends = labels[np.nan_to_num(np.array([edges["from"], edges["to"]], float), nan=-1).astype(int)]
-        names, limits = np.array(edges["name"], object), np.array([edges["min"], edges["max"]], float)
-        weight, shift, offset = (np.zeros(len(names)) + edges.get(it, 0) for it in ("weight", "shift", "offset"))
-        limits = np.where(np.isnan(limits), [[-np.inf], [np.inf]], limits)
-        return cls(labels[:-1][nodes], b[nodes], potential[nodes], names, ends, weight, shift, offset, limits)
+
+        edges = definition["edges"]
+        names = np.array(edges["name"], object)
+        ends = np.nan_to_num(np.array([edges["from"], edges["to"]], float), nan=-1).astype(int)
+        limits = np.array([edges["min"], edges["max"]], float)
+        zeros = np.zeros(len(names))
+        return cls(
+            labels=labels[:-1][is_node],
+            b=b[is_node],
+            potential=potential[is_node],
+            names=names,
+            ends=labels[ends],
+            weight=zeros + edges.get("weight", 0),
+            shift=zeros + edges.get("shift", 0),
+            offset=zeros + edges.get("offset", 0),
+            limits=np.where(np.isnan(limits), [[-np.inf], [np.inf]], limits),
+        )
 
     def open(self, network: Callable[..., T], **options: Any) -> T:
         """Call `network`, which is :func:`weir.network` or :meth:`Server.network`."""
@@ -61,45 +74,68 @@ def find(wanted: Array, names: Any) -> Array:
 
 def difference(old: Table, new: Table) -> Document:
     """Return the update from `old` to `new`. A node or an edge that cannot be edited is removed and added again."""
-    node, edge = find(new.labels, old.labels), find(new.names, old.names)
-
-    def before(column: Array) -> Array:
-        return np.concatenate([column, np.zeros((*column.shape[:-1], 1))], -1)[..., edge]
-
+    node = find(new.labels, old.labels)
     stays = (node >= 0) & (new.potential == old.potential[node])
-    is_kept = (edge >= 0) & (new.ends == before(old.ends)).all(0)
+    grounded = np.flatnonzero(~stays & np.isfinite(new.potential))
+
+    edge = find(new.names, old.names)
+    is_kept = (edge >= 0) & (new.ends == _take(old.ends, edge)).all(0)
     for label in new.labels[~stays & (node >= 0)]:
         is_kept &= (new.ends != label).all(0)
-    edited: dict[str, Document] = {}
-    for field in "weight", "shift", "offset":
-        values = getattr(new, field)
-        rows = is_kept & (values != before(getattr(old, field)))
-        for name, value in zip(new.names[rows], values[rows]):
-            edited.setdefault(name, {"edge": name})[field] = value
-    limited = np.flatnonzero(is_kept & (new.limits != before(old.limits)).any(0))
-    limits = limit_documents(None, new.limits[0, limited], new.limits[1, limited], len(limited))
-    grounded = np.flatnonzero(~stays & np.isfinite(new.potential))
+
     update: Document = {
         "remove_edges": np.delete(old.names, edge[is_kept]).tolist(),
         "remove_nodes": np.delete(old.labels, node[stays]).tolist(),
         "add_nodes": new.labels[~stays].tolist(),
-        "ground": [{"node": new.labels[k], "potential": new.potential[k]} for k in grounded],
-        "edge_updates": list(edited.values()),
-        "limits": [{"output": name, **sides} for name, sides in zip(new.names[limited], limits)],
+        "ground": [{"node": new.labels[row], "potential": new.potential[row]} for row in grounded],
+        "edge_updates": _edge_updates(old, new, edge, is_kept),
+        "limits": _limit_updates(old, new, edge, is_kept),
     }
-    if len(k := np.flatnonzero(~is_kept)):
-        ends, sides = (new.ends[0, k], new.ends[1, k]), (None, new.limits[0, k], new.limits[1, k])
-        update["add_edges"] = edge_columns(ends, new.weight[k], new.shift[k], new.offset[k], sides, new.names[k])
-    if (change := new.b - np.where(stays, old.b[node], 0)).any():
+    if not is_kept.all():
+        update["add_edges"] = _added_edges(new, np.flatnonzero(~is_kept))
+
+    change = new.b - np.where(stays, old.b[node], 0)
+    if change.any():
         update["delta_costs"] = {"indices": new.labels[change != 0].tolist(), "values": change[change != 0].tolist()}
     return {field: edits for field, edits in update.items() if edits}
+
+
+def _take(column: Array, positions: Array) -> Array:
+    """Index the last axis. The position -1 gives 0."""
+    padding = np.zeros((*column.shape[:-1], 1))
+    return np.concatenate([column, padding], -1)[..., positions]
+
+
+def _edge_updates(old: Table, new: Table, old_rows: Array, is_kept: Array) -> list[Document]:
+    updates: dict[str, Document] = {}
+    for field in "weight", "shift", "offset":
+        values = getattr(new, field)
+        is_edited = is_kept & (values != _take(getattr(old, field), old_rows))
+        for name, value in zip(new.names[is_edited], values[is_edited]):
+            updates.setdefault(name, {"edge": name})[field] = value
+    return list(updates.values())
+
+
+def _limit_updates(old: Table, new: Table, old_rows: Array, is_kept: Array) -> list[Document]:
+    rows = np.flatnonzero(is_kept & (new.limits != _take(old.limits, old_rows)).any(0))
+    limits = limit_documents(None, new.limits[0, rows], new.limits[1, rows], len(rows))
+    return [{"output": name, **sides} for name, sides in zip(new.names[rows], limits)]
+
+
+def _added_edges(table: Table, rows: Array) -> Document:
+    ends = (table.ends[0, rows], table.ends[1, rows])
+    limits = (None, table.limits[0, rows], table.limits[1, rows])
+    return edge_columns(ends, table.weight[rows], table.shift[rows], table.offset[rows], limits, table.names[rows])
 
 
 class Flows:
     """Evaluates cases on a snapshot, by default of `table`. Edges have their order in `table`."""
 
     def __init__(self, table: Table, snapshot: _native.WhatIf | None = None) -> None:
-        self._snapshot = snapshot or cast(InProcessBackend, table.open(network)._backend).queries()[0]
+        if snapshot is None:
+            backend = cast(InProcessBackend, table.open(network)._backend)
+            snapshot = backend.queries()[0]
+        self._snapshot = snapshot
         self._rows = find(np.array(self._snapshot.edge_names(), object), table.names)
 
     def above(self, cases: list[Document], thresholds: Vector) -> tuple[Array, Array, Vector, list[int]]:

@@ -8,10 +8,10 @@ import numpy as np
 
 from weir._arrays import Array, Vector
 from weir._errors import InvalidSystem
-from weir._grid.devices import listing
 from weir._grid.state import State
 from weir._grid.supply import Supply, sum_by
 from weir._grid.table import Table, find, step_flows
+from weir._grid.validation import listing
 
 
 class Topology:
@@ -32,17 +32,22 @@ class Topology:
     """
 
     def __init__(self, state: State, base: Topology | None = None) -> None:
+        supply = Supply(state)
         self.state = state
-        self.supply = supply = Supply(state)
-        injections = state.devices.injections
+        self.supply = supply
+
         self.is_active = self._closed_edges(base)
         is_present = self._present_buses(base)
         is_node = is_present & (supply.first == np.arange(len(is_present)))
         self.node: Array = np.where(is_present, np.cumsum(is_node)[supply.first] - 1, -1)
         self.is_active &= is_present[state.devices.edges.ends[0]]
+
+        injections = state.devices.injections
         slacks = np.flatnonzero(supply.is_slack)[::-1]
+        angles = np.where(supply.is_reference, 0, injections.angle)
         self._potential = np.full(is_node.sum(), np.inf)
-        self._potential[self.node[injections.bus[slacks]]] = np.where(supply.is_reference, 0, injections.angle)[slacks]
+        self._potential[self.node[injections.bus[slacks]]] = angles[slacks]
+
         self.rating = self._ratings()
         self.power = self.power_for(state.p[:, None])
         self.table = self._table(state.devices.buses.device[is_node])
@@ -65,6 +70,7 @@ class Topology:
             sources = np.append(sources, np.flatnonzero((base.node >= 0) & self.state.buses))
         elif not len(sources):
             raise InvalidSystem("no slack is in service", "invalid_system", "add an ext_grid, or a gen with slack=True")
+
         area = supply.area if np.array_equal(self.is_active, supply.conducts) else supply.areas(self.is_active)
         return np.isin(area, area[sources])
 
@@ -74,11 +80,14 @@ class Topology:
         switches = self.state.devices.switches
         injections = self.state.devices.injections
         first = self.supply.first
+
         controls = self.supply.is_on & np.isfinite(injections.voltage)
         voltage = np.ones(len(first))
         voltage[first[injections.bus[controls]]] = injections.voltage[controls]
+
         at_ends = voltage[first[edges.ends]]
         own = (edges.rating * at_ends).min(0) * self.state.circuits
+
         switched = switches.edge[switches.rated]
         at_bus = voltage[first[switches.bus[switches.rated]]]
         at_switch = np.where(edges.element[switched] == "line", at_ends[:, switched].min(0), at_bus)
@@ -88,14 +97,18 @@ class Topology:
         state = self.state
         edges = state.devices.edges
         switches = state.devices.switches
+
         weight = np.where(self.is_active, state.weight * state.circuits, 0)
-        if len(bad := edges.name[~np.isfinite(weight)]):
+        shorted = edges.name[~np.isfinite(weight)]
+        if len(shorted):
             hint = "give them a reactance, or replace them by closed switches"
-            raise InvalidSystem(f"these branches have no reactance: {listing(bad)}", "invalid_system", hint)
+            raise InvalidSystem(f"these branches have no reactance: {listing(shorted)}", "invalid_system", hint)
+
         limit = self.rating[: len(weight)] * np.where(edges.share > 0, edges.share, np.inf)
         np.minimum.at(limit, switches.edge[switches.rated], self.rating[len(weight) :])
-        ends = np.append(labels, np.array([None]))[self.node[edges.ends]]
         limits = np.where(np.isnan(state.limits), [-limit, limit], state.limits)
+
+        ends = np.append(labels, np.array([None]))[self.node[edges.ends]]
         b = self.b(self.power)[:, 0]
         return Table(labels, b, self._potential, edges.name, ends, weight, state.shift, state.offset, limits)
 
@@ -126,16 +139,19 @@ class Topology:
         """Solve for the MW that each slack adds to its `power`. As in `rundcpp`, those at one node add the same."""
         devices = self.state.devices
         flows = np.nan_to_num(step_flows(self.table, self.b(power)))
-        leaving, arriving = (sum_by(buses, flows, len(self.node)) for buses in devices.edges.ends)
+        sources, targets = devices.edges.ends
+        leaving = sum_by(sources, flows, len(self.node))
+        arriving = sum_by(targets, flows, len(self.node))
         deficits = self.at_nodes(leaving - arriving) - self.injected(power)
         return _divide(deficits, self.node[devices.injections.bus], self.supply.is_slack)
 
     def with_added(self, added: Vector) -> Topology:
         """Return a copy with other added injections. Its `table` is out of date until :meth:`with_values`."""
         other = copy.copy(self)
-        other.supply = copy.copy(self.supply)
-        other.state = other.supply.state = copy.copy(self.state)
+        other.state = copy.copy(self.state)
         other.state.added = added
+        other.supply = copy.copy(self.supply)
+        other.supply.state = other.state
         return other
 
     def with_values(self, actual: Table) -> Topology:
@@ -143,22 +159,32 @@ class Topology:
         own = self.table
         node = find(own.labels, actual.labels)
         edge = find(own.names, actual.names)
-        is_same = (
-            (len(node), len(edge)) == (len(actual.labels), len(actual.names)) and -1 not in node and -1 not in edge
-        )
-        if not is_same or (own.ends != actual.ends[:, edge]).any() or actual.weight[edge][~self.is_active].any():
+        if not self._has_structure_of(actual, node, edge):
             detail = "the nodes or edges of the grid were changed other than through its devices"
             raise InvalidSystem(detail, "invalid_system", "call update(net) to make it match a net again")
+
         state = self.state.copy()
         edited = actual.weight[edge] != own.weight
         state.weight[edited] = actual.weight[edge][edited] / state.circuits[edited]
         state.shift = actual.shift[edge]
         state.offset = actual.offset[edge]
         state.limits = np.where(actual.limits[:, edge] != own.limits, actual.limits[:, edge], state.limits)
+
         topology = Topology(state)
         state.added[find(own.labels, state.devices.buses.device)] += actual.b[node] - topology.table.b
         topology.table = topology.table._replace(b=actual.b[node])
         return topology
+
+    def _has_structure_of(self, actual: Table, node: Array, edge: Array) -> bool:
+        """Return whether `actual` has the same nodes and edges, in the rows `node` and `edge`, and connects no more."""
+        has_same_nodes = len(node) == len(actual.labels) and -1 not in node
+        has_same_edges = len(edge) == len(actual.names) and -1 not in edge
+        if not (has_same_nodes and has_same_edges):
+            return False
+
+        has_moved_edge = (self.table.ends != actual.ends[:, edge]).any()
+        has_connected_edge = actual.weight[edge][~self.is_active].any()
+        return not (has_moved_edge or has_connected_edge)
 
 
 def shares(state: State, p: Vector) -> Vector:
@@ -176,6 +202,7 @@ def shares(state: State, p: Vector) -> Vector:
             supplied = Topology(before.state).slack_power(before.power(p, taken))
         else:  # Only the total of each area matters.
             supplied = _divide(_deficits(before, before.power(p, taken)), before.area[buses], before.is_slack)
+
         areas = after.area[buses]
         missing = _deficits(after, after.power(p, taken)) - sum_by(areas, supplied * after.is_slack[:, None], count)
         is_explicit = after.is_reference | ~after.is_slack
@@ -213,7 +240,10 @@ class Losses:
         """Return the lost load and the lost generation, with shape (2, steps)."""
         base = self._base.supply
         is_lost = self._counts & ~case.is_running
-        power = self._power + self._base.slack_power(self._power) if base.is_slack[is_lost].any() else self._power
+        power = self._power
+        if base.is_slack[is_lost].any():
+            power = power + self._base.slack_power(power)
+
         fixed = self._fixed[base.is_supplied & ~case.is_supplied]
         return np.asarray(_by_sign(power[is_lost]).sum(1) + _by_sign(fixed).sum(1))
 
@@ -223,11 +253,12 @@ class Losses:
         cutting = np.flatnonzero(bridges.is_bridge[edges] & ~bridges.has_slack[edges])
         if not len(cutting):
             return cutting, np.empty((0, 2, self._power.shape[1]))
+
         buses = self._base.state.devices.injections.bus[self._counts]
-        sums = [
-            bridges.sum_behind(edges[cutting], sum_by(buses, power, len(fixed)) + fixed)
-            for power, fixed in zip(_by_sign(self._power[self._counts]), _by_sign(self._fixed))
-        ]
+        sums = []
+        for power, fixed in zip(_by_sign(self._power[self._counts]), _by_sign(self._fixed)):
+            at_buses = sum_by(buses, power, len(fixed)) + fixed
+            sums.append(bridges.sum_behind(edges[cutting], at_buses))
         return cutting, np.stack(sums, 1)
 
 

@@ -106,25 +106,47 @@ def validate(net: Any) -> dict[str, str]:
     if not (isinstance(net.sn_mva, int | float | np.number) and POSITIVE.accepts(net.sn_mva)):
         raise InvalidSystem(f"net.sn_mva: expected {POSITIVE.expected}, found {net.sn_mva!r}", "invalid_system")
     reject([problem for table in RULES for problem in _check_structure(net, table)])
+
     problems = [problem for table in RULES for problem in _check_columns(net, table, RULES[table])]
-    reject([problem for problem in problems if _is_in_service(net, problem[0])])
-    problems += [problem for table in SIDES for problem in check_transformers(net, table)]
+    _reject_in_service(net, problems)
+
+    for table in SIDES:
+        problems += check_transformers(net, table)
     problems += _check_characteristics(net, "shunt", "step_dependency_table", "step", ["p_mw"])
-    reject([problem for problem in problems if _is_in_service(net, problem[0])])
+    _reject_in_service(net, problems)
+
     if problems:
-        warn(f"these devices are out of service, and cannot be restored: {_listing(problems)}")
-    if unrated := list(_describe(net, "line", "max_i_ka", ~(numbers(net.line, "max_i_ka") > 0), POSITIVE.expected)):
-        warn(f"the loadings of these lines are not checked: {_listing(unrated)}; for no rating, use math.inf")
-    if ignored := [problem for table in SIDES for problem in _ignored_taps(net, table)]:
-        warn(f"these tap positions are ignored, as in rundcpp: {_listing(ignored)}")
-    if outside := [problem for table in SIDES for problem in _taps_out_of_range(net, table)]:
-        warn(f"these tap positions are used, as in rundcpp, although they are out of range: {_listing(outside)}")
+        warn(f"these devices are out of service, and cannot be restored: {_list_problems(problems)}")
+    _warn_of_unrated_lines(net)
+    _warn_of_taps(net)
     return dict(problems)
+
+
+def _warn_of_unrated_lines(net: Any) -> None:
+    is_rated = numbers(net.line, "max_i_ka") > 0
+    unrated = list(_describe(net, "line", "max_i_ka", ~is_rated, POSITIVE.expected))
+    if unrated:
+        warn(f"the loadings of these lines are not checked: {_list_problems(unrated)}; for no rating, use math.inf")
+
+
+def _warn_of_taps(net: Any) -> None:
+    ignored = [problem for table in SIDES for problem in _ignored_taps(net, table)]
+    if ignored:
+        warn(f"these tap positions are ignored, as in rundcpp: {_list_problems(ignored)}")
+
+    outside = [problem for table in SIDES for problem in _taps_out_of_range(net, table)]
+    if outside:
+        warn(f"these tap positions are used, as in rundcpp, although they are out of range: {_list_problems(outside)}")
+
+
+def _reject_in_service(net: Any, problems: list[tuple[str, str]]) -> None:
+    reject([(device, description) for device, description in problems if _is_in_service(net, device)])
 
 
 def reject(problems: list[tuple[str, str]]) -> None:
     if problems:
-        raise InvalidSystem(f"invalid data: {_listing(problems)}", "invalid_system", "correct these values in the net")
+        detail = f"invalid data: {_list_problems(problems)}"
+        raise InvalidSystem(detail, "invalid_system", "correct these values in the net")
 
 
 def numbers(table: Any, name: str, default: float = np.nan) -> Any:
@@ -133,9 +155,17 @@ def numbers(table: Any, name: str, default: float = np.nan) -> Any:
     return np.where(np.isnan(values), default, values)
 
 
-def _listing(problems: list[tuple[str, str]]) -> str:
-    listed = "; ".join(f"{device}: {description}" for device, description in problems[:MAX_LISTED])
-    return listed + (f"; and {len(problems) - MAX_LISTED:,} more" if len(problems) > MAX_LISTED else "")
+def listing(names: Any) -> str:
+    """Return the first of some names, for a message."""
+    shown = ", ".join(names[:MAX_LISTED])
+    omitted = len(names) - MAX_LISTED
+    return f"{shown} and {omitted:,} more" if omitted > 0 else shown
+
+
+def _list_problems(problems: list[tuple[str, str]]) -> str:
+    shown = "; ".join(f"{device}: {description}" for device, description in problems[:MAX_LISTED])
+    omitted = len(problems) - MAX_LISTED
+    return f"{shown}; and {omitted:,} more" if omitted > 0 else shown
 
 
 def _is_in_service(net: Any, device: str) -> bool:
@@ -156,15 +186,18 @@ def _check_structure(net: Any, table: str) -> Problems:
     frame = net[table]
     if len(frame) and (frame.index.dtype.kind not in "iu" or not frame.index.is_unique or frame.index.min() < 0):
         raise InvalidSystem(f"the index of net.{table} must have distinct integers of 0 or more", "invalid_system")
+
     rules = {"closed" if table == "switch" else "in_service": FLAG}
     references = dict.fromkeys(BUS_COLUMNS.get(table, ("bus",)), Rule("the index of a bus", _is_among(net.bus)))
     if table == "switch":
         references["element"] = Rule("the index of the switched device", lambda values: _is_switched(net, values))
         rules["et"] = RULES["switch"]["et"]
     problems = list(_check_columns(net, table, rules | references))
-    for column in () if problems else references:
-        if frame[column].dtype.kind not in "iu":
-            frame[column] = frame[column].astype(int)
+
+    if not problems:
+        for column in references:
+            if frame[column].dtype.kind not in "iu":
+                frame[column] = frame[column].astype(int)
     return iter(problems)
 
 
@@ -178,65 +211,95 @@ def _is_switched(net: Any, elements: Any) -> Any:
 
 
 def _check_columns(net: Any, table: str, rules: dict[str, Rule]) -> Problems:
+    for columns, rule in rules.items():
+        for column in columns.split():
+            yield from _check_column(net, table, column, rule)
+
+
+def _check_column(net: Any, table: str, column: str, rule: Rule) -> Problems:
+    """Check a column, and convert it in place. An invalid number becomes NaN."""
     pandas = import_module("pandas")
     frame = net[table]
-    for column, rule in ((column, rule) for columns, rule in rules.items() for column in columns.split()):
-        if column not in frame and not rule.is_optional:
-            frame[column] = np.nan
-        if column not in frame or not len(frame):
-            continue
-        original = values = frame[column].to_numpy()
-        is_missing = pandas.isna(values)
-        if not rule.is_numeric:  # Converters write these for no value.
-            is_missing |= _is_in(values, ("", "nan", "None"))
-        elif values.dtype.kind not in "iuf":
-            values = pandas.to_numeric(frame[column].astype(object), "coerce").to_numpy(float, na_value=np.nan)
-        with np.errstate(invalid="ignore"):
-            is_invalid = ~(rule.accepts(values) | (is_missing & rule.is_optional))
-        yield from _describe(net, table, column, is_invalid, rule.expected)
-        if rule.is_numeric and (values is not original or is_invalid.any()):
-            frame[column] = np.where(is_invalid, np.nan, values)
-        elif rule.accepts is FLAG.accepts and values.dtype != bool:
-            frame[column] = _is_in(values, (True,))
+    if column not in frame and not rule.is_optional:
+        frame[column] = np.nan
+    if column not in frame or not len(frame):
+        return
+
+    values = frame[column].to_numpy()
+    is_missing = pandas.isna(values)
+    if not rule.is_numeric:  # Converters write these for no value.
+        is_missing |= _is_in(values, ("", "nan", "None"))
+    needs_conversion = rule.is_numeric and values.dtype.kind not in "iuf"
+    if needs_conversion:
+        values = pandas.to_numeric(frame[column].astype(object), "coerce").to_numpy(float, na_value=np.nan)
+
+    with np.errstate(invalid="ignore"):
+        is_invalid = ~(rule.accepts(values) | (is_missing & rule.is_optional))
+    yield from _describe(net, table, column, is_invalid, rule.expected)
+
+    if needs_conversion or (rule.is_numeric and is_invalid.any()):
+        frame[column] = np.where(is_invalid, np.nan, values)
+    elif rule.accepts is FLAG.accepts and values.dtype != bool:
+        frame[column] = _is_in(values, (True,))
 
 
 def check_transformers(net: Any, table: str) -> Problems:
     """Check the columns that depend on each other."""
     frame = net[table]
-    for winding in [""] if table == "trafo" else [f"_{side}" for side in SIDES[table]]:
-        is_resistive = abs(numbers(frame, f"vkr{winding}_percent")) >= abs(numbers(frame, f"vk{winding}_percent"))
-        yield from _describe(net, table, f"vkr{winding}_percent", is_resistive, f"less than vk{winding}_percent")
+    windings = [""] if table == "trafo" else [f"_{side}" for side in SIDES[table]]
+    voltage_columns = [f"vk{winding}_percent" for winding in windings]
+    real_part_columns = [f"vkr{winding}_percent" for winding in windings]
+    for voltage, real_part in zip(voltage_columns, real_part_columns):
+        is_resistive = abs(numbers(frame, real_part)) >= abs(numbers(frame, voltage))
+        yield from _describe(net, table, real_part, is_resistive, f"less than {voltage}")
+
     has_losses = (numbers(frame, "pfe_kw") != 0) | (numbers(frame, "i0_percent") != 0)
     for column in frame.filter(like="leakage_"):
         yield from _describe(net, table, column, has_losses & frame[column].isna(), FINITE.expected)
+
     for tap in TAPS:
-        is_ideal = _has(frame, f"{tap}_changer_type", "Ideal") & ~_has(frame, f"{tap}_dependency_table", True)
-        is_ideal &= _has(frame, f"{tap}_side", *SIDES[table])
-        percent, degree = (numbers(frame, f"{tap}_step_{unit}") for unit in ("percent", "degree"))
-        for column, is_invalid, expected in [
-            (f"{tap}_pos", np.isnan(numbers(frame, f"{tap}_pos")), FINITE.expected),
-            (f"{tap}_neutral", np.isnan(numbers(frame, f"{tap}_neutral")), FINITE.expected),
-            (f"{tap}_step_degree", np.isnan(percent) & ~(abs(degree) > 0), NONZERO.expected),
-            (f"{tap}_step_percent", abs(percent * degree) > 0, f"no value beside {tap}_step_degree"),
-            ("tap_at_star_point", _has(frame, "tap_at_star_point", True), "False"),
-        ]:
-            yield from _describe(net, table, column, is_ideal & is_invalid, f"{expected} for an ideal tap changer")
-    columns = ["voltage_ratio", "angle_deg", *(name for name in " ".join(RULES[table]).split() if name[:2] == "vk")]
+        yield from _check_ideal_tap_changers(net, table, tap)
+
+    columns = ["voltage_ratio", "angle_deg", *voltage_columns, *real_part_columns]
     yield from _check_characteristics(net, table, "tap_dependency_table", "tap_pos", columns)
+
+
+def _check_ideal_tap_changers(net: Any, table: str, tap: str) -> Problems:
+    frame = net[table]
+    is_ideal = _has(frame, f"{tap}_changer_type", "Ideal") & ~_has(frame, f"{tap}_dependency_table", True)
+    is_ideal &= _has(frame, f"{tap}_side", *SIDES[table])
+
+    percent = numbers(frame, f"{tap}_step_percent")
+    degree = numbers(frame, f"{tap}_step_degree")
+    checks = [
+        (f"{tap}_pos", np.isnan(numbers(frame, f"{tap}_pos")), FINITE.expected),
+        (f"{tap}_neutral", np.isnan(numbers(frame, f"{tap}_neutral")), FINITE.expected),
+        (f"{tap}_step_degree", np.isnan(percent) & ~(abs(degree) > 0), NONZERO.expected),
+        (f"{tap}_step_percent", abs(percent * degree) > 0, f"no value beside {tap}_step_degree"),
+        ("tap_at_star_point", _has(frame, "tap_at_star_point", True), "False"),
+    ]
+    for column, is_invalid, expected in checks:
+        yield from _describe(net, table, column, is_ideal & is_invalid, f"{expected} for an ideal tap changer")
 
 
 def _check_characteristics(net: Any, table: str, flag: str, step: str, columns: list[str]) -> Problems:
     """Check that each device with the `flag` has a row for its `step`, with finite `columns`."""
     frame = net[table]
-    if (is_tabular := _has(frame, flag, True)).any():
-        pandas = import_module("pandas")
-        name = f"{table.removesuffix('3w')}_characteristic_table"
-        rows = net.get(name, pandas.DataFrame()).reindex(columns=["id_characteristic", "step", *columns])
-        rows = rows.apply(pandas.to_numeric, errors="coerce").to_numpy(float, na_value=np.nan)
-        known = set(map(tuple, rows[np.isfinite(rows).all(1), :2].tolist()))
-        keys = frame.reindex(columns=["id_characteristic_table", step]).itertuples(index=False, name=None)
-        expected = f"a step of its id_characteristic_table for which net.{name} has {', '.join(columns)}"
-        yield from _describe(net, table, step, is_tabular & [key not in known for key in keys], expected)
+    is_tabular = _has(frame, flag, True)
+    if not is_tabular.any():
+        return
+
+    pandas = import_module("pandas")
+    name = f"{table.removesuffix('3w')}_characteristic_table"
+    characteristics = net.get(name, pandas.DataFrame()).reindex(columns=["id_characteristic", "step", *columns])
+    rows = characteristics.apply(pandas.to_numeric, errors="coerce").to_numpy(float, na_value=np.nan)
+    complete_rows = rows[np.isfinite(rows).all(1)]
+    known = set(map(tuple, complete_rows[:, :2].tolist()))
+
+    keys = frame.reindex(columns=["id_characteristic_table", step]).itertuples(index=False, name=None)
+    is_unknown = [key not in known for key in keys]
+    expected = f"a step of its id_characteristic_table for which net.{name} has {', '.join(columns)}"
+    yield from _describe(net, table, step, is_tabular & is_unknown, expected)
 
 
 def missing_tap_data(net: Any, table: str, is_moved: Any, tap: str = "tap") -> Problems:
@@ -247,8 +310,10 @@ def missing_tap_data(net: Any, table: str, is_moved: Any, tap: str = "tap") -> P
     has_type = is_ratio | _has(frame, f"{tap}_changer_type", "Ideal") | (f"{tap}_phase_shifter" in frame)
     yield from _describe(net, table, f"{tap}_changer_type", is_computed & ~has_type, "Ratio, Symmetrical or Ideal")
     yield from _describe(net, table, f"{tap}_side", is_moved & ~_has(frame, f"{tap}_side", *SIDES[table]), "a side")
+
     at_star_point = _has(frame, "tap_at_star_point", True)
-    for name, is_needed in ("pos", True), ("neutral", True), ("step_percent", True), ("step_degree", at_star_point):
+    needed = {"pos": True, "neutral": True, "step_percent": True, "step_degree": at_star_point}
+    for name, is_needed in needed.items():
         is_missing = is_computed & is_ratio & is_needed & np.isnan(numbers(frame, f"{tap}_{name}"))
         yield from _describe(net, table, f"{tap}_{name}", is_missing, FINITE.expected)
 
@@ -264,7 +329,9 @@ def _ignored_taps(net: Any, table: str) -> Problems:
 
 def _taps_out_of_range(net: Any, table: str) -> Problems:
     for tap in TAPS:
-        position, low, high = (numbers(net[table], f"{tap}_{name}") for name in ("pos", "min", "max"))
+        position = numbers(net[table], f"{tap}_pos")
+        low = numbers(net[table], f"{tap}_min")
+        high = numbers(net[table], f"{tap}_max")
         yield from _describe(net, table, f"{tap}_pos", (position < low) | (position > high), f"{tap}_min to {tap}_max")
 
 

@@ -16,19 +16,28 @@ import math
 from collections.abc import Callable, Generator, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
-from typing import Any
 
 import numpy as np
 from scipy import sparse
 
-from weir._arrays import Array, Vector, as_compressed, as_vector, is_complex
+from weir._arrays import (
+    Array,
+    CompressedMatrix,
+    Coords,
+    IndexLike,
+    MatrixLike,
+    Vector,
+    VectorLike,
+    as_compressed,
+    as_vector,
+    is_complex,
+)
 from weir._errors import SolveError
 from weir._live.definition import complex_network_error
 from weir._live.network import NetworkBackend
 from weir._live.outputs import WatchSource
 from weir._live.states import State
 from weir._live.system import Backend, Entries, LiveT, Snapshot, Verification
-from weir._live.updates import Coords
 from weir._solve import Solution, as_initial_guess
 
 MODULUS_FACTOR = 1.4143
@@ -65,7 +74,7 @@ class RealForm:
     def __init__(self) -> None:
         self._rotations: Array = np.empty(0, np.complex128)
 
-    def matrix(self, A: Any) -> Any:
+    def matrix(self, A: CompressedMatrix) -> sparse.csr_array:
         """Return the real form of a validated complex matrix in CSR format, and choose the rotations of new rows."""
         A = A.tocsr()
         n = A.shape[0]
@@ -87,7 +96,7 @@ class RealForm:
             return (rows,), split(rotated)
         return (np.repeat(rows, 2), _both_parts(np.repeat(coords[1], 2))), _blocks(rotated).ravel()
 
-    def restore(self, A: Any, b: Vector) -> tuple[Any, Array]:
+    def restore(self, A: sparse.csr_array, b: Vector) -> tuple[sparse.csr_array, Array]:
         """Return the complex system for its real form."""
         inverse = self._rotations[: len(b) // 2].conj()
         return sparse.csr_array((A[::2, ::2] + 1j * A[1::2, ::2]).multiply(inverse[:, None])), join(b) * inverse
@@ -115,7 +124,9 @@ def _complex_errors() -> Iterator[None]:
         raise
 
 
-def _real_system(A: Any, b: Any, x0: Any) -> tuple[RealForm | None, Any, Vector, Vector | None]:
+def _real_system(
+    A: MatrixLike, b: VectorLike, x0: VectorLike | None
+) -> tuple[RealForm | None, CompressedMatrix, Vector, Vector | None]:
     """Validate a system, and return it in real form. The first item is None if it was real already."""
     dtype = np.complex128 if is_complex(A) or is_complex(b) else np.float64
     matrix = as_compressed(A, dtype)
@@ -127,7 +138,12 @@ def _real_system(A: Any, b: Any, x0: Any) -> tuple[RealForm | None, Any, Vector,
     return form, form.matrix(matrix), form.b(vector), None if guess is None else split(guess)
 
 
-def solve_system(solve_real: Callable[[Any, Vector, Vector | None], Solution], A: Any, b: Any, x0: Any) -> Solution:
+def solve_system(
+    solve_real: Callable[[CompressedMatrix, Vector, Vector | None], Solution],
+    A: MatrixLike,
+    b: VectorLike,
+    x0: VectorLike | None,
+) -> Solution:
     """Validate a real or complex system, and solve it with a function for real ones."""
     form, matrix, vector, guess = _real_system(A, b, x0)
     if form is None:
@@ -137,7 +153,12 @@ def solve_system(solve_real: Callable[[Any, Vector, Vector | None], Solution], A
     return replace(solution, x=join(solution.x), error_bound=MODULUS_FACTOR * solution.error_bound)
 
 
-def open_system(open_real: Callable[[Any, Vector, Vector | None], LiveT], A: Any, b: Any, x0: Any) -> LiveT:
+def open_system(
+    open_real: Callable[[CompressedMatrix, Vector, Vector | None], LiveT],
+    A: MatrixLike,
+    b: VectorLike,
+    x0: VectorLike | None,
+) -> LiveT:
     """Validate a real or complex system, and open it with a function for real ones."""
     form, matrix, vector, guess = _real_system(A, b, x0)
     system = open_real(matrix, vector, guess)
@@ -155,7 +176,7 @@ class ComplexBackend:
         self._form = form
 
     @property
-    def lock(self) -> AbstractContextManager[Any]:
+    def lock(self) -> AbstractContextManager[object]:
         return self._real.lock
 
     @property
@@ -169,7 +190,7 @@ class ComplexBackend:
     def current_size(self) -> int:
         return self._real.current_size() // 2
 
-    def size_for(self, *indices: Any) -> int:
+    def size_for(self, *indices: IndexLike) -> int:
         return self.size
 
     def add(self, coords: Coords, values: Array) -> None:
@@ -178,7 +199,7 @@ class ComplexBackend:
     def set(self, coords: Coords, values: Array) -> None:
         self._real.set(*self._form.entries(coords, values))
 
-    def update(self, A: Any, b: Array | None) -> int:
+    def update(self, A: CompressedMatrix | None, b: Array | None) -> int:
         A = None if A is None else self._form.matrix(A)
         b = None if b is None else self._form.b(b)
         # The backend counts real entries, of which a complex one changes any number.
@@ -189,14 +210,14 @@ class ComplexBackend:
         self._real.update(A, b)
         return count
 
-    def replace(self, A: Any, b: Array) -> None:
+    def replace(self, A: CompressedMatrix, b: Array) -> None:
         with self.lock:
             self._real.replace(self._form.matrix(A), self._form.b(b))
 
-    def read_system(self) -> tuple[Any, Array]:
+    def read_system(self) -> tuple[sparse.csr_array, Array]:
         return self._form.restore(*self._real.read_system())
 
-    def matrix(self) -> Any:
+    def matrix(self) -> CompressedMatrix:
         return self.read_system()[0]
 
     def b(self) -> Array:

@@ -4,13 +4,26 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
-from typing import Any
 
 import numpy as np
 
-from weir._arrays import Vector, as_floats, is_complex
+from weir._arrays import DenseLike, MatrixLike, Vector, VectorLike, as_floats, is_complex
 from weir._errors import InvalidSystem
-from weir._live.names import aligned, as_edge_ids, as_id, as_ids, as_list, as_names, broadcast, per_item
+from weir._live.names import (
+    EdgesLike,
+    EndsLike,
+    GroundLike,
+    LimitsLike,
+    NamesLike,
+    aligned,
+    as_edge_ids,
+    as_id,
+    as_ids,
+    as_list,
+    as_names,
+    broadcast,
+    per_item,
+)
 from weir._live.outputs import Document, Output
 
 
@@ -19,7 +32,9 @@ def complex_network_error() -> InvalidSystem:
     return InvalidSystem(detail, "invalid_system", "open an equivalent real system instead")
 
 
-def matrix_definition(A: Any, b: Any, labels: Any, outputs: Iterable[Output] | None) -> tuple[Document | None, Any]:
+def matrix_definition(
+    A: MatrixLike, b: VectorLike, labels: NamesLike | None, outputs: Iterable[Output] | None
+) -> tuple[Document | None, VectorLike]:
     """Return the labels and outputs of a system that is given as a matrix, if it has any, and `b` in their order."""
     if labels is None and outputs is None:
         return None, b
@@ -29,7 +44,7 @@ def matrix_definition(A: Any, b: Any, labels: Any, outputs: Iterable[Output] | N
     return definition, aligned(b, definition.get("labels"), "b")
 
 
-def _names_and_outputs(labels: Any, outputs: Iterable[Output] | None) -> Document:
+def _names_and_outputs(labels: NamesLike | None, outputs: Iterable[Output] | None) -> Document:
     definition: Document = {} if labels is None else {"labels": as_names(labels, "labels")}
     if "" in definition.get("labels", ()):
         raise InvalidSystem("labels: expected names, found an empty string", "invalid_system")
@@ -37,14 +52,14 @@ def _names_and_outputs(labels: Any, outputs: Iterable[Output] | None) -> Documen
 
 
 def edge_definition(
-    ends: tuple[Any, Any],
-    weight: Any,
-    b: Any,
-    ground: Any,
-    sources: tuple[Any, Any],
-    limits: tuple[Any, Any, Any],
-    edge_names: Any,
-    labels: Any,
+    ends: tuple[EndsLike, EndsLike],
+    weight: DenseLike,
+    b: DenseLike,
+    ground: GroundLike,
+    sources: tuple[DenseLike, DenseLike],
+    limits: tuple[LimitsLike, LimitsLike, LimitsLike],
+    edge_names: NamesLike | None,
+    labels: NamesLike | None,
     outputs: Iterable[Output] | None,
 ) -> tuple[Document, Vector]:
     """Return the definition and `b` for the arguments of :func:`weir.network`."""
@@ -59,7 +74,12 @@ def edge_definition(
 
 
 def edge_columns(
-    ends: tuple[Any, Any], weight: Any, shift: Any, offset: Any, limits: tuple[Any, Any, Any], edge_names: Any
+    ends: tuple[EndsLike, EndsLike],
+    weight: DenseLike,
+    shift: DenseLike,
+    offset: DenseLike,
+    limits: tuple[LimitsLike, LimitsLike, LimitsLike],
+    edge_names: NamesLike | None,
 ) -> Document:
     """Validate a table of edges, and return its columns."""
     sources, targets = (
@@ -81,7 +101,7 @@ def edge_columns(
     return edges | {name: per_item(aligned(column, labels, name), count, name) for name, column in numbers.items()}
 
 
-def limit_columns(limit: Any, low: Any, high: Any, count: int) -> dict[str, list[float | None]]:
+def limit_columns(limit: LimitsLike, low: LimitsLike, high: LimitsLike, count: int) -> dict[str, list[float | None]]:
     """Return `count` values each of ``min`` and ``max``, with None where there is no limit."""
     if limit is None:
         return {"min": _limits(low, count, "min", -math.inf), "max": _limits(high, count, "max", math.inf)}
@@ -91,7 +111,7 @@ def limit_columns(limit: Any, low: Any, high: Any, count: int) -> dict[str, list
     return {"min": [None if value is None else -value for value in highs], "max": highs}
 
 
-def _limits(values: Any, count: int, name: str, unlimited: float) -> list[float | None]:
+def _limits(values: LimitsLike, count: int, name: str, unlimited: float) -> list[float | None]:
     try:
         array = np.array(values, np.float64)  # None becomes NaN.
     except (TypeError, ValueError) as error:
@@ -101,7 +121,7 @@ def _limits(values: Any, count: int, name: str, unlimited: float) -> list[float 
     return [value if math.isfinite(value) else None for value in broadcast(array, count, name)]
 
 
-def limit_documents(limit: Any, low: Any, high: Any, count: int) -> list[Document]:
+def limit_documents(limit: LimitsLike, low: LimitsLike, high: LimitsLike, count: int) -> list[Document]:
     """Like `limit_columns`, with one object per item."""
     columns = limit_columns(limit, low, high, count)
     return [{side: column[row] for side, column in columns.items() if column[row] is not None} for row in range(count)]
@@ -121,7 +141,7 @@ def output_documents(outputs: Iterable[Output]) -> list[Document]:
     return documents
 
 
-def edge_updates(edge: Any, **parameters: Any) -> list[Document]:
+def edge_updates(edge: EdgesLike, **parameters: DenseLike | None) -> list[Document]:
     """Return the `edge_updates` for the arguments of ``set_edge``."""
     edges = as_edge_ids(edge, "edge")
     given = {name: aligned(value, edges, name) for name, value in parameters.items() if value is not None}

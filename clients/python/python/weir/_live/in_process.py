@@ -7,30 +7,29 @@ import threading
 import time
 from collections.abc import Callable, Generator
 from datetime import datetime, timezone
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
 import numpy as np
 from scipy import sparse
 
 from weir import _native
-from weir._arrays import Array, Vector
+from weir._arrays import Array, CompressedMatrix, Coords, IndexLike, Vector
 from weir._errors import Closed, SolveError, network_replacement_error, warn
+from weir._fork import reset_after_fork
 from weir._live import notebook
 from weir._live.names import EdgeId, Id, unknown_name
 from weir._live.outputs import Document, OutputValues
 from weir._live.states import State
 from weir._live.system import INACCURATE, Entries, Snapshot, Verification, warn_about_block
-from weir._live.updates import Coords
 from weir._live.what_if import RawResults
-from weir._remote.client import reset_after_fork
-from weir._solve import LIMIT_HINTS, Solution, Undetermined, accuracy_warnings
+from weir._solve import LIMIT_HINTS, Options, Solution, Undetermined, accuracy_warnings
 
 T = TypeVar("T")
 
 PROBE_ROWS = 100
 
 
-def solve_in_process(A: Any, b: Vector, x0: Vector | None, options: dict[str, Any]) -> Solution:
+def solve_in_process(A: CompressedMatrix, b: Vector, x0: Vector | None, options: Options) -> Solution:
     """Solve a validated system once."""
     start = time.perf_counter()
     solver = _native.Solver(A, b, x0, options, is_live=False)
@@ -65,7 +64,7 @@ def solve_in_process(A: Any, b: Vector, x0: Vector | None, options: dict[str, An
     )
 
 
-def _with_best_iterate(solver: _native.Solver, method: Callable[..., T], *arguments: Any) -> T:
+def _with_best_iterate(solver: _native.Solver, method: Callable[..., T], *arguments: object) -> T:
     """Call a method of `solver` that solves the system, and attach the best iterate to a :class:`SolveError`."""
     try:
         return method(*arguments)
@@ -91,7 +90,7 @@ class InProcessBackend:
     """The :class:`Backend` and :class:`NetworkBackend` in this process. Calls take turns, and a read solves."""
 
     def __init__(
-        self, A: Any, b: Vector, x0: Vector | None, options: dict[str, Any], definition: Document | None
+        self, A: CompressedMatrix | None, b: Vector, x0: Vector | None, options: Options, definition: Document | None
     ) -> None:
         """`A` is None if the `definition` has edges."""
         self._solver: _native.Solver | None
@@ -116,7 +115,7 @@ class InProcessBackend:
         self._updates = 0
         reset_after_fork(self)
 
-    def __reduce__(self) -> tuple[Any, ...]:
+    def __reduce__(self) -> tuple[object, ...]:
         """Describe the current system, which a copy solves again."""
         with self.lock:
             solver = self._open_solver()
@@ -147,7 +146,7 @@ class InProcessBackend:
     def current_size(self) -> int:
         return self.size
 
-    def size_for(self, *indices: Any) -> int:
+    def size_for(self, *indices: IndexLike) -> int:
         return self.size
 
     def add(self, coords: Coords, values: Vector) -> None:
@@ -158,7 +157,7 @@ class InProcessBackend:
         self._begin_update().set(values, *coords)
         self._updates += 1
 
-    def update(self, A: Any, b: Vector | None) -> int:
+    def update(self, A: CompressedMatrix | None, b: Vector | None) -> int:
         cache = self._snapshot, self._residual_norm, self._error_bound
         count = self._begin_update().update(A, b)
         if count:
@@ -167,7 +166,7 @@ class InProcessBackend:
             self._snapshot, self._residual_norm, self._error_bound = cache
         return count
 
-    def replace(self, A: Any, b: Vector) -> None:
+    def replace(self, A: CompressedMatrix, b: Vector) -> None:
         with self.lock:
             if self._open_solver().has_network:
                 raise network_replacement_error()
@@ -196,12 +195,12 @@ class InProcessBackend:
             raise Closed(f"{self._closed_because}; open a new one")
         return self._solver
 
-    def read_system(self) -> tuple[Any, Vector]:
+    def read_system(self) -> tuple[sparse.csr_array, Vector]:
         with self.lock:
             data, indices, pointers, b = self._open_solver().system()
         return sparse.csr_array((data, indices, pointers), shape=(len(b), len(b))), b
 
-    def matrix(self) -> Any:
+    def matrix(self) -> CompressedMatrix:
         return self.read_system()[0]
 
     def b(self) -> Vector:
@@ -396,8 +395,14 @@ class InProcessBackend:
     def render_status(self) -> str:
         with self.lock:
             status = self._open_solver().status()
-        fields = {name: getattr(status, name) for name in ("nonzeros", "method", "preconditioner", "residual_norm")}
-        fields |= {"unknowns": self.size, "settled": status.is_settled}
+        fields: notebook.Status = {
+            "unknowns": self.size,
+            "nonzeros": status.nonzeros,
+            "settled": status.is_settled,
+            "method": status.method,
+            "preconditioner": status.preconditioner,
+            "residual_norm": status.residual_norm,
+        }
         return notebook.render_status(fields, self._updates, [])
 
 

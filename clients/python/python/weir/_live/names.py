@@ -5,13 +5,13 @@ from __future__ import annotations
 import difflib
 import re
 import sys
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Hashable, Iterable, Mapping, Sequence
+from typing import Any, TypeAlias
 from urllib.parse import quote
 
 import numpy as np
 
-from weir._arrays import as_floats
+from weir._arrays import Array, DenseLike, as_floats
 from weir._errors import InvalidSystem, UnknownName
 
 Id = int | str
@@ -19,10 +19,23 @@ Id = int | str
 EdgeId = Id | tuple[str, str]
 """Also the labels of the two ends of an edge."""
 
+IdLike: TypeAlias = Id | np.integer[Any]
+IdsLike: TypeAlias = IdLike | Iterable[IdLike]
+NamesLike: TypeAlias = str | Iterable[str]
+EdgeLike: TypeAlias = IdLike | tuple[Hashable, ...]
+"""An edge or output by its name or index, or an edge by its ends."""
+EdgesLike: TypeAlias = EdgeLike | Iterable[EdgeLike]
+EndsLike: TypeAlias = IdLike | Iterable[IdLike | None] | None
+"""One end of each edge: a node, or None for ground."""
+GroundLike: TypeAlias = IdsLike | Mapping[Any, float] | None
+"""Grounded nodes, or their potentials. The key type is open, because a mapping is invariant in it."""
+LimitsLike: TypeAlias = DenseLike | None
+"""One limit, or one for each item. None, NaN and infinity mean no limit."""
+
 MAX_INDEX = 2**31 - 1
 
 
-def is_single(ids: Any) -> bool:
+def is_single(ids: object) -> bool:
     """Return whether `ids` is one item instead of a collection."""
     return isinstance(ids, str) or not np.iterable(ids)
 
@@ -34,7 +47,7 @@ def as_list(items: Any) -> list[Any]:
     return list(items.tolist() if hasattr(items, "tolist") else items)
 
 
-def as_id(item: Any, name: str) -> Id:
+def as_id(item: object, name: str) -> Id:
     """Return a non-negative index or a string. `name` identifies the argument in error messages."""
     if isinstance(item, str):
         return str(item)
@@ -44,19 +57,19 @@ def as_id(item: Any, name: str) -> Id:
     raise InvalidSystem(detail, "invalid_system")
 
 
-def reject_mapping(items: Any, name: str) -> None:
+def reject_mapping(items: object, name: str) -> None:
     """Raise for a mapping, which would be read as its keys and lose its values."""
     if isinstance(items, Mapping):
         hint = 'pass the keys and the values separately, as in set_limits(["L1", "L2"], limit=[100, 80])'
         raise InvalidSystem(f"{name}: expected one item or a list, found a mapping", "invalid_system", hint)
 
 
-def as_ids(items: Any, name: str) -> list[Id]:
+def as_ids(items: object, name: str) -> list[Id]:
     reject_mapping(items, name)
     return [as_id(item, name) for item in as_list(items)]
 
 
-def edge_name(ends: Iterable[Any]) -> str:
+def edge_name(ends: Iterable[object]) -> str:
     """Return the default name of the edge ``(u, v)``, or ``(u, v, key)`` in a multigraph."""
     return "-".join("ground" if end is None else str(end) for end in ends)
 
@@ -66,7 +79,7 @@ def by_name(item: Any) -> Any:
     return edge_name(item) if isinstance(item, tuple) else item
 
 
-def as_edge_ids(items: Any, name: str) -> list[EdgeId]:
+def as_edge_ids(items: object, name: str) -> list[EdgeId]:
     """Like `as_ids`, but a tuple is one edge, given by its ends."""
     reject_mapping(items, name)
     listed = [items] if isinstance(items, tuple) else as_list(items)
@@ -77,11 +90,11 @@ class Converted(str):
     """The text of a number or another object."""
 
 
-def _text(item: Any) -> str:
+def _text(item: object) -> str:
     return str(item) if isinstance(item, str) else Converted(item)
 
 
-def _is_pair(item: Any) -> bool:
+def _is_pair(item: object) -> bool:
     return isinstance(item, tuple) and len(item) == 2 and None not in item
 
 
@@ -90,7 +103,7 @@ def name_list(names: Iterable[str]) -> str:
     return ",".join(quote(name.replace("%", "%25").replace(",", "%2C"), safe="") for name in names)
 
 
-def has_index(values: Any) -> bool:
+def has_index(values: object) -> bool:
     """Return whether `values` is a pandas Series or DataFrame."""
     pandas = sys.modules.get("pandas")
     return pandas is not None and isinstance(values, (pandas.Series, pandas.DataFrame))
@@ -125,7 +138,7 @@ def aligned(values: Any, labels: Sequence[Any] | None, name: str) -> Any:
     raise InvalidSystem(f"{name}: the pandas index {problem}", "invalid_system", hint)
 
 
-def as_names(items: Any, name: str) -> list[str]:
+def as_names(items: object, name: str) -> list[str]:
     """Convert one string or a collection of strings to a list."""
     reject_mapping(items, name)
     names = as_list(items)
@@ -136,18 +149,18 @@ def as_names(items: Any, name: str) -> list[str]:
     return [str(item) for item in names]
 
 
-def per_item(values: Any, count: int, name: str) -> list[float]:
+def per_item(values: object, count: int, name: str) -> list[float]:
     """Convert one finite number, or `count` of them, to a list of length `count`."""
     return broadcast(as_floats(values, name), count, name)
 
 
-def broadcast(array: np.ndarray[Any, Any], count: int, name: str) -> list[Any]:
+def broadcast(array: Array, count: int, name: str) -> list[float]:
     if array.shape not in ((), (count,)):
         raise InvalidSystem(f"{name}: expected one number or {count:,}, found shape {array.shape}", "invalid_system")
     return list(np.broadcast_to(array, count).tolist())
 
 
-def has_labels(index: Any) -> bool:
+def has_labels(index: object) -> bool:
     """Return whether a NumPy-style index is a label, or a one-dimensional collection that contains one."""
     if isinstance(index, (int, str)):
         return isinstance(index, str)

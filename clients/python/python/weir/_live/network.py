@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator
 from contextlib import AbstractContextManager
-from typing import Any, Literal, Protocol, overload
+from typing import TYPE_CHECKING, Any, Literal, Protocol, overload
 
-from weir._arrays import Array
+from weir._arrays import Array, DenseLike
 from weir._errors import InvalidOption, UnknownName
 from weir._live.definition import edge_columns, edge_updates, limit_documents, output_documents
 from weir._live.names import (
     EdgeId,
+    EdgeLike,
+    EdgesLike,
+    EndsLike,
     Id,
+    LimitsLike,
+    NamesLike,
     aligned,
     as_edge_ids,
     as_list,
@@ -35,6 +40,9 @@ from weir._live.outputs import (
 from weir._live.what_if import Case, RawResults, Report, WhatIfResults, as_count, case_documents, report_document
 from weir._solve import as_finite_float
 
+if TYPE_CHECKING:
+    import pandas  # type: ignore[import, unused-ignore]
+
 
 class NetworkBackend(Protocol):
     """The part of a backend that deals with names. The solver, not the caller, checks that they exist."""
@@ -44,7 +52,7 @@ class NetworkBackend(Protocol):
     def locate(self, ids: list[Id]) -> Array:
         """Return the positions of unknowns or, if other clients can move them, an array of the `ids` themselves."""
 
-    def fixed_positions(self) -> AbstractContextManager[Any]:
+    def fixed_positions(self) -> AbstractContextManager[object]:
         """Return a context in which no node is added or removed."""
 
     def definition(self) -> Document:
@@ -70,13 +78,14 @@ class Outputs:
     def __init__(self, system: NetworkMethods) -> None:
         self._system = system
 
+    # A string or a tuple is iterable too, but selects one output.
     @overload
-    def __getitem__(self, names: Id | tuple[Any, ...]) -> OutputValue: ...
+    def __getitem__(self, names: EdgeLike) -> OutputValue: ...  # type: ignore[overload-overlap]
 
     @overload
-    def __getitem__(self, names: list[Any] | Array | slice) -> OutputValues: ...
+    def __getitem__(self, names: Iterable[EdgeLike] | slice) -> OutputValues: ...
 
-    def __getitem__(self, names: Any) -> OutputValue | OutputValues:
+    def __getitem__(self, names: EdgesLike | slice) -> OutputValue | OutputValues:
         if isinstance(names, slice) and names == slice(None):
             return self._system._outputs(None)
         values = self._system._outputs(as_edge_ids(names, "names"))
@@ -88,7 +97,7 @@ class Outputs:
     def __repr__(self) -> str:
         return repr(self[:])
 
-    def to_pandas(self) -> Any:
+    def to_pandas(self) -> pandas.DataFrame:
         """Read all outputs, and return them as :meth:`OutputValues.to_pandas` does."""
         return self[:].to_pandas()
 
@@ -109,7 +118,7 @@ class NetworkMethods:
         labels = self._network.labels()
         return None if labels is None else tuple(labels)
 
-    def add_node(self, label: Any, b: Any = 0.0) -> None:
+    def add_node(self, label: NamesLike | tuple[Hashable, ...], b: DenseLike = 0.0) -> None:
         """Add nodes to a system with labels, in one atomic update.
 
         A new node is isolated. Connect it with :meth:`add_edge`, or set its entries of ``A`` if there are no edges.
@@ -143,7 +152,7 @@ class NetworkMethods:
         costs = {"indices": labels, "values": per_item(aligned(b, labels, "b"), len(labels), "b")}
         self._network.edit({"add_nodes": labels, "delta_costs": costs})
 
-    def remove_node(self, label: Any) -> None:
+    def remove_node(self, label: NamesLike | tuple[Hashable, ...]) -> None:
         """Remove nodes with their edges, or their rows and columns, in one atomic update.
 
         Parameters
@@ -160,16 +169,16 @@ class NetworkMethods:
 
     def add_edge(
         self,
-        from_: Any,
-        to: Any,
-        weight: Any = 1.0,
+        from_: EndsLike | tuple[Hashable, ...],
+        to: EndsLike | tuple[Hashable, ...],
+        weight: DenseLike = 1.0,
         *,
-        name: Any = None,
-        shift: Any = 0.0,
-        offset: Any = 0.0,
-        limit: Any = None,
-        min: Any = None,
-        max: Any = None,
+        name: NamesLike | None = None,
+        shift: DenseLike = 0.0,
+        offset: DenseLike = 0.0,
+        limit: LimitsLike = None,
+        min: LimitsLike = None,
+        max: LimitsLike = None,
     ) -> None:
         """Add edges to a network, in one atomic update.
 
@@ -202,7 +211,7 @@ class NetworkMethods:
         edges = edge_columns((sources, targets), weight, shift, offset, (limit, min, max), names)
         self._network.edit({"add_edges": edges})
 
-    def remove_edge(self, edge: Any) -> None:
+    def remove_edge(self, edge: EdgesLike) -> None:
         """Remove edges, in one atomic update. Their indices pass to other edges.
 
         Parameters
@@ -217,7 +226,14 @@ class NetworkMethods:
         """
         self._network.edit({"remove_edges": as_edge_ids(edge, "edge")})
 
-    def set_edge(self, edge: Any, *, weight: Any = None, shift: Any = None, offset: Any = None) -> None:
+    def set_edge(
+        self,
+        edge: EdgesLike,
+        *,
+        weight: DenseLike | None = None,
+        shift: DenseLike | None = None,
+        offset: DenseLike | None = None,
+    ) -> None:
         """Change the weight, the shift or the offset of edges, in one atomic update.
 
         Parameters
@@ -255,7 +271,9 @@ class NetworkMethods:
         """Replace all outputs that are not edges. Any real system can have outputs."""
         self._network.edit({"outputs": output_documents(outputs)})
 
-    def set_limits(self, output: Any, *, limit: Any = None, min: Any = None, max: Any = None) -> None:
+    def set_limits(
+        self, output: EdgesLike, *, limit: LimitsLike = None, min: LimitsLike = None, max: LimitsLike = None
+    ) -> None:
         """Replace both limits of edges or outputs, in one atomic update.
 
         Parameters
@@ -333,7 +351,7 @@ class NetworkMethods:
         raw = self._network.what_if(documents, selection)
         return WhatIfResults(raw, is_counted=selection == "limits")
 
-    def sensitivities(self, output: EdgeId, *, largest: int = 10) -> Sensitivities:
+    def sensitivities(self, output: EdgeLike, *, largest: int = 10) -> Sensitivities:
         """Compute the derivatives of an output with respect to ``b``, and to the edges or else the entries of ``A``.
 
         Parameters
@@ -346,7 +364,7 @@ class NetworkMethods:
         (selected,) = as_edge_ids([output], "output")
         return parse_sensitivities(self._network.sensitivities(selected, as_count("largest", largest)))
 
-    def watch(self, names: Any = None, *, dead_band: float = 0.0) -> Watch[OutputValues]:
+    def watch(self, names: EdgesLike | None = None, *, dead_band: float = 0.0) -> Watch[OutputValues]:
         """Iterate over crossings of limits, or over the values of some outputs, until the system is closed.
 
         Parameters

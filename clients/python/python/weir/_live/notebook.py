@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from html import escape
-from typing import Any
+from typing import TypedDict
 
 from weir._solve import describe_method
 
@@ -17,7 +17,22 @@ MARGIN = 8
 MUTED = "opacity:.75"
 
 
-def render_status(status: dict[str, Any], update_count: int, residuals: Sequence[float]) -> str:
+class _Status(TypedDict):
+    unknowns: int
+    nonzeros: int
+    settled: bool
+    method: str
+    preconditioner: str
+
+
+class Status(_Status, total=False):
+    """What the view shows. The status of a session on a server has these fields."""
+
+    residual_norm: float
+    unsolvable_reason: str
+
+
+def render_status(status: Status, update_count: int, residuals: Sequence[float]) -> str:
     """Return an HTML fragment that inherits the page's colors, so that it suits light and dark themes."""
     fields = {
         "system": f"{status['unknowns']:,} unknowns, {status['nonzeros']:,} nonzeros, {update_count:,} updates",

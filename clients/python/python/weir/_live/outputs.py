@@ -7,11 +7,14 @@ import math
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, fields
 from itertools import islice, repeat
-from typing import Any, Generic, Literal, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, Protocol, TypeVar
 
 from weir._errors import UnknownName
 from weir._live.names import Id, by_name, unknown_name
 from weir._solve import BoundKind
+
+if TYPE_CHECKING:
+    import pandas  # type: ignore[import, unused-ignore]
 
 LimitState = Literal["within", "violated", "uncertain", "undetermined"]
 Document = dict[str, Any]
@@ -39,7 +42,7 @@ class Output:
     """
 
     name: str
-    terms: Mapping[Any, float]
+    terms: Mapping[Any, float]  # With `Id` as its key, it would reject a `dict[int, float]`.
     _: KW_ONLY
     offset: float = 0.0
     limit: float | None = None
@@ -150,7 +153,7 @@ def _output_value(value: Document, device_names: Mapping[Any, str]) -> OutputVal
     return OutputValue(*row)
 
 
-def key_of_device(name: Any, keys: Iterable[Any], device_name: Callable[[Any], str | None]) -> Any:
+def key_of_device(name: object, keys: Iterable[Any], device_name: Callable[[Any], str | None]) -> Any:
     """Return the only one of `keys` whose device has this `name`, or else `name` itself."""
     found = [key for key in keys if device_name(key) == name] if isinstance(name, str) else []
     return found[0] if len(found) == 1 else name
@@ -173,7 +176,7 @@ class OutputValues(Mapping[str, OutputValue]):
         self._device_names = device_names or {}
         self.version = version
 
-    def _key(self, name: Any) -> Any:
+    def _key(self, name: object) -> Any:
         name = by_name(name)
         return name if name in self._values else key_of_device(name, self._values, self._device_names.get)
 
@@ -194,7 +197,7 @@ class OutputValues(Mapping[str, OutputValue]):
     def __repr__(self) -> str:
         return listing(f"weir.types.OutputValues of version {self.version}", self.values(), len(self))
 
-    def to_pandas(self) -> Any:
+    def to_pandas(self) -> pandas.DataFrame:
         """Return a ``pandas.DataFrame`` with the attributes of the values as columns, indexed by name."""
         return value_table(map(value_row, self._values.values()), [], self._device_names)
 
@@ -246,7 +249,7 @@ class WatchSource(Protocol[T_co]):
 
 
 class _Largest(dict[K, float]):
-    def __init__(self, derivatives: Any, device_names: Mapping[Any, str] | None = None) -> None:
+    def __init__(self, derivatives: Mapping[K, float], device_names: Mapping[Any, str] | None = None) -> None:
         super().__init__(derivatives)
         self._device_names = device_names or {}
 
@@ -294,7 +297,7 @@ class Sensitivities:
             lines += f"\n  {title(f'{kind}[{name!r}]', self.device_names.get(name))}: {derivative:+.4g}"
         return f"<weir.types.Sensitivities of {self.output}{lines}>"
 
-    def to_pandas(self) -> Any:
+    def to_pandas(self) -> pandas.Series[float]:
         """Return a ``pandas.Series`` of the derivatives, indexed by their kind, such as ``"b"``, and by name.
 
         In a grid, ``.rename(device_names, level="name")`` replaces the keys by the names of the devices.
@@ -325,12 +328,14 @@ def listing(heading: str, items: Iterable[object], count: int) -> str:
     return "<" + "\n  ".join(lines) + ">"
 
 
-def table(rows: Iterable[tuple[Any, ...]], columns: Sequence[str]) -> Any:
+def table(rows: Iterable[tuple[object, ...]], columns: Sequence[str]) -> pandas.DataFrame:
     """Return a ``pandas.DataFrame``. pandas is optional, so it is imported here."""
     return importlib.import_module("pandas").DataFrame(list(rows), columns=columns)
 
 
-def value_table(rows: Iterable[tuple[Any, ...]], outer_index: list[str], device_names: Mapping[Any, str]) -> Any:
+def value_table(
+    rows: Iterable[tuple[object, ...]], outer_index: list[str], device_names: Mapping[Any, str]
+) -> pandas.DataFrame:
     """Return a table whose rows are the items of `outer_index` followed by a `value_row`."""
     numbers = dict.fromkeys(("value", "error_bound", "min", "max", "loading", "base"), float)
     values = table(rows, outer_index + VALUE_COLUMNS).astype(numbers)

@@ -12,10 +12,15 @@ from types import TracebackType
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 import numpy as np
+from numpy.typing import DTypeLike
+from scipy import sparse
 
 from weir._arrays import (
     Array,
+    CompressedMatrix,
+    Coords,
     DenseLike,
+    IndexLike,
     MatrixLike,
     Vector,
     VectorLike,
@@ -30,7 +35,6 @@ from weir._live.names import aligned, as_list, has_index, has_labels, reject_map
 from weir._live.network import NetworkBackend, NetworkMethods
 from weir._live.outputs import Watch, WatchSource
 from weir._live.states import State
-from weir._live.updates import Coords
 from weir._solve import Undetermined, as_finite_float
 
 MAX_PROBES = 100
@@ -66,7 +70,7 @@ class Entries:
     error_bound_kinds: tuple[str, ...]
     methods: tuple[str, ...]
 
-    def __array__(self, dtype: Any = None, copy: bool | None = None) -> Array:
+    def __array__(self, dtype: DTypeLike | None = None, copy: bool | None = None) -> Array:
         return np.array(self.values, dtype) if copy else np.asarray(self.values, dtype)
 
     def __len__(self) -> int:
@@ -123,7 +127,7 @@ class Backend(Protocol):
     """
 
     @property
-    def lock(self) -> AbstractContextManager[Any]:
+    def lock(self) -> AbstractContextManager[object]:
         """A reentrant lock, which is held from the validation of an update until it is applied."""
 
     @property
@@ -136,7 +140,7 @@ class Backend(Protocol):
     def current_size(self) -> int:
         """Return the number of unknowns, which another client may have changed."""
 
-    def size_for(self, *indices: Any) -> int:
+    def size_for(self, *indices: IndexLike) -> int:
         """Return the size against which to resolve `indices`."""
 
     def add(self, coords: Coords, values: Vector) -> None:
@@ -145,13 +149,13 @@ class Backend(Protocol):
     def set(self, coords: Coords, values: Vector) -> None:
         """Set entries. The last value of a repeated entry is used."""
 
-    def update(self, A: Any, b: Vector | None) -> int: ...
+    def update(self, A: CompressedMatrix | None, b: Vector | None) -> int: ...
 
-    def replace(self, A: Any, b: Vector) -> None: ...
+    def replace(self, A: CompressedMatrix, b: Vector) -> None: ...
 
-    def read_system(self) -> tuple[Any, Vector]: ...
+    def read_system(self) -> tuple[sparse.csr_array, Vector]: ...
 
-    def matrix(self) -> Any:
+    def matrix(self) -> CompressedMatrix:
         """Return the current `A`, possibly from a cache. The caller holds the lock, and must not modify the result."""
 
     def b(self) -> Vector:
@@ -233,7 +237,7 @@ class Live(NetworkMethods):
     def __repr__(self) -> str:
         return f"<{self._PUBLIC_NAME} {self._backend.describe()}>"
 
-    def add(self, index: Any, value: DenseLike) -> None:
+    def add(self, index: IndexLike, value: DenseLike) -> None:
         """Add values to entries of ``b`` or ``A``.
 
         Parameters
@@ -260,7 +264,7 @@ class Live(NetworkMethods):
         with self._backend.lock:
             self._backend.add(*self._resolve_entries(index, value))
 
-    def set(self, index: Any, value: DenseLike) -> None:
+    def set(self, index: IndexLike, value: DenseLike) -> None:
         """Set entries of ``b`` or ``A``.
 
         Parameters
@@ -370,7 +374,7 @@ class Live(NetworkMethods):
         matrix = as_compressed(A, self._dtype)
         self._backend.replace(matrix, as_vector(b, matrix.shape[0], self._dtype))
 
-    def read_system(self) -> tuple[Any, Array]:
+    def read_system(self) -> tuple[sparse.csr_array, Array]:
         """Return copies of the current ``A`` and ``b``. On a server, they include the updates of all clients.
 
         Returns
@@ -390,7 +394,7 @@ class Live(NetworkMethods):
             name,
         )
 
-    def _resolve_entries(self, index: Any, value: Any) -> tuple[Coords, Vector]:
+    def _resolve_entries(self, index: IndexLike, value: DenseLike) -> tuple[Coords, Vector]:
         """Convert a NumPy-style index and its values to one-dimensional arrays of equal length."""
         coords: Coords
         if isinstance(index, tuple):
@@ -534,7 +538,7 @@ class Live(NetworkMethods):
         guesses = None if x0 is None else x0.reshape(size, -1)
         return self._backend.solve(block.reshape(size, -1), guesses, bool(transposed)).reshape(block.shape)
 
-    def states(self, indices: Any = None) -> Watch[State]:
+    def states(self, indices: IndexLike | None = None) -> Watch[State]:
         """Iterate over the solution and the solver's progress until the system is closed.
 
         Parameters
@@ -568,14 +572,14 @@ class Live(NetworkMethods):
                 )
             return Watch(self, self._backend.follow(selected))
 
-    def _fixed_positions(self, indices: Any) -> AbstractContextManager[Any]:
+    def _fixed_positions(self, indices: object) -> AbstractContextManager[object]:
         """Keep other threads from giving the positions of labels to other nodes."""
         return self._network.fixed_positions() if has_labels(indices) else nullcontext()
 
-    def _select(self, indices: Any, name: str) -> Array:
+    def _select(self, indices: IndexLike, name: str) -> Array:
         return self._indices(indices, name).ravel()
 
-    def _indices(self, index: Any, name: str) -> Array:
+    def _indices(self, index: IndexLike, name: str) -> Array:
         """Convert a NumPy-style index, which may contain labels, to an array for the backend."""
         if isinstance(index, dict):
             reject_mapping(index, "index")
@@ -589,7 +593,7 @@ class Live(NetworkMethods):
 
     def entries(
         self,
-        indices: Any,
+        indices: IndexLike,
         *,
         accuracy: float = 1e-3,
         absolute_accuracy: float | None = None,
@@ -633,7 +637,7 @@ class Live(NetworkMethods):
             selected = self._select(indices, "entry of x")
             return self._backend.entries(selected, accuracy, absolute_accuracy is not None, confidence)
 
-    def verify(self, rows: Any = None, *, probes: int | None = None) -> Verification:
+    def verify(self, rows: IndexLike | None = None, *, probes: int | None = None) -> Verification:
         """Verify the solution by recomputing row residuals from the submitted ``A`` and ``b``.
 
         Parameters
@@ -671,7 +675,7 @@ def warn_about_block(*, is_inaccurate: bool, is_iterative: bool = False) -> None
         warn("A is ill-conditioned: the solution may have fewer than three correct digits")
 
 
-def _resolve_pair(index: tuple[Any, ...], resolve: Callable[[Any, str], Array]) -> Coords:
+def _resolve_pair(index: tuple[IndexLike, ...], resolve: Callable[[IndexLike, str], Array]) -> Coords:
     """Convert an index of `A` to rows and columns of equal shape."""
     if len(index) != 2:
         raise IndexError(
@@ -684,7 +688,7 @@ def _resolve_pair(index: tuple[Any, ...], resolve: Callable[[Any, str], Array]) 
     return parts if parts[0].shape == parts[1].shape else tuple(np.broadcast_arrays(*parts))
 
 
-def _is_vector(values: Any) -> bool:
+def _is_vector(values: object) -> bool:
     """Return whether `values` is a one-dimensional array, a column or a flat list."""
     if isinstance(values, list | tuple):
         return all(map(np.isscalar, values))
@@ -692,14 +696,14 @@ def _is_vector(values: Any) -> bool:
     return len(shape) == 1 or (shape[1:] == (1,) and shape[0] > 1)
 
 
-def _has_length(values: Any, length: int) -> bool:
+def _has_length(values: object, length: int) -> bool:
     """Return whether `values` is an array or list with this many rows."""
     if isinstance(values, list):
         return len(values) == length
     return getattr(values, "shape", ())[:1] == (length,)
 
 
-def _check_range(name: str, value: Any, low: float, high: float) -> float:
+def _check_range(name: str, value: object, low: float, high: float) -> float:
     """Return an option as a float. Raise :class:`InvalidOption` unless it is strictly between `low` and `high`."""
     number = value if type(value) is float else as_finite_float(name, value)
     if not low < number < high:

@@ -6,12 +6,25 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from html import escape
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar
 
+from weir._arrays import DenseLike
 from weir._errors import InvalidOption, WeirError, error_from_problem, warn
 from weir._grid.actions import Action, DeviceMethods
 from weir._live.definition import edge_updates
-from weir._live.names import Id, aligned, as_edge_ids, as_ids, by_name, is_single, per_item, unknown_name
+from weir._live.names import (
+    EdgeLike,
+    EdgesLike,
+    Id,
+    IdsLike,
+    aligned,
+    as_edge_ids,
+    as_ids,
+    by_name,
+    is_single,
+    per_item,
+    unknown_name,
+)
 from weir._live.outputs import (
     MAX_REPR_LINES,
     Document,
@@ -25,7 +38,10 @@ from weir._live.outputs import (
     value_table,
 )
 
-Report = Literal["limits"] | Mapping[str, Any]
+if TYPE_CHECKING:
+    import pandas  # type: ignore[import, unused-ignore]
+
+Report = Literal["limits"] | Mapping[str, EdgesLike]
 TIE = 1e-9
 """The relative difference within which two loadings count as equal."""
 LOSS_RESOLUTION = 1e-9
@@ -72,20 +88,27 @@ class Case(DeviceMethods):
         self._actions.append(action)
         return self
 
-    def set_edge(self, edge: Any, *, weight: Any = None, shift: Any = None, offset: Any = None) -> Case:
+    def set_edge(
+        self,
+        edge: EdgesLike,
+        *,
+        weight: DenseLike | None = None,
+        shift: DenseLike | None = None,
+        offset: DenseLike | None = None,
+    ) -> Case:
         """Change edges, as :meth:`Live.set_edge` does."""
         for update in edge_updates(edge, weight=weight, shift=shift, offset=offset):
             self._edges.setdefault(update["edge"], {}).update(update)
         return self
 
-    def add(self, index: Any, value: Any) -> Case:
+    def add(self, index: IdsLike | tuple[IdsLike, IdsLike], value: DenseLike) -> Case:
         """Add to entries of ``b`` or ``A``, as :meth:`Live.add` does, but only by label or non-negative index."""
         for position, term in _entries(index, value):
             values = self._assigned if position in self._assigned else self._added
             values[position] = values.get(position, 0.0) + term
         return self
 
-    def set(self, index: Any, value: Any) -> Case:
+    def set(self, index: IdsLike | tuple[IdsLike, IdsLike], value: DenseLike) -> Case:
         """Set entries of ``b`` or ``A``, which are selected as in :meth:`add`."""
         for position, new_value in _entries(index, value):
             self._added.pop(position, None)
@@ -112,7 +135,7 @@ class Case(DeviceMethods):
         return document
 
 
-def _entries(index: Any, value: Any) -> Iterator[tuple[tuple[Id, ...], float]]:
+def _entries(index: IdsLike | tuple[IdsLike, IdsLike], value: DenseLike) -> Iterator[tuple[tuple[Id, ...], float]]:
     """Pair the positions ``(index,)`` or ``(row, column)`` that `index` selects with their values."""
     parts = index if isinstance(index, tuple) else (index,)
     ids = [as_ids(part, "index") for part in parts]
@@ -350,7 +373,7 @@ class WhatIfResults:
         if self.base_undetermined:
             warn(f"the base case has an unbalanced island; limits that cannot be checked: {self.base_undetermined:,}")
 
-    def __getstate__(self) -> dict[str, Any]:
+    def __getstate__(self) -> dict[str, object]:
         lazy = {"_case": self._case, "_grid_effects": self._grid_effects, "_lost_load": self._lost_load}
         decoded = {name: list(map(get, range(self._count))).__getitem__ for name, get in lazy.items() if get}
         return self.__dict__ | decoded
@@ -361,7 +384,7 @@ class WhatIfResults:
     def __iter__(self) -> Iterator[CaseResult]:
         return map(self.__getitem__, range(self._count))
 
-    def __getitem__(self, case: Id) -> CaseResult:
+    def __getitem__(self, case: EdgeLike) -> CaseResult:
         case = by_name(case)
         if isinstance(case, str) and case not in self._positions:
             case = key_of_device(case, self._positions, self._device_name)
@@ -437,7 +460,7 @@ class WhatIfResults:
         }
         return sorted(loadings, key=lambda index: -loadings[index])
 
-    def _ranks(self, summary: Any) -> list[float]:
+    def _ranks(self, summary: pandas.DataFrame) -> list[float]:
         """Return the place of each case of the `summary`: as in :meth:`worst`, and then by descending loading."""
         solved = summary[summary.error.isna()]
         by_loading = solved.worst_loading.sort_values(ascending=False, kind="stable").index
@@ -471,7 +494,7 @@ class WhatIfResults:
         count = max(len({*self._losing, *self._violating}), len(shown))
         return listing(heading, shown, count) if shown else f"<{heading}>"
 
-    def to_pandas(self) -> Any:
+    def to_pandas(self) -> pandas.DataFrame:
         """Return a ``pandas.DataFrame`` with one row per reported value, indexed by case and output.
 
         A case without values, such as one that failed or causes no violation, has no row. :meth:`summary` lists all.
@@ -486,7 +509,7 @@ class WhatIfResults:
             values.insert(0, "case_device_name", list(map(self._device_name, values.index.get_level_values("case"))))
         return values
 
-    def summary(self) -> Any:
+    def summary(self) -> pandas.DataFrame:
         """Return a ``pandas.DataFrame`` with one row per case, indexed by case.
 
         It has the numbers and names of each :class:`CaseResult`, with NaN for None. ``imbalance`` is that of the least

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from itertools import chain
-
 import numpy as np
 
 from weir._arrays import Array
@@ -65,17 +63,24 @@ class Adjacency:
 
     def set_links(self, source: int, links: Links) -> None:
         """Replace the edges of one source."""
-        targets = [target for target, weights in links.weights.items() for _ in weights]
+        targets: list[int] = []
+        weights: list[float] = []
+        for target, parallel in links.weights.items():
+            targets += [target] * len(parallel)
+            weights += parallel
+
         span = self._allocate(len(targets))
         self._targets[span] = targets
-        self._weights[span] = list(chain.from_iterable(links.weights.values()))
+        self._weights[span] = weights
         self._starts[source] = span.start
         self._degrees[source] = len(targets)
         self.edge_count += len(targets) - len(links.original_targets)
+
         if links.keys:
             self.keys[source] = links.keys
         else:
             self.keys.pop(source, None)
+
         added = list(links.weights.keys() - links.original_targets)
         self._record_predecessors([source] * len(added), added)
 

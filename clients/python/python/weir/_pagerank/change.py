@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable
 from dataclasses import dataclass
-from typing import Any
 
 from weir._errors import InvalidOption, InvalidSystem, UnknownName
 from weir._pagerank.adjacency import Adjacency
@@ -26,20 +26,20 @@ class Change:
     """The positions of added and removed nodes, and the new links of each edited position."""
 
     def __init__(self, nodes: Nodes, adjacency: Adjacency, kind: GraphKind) -> None:
-        self.added: dict[Any, int] = {}
-        self.removed: dict[Any, int] = {}
+        self.added: dict[Hashable, int] = {}
+        self.removed: dict[Hashable, int] = {}
         self.links: dict[int, Links] = {}
         self._nodes = nodes
         self._adjacency = adjacency
         self._kind = kind
         self._vacancies = nodes.vacancies()
 
-    def add_node(self, node: Any) -> None:
+    def add_node(self, node: Hashable) -> None:
         if node in self._nodes or node in self.added:
             raise InvalidSystem(f"expected a new node, found {node!r} again", "invalid_system")
         self._place(node)
 
-    def remove_node(self, node: Any) -> None:
+    def remove_node(self, node: Hashable) -> None:
         position = self._nodes.position(node)
         self.removed[node] = position
         self._links_of(position).clear()
@@ -54,6 +54,7 @@ class Change:
                 detail = f"key: expected None, because the graph has no parallel edges; found {key!r}"
                 raise InvalidOption(detail, "invalid_request", 'pass repeated="add" to weir.pagerank')
             key = 0
+
         for source, target in self._directions(row.source, row.target):
             links = self._links_of(source)
             if key is None:
@@ -63,7 +64,7 @@ class Change:
                 edges[key] = edges.get(key, 1.0) if row.weight is None else row.weight
                 links.set_parallel_edges(target, edges)
 
-    def remove_edge(self, u: Any, v: Any, key: Any = None) -> None:
+    def remove_edge(self, u: Hashable, v: Hashable, key: Hashable = None) -> None:
         edges = self.existing_edges(u, v, key)
         if key is None:
             edges.popitem()
@@ -71,7 +72,7 @@ class Change:
             del edges[key]
         self._set_edges(u, v, edges)
 
-    def set_weight(self, u: Any, v: Any, weight: float, key: Any) -> None:
+    def set_weight(self, u: Hashable, v: Hashable, weight: float, key: Hashable) -> None:
         edges = self.existing_edges(u, v, key)
         if key is None:
             edges = {next(iter(edges)): weight}
@@ -79,7 +80,7 @@ class Change:
             edges[key] = weight
         self._set_edges(u, v, edges)
 
-    def existing_edges(self, u: Any, v: Any, key: Any) -> dict[Any, float]:
+    def existing_edges(self, u: Hashable, v: Hashable, key: Hashable) -> dict[Hashable, float]:
         """Return the weights of the edges from `u` to `v` by key. There must be one, with the `key` if it is given."""
         edges = self._links_of(self._nodes.position(u)).parallel_edges(self._nodes.position(v))
         if not edges:
@@ -89,18 +90,18 @@ class Change:
             raise UnknownName(detail, "unknown_name")
         return edges
 
-    def _set_edges(self, u: Any, v: Any, edges: dict[Any, float]) -> None:
+    def _set_edges(self, u: Hashable, v: Hashable, edges: dict[Hashable, float]) -> None:
         for source, target in self._directions(u, v):
             self._links_of(source).set_parallel_edges(target, edges)
 
-    def _directions(self, u: Any, v: Any) -> list[tuple[int, int]]:
+    def _directions(self, u: Hashable, v: Hashable) -> list[tuple[int, int]]:
         source = self._place(u)
         target = self._place(v)
         if self._kind.is_directed or source == target:
             return [(source, target)]
         return [(source, target), (target, source)]
 
-    def _place(self, node: Any) -> int:
+    def _place(self, node: Hashable) -> int:
         """Return the position of a node, which is added if it is missing."""
         if node in self._nodes:
             return self._nodes.position(node)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, get_args
+from typing import TYPE_CHECKING, Any, get_args
 
 from weir._errors import InvalidOption
 from weir._pagerank.change import GraphKind
@@ -11,13 +11,16 @@ from weir._pagerank.edges import Repeated
 from weir._pagerank.ranks import PageRank
 from weir._pagerank.rows import read_networkx, read_rows
 from weir._pagerank.system import RankSystem, Settings
-from weir._pagerank.tables import EdgeTable, Schema, read_table, reject_dense_adjacency
+from weir._pagerank.tables import EdgesLike, EdgeTable, Schema, read_table, reject_dense_adjacency
 from weir._pagerank.weights import as_distribution
 from weir._solve import as_finite_float, build_options
 
+if TYPE_CHECKING:
+    import networkx  # type: ignore[import, unused-ignore]
+
 
 def pagerank(
-    G: Any,
+    G: networkx.Graph[Any] | EdgesLike,
     alpha: float = 0.85,
     personalization: Mapping[Any, float] | None = None,
     max_iter: int | None = None,
@@ -96,6 +99,7 @@ def pagerank(
         raise InvalidOption(f"alpha: expected at least 0 and less than 1, found {alpha}", "invalid_request")
     if (source is None) != (target is None):
         raise InvalidOption("source, target: expected both column names or neither, found one", "invalid_request")
+
     settings = Settings(
         alpha=alpha,
         personalization=as_distribution(personalization, "personalization"),
@@ -103,6 +107,7 @@ def pagerank(
         options=_solver_options(alpha, as_finite_float("tol", tol), max_iter),
     )
     guess = as_distribution(nstart, "nstart")
+
     schema = Schema(source, target, weight)
     kind = _kind_of(G, repeated)
     system = RankSystem(_read(G, schema, kind.repeated), kind, settings, guess)
@@ -139,4 +144,6 @@ def _read(graph: Any, schema: Schema, repeated: Repeated) -> EdgeTable:
     else:
         reject_dense_adjacency(graph, schema)
         table = read_table(graph, schema) or read_rows(graph, schema)
-    return EdgeTable(table.nodes, table.edges.resolved(repeated), table.keys if repeated == "add" else {})
+
+    keys = table.keys if repeated == "add" else {}
+    return EdgeTable(table.nodes, table.edges.resolved(repeated), keys)

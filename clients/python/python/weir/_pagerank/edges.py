@@ -64,6 +64,7 @@ class Edges:
         order = np.argsort(~np.isnan(self.weights), kind="stable")
         order = order[_stable_order(self.targets[order])]
         edges = self[order[_stable_order(self.sources[order])]]
+
         is_last = np.ones(len(edges), bool)
         is_last[:-1] = (edges.sources[:-1] != edges.sources[1:]) | (edges.targets[:-1] != edges.targets[1:])
         return edges[is_last]

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from typing import Any
+from collections.abc import Collection, Hashable
 
-Keys = dict[int, tuple[Any, ...]]
+Keys = dict[int, tuple[Hashable, ...]]
 """The keys of the first parallel edges to some targets. All other edges have the keys that NetworkX would assign."""
 
 
-def are_default_keys(keys: Collection[Any]) -> bool:
+def are_default_keys(keys: Collection[Hashable]) -> bool:
     return list(keys) == list(range(len(keys)))
 
 
@@ -27,7 +26,7 @@ class Links:
         """Add a parallel edge with the next free key."""
         self.weights.setdefault(target, []).append(weight)
 
-    def parallel_edges(self, target: int) -> dict[Any, float]:
+    def parallel_edges(self, target: int) -> dict[Hashable, float]:
         """Return the weights of the edges to `target` by key, oldest first."""
         weights = self.weights.get(target, [])
         edges = dict(zip(self.keys.get(target, ()), weights))
@@ -38,7 +37,7 @@ class Links:
             edges[key] = weight
         return edges
 
-    def set_parallel_edges(self, target: int, edges: dict[Any, float]) -> None:
+    def set_parallel_edges(self, target: int, edges: dict[Hashable, float]) -> None:
         """Replace the edges to `target`."""
         self.weights.pop(target, None)
         self.keys.pop(target, None)

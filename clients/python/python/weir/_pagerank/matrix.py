@@ -48,22 +48,24 @@ class LinkMatrix:
         """A lower bound on the diagonal dominance of each column."""
         return (1 - self.alpha) / (2 if self.uses_auxiliary else 1)
 
-    def assemble(self, edges: Edges, dangling: tuple[Array, Vector]) -> Any:
+    def assemble(self, edges: Edges, dangling: tuple[Array, Vector]) -> sparse.csr_array:
         """Return the matrix for `edges`, which are sorted by source, and the targets and weights in `dangling`."""
         shape = (self.order, self.order)
         starts = edges.run_starts()
         sources = edges.sources[starts]
         values, is_dangling = self._edge_values(edges, starts)
+
         degrees = np.zeros(self.order + 1, POSITION)
         degrees[sources + 1] = np.diff(starts, append=len(edges))
         links = sparse.csc_array((values, edges.targets, np.cumsum(degrees, dtype=POSITION)), shape=shape).tocsr()
         del values
         links.sum_duplicates()
+
         rest = sparse.identity(self.order, format="csr")
         if self.uses_auxiliary:
             dangling_nodes = np.delete(np.arange(self.auxiliary), sources[~is_dangling])
-            into = _entries(self.auxiliary, dangling_nodes, -math.sqrt(self.alpha))
-            for entries in (into, self.auxiliary_column(*dangling)):
+            auxiliary_row = _entries(self.auxiliary, dangling_nodes, -math.sqrt(self.alpha))
+            for entries in (auxiliary_row, self.auxiliary_column(*dangling)):
                 rest = rest + sparse.csr_array((entries.values, entries.coords), shape=shape)
         return links + rest
 
@@ -75,9 +77,13 @@ class LinkMatrix:
         starts = edges.run_starts()
         sources = edges.sources[starts]
         values, is_dangling = self._edge_values(edges, starts)
+
         terms = [_entries(edges.targets, edges.sources, values), _entries(sources, sources, 1.0)]
         if self.uses_auxiliary:
             terms.append(_entries(self.auxiliary, sources, -math.sqrt(self.alpha) * is_dangling))
+        return self._sum_duplicates(terms)
+
+    def _sum_duplicates(self, terms: list[Entries]) -> Entries:
         cells = np.concatenate([term.coords[0] * self.order + term.coords[1] for term in terms])
         distinct, groups = np.unique(cells, return_inverse=True)
         sums = np.bincount(groups, np.concatenate([term.values for term in terms]))
@@ -102,6 +108,7 @@ class LinkMatrix:
         if total:
             for target, weight in zip(links.weights, weights):
                 column[target] = -self.alpha * (weight / total)
+
         if self.uses_auxiliary:
             column[self.auxiliary] = 0.0 if total else -math.sqrt(self.alpha)
         column[source] = 1.0 + column.get(source, 0.0)
@@ -112,6 +119,7 @@ class LinkMatrix:
         totals = np.add.reduceat(edges.weights, starts)
         is_dangling = totals == 0
         totals[is_dangling] = 1.0
+
         values = np.repeat(totals, np.diff(starts, append=len(edges)))
         np.divide(edges.weights, values, out=values)
         values *= -self.alpha

@@ -43,9 +43,11 @@ def _as_integers(column: Any) -> Array | None:
     kind = getattr(getattr(column, "dtype", None), "kind", None)
     if kind not in ("i", "u", "f") or not len(column):
         return None
+
     array = np.asarray(column)
     if array.dtype.kind == "O":
         return None
+
     with np.errstate(invalid="ignore"):
         integers = array.astype(np.int64, copy=False)
     return integers if array.dtype.kind == "i" or np.array_equal(integers, array) else None
@@ -56,6 +58,7 @@ def _number_integers(sources: Array, targets: Array) -> Numbering:
     highest = max(sources.max(), targets.max())
     if lowest < 0 or highest > MAX_TABLE_ENTRIES_PER_EDGE * len(sources):
         return _number_by_sorting(sources, targets)
+
     is_node = np.zeros(highest + 1, bool)
     is_node[sources] = True
     is_node[targets] = True
@@ -84,6 +87,7 @@ def _number_objects(sources: list[Any], targets: list[Any]) -> Numbering:
     numbers: dict[Any, int] = defaultdict(count().__next__)
     source_numbers = np.fromiter(map(numbers.__getitem__, sources), POSITION, len(sources))
     target_numbers = np.fromiter(map(numbers.__getitem__, targets), POSITION, len(targets))
+
     not_available = getattr(sys.modules.get("pandas"), "NA", None)
     # NaN differs from itself.
     if None in numbers or not_available in numbers or any(map(operator.ne, numbers, numbers)):

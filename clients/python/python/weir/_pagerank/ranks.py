@@ -4,23 +4,26 @@ from __future__ import annotations
 
 import copy
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from importlib import import_module
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from weir._arrays import Vector
+from weir._arrays import Array, Vector
 from weir._errors import InvalidOption
 from weir._live.names import as_list
 from weir._live.what_if import as_count
 from weir._pagerank.change import Change
 from weir._pagerank.rows import Row, check_row, read_multigraph_row, read_row, read_weight
 from weir._pagerank.system import RankSystem
-from weir._pagerank.tables import Schema, read_table, rows_to_remove
+from weir._pagerank.tables import EdgesLike, Schema, read_table, rows_to_remove
 from weir._pagerank.weights import as_distribution, as_weight
+
+if TYPE_CHECKING:
+    import pandas  # type: ignore[import, unused-ignore]
 
 
 @dataclass(frozen=True)
@@ -73,7 +76,7 @@ class PageRank(Mapping[Any, float]):
             nodes = self._system.nodes
             return iter(nodes.at(nodes.is_occupied))
 
-    def __getitem__(self, node: Any) -> float:
+    def __getitem__(self, node: Hashable) -> float:
         with self._system.lock:
             position = self._system.nodes.position(node)
             return float(self._system.ranks()[position])
@@ -91,7 +94,7 @@ class PageRank(Mapping[Any, float]):
             ranks: Vector = self._system.ranks()[self._system.nodes.is_occupied]
             return ranks
 
-    def to_pandas(self) -> Any:
+    def to_pandas(self) -> pandas.Series:
         """Return all ranks as a ``pandas.Series``, indexed by node."""
         pandas = import_module("pandas")
         with self._system.lock:
@@ -109,12 +112,19 @@ class PageRank(Mapping[Any, float]):
         count = as_count("count", count)
         with self._system.lock:
             ranks = self.to_numpy()
-            best = np.argpartition(-ranks, count)[: count + 1] if count < len(ranks) else np.arange(len(ranks))
-            best = best[np.lexsort((best, -ranks[best]))]
-            is_apart = -np.diff(ranks[best]) > 2 * self.error_bound
-            positions = np.flatnonzero(self._system.nodes.is_occupied)[best[:count]]
-            nodes = tuple(self._system.nodes.at(positions))
-        return TopRanks(nodes, tuple(ranks[best[:count]].tolist()), all(is_apart[count - 1 :]), all(is_apart))
+            with_runner_up = _highest(ranks, count + 1)
+            is_gap_proven = -np.diff(ranks[with_runner_up]) > 2 * self.error_bound
+
+            best = with_runner_up[:count]
+            positions = np.flatnonzero(self._system.nodes.is_occupied)[best]
+            nodes = self._system.nodes.at(positions)
+
+        return TopRanks(
+            nodes=tuple(nodes),
+            ranks=tuple(ranks[best].tolist()),
+            set_is_proven=all(is_gap_proven[count - 1 :]),
+            order_is_proven=all(is_gap_proven),
+        )
 
     def set_personalization(self, personalization: Mapping[Any, float] | None) -> None:
         """Replace the `personalization` of :func:`pagerank`. Only the right-hand side of the system changes."""
@@ -122,19 +132,21 @@ class PageRank(Mapping[Any, float]):
         with self._system.lock:
             self._system.set_personalization(distribution)
 
-    def has_edge(self, u: Any, v: Any) -> bool:
+    def has_edge(self, u: Hashable, v: Hashable) -> bool:
         """Return whether there is an edge from `u` to `v`."""
         with self._system.lock:
             nodes = self._system.nodes
-            return u in nodes and v in nodes and self._system.adjacency.has_edge(nodes.position(u), nodes.position(v))
+            if u not in nodes or v not in nodes:
+                return False
+            return self._system.adjacency.has_edge(nodes.position(u), nodes.position(v))
 
-    def get_weight(self, u: Any, v: Any, *, key: Any = None) -> float:
+    def get_weight(self, u: Hashable, v: Hashable, *, key: Hashable = None) -> float:
         """Return the total weight of the edges from `u` to `v`, or that of the parallel edge with `key`."""
         with self._system.lock:
             edges = self._system.begin_change().existing_edges(u, v, key)
         return math.fsum(edges.values()) if key is None else edges[key]
 
-    def set_weight(self, u: Any, v: Any, weight: float, *, key: Any = None) -> None:
+    def set_weight(self, u: Hashable, v: Hashable, weight: float, *, key: Hashable = None) -> None:
         """Set the weight of an existing edge. Without a `key`, parallel edges are merged into the oldest one."""
         if self._schema.weight is None:
             detail = "cannot set a weight, because the graph ignores weights"
@@ -142,27 +154,27 @@ class PageRank(Mapping[Any, float]):
         with self._changing() as change:
             change.set_weight(u, v, as_weight(weight, "weight", (u, v)), key)
 
-    def add_node(self, node: Any) -> None:
+    def add_node(self, node: Hashable) -> None:
         """Add a node without edges. Raise :class:`InvalidSystem` if it exists."""
         self.add_nodes_from([node])
 
-    def add_nodes_from(self, nodes: Iterable[Any]) -> None:
+    def add_nodes_from(self, nodes: Iterable[Hashable]) -> None:
         """Add several nodes, like :meth:`add_node`."""
         with self._changing() as change:
             for node in nodes:
                 change.add_node(node)
 
-    def remove_node(self, node: Any) -> None:
+    def remove_node(self, node: Hashable) -> None:
         """Remove a node and its edges. The last one with a weight in `personalization` or `dangling` must remain."""
         self.remove_nodes_from([node])
 
-    def remove_nodes_from(self, nodes: Iterable[Any]) -> None:
+    def remove_nodes_from(self, nodes: Iterable[Hashable]) -> None:
         """Remove several nodes, like :meth:`remove_node`."""
         with self._changing() as change:
             for node in nodes:
                 change.remove_node(node)
 
-    def add_edge(self, u: Any, v: Any, weight: float | None = None, *, key: Any = None) -> None:
+    def add_edge(self, u: Hashable, v: Hashable, weight: float | None = None, *, key: Hashable = None) -> None:
         """Add an edge and any missing end.
 
         If the edge exists, the option `repeated` of :func:`pagerank` applies. A parallel edge whose `key` exists only
@@ -171,7 +183,7 @@ class PageRank(Mapping[Any, float]):
         with self._changing() as change:
             change.add_edge(Row(u, v, read_weight(u, v, weight, self._schema), key))
 
-    def add_edges_from(self, edges: Any) -> None:
+    def add_edges_from(self, edges: EdgesLike) -> None:
         """Add edges like :meth:`add_edge`: rows, columns, a DataFrame or a sparse matrix, as for :func:`pagerank`.
 
         A dense array always has one edge in each row. A NetworkX multigraph also takes rows
@@ -182,17 +194,18 @@ class PageRank(Mapping[Any, float]):
             with self._system.lock:
                 self._system.add_table(table)
             return
+
         read = read_multigraph_row if self._system.kind.is_multigraph else read_row
         with self._changing() as change:
             for edge in as_list(edges):
                 change.add_edge(read(edge, self._schema))
 
-    def remove_edge(self, u: Any, v: Any, key: Any = None) -> None:
+    def remove_edge(self, u: Hashable, v: Hashable, key: Hashable = None) -> None:
         """Remove an edge, but not its ends. Of parallel edges, the one with `key` is removed, or else the newest."""
         with self._changing() as change:
             change.remove_edge(u, v, key)
 
-    def remove_edges_from(self, edges: Any) -> None:
+    def remove_edges_from(self, edges: EdgesLike) -> None:
         """Remove edges like :meth:`remove_edge`: rows ``(u, v)``, two columns, or the edges of a DataFrame.
 
         A NetworkX multigraph also takes ``(u, v, key)``.
@@ -210,3 +223,9 @@ class PageRank(Mapping[Any, float]):
             change = self._system.begin_change()
             yield change
             self._system.apply(change)
+
+
+def _highest(ranks: Vector, count: int) -> Array:
+    """Return the indices of the `count` highest ranks, or of all if there are fewer, in descending order of rank."""
+    indices = np.argpartition(-ranks, count - 1)[:count] if count <= len(ranks) else np.arange(len(ranks))
+    return indices[np.lexsort((indices, -ranks[indices]))]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -17,10 +18,10 @@ from weir._pagerank.weights import as_weight
 class Row(NamedTuple):
     """An edge between two nodes. The weight and the key are None unless they were given."""
 
-    source: Any
-    target: Any
+    source: Hashable
+    target: Hashable
     weight: float | None = None
-    key: Any = None
+    key: Hashable = None
 
 
 def check_row(edge: Any, sizes: tuple[int, ...], expected: str) -> None:
@@ -28,7 +29,7 @@ def check_row(edge: Any, sizes: tuple[int, ...], expected: str) -> None:
         raise InvalidSystem(f"expected an edge {expected}, found {edge!r}", "invalid_system")
 
 
-def read_weight(u: Any, v: Any, given: Any, schema: Schema) -> float | None:
+def read_weight(u: Hashable, v: Hashable, given: Any, schema: Schema) -> float | None:
     """Return the weight of an edge from a number or a dict of attributes, unless it is missing or ignored."""
     weight = given.get(schema.weight) if isinstance(given, dict) else given
     if weight is None or schema.weight is None:
@@ -39,7 +40,8 @@ def read_weight(u: Any, v: Any, given: Any, schema: Schema) -> float | None:
 def read_row(edge: Any, schema: Schema) -> Row:
     check_row(edge, (2, 3), "(u, v), (u, v, weight) or (u, v, attributes)")
     u, v, *rest = edge
-    return Row(u, v, read_weight(u, v, rest[0], schema) if rest else None)
+    weight = read_weight(u, v, rest[0], schema) if rest else None
+    return Row(u, v, weight)
 
 
 def read_multigraph_row(edge: Any, schema: Schema) -> Row:
@@ -49,7 +51,9 @@ def read_multigraph_row(edge: Any, schema: Schema) -> Row:
     attributes = rest.pop() if rest else {}
     if not isinstance(attributes, dict):
         raise InvalidSystem(f"expected an edge {expected}, found {edge!r}", "invalid_system")
-    return Row(u, v, read_weight(u, v, attributes, schema), rest[0] if rest else None)
+
+    key = rest[0] if rest else None
+    return Row(u, v, read_weight(u, v, attributes, schema), key)
 
 
 def read_rows(edges: Any, schema: Schema) -> EdgeTable:
@@ -70,13 +74,16 @@ def read_networkx(graph: Any, schema: Schema) -> EdgeTable:
     is_multigraph = graph.is_multigraph()
     columns = _Columns()
     keys: dict[int, Keys] = {}
+
     for u, successors in graph.adjacency():
         source = numbers[u]
         for v, data in successors.items():
-            for attributes in data.values() if is_multigraph else (data,):
-                columns.append(source, numbers[v], read_weight(u, v, attributes, schema))
+            target = numbers[v]
+            parallel_edges = data.values() if is_multigraph else (data,)
+            for attributes in parallel_edges:
+                columns.append(source, target, read_weight(u, v, attributes, schema))
             if is_multigraph and not are_default_keys(data):
-                keys.setdefault(source, {})[numbers[v]] = tuple(data)
+                keys.setdefault(source, {})[target] = tuple(data)
     return EdgeTable(list(numbers), columns.to_edges(), keys)
 
 

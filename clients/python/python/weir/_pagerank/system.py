@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import sys
 import threading
-from collections.abc import Container, Iterator
+from collections.abc import Container, Hashable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import repeat
@@ -13,7 +13,7 @@ from typing import Any
 
 import numpy as np
 
-from weir._arrays import Vector
+from weir._arrays import Array, Vector
 from weir._errors import InvalidSystem
 from weir._live.in_process import InProcessBackend
 from weir._pagerank.adjacency import Adjacency
@@ -54,7 +54,8 @@ class RankSystem:
         self._settings = settings
         if table.nodes:
             self._check_distributions(settings, ())
-        self._matrix = LinkMatrix(settings.alpha, capacity, settings.dangling is not None)
+
+        self._matrix = LinkMatrix(settings.alpha, capacity, uses_auxiliary=settings.dangling is not None)
         self._y = self._initial_guess(guess) if guess else None
         self._ranks: Vector | None = None
         self._backend = self._open(self._matrix, table.edges)
@@ -78,6 +79,7 @@ class RankSystem:
         y = self._backend.read().x
         _, total = self._scores(y)
         residual = math.sqrt(len(y)) * self._backend.residual_norm()
+
         # Columns are dominant by `margin`, so the 1-norm of the error of y is at most that of the residual divided by
         # it. Normalizing amplifies that error only by 1 / total. `rounding` covers any sum over nodes or over the
         # edges of one node, and so the entries of A.
@@ -90,6 +92,7 @@ class RankSystem:
         if self.nodes:
             self._check_distributions(settings, ())
         self.nodes.warn_of_unknown(personalization, "personalization")
+
         b = self.nodes.to_vector(personalization)
         with self._updating():
             self._backend.update(None, b)
@@ -103,6 +106,7 @@ class RankSystem:
             self._check_distributions(self._settings, change.added | change.removed)
         if not self._has_room(change.added):
             self._rebuild(self.adjacency.edges(), self._capacity_with(change.added), {})
+
         entries = self._matrix.columns_of_links(change.links)
         with self._updating():
             self._backend.set(*entries)
@@ -115,14 +119,17 @@ class RankSystem:
         positions, added = self.nodes.place(table.nodes)
         if added:
             self._check_distributions(self._settings, added)
+
         new = Edges(positions[table.edges.sources], positions[table.edges.targets], table.edges.weights)
         if not self.kind.is_directed:
             new = new.in_both_directions()
+
         edited = self._edited_edges(new) if self._has_room(added) else None
         if edited is None:
             edges = self.adjacency.edges().followed_by(new).resolved(self.kind.repeated)
             self._rebuild(edges, self._capacity_with(added), added)
             return
+
         entries = self._matrix.columns_of_edges(edited)
         with self._updating():
             self._backend.set(*entries)
@@ -150,44 +157,55 @@ class RankSystem:
                 self._backend.abandon("a change of the graph was interrupted")
             raise
 
-    def _change_nodes(self, added: dict[Any, int], removed: dict[Any, int]) -> None:
+    def _change_nodes(self, added: dict[Hashable, int], removed: dict[Hashable, int]) -> None:
         """Add and remove nodes, with their weights in the distributions."""
         toggled = added | removed
         if not toggled:
             return
         self.nodes.add(added)
         self.nodes.remove(removed)
+
         positions = np.fromiter(toggled.values(), np.int64)
         b = self.nodes.is_occupied[positions].astype(np.float64)
         if self._settings.personalization is not None:
             b *= np.fromiter(map(self._settings.personalization.get, toggled, repeat(0.0)), np.float64)
         self._backend.set((positions,), b)
+
         dangling = self._settings.dangling
         if dangling is not None and not dangling.keys().isdisjoint(toggled):
-            targets, weights = self.nodes.locate(dangling)
-            targets = np.concatenate([targets, positions[len(added) :]])
-            self._backend.set(*self._matrix.auxiliary_column(targets, np.pad(weights, (0, len(removed)))))
+            self._set_auxiliary_column(dangling, vacated=positions[len(added) :])
 
-    def _check_distributions(self, settings: Settings, toggled: Container[Any]) -> None:
+    def _set_auxiliary_column(self, dangling: Distribution, vacated: Array) -> None:
+        """Link the auxiliary node to the nodes of `dangling` in the graph, and no longer to `vacated` positions."""
+        targets, weights = self.nodes.locate(dangling)
+        targets = np.concatenate([targets, vacated])
+        weights = np.pad(weights, (0, len(vacated)))
+        self._backend.set(*self._matrix.auxiliary_column(targets, weights))
+
+    def _check_distributions(self, settings: Settings, toggled: Container[Hashable]) -> None:
         """Check that each distribution has a node of the graph, once the `toggled` nodes are added or removed."""
         for name, weights in (("personalization", settings.personalization), ("dangling", settings.dangling)):
-            if weights is not None and not any((node in self.nodes) != (node in toggled) for node in weights):
+            if weights is None:
+                continue
+            will_have_node = any((node in self.nodes) != (node in toggled) for node in weights)
+            if not will_have_node:
                 detail = f"{name}: the graph must have a node with a positive weight"
                 hint = f"it would have none of {named(list(weights))}" if weights else "give a node a weight"
                 raise InvalidSystem(detail, "invalid_system", hint)
 
-    def _has_room(self, added: dict[Any, int]) -> bool:
+    def _has_room(self, added: dict[Hashable, int]) -> bool:
         return len(self.nodes) + len(added) <= self._matrix.auxiliary
 
-    def _capacity_with(self, added: dict[Any, int]) -> int:
+    def _capacity_with(self, added: dict[Hashable, int]) -> int:
         return max(self._matrix.order, _capacity_for(len(self.nodes) + len(added)))
 
-    def _rebuild(self, edges: Edges, capacity: int, added: dict[Any, int]) -> None:
+    def _rebuild(self, edges: Edges, capacity: int, added: dict[Hashable, int]) -> None:
         """Replace all edges and the solver, and add nodes. O(edges)."""
         matrix = replace(self._matrix, order=capacity)
         adjacency = Adjacency(edges, capacity, self.adjacency.keys)
         backend = self._open(matrix, edges)
         backend.lock = self.lock  # Other threads may be waiting for it.
+
         with self._updating():
             self.nodes.grow(capacity)
             self.adjacency = adjacency

@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sized
+from collections.abc import Hashable, Iterable, Sized
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, TypeAlias
 
 import numpy as np
 from scipy import sparse
 
-from weir._arrays import Vector, check_structure
+from weir._arrays import MatrixLike, Vector, check_structure
 from weir._errors import InvalidOption, InvalidSystem, warn
 from weir._live.names import as_list, has_index
 from weir._pagerank.edges import POSITION, Edges
 from weir._pagerank.links import Keys
 from weir._pagerank.numbering import Numbering, number_nodes
 from weir._pagerank.weights import MAX_WEIGHT, invalid_weight
+
+EdgesLike: TypeAlias = MatrixLike | Iterable[Any]
+"""Edges as rows, a tuple of columns, a DataFrame or a sparse adjacency matrix."""
 
 _DENSE_HINT = "pass scipy.sparse.csr_array(array) for an adjacency matrix, or the columns tuple(array.T) for edges"
 _COLUMNS_HINT = "name the columns with `source`, `target` and `weight`, or pass a tuple (sources, targets, weights)"
@@ -32,16 +35,16 @@ _WORD_BOUNDARY = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])|(?<=[
 class Schema:
     """The caller's names for the columns or attributes of an edge. If `weight` is None, weights are ignored."""
 
-    source: Any
-    target: Any
-    weight: Any
+    source: str | None
+    target: str | None
+    weight: str | None
 
 
 @dataclass(frozen=True)
 class EdgeTable:
     """Distinct nodes, edges between their indices, and the keys of a multigraph by source."""
 
-    nodes: list[Any]
+    nodes: list[Hashable]
     edges: Edges
     keys: dict[int, Keys] = field(default_factory=dict)
 
@@ -53,14 +56,17 @@ def read_table(data: Any, schema: Schema) -> EdgeTable | None:
     columns = _as_columns(data, schema)
     if columns is None:
         return None
+
     has_weights = len(columns) == 3 and schema.weight is not None
-    return _table(number_nodes(columns[0], columns[1]), columns[2] if has_weights else None)
+    weights = columns[2] if has_weights else None
+    return _table(number_nodes(columns[0], columns[1]), weights)
 
 
 def rows_to_remove(data: Any, schema: Schema) -> Iterable[Any]:
     """Convert edges to rows. Of a DataFrame, only the ends are read."""
     if _is_frame(data):
-        data = tuple(_select(data, _end_names(list(data.columns), schema)))
+        ends = _end_names(list(data.columns), schema)
+        data = tuple(_select(data, ends))
     columns = _as_columns(data, schema)
     return as_list(data) if columns is None else zip(*map(as_list, columns))
 
@@ -90,7 +96,7 @@ def reject_dense_adjacency(data: Any, schema: Schema) -> None:
     if isinstance(data, np.ndarray) and data.ndim == 2:
         is_ambiguous = data.shape[0] == data.shape[1] and data.dtype.kind in "biuf"
         hint = _DENSE_HINT
-    elif isinstance(data, list) and data and all(isinstance(row, list) and len(row) == len(data) for row in data):
+    elif _is_square_list(data):
         is_ambiguous = all(isinstance(item, int | float) for item in data[0])
         hint = "pass scipy.sparse.csr_array(rows) for an adjacency matrix, or a tuple for each edge"
     elif _is_frame(data):
@@ -98,9 +104,16 @@ def reject_dense_adjacency(data: Any, schema: Schema) -> None:
         hint = "pass scipy.sparse.csr_array(frame) for an adjacency matrix, or name `source` and `target` for edges"
     else:
         return
+
     if is_ambiguous:
         detail = "a square dense table is ambiguous: expected edges, but it may be an adjacency matrix"
         raise InvalidSystem(detail, "invalid_system", hint)
+
+
+def _is_square_list(data: Any) -> bool:
+    if not isinstance(data, list) or not data:
+        return False
+    return all(isinstance(row, list) and len(row) == len(data) for row in data)
 
 
 def _check_columns(columns: tuple[Any, ...]) -> None:
@@ -131,13 +144,20 @@ def _end_names(names: list[Any], schema: Schema) -> list[Any]:
         return [schema.source, schema.target]
     if "source" in names and "target" in names:
         return ["source", "target"]
+    return _end_names_by_position(names, schema)
+
+
+def _end_names_by_position(names: list[Any], schema: Schema) -> list[Any]:
+    """Return the two columns besides that of the weights, unless their names contradict their order."""
     candidates = [name for name in names if name != schema.weight]
     if len(candidates) < 2:
         raise InvalidSystem(f"expected columns of sources and of targets, found {names}", "invalid_system")
     if len(candidates) > 2:
         detail = f"source, target: any two of the columns {candidates} may have the ends of the edges"
         raise InvalidOption(detail, "invalid_request", _COLUMNS_HINT)
-    first, second = (_WORD_BOUNDARY.sub("_", str(name)) for name in candidates)
+
+    first = _WORD_BOUNDARY.sub("_", str(candidates[0]))
+    second = _WORD_BOUNDARY.sub("_", str(candidates[1]))
     if _NOT_SOURCES.fullmatch(first) or _NOT_TARGETS.fullmatch(second):
         detail = f"the columns {candidates} would be the sources and the targets, in this order"
         raise InvalidOption(detail, "invalid_request", _COLUMNS_HINT)
@@ -151,7 +171,9 @@ def _weight_names(frame: Any, ends: list[Any], schema: Schema) -> list[Any]:
     remaining = [name for name in frame.columns if name not in ends]
     if schema.weight in remaining or schema.weight != "weight":
         return [schema.weight]
-    if numeric := [name for name in frame.select_dtypes("number").columns if name not in ends]:
+
+    numeric = [name for name in frame.select_dtypes("number").columns if name not in ends]
+    if numeric:
         warn(f"the columns {numeric} are ignored; name one of them as `weight`, or pass weight=None")
     return []
 
@@ -159,10 +181,12 @@ def _weight_names(frame: Any, ends: list[Any], schema: Schema) -> list[Any]:
 def _read_adjacency(matrix: Any, schema: Schema) -> EdgeTable:
     if matrix.ndim != 2 or matrix.shape[0] != matrix.shape[1]:
         raise InvalidSystem(f"expected a square adjacency matrix, found shape {matrix.shape}", "invalid_system")
+
     rows = check_structure(matrix, "the adjacency matrix").tocsr()
     if not rows.has_canonical_format:
         rows = rows.copy()
         rows.sum_duplicates()
+
     nodes = np.arange(rows.shape[0], dtype=POSITION)
     sources = np.repeat(nodes, np.diff(rows.indptr))
     targets = rows.indices[: rows.nnz].astype(POSITION)
@@ -175,11 +199,13 @@ def _table(numbering: Numbering, column: Any) -> EdgeTable:
     nodes, sources, targets = numbering
     if column is None:
         return EdgeTable(nodes, Edges(sources, targets, np.broadcast_to(np.nan, len(sources))))
+
     weights = _as_floats(column)
     is_valid = (weights >= 0) & (weights <= MAX_WEIGHT)
     if not is_valid.all():
         first = is_valid.argmin()
-        raise invalid_weight(float(weights[first]), "weight", (nodes[sources[first]], nodes[targets[first]]))
+        edge = (nodes[sources[first]], nodes[targets[first]])
+        raise invalid_weight(float(weights[first]), "weight", edge)
     return EdgeTable(nodes, Edges(sources, targets, weights))
 
 

@@ -41,4 +41,10 @@ def as_distribution(weights: Any, name: str) -> Distribution | None:
         return None
     if not hasattr(weights, "items"):
         raise InvalidOption(f"{name}: expected a mapping from nodes to numbers, found {weights!r}", "invalid_request")
-    return {node: number for node, value in weights.items() if (number := as_weight(value, name, node))}
+
+    distribution: Distribution = {}
+    for node, value in weights.items():
+        weight = as_weight(value, name, node)
+        if weight > 0:
+            distribution[node] = weight
+    return distribution

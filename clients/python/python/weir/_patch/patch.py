@@ -13,12 +13,12 @@ from typing import Any
 from weir._factorization import reasons
 from weir._factorization.cache import SCIPY
 from weir._factorization.drop_ins import Outcome
+from weir._fork import reset_after_fork
 from weir._patch import calls, direct, krylov
 from weir._patch.journal import Directory, Journal
 from weir._patch.report import CallSite, Key, render
 from weir._patch.standard_error import print_to_stderr
 from weir._patch.wrapper import wrap
-from weir._remote.client import reset_after_fork
 
 OBSERVED = {
     **dict.fromkeys(("bicg", "cgs", "gcrotmk", "lgmres", "qmr", "tfqmr"), reasons.OTHER_ITERATIVE),

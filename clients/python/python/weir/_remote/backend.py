@@ -4,28 +4,34 @@ from __future__ import annotations
 
 import io
 import math
+from collections.abc import Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
 from itertools import groupby
-from typing import Any, Protocol, cast
+from typing import Any, NoReturn, Protocol, cast
 
 import numpy as np
+from scipy import sparse
 
-from weir._arrays import Array, DenseLike, Vector, is_explicit
+from weir._arrays import Array, CompressedMatrix, Coords, DenseLike, IndexLike, Vector, is_explicit
 from weir._errors import InvalidSystem, SolveError, error_from_problem, warn
 from weir._live import notebook
-from weir._live.names import name_list
-from weir._live.states import MAX_INDEX_LIST_LENGTH, Subscription
+from weir._live.names import Id, name_list
+from weir._live.outputs import Document
 from weir._live.system import INACCURATE, Entries, Live, Snapshot, Verification, warn_about_block
-from weir._live.updates import Coords, last_per_group, merge_duplicates, sum_per_group
 from weir._live.what_if import Case
 from weir._remote.certificates import Certificate, request_certificate
 from weir._remote.feeds import FeedCursor, warn_about_missed_updates
+from weir._remote.messages import EntriesResponse, Entry, EntryBound, SolutionResponse
 from weir._remote.network import RemoteNetwork
 from weir._remote.npy import NPZ, npz
 from weir._remote.reports import Agent, Signer, join_session, list_agents, remove_agent, send_report
 from weir._remote.session import WAIT_MS, Session, raise_if_ended
-from weir._solve import Undetermined, as_finite_float, parse_undetermined, solution_warnings
+from weir._remote.solve import parse_undetermined, solution_warnings
+from weir._remote.streams import MAX_INDEX_LIST_LENGTH, Subscription
+from weir._remote.updates import last_per_group, merge_duplicates, sum_per_group
+from weir._solve import Undetermined, as_finite_float
 
 MAX_ENTRIES_PER_REQUEST = 600
 STATE_HEADERS = ("weir-settled", "weir-system-version", "weir-settled-version", "weir-iteration", "weir-residual-norm")
@@ -64,7 +70,7 @@ class RemoteLive(Live):
         super().__init__(RemoteBackend(session))
         self._session = session
 
-    def __reduce__(self) -> tuple[Any, ...]:
+    def __reduce__(self) -> NoReturn:
         raise TypeError("a system on a server cannot be pickled or copied; pass its session_id to Server.open instead")
 
     @property
@@ -114,7 +120,7 @@ class RemoteLive(Live):
     def report(
         self,
         agent: str,
-        index: Any,
+        index: IndexLike,
         value: DenseLike,
         *,
         confidence: float = 1.0,
@@ -226,7 +232,7 @@ class RemoteBackend:
         self.network = RemoteNetwork(session)
 
     @property
-    def lock(self) -> Any:
+    def lock(self) -> AbstractContextManager[object]:
         return self._session.lock
 
     @property
@@ -238,7 +244,7 @@ class RemoteBackend:
             self._session.synchronize()
         return self.size
 
-    def size_for(self, *indices: Any) -> int:
+    def size_for(self, *indices: IndexLike) -> int:
         size = self.size
         if self._needs_server() and not all(is_explicit(index, size) for index in indices):
             return self.current_size()
@@ -254,17 +260,17 @@ class RemoteBackend:
             return self.network.edit(Case().set(coords if len(coords) == 2 else coords[0], values)._document())
         self._session.set(*merge_duplicates(coords, values, self.size, last_per_group))
 
-    def update(self, A: Any, b: Vector | None) -> int:
+    def update(self, A: CompressedMatrix | None, b: Vector | None) -> int:
         return self._session.update(A, b)
 
-    def replace(self, A: Any, b: Vector) -> None:
+    def replace(self, A: CompressedMatrix, b: Vector) -> None:
         self._session.replace(A, b)
 
-    def read_system(self) -> tuple[Any, Vector]:
+    def read_system(self) -> tuple[sparse.csr_array, Vector]:
         self._session.synchronize()
         return self._session.execute(self._session.download)[:2]
 
-    def matrix(self) -> Any:
+    def matrix(self) -> CompressedMatrix:
         return self._session.local_copy().matrix.array
 
     def b(self) -> Vector:
@@ -275,10 +281,10 @@ class RemoteBackend:
         return np.array(self.network.definition()["vector"], float) if has_edges else self.read_system()[1]
 
     def method(self) -> str:
-        return str(self._session.synchronize()[0]["method"])
+        return self._session.synchronize()[0]["method"]
 
     def version(self) -> int:
-        return int(self._session.synchronize()[0]["system_version"])
+        return self._session.synchronize()[0]["system_version"]
 
     def read(self) -> Snapshot:
         return self._read().snapshot
@@ -305,11 +311,11 @@ class RemoteBackend:
         return X
 
     def entries(self, indices: Array, accuracy: float, is_absolute: bool, confidence: float | None) -> Entries:
-        query: dict[str, Any] = {"accuracy": {"absolute": accuracy} if is_absolute else accuracy}
+        query: Document = {"accuracy": {"absolute": accuracy} if is_absolute else accuracy}
         if confidence is not None:
             query["confidence"] = confidence
 
-        results: list[dict[str, Any]] = []
+        results: list[Entry] = []
         for start in range(0, len(indices), MAX_ENTRIES_PER_REQUEST):
             query["entries"] = indices[start : start + MAX_ENTRIES_PER_REQUEST].tolist()
             results += self._solved_entries(query)
@@ -323,7 +329,7 @@ class RemoteBackend:
             methods=tuple(entry["method"] for entry in results),
         )
 
-    def _solved_entries(self, query: dict[str, Any]) -> list[dict[str, Any]]:
+    def _solved_entries(self, query: Document) -> Sequence[Entry]:
         """Return the results of a query for entries, and wait for the solution if they need it."""
         # Only a wait for the solution includes the updates of feeds, so a shared system always waits.
         if not self._needs_server() and (results := self._final_entries(query)):
@@ -332,25 +338,30 @@ class RemoteBackend:
         # If another update has arrived since, waiting again might never end.
         return self._final_entries(query) or self._read_entries(query["entries"])
 
-    def _read_entries(self, ids: list[Any]) -> list[dict[str, Any]]:
+    def _read_entries(self, ids: list[Id]) -> list[Entry]:
         """Return entries of the next solution, in the form of the results of a query."""
         if len(selection := _selection(ids)) > MAX_INDEX_LIST_LENGTH and (half := len(ids) // 2):
             return self._read_entries(ids[:half]) + self._read_entries(ids[half:])
 
-        def request(session: str, version: int) -> Any:
+        def request(session: str, version: int) -> SolutionResponse:
             target = f"sessions/{session}/solution?settled=1&at_least={version}&wait_ms={WAIT_MS}{selection}"
-            while not (state := self._session.server.request_json("GET", target))["settled"]:
+            while True:
+                state: SolutionResponse = self._session.server.request_json("GET", target)
+                if state["settled"]:
+                    return state
                 self._raise_if_unsolvable(session, version)
-            return state
 
         state = self._session.execute(request)
-        common = {"error_bound": state["error_bound"], "method": "read"}
-        return [{"entry": index, "value": value, **common} for index, value in zip(state["indices"], state["x"])]
+        bound: EntryBound = {"kind": state["error_bound"]["kind"], "absolute": state["error_bound"].get("absolute")}
+        return [
+            {"entry": index, "value": value, "error_bound": bound, "method": "read"}
+            for index, value in zip(state["indices"], state["x"])
+        ]
 
-    def _final_entries(self, query: dict[str, Any]) -> list[dict[str, Any]] | None:
+    def _final_entries(self, query: Document) -> Sequence[Entry] | None:
         """Return the results of a query for entries, if the system is solved or they are proven to be accurate."""
-        response = self._query("entries", query)
-        results: list[dict[str, Any]] = response["entries"]
+        response: EntriesResponse = self._query("entries", query)
+        results = response["entries"]
         are_accurate = all(
             entry["end"] == "reached" and entry["error_bound"]["kind"] in ("proven", "probabilistic")
             for entry in results
@@ -361,7 +372,7 @@ class RemoteBackend:
         if rows is not None and not len(rows):
             return Verification(verified=True, score=1.0, rows_checked=0, faulty_rows=0, first_faulty_row=None)
 
-        query: dict[str, Any] = {"exhaustive": True}
+        query: Document = {"exhaustive": True}
         if rows is not None:
             query = {"rows": rows.tolist()}
         elif probes is not None:
@@ -403,7 +414,7 @@ class RemoteBackend:
         """Return whether the system may have changed without an update through this object."""
         return self._session.is_shared or self._session.end is not None
 
-    def _query(self, target: str, query: dict[str, Any]) -> Any:
+    def _query(self, target: str, query: Document) -> Any:
         """Send a query that is evaluated after all updates made through this object."""
         server = self._session.server
         return self._session.execute(
@@ -449,7 +460,8 @@ class RemoteBackend:
         x, headers = self._wait_for_solution("", session, version)
         undetermined: tuple[Undetermined, ...] = ()
         if headers.get("weir-undetermined", "0") != "0" or "weir-accuracy-warning" in headers:
-            state = server.request_json("GET", f"sessions/{session}/solution?indices=0&at_least={version}")
+            target = f"sessions/{session}/solution?indices=0&at_least={version}"
+            state: SolutionResponse = server.request_json("GET", target)
             undetermined = parse_undetermined(state)
             for message in solution_warnings(state):
                 warn(message)
@@ -483,7 +495,7 @@ def _has_labels(coords: Coords) -> bool:
     return any(part.dtype == object for part in coords)
 
 
-def _selection(ids: list[Any]) -> str:
+def _selection(ids: list[Id]) -> str:
     """Return the query parameters that select entries of `x`, in this order."""
     runs = groupby(ids, lambda unknown: "labels" if isinstance(unknown, str) else "indices")
     return "".join(f"&{parameter}={name_list(map(str, items))}" for parameter, items in runs)

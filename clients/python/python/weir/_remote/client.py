@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import atexit
 import json
-import os
 import threading
 import time
 import weakref
@@ -28,6 +27,7 @@ from weir._errors import (
     error_from_response,
     warn,
 )
+from weir._fork import reset_after_fork
 from weir._remote.http import Address, Buffer, Connection, ConnectionLost, KeyRefreshed, Response
 
 if TYPE_CHECKING:
@@ -218,7 +218,7 @@ class Client:
             self._abandon_opened(results)
             raise
 
-    def request_json(self, method: str, target: str, document: Any = None) -> Any:
+    def request_json(self, method: str, target: str, document: object = None) -> Any:
         """Send a request with an optional JSON body, and return the parsed JSON response."""
         body = [] if document is None else [json.dumps(document).encode()]
         content = self.request(method, target, body, "application/json", "application/json").read()
@@ -338,19 +338,7 @@ class _Closable(Protocol):
     def close(self) -> None: ...
 
 
-class _ProcessLocal(Protocol):
-    """State that a forked process must reset, because its connections and locks belong to the parent."""
-
-    def reset(self) -> None: ...
-
-
-_process_locals: weakref.WeakSet[_ProcessLocal] = weakref.WeakSet()
 _servers: weakref.WeakSet[Client] = weakref.WeakSet()
-
-
-def reset_after_fork(state: _ProcessLocal) -> None:
-    """Register `state` to be reset in forked processes."""
-    _process_locals.add(state)
 
 
 def _disconnect_all() -> None:
@@ -360,11 +348,4 @@ def _disconnect_all() -> None:
     Client._is_disconnected = True
 
 
-def _reset_all() -> None:
-    for state in list(_process_locals):
-        state.reset()
-
-
 atexit.register(_disconnect_all)
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_reset_all)

@@ -7,18 +7,19 @@ import weakref
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from typing import Any
 from urllib.parse import quote
 
-from weir._arrays import Vector, check_structure
+from weir._arrays import CompressedMatrix, Vector, check_structure
 from weir._errors import PermissionDenied, SessionGone, SessionNotFound, ended_error, warn
-from weir._live.states import parse_time
+from weir._live.outputs import Document
 from weir._remote.backend import RemoteLive
 from weir._remote.client import Client
 from weir._remote.http import Buffer
 from weir._remote.local_copy import LocalCopy
+from weir._remote.messages import BasicStatus, ListedSession, SessionPage, parse_time
 from weir._remote.session import INTERRUPTIONS, UNKNOWN_SIZE, Session, delete_if_exists, raise_if_ended
-from weir._solve import encode_system
+from weir._remote.solve import encode_system
+from weir._solve import Options
 
 PAGE_SIZE = 1_000
 
@@ -55,11 +56,11 @@ class SessionInfo:
 def create(
     server: Client,
     name: str | None,
-    A: Any,
+    A: CompressedMatrix | None,
     b: Vector,
     x0: Vector | None,
-    options: dict[str, Any],
-    definition: dict[str, Any] | None,
+    options: Options,
+    definition: Document | None,
 ) -> RemoteLive:
     """Create a session for a validated system. `A` is None if the `definition` has edges.
 
@@ -79,7 +80,7 @@ def create(
 
 
 def _encode_network(
-    A: Any, b: Vector, x0: Vector | None, options: dict[str, Any], definition: dict[str, Any]
+    A: CompressedMatrix | None, b: Vector, x0: Vector | None, options: Options, definition: Document
 ) -> tuple[list[Buffer], str]:
     """Like `encode_system`, but as JSON, the only format that has labels, edges and outputs."""
     request = definition | {"vector": b.tolist(), "options": options}
@@ -92,7 +93,7 @@ def _encode_network(
     return [json.dumps(request).encode()], "application/json"
 
 
-def _create_private(server: Client, A: Any, b: Any, x0: Vector | None, options: dict[str, Any]) -> RemoteLive:
+def _create_private(server: Client, A: CompressedMatrix, b: Vector, x0: Vector | None, options: Options) -> RemoteLive:
     session = Session.private(server, LocalCopy(A, b), x0, options)
     try:
         session.execute(lambda *_: None)
@@ -110,9 +111,9 @@ def open_existing(server: Client, name: str) -> RemoteLive:
     """Implement :meth:`Server.open`."""
     target = f"sessions/{quote(name, safe='')}"
 
-    def fetch_status() -> dict[str, Any]:
+    def fetch_status() -> BasicStatus:
         try:
-            status: dict[str, Any] = server.request_json("GET", target)
+            status: BasicStatus = server.request_json("GET", target)
             return status
         except PermissionDenied:
             # An empty batch checks that the session accepts updates. Only the status has the internal ID.
@@ -144,7 +145,7 @@ def delete_session(server: Client, name: str) -> None:
     server.retry(partial(delete_if_exists, server, quote(name, safe="")))
 
 
-def _from_status(server: Client, status: dict[str, Any]) -> RemoteLive:
+def _from_status(server: Client, status: BasicStatus) -> RemoteLive:
     session = Session(server, status["session_id"], status["internal_id"], status["unknowns"])
     session.has_network = "network" in status
     return RemoteLive(session)
@@ -153,11 +154,11 @@ def _from_status(server: Client, status: dict[str, Any]) -> RemoteLive:
 def list_sessions(server: Client) -> list[SessionInfo]:
     """Implement :meth:`Server.sessions`."""
     # A session that ends meanwhile can be on two pages.
-    statuses: dict[str, dict[str, Any]] = {}
+    statuses: dict[str, ListedSession] = {}
     after = ""
     is_incomplete = False
     while True:
-        page = server.retry(partial(server.request_json, "GET", f"sessions?limit={PAGE_SIZE}{after}"))
+        page: SessionPage = server.retry(partial(server.request_json, "GET", f"sessions?limit={PAGE_SIZE}{after}"))
         statuses |= {status["internal_id"]: status for status in page["sessions"]}
         is_incomplete |= "unreachable_nodes" in page or "store_unavailable" in page
         if "next" not in page:
@@ -168,7 +169,7 @@ def list_sessions(server: Client) -> list[SessionInfo]:
     return [_parse_info(status) for status in statuses.values()]
 
 
-def _parse_info(status: dict[str, Any]) -> SessionInfo:
+def _parse_info(status: ListedSession) -> SessionInfo:
     return SessionInfo(
         session_id=status["session_id"],
         internal_id=status["internal_id"],

@@ -6,16 +6,16 @@ import threading
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any
 from urllib.parse import quote
 
 import numpy as np
 
-from weir._arrays import Array, DenseLike, Vector, as_floats, is_explicit
+from weir._arrays import Array, Coords, DenseLike, IntegersLike, Vector, as_floats, is_explicit
 from weir._errors import InvalidSystem, warn
-from weir._live.updates import Coords, last_per_group, merge_duplicates, sum_per_group
-from weir._remote.client import Client, reset_after_fork
+from weir._fork import reset_after_fork
+from weir._remote.client import Client
 from weir._remote.session import UNKNOWN_SIZE
+from weir._remote.updates import last_per_group, merge_duplicates, sum_per_group
 
 
 @dataclass(frozen=True)
@@ -82,7 +82,7 @@ class Feed:
     def __repr__(self) -> str:
         return f"<weir.server.Feed {self.name!r}>"
 
-    def add(self, index: Any, value: DenseLike) -> None:
+    def add(self, index: IntegersLike, value: DenseLike) -> None:
         """Publish an update that adds values to entries of ``b`` or ``A``.
 
         Parameters
@@ -101,7 +101,7 @@ class Feed:
         """
         self._publish_arrays("delta", *_resolve(index, value, sum_per_group))
 
-    def set(self, index: Any, value: DenseLike) -> None:
+    def set(self, index: IntegersLike, value: DenseLike) -> None:
         """Publish an update that sets entries of ``b`` or ``A``. See :meth:`add` for the parameters."""
         self._publish_arrays("set", *_resolve(index, value, last_per_group))
 
@@ -118,7 +118,7 @@ class Feed:
         """
         self._server.retry(lambda: self._server.request("DELETE", f"feeds/{quote(self.name, safe='')}").read())
 
-    def _publish(self, edits: dict[str, Any]) -> None:
+    def _publish(self, edits: dict[str, object]) -> None:
         with self._lock:
             self._sequence += 1
             update = {"feed": self.name, "source_node": self._source, "sequence": self._sequence, **edits}
@@ -135,7 +135,9 @@ def warn_about_missed_updates() -> None:
     warn("the system has missed updates of a feed, so x may be wrong; call replace with the current A and b")
 
 
-def _resolve(index: Any, value: Any, merge: Callable[[Array, Vector, int], Vector]) -> tuple[Coords, Vector]:
+def _resolve(
+    index: IntegersLike, value: DenseLike, merge: Callable[[Array, Vector, int], Vector]
+) -> tuple[Coords, Vector]:
     """Convert an index and its values to distinct entries, without knowing the size of the system."""
     parts = index if isinstance(index, tuple) else (index,)
     if (isinstance(index, tuple) and len(index) != 2) or not all(is_explicit(part, UNKNOWN_SIZE) for part in parts):

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import numpy as np
 
-from weir._arrays import Matrix, Vector, as_vector
-from weir._live.updates import Coords
+from weir._arrays import CompressedMatrix, Coords, Matrix, Vector, as_vector
 
 CANCELLATION = 2.0**-42
 """The solver's limit below which a sum in `A` becomes 0, relative to the entry. The copy must have the same values."""
@@ -16,7 +13,7 @@ CANCELLATION = 2.0**-42
 class LocalCopy:
     """The values of `A` and `b`. A method that raises :class:`WeirError` leaves them unchanged."""
 
-    def __init__(self, A: Any, b: Any) -> None:
+    def __init__(self, A: CompressedMatrix, b: Vector) -> None:
         self.matrix = Matrix(A)
         self.b = as_vector(b, self.matrix.size).copy()
 
@@ -34,7 +31,7 @@ class LocalCopy:
         else:
             self.matrix.set(coords, values)
 
-    def assign(self, A: Any, b: Any) -> list[tuple[Coords, Vector]]:
+    def assign(self, A: CompressedMatrix | None, b: Vector | None) -> list[tuple[Coords, Vector]]:
         """Assign `A` and `b`, unless they are None. Return the changed entries and their new values."""
         new = self.b if b is None else as_vector(b, len(self.b))
         changes: list[tuple[Coords, Vector]] = []

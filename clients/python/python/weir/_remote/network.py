@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Generator
 from contextlib import nullcontext
-from typing import Any
 from urllib.parse import quote
 
 import numpy as np
@@ -14,10 +13,10 @@ from weir._arrays import Array
 from weir._errors import Closed, InvalidOption, error_from_problem, warn
 from weir._live.names import EdgeId, Id, name_list, unknown_name
 from weir._live.outputs import Document, OutputValues
-from weir._live.states import MAX_INDEX_LIST_LENGTH, FrameStream
 from weir._live.what_if import RawResults
 from weir._remote.http import ConnectionLost
 from weir._remote.session import WAIT_MS, Session
+from weir._remote.streams import MAX_INDEX_LIST_LENGTH, FrameStream
 
 
 class RemoteNetwork:
@@ -37,7 +36,7 @@ class RemoteNetwork:
         return nullcontext()
 
     def definition(self) -> Document:
-        return dict(self._session.execute(self._session.download_definition))
+        return self._session.execute(self._session.download_definition)
 
     def edit(self, document: Document) -> None:
         self._session.edit_network(document)
@@ -64,13 +63,13 @@ class RemoteNetwork:
             values = [known[output] for output in ids]
         return OutputValues(values, result["system_version"])
 
-    def _solved_outputs(self, selection: str) -> Any:
+    def _solved_outputs(self, selection: str) -> Document:
         """Return the outputs once the system is solved, or is known to be unsolvable."""
 
-        def request(session: str, version: int) -> Any:
+        def request(session: str, version: int) -> Document:
             target = f"sessions/{session}/outputs?settled=1&at_least={version}&wait_ms={WAIT_MS}{selection}"
             while True:
-                result = self._session.server.request_json("GET", target)
+                result: Document = self._session.server.request_json("GET", target)
                 if result["converged"] or "unsolvable_reason" in self._session.fetch_status(session, version):
                     return result
 

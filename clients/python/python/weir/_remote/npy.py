@@ -8,10 +8,10 @@ from __future__ import annotations
 import struct
 import zlib
 from collections.abc import Mapping
-from typing import Any
 
 import numpy as np
 
+from weir._arrays import Array, CompressedMatrix
 from weir._remote.http import Buffer
 
 NPZ = "application/x-npz"
@@ -21,7 +21,7 @@ MAX_ARCHIVE_BYTES = 0xFFFFFFFF
 """Larger arrays and archives would require ZIP64."""
 
 
-def npy(array: np.ndarray[Any, Any]) -> list[Buffer]:
+def npy(array: Array) -> list[Buffer]:
     """Encode an array like ``numpy.save``."""
     array = np.ascontiguousarray(array) if array.ndim else array
     head = f"{{'descr': '{array.dtype.str}', 'fortran_order': False, 'shape': {array.shape}, }}"
@@ -32,13 +32,13 @@ def npy(array: np.ndarray[Any, Any]) -> list[Buffer]:
     ]
 
 
-def sparse_arrays(A: Any) -> dict[str, np.ndarray[Any, Any]]:
+def sparse_arrays(A: CompressedMatrix) -> dict[str, Array]:
     """Return the arrays that ``scipy.sparse.save_npz`` writes for a CSR or CSC matrix."""
     arrays = {"indices": A.indices, "indptr": A.indptr, "data": A.data}
     return arrays | {"format": np.array(A.format.encode()), "shape": np.array(A.shape)}
 
 
-def npz(arrays: Mapping[str, np.ndarray[Any, Any]]) -> list[Buffer]:
+def npz(arrays: Mapping[str, Array]) -> list[Buffer]:
     """Encode arrays like ``numpy.savez``, as an uncompressed ZIP archive.
 
     Raises

@@ -8,12 +8,12 @@ import uuid
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Literal
+from typing import Literal
 from urllib.parse import quote
 
 from weir._errors import PermissionDenied, ServerError
 from weir._live.names import Id
-from weir._live.states import parse_time
+from weir._remote.messages import AgentState, SessionStatus, parse_time
 from weir._remote.session import Session
 from weir._solve import as_finite_float
 
@@ -54,7 +54,7 @@ class Agent:
     """
 
     name: str
-    state: Literal["active", "left", "expired", "removed"]
+    state: AgentState
     since: datetime
     last_heard: datetime
     reports: int
@@ -75,8 +75,9 @@ def _to_seconds(milliseconds: float | None) -> float | None:
 
 
 def list_agents(session: Session) -> list[Agent]:
-    def fetch(internal_id: str, version: int) -> Any:
-        return session.server.request_json("GET", f"sessions/{internal_id}?at_least={version}")
+    def fetch(internal_id: str, version: int) -> SessionStatus:
+        status: SessionStatus = session.server.request_json("GET", f"sessions/{internal_id}?at_least={version}")
+        return status
 
     status = session.execute(fetch)
     if status.get("agents_unavailable"):
@@ -141,7 +142,7 @@ def send_report(
         # Reports are not part of the local copy, so the session can no longer be reopened from it.
         session.share()
         microseconds = session.report_time = max(time.time_ns() // 1_000, session.report_time + 1)
-        report: dict[str, Any] = {
+        report: dict[str, object] = {
             "type": "cost_report",
             "node_id": agent,
             "timestamp": microseconds / 1e3,

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 from weir._arrays import DenseLike, MatrixLike, VectorLike, is_complex
 from weir._errors import InvalidOption, PermissionDenied, QuotaExceeded, ServerBusy, ServerError
 from weir._live.complex import open_system, solve_system
 from weir._live.definition import edge_definition, matrix_definition
+from weir._live.names import EndsLike, GroundLike, LimitsLike, NamesLike
 from weir._live.outputs import Output
 from weir._remote.backend import RemoteLive
 from weir._remote.client import DEFAULT_RETRY_TIMEOUT, Client, Key
@@ -16,14 +17,15 @@ from weir._remote.directory import SessionInfo, create, delete_session, list_ses
 from weir._remote.feeds import Feed, FeedInfo, list_feeds
 from weir._remote.http import ConnectionLost
 from weir._remote.reports import Aggregation, to_milliseconds
+from weir._remote.solve import solve_once
 from weir._solve import (
     Method,
+    Options,
     Preconditioner,
     Solution,
     as_finite_float,
     build_options,
     reject_unknown_options,
-    solve_once,
 )
 
 if TYPE_CHECKING:
@@ -72,7 +74,7 @@ class Server(Client):
         b: VectorLike,
         *,
         x0: VectorLike | None = None,
-        labels: Any = None,
+        labels: NamesLike | None = None,
         outputs: Iterable[Output] | None = None,
         name: str | None = None,
         feeds: str | Iterable[str] = (),
@@ -127,19 +129,19 @@ class Server(Client):
 
     def network(
         self,
-        from_: Any,
-        to: Any,
+        from_: EndsLike,
+        to: EndsLike,
         weight: DenseLike,
         b: DenseLike,
         *,
-        ground: Any = None,
+        ground: GroundLike = None,
         shift: DenseLike = 0.0,
         offset: DenseLike = 0.0,
-        limit: Any = None,
-        min: Any = None,
-        max: Any = None,
-        edge_names: Any = None,
-        labels: Any = None,
+        limit: LimitsLike = None,
+        min: LimitsLike = None,
+        max: LimitsLike = None,
+        edge_names: NamesLike | None = None,
+        labels: NamesLike | None = None,
         outputs: Iterable[Output] | None = None,
         name: str | None = None,
         feeds: str | Iterable[str] = (),
@@ -235,9 +237,9 @@ class Server(Client):
 
 def _sharing_options(
     feeds: str | Iterable[str], aggregation: Aggregation | None, agent_time_to_live: float | None, certified: bool
-) -> dict[str, Any]:
+) -> Options:
     followed = [feeds] if isinstance(feeds, str) else list(feeds)
-    options: dict[str, Any] = {"feeds": followed, "cost_aggregation": aggregation, "swarm_enabled": bool(certified)}
+    options: Options = {"feeds": followed, "cost_aggregation": aggregation, "swarm_enabled": bool(certified)}
     options = {option: value for option, value in options.items() if value}
     if agent_time_to_live is not None:
         options["agent_time_to_live_ms"] = to_milliseconds("agent_time_to_live", agent_time_to_live)

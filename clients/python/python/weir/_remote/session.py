@@ -26,12 +26,12 @@ import uuid
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, NoReturn, TypeVar
+from typing import NoReturn, TypeVar
 
 import numpy as np
 from scipy import sparse
 
-from weir._arrays import Vector, as_vector
+from weir._arrays import CompressedMatrix, Coords, Vector, as_vector
 from weir._errors import (
     Closed,
     InvalidSystem,
@@ -46,12 +46,16 @@ from weir._errors import (
     ended_error,
     network_replacement_error,
 )
-from weir._live.updates import Coords, Update, increment_update, replacement, set_update
-from weir._remote.client import Client, reset_after_fork
+from weir._fork import reset_after_fork
+from weir._live.outputs import Document
+from weir._remote.client import Client
 from weir._remote.http import ConnectionLost
 from weir._remote.local_copy import LocalCopy
+from weir._remote.messages import Acknowledgement, SessionStatus
 from weir._remote.npy import NPZ
-from weir._solve import encode_system
+from weir._remote.solve import encode_system
+from weir._remote.updates import Update, increment_update, replacement, set_update
+from weir._solve import Options
 
 T = TypeVar("T")
 
@@ -104,7 +108,7 @@ class Session:
         self.end: SessionEnded | None = None
         self._is_owner = False
 
-        self._options: dict[str, Any] = {}
+        self._options: Options = {}
         self._x0: Vector | None = None
         self._copy: LocalCopy | None = None
         self._copy_version = 0
@@ -117,7 +121,7 @@ class Session:
         server.dependents.add(self)
 
     @classmethod
-    def private(cls, server: Client, copy: LocalCopy, x0: Vector | None, options: dict[str, Any]) -> Session:
+    def private(cls, server: Client, copy: LocalCopy, x0: Vector | None, options: Options) -> Session:
         """Return a private session, which is opened on first use and deleted when it is closed."""
         session = cls(server, None, None, len(copy.b))
         session.is_shared = False
@@ -181,7 +185,7 @@ class Session:
 
         self._edit(len(values), edit)
 
-    def edit_network(self, document: dict[str, Any]) -> None:
+    def edit_network(self, document: Document) -> None:
         """Apply an update that may refer to names. The local copy cannot follow it."""
         with self.lock:
             if "outputs" in document:
@@ -201,13 +205,13 @@ class Session:
             current = self.local_copy()
             self._apply(lambda _: (_within_limit(edit(current), current), current))
 
-    def replace(self, A: Any, b: Vector) -> None:
+    def replace(self, A: CompressedMatrix, b: Vector) -> None:
         with self.lock:
             self._apply(lambda copy: (replacement(A, b), copy and LocalCopy(A, b)))
             if self.size != UNKNOWN_SIZE:
                 self.size = len(b)
 
-    def update(self, A: Any, b: Any) -> int:
+    def update(self, A: CompressedMatrix | None, b: Vector | None) -> int:
         """Set the entries in which `A` and `b` differ from the server's, and return their number."""
         with self.lock:
             count = 0
@@ -223,7 +227,7 @@ class Session:
                 return self._update_injection(A, b)
             return count + self._send_differences(self.local_copy(), A, b)
 
-    def _update_injection(self, A: Any, b: Vector | None) -> int:
+    def _update_injection(self, A: CompressedMatrix | None, b: Vector | None) -> int:
         """Like `update`, for a system with edges. Its `b` includes their offsets, so it has no local copy."""
         if A is not None:
             raise InvalidSystem("a system with edges does not accept changes of A", "invalid_costs", "call set_edge")
@@ -240,7 +244,7 @@ class Session:
         """Return the local copy, which is downloaded if there is none. The caller holds the lock."""
         return self._copy or self.execute(self._download_copy)
 
-    def _send_differences(self, copy: LocalCopy, A: Any, b: Any) -> int:
+    def _send_differences(self, copy: LocalCopy, A: CompressedMatrix | None, b: Vector | None) -> int:
         count = 0
 
         def modify(_: LocalCopy | None) -> tuple[Update, LocalCopy]:
@@ -307,13 +311,13 @@ class Session:
 
         return self.server.retry(attempt)
 
-    def synchronize(self) -> tuple[dict[str, Any], int]:
+    def synchronize(self) -> tuple[SessionStatus, int]:
         """Replay lost updates. Return the status of the running session, and the version of the last own update."""
         return self.execute(lambda session, version: (self.fetch_status(session, version), version))
 
-    def fetch_status(self, session: str, version: int) -> dict[str, Any]:
+    def fetch_status(self, session: str, version: int) -> SessionStatus:
         """Return the status, or raise :class:`SessionGone` if the session has ended. An action for `execute`."""
-        status: dict[str, Any] = self.server.request_json(
+        status: SessionStatus = self.server.request_json(
             "GET", f"sessions/{session}?at_least={version}&include_agents=false"
         )
         raise_if_ended(status.get("end_reason"))
@@ -322,7 +326,7 @@ class Session:
         self.has_network = "network" in status
         return status
 
-    def download(self, session: str, version: int) -> tuple[Any, Vector, int]:
+    def download(self, session: str, version: int) -> tuple[sparse.csr_array, Vector, int]:
         """Return `A`, `b` and their version. An action for `execute`."""
         body = self.server.request("GET", f"sessions/{session}/system?at_least={version}", accept=NPZ).read()
         with np.load(io.BytesIO(body)) as arrays:
@@ -330,9 +334,10 @@ class Session:
             A = sparse.csr_array((arrays["data"], arrays["indices"], arrays["indptr"]), shape=(len(b), len(b)))
             return A, b, int(arrays["system_version"])
 
-    def download_definition(self, session: str, version: int) -> Any:
+    def download_definition(self, session: str, version: int) -> Document:
         """Return the system with its labels, edges and outputs. An action for `execute`."""
-        return self.server.request_json("GET", f"sessions/{session}/system?at_least={version}")
+        definition: Document = self.server.request_json("GET", f"sessions/{session}/system?at_least={version}")
+        return definition
 
     def _download_copy(self, session: str, version: int) -> LocalCopy:
         A, b, self._copy_version = self.download(session, version)
@@ -422,7 +427,7 @@ class Session:
                 self._reject(session, update, error)
             raise  # The update stays queued for the next attempt or operation.
 
-        ack = json.loads(response.read())
+        ack: Acknowledgement = json.loads(response.read())
         self._check_copy(ack["system_version"], self._copy_version + 1)
 
         delays = {
@@ -475,14 +480,14 @@ class Session:
                 return
 
             try:
-                status = self.server.request_json("GET", f"sessions/{session}")
+                status: SessionStatus = self.server.request_json("GET", f"sessions/{session}")
                 reason = status.get("end_reason")
                 is_copy_current = status["system_version"] == self._copy_version
             except (SessionGone, PermissionDenied):
                 reason = error.reason
                 is_copy_current = True
 
-            if reason in INTERRUPTIONS:
+            if reason is None or reason in INTERRUPTIONS:
                 return
             if reason in LOSSES and self._can_reopen() and is_copy_current:
                 return self.abandon()

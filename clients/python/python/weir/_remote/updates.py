@@ -5,16 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 import numpy as np
 
-from weir._arrays import Array, Vector
+from weir._arrays import Array, CompressedMatrix, Coords, Vector
+from weir._live.outputs import Document
 from weir._remote.http import Buffer
 from weir._remote.npy import NPZ, npz, sparse_arrays
-
-Coords = tuple[Array, ...]
-"""Positions of entries: ``(indices,)`` for `b`, or ``(rows, cols)`` for `A`."""
 
 
 @dataclass(eq=False)
@@ -36,7 +33,7 @@ class Update:
     """
 
     arrays: Mapping[str, Array]
-    document: dict[str, Any] | None = None
+    document: Document | None = None
     is_replacement: bool = False
     sequence: int = 0
     durable_at: float | None = None
@@ -66,7 +63,7 @@ class Update:
         return "POST", f"costs?at_least={at_least}", [json.dumps(update).encode()], "application/json"
 
 
-def replacement(A: Any, b: Vector) -> Update:
+def replacement(A: CompressedMatrix, b: Vector) -> Update:
     """Build the update that replaces the system. It copies the arrays, because it may have to be resent."""
     return Update({name: array.copy() for name, array in (sparse_arrays(A) | {"b": b}).items()}, is_replacement=True)
 
