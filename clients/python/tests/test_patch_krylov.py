@@ -110,12 +110,15 @@ def test_a_good_guess_is_returned_although_there_is_a_factor() -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_info_reports_an_iteration_limit(name: str) -> None:
-    solve = getattr(linalg, name)
     b = rhs(HARD)
     short = {"maxiter": 1, "restart": 2} if name == "gmres" else {"maxiter": 1}
-    _, info = solve(HARD, b, **short)
+
+    def solve() -> Any:
+        return getattr(linalg, name)(HARD, b, **short)
+
+    _, info = solve()
     assert info > 0
-    assert_left_to_scipy(lambda: solve(HARD, b, **short), reasons.CHEAPER)
+    assert_left_to_scipy(solve, reasons.CHEAPER)
 
 
 @pytest.mark.parametrize("name", NAMES)
