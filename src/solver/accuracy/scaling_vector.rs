@@ -100,10 +100,12 @@ impl ScalingVector {
             (0..rows.count()).map(|row| row_bound(rows.entries(row), row, &v[..])).collect();
         let (worst_row, w_min) = argmin(&w);
         let (row, v_min) = argmin(&v);
-        match (w_min > 0.0, v_min > 0.0) {
-            (true, true) => Ok(Self::from_parts(v, w)),
-            (true, false) => Err(ScalingVectorError::NotHMatrix { row, v: v_min, w_min }),
-            (false, _) => Err(ScalingVectorError::NotFound { row: worst_row, w: w_min, v_min }),
+        if w_min > 0.0 && v_min > 0.0 {
+            Ok(Self::from_parts(v, w))
+        } else if w_min > 0.0 {
+            Err(ScalingVectorError::NotHMatrix { row, v: v_min, w_min })
+        } else {
+            Err(ScalingVectorError::NotFound { row: worst_row, w: w_min, v_min })
         }
     }
 
@@ -191,7 +193,7 @@ fn row_bound(
     let mut count = 0;
     for (col, value) in entries {
         let term = value.abs() * v[col as usize];
-        // A branch on the position of the diagonal would be mispredicted in most rows.
+        // Flips the sign bit of a term off the diagonal. A branch would be mispredicted in most rows.
         sum += f64::from_bits(term.to_bits() ^ u64::from(col as usize != row) << 63);
         magnitude += term.abs();
         count += 1;

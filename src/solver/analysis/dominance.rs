@@ -132,11 +132,17 @@ impl LineSum {
     }
 
     pub(crate) fn dominance(&self) -> LineDominance {
-        match self.gap() {
-            _ if self.off_diagonal.is_infinite() => LineDominance::Violated,
-            gap if gap.abs() <= self.rounding => LineDominance::Equal,
-            gap if gap > 0.0 => LineDominance::Strict,
-            _ => LineDominance::Violated,
+        if self.off_diagonal.is_infinite() {
+            return LineDominance::Violated;
+        }
+
+        let gap = self.gap();
+        if gap.abs() <= self.rounding {
+            LineDominance::Equal
+        } else if gap > 0.0 {
+            LineDominance::Strict
+        } else {
+            LineDominance::Violated
         }
     }
 }

@@ -11,19 +11,17 @@ use crate::analysis::Analysis;
 use crate::driver::{Driver, Failure, Mode, Selection, Step};
 use crate::error::{Diagnosis, Error};
 use crate::factorization::{BlockSolution, Factorization};
-use crate::network::{Network, check_length, matrix_edit_error};
-use crate::sparse::csr::{CsrMatrix, LinearSystem, b_errors};
+use crate::network::Network;
+use crate::sparse::csr::{CsrMatrix, LinearSystem};
 use crate::sparse::input::Matrix;
 use crate::types::cancel::CancelToken;
 use crate::types::error_bound::{Accuracy, ErrorBound};
-use crate::types::network::{Id, NetworkField};
+use crate::types::network::Id;
 use crate::types::options::{MethodName, Options};
 use crate::types::orientation::Orientation;
 use crate::types::timer::{Timer, WorkTimer};
 use crate::types::update::Update;
 use crate::what_if::Inverse;
-
-use replacement::Replacement;
 
 /// Solves `A x = b` once.
 ///
@@ -189,11 +187,15 @@ impl Solver {
     /// place.
     pub(crate) fn matrix_changed(&mut self) {
         self.factorization = None;
-        let own = self.driver.last_factor();
-        self.inverse.take_if(|inverse| {
-            let factor = inverse.factorization.factor();
-            factor.zip(own).is_some_and(|(factor, own)| Arc::ptr_eq(factor, own))
-        });
+        if self.inverse.as_ref().is_some_and(|inverse| self.shares_factor(&inverse.factorization)) {
+            self.inverse = None;
+        }
+    }
+
+    /// Returns whether `factorization` uses the factor of the driver.
+    fn shares_factor(&self, factorization: &Factorization) -> bool {
+        let factors = factorization.factor().zip(self.driver.last_factor());
+        factors.is_some_and(|(factor, of_driver)| Arc::ptr_eq(factor, of_driver))
     }
 
     /// Applies all edits of `update` atomically, and returns the new [`version`](Self::version).
@@ -212,96 +214,6 @@ impl Solver {
     /// new entries for the memory limit. The system is then unchanged.
     pub fn apply(&mut self, update: &Update) -> Result<u64, Error> {
         self.apply_and_translate(update).map(|_| self.version())
-    }
-
-    /// Replaces `A`, `b` or both atomically, and returns the new [`version`](Self::version).
-    ///
-    /// It compares them with the current system, in O(nnz + n). A few changes are applied as an
-    /// [`Update`], and many are written in bulk, which suits time steps and Newton iterations. If
-    /// n or much of the sparsity pattern changes, the solver starts again from the current `x`.
-    ///
-    /// If edges define the system, `b` is the injection and `a` is rejected. With labels or
-    /// outputs, n cannot change.
-    ///
-    /// # Errors
-    /// Fails if `a` or `b` is invalid, their sizes differ, or a value exceeds 1e100. The system is
-    /// then unchanged.
-    pub fn replace(&mut self, a: Option<Matrix>, b: Option<&[f64]>) -> Result<u64, Error> {
-        self.replace_and_count(a, b).map(|_| self.version())
-    }
-
-    /// Works like [`replace`](Self::replace), but returns how many entries of `A` and `b` differed.
-    /// If n changes, all entries count.
-    ///
-    /// # Errors
-    /// Same as [`replace`](Self::replace).
-    pub fn replace_and_count(
-        &mut self,
-        a: Option<Matrix>,
-        b: Option<&[f64]>,
-    ) -> Result<usize, Error> {
-        let a = a.map(Matrix::into_csr).transpose().map_err(Diagnosis::System)?;
-        let order = a.as_ref().map_or(self.order(), CsrMatrix::rows);
-
-        if let Some(network) = self.network() {
-            if network.has_edges() && a.is_some() {
-                return Err(matrix_edit_error().into());
-            }
-            check_length(NetworkField::Labels, network.order(), order)?;
-        }
-        if b.is_some() || order != self.order() {
-            let errors = b_errors(order, b.unwrap_or(self.b()));
-            if !errors.is_empty() {
-                return Err(Diagnosis::System(errors).into());
-            }
-        }
-
-        if let Some(network) = self.network().filter(|network| network.has_vacancies()) {
-            if let Some(b) = b {
-                network.check_vacant_b(b)?;
-            }
-            if let Some(a) = &a {
-                network.check_vacant_entries(a)?;
-            }
-        }
-
-        if let Some(network) = self.network()
-            && let Some(injection) = network.b()
-        {
-            let mut update = Update::new();
-            for (row, &value) in b.unwrap_or_default().iter().enumerate() {
-                if value != injection[row] && network.potential(row as u32).is_none() {
-                    update.set_b(row, value);
-                }
-            }
-            return self.apply(&update).map(|_| update.len());
-        }
-
-        let mut count = a.as_ref().map_or(0, CsrMatrix::nnz) + order;
-        if order == self.order() {
-            let (replacement, changed) = Replacement::new(self.live_driver()?, a.as_ref(), b);
-            count = changed;
-            match replacement {
-                Replacement::Edits(update) => return self.apply(&update).map(|_| count),
-                Replacement::Bulk(values) => {
-                    if values.is_some() {
-                        self.matrix_changed();
-                    }
-                    self.driver.overwrite(values.as_deref(), b);
-                    return Ok(count);
-                }
-                Replacement::Restart => {}
-            }
-        }
-
-        let a = a.expect("only a new matrix changes the order or the pattern");
-        let system = LinearSystem::new(a, b.unwrap_or(self.b()).to_vec());
-        let options = self.options().clone();
-        let mut driver = self.succeed(system.map_err(Diagnosis::System)?, options)?.driver;
-        driver.set_cancel_token(self.driver.cancel_token().clone());
-        self.matrix_changed();
-        self.driver = driver;
-        Ok(count)
     }
 
     /// Solves `A X = B` or `Aᵀ X = B` for the current `A`, as [`Factorization::solve_with_bounds`] does.
@@ -379,17 +291,22 @@ impl Solver {
             if self.driver.cancel_token().is_cancelled() {
                 return Err(Diagnosis::Cancelled.into());
             }
-            let (step, _) = self.timed_step(false, &mut WorkTimer);
+            let may_detach = false;
+            let (step, _) = self.timed_step(may_detach, &mut WorkTimer);
             spent += step.work().nonzeros;
             if spent >= budget {
                 break;
             }
         }
-        match (self.last_error(), self.is_settled(), self.driver.has_work()) {
-            (Some(error), ..) => Err(error),
-            (None, true, false) => Ok(Status::Idle),
-            (None, true, true) => Ok(Status::Settled),
-            (None, false, _) => Ok(Status::Solving),
+
+        if let Some(error) = self.last_error() {
+            Err(error)
+        } else if !self.is_settled() {
+            Ok(Status::Solving)
+        } else if self.driver.has_work() {
+            Ok(Status::Settled)
+        } else {
+            Ok(Status::Idle)
         }
     }
 
@@ -532,12 +449,9 @@ impl Solver {
     /// Returns the solver's memory usage in bytes.
     pub fn memory_bytes(&self) -> u64 {
         // A factor that is shared with the driver is counted there.
-        let own = self.driver.last_factor();
-        let shared = |factorization: &Factorization| {
-            let factor = factorization
-                .factor()
-                .filter(|factor| own.is_some_and(|own| Arc::ptr_eq(factor, own)));
-            factor.map_or(0, |factor| factor.memory_bytes())
+        let shared = |factorization: &Factorization| match factorization.factor() {
+            Some(factor) if self.shares_factor(factorization) => factor.memory_bytes(),
+            Some(_) | None => 0,
         };
         let block_solves = self
             .factorization

@@ -3,6 +3,7 @@
 use crate::accuracy::rounding::mul_up;
 use crate::api::Solver;
 use crate::error::{Error, ErrorKind};
+use crate::network::edges::Edges;
 use crate::network::islands::Islands;
 use crate::network::outputs::{Errors, OutputSelection, OutputValue, Reading};
 use crate::network::{Applied, Changes, Network, check_length};
@@ -40,7 +41,8 @@ impl Solver {
             return Err(error.at(NetworkField::Edges, 0).into());
         }
         if network.has_vacancies() {
-            network.check_vacant_b(self.b()).and(network.check_vacant_entries(&self.matrix()))?;
+            network.check_vacant_b(self.b())?;
+            network.check_vacant_entries(&self.matrix())?;
         }
         self.driver.set_assembled(network.has_edges());
         self.network = Some(network);
@@ -80,6 +82,7 @@ impl Solver {
         self.read_outputs(selection, u64::MAX)
     }
 
+    /// Works like [`outputs`](Self::outputs), but builds no factor larger than `max_bytes`.
     pub(crate) fn read_outputs(
         &mut self,
         selection: &OutputSelection,
@@ -91,15 +94,16 @@ impl Solver {
         let edges = self.network().and_then(|network| network.edges.as_ref());
         let islands = &edges.map(|edges| Islands::find(edges, changes)).unwrap_or_default();
 
+        // Without negative weights, the residual alone proves a bound on every flow.
         let has_edges = edges.is_some();
-        let is_provable = edges.is_some_and(|edges| edges.negative_count() == 0);
-        let bound = if is_provable { ErrorBound::NONE } else { self.error_bound() };
-        let is_vague = !is_provable
+        let are_flows_provable = edges.is_some_and(|edges| edges.negative_count() == 0);
+        let bound = if are_flows_provable { ErrorBound::NONE } else { self.error_bound() };
+
+        let wants_better_bounds = !are_flows_provable
             && self.is_settled()
             && (self.driver.last_factor().is_some() || !bound.is_tight());
-
-        if has_edges && (!islands.groups.is_empty() || is_vague || self.driver.failure().is_some())
-        {
+        let has_islands = !islands.groups.is_empty();
+        if has_edges && (has_islands || wants_better_bounds || self.driver.failure().is_some()) {
             match self.what_if_within(max_bytes) {
                 Ok(what_if) => return what_if.base(selection),
                 Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
@@ -108,27 +112,29 @@ impl Solver {
             }
         }
 
-        let mut x = self.iterate();
         let is_reliable = self.is_settled() || bound.kind == BoundKind::Proven;
         let ErrorBound { kind, absolute, .. } = if is_reliable { bound } else { ErrorBound::NONE };
-        let network = self.network().unwrap_or(&empty);
         let mut errors =
             Errors { flow: None, estimated_flow: f64::INFINITY, x: absolute, x_kind: kind };
+
+        // The last entry is that of ground.
+        let mut x = self.iterate();
         x.push(0.0);
 
+        // The solver's bound refers to `A`, whose sums of weights are rounded. These refer to the edges.
+        let network = self.network().unwrap_or(&empty);
         if let Some(edges) = &network.edges {
-            let x = x.as_chunks().0;
-            let r = &mut vec![[0.0]; x.len()];
-            let residual = edges.measure([(changes, islands)], x, r, |_, _| {})[0].bound;
-            // The solver's bound refers to `A`, whose sums of weights are rounded.
+            let residual = flow_residual_bound(edges, islands, &x);
             let x_error = || mul_up(edges.max_resistance(), residual);
-            errors = if is_provable {
-                let needs_x = indices.iter().any(|&index| index >= edges.values.len());
-                let x = if needs_x { x_error() } else { f64::INFINITY };
-                Errors { flow: Some(residual), x, x_kind: BoundKind::Proven, ..errors }
+            if are_flows_provable {
+                let reads_x = indices.iter().any(|&index| index >= edges.values.len());
+                errors.flow = Some(residual);
+                errors.x = if reads_x { x_error() } else { f64::INFINITY };
+                errors.x_kind = BoundKind::Proven;
             } else {
-                Errors { x: absolute.max(x_error()), x_kind: BoundKind::Estimated, ..errors }
-            };
+                errors.x = absolute.max(x_error());
+                errors.x_kind = BoundKind::Estimated;
+            }
         }
 
         let reading = Reading { network, changes, islands, x: &|node| x[node as usize], errors };
@@ -150,26 +156,45 @@ impl Solver {
     /// Returns a snapshot for which no new factor larger than `max_bytes` is built.
     fn what_if_within(&mut self, max_bytes: u64) -> Result<WhatIf, Error> {
         let network = self.network.clone().unwrap_or_else(|| Network::empty(self.order()));
-        let own = || self.driver.to_system().into_parts();
-        let system = network.edges.as_ref().map_or_else(own, |edges| edges.system());
+        let system = match &network.edges {
+            Some(edges) => edges.system(),
+            None => self.driver.to_system().into_parts(),
+        };
+
         let mut options = self.options().clone();
         let cancel = self.driver.cancel_token().clone();
         let may_share =
             max_bytes >= options.max_memory_bytes || self.driver.last_factor().is_some();
         options.max_memory_bytes = options.max_memory_bytes.min(max_bytes);
+
         // The snapshot has another matrix if it grounds islands.
-        let shared = |a: &CsrMatrix| {
-            let is_own = |(value, (row, col)): (&f64, (u32, u32))| {
+        let shared_factor = |a: &CsrMatrix| {
+            let is_same_entry = |(value, (row, col)): (&f64, (u32, u32))| {
                 self.driver.entry(row as usize, col as usize).unwrap_or(0.0) == *value
             };
             let is_shared = may_share
-                && a.iter().all(is_own)
+                && a.iter().all(is_same_entry)
                 && self.driver.singularity().undetermined.is_empty();
             Ok(if is_shared { self.driver.share_factor(f64::INFINITY)? } else { None })
         };
-        let what_if =
-            WhatIf::reusing(system, network, self.inverse.take(), shared, &options, &cancel)?;
+        let what_if = WhatIf::reusing(
+            system,
+            network,
+            self.inverse.take(),
+            shared_factor,
+            &options,
+            &cancel,
+        )?;
         self.inverse = Some(what_if.inverse());
         Ok(what_if)
     }
+}
+
+/// Returns a bound on `‖r‖₁`, computed from the flows of `x`, whose last entry is that of ground.
+fn flow_residual_bound(edges: &Edges, islands: &Islands, x: &[f64]) -> f64 {
+    let unchanged = Changes::default();
+    let (x, _) = x.as_chunks::<1>();
+    let mut r = vec![[0.0]; x.len()];
+    let [residual] = edges.measure([(&unchanged, islands)], x, &mut r, |_, _| {});
+    residual.bound
 }

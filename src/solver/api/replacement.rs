@@ -2,9 +2,14 @@
 
 use std::borrow::Cow;
 
+use super::Solver;
 use crate::driver::{Driver, count_changes};
-use crate::sparse::csr::{CsrMatrix, Rows};
+use crate::error::{Diagnosis, Error};
+use crate::network::{check_length, matrix_edit_error};
+use crate::sparse::csr::{CsrMatrix, LinearSystem, Rows, b_errors};
+use crate::sparse::input::Matrix;
 use crate::sparse::kernel;
+use crate::types::network::NetworkField;
 use crate::types::update::{Change, MAX_VALUE, Update};
 
 /// The solver starts again if the new entries exceed this fraction of the stored ones.
@@ -14,8 +19,126 @@ const MAX_NEW_FRACTION: f64 = 0.25;
 const MAX_NEW_FRACTION_WITH_FACTOR: f64 = 1.0 / 16.0;
 const MAX_WORK_GROWTH: f64 = 1.5;
 
+impl Solver {
+    /// Replaces `A`, `b` or both atomically, and returns the new [`version`](Self::version).
+    ///
+    /// It compares them with the current system, in O(nnz + n). A few changes are applied as an
+    /// [`Update`], and many are written in bulk, which suits time steps and Newton iterations. If
+    /// n or much of the sparsity pattern changes, the solver starts again from the current `x`.
+    ///
+    /// If edges define the system, `b` is the injection and `a` is rejected. With labels or
+    /// outputs, n cannot change.
+    ///
+    /// # Errors
+    /// Fails if `a` or `b` is invalid, their sizes differ, or a value exceeds 1e100. The system is
+    /// then unchanged.
+    pub fn replace(&mut self, a: Option<Matrix>, b: Option<&[f64]>) -> Result<u64, Error> {
+        self.replace_and_count(a, b).map(|_| self.version())
+    }
+
+    /// Works like [`replace`](Self::replace), but returns how many entries of `A` and `b` differed.
+    /// If n changes, all entries count.
+    ///
+    /// # Errors
+    /// Same as [`replace`](Self::replace).
+    pub fn replace_and_count(
+        &mut self,
+        a: Option<Matrix>,
+        b: Option<&[f64]>,
+    ) -> Result<usize, Error> {
+        let a = a.map(Matrix::into_csr).transpose().map_err(Diagnosis::System)?;
+        let order = a.as_ref().map_or(self.order(), CsrMatrix::rows);
+        self.check_replacement(order, a.as_ref(), b)?;
+
+        if let Some(update) = self.injection_edits(b) {
+            self.apply(&update)?;
+            return Ok(update.len());
+        }
+
+        let mut count = a.as_ref().map_or(0, CsrMatrix::nnz) + order;
+        if order == self.order() {
+            let (replacement, changed) = Replacement::new(self.live_driver()?, a.as_ref(), b);
+            count = changed;
+            match replacement {
+                Replacement::Edits(update) => return self.apply(&update).map(|_| count),
+                Replacement::Bulk(values) => {
+                    if values.is_some() {
+                        self.matrix_changed();
+                    }
+                    self.driver.overwrite(values.as_deref(), b);
+                    return Ok(count);
+                }
+                Replacement::Restart => {}
+            }
+        }
+
+        let a = a.expect("only a new matrix changes the order or the pattern");
+        self.restart_with(a, b)?;
+        Ok(count)
+    }
+
+    /// Checks that a new `a` and `b` with `order` unknowns fit each other and the network.
+    fn check_replacement(
+        &self,
+        order: usize,
+        a: Option<&CsrMatrix>,
+        b: Option<&[f64]>,
+    ) -> Result<(), Error> {
+        if let Some(network) = self.network() {
+            if network.has_edges() && a.is_some() {
+                return Err(matrix_edit_error().into());
+            }
+            check_length(NetworkField::Labels, network.order(), order)?;
+        }
+
+        if b.is_some() || order != self.order() {
+            let errors = b_errors(order, b.unwrap_or(self.b()));
+            if !errors.is_empty() {
+                return Err(Diagnosis::System(errors).into());
+            }
+        }
+
+        if let Some(network) = self.network().filter(|network| network.has_vacancies()) {
+            if let Some(b) = b {
+                network.check_vacant_b(b)?;
+            }
+            if let Some(a) = a {
+                network.check_vacant_entries(a)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the update that makes `b` the injection, or `None` unless edges define the system.
+    fn injection_edits(&self, b: Option<&[f64]>) -> Option<Update> {
+        let network = self.network()?;
+        let injection = network.b()?;
+
+        let mut update = Update::new();
+        for (row, &value) in b.unwrap_or_default().iter().enumerate() {
+            if value != injection[row] && network.potential(row as u32).is_none() {
+                update.set_b(row, value);
+            }
+        }
+        Some(update)
+    }
+
+    /// Replaces the driver by one for `a` and `b`, which starts from the current `x`.
+    fn restart_with(&mut self, a: CsrMatrix, b: Option<&[f64]>) -> Result<(), Error> {
+        let b = b.unwrap_or(self.b()).to_vec();
+        let system = LinearSystem::new(a, b).map_err(Diagnosis::System)?;
+        let options = self.options().clone();
+
+        let mut driver = self.succeed(system, options)?.driver;
+        driver.set_cancel_token(self.driver.cancel_token().clone());
+        self.matrix_changed();
+        self.driver = driver;
+        Ok(())
+    }
+}
+
 /// How a live system gets to a new `A` and `b` of the same order.
-pub(crate) enum Replacement<'a> {
+enum Replacement<'a> {
     Edits(Update),
     /// Overwrite `b`, and the values of `A` on its stored pattern unless they are unchanged.
     Bulk(Option<Cow<'a, [f64]>>),
@@ -26,14 +149,10 @@ pub(crate) enum Replacement<'a> {
 impl<'a> Replacement<'a> {
     /// Compares the current system of `driver` with `a` and `b`. Also returns the number of entries
     /// that differ. O(nnz + n), or O(n) without `a`.
-    pub(crate) fn new(
-        driver: &mut Driver,
-        a: Option<&'a CsrMatrix>,
-        b: Option<&[f64]>,
-    ) -> (Self, usize) {
+    fn new(driver: &mut Driver, a: Option<&'a CsrMatrix>, b: Option<&[f64]>) -> (Self, usize) {
         let b = b.unwrap_or_default();
         let mut update = Update::new();
-        let rows = count_changes(driver.b(), b);
+        let changed_rows = count_changes(driver.b(), b);
 
         if a.is_some() {
             driver.merged();
@@ -44,8 +163,8 @@ impl<'a> Replacement<'a> {
         let values =
             a.map(|a| onto_pattern(Rows::from_matrix(a), stored, &mut update)).unwrap_or_default();
         let new_entries = update.len();
-        let entries = count_changes(stored.values(), &values);
-        let count = new_entries + entries + rows;
+        let changed_entries = count_changes(stored.values(), &values);
+        let count = new_entries + changed_entries + changed_rows;
 
         let max_new_fraction = match growth {
             None => MAX_NEW_FRACTION,
@@ -60,11 +179,15 @@ impl<'a> Replacement<'a> {
 
         // As edits, values that are out of range get their error.
         let is_valid = |values: &[f64]| kernel::max_abs(values) <= MAX_VALUE;
-        if driver.is_bulk(entries + rows) && new_entries == 0 && is_valid(&values) && is_valid(b) {
-            return (Self::Bulk((entries > 0).then_some(values)), count);
+        if driver.is_bulk(changed_entries + changed_rows)
+            && new_entries == 0
+            && is_valid(&values)
+            && is_valid(b)
+        {
+            return (Self::Bulk((changed_entries > 0).then_some(values)), count);
         }
 
-        for slot in changes(stored.values(), &values).take(entries) {
+        for slot in changes(stored.values(), &values).take(changed_entries) {
             let row = stored.pointers().partition_point(|&start| start as usize <= slot) - 1;
             update.edit_entry(
                 row,
@@ -73,7 +196,7 @@ impl<'a> Replacement<'a> {
                 None,
             );
         }
-        for row in changes(driver.b(), b).take(rows) {
+        for row in changes(driver.b(), b).take(changed_rows) {
             update.edit_b(row, Change::Set(b[row]), None);
         }
         (Self::Edits(update), count)

@@ -3,6 +3,9 @@
 //! A residual in the row of a pin proves nothing by itself: the pin may have been guessed wrongly.
 //! By the Fredholm alternative, the proof that there is no solution is a vector `w` with `wᵀ A = 0`
 //! and `wᵀ b ≠ 0`.
+//!
+//! `A'` is `A` with the pins of `pins.rs` added. A solve with `A'` for the row of a pin gives a right null
+//! vector `z`, with `A z = 0`. A solve with `A'ᵀ` for its column gives a left null vector `w`.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -55,24 +58,30 @@ pub(crate) struct Singularity {
 }
 
 impl Singularity {
-    /// Returns the reason why there is no solution, if `b` is out of balance in some part.
-    pub(crate) fn stop_reason(&mut self) -> Option<StopReason> {
+    /// Returns the reason why there is no solution, if `b` is out of balance in some part. An imbalance
+    /// without a proof is reported as a plain singularity, and the diagnosis is discarded.
+    pub(crate) fn conclude(&mut self) -> Option<StopReason> {
         if self.is_unproven {
             *self = Self::default();
             let evidence = "and its null space could only be partly determined".to_owned();
             return Some(StopReason::Singular { evidence });
         }
-        let unbalanced = || self.undetermined.iter().filter(|part| !part.is_balanced());
-        let join = |describe: fn(&Undetermined) -> String| {
-            Vec::from_iter(unbalanced().take(MAX_DESCRIBED_COMPONENTS).map(describe)).join("; ")
-        };
-        let mut evidence = format!("singular system: {}", join(Undetermined::to_string));
-        if let more @ 1.. = unbalanced().count().saturating_sub(MAX_DESCRIBED_COMPONENTS) {
+
+        let unbalanced =
+            Vec::from_iter(self.undetermined.iter().filter(|part| !part.is_balanced()));
+        if unbalanced.is_empty() {
+            return None;
+        }
+
+        let described = &unbalanced[..unbalanced.len().min(MAX_DESCRIBED_COMPONENTS)];
+        let descriptions = Vec::from_iter(described.iter().map(|part| part.to_string()));
+        let hints = Vec::from_iter(described.iter().map(|part| part.hint()));
+        let mut evidence = format!("singular system: {}", descriptions.join("; "));
+        let more = unbalanced.len() - described.len();
+        if more > 0 {
             evidence += &format!("; further components omitted: {}", more + self.omitted);
         }
-        unbalanced()
-            .next()
-            .map(|_| StopReason::Inconsistent { evidence, hint: join(Undetermined::hint) })
+        Some(StopReason::Inconsistent { evidence, hint: hints.join("; ") })
     }
 
     /// Forgets the imbalances, because an unconverged `x` is no evidence of one.
@@ -130,7 +139,8 @@ impl<'a> PinnedSystem<'a> {
     pub(crate) fn essential_pins(&self, pins: &Pins, max_bytes: u64) -> Option<Pins> {
         let guessed = pins.tentative();
         let rows = self.original.rows();
-        let fits = (16 * guessed.len() * rows.count()) as u64 <= max_bytes;
+        let bytes_per_pin = 2 * size_of::<f64>() * rows.count();
+        let fits = (guessed.len() * bytes_per_pin) as u64 <= max_bytes;
         if pins.is_final || !fits || !(1..=MAX_NUMERICAL_PINS).contains(&guessed.len()) {
             return None;
         }
@@ -182,60 +192,39 @@ impl<'a> PinnedSystem<'a> {
         let rows = self.original.rows();
         let b = self.original.b();
         let guessed = pins.tentative();
-        let is_proven = self.proves_inconsistency(&guessed, x);
-        let null_vector = |pin: &Pin| {
-            let mut z = self.solve(Orientation::Normal, [(pin.row, 1.0)])?;
-            let at_pin = z[pin.col];
-            for z in &mut z {
-                *z /= at_pin;
-            }
-            kernel::max_abs(&z).is_finite().then_some((pin.col, z))
-        };
-        let few = guessed.iter().filter(|_| guessed.len() <= MAX_NULL_VECTORS);
-        let null_vectors: BTreeMap<usize, Vec<f64>> = few.filter_map(null_vector).collect();
+        let proving_pin = self.find_inconsistent_pin(&guessed, x);
+        let null_vectors = self.null_vectors(&guessed);
         remove_null_space(pins, &null_vectors, x);
 
         let scales = convergence::x_scales(&floating::component_roots(rows), b, x);
-        let is_floating = |(_, kind): &(Pin, PinKind)| matches!(kind, PinKind::Floating(_));
-        let has_constant_left = pins.is_symmetric && pins.list.iter().all(is_floating);
+        let has_constant_left_vectors = pins.is_symmetric
+            && pins.list.iter().all(|(_, kind)| matches!(kind, PinKind::Floating(_)));
+
+        let mut undetermined = Vec::with_capacity(pins.list.len());
         let mut has_proof = false;
-        let describe = |(pin, kind): &(Pin, PinKind)| {
+        for &(pin, ref kind) in &pins.list {
             // Unlike the residual, `wᵀ b` is free of the rounding and iteration errors of `x`.
-            let from_left = match kind {
-                PinKind::Floating(part) if has_constant_left => {
+            let from_left_vector = match kind {
+                PinKind::Floating(part) if has_constant_left_vectors => {
                     let loads = Vec::from_iter(part.iter().map(|&row| b[row as usize]));
                     Some(imbalance(&vec![1.0; loads.len()], &loads))
                 }
                 _ if pins.list.len() > MAX_NULL_VECTORS => None,
-                _ => self.left_vector(*pin).map(|w| imbalance(&w, b) / w[pin.row]),
+                _ => self.left_vector(pin).map(|w| imbalance(&w, b) / w[pin.row]),
             };
-            let terms = rows.entries(pin.row).map(|(col, a)| (a, x[col as usize]));
-            let residual = from_left
-                .filter(|residual| residual.is_finite())
-                .unwrap_or_else(|| kernel::error_free::subtract_products(b[pin.row], terms));
+            let residual = match from_left_vector {
+                Some(residual) if residual.is_finite() => residual,
+                Some(_) | None => self.row_residual(pin.row, x),
+            };
             let excess =
                 if is_negligible(pin.row, residual, scales[pin.row]) { 0.0 } else { residual };
+
             // An empty row or a floating component is dependent by construction.
             let is_dependent = !kind.is_tentative() || convergence::row_norm(rows, pin.row) == 0.0;
-            has_proof |= excess != 0.0 && (is_dependent || is_proven == Some(*pin));
-            let (freedom, mut unknowns) = match (kind, null_vectors.get(&pin.col)) {
-                (PinKind::Floating(part), _) => (Freedom::Constant, part.clone()),
-                (PinKind::Isolated, _) => (Freedom::Arbitrary, vec![pin.col as u32]),
-                (_, Some(z)) => (classify_null_vector(rows, z), support(z)),
-                (_, None) => (Freedom::Vector, vec![pin.col as u32]),
-            };
-            let count = unknowns.len();
-            unknowns.truncate(MAX_LISTED_UNKNOWNS);
-            Undetermined {
-                freedom,
-                unknowns,
-                count,
-                row: pin.row as u32,
-                col: pin.col as u32,
-                excess,
-            }
-        };
-        let mut undetermined: Vec<_> = pins.list.iter().map(describe).collect();
+            has_proof |= excess != 0.0 && (is_dependent || proving_pin == Some(pin));
+            undetermined.push(describe_part(rows, pin, kind, &null_vectors, excess));
+        }
+
         let is_unproven = !has_proof && !undetermined.iter().all(Undetermined::is_balanced);
         let omitted = undetermined.len().saturating_sub(MAX_LISTED_COMPONENTS);
         if omitted > 0 {
@@ -246,13 +235,42 @@ impl<'a> PinnedSystem<'a> {
         Singularity { undetermined, omitted, is_unproven, may_be_regular }
     }
 
+    /// Returns one row of `b − A x`, computed in twice the working precision.
+    fn row_residual(&self, row: usize, x: &[f64]) -> f64 {
+        let rows = self.original.rows();
+        let terms = rows.entries(row).map(|(col, a)| (a, x[col as usize]));
+        kernel::error_free::subtract_products(self.original.b()[row], terms)
+    }
+
+    /// Returns the right null vectors of the `guessed` pins, unless there are too many. Each is keyed by
+    /// its pinned unknown, at which it is 1.
+    fn null_vectors(&self, guessed: &[Pin]) -> BTreeMap<usize, Vec<f64>> {
+        let mut null_vectors = BTreeMap::new();
+        if guessed.len() > MAX_NULL_VECTORS {
+            return null_vectors;
+        }
+
+        for pin in guessed {
+            let Some(mut z) = self.solve(Orientation::Normal, [(pin.row, 1.0)]) else { continue };
+            let at_pin = z[pin.col];
+            for entry in &mut z {
+                *entry /= at_pin;
+            }
+            if kernel::max_abs(&z).is_finite() {
+                null_vectors.insert(pin.col, z);
+            }
+        }
+        null_vectors
+    }
+
+    /// Returns the left null vector that belongs to `pin`, if the pin is right.
     fn left_vector(&self, pin: Pin) -> Option<Vec<f64>> {
         self.solve(Orientation::Transposed, [(pin.col, 1.0)])
     }
 
     /// Returns one of the `guessed` pins whose row yields a vector `w` with `wᵀ A = 0` and
     /// `wᵀ b ≠ 0`. `x` solves the pinned system.
-    fn proves_inconsistency(&self, guessed: &[Pin], x: &[f64]) -> Option<Pin> {
+    fn find_inconsistent_pin(&self, guessed: &[Pin], x: &[f64]) -> Option<Pin> {
         // The residual of a pinned row is proportional to its pinned unknown.
         let mut suspects = Vec::from_iter(guessed.iter().copied().filter(|pin| x[pin.col] != 0.0));
         suspects.sort_by(|one, other| x[other.col].abs().total_cmp(&x[one.col].abs()));
@@ -302,6 +320,27 @@ impl<'a> PinnedSystem<'a> {
 
         pins.list.iter().all(is_exact) && (count == 0 || test().unwrap_or(false))
     }
+}
+
+/// Describes the unknowns that `pin` determines, and whose `b` is out of balance by `excess`.
+fn describe_part(
+    rows: Rows,
+    pin: Pin,
+    kind: &PinKind,
+    null_vectors: &BTreeMap<usize, Vec<f64>>,
+    excess: f64,
+) -> Undetermined {
+    let (freedom, mut unknowns) = match kind {
+        PinKind::Floating(part) => (Freedom::Constant, part.clone()),
+        PinKind::Isolated => (Freedom::Arbitrary, vec![pin.col as u32]),
+        PinKind::Structural | PinKind::Numerical => match null_vectors.get(&pin.col) {
+            Some(z) => (classify_null_vector(rows, z), support(z)),
+            None => (Freedom::Vector, vec![pin.col as u32]),
+        },
+    };
+    let count = unknowns.len();
+    unknowns.truncate(MAX_LISTED_UNKNOWNS);
+    Undetermined { freedom, unknowns, count, row: pin.row as u32, col: pin.col as u32, excess }
 }
 
 /// Makes `x` orthogonal to the known null vectors, which are keyed by their pinned unknown.

@@ -3,9 +3,9 @@
 //! the original system: a solution of moderate norm if the system is consistent, and the imbalance
 //! of `b` if it is not.
 //!
-//! With `A' = A + σ e_q e_pᵀ` and `wᵀ A = 0`, `A' x = b` gives `σ w_q x_p = wᵀ b`. If `b` is
-//! consistent, `x_p = 0` and `A x = b`. Otherwise `σ x_p` is the residual of row `q`, and all other
-//! rows are solved.
+//! A pin of value `σ` in row `q` and column `p` gives the matrix `A' = A + σ e_q e_pᵀ`. For a `w` with
+//! `wᵀ A = 0`, `A' x = b` implies `σ w_q x_p = wᵀ b`. If `b` is consistent, `x_p = 0` and `A x = b`.
+//! Otherwise `σ x_p` is the residual of row `q`, and all other rows are solved.
 
 use crate::analysis::matching::missing_entries;
 use crate::analysis::{Analysis, StructuralRank};
@@ -130,8 +130,9 @@ impl Pins {
 /// Returns whether `A` has a floating component or a zero on its diagonal. Otherwise it has no
 /// structural pins. O(nnz).
 pub(crate) fn may_be_singular(rows: Rows) -> bool {
-    (0..rows.count()).any(|row| rows.diagonal(row).unwrap_or(0.0) == 0.0)
-        || !floating::components(rows, false).is_empty()
+    let has_zero_diagonal = (0..rows.count()).any(|row| rows.diagonal(row).unwrap_or(0.0) == 0.0);
+    let is_known_to_be_connected = false;
+    has_zero_diagonal || !floating::components(rows, is_known_to_be_connected).is_empty()
 }
 
 fn structural_pins(rows: Rows, analysis: &Analysis) -> Vec<(Pin, PinKind)> {
@@ -144,19 +145,13 @@ fn structural_pins(rows: Rows, analysis: &Analysis) -> Vec<(Pin, PinKind)> {
 
     let mut search = ClosedClassSearch::default();
     let floating = floating.into_iter().filter(has_known_dependency).map(|component| {
-        let index = match (analysis.symmetry.values, analysis.symmetry.pattern) {
+        let index = if analysis.symmetry.values {
             // Any row depends on the others, so pin the one with the largest diagonal entry.
-            (true, _) => {
-                let magnitude = |index: &&u32| rows.diagonal(**index as usize).unwrap_or(0.0).abs();
-                *component
-                    .iter()
-                    .max_by(|a, b| magnitude(a).total_cmp(&magnitude(b)))
-                    .expect("a component is never empty")
-            }
-            (false, true) => floating::most_probable_state(rows, component[0]),
-            (false, false) => {
-                floating::follow_fastest_transitions(rows, search.row(rows, component[0]))
-            }
+            largest_diagonal(rows, &component)
+        } else if analysis.symmetry.pattern {
+            floating::most_probable_state(rows, component[0])
+        } else {
+            floating::follow_fastest_transitions(rows, search.row(rows, component[0]))
         };
         let index = index as usize;
         (Pin { row: index, col: index }, PinKind::Floating(component))
@@ -166,9 +161,9 @@ fn structural_pins(rows: Rows, analysis: &Analysis) -> Vec<(Pin, PinKind)> {
         StructuralRank::Deficient { .. } => missing_entries(rows),
         StructuralRank::Full | StructuralRank::AtLeast { .. } => vec![],
     };
-    let empty = empty_columns(rows, !missing.is_empty());
+    let is_empty_column = if missing.is_empty() { vec![] } else { empty_columns(rows) };
     let missing = missing.into_iter().map(|(row, col)| {
-        let is_isolated = empty[col] && rows.entries(row).all(|(_, value)| value == 0.0);
+        let is_isolated = is_empty_column[col] && rows.entries(row).all(|(_, value)| value == 0.0);
         let kind = if is_isolated { PinKind::Isolated } else { PinKind::Structural };
         (Pin { row, col }, kind)
     });
@@ -176,11 +171,20 @@ fn structural_pins(rows: Rows, analysis: &Analysis) -> Vec<(Pin, PinKind)> {
     floating.chain(missing).collect()
 }
 
-fn empty_columns(rows: Rows, is_needed: bool) -> Vec<bool> {
-    let mut empty = vec![true; if is_needed { rows.count() } else { 0 }];
-    if is_needed {
-        let nonzeros = rows.indices().iter().zip(rows.values()).filter(|(_, value)| **value != 0.0);
-        nonzeros.for_each(|(&col, _)| empty[col as usize] = false);
+/// Returns the row of `component` whose diagonal entry has the largest magnitude.
+fn largest_diagonal(rows: Rows, component: &[u32]) -> u32 {
+    let magnitude = |row: u32| rows.diagonal(row as usize).unwrap_or(0.0).abs();
+    let largest = component.iter().copied().max_by(|&a, &b| magnitude(a).total_cmp(&magnitude(b)));
+    largest.expect("a component is never empty")
+}
+
+/// Returns for each column whether it has no nonzero entry.
+fn empty_columns(rows: Rows) -> Vec<bool> {
+    let mut is_empty = vec![true; rows.count()];
+    for (&col, &value) in rows.indices().iter().zip(rows.values()) {
+        if value != 0.0 {
+            is_empty[col as usize] = false;
+        }
     }
-    empty
+    is_empty
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::condition::FactorVerdict;
+use super::assessment::FactorVerdict;
 use super::static_lu::{Asymmetry, StaticLu, find_asymmetry};
 use super::{Factor, FactorError, FactorWorkspace, KernelError};
 use crate::sparse::view::MatrixView;
@@ -77,15 +77,18 @@ impl Factor {
         }
         // The kernel need not test the symmetry again.
         self.has_changed = false;
-        let mut computed = Err(KernelError::Mismatch);
-        if self.kernel.is_some() {
-            computed = self.compute(matrix, workspace, cancel);
-        }
+        let mut computed = if self.kernel.is_some() {
+            self.compute(matrix, workspace, cancel)
+        } else {
+            Err(KernelError::Mismatch)
+        };
         if computed == Err(KernelError::Mismatch) {
             self.kernel = None;
             self.analyze(matrix, cancel)?;
             computed = self.compute(matrix, workspace, cancel);
         }
+
+        // Rounding can make a pivot of a semidefinite matrix negative.
         if self.options.is_nonsingular
             && matches!(computed, Err(KernelError::NotPositive { is_zero: false, .. }))
         {
@@ -107,10 +110,8 @@ impl Factor {
             }
             Err(KernelError::NotPositive { node, .. }) => node as usize,
             Err(error) => {
-                return Err(self
-                    .fatal_error(error)
-                    .unwrap_or(FactorError::Singular(vec![]))
-                    .into());
+                self.fail_if_fatal(error)?;
+                return Err(FactorError::Singular(vec![]).into());
             }
         };
         Err(CholeskyError::NotPositiveDefinite { row })

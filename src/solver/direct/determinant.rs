@@ -36,6 +36,8 @@ impl LogDeterminant<Complex64> {
     /// Multiplies the `pivots` and the sign of the `permutation`.
     pub(crate) fn from_pivots(pivots: &[Complex64], permutation: &[u32]) -> Self {
         let mut sign: Complex64 = pivots.iter().map(|pivot| pivot / pivot.norm()).product();
+
+        // Each swap puts one element in its place, and flips the sign.
         let mut permutation = permutation.to_vec();
         for index in 0..permutation.len() {
             while let image = permutation[index] as usize
@@ -45,6 +47,8 @@ impl LogDeterminant<Complex64> {
                 sign = -sign;
             }
         }
+
+        // The factors of −1 turn this into a compensated sum of the logarithms.
         let log_abs = error_free::subtract_products(
             0.0,
             pivots.iter().map(|pivot| (pivot.norm().ln(), -1.0)),
@@ -95,10 +99,12 @@ impl Factor {
         let neighbor = MatrixView::new(matrix.pattern(), &values, matrix.field());
         for level in [Level::Diagonal, Level::Pivoted] {
             let mut factor = Self { level, ..Self::new(options) };
-            let Some(other) = factor.untested_determinant(neighbor, cancel)? else { continue };
-            let Some(own) = factor.untested_determinant(matrix, cancel)? else { continue };
-            if (own.sign - other.sign).norm() + (own.log_abs - other.log_abs).abs() < MAX_RESPONSE {
-                return Ok(Some(own));
+            let Some(nearby) = factor.untested_determinant(neighbor, cancel)? else { continue };
+            let Some(determinant) = factor.untested_determinant(matrix, cancel)? else { continue };
+            let response = (determinant.sign - nearby.sign).norm()
+                + (determinant.log_abs - nearby.log_abs).abs();
+            if response < MAX_RESPONSE {
+                return Ok(Some(determinant));
             }
         }
         Ok(None)
@@ -115,7 +121,10 @@ impl Factor {
         }
         match self.compute(matrix, &mut FactorWorkspace::default(), cancel) {
             Ok(()) => Ok((!self.is_perturbed()).then(|| self.product_of_pivots())),
-            Err(error) => self.fatal_error(error).map_or(Ok(None), Err),
+            Err(error) => {
+                self.fail_if_fatal(error)?;
+                Ok(None)
+            }
         }
     }
 

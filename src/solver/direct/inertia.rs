@@ -4,7 +4,8 @@
 //! between `F` and `A` is singular. That holds if iterative refinement with `F` converges, so `F` may be
 //! inaccurate, or the factor of a perturbed `A`.
 
-use super::condition::{TestWorkspace, random_values};
+use super::assessment::TestWorkspace;
+use super::condition::random_values;
 use super::determinant::Scaling;
 use super::static_lu::StaticLu;
 use super::{CholeskyError, EliminationOrder, Factor, FactorError, FactorOptions, FactorWorkspace};

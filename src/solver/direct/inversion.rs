@@ -47,19 +47,28 @@ impl Factor {
             ..self.options
         };
 
-        let invert = |factor: &Self, used_bytes: u64| {
+        let invert = |factor: &Self, used_bytes: u64| -> Result<Option<Vec<f64>>, FactorError> {
             let Some(kernel) = factor.static_lu() else { return Ok(None) };
             options.check_memory(used_bytes + kernel.inversion_bytes(matrix))?;
-            (factor.checked_inverse(kernel, matrix, tolerance, cancel))
-                .or_else(|error| factor.fatal_error(error).map_or(Ok(None), Err))
+            match factor.checked_inverse(kernel, matrix, tolerance, cancel) {
+                Ok(values) => Ok(values),
+                Err(error) => {
+                    factor.fail_if_fatal(error)?;
+                    Ok(None)
+                }
+            }
         };
         if let Some(values) = invert(self, 0)? {
             return Ok(Some(values));
         }
 
-        let levels = [Level::Diagonal, Level::Matched];
         let has_diagonal_failed = self.level > Level::Diagonal || self.is_regularized();
-        for level in levels.into_iter().skip(usize::from(has_diagonal_failed)) {
+        let levels: &[Level] = if has_diagonal_failed {
+            &[Level::Matched]
+        } else {
+            &[Level::Diagonal, Level::Matched]
+        };
+        for &level in levels {
             let mut factor = Self { level, ..Self::new(options) };
             if factor.compute_static(matrix, cancel)?
                 && let Some(values) = invert(&factor, factor.memory_bytes())?
@@ -85,13 +94,19 @@ impl Factor {
         if kernel.is_perturbed || !scaling.as_ref().is_none_or(is_stable) {
             return Ok(None);
         }
+
         let values = kernel.transposed_inverse(matrix, 1.0, cancel)?;
-        let mut is_accurate = is_transposed_inverse(matrix, &values);
-        if let Some(scaling) = scaling.filter(|_| is_accurate) {
-            let second = kernel.transposed_inverse(matrix, SECOND_SCALE, cancel)?;
-            is_accurate = runs_agree(matrix, &scaling, &values, &second, tolerance);
+        if !is_transposed_inverse(matrix, &values) {
+            return Ok(None);
         }
-        Ok(is_accurate.then_some(values))
+
+        if let Some(scaling) = &scaling {
+            let second = kernel.transposed_inverse(matrix, SECOND_SCALE, cancel)?;
+            if !runs_agree(matrix, scaling, &values, &second, tolerance) {
+                return Ok(None);
+            }
+        }
+        Ok(Some(values))
     }
 
     /// Analyzes and factorizes `matrix` without a test. Returns whether static pivots have given a
@@ -109,7 +124,10 @@ impl Factor {
         }
         match self.compute(matrix, &mut FactorWorkspace::default(), cancel) {
             Ok(()) => Ok(true),
-            Err(error) => self.fatal_error(error).map_or(Ok(false), Err),
+            Err(error) => {
+                self.fail_if_fatal(error)?;
+                Ok(false)
+            }
         }
     }
 }
@@ -130,6 +148,7 @@ fn is_transposed_inverse(matrix: MatrixView, values: &[f64]) -> bool {
     };
     let lists = matrix.lists();
     let n = matrix.order();
+    // The n rows, and then the n columns.
     let mut sums = vec![Sum::default(); 2 * n];
     for (entry, (row, &col)) in lists.entry_rows().zip(lists.indices).enumerate() {
         let product = number(matrix.values(), entry) * number(values, entry);
@@ -152,6 +171,7 @@ fn runs_agree(
 ) -> bool {
     let lists = matrix.lists();
     let n = matrix.order();
+    // The n rows, and then the n columns.
     let mut sizes = vec![0.0_f64; 2 * n];
     let mut errors = Vec::with_capacity(lists.indices.len());
     let positions =
@@ -168,6 +188,7 @@ fn runs_agree(
             sizes[line] = sizes[line].max(size);
         }
     }
+
     let is_small = |((row, col), error): ((usize, usize), f64)| {
         error <= tolerance * sizes[row].max(sizes[n + col])
     };

@@ -5,7 +5,8 @@
 //! that with `klu_rcond` and `klu_rgrowth`. But a beam or a Markov chain can become singular without
 //! any small pivot, which only the size of a solution for a random right-hand side shows.
 
-use super::condition::{NEARLY_SINGULAR, TestWorkspace};
+use super::assessment::TestWorkspace;
+use super::condition::NEARLY_SINGULAR;
 use super::{Condition, Factor, Kernel};
 use crate::sparse::kernel::larger;
 

@@ -47,6 +47,54 @@ pub(crate) struct FactorOptions {
     pub defers_condition: bool,
 }
 
+/// The costs that follow from the *width* of the largest front, in nodes of the graph.
+struct FrontCosts {
+    /// The number of unknowns per node.
+    group_size: f64,
+    /// The memory of a front, divided by the square of its width.
+    bytes_per_square: f64,
+    /// The work of a factorization, divided by the cube of the width.
+    work_per_cube: f64,
+    /// The work that an ordering is charged with, whatever the width.
+    base_ordering_work: f64,
+}
+
+impl FrontCosts {
+    fn new(graph: Adjacency, size: MatrixSize, is_symmetric: bool) -> Self {
+        let is_large = size.order >= separator::MIN_ORDER;
+        let group_size = (size.order / graph.count().max(1)) as f64;
+        // A symmetric front stores half of its entries.
+        let bytes_per_entry = if is_symmetric { 4.0 } else { 8.0 };
+        let flops_per_cube = separator::FRONT_COST_FACTOR * group_size.powi(3) / 3.0;
+        Self {
+            group_size,
+            bytes_per_square: group_size.powi(2) * bytes_per_entry,
+            work_per_cube: Weights::MULTIFRONTAL.of_flops(flops_per_cube),
+            base_ordering_work: if is_large {
+                LARGE_ORDERING_CHARGE * ordering_work(size)
+            } else {
+                0.0
+            },
+        }
+    }
+
+    /// Returns the largest width for which `max_work` covers the factorization, or makes the
+    /// ordering cheap. It is infinite if a graph of `node_count` nodes is unlikely to exceed it.
+    fn max_width(&self, max_work: f64, node_count: usize) -> f64 {
+        let by_factorization = (max_work / self.work_per_cube).cbrt();
+        let spare_work = (max_work / CHEAP_ORDERINGS - self.base_ordering_work).max(0.0);
+        let by_ordering = (spare_work / ORDERING_WORK_PER_FRONT_ENTRY).sqrt();
+        let width = by_factorization.max(by_ordering);
+        if width >= MAX_FRONT_FRACTION * node_count as f64 { f64::INFINITY } else { width }
+    }
+
+    /// Returns the limit on the work from which a front of this `width` is admitted.
+    fn required_work(&self, width: f64) -> f64 {
+        let ordering = self.base_ordering_work + ORDERING_WORK_PER_FRONT_ENTRY * width.powi(2);
+        (CHEAP_ORDERINGS * ordering).min(self.work_per_cube * width.powi(3))
+    }
+}
+
 impl FactorOptions {
     /// Rejects a matrix before it is ordered, if its largest dense block (front) is estimated to exceed
     /// a limit and the ordering is not cheap. On a graph without small separators, minimum degree would
@@ -58,48 +106,36 @@ impl FactorOptions {
         size: MatrixSize,
         is_symmetric: bool,
     ) -> Result<(), FactorError> {
-        let is_large = size.order >= separator::MIN_ORDER;
-        let group_size = (size.order / graph.count().max(1)) as f64;
-        let entry_bytes = group_size.powi(2) * if is_symmetric { 4.0 } else { 8.0 };
-        let base_work = if is_large { LARGE_ORDERING_CHARGE * ordering_work(size) } else { 0.0 };
-        let work_per_cube =
-            Weights::MULTIFRONTAL.of_flops(separator::FRONT_COST_FACTOR * group_size.powi(3) / 3.0);
-
-        // Each of the three limits admits fronts up to some width.
-        let by_factorization = (self.max_work / work_per_cube).cbrt();
-        let by_ordering = ((self.max_work / CHEAP_ORDERINGS - base_work).max(0.0)
-            / ORDERING_WORK_PER_FRONT_ENTRY)
-            .sqrt();
-        let by_memory = if is_large {
-            (self.max_memory_bytes as f64 / entry_bytes).sqrt()
+        let costs = FrontCosts::new(graph, size, is_symmetric);
+        let max_width_by_work = costs.max_width(self.max_work, graph.count());
+        let max_width_by_memory = if size.order >= separator::MIN_ORDER {
+            (self.max_memory_bytes as f64 / costs.bytes_per_square).sqrt()
         } else {
             f64::INFINITY
         };
-        let by_work = match by_factorization.max(by_ordering) {
-            width if width >= MAX_FRONT_FRACTION * graph.count() as f64 => f64::INFINITY,
-            width => width,
-        };
-        let cutoff = by_work.min(by_memory) as usize;
-        let mut front = separator::estimate_front(graph, cutoff);
+
+        // If the quick estimate is too wide, a better one first eliminates the nodes of low degree.
+        let cutoff = max_width_by_work.min(max_width_by_memory) as usize;
+        let mut width = separator::estimate_front(graph, cutoff);
         let elimination_work = CHEAP_ORDERINGS * ELIMINATION_ORDERINGS * ordering_work(size);
         let may_eliminate = elimination_work <= self.max_work;
-        if front > cutoff && may_eliminate {
-            front = front.min(separator::estimate_front_of_core(graph, cutoff).unwrap_or(front));
+        if width > cutoff && may_eliminate {
+            width = width.min(separator::estimate_front_of_core(graph, cutoff).unwrap_or(width));
         }
-        let front = front as f64;
-        if front > by_work {
-            let ordering = base_work + ORDERING_WORK_PER_FRONT_ENTRY * front.powi(2);
-            let setup = (CHEAP_ORDERINGS * ordering).min(work_per_cube * front.powi(3));
+        let width = width as f64;
+
+        if width > max_width_by_work {
+            let setup = costs.required_work(width);
             // The estimate is improved once that is affordable.
             let setup = if may_eliminate { setup } else { setup.min(elimination_work) };
-            let solve = FactorCost::least(size).solve + (group_size * front).powi(2).min(setup);
+            let front_entries = (costs.group_size * width).powi(2);
+            let solve = FactorCost::least(size).solve + front_entries.min(setup);
             return Err(FactorError::TooExpensive(FactorCost { setup, solve }));
         }
-        if front > by_memory && may_eliminate {
-            Err(self.out_of_memory((front.powi(2) * entry_bytes) as u64))
-        } else {
-            Ok(())
+        if width > max_width_by_memory && may_eliminate {
+            return Err(self.out_of_memory((width.powi(2) * costs.bytes_per_square) as u64));
         }
+        Ok(())
     }
 
     /// Rejects a matrix whose static factor, of this `fill`, exceeds a limit, unless a second ordering
@@ -110,8 +146,9 @@ impl FactorOptions {
         size: MatrixSize,
     ) -> Result<(), FactorError> {
         // The largest front is counted with both of its triangles.
-        let first = ordering_work(size) + ORDERING_WORK_PER_FRONT_ENTRY * 2.0 * fill.entries;
-        let setup = CHEAP_ORDERINGS * COLAMD_ORDERINGS * first;
+        let first_ordering =
+            ordering_work(size) + ORDERING_WORK_PER_FRONT_ENTRY * 2.0 * fill.entries;
+        let setup = CHEAP_ORDERINGS * COLAMD_ORDERINGS * first_ordering;
         if setup <= self.max_work {
             return Ok(());
         }

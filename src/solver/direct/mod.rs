@@ -9,9 +9,10 @@
 //!
 //! The diagonal pivots of a saddle point matrix are regularized.
 //!
-//! New values start at the level that the previous ones have reached, but now and then at the first. No solution is accepted without
-//! a residual, unless the caller asks for that.
+//! New values start at the level that the previous ones have reached, but now and then at the
+//! first. No solution is accepted without a residual, unless the caller asks for that.
 
+mod assessment;
 mod cancellable;
 mod cholesky;
 mod condition;
@@ -28,6 +29,7 @@ mod pivoted_lu;
 mod refinement;
 mod separator;
 mod setup;
+mod solve;
 mod static_lu;
 
 use std::sync::Arc;
@@ -39,14 +41,13 @@ use crate::sparse::csr::Rows;
 use crate::sparse::pattern::Adjacency;
 use crate::sparse::size::MatrixSize;
 use crate::sparse::view::{Field, MatrixView};
-use crate::types::orientation::Orientation;
 use crate::types::outcome::{StopReason, Work};
 
+use assessment::{FactorVerdict, TestWorkspace};
 pub(crate) use cancellable::run_cancellable;
 pub(crate) use cholesky::CholeskyError;
 pub use cholesky::EliminationOrder;
 pub(crate) use condition::{Condition, InverseNorm, estimated_error, random_probe};
-use condition::{FactorVerdict, TestWorkspace};
 use escalation::Escalation;
 pub use fill::FactorCost;
 use fill::FillEstimate;
@@ -199,7 +200,7 @@ impl Factor {
         let is_needless =
             self.pivoted_lu().is_some_and(|lu| !self.is_ready() || lu.has_preferred_pivots());
 
-        let is_due = is_expensive && is_needless || self.escalation.is_attempt_due(size);
+        let is_due = (is_expensive && is_needless) || self.escalation.is_attempt_due(size);
         is_due.then(|| Self { escalation: self.escalation.attempt(), ..Self::new(self.options) })
     }
 
@@ -211,14 +212,17 @@ impl Factor {
     /// Returns a factor, which is not ready, with the next better pivots for the same `matrix`. Returns
     /// `None` if there are none.
     pub(crate) fn with_better_pivots(&self, matrix: MatrixView) -> Option<Self> {
+        if self.is_cholesky() {
+            return None;
+        }
+        // An update leaves the rounding errors of the old entries behind.
+        if self.is_updated() {
+            let mut same = self.clone();
+            same.invalidate();
+            return Some(same);
+        }
+
         match self.level {
-            _ if self.is_cholesky() => None,
-            // An update leaves the rounding errors of the old entries behind.
-            _ if self.is_updated() => {
-                let mut same = self.clone();
-                same.invalidate();
-                Some(same)
-            }
             Level::Diagonal => Some(self.at_level(Level::Matched)),
             // A matching of earlier values may not suit these.
             Level::Matched if self.has_changed => Some(self.at_level(Level::Matched)),
@@ -246,10 +250,8 @@ impl Factor {
         let Some((Kernel::Static(kernel), fill)) = &self.kernel else { return None };
         let order = kernel.pivot_order().filter(|_| kernel.field() == matrix.field())?;
         let (lu, fill) = PivotedLu::following(matrix, order, *fill);
-        self.options
-            .check_limits(fill, matrix.into())
-            .ok()
-            .map(|()| (Kernel::Pivoted(Box::new(lu)), fill))
+        self.options.check_limits(fill, matrix.into()).ok()?;
+        Some((Kernel::Pivoted(Box::new(lu)), fill))
     }
 
     /// Returns a factor, which is not ready, that takes the place of this one.
@@ -315,7 +317,8 @@ impl Factor {
     /// that is impossible or would lose too many digits, the factor is no longer ready.
     pub(crate) fn update(&mut self, changes: &[EntryChange], rows: Rows) {
         let Some((Kernel::Static(kernel), fill)) = &mut self.kernel else {
-            return self.invalidate();
+            self.invalidate();
+            return;
         };
         if self.drift.is_none() {
             self.changes = NetChanges::new(kernel.negative_eigenvalues());
@@ -324,22 +327,38 @@ impl Factor {
         let had_one_side = kernel.has_one_side();
         let drift = kernel.update(changes, rows, &mut self.changes);
         if had_one_side && !kernel.is_symmetric() {
+            // `M` now has its own storage.
             fill.factor_bytes *= 2;
             fill.peak_bytes *= 2;
             fill.flops *= 2.0;
         }
 
-        if !self.options.defers_condition && drift.is_some_and(|drift| self.scale_condition(drift))
-        {
+        let Some(drift) = drift else {
+            self.invalidate();
             return;
+        };
+        if !self.options.defers_condition {
+            let is_estimate_valid = self.scale_condition(drift);
+            if is_estimate_valid {
+                return;
+            }
         }
-        match drift.map(|_| self.judge(rows.into(), &mut TestWorkspace::default())) {
-            Some(FactorVerdict::Trusted(condition)) if !condition.is_ill_conditioned() => {
+        self.test_after_update(rows);
+    }
+
+    /// Estimates the condition of an updated factor again. Invalidates it unless it passes the test
+    /// and is well conditioned.
+    fn test_after_update(&mut self, rows: Rows) {
+        let workspace = &mut TestWorkspace::default();
+        match self.judge(rows.into(), workspace) {
+            FactorVerdict::Trusted(condition) if !condition.is_ill_conditioned() => {
                 self.condition = Some(condition);
                 self.drift = Some(0.0);
                 self.changes.clear();
             }
-            Some(_) | None => self.invalidate(),
+            FactorVerdict::Trusted(_) | FactorVerdict::Unstable | FactorVerdict::Singular => {
+                self.invalidate();
+            }
         }
     }
 
@@ -371,70 +390,8 @@ impl Factor {
 
     /// Returns the kernel of a factor that has been analyzed.
     fn kernel(&self) -> &Kernel {
-        &self.kernel.as_ref().expect("the ordering comes first").0
-    }
-
-    /// Overwrites the n × `K` `block` with `A⁻¹ block` or `A⁻ᴴ block`, without refinement. Each
-    /// column's result is independent of the other columns.
-    pub(crate) fn solve<const K: usize>(&self, block: &mut [[f64; K]], orientation: Orientation) {
-        cancellable::check_cancelled();
-        self.solve_with(block, orientation, &mut vec![]);
-    }
-
-    /// Works like [`solve`](Self::solve), and allocates only if `scratch` is too short.
-    pub(crate) fn solve_with<const K: usize>(
-        &self,
-        block: &mut [[f64; K]],
-        orientation: Orientation,
-        scratch: &mut Vec<f64>,
-    ) {
-        match self.kernel() {
-            Kernel::Static(kernel) => kernel.solve(block, orientation, scratch),
-            Kernel::Pivoted(kernel) => kernel.solve(block, orientation, scratch),
-        }
-    }
-
-    /// Works like [`solve`](Self::solve) with `A`, for a `block` that is 0 outside the rows
-    /// `support`. The forward substitution visits only their paths in the elimination tree.
-    pub(crate) fn solve_sparse<const K: usize>(
-        &self,
-        support: impl Iterator<Item = u32>,
-        block: &mut [[f64; K]],
-    ) {
-        match self.static_lu().and_then(|lu| Some((lu, lu.paths(support)?))) {
-            Some((kernel, paths)) => kernel.solve_from(&paths, block),
-            None => self.solve(block, Orientation::Normal),
-        }
-    }
-
-    /// Returns `A⁻¹[unknowns, unknowns]` by rows. The n rows of `scratch` are 0 before and after.
-    pub(crate) fn inverse_entries<const K: usize>(
-        &self,
-        unknowns: &[u32],
-        scratch: &mut [[f64; K]],
-    ) -> Vec<f64> {
-        let size = unknowns.len();
-        let mut entries = vec![0.0; size * size];
-        let paths = self.static_lu().and_then(|lu| Some((lu, lu.paths(unknowns.iter().copied())?)));
-        for (first, cols) in (0..).step_by(K).zip(unknowns.chunks(K)) {
-            cols.iter().enumerate().for_each(|(lane, &col)| scratch[col as usize][lane] = 1.0);
-            match &paths {
-                Some((kernel, paths)) => kernel.solve_along(paths, scratch),
-                None => self.solve(scratch, Orientation::Normal),
-            }
-            for (row, &unknown) in entries.chunks_mut(size).zip(unknowns) {
-                row[first..][..cols.len()]
-                    .copy_from_slice(&scratch[unknown as usize][..cols.len()]);
-            }
-            match &paths {
-                Some((kernel, paths)) => paths
-                    .iter()
-                    .flat_map(|path| kernel.nodes(path.clone()))
-                    .for_each(|node| scratch[node] = [0.0; K]),
-                None => scratch.fill([0.0; K]),
-            }
-        }
-        entries
+        let (kernel, _) = self.kernel.as_ref().expect("the ordering comes first");
+        kernel
     }
 }
 

@@ -116,12 +116,13 @@ pub(crate) fn find_dense_pins(
     }
 
     let vectors = |basis| (n - nullity..n).map(|index| vector(basis, index)).collect();
-    let rows = if is_symmetric { &v } else { &u };
-    let found = pair_null_vectors(vectors(&v), vectors(rows), &vec![1.0; n]);
-    let found = found
+    let left_basis = if is_symmetric { &v } else { &u };
+    let pairs = pair_null_vectors(vectors(&v), vectors(left_basis), &vec![1.0; n]);
+    pairs
         .into_iter()
-        .filter(|found| bilinear_backward_error(&found.w, &found.z) <= GRADED_THRESHOLD);
-    found.map(|found| (found.row, found.col)).collect()
+        .filter(|pair| bilinear_backward_error(&pair.w, &pair.z) <= GRADED_THRESHOLD)
+        .map(|pair| (pair.row, pair.col))
+        .collect()
 }
 
 /// Initial number of random vectors that are projected onto the null space. If all of them survive,
@@ -147,25 +148,31 @@ const PROJECTION_ROUNDS: usize = 3;
 /// dropped.
 const DROP_TOLERANCE: f64 = 1e-3;
 
-/// Returns an orthonormal basis of the approximate null space of the scaled matrix `R A C`, where
-/// `r` and `c` are the diagonals of `R` and `C`.
+/// Returns an orthonormal basis of the approximate null space of the scaled matrix `S = R A C`,
+/// where `row_scales` and `col_scales` are the diagonals of `R` and `C`.
+///
+/// With `F` the factor that `solve` applies, scaled alike, each round replaces `v` by
+/// `v − F⁻¹ S v`. That leaves a null vector unchanged, and shrinks the directions in which `F`
+/// approximates `S`.
 fn null_space_basis(
     rows: Rows,
-    r: &[f64],
-    c: &[f64],
+    row_scales: &[f64],
+    col_scales: &[f64],
     max_bytes: u64,
     solve: impl Fn(&mut [f64]),
 ) -> Vec<Vec<f64>> {
     let n = rows.count();
-    let divide = |v: &mut [f64], d: &[f64]| v.iter_mut().zip(d).for_each(|(v, d)| *v /= d);
+    let divide = |v: &mut [f64], scales: &[f64]| {
+        v.iter_mut().zip(scales).for_each(|(entry, scale)| *entry /= scale)
+    };
     let inverse = |v: &mut [f64]| {
-        divide(v, r);
+        divide(v, row_scales);
         solve(v);
-        divide(v, c);
+        divide(v, col_scales);
     };
     let product = |v: &[f64]| -> Vec<f64> {
-        let term = |(col, a): (u32, f64)| a * c[col as usize] * v[col as usize];
-        (0..n).map(|row| r[row] * rows.entries(row).map(term).sum::<f64>()).collect()
+        let term = |(col, a): (u32, f64)| a * col_scales[col as usize] * v[col as usize];
+        (0..n).map(|row| row_scales[row] * rows.entries(row).map(term).sum::<f64>()).collect()
     };
 
     let basis_for = |block_size: usize| {
@@ -231,6 +238,7 @@ fn orthonormalize(mut vectors: Vec<Vec<f64>>, min_norm: f64) -> Vec<Vec<f64>> {
             *v /= norm;
         }
         for other in &mut vectors {
+            // The second pass removes what rounding has left of the first.
             for _ in 0..2 {
                 let coefficient = kernel::dot(other, &unit);
                 kernel::add_scaled(other, -coefficient, &unit);
@@ -277,27 +285,26 @@ fn pair_null_vectors(
 ) -> Vec<NullVectorPair> {
     let cols = reduce_to_echelon(&mut z);
     let rows = reduce_to_echelon(&mut w);
-    let mut free: Vec<usize> = (0..z.len()).collect();
-    let pairs = cols.into_iter().zip(z).map(|(col, mut z)| {
+    let mut unpaired: Vec<usize> = (0..z.len()).collect();
+    let mut pairs = vec![];
+    for (col, mut z) in cols.into_iter().zip(z) {
         // Choose the left vector that overlaps `z` the most, or the first in a near tie.
         let overlap =
             |index: &usize| -> f64 { w[*index].iter().zip(&z).map(|(w, z)| (w * z).abs()).sum() };
-        let overlaps: Vec<f64> = free.iter().map(overlap).collect();
+        let overlaps: Vec<f64> = unpaired.iter().map(overlap).collect();
         let max = kernel::max_abs(&overlaps);
         let best = overlaps.iter().position(|value| *value >= NEAR_TIE * max).unwrap_or(0);
-        let best = free.remove(best);
-        let row = rows[best];
-        let w = w[best].clone();
+        let partner = unpaired.remove(best);
+
         z.iter_mut().zip(col_scales).for_each(|(z, scale)| *z *= scale);
         let pivot = z[col];
         for z in &mut z {
             *z /= pivot;
         }
-        NullVectorPair { row, col, z, w }
-    });
-    let mut found: Vec<NullVectorPair> = pairs.collect();
-    found.sort_by_key(|pair| pair.z.iter().position(|z| z.abs() > NOISE_FLOOR));
-    found
+        pairs.push(NullVectorPair { row: rows[partner], col, z, w: w[partner].clone() });
+    }
+    pairs.sort_by_key(|pair| pair.z.iter().position(|z| z.abs() > NOISE_FLOOR));
+    pairs
 }
 
 /// Null vector entries below this magnitude are treated as rounding noise.
@@ -329,44 +336,55 @@ fn equilibrate(rows: Rows) -> (Vec<f64>, Vec<f64>) {
     (row_scales, col_scales)
 }
 
-/// Threshold for choosing a pivot in [`reduce_to_echelon`]: it uses the first position at which the
+/// Threshold for choosing a pivot in [`pivot_positions`]: it uses the first position at which the
 /// norm of the vectors' entries is at least this fraction of the largest such norm.
 const PIVOT_THRESHOLD: f64 = 0.3;
 
 /// Recombines orthonormal `vectors` so that each is 1 at a pivot position at which all others are
 /// 0, and returns the positions. The positions depend only on the span of the vectors.
 fn reduce_to_echelon(vectors: &mut [Vec<f64>]) -> Vec<usize> {
-    let mut rest = vectors.to_vec();
-    let mut positions = vec![];
-    for index in 0..vectors.len() {
-        let norm_at =
-            |position: usize| rest.iter().map(|v| v[position] * v[position]).sum::<f64>().sqrt();
-        let norms: Vec<f64> = (0..rest[0].len()).map(norm_at).collect();
-        let max = kernel::max_abs(&norms);
-        let position = norms.iter().position(|norm| *norm >= PIVOT_THRESHOLD * max).unwrap_or(0);
-
-        let coefficients: Vec<f64> = rest.iter().map(|v| v[position] / norms[position]).collect();
-        let mut direction = vec![0.0; norms.len()];
-        coefficients
-            .iter()
-            .zip(&rest)
-            .for_each(|(coefficient, v)| kernel::add_scaled(&mut direction, *coefficient, v));
-        coefficients
-            .iter()
-            .zip(&mut rest)
-            .for_each(|(coefficient, v)| kernel::add_scaled(v, -coefficient, &direction));
-        positions.push(position);
-
+    let positions = pivot_positions(vectors);
+    // Gauss-Jordan elimination with partial pivoting.
+    for (index, &position) in positions.iter().enumerate() {
         let magnitude = |v: &Vec<f64>| v[position].abs();
         let largest = (index..vectors.len())
             .max_by(|&i, &j| magnitude(&vectors[i]).total_cmp(&magnitude(&vectors[j])));
         vectors.swap(index, largest.expect("`index` is in range, so a vector remains"));
         let pivot = vectors[index][position];
         vectors[index].iter_mut().for_each(|v| *v /= pivot);
-        let direction = vectors[index].clone();
-        for other in vectors.iter_mut().enumerate().filter(|(i, _)| *i != index).map(|(_, v)| v) {
-            let coefficient = other[position];
-            kernel::add_scaled(other, -coefficient, &direction);
+
+        let pivot_vector = vectors[index].clone();
+        for (other_index, other) in vectors.iter_mut().enumerate() {
+            if other_index != index {
+                let coefficient = other[position];
+                kernel::add_scaled(other, -coefficient, &pivot_vector);
+            }
+        }
+    }
+    positions
+}
+
+/// Chooses one position for each of the orthonormal `vectors`.
+fn pivot_positions(vectors: &[Vec<f64>]) -> Vec<usize> {
+    // These span the vectors that are 0 at all positions so far.
+    let mut rest = vectors.to_vec();
+    let mut positions = vec![];
+    for _ in 0..vectors.len() {
+        let norm_at =
+            |position: usize| rest.iter().map(|v| v[position] * v[position]).sum::<f64>().sqrt();
+        let norms: Vec<f64> = (0..rest[0].len()).map(norm_at).collect();
+        let max = kernel::max_abs(&norms);
+        let position = norms.iter().position(|norm| *norm >= PIVOT_THRESHOLD * max).unwrap_or(0);
+        positions.push(position);
+
+        // Projects out the unit vector of their span that is largest at this position.
+        let coefficients: Vec<f64> = rest.iter().map(|v| v[position] / norms[position]).collect();
+        let mut direction = vec![0.0; norms.len()];
+        for (&coefficient, v) in coefficients.iter().zip(&rest) {
+            kernel::add_scaled(&mut direction, coefficient, v);
+        }
+        for (&coefficient, v) in coefficients.iter().zip(&mut rest) {
+            kernel::add_scaled(v, -coefficient, &direction);
         }
     }
     positions

@@ -102,11 +102,14 @@ impl Refinement {
             && correction > PRECISION * x_norm
             && self.correction.is_some_and(|first| correction >= MAX_CONTRACTION * first);
         if let Some(last) = self.correction.filter(|_| !is_restart) {
-            let contraction = match correction / last {
+            let ratio = correction / last;
+            let contraction = if correction <= PRECISION * x_norm {
                 // A correction below working precision only reflects the rounding of `x`.
-                _ if correction <= PRECISION * x_norm => 0.0,
-                ratio if ratio.is_nan() => f64::INFINITY,
-                ratio => ratio,
+                0.0
+            } else if ratio.is_nan() {
+                f64::INFINITY
+            } else {
+                ratio
             };
             self.contraction = self.contraction.max(contraction);
             let remaining_error = correction * self.contraction;
@@ -202,23 +205,24 @@ impl Factor {
             self.solve_with(correction, orientation, &mut workspace.scratch);
 
             let mut x_max = [0.0; K];
-            let mut largest = [0.0; K];
-            // The sum makes a NaN visible, which `larger` ignores.
-            let mut sum = [0.0; K];
+            let mut step_max = [0.0; K];
+            // This stays 0 unless an entry is not finite. It makes a NaN visible, which `larger`
+            // ignores.
+            let mut nan_flag = [0.0; K];
             for (x, step) in x.iter().zip(&*correction) {
                 for lane in 0..K {
                     x_max[lane] = larger(x_max[lane], (x[lane] + step[lane]).abs());
-                    largest[lane] = larger(largest[lane], step[lane].abs());
-                    sum[lane] += 0.0 * (x[lane] + step[lane]);
+                    step_max[lane] = larger(step_max[lane], step[lane].abs());
+                    nan_flag[lane] += 0.0 * (x[lane] + step[lane]);
                 }
             }
 
             let mut is_applied = [false; K];
             for lane in (0..K).filter(|&lane| is_active[lane]) {
                 let refinement = &mut refinements[lane];
-                refinement.record(largest[lane] + sum[lane], x_max[lane]);
+                refinement.record(step_max[lane] + nan_flag[lane], x_max[lane]);
                 refinement.assume_contraction(contraction, x_max[lane]);
-                is_applied[lane] = !refinement.has_stalled() && sum[lane] == 0.0;
+                is_applied[lane] = !refinement.has_stalled() && nan_flag[lane] == 0.0;
             }
 
             for (x, step) in x.iter_mut().zip(&*correction) {

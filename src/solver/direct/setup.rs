@@ -1,8 +1,9 @@
 //! The steps that make a [`Factor`] ready: an ordering, then a numeric factorization and its test, and
 //! both again with better pivots if the test fails.
 
+use super::assessment::{FactorVerdict, TestWorkspace};
 use super::cancellable::{Cancelled, run_cancellable};
-use super::condition::{FactorVerdict, TestWorkspace, random_values};
+use super::condition::random_values;
 use super::fill::FillEstimate;
 use super::pivoted_lu::PivotedLu;
 use super::static_lu::{Plan, StaticLu, is_symmetric};
@@ -152,11 +153,11 @@ impl Factor {
             return self.analyze_pivoted(matrix);
         };
         let fill = plan.fill();
-        let verdict = self.options.check_limits(fill, matrix.into());
+        let exceeds_limits = self.options.check_limits(fill, matrix.into()).is_err();
         let is_heavy = fill.flops > HEAVY_FLOPS_PER_ENTRY * matrix.values().len() as f64;
 
         // Partial pivoting has less fill only if most of this comes from `Aᵀ`.
-        if !plan.has_nearly_symmetric_pattern() && (verdict.is_err() || is_heavy) {
+        if !plan.has_nearly_symmetric_pattern() && (exceeds_limits || is_heavy) {
             let max_entries = (NATURAL_SHARE * fill.entries) as usize;
             if let Some(natural) = self.try_natural_order(matrix, max_entries, cancel) {
                 return Ok(natural);
@@ -196,17 +197,16 @@ impl Factor {
     fn build(&self, plan: Plan, matrix: MatrixView) -> Result<(Kernel, FillEstimate), FactorError> {
         self.options.check_limits(plan.fill(), matrix.into())?;
         let (kernel, fill) = plan.build()?;
-        self.options
-            .check_limits(fill, matrix.into())
-            .map(|()| (Kernel::Static(Box::new(kernel)), fill))
+        self.options.check_limits(fill, matrix.into())?;
+        Ok((Kernel::Static(Box::new(kernel)), fill))
     }
 
     fn analyze_pivoted(&self, matrix: MatrixView) -> Result<(Kernel, FillEstimate), FactorError> {
-        self.options.check_front(matrix.lists(), matrix.into(), false)?;
+        let is_symmetric = false;
+        self.options.check_front(matrix.lists(), matrix.into(), is_symmetric)?;
         let (lu, fill) = PivotedLu::analyze(matrix)?;
-        self.options
-            .check_limits(fill, matrix.into())
-            .map(|()| (Kernel::Pivoted(Box::new(lu)), fill))
+        self.options.check_limits(fill, matrix.into())?;
+        Ok((Kernel::Pivoted(Box::new(lu)), fill))
     }
 
     /// Computes the values of the kernel, without a test.
@@ -237,20 +237,21 @@ impl Factor {
         }
     }
 
-    /// Returns the error of a kernel that other pivots would not prevent.
-    pub(super) fn fatal_error(&self, error: KernelError) -> Option<FactorError> {
+    /// Fails if other pivots would not prevent this `error` of a kernel.
+    pub(super) fn fail_if_fatal(&self, error: KernelError) -> Result<(), FactorError> {
         match error {
-            KernelError::Cancelled => Some(FactorError::Cancelled),
+            KernelError::Cancelled => Err(FactorError::Cancelled),
             // The size of the whole factor is unknown.
             KernelError::OutOfMemory => {
-                Some(self.options.out_of_memory(self.options.max_memory_bytes.saturating_mul(2)))
+                Err(self.options.out_of_memory(self.options.max_memory_bytes.saturating_mul(2)))
             }
             KernelError::ZeroPivot | KernelError::NotPositive { .. } | KernelError::Mismatch => {
-                None
+                Ok(())
             }
         }
     }
 
+    /// Computes and tests the values. If they fail, it moves on to better pivots.
     fn factorize(
         &mut self,
         matrix: MatrixView,
@@ -263,7 +264,10 @@ impl Factor {
                 self.kernel = None;
                 return Ok(Step::Mismatch);
             }
-            Err(error) => self.fatal_error(error).map_or(Ok(FactorVerdict::Unstable), Err)?,
+            Err(error) => {
+                self.fail_if_fatal(error)?;
+                FactorVerdict::Unstable
+            }
         };
 
         let name = self.kernel().name();
@@ -328,6 +332,8 @@ impl Factor {
         }
     }
 
+    /// Factorizes a perturbed `matrix`, and fails with the pins of the null vectors that this
+    /// factor reveals.
     fn search_null_space(
         &mut self,
         matrix: MatrixView,
@@ -343,7 +349,8 @@ impl Factor {
                 return Ok(Step::Mismatch);
             }
             Err(error) => {
-                return Err(self.fatal_error(error).unwrap_or(FactorError::Singular(vec![])));
+                self.fail_if_fatal(error)?;
+                return Err(FactorError::Singular(vec![]));
             }
         }
 

@@ -166,12 +166,17 @@ impl Driver {
     /// backlog of edits of `b` alone is not written, because that would require a new measurement.
     pub(crate) fn current_with_b(&mut self) -> Option<CurrentSystem<'_>> {
         // A measurement rewrites `r`. Only a run is unaffected by that, because it has its own copy.
-        self.system.scaling().filter(|_| self.is_live() && self.iterative.is_running())?;
+        if self.system.scaling().is_none() || !self.is_live() || !self.iterative.is_running() {
+            return None;
+        }
         if self.backlog.has_entries() {
             self.current();
         }
+
         let measured_entries = self.system.measure_cost();
         let quotient = self.system.quotient()?;
+
+        // The quotient is `max |rᵢ| / wᵢ`, and an edit of `bᵢ` changes `rᵢ` by the same amount.
         let old_b = self.system.storage().b();
         let b = self.b();
         let w = self.system.scaling()?.w();

@@ -164,28 +164,33 @@ impl Driver {
     /// Updates the method that callers see, and returns the switch if it has changed. A factor that only
     /// stands in for a working iterative method is not reported.
     fn report_selection(&mut self) -> Option<MethodSwitch> {
+        if self.needs_selection() {
+            return None;
+        }
+
         let from = self.selection().method;
         let has_reason = !self.selection().reasons.is_empty();
         let is_news = match self.engine() {
-            _ if self.needs_selection() => return None,
             Engine::Push | Engine::Surrogate => false,
             Engine::Direct => {
                 !self.iterative.has_solved_a_version() && self.selector.report_direct()
             }
-            // An ordering decides first whether this method runs at all.
-            Engine::Iterative
-                if self.is_method_untried() && self.prefers_factor() && has_reason =>
-            {
-                return None;
+            Engine::Iterative => {
+                // An ordering decides first whether this method runs at all.
+                if self.is_method_untried() && self.prefers_factor() && has_reason {
+                    return None;
+                }
+                self.selector.report_iterative()
             }
-            Engine::Iterative => self.selector.report_iterative(),
         };
+
         let switch_reason = self.attempt.failures.latest.take();
-        is_news.then(|| {
-            let SwitchReason { text, cause } =
-                switch_reason.unwrap_or_else(|| SwitchReason::of_cost(from));
-            MethodSwitch { from, to: self.selection().method, cause, reason: text }
-        })
+        if !is_news {
+            return None;
+        }
+        let SwitchReason { text, cause } =
+            switch_reason.unwrap_or_else(|| SwitchReason::of_cost(from));
+        Some(MethodSwitch { from, to: self.selection().method, cause, reason: text })
     }
 
     /// Ends the version as solved by the current rung.
@@ -239,14 +244,17 @@ impl Driver {
     fn failure_reason(&mut self, outcome: RungOutcome) -> StopReason {
         let cause = self.attempt.failures.last_failure.take();
         let factor_failure = self.attempt.failures.factor_failure.take();
-        let reason = match (&cause, &factor_failure) {
-            _ if self.engine() == Engine::Surrogate => cause,
-            // More iterations would not help if a factorization has found the matrix singular.
-            (Some(StopReason::IterationLimit { .. }), Some(StopReason::Singular { .. })) => {
-                factor_failure
-            }
-            _ if outcome == RungOutcome::Hopeless => cause,
-            _ => factor_failure.or(cause),
+        // More iterations would not help if a factorization has found the matrix singular.
+        let is_limit_misleading = matches!(cause, Some(StopReason::IterationLimit { .. }))
+            && matches!(factor_failure, Some(StopReason::Singular { .. }));
+        let reason = if self.engine() == Engine::Surrogate {
+            cause
+        } else if is_limit_misleading {
+            factor_failure
+        } else if outcome == RungOutcome::Hopeless {
+            cause
+        } else {
+            factor_failure.or(cause)
         };
         let reason = reason.unwrap_or_else(|| self.precision_limit());
 

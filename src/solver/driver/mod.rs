@@ -168,11 +168,11 @@ impl Driver {
         while self.is_solving()
             && let Some(next) = self.next(false)
         {
-            let remaining = budget.checked_sub(next.work.nonzeros.max(1));
-            match remaining.filter(|_| may_continue() && !self.settings.cancel.is_cancelled()) {
-                Some(remaining) => *budget = remaining,
-                None => return false,
+            let cost = next.work.nonzeros.max(1);
+            if cost > *budget || !may_continue() || self.settings.cancel.is_cancelled() {
+                return false;
             }
+            *budget -= cost;
             self.step(false);
         }
         !self.is_solving()
@@ -274,7 +274,7 @@ impl Driver {
             replaced_guess: None,
         };
 
-        let remark = has_guess.then(|| driver.discard_useless_guess()).flatten();
+        let remark = if has_guess { driver.discard_useless_guess() } else { None };
         match scaling {
             Some(scaling) => driver.prepare_scaled(scaling)?,
             None => driver.select()?,

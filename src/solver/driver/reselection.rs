@@ -88,13 +88,15 @@ impl Driver {
             return Ok(Finding::Methods(portfolio));
         }
         let may_pin = self.settings.role == Role::Main && !self.system.has_proof();
-        self.with_analysis(|analysis, this| {
-            let rows = this.compressed_rows();
-            match may_pin.then(|| Pins::structural(rows, analysis)).filter(|pins| !pins.is_empty())
-            {
-                Some(pins) => Ok(Finding::Singular(pins)),
-                None => Portfolio::new(analysis, rows, this.options()).map(Finding::Methods),
+        self.with_analysis(|analysis, driver| {
+            let rows = driver.compressed_rows();
+            if may_pin {
+                let pins = Pins::structural(rows, analysis);
+                if !pins.is_empty() {
+                    return Ok(Finding::Singular(pins));
+                }
             }
+            Portfolio::new(analysis, rows, driver.options()).map(Finding::Methods)
         })
     }
 
@@ -117,8 +119,8 @@ impl Driver {
     }
 
     fn queue_hybrid_methods(&mut self) {
-        let portfolio = self.with_analysis(|analysis, this| {
-            Portfolio::new(analysis, this.compressed_rows(), this.options())
+        let portfolio = self.with_analysis(|analysis, driver| {
+            Portfolio::new(analysis, driver.compressed_rows(), driver.options())
         });
         self.selector.extend(portfolio.expect("`hybrid` accepts any matrix"));
     }

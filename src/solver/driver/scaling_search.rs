@@ -1,7 +1,16 @@
-//! The search for a scaling vector. Uses `v = 1` if the rows are diagonally dominant by a margin.
-//! Otherwise solves `⟨A⟩ v = 1` approximately, with Gauss-Seidel sweeps if a few suffice and with a
-//! cold solve if not. Every candidate is checked by [`ScalingVector::verify`], so the search itself
-//! need not be rigorous.
+//! The search for a scaling vector, which turns the residual of any `x` into a proven error bound.
+//!
+//! The comparison matrix `⟨A⟩` has `|a_ii|` on the diagonal and `−|a_ij|` elsewhere. A scaling vector
+//! is a `v > 0` with `⟨A⟩ v > 0`: with column `j` multiplied by `v_j`, every row of `A` is strictly
+//! diagonally dominant. A matrix that has one is an H-matrix. [`ScalingVector`] states the bound.
+//!
+//! The search tries three candidates, the cheapest first. `1` is the vector of ones.
+//!
+//! 1. `v = 1`, which suffices if the rows are diagonally dominant by a margin.
+//! 2. An approximate solution of `⟨A⟩ v = 1` by Gauss-Seidel sweeps.
+//! 3. The same by a cold solve with another [`Driver`], if the sweeps converge too slowly.
+//!
+//! [`ScalingVector::verify`] checks every candidate, so the search itself need not be rigorous.
 
 use super::{Driver, Mode};
 use crate::accuracy::{ScalingVector, ScalingVectorError};
@@ -9,6 +18,9 @@ use crate::diagnose::ldexp;
 use crate::sparse::csr::{CsrMatrix, LinearSystem, Rows};
 use crate::types::cancel::CancelToken;
 use crate::types::options::Options;
+
+/// A verified scaling vector, or why there is none.
+type SearchResult = Result<ScalingVector, ScalingVectorError>;
 
 /// Work and memory limits for a scaling vector search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +51,9 @@ const MAX_SWEEPS: u32 = 64;
 /// Number of sweeps before `v` is first checked. The number doubles with each check.
 const FIRST_CHECK_SWEEPS: u32 = 4;
 
+/// Number of passes over the matrix that a check takes: one for the shortfall, and one to verify `v`.
+const PASSES_PER_CHECK: u64 = 2;
+
 /// Largest amount by which an entry of `⟨A⟩ v` may fall short of 1 in an approximate solution of
 /// `⟨A⟩ v = 1`.
 const MAX_SHORTFALL: f64 = 0.5;
@@ -62,7 +77,7 @@ const MAX_UNSCALED_DIAGONAL: f64 = 1e60;
 /// # Errors
 /// Fails if no vector is found. [`ScalingVectorError::disproves_h_matrix`] distinguishes a proof
 /// that none exists from an inconclusive search.
-pub(crate) fn find(rows: Rows, limits: SearchLimits) -> Result<ScalingVector, ScalingVectorError> {
+pub(crate) fn find(rows: Rows, limits: SearchLimits) -> SearchResult {
     search(rows, None, limits, &CancelToken::new(), &mut 0)
 }
 
@@ -74,23 +89,27 @@ pub(super) fn search(
     limits: SearchLimits,
     cancel: &CancelToken,
     touched_entries: &mut u64,
-) -> Result<ScalingVector, ScalingVectorError> {
+) -> SearchResult {
     let n = rows.count();
     *touched_entries += 2 * rows.values().len() as u64;
     if let Some(row) = (0..n).find(|&row| rows.diagonal(row).unwrap_or(0.0) == 0.0) {
         return Err(ScalingVectorError::ZeroDiagonal { row });
     }
-    let ones = ScalingVector::verify(rows, vec![1.0; n]);
-    if ones.as_ref().is_ok_and(|ones| ones.min_relative_gap(rows) >= SUFFICIENT_GAP) {
-        return ones;
+
+    let from_ones = ScalingVector::verify(rows, vec![1.0; n]);
+    if from_ones.as_ref().is_ok_and(|ones| ones.min_relative_gap(rows) >= SUFFICIENT_GAP) {
+        return from_ones;
     }
+
     let start = start.unwrap_or_else(|| vec![0.0; n]);
-    match (ones, ComparisonMatrix::new(rows).solve(rows, start, limits, cancel, touched_entries)) {
-        (Ok(ones), Ok(solved)) if inverse_norm_bound(&solved) < inverse_norm_bound(&ones) => {
-            Ok(solved)
-        }
-        (Ok(ones), _) => Ok(ones),
-        (Err(_), solved) => solved,
+    let from_solve =
+        ComparisonMatrix::new(rows).solve(rows, start, limits, cancel, touched_entries);
+
+    // Of two scaling vectors, the one with the tighter bound is used. Of two errors, the later one.
+    let Ok(ones) = from_ones else { return from_solve };
+    match from_solve {
+        Ok(solved) if inverse_norm_bound(&solved) < inverse_norm_bound(&ones) => Ok(solved),
+        Ok(_) | Err(_) => Ok(ones),
     }
 }
 
@@ -127,6 +146,7 @@ impl ComparisonMatrix {
         Self { matrix: CsrMatrix::new((n, n), pointers, indices, values) }
     }
 
+    /// Solves `S ⟨A⟩ v = 1` approximately, and verifies `v` for `A`, whose entries are `rows`.
     fn solve(
         self,
         rows: Rows,
@@ -134,7 +154,7 @@ impl ComparisonMatrix {
         limits: SearchLimits,
         cancel: &CancelToken,
         touched_entries: &mut u64,
-    ) -> Result<ScalingVector, ScalingVectorError> {
+    ) -> SearchResult {
         let entries = rows.values().len().max(1) as u64;
         let max_sweeps = (limits.max_entries / entries).min(u64::from(MAX_SWEEPS)) as u32;
         let SweepOutcome { result: swept, converged, passes } = self.sweep(rows, start, max_sweeps);
@@ -142,59 +162,58 @@ impl ComparisonMatrix {
         if converged {
             return swept;
         }
+
         let remaining = limits.max_entries.saturating_sub(u64::from(max_sweeps) * entries);
         let solve_limits = SearchLimits { max_entries: remaining, ..limits };
-        match (self.cold_solve(solve_limits, cancel, touched_entries), swept) {
-            (None, swept) => swept,
-            (Some(v), swept) => match (ScalingVector::verify(rows, v), swept) {
-                (Err(ScalingVectorError::NotFound { .. }), Ok(swept)) => Ok(swept),
-                (Err(ScalingVectorError::NotFinite { .. }), swept) => swept,
-                (solved, _) => solved,
-            },
-        }
+        let Some(v) = self.cold_solve(solve_limits, cancel, touched_entries) else { return swept };
+        let solved = ScalingVector::verify(rows, v);
+
+        // The result of the solve is preferred, unless it is inconclusive and that of the sweeps is
+        // more informative.
+        let prefers_swept = match &solved {
+            Err(ScalingVectorError::NotFound { .. }) => swept.is_ok(),
+            Err(ScalingVectorError::NotFinite { .. }) => true,
+            Ok(_) | Err(_) => false,
+        };
+        if prefers_swept { swept } else { solved }
     }
 
-    /// Runs forward Gauss-Seidel sweeps from `v`, which converge if `A` is
-    /// an H-matrix.
+    /// Runs forward Gauss-Seidel sweeps from `v`, which converge if `A` is an H-matrix. Stops early if
+    /// their rate predicts that `max_sweeps` will not be enough.
     fn sweep(&self, rows: Rows, mut v: Vec<f64>, max_sweeps: u32) -> SweepOutcome {
         let scaled = Rows::from_matrix(&self.matrix);
-
+        let mut outcome = SweepOutcome::new();
         let mut next_check = FIRST_CHECK_SWEEPS;
-        let mut passes = 0;
-        let mut previous_shortfall = 1.0;
-        let mut result =
-            Err(ScalingVectorError::NotFound { row: 0, w: f64::NEG_INFINITY, v_min: 0.0 });
+        let mut previous_shortfall = None;
+
         for sweep in 1..=max_sweeps {
             sweep_once(scaled, &mut v);
-            passes += 1;
+            outcome.passes += 1;
             if sweep < next_check {
                 continue;
             }
+
             let shortfall = shortfall(scaled, &v);
-            passes += 2;
+            outcome.passes += PASSES_PER_CHECK;
             if !shortfall.is_finite() {
                 break;
             }
-            let attempt = ScalingVector::verify(rows, v.clone());
-            if attempt.is_ok() || result.is_err() {
-                result = attempt;
-            }
-            if shortfall <= MAX_SHORTFALL && result.is_ok() {
-                return SweepOutcome { result, converged: true, passes };
-            }
-            // Convergence rate per sweep since the previous check, which was `next_check / 2`
-            // sweeps ago.
-            let rate = (shortfall / previous_shortfall).powf(2.0 / f64::from(next_check));
-            let needed = (MAX_SHORTFALL / shortfall).ln() / rate.ln();
-            if !(0.0..=f64::from(max_sweeps - sweep)).contains(&needed)
-                && next_check > FIRST_CHECK_SWEEPS
-            {
+            outcome.record_check(ScalingVector::verify(rows, v.clone()), shortfall);
+            if outcome.converged {
                 break;
             }
-            previous_shortfall = shortfall;
+
+            if let Some(previous) = previous_shortfall {
+                let needed = predict_sweeps(previous, shortfall, next_check / 2);
+                let sweeps_left = f64::from(max_sweeps - sweep);
+                if !(0.0..=sweeps_left).contains(&needed) {
+                    break;
+                }
+            }
+            previous_shortfall = Some(shortfall);
             next_check *= 2;
         }
-        SweepOutcome { result, converged: false, passes }
+        outcome
     }
 
     /// Solves `S ⟨A⟩ v = 1` for a candidate scaling vector `v` with a cold solve, which need not
@@ -230,12 +249,36 @@ impl ComparisonMatrix {
 /// The result of Gauss-Seidel sweeps on `⟨A⟩ v = 1`: the last `v` that was verified as a scaling
 /// vector or, if there was none, the last error.
 struct SweepOutcome {
-    result: Result<ScalingVector, ScalingVectorError>,
+    result: SearchResult,
     /// Whether `v` was verified and no entry of the row-scaled `⟨A⟩ v` is more than `MAX_SHORTFALL`
     /// below 1.
     converged: bool,
     /// Number of passes over the matrix.
     passes: u64,
+}
+
+impl SweepOutcome {
+    /// Returns the outcome before any check, which is inconclusive.
+    fn new() -> Self {
+        let error = ScalingVectorError::NotFound { row: 0, w: f64::NEG_INFINITY, v_min: 0.0 };
+        Self { result: Err(error), converged: false, passes: 0 }
+    }
+
+    /// Records the check of a `v` with this `shortfall`. An error does not replace a scaling vector.
+    fn record_check(&mut self, verified: SearchResult, shortfall: f64) {
+        if verified.is_ok() || self.result.is_err() {
+            self.result = verified;
+        }
+        self.converged = shortfall <= MAX_SHORTFALL && self.result.is_ok();
+    }
+}
+
+/// Predicts how many more sweeps reduce the shortfall to [`MAX_SHORTFALL`], given that the last `sweeps`
+/// have taken it from `previous` to `current`. The result is negative or not finite if the shortfall is
+/// not approaching that limit.
+fn predict_sweeps(previous: f64, current: f64, sweeps: u32) -> f64 {
+    let rate = (current / previous).powf(1.0 / f64::from(sweeps));
+    (MAX_SHORTFALL / current).ln() / rate.ln()
 }
 
 /// Runs one forward Gauss-Seidel sweep: `v_i ← (1 + Σ_{j≠i} |a_ij| v_j) / |a_ii|`.

@@ -30,7 +30,7 @@ impl Driver {
 
     /// Returns the factor of the current `A`, for `solves` solves by another caller. It is the one
     /// that keeps `x` solved, so building it is never wasted. Returns `None` if iterating is
-    /// cheaper.
+    /// cheaper. `solves` is infinite for a what-if snapshot.
     ///
     /// # Errors
     /// Fails if `A` is singular, or on cancellation.
@@ -45,6 +45,7 @@ impl Driver {
         {
             self.direct.invalidate();
         }
+
         let iteration = if !self.selector.is_direct() {
             self.iterative.cost().unwrap_or(0) as f64
         } else if self.attempt.requirements.is_first && self.is_solving() {
@@ -117,13 +118,19 @@ impl Driver {
         if !can_borrow {
             return solve(self);
         }
+
         self.iterative.take_method_of(&mut owner.iterative);
         self.knowledge.share_probe(&owner.knowledge);
         self.iterate_first(owner.factor_cost());
         let result = solve(self);
         self.finish_run();
-        let mut candidates = self.selector.iterative().zip(owner.selector.iterative()).into_iter();
-        if self.surrogate.is_none() && candidates.any(|(own, lent)| own.is_like(lent)) {
+
+        // The setup goes back to the owner, unless the solve has moved on to another method.
+        if self.surrogate.is_none()
+            && let Some(used) = self.selector.iterative()
+            && let Some(lent) = owner.selector.iterative()
+            && used.is_like(lent)
+        {
             owner.iterative.take_back_method(&mut self.iterative);
         }
         result

@@ -1,6 +1,9 @@
 //! The last rung: another driver solves a scaled or pinned copy of the system, and its
 //! result is mapped back and judged here. A pinned copy serves later versions while only `b`
 //! changes.
+//!
+//! A scaled copy has values of moderate magnitude. A pinned copy has added entries that fix the
+//! undetermined unknowns of a singular `A` at 0; see `diagnose/pins.rs`.
 
 use super::ladder::{Engine, RungOutcome};
 use super::settings::{PinnedSolver, Role};
@@ -76,8 +79,10 @@ impl Surrogate {
     pub(crate) fn map_bound(&self, bound: ErrorBound, x_max: f64) -> ErrorBound {
         let underflow = if bound.absolute > 0.0 { UNDERFLOW_ERROR } else { 0.0 };
         let error = self.unscale_x(bound.absolute) + underflow;
+        if !(RELEASE_ERROR_FACTOR * error).is_finite() {
+            return ErrorBound::NONE;
+        }
         match self.mapping {
-            _ if !(RELEASE_ERROR_FACTOR * error).is_finite() => ErrorBound::NONE,
             Mapping::Scaled(_) => ErrorBound::new(bound.kind, error, x_max),
             Mapping::Pinned(_) => {
                 ErrorBound::new(BoundKind::Estimated, RELEASE_ERROR_FACTOR * error, x_max)
@@ -229,10 +234,12 @@ impl Driver {
             Role::Main => vec![],
         };
         self.mirror_surrogate();
-        match (!found.is_empty()).then(|| self.pin(found)).flatten() {
-            Some(description) => self.climb_to_surrogate(description, step.work()),
-            None => step,
+        if !found.is_empty()
+            && let Some(description) = self.pin(found)
+        {
+            return self.climb_to_surrogate(description, step.work());
         }
+        step
     }
 
     /// Maps the result of the surrogate back, and ends the version unless it had too many pins.
@@ -263,7 +270,9 @@ impl Driver {
             singularity.discard_imbalances();
         }
 
-        let failure = singularity.stop_reason().filter(|_| !has_overflowed(&x)).or(failure);
+        // An imbalance explains more than the failure of the copy, unless `x` has overflowed.
+        let imbalance = singularity.conclude().filter(|_| !has_overflowed(&x));
+        let failure = imbalance.or(failure);
         if kernel::max_abs(&x).is_finite() {
             *self.system.x_mut() = x;
         }
@@ -295,8 +304,11 @@ impl Driver {
         let hides_b = is_pinned
             && self.singularity().undetermined.is_empty()
             && measured.rounding > measured.b_norm;
+        if hides_b {
+            return false;
+        }
+
         match verdict {
-            _ if hides_b => false,
             ResidualVerdict::Solved | ResidualVerdict::AtFloor => true,
             ResidualVerdict::RowsSolved => is_pinned && (is_accurate || is_at_floor),
             ResidualVerdict::Unsolved => false,

@@ -135,7 +135,9 @@ impl Driver {
     /// # Errors
     /// Returns the errors of the invalid edits. Nothing is changed in that case.
     pub(crate) fn apply(&mut self, update: &Update) -> Result<(), Vec<UpdateError>> {
-        if update.as_assignments().and_then(|assignments| self.assign(assignments)).is_some() {
+        if let Some(assignments) = update.as_assignments()
+            && self.assign(assignments).is_some()
+        {
             return Ok(());
         }
 
@@ -146,6 +148,7 @@ impl Driver {
             edits.entries.iter().filter(|edit| !edit.slot).count() as u64;
         edits.retain_changes();
 
+        // Each edit changes `‖b‖₂²` by `new² − old²`.
         let squares =
             edits.b.iter().map(|edit| (edit.value - edit.current) * (edit.value + edit.current));
         self.ledger.b_norm = (self.b_norm().powi(2) + squares.sum::<f64>()).max(0.0).sqrt();
@@ -153,13 +156,13 @@ impl Driver {
             self.analysis = OnceLock::new();
         }
 
-        match self.state {
-            _ if self.is_busy() => {
-                self.hide_current();
-                self.backlog.add(&edits, &self.system);
-            }
-            State::Settled if edits.is_empty() => self.knowledge.carry_settlement(self.version()),
-            State::Solving | State::Settled | State::Failed(_) => self.commit(&edits),
+        if self.is_busy() {
+            self.hide_current();
+            self.backlog.add(&edits, &self.system);
+        } else if self.is_settled() && edits.is_empty() {
+            self.knowledge.carry_settlement(self.version());
+        } else {
+            self.commit(&edits);
         }
         Ok(())
     }
@@ -181,6 +184,8 @@ impl Driver {
             let error = EditError::TooManyEntries { max_entries };
             return Err(vec![UpdateError { field: UpdateField::Entries, index: 0, error }]);
         }
+
+        // A dry run on the padded system, so that an invalid update changes nothing.
         let mut b = self.b().to_vec();
         b.resize(order, 0.0);
         let entry = |row: usize, col| {
@@ -191,6 +196,7 @@ impl Driver {
             }
         };
         Edits::plan(update, &b, entry, nonzeros, max_entries)?;
+
         self.catch_up();
         let requirements = self.begin_version();
         self.rebuild(order);
@@ -210,8 +216,9 @@ impl Driver {
         self.ledger.counted_entries = self.system.nonzeros();
     }
 
-    /// Returns whether so many entries were deleted that they should be freed.
-    fn has_many_deleted_entries(&mut self) -> bool {
+    /// Counts the explicit zeros if `A` has grown enough since the last count. Returns whether there are
+    /// so many that they should be freed.
+    fn check_deleted_entries(&mut self) -> bool {
         let counted = self.ledger.counted_entries;
         if self.system.nonzeros() <= counted + counted / GROWTH_DIVISOR + MIN_GROWTH {
             return false;
@@ -240,12 +247,17 @@ impl Driver {
         if let Some(values) = backlog.values() {
             return self.write_bulk(Some(values), backlog.b());
         }
+
         let edits = backlog.to_edits(&self.system);
-        match self.state {
-            State::Settled if edits.is_empty() => self.knowledge.carry_settlement(self.version()),
-            _ if self.attempt.version == self.version() => {}
-            State::Failed(_) if edits.is_empty() => {}
-            State::Solving | State::Settled | State::Failed(_) => self.commit(&edits),
+        if self.is_settled() && edits.is_empty() {
+            self.knowledge.carry_settlement(self.version());
+            return;
+        }
+
+        let is_later_version = self.attempt.version != self.version();
+        let would_fail_again = self.failure().is_some() && edits.is_empty();
+        if is_later_version && !would_fail_again {
+            self.commit(&edits);
         }
     }
 
@@ -266,7 +278,7 @@ impl Driver {
             self.direct.record_edits(edits, self.system.nonzeros());
             self.matrix_changed(edits.entries.len(), self.deviation_after(edits));
             self.system.compact();
-            if self.has_many_deleted_entries() {
+            if self.check_deleted_entries() {
                 self.rebuild(self.order());
                 requirements.is_first = true;
             }
@@ -329,10 +341,13 @@ impl Driver {
         if self.options().update_tolerance == 0.0 {
             return;
         }
+
         let mut parts = BTreeMap::<u32, ResidualChange>::new();
         for group in changes.chunk_by(|(row, _), (next_row, _)| row == next_row) {
             let (row, _) = group[0];
-            let root = if group.len() == changes.len() { 0 } else { self.system.component(row) };
+            // Finding the components can take a pass over `A`, which a single row does not need.
+            let is_only_row = group.len() == changes.len();
+            let root = if is_only_row { 0 } else { self.system.component(row) };
             let part = parts.entry(root).or_default();
             for (_, amount) in group.iter().filter(|(_, amount)| *amount != 0.0) {
                 part.sum += amount.abs();

@@ -1,4 +1,6 @@
 //! Estimates of a few entries of the current version's solution, while an earlier one is being solved.
+//!
+//! The pushes start from the `x` of that earlier version, and estimate its error `e` from `A e = b − A x`.
 
 use crate::accuracy::Residual;
 use crate::driver::{CurrentSystem, Driver};
@@ -8,46 +10,48 @@ use crate::system::System;
 /// Entries of the exact solution, each with a proven bound on its absolute error.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Estimates {
-    /// The index, the value and the bound of each entry.
+    /// The estimated entries of `x`, as `(index, value, bound)`.
     pub entries: Vec<(u32, f64, f64)>,
-    /// The matrix entries that were read in addition to those of the pushes.
+    /// The work of measuring the residual before the pushes, in entries of `A` that were read.
     pub measured_entries: u64,
 }
 
-/// Estimates the entries `rows` by backward pushes that read at most `max_entries` in total. Leaves
-/// out those that are out of range or have no finite bound.
+/// Estimates `x[row]` for each of `rows` by backward pushes, which together read at most `max_work`
+/// entries of `A`. Leaves out the rows that are out of range or have no finite bound.
 pub(crate) fn estimate(
     driver: &mut Driver,
     rows: &[u32],
-    max_entries: u64,
+    max_work: u64,
     workspace: &mut PushWorkspace,
 ) -> Option<Estimates> {
     let accuracy = AccuracyTarget::Relative(driver.options().tolerance);
     let CurrentSystem { system, b, quotient, measured_entries } = driver.current_with_b()?;
-    let source = LiveSource { system, b };
     let scaling = system.scaling()?;
-    let max_entries = max_entries / rows.len().max(1) as u64;
-    let deadline = Deadline::NEVER;
-    let estimate = |&row: &u32| {
-        let entry = row as usize;
-        let relaxation = 1.0;
+    let work_per_row = max_work / rows.len().max(1) as u64;
+
+    let mut estimates = Estimates { entries: vec![], measured_entries };
+    for &row in rows {
         let query = EntryQuery {
-            source,
+            source: LiveSource { system, b },
             scaling,
             quotient,
-            entry,
+            entry: row as usize,
             accuracy,
-            max_entries,
-            relaxation,
-            deadline,
+            max_entries: work_per_row,
+            relaxation: 1.0,
+            deadline: Deadline::NEVER,
         };
-        let found = push(&query, workspace).ok()?;
-        (found.value + found.bound).is_finite().then_some((row, found.value, found.bound))
-    };
-    Some(Estimates { entries: rows.iter().filter_map(estimate).collect(), measured_entries })
+        if let Ok(found) = push(&query, workspace)
+            && (found.value + found.bound).is_finite()
+        {
+            estimates.entries.push((row, found.value, found.bound));
+        }
+    }
+    Some(estimates)
 }
 
-/// The matrix and `x` of a live system, with a right-hand side that may be more recent.
+/// The matrix and `x` of a live system, with a right-hand side that may be more recent. As an
+/// [`EntrySource`] it is the equation of the error of `x`, so its `b` is the residual `b − A x`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LiveSource<'a> {
     system: &'a System,

@@ -1,5 +1,9 @@
 //! Combines backward push and random walks into an estimate of one entry: divides the work between
 //! them, allocates the failure probability, and computes the overall bound.
+//!
+//! A push leaves the *remainder* `sᵀ x*` of the entry unknown, where `s` is its residual (`push.rs`). Walks
+//! that start in row `k` with a probability proportional to `|s_k| v_k` estimate it without bias. Their
+//! number doubles until the confidence interval of their mean meets the accuracy target (`walk.rs`).
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
@@ -50,8 +54,11 @@ pub(super) fn push_only<S: EntrySource>(
     let mut push = BackwardPush::start(query, workspace);
     let stop = push.run(|push| is_done(query, push));
     let proven = proven_estimate(query, &push);
+    if is_reached(query, &proven) {
+        return proven;
+    }
+
     let outcome = match stop {
-        _ if is_reached(query, &proven) => EntryOutcome::Reached,
         PushStop::OverBudget => EntryOutcome::OverBudget,
         PushStop::OutOfTime => EntryOutcome::OutOfTime,
         PushStop::Satisfied | PushStop::Exhausted => EntryOutcome::PrecisionLimit,
@@ -88,6 +95,7 @@ pub(super) fn push_and_walk<S: EntrySource>(
     let should_stop = |push: &BackwardPush<S>| {
         let (value, remainder) = push.current_estimate();
         let ratio = remainder / query.accuracy.max_error_at(value);
+        // The number of walks at which the leading term of the Bernstein bound meets the target.
         let walks = TYPICAL_SPREAD
             * TYPICAL_SPREAD
             * 2.0
@@ -127,6 +135,7 @@ fn measure_walk_cost<S: EntrySource>(
     Some(push.touched_entries as f64 / TRIAL_WALKS as f64)
 }
 
+/// Returns the result of the push alone, with the outcome `Reached` for the caller to correct.
 fn proven_estimate<S: EntrySource>(query: &EntryQuery<S>, push: &BackwardPush<S>) -> EntryEstimate {
     let PushBounds { estimate, remainder, slack } = push.bounds();
     let value = query.source.base(query.entry) + estimate;
@@ -150,6 +159,7 @@ fn final_rounding(value: f64) -> f64 {
     2.0 * f64::EPSILON * value.abs()
 }
 
+/// Estimates the remainder of `push` by walks, and returns the estimate with the tightest bound.
 fn finish_with_walks<S: EntrySource>(
     query: &EntryQuery<S>,
     push: &BackwardPush<S>,

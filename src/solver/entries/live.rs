@@ -9,7 +9,7 @@ use crate::driver::Driver;
 use crate::entries::estimates::LiveSource;
 use crate::entries::{
     BoundKind, Deadline, EntryEstimate, EntryMethod, EntryOptions, EntryOutcome, EntryQuery,
-    EntryResult, PushWorkspace, bidirectional, correct_entry, push,
+    EntryResult, PushWorkspace, bidirectional, correct_entry, entry_seed, push,
 };
 use crate::system::System;
 use crate::types::orientation::Orientation;
@@ -80,37 +80,37 @@ impl LiveEntrySolver<'_> {
     /// `None` if `entry` is out of range. `entries_left` is the number of entries still to be
     /// queried, including this one; they share the push budget.
     pub fn solve(&mut self, entry: usize, entries_left: usize) -> Option<EntryResult> {
-        let mut solve = self.read(entry)?;
-        if self.is_accurate_enough(&solve) {
-            solve.outcome = EntryOutcome::Reached;
-            return Some(solve);
+        let mut result = self.read(entry)?;
+        if self.is_accurate_enough(&result) {
+            result.outcome = EntryOutcome::Reached;
+            return Some(result);
         }
 
-        let mut end = EntryOutcome::Unknown;
+        let mut last_outcome = EntryOutcome::Unknown;
         if let Some(found) = self.push(entry, entries_left) {
-            solve.touched_entries += found.touched_entries;
-            solve.pushes = found.pushes;
-            solve.walks = found.walks;
-            end = found.outcome;
-            keep_tighter(&mut solve, &found);
+            result.touched_entries += found.touched_entries;
+            result.pushes = found.pushes;
+            result.walks = found.walks;
+            last_outcome = found.outcome;
+            keep_tighter(&mut result, &found);
         }
 
-        if !self.is_accurate_enough(&solve) {
-            end = self.correct(&mut solve).unwrap_or(end);
+        if !self.is_accurate_enough(&result) {
+            last_outcome = self.correct(&mut result).unwrap_or(last_outcome);
         }
 
-        solve.outcome = if self.is_accurate_enough(&solve) {
+        result.outcome = if self.is_accurate_enough(&result) {
             EntryOutcome::Reached
-        } else if solve.kind == BoundKind::None {
+        } else if result.kind == BoundKind::None {
             EntryOutcome::Unknown
         } else if !self.deadline.has_time_left() {
             EntryOutcome::OutOfTime
-        } else if end == EntryOutcome::Unknown {
+        } else if last_outcome == EntryOutcome::Unknown {
             EntryOutcome::PrecisionLimit
         } else {
-            end
+            last_outcome
         };
-        Some(solve)
+        Some(result)
     }
 
     /// Returns the total number of matrix entries that this query for entries of `x` has read so
@@ -167,10 +167,11 @@ impl LiveEntrySolver<'_> {
     fn push(&mut self, entry: usize, entries_left: usize) -> Option<EntryEstimate> {
         // Without a scaling vector, the remainder cannot be bounded.
         let quotient = self.quotient?;
-        let solve = solve_entries(self.driver);
+        let solve_work = solve_entries(self.driver);
         let share = self.push_budget / entries_left.max(1) as u64;
-        let max_entries =
-            share.min(self.remaining_budget()).min(solve.unwrap_or(u64::MAX) / PUSH_BUDGET_DIVISOR);
+        let max_entries = share
+            .min(self.remaining_budget())
+            .min(solve_work.unwrap_or(u64::MAX) / PUSH_BUDGET_DIVISOR);
 
         let system = &*self.driver.current();
         let query = EntryQuery {
@@ -186,7 +187,7 @@ impl LiveEntrySolver<'_> {
 
         let workspace = self.workspace.get_or_insert_default();
         let EntryOptions { failure_probability, seed, .. } = self.options;
-        let seed = seed ^ (entry as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        let seed = entry_seed(seed, entry);
         let found = if failure_probability > 0.0 {
             bidirectional(&query, failure_probability, seed, workspace)
         } else {
@@ -216,6 +217,7 @@ impl LiveEntrySolver<'_> {
         self.driver.current().build_columns();
         self.touched_entries += predicted;
         result.touched_entries += predicted;
+
         let system = &*self.driver.current();
         // Without a proof, the magnitude of `x` stands in for its error.
         let quotient = self.quotient;
@@ -230,6 +232,7 @@ impl LiveEntrySolver<'_> {
             |row| adjoint_residual(system, entry, &z, row),
             error_bound,
         )?;
+
         if found.bound < result.bound {
             result.value = Some(found.value);
             result.bound = found.bound;

@@ -181,6 +181,13 @@ pub(crate) fn bidirectional<S: EntrySource>(
     Ok(estimator::push_and_walk(query, failure_probability, seed, workspace))
 }
 
+/// Derives the seed of the walks for one `entry` from the `seed` of its query.
+fn entry_seed(seed: u64, entry: usize) -> u64 {
+    /// 2⁶⁴ divided by the golden ratio, which spreads consecutive entries over all bits.
+    const MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
+    seed ^ (entry as u64).wrapping_mul(MULTIPLIER)
+}
+
 fn check_query<S: EntrySource>(query: &EntryQuery<S>) -> Result<(), EntryQueryError> {
     let order = query.source.order();
     assert_eq!(query.scaling.order(), order, "the scaling vector belongs to the matrix");

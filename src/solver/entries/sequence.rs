@@ -8,7 +8,7 @@ use crate::analysis::Analysis;
 use crate::entries::full_solve::{Budget, FullSolve};
 use crate::entries::{
     AccuracyTarget, CsrSource, Deadline, EntryEstimate, EntryOutcome, EntryQuery, EntryQueryError,
-    PushWorkspace, bidirectional, push,
+    PushWorkspace, bidirectional, entry_seed, push,
 };
 use crate::sparse::csr::LinearSystem;
 use crate::types::error_bound;
@@ -316,7 +316,7 @@ impl<'a> EntrySolver<'a> {
         };
 
         let EntryOptions { failure_probability, seed, .. } = self.options;
-        let seed = seed ^ (entry as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        let seed = entry_seed(seed, entry);
         let estimate = if failure_probability > 0.0 {
             bidirectional(&query, failure_probability, seed, &mut push_context.workspace)?
         } else {

@@ -159,11 +159,14 @@ impl Cholesky {
             return Ok(CsMatI::zero((n, n)).into_csc());
         };
         let positions = inverse(&self.permutation);
+
+        // Each column has its diagonal entry in addition to those that are counted.
         let mut pointers = vec![0; n + 1];
         factors
             .first()
             .for_each_lower_entry(|_, col, _| pointers[positions[col] as usize + 1] += 1);
         (0..n).for_each(|col| pointers[col + 1] += pointers[col] + 1);
+
         let mut ends = pointers.clone();
         let mut rows = vec![0; pointers[n]];
         let mut values = vec![0.0; pointers[n]];
@@ -175,6 +178,7 @@ impl Cholesky {
         };
         (0..n).for_each(|row| append(row, row, 1.0));
         factors.first().for_each_lower_entry(append);
+
         let lower = CsMatI::new_from_unsorted_csc((n, n), pointers, rows, values);
         Ok(lower.map_err(|(.., error)| error).expect("each entry of the factor occurs once"))
     }
@@ -247,14 +251,20 @@ impl Cholesky {
         let n = self.order();
         let count = b.len() / n;
         let is_forward = substitution == Substitution::Forward;
+
+        // With the unit triangle `U` of the layer below, `L = U √D`. Its backward solve applies
+        // `U⁻ᵀ D⁻¹`, so that is preceded by `√D`, whereas its forward solve is followed by
+        // `1 / √D`.
         let block = aligned_block::<K>(buffer, n);
         for (position, &row) in self.permutation.iter().enumerate() {
             let scale = if is_forward { 1.0 } else { self.diagonal[position] };
             let entry = |lane: usize| scale * b[lane.min(count - 1) * n + position];
             block[row as usize] = std::array::from_fn(entry);
         }
+
         let orientation = if is_forward { Orientation::Normal } else { Orientation::Transposed };
         factor.solve_lower(block, orientation, &mut vec![]);
+
         for (position, &row) in self.permutation.iter().enumerate() {
             let scale = if is_forward { self.diagonal[position].recip() } else { 1.0 };
             let target = if substitution == Substitution::Sample { row as usize } else { position };
@@ -266,15 +276,26 @@ impl Cholesky {
 /// Fails if `order` is given, and is not a permutation of `0..n`.
 pub(super) fn check_order(order: &EliminationOrder, n: usize) -> Result<(), Error> {
     let EliminationOrder::Given(permutation) = order else { return Ok(()) };
-    let mut is_unused = vec![true; n];
-    let mut take = |index: u32| is_unused.get_mut(index as usize).is_some_and(std::mem::take);
-    let found = match permutation.iter().find(|&&index| !take(index)) {
-        _ if permutation.len() != n => format!("{} indices", permutation.len()),
-        Some(index) if *index as usize >= n => format!("the index {index}"),
-        Some(index) => format!("the index {index} twice"),
-        None => return Ok(()),
-    };
+    let Some(found) = describe_defect(permutation, n) else { return Ok(()) };
     let found = format!("{found} for n = {n}");
     let error = OptionError { field: "ordering", expected: "a permutation of 0 to n − 1", found };
     Err(Diagnosis::Rejected(MethodError::Option(error)).into())
+}
+
+/// Describes the first reason why `indices` is not a permutation of `0..n`, if there is one.
+fn describe_defect(indices: &[u32], n: usize) -> Option<String> {
+    if indices.len() != n {
+        return Some(format!("{} indices", indices.len()));
+    }
+    let mut is_used = vec![false; n];
+    for &index in indices {
+        if index as usize >= n {
+            return Some(format!("the index {index}"));
+        }
+        if is_used[index as usize] {
+            return Some(format!("the index {index} twice"));
+        }
+        is_used[index as usize] = true;
+    }
+    None
 }

@@ -211,8 +211,8 @@ impl Factored {
         let worst = columns.solve(self.view(), b, x)?;
         let is_acceptable = !is_checked
             || worst.backward_error <= MAX_RETURNED_ERROR
-            || options.refine == Refine::Lenient
-                && normwise_error(self.view(), options.orientation, b, x) <= MAX_RETURNED_ERROR;
+            || (options.refine == Refine::Lenient
+                && normwise_error(self.view(), options.orientation, b, x) <= MAX_RETURNED_ERROR);
         if !is_acceptable {
             let evidence =
                 format!("and no pivots give a backward error below {MAX_RETURNED_ERROR:e}");
@@ -391,14 +391,17 @@ impl Columns<'_> {
         let block = Block::<K> { matrix, orientation: self.options.orientation, b };
 
         let bounds = self.bounds.as_ref().map(|(bounds, _)| *bounds);
+        // The residual norm and the error bound of the best solution so far, in each lane.
         let mut measured = [(0.0, ErrorBound::NONE); K];
+        // Each factor that is tried offers its solutions. The better ones are transposed into the
+        // columns of `x`.
         let accept = |solved: &Solved<K>, is_better: [bool; K]| {
-            let new = bounds.map_or(measured, |bounds| bounds.measure(solved));
-            let lanes = || (0..count).filter(|&lane| is_better[lane]);
-            lanes().for_each(|lane| measured[lane] = new[lane]);
-            for (first, rows) in (0..).step_by(TILE_ROWS).zip(solved.x.chunks(TILE_ROWS)) {
-                for lane in lanes() {
-                    let column = &mut x[lane * n + first..];
+            let offered = bounds.map_or(measured, |bounds| bounds.measure(solved));
+            let better_lanes = || (0..count).filter(|&lane| is_better[lane]);
+            better_lanes().for_each(|lane| measured[lane] = offered[lane]);
+            for (first_row, rows) in (0..).step_by(TILE_ROWS).zip(solved.x.chunks(TILE_ROWS)) {
+                for lane in better_lanes() {
+                    let column = &mut x[lane * n + first_row..];
                     column.iter_mut().zip(rows).for_each(|(entry, row)| *entry = row[lane]);
                 }
             }

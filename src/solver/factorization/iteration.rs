@@ -1,4 +1,8 @@
 //! Iterative solves that take the place of a factor.
+//!
+//! [`solve`] serves a matrix whose factor does not fit, and stops at a relative residual.
+//! [`solve_componentwise`] is tried before an expensive factor, and must be as accurate as that
+//! would be.
 
 use super::bounds::BlockSolution;
 use crate::direct::{Convergence, FactorCost, refine};
@@ -59,6 +63,7 @@ struct Iteration<'a> {
     cancel: &'a CancelToken,
     /// A solver of the same matrix, whose preconditioner is used.
     lender: Option<&'a mut Driver>,
+    /// The solver of an earlier right-hand side, whose analysis and method are reused.
     previous: Option<Driver>,
     /// The cost of a factor, if it is known.
     factor_cost: Option<FactorCost>,
@@ -90,14 +95,17 @@ impl Iteration<'_> {
             None => solve(&mut driver),
         };
 
-        match driver.failure() {
-            Some(failure) => return Err(Error::from_failure(failure, AlternativeMethod::None)),
-            None if !has_ended => return Err(Diagnosis::Cancelled.into()),
-            None => result.x.extend_from_slice(driver.x()),
+        if let Some(failure) = driver.failure() {
+            return Err(Error::from_failure(failure, AlternativeMethod::None));
         }
+        if !has_ended {
+            return Err(Diagnosis::Cancelled.into());
+        }
+
+        result.x.extend_from_slice(driver.x());
         result.residual_norms.push(driver.residual_norm());
         result.error_bounds.push(driver.error_bound());
-        if self.previous.as_ref().is_none_or(|_| driver.has_method()) {
+        if self.previous.is_none() || driver.has_method() {
             self.previous = Some(driver);
         }
         Ok(())
@@ -116,7 +124,7 @@ impl Iteration<'_> {
     ) -> Result<f64, Shortfall> {
         let rows = Rows::from_matrix(self.matrix);
         let mut r = b.to_vec();
-        let mut error = None;
+        let mut error_estimate: Option<f64> = None;
         let mut shortfall = Shortfall::Inaccurate;
         x.fill(0.0);
 
@@ -129,8 +137,11 @@ impl Iteration<'_> {
                 return [Convergence::Stalled];
             }
 
-            let first_error = step.error_bounds[0].absolute;
-            error = Some(error.map_or(first_error, |error| error + kernel::max_abs(&step.x)));
+            // The estimate is the bound of the first round, plus the size of each later correction.
+            error_estimate = Some(match error_estimate {
+                None => step.error_bounds[0].absolute,
+                Some(earlier) => earlier + kernel::max_abs(&step.x),
+            });
             kernel::add_scaled(x, 1.0, &step.x);
             residual::accurate_residual(rows, [b], x.as_chunks().0, r.as_chunks_mut().0);
 
@@ -144,7 +155,10 @@ impl Iteration<'_> {
             [if has_passed { Convergence::Converged } else { Convergence::Improving }]
         });
 
-        error.filter(|_| state == Convergence::Converged).ok_or(shortfall)
+        match error_estimate {
+            Some(error) if state == Convergence::Converged => Ok(error),
+            Some(_) | None => Err(shortfall),
+        }
     }
 }
 
@@ -184,7 +198,8 @@ pub(super) fn solve(
     let mut result = BlockSolution { is_iterative: true, ..BlockSolution::default() };
     let mut guesses = x0.unwrap_or_default().chunks(matrix.rows()).map(<[f64]>::to_vec);
     for column in b.chunks(matrix.rows()) {
-        iteration.solve(column, guesses.next(), &mut { u64::MAX }, &mut result)?;
+        let mut unlimited_budget = u64::MAX;
+        iteration.solve(column, guesses.next(), &mut unlimited_budget, &mut result)?;
     }
     Ok(result)
 }

@@ -379,10 +379,11 @@ impl<T: Scalar> Factorization<T> {
     /// # Errors
     /// Also fails if `cancel` is triggered.
     pub fn slogdet_with(&self, cancel: &CancelToken) -> Result<LogDeterminant<T>, Error> {
-        Ok(typed(match self.order() {
-            0 => LogDeterminant { sign: Complex64::ONE, log_abs: 0.0 },
-            _ => self.factored.require_factor(cancel)?.determinant(self.factored.view(), cancel)?,
-        }))
+        if self.order() == 0 {
+            return Ok(typed(LogDeterminant { sign: Complex64::ONE, log_abs: 0.0 }));
+        }
+        let factor = self.factored.require_factor(cancel)?;
+        Ok(typed(factor.determinant(self.factored.view(), cancel)?))
     }
 }
 

@@ -1,4 +1,9 @@
 //! [`StoredMatrix`]: the one copy of `A` that a factorization holds, in CSR form with sorted rows.
+//!
+//! The caller's values may come in any order, with duplicates, or for one triangle only. A
+//! [`Layout`] maps them to the stored entries. *Padding* is stored zeros that make the pattern
+//! cover another one, so that both can share a factor's analysis. A real value has one *part*, and
+//! a complex one has two.
 
 use std::sync::Arc;
 
@@ -64,18 +69,19 @@ impl StoredMatrix {
             return Err(vec![SystemError::new(SystemField::Values, expected, found)]);
         }
 
-        let assemble = |structure: &Structure| {
-            let real_parts = match field {
-                Field::Real => input.values.to_vec(),
-                Field::Complex => input.values.iter().copied().step_by(2).collect(),
-            };
-            match (rows, cols, count, structure.inner.len()) {
-                (0, 0, 0, 0) => Ok(CsrMatrix::zero((0, 0))),
-                _ => assembly::assemble(rows, cols, structure.with_values(real_parts)),
-            }
+        // Assembling the real parts validates the arrays, and gives the pattern.
+        let real_parts = match field {
+            Field::Real => input.values.to_vec(),
+            Field::Complex => input.values.iter().copied().step_by(2).collect(),
+        };
+        let is_empty = rows == 0 && cols == 0 && count == 0 && structure.inner.is_empty();
+        let assembled = if is_empty {
+            CsrMatrix::zero((0, 0))
+        } else {
+            assembly::assemble(rows, cols, structure.with_values(real_parts))?
         };
 
-        let mut matrix = Self::from_csr(assemble(structure)?);
+        let mut matrix = Self::from_csr(assembled);
         matrix.layout.field = *field;
         if let Some(triangle) = structure.triangle.filter(|_| rows > 0) {
             return Layout::mirrored(structure, triangle, *field)?.with_values(&input.values);
@@ -145,27 +151,27 @@ impl StoredMatrix {
             self.layout.pattern = Arc::clone(&earlier.pattern);
             return true;
         }
-        let own = self.layout.pattern.lists();
+        let lists = self.layout.pattern.lists();
         let max_len =
             (earlier.nonzeros() + max_new).min(self.layout.given_entries * MAX_PADDED_THIRDS / 3);
-        let Some(union) = Union::new(own, earlier.pattern.lists(), max_len) else { return false };
-        let known = Some(&earlier.pattern).filter(|_| union.indices.len() == earlier.nonzeros());
-        *self = self.spread_over(union, known.cloned());
+        let Some(union) = Union::new(lists, earlier.pattern.lists(), max_len) else { return false };
+        let adds_nothing = union.indices.len() == earlier.nonzeros();
+        *self = self.spread_over(union, adds_nothing.then(|| Arc::clone(&earlier.pattern)));
         true
     }
 
     /// Returns a copy with a zero wherever only the sorted lists `other` have an entry, or `None` if
     /// it would have too many entries.
     pub(crate) fn padded_to(&self, other: Adjacency) -> Option<Self> {
-        let own = self.layout.pattern.lists();
-        let union = Union::new(own, other, own.indices.len() + other.indices.len())?;
-        let known = Some(&self.layout.pattern).filter(|_| union.indices.len() == own.indices.len());
-        Some(self.spread_over(union, known.cloned()))
+        let lists = self.layout.pattern.lists();
+        let union = Union::new(lists, other, lists.indices.len() + other.indices.len())?;
+        let adds_nothing = union.indices.len() == lists.indices.len();
+        Some(self.spread_over(union, adds_nothing.then(|| Arc::clone(&self.layout.pattern))))
     }
 
     /// Moves the values to a `union` with their pattern. `known` is its pattern, if that exists.
     fn spread_over(&self, union: Union, known: Option<Arc<SparsityPattern>>) -> Self {
-        let own = self.layout.pattern.lists();
+        let lists = self.layout.pattern.lists();
         let parts = self.layout.field.parts();
         let mut values = vec![0.0; parts * union.indices.len()];
         for (value, &entry) in self.values.chunks(parts).zip(&union.entries) {
@@ -179,17 +185,18 @@ impl StoredMatrix {
                 sources: sources.clone(),
             },
             None => Scatter {
-                structure: csr_structure(own).to_static(),
+                structure: csr_structure(lists).to_static(),
                 entries: union.entries,
                 sources: None,
             },
         };
 
         let pattern = known.unwrap_or_else(|| {
-            let shape = (own.count(), own.count());
+            let shape = (lists.count(), lists.count());
             let units = vec![(); union.indices.len()];
             let matrix = CsMatI::new(shape, union.pointers, union.indices, units);
-            Arc::new(SparsityPattern::split(matrix).0)
+            let (pattern, _) = SparsityPattern::split(matrix);
+            Arc::new(pattern)
         });
         Self { layout: Layout { pattern, scatter: Some(Arc::new(scatter)), ..self.layout }, values }
     }
@@ -250,16 +257,25 @@ impl Layout {
         triangle: Triangle,
         field: Field,
     ) -> Result<Self, Vec<SystemError>> {
-        let mut rows = vec![];
-        let mut cols = vec![];
-        let mut sources = vec![];
+        let mut rows: Vec<u32> = vec![];
+        let mut cols: Vec<u32> = vec![];
+        let mut sources: Vec<u32> = vec![];
         let mut source = 0;
         structure.for_each_position(|row, col| {
-            let is_read = (row > col) == (triangle == Triangle::Lower);
-            let copies = if row == col { 1 } else { 2 * usize::from(is_read) };
-            rows.extend_from_slice(&[row, col][..copies]);
-            cols.extend_from_slice(&[col, row][..copies]);
-            sources.extend_from_slice(&[source; 2][..copies]);
+            let is_in_triangle = match triangle {
+                Triangle::Lower => row > col,
+                Triangle::Upper => row < col,
+            };
+            if is_in_triangle || row == col {
+                rows.push(row);
+                cols.push(col);
+                sources.push(source);
+            }
+            if is_in_triangle {
+                rows.push(col);
+                cols.push(row);
+                sources.push(source);
+            }
             source += 1;
         });
 
@@ -388,6 +404,7 @@ impl Scatter {
         Self { structure, entries, sources: None }
     }
 
+    /// Adds each of the caller's `values`, which have `P` parts, to its entry of `sums`.
     fn add<const P: usize>(&self, values: &[f64], sums: &mut [f64]) {
         let sums = sums.as_chunks_mut::<P>().0;
         let values = values.as_chunks::<P>().0;
@@ -423,11 +440,11 @@ impl Union {
         for row in 0..first.count() {
             let mut others = second.cols(row).iter().copied().peekable();
             for &col in first.cols(row) {
-                while let Some(other) =
-                    others.next_if(|other| *other <= col).filter(|other| *other < col)
-                {
+                while let Some(other) = others.next_if(|other| *other < col) {
                     indices.push(other);
                 }
+                // A column of both patterns is stored once.
+                others.next_if_eq(&col);
                 entries.push(indices.len() as u32);
                 indices.push(col);
             }

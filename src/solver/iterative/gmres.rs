@@ -92,7 +92,7 @@ impl Gmres {
         problem: &Problem,
         iterate: &mut Iterate,
     ) -> Result<(), Halt> {
-        let broke_down = self.iterate(preconditioner, problem, iterate);
+        let broke_down = self.arnoldi_step(preconditioner, problem, iterate);
         if broke_down || self.triangle.len() == self.restart || iterate.norm <= problem.threshold {
             iterate.x = self.form_solution(preconditioner, iterate);
             iterate.measure(problem);
@@ -103,7 +103,7 @@ impl Gmres {
     }
 
     /// Runs one Arnoldi step. Returns `true` if the least-squares problem has become singular.
-    fn iterate(
+    fn arnoldi_step(
         &mut self,
         preconditioner: &mut Preconditioner,
         problem: &Problem,
@@ -160,7 +160,8 @@ impl Gmres {
         self.rotations.clear();
     }
 
-    /// Appends a Hessenberg column to the QR factorization, using Givens rotations.
+    /// Appends a Hessenberg column to the QR factorization, using Givens rotations. `scale` is the norm
+    /// that the new basis vector had before its orthogonalization.
     fn apply_givens(&mut self, mut column: Vec<f64>, subdiagonal: f64, scale: f64) {
         for (k, &(cosine, sine)) in self.rotations.iter().enumerate() {
             let upper = column[k];

@@ -103,17 +103,13 @@ impl Method {
         }
 
         let order = problem.order();
-        let gmres = |used_bytes| {
-            Gmres::new(
-                restart,
-                spec.preconditioner.name == PreconditionerName::Amg,
-                used_bytes,
-                problem,
-            )
-            .map_err(Halt::Failed)
+        let is_flexible = wanted.name == PreconditionerName::Amg;
+        let new_gmres = |used_bytes| {
+            Gmres::new(restart, is_flexible, used_bytes, problem).map_err(Halt::Failed)
         };
         if name == MethodName::Gmres {
-            gmres(wanted.predicted_bytes(problem))?;
+            // Fail before the preconditioner is built if the basis will not fit beside it.
+            new_gmres(wanted.predicted_bytes(problem))?;
         } else if name == MethodName::Jacobi {
             wanted.name = PreconditionerName::Jacobi;
         }
@@ -132,7 +128,7 @@ impl Method {
             MethodName::Cg => Kind::Cg(Cg::new(order, &preconditioner)),
             MethodName::Bicgstab => Kind::Bicgstab(Bicgstab::new(order, &preconditioner)),
             MethodName::Gmres => {
-                let gmres = gmres(preconditioner.memory_bytes())?;
+                let gmres = new_gmres(preconditioner.memory_bytes())?;
                 let requested = restart.min(order) as u64;
                 let steps = gmres.restart_len();
                 if steps < requested {
@@ -156,9 +152,13 @@ impl Method {
             }
             (Kind::Jacobi { .. }, _) => unreachable!("`build` inverts the diagonal"),
             (Kind::GaussSeidel(method), _) => method.step(problem, iterate),
-            (Kind::Cg(method), inverse) => method.step(inverse, problem, iterate)?,
-            (Kind::Bicgstab(method), inverse) => method.step(inverse, problem, iterate)?,
-            (Kind::Gmres(method), inverse) => method.step(inverse, problem, iterate)?,
+            (Kind::Cg(method), preconditioner) => method.step(preconditioner, problem, iterate)?,
+            (Kind::Bicgstab(method), preconditioner) => {
+                method.step(preconditioner, problem, iterate)?
+            }
+            (Kind::Gmres(method), preconditioner) => {
+                method.step(preconditioner, problem, iterate)?
+            }
             (Kind::Single(method), _) => method.step(problem, iterate)?,
         }
         Ok(work)
@@ -205,7 +205,8 @@ impl Method {
     fn is_deferred(&self) -> bool {
         match &self.kind {
             Kind::Gmres(method) => method.has_deferred_solution(),
-            kind => matches!(kind, Kind::Single(_)),
+            Kind::Single(_) => true,
+            Kind::Jacobi { .. } | Kind::GaussSeidel(_) | Kind::Cg(_) | Kind::Bicgstab(_) => false,
         }
     }
 

@@ -3,6 +3,9 @@
 //! `x` changes only when the run ends, so a method that diverges loses nothing, and the rounding of
 //! `x` does not limit the accuracy of `d`. The caller measures the result, and starts another run if
 //! it is not enough.
+//!
+//! Most methods update the residual of `d` by a recurrence. That *tracked* residual drifts from the *true*
+//! one, `r − A d`, and is replaced by it every [`MEASURE_INTERVAL`] iterations.
 
 use super::stall::{IterationContext, StallDetector};
 use super::{Method, SinglePrecision};
@@ -62,14 +65,55 @@ struct Equation {
     scale: f64,
     iterate: Iterate,
     stall_detector: StallDetector,
-    /// The history of the tracked residual since it was last replaced.
-    history: ResidualGap,
-    /// The iterate with the smallest true residual, and the first one that got halfway to the
-    /// target on a logarithmic scale, each with its norm.
-    best: Option<Correction>,
+    checks: ResidualChecks,
+    /// The first iterate that got halfway to the target on a logarithmic scale.
     checkpoint: Option<Correction>,
+}
+
+/// What the periodic checks of the true residual have shown.
+#[derive(Debug, Clone)]
+struct ResidualChecks {
+    /// The history of the tracked residual since the last check.
+    history: ResidualGap,
+    /// The checked iterate with the smallest true residual.
+    best: Option<Correction>,
     /// The largest relative gap between the tracked and the true norm that rounding cannot explain.
     gap: f64,
+}
+
+impl ResidualChecks {
+    fn new(norm: f64) -> Self {
+        Self { history: ResidualGap { peak_norm: norm, iterations: 0 }, best: None, gap: 0.0 }
+    }
+
+    fn record_iteration(&mut self, norm: f64) {
+        self.history.peak_norm = self.history.peak_norm.max(norm);
+        self.history.iterations += 1;
+    }
+
+    fn is_due(&self) -> bool {
+        self.history.iterations >= MEASURE_INTERVAL
+    }
+
+    /// Replaces the tracked residual of `iterate` by the true one, and records the gap between them.
+    fn replace_residual(&mut self, method: &mut Method, problem: &Problem, iterate: &mut Iterate) {
+        let tracked = iterate.norm;
+        iterate.measure(problem);
+        method.on_residual_replaced();
+
+        let size = tracked.max(problem.threshold);
+        let limit = || residual::rounding_limit(problem, &iterate.x);
+        let excess = self.history.excess((tracked, iterate.norm), size, limit);
+        self.gap = self.gap.max(excess / size);
+    }
+
+    /// Ends a check of `iterate`, whose residual is the true one.
+    fn finish_check(&mut self, iterate: &Iterate) {
+        self.history = ResidualGap { peak_norm: iterate.norm, iterations: 0 };
+        if self.best.as_ref().is_none_or(|best| iterate.norm < best.norm) {
+            self.best = Some(Correction { d: iterate.x.clone(), norm: iterate.norm });
+        }
+    }
 }
 
 impl RunTarget {
@@ -111,10 +155,8 @@ impl Run {
             scale,
             iterate: Iterate { x, r: scaled(), norm, is_true_residual: true },
             stall_detector: StallDetector::new(name, stall_window, iteration, start_norm),
-            history: ResidualGap { peak_norm: norm, iterations: 0 },
-            best: None,
+            checks: ResidualChecks::new(norm),
             checkpoint: None,
-            gap: 0.0,
         };
 
         let floor = MAX_REDUCTION * start_norm;
@@ -176,8 +218,8 @@ impl Run {
         let scale = equation.scale;
         let problem = Problem { b: &equation.b, threshold: threshold / scale, ..problem };
         let iterate = &mut equation.iterate;
-        let previous = equation.history.iterations;
-        let previous_norm = (!iterate.is_true_residual).then_some(iterate.norm);
+
+        let tracked_before = (!iterate.is_true_residual).then_some(iterate.norm);
         let mut work = match method.step(&problem, iterate) {
             Ok(work) => work,
             Err(halt) => {
@@ -186,28 +228,18 @@ impl Run {
                 return None;
             }
         };
-        equation.history = ResidualGap {
-            peak_norm: equation.history.peak_norm.max(iterate.norm),
-            iterations: previous + 1,
-        };
+        equation.checks.record_iteration(iterate.norm);
 
+        // The tracked norm that a true one has just replaced, in the method itself or in a check.
+        let mut replaced_norm = if iterate.is_true_residual { tracked_before } else { None };
         let is_deferred = method.is_deferred();
-        let mut tracked = previous_norm.filter(|_| iterate.is_true_residual);
-        if previous + 1 >= MEASURE_INTERVAL && !is_deferred && iterate.norm.is_finite() {
+        if equation.checks.is_due() && !is_deferred && iterate.norm.is_finite() {
             if !iterate.is_true_residual {
-                tracked = Some(iterate.norm);
-                iterate.measure(&problem);
-                method.on_residual_replaced();
+                replaced_norm = Some(iterate.norm);
+                equation.checks.replace_residual(method, &problem, iterate);
                 work += problem.product_work();
-                let size = tracked.unwrap_or(0.0).max(problem.threshold);
-                let norms = (tracked.unwrap_or(0.0), iterate.norm);
-                let limit = || residual::rounding_limit(&problem, &iterate.x);
-                equation.gap = equation.gap.max(equation.history.excess(norms, size, limit) / size);
             }
-            equation.history = ResidualGap { peak_norm: iterate.norm, iterations: 0 };
-            if equation.best.as_ref().is_none_or(|best| iterate.norm < best.norm) {
-                equation.best = Some(Correction { d: iterate.x.clone(), norm: iterate.norm });
-            }
+            equation.checks.finish_check(iterate);
         }
 
         let norm = scale * iterate.norm;
@@ -220,18 +252,23 @@ impl Run {
         let is_reached = self.target.is_reached(norm, || scale * method.peak(iterate));
         // The true residual no longer follows the recurrence.
         let is_at_floor =
-            tracked.is_some_and(|tracked| iterate.norm > MAX_TRUE_TO_TRACKED_RATIO * tracked);
+            replaced_norm.is_some_and(|tracked| iterate.norm > MAX_TRUE_TO_TRACKED_RATIO * tracked);
+
         let iteration = problem.iteration + 1;
         let context = IterationContext { iteration, iterations_left, threshold };
         let stall = equation.stall_detector.observe(norm, context).filter(|_| {
+            // A method with a guarantee continues through a stall, unless rounding is the cause.
             let is_patient = self.target.is_guaranteed && !equation.stall_detector.is_stuck();
             !is_patient || !norm.is_finite() || residual::is_at_rounding_floor(&problem, iterate)
         });
+
         self.norm = norm;
-        self.end = match stall {
-            _ if is_reached => Some(Ok(())),
-            Some(reason) => Some(Err(Halt::Failed(reason))),
-            None => is_at_floor.then_some(Ok(())),
+        self.end = if is_reached {
+            Some(Ok(()))
+        } else if let Some(reason) = stall {
+            Some(Err(Halt::Failed(reason)))
+        } else {
+            is_at_floor.then_some(Ok(()))
         };
 
         let is_true_residual = iterate.is_true_residual && !is_deferred;
@@ -292,10 +329,10 @@ impl Run {
             return size / (self.start_norm + self.norm);
         };
 
-        let Equation { scale, iterate, best, checkpoint, .. } = *equation;
+        let Equation { scale, iterate, checks, checkpoint, .. } = *equation;
         let formed = method.form_solution(&iterate);
         let last = Correction { d: formed.unwrap_or(iterate.x), norm: iterate.norm };
-        let best = [Some(last), best]
+        let best = [Some(last), checks.best]
             .into_iter()
             .flatten()
             .filter(|Correction { d, norm }| is_useful(scale * norm, scale * kernel::max_abs(d)))
@@ -313,7 +350,7 @@ impl Run {
     /// Returns the largest relative gap between the tracked and the true norm, beyond rounding, since
     /// the last call.
     pub(crate) fn take_gap(&mut self) -> f64 {
-        self.equation.as_mut().map_or(0.0, |equation| std::mem::take(&mut equation.gap))
+        self.equation.as_mut().map_or(0.0, |equation| std::mem::take(&mut equation.checks.gap))
     }
 
     /// Corrupts one entry of the correction of a run from [`new`](Self::new), for fault injection.
@@ -325,7 +362,9 @@ impl Run {
 
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.equation.as_ref().map_or(0, |equation| {
-            let copies = [&equation.best, &equation.checkpoint].into_iter().flatten().count();
+            let copies =
+                [&equation.checks.best, &equation.checkpoint].into_iter().flatten().count();
+            // The equation has `b`, and the `x` and `r` of its iterate.
             ((3 + copies) * size_of_val(&equation.b[..])) as u64
         })
     }

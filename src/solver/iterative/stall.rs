@@ -34,9 +34,10 @@ pub(crate) struct StallDetector {
     window_len: u64,
     initial: f64,
     best: f64,
-    /// The iteration number, and the smallest residual norm until then, at the start of the current
-    /// window of iterations over which progress is judged.
-    window_start: (u64, f64),
+    /// The iteration at which the current window has started.
+    window_start: u64,
+    /// The smallest residual norm until then.
+    best_before_window: f64,
     /// Largest residual norm in the current window of iterations over which progress is judged.
     peak: f64,
     /// Number of consecutive windows of iterations that barely improved the best residual norm, but
@@ -64,7 +65,8 @@ impl StallDetector {
             window_len,
             initial: norm,
             best: norm,
-            window_start: (iteration, norm),
+            window_start: iteration,
+            best_before_window: norm,
             peak: norm,
             descents: 0,
             stalled_windows: 0,
@@ -92,15 +94,15 @@ impl StallDetector {
 
         self.best = self.best.min(norm);
         self.peak = self.peak.max(norm);
-        let (start, best_at_start) = self.window_start;
-        let window = context.iteration - start;
+        let window = context.iteration - self.window_start;
         if window < self.window_len {
             return None;
         }
 
         let peak = std::mem::replace(&mut self.peak, norm);
-        self.window_start = (context.iteration, self.best);
-        let ratio = self.best / best_at_start;
+        let ratio = self.best / self.best_before_window;
+        self.window_start = context.iteration;
+        self.best_before_window = self.best;
         self.stalled_windows = if ratio < 1.0 { 0 } else { self.stalled_windows + 1 };
         if converges_in_time(ratio, self.best, window, context) {
             self.descents = 0;

@@ -1,22 +1,21 @@
 //! The edges of a network: the system that they define, and the flows and residual of an `x`.
+//!
+//! An edge carries the flow `weight · (x[from] − x[to] − shift) + offset`. The equation of a node says that
+//! the flows that leave it sum to its *injection*. `A` is therefore a weighted Laplacian, and `b` is the
+//! injection less the constant parts of the flows.
 
 use std::array::from_fn;
-use std::cmp::{Ordering, Reverse};
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
-use std::ops::Range;
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use super::Changes;
 use super::islands::Islands;
-use super::names::Names;
+use super::topology::{Link, Topology};
 use crate::accuracy::rounding::{add_up, div_up, sum_slack};
 use crate::sparse::csr::CsrMatrix;
 use crate::sparse::kernel::error_free::AccurateSum;
 use crate::sparse::kernel::vectorized;
-
-/// The adjacency lists are rebuilt when they and their gaps exceed this many items per edge, plus
-/// one per node.
-const MAX_ITEMS_PER_EDGE: usize = 4;
 
 /// The parameters of an edge's flow.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -33,6 +32,7 @@ impl EdgeValues {
         self.weight != 0.0
     }
 
+    /// Returns the part of the flow that does not depend on `x`.
     #[inline(always)]
     pub(crate) fn active_offset(self) -> f64 {
         if self.is_in_service() { self.offset - self.weight * self.shift } else { 0.0 }
@@ -65,182 +65,6 @@ struct FlowTerms {
     weight: f64,
     offset: f64,
     offset_scale: f64,
-}
-
-/// The ends and the shift of an edge as they were given.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(super) struct Terminals {
-    /// `u32::MAX` is an end without a node.
-    pub nodes: [u32; 2],
-    pub shift: f64,
-}
-
-/// The part of the edges that only structural updates and new shifts change. Ground is node n.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Topology {
-    pub(super) names: Names,
-    /// Ground takes the place of a grounded node here.
-    pub ends: Vec<[u32; 2]>,
-    pub(super) terminals: Vec<Terminals>,
-    /// The grounded nodes.
-    pub(super) potentials: BTreeMap<u32, f64>,
-    /// For each node, its neighbors with the edges that lead to them, sorted by [`compare_items`].
-    /// A list that grows moves to the end, and leaves a gap.
-    adjacent: Vec<(u32, u32)>,
-    ranges: Vec<Range<u32>>,
-    /// For each position and ground, whether it is vacant or grounded, and has a row of the identity.
-    pub is_fixed: Vec<bool>,
-    max_degree: usize,
-}
-
-impl PartialEq for Topology {
-    fn eq(&self, other: &Self) -> bool {
-        (&self.names, &self.terminals, &self.potentials)
-            == (&other.names, &other.terminals, &other.potentials)
-    }
-}
-
-impl Topology {
-    /// Returns the value of `x` at a grounded node.
-    pub(crate) fn potential(&self, node: u32) -> Option<f64> {
-        self.potentials.get(&node).copied()
-    }
-
-    /// Returns the node that stands for `terminal` in `ends`.
-    pub(super) fn end(&self, terminal: u32) -> u32 {
-        let is_free = self.is_fixed.get(terminal as usize) == Some(&false);
-        if is_free { terminal } else { self.is_fixed.len() as u32 - 1 }
-    }
-
-    /// Iterates over the edges that were given with one of `nodes` as an end. Some may repeat.
-    pub(super) fn incident(&self, nodes: &BTreeSet<u32>) -> impl Iterator<Item = u32> {
-        // All grounded nodes share one list, which is scanned only once.
-        let ends = BTreeSet::from_iter(nodes.iter().map(|&node| self.end(node)));
-        let edges = ends.into_iter().flat_map(|end| self.adjacent(end)).map(|&(_, edge)| edge);
-        edges.filter(|&edge| {
-            self.terminals[edge as usize].nodes.iter().any(|node| nodes.contains(node))
-        })
-    }
-
-    /// Iterates over the edges that were given from one of `nodes` to the other. Finding and
-    /// counting them takes O(log degree).
-    pub(super) fn between(&self, nodes: [u32; 2]) -> impl ExactSizeIterator<Item = u32> {
-        let [from, to] = nodes.map(|node| self.end(node));
-        let list = self.adjacent(from);
-        let key = |&(neighbor, edge): &(u32, u32)| (neighbor, self.terminals[edge as usize].nodes);
-        let first = list.partition_point(|item| key(item) < (to, nodes));
-        let end = list.partition_point(|item| key(item) <= (to, nodes));
-        // A loop is in its list twice.
-        let step = if from == to { 2 } else { 1 };
-        list[first..end].iter().step_by(step).map(|&(_, edge)| edge)
-    }
-
-    /// Builds the lists of all nodes, without gaps.
-    pub(super) fn build_lists(&mut self) {
-        let ends = |terminals: &Terminals| terminals.nodes.map(|node| self.end(node));
-        self.ends = self.terminals.iter().map(ends).collect();
-        let mut degrees = vec![0; self.is_fixed.len()];
-        self.ends.iter().flatten().for_each(|&node| degrees[node as usize] += 1);
-        let mut end = 0;
-        let empty_range = |degree: u32| {
-            end += degree;
-            end - degree..end - degree
-        };
-        self.ranges = degrees.into_iter().map(empty_range).collect();
-        self.adjacent = vec![(0, 0); end as usize];
-        for (node, item) in (0..).zip(&self.ends).flat_map(|(edge, &ends)| list_items(edge, ends)) {
-            self.adjacent[self.ranges[node as usize].end as usize] = item;
-            self.ranges[node as usize].end += 1;
-        }
-        for range in &self.ranges {
-            let list = &mut self.adjacent[range.start as usize..range.end as usize];
-            list.sort_unstable_by(|left, right| compare_items(&self.terminals, left, right));
-        }
-        self.max_degree = self.degrees().max().unwrap_or(0);
-    }
-
-    /// Iterates over the degrees of all nodes but ground.
-    fn degrees(&self) -> impl Iterator<Item = usize> {
-        self.ranges.iter().rev().skip(1).map(Range::len)
-    }
-
-    pub(crate) fn adjacent(&self, node: u32) -> &[(u32, u32)] {
-        let range = &self.ranges[node as usize];
-        &self.adjacent[range.start as usize..range.end as usize]
-    }
-
-    /// Calls `edit` with the list of each end of `edges`, the ascending items that they have in it,
-    /// and the terminals of all edges.
-    fn edit_lists(
-        &mut self,
-        edges: &[u32],
-        edit: impl Fn(&mut Vec<(u32, u32)>, Vec<(u32, u32)>, &[Terminals]),
-    ) {
-        let items = edges.iter().flat_map(|&edge| list_items(edge, self.ends[edge as usize]));
-        let mut items = Vec::from_iter(items);
-        items.sort_unstable();
-        let mut has_lost_max = false;
-
-        for group in items.chunk_by(|(node, _), (next, _)| node == next) {
-            let (node, _) = group[0];
-            let mut list = self.adjacent(node).to_vec();
-            edit(&mut list, group.iter().map(|&(_, item)| item).collect(), &self.terminals);
-
-            let node = node as usize;
-            let mut start = self.ranges[node].start as usize;
-            let degree = self.ranges[node].len();
-            if list.len() > degree {
-                start = self.adjacent.len();
-                self.adjacent.resize(start + list.len(), (0, 0));
-            }
-            self.adjacent[start..][..list.len()].copy_from_slice(&list);
-            self.ranges[node] = start as u32..(start + list.len()) as u32;
-
-            if node + 1 < self.ranges.len() {
-                has_lost_max |= degree == self.max_degree && list.len() < degree;
-                self.max_degree = self.max_degree.max(list.len());
-            }
-        }
-
-        if has_lost_max && !self.degrees().any(|degree| degree == self.max_degree) {
-            self.max_degree = self.degrees().max().unwrap_or(0);
-        }
-    }
-
-    /// Enters `edges` in the lists of their ends. All other edges must be in them.
-    pub(super) fn link(&mut self, edges: &[u32]) {
-        self.edit_lists(edges, |list, items, terminals| {
-            list.extend(items);
-            // The stable sort takes linear time for the part that is already sorted.
-            list.sort_by(|left, right| compare_items(terminals, left, right));
-        });
-        if self.adjacent.len() > MAX_ITEMS_PER_EDGE * self.ends.len() + self.ranges.len() {
-            self.build_lists();
-        }
-    }
-
-    /// Deletes `edges` from the lists of their ends.
-    pub(super) fn unlink(&mut self, edges: &[u32]) {
-        self.edit_lists(edges, |list, items, _| {
-            list.retain(|item| items.binary_search(item).is_err())
-        });
-    }
-}
-
-/// Orders the items of a list by neighbor, then by the ends that the edge was given with, and then
-/// by edge.
-fn compare_items(
-    terminals: &[Terminals],
-    &(left_neighbor, left): &(u32, u32),
-    &(right_neighbor, right): &(u32, u32),
-) -> Ordering {
-    let key = |edge: u32| (terminals[edge as usize].nodes, edge);
-    left_neighbor.cmp(&right_neighbor).then_with(|| key(left).cmp(&key(right)))
-}
-
-/// Returns each end of an edge, with the item that the edge has in its list.
-fn list_items(edge: u32, [from, to]: [u32; 2]) -> [(u32, (u32, u32)); 2] {
-    [(from, (to, edge)), (to, (from, edge))]
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -291,7 +115,7 @@ impl Edges {
             if f64::from_bits(bits) > resistances[node as usize] {
                 continue;
             }
-            for &(neighbor, edge) in self.topology.adjacent(node) {
+            for &Link { neighbor, edge } in self.topology.adjacent(node) {
                 let weight = self.values[edge as usize].weight.abs();
                 let total = add_up(f64::from_bits(bits), div_up(1.0, weight));
                 if total < resistances[neighbor as usize] {
@@ -318,10 +142,15 @@ impl Edges {
         let mut diagonal = AccurateSum::default();
         let mut b = AccurateSum::default();
         b.add(self.injection_after(changes, node));
-        let parallel_edges = self.topology.adjacent(node).chunk_by(|(a, _), (b, _)| a == b);
-        for edges in parallel_edges.filter(|edges| edges[0].0 != node) {
+        let links = self.topology.adjacent(node);
+        for parallel in links.chunk_by(|link, next| link.neighbor == next.neighbor) {
+            let neighbor = parallel[0].neighbor;
+            if neighbor == node {
+                continue;
+            }
+
             let mut coupling = AccurateSum::default();
-            for &(_, edge) in edges {
+            for &Link { edge, .. } in parallel {
                 let values = self.values_after(changes, edge);
                 diagonal.add(values.weight);
                 coupling.add(-values.weight);
@@ -332,7 +161,6 @@ impl Edges {
                     b.add_product(-sign * values.weight, values.shift);
                 }
             }
-            let (neighbor, _) = edges[0];
             if neighbor != self.ground() {
                 row.push((neighbor, coupling.value()));
             }
@@ -348,13 +176,13 @@ impl Edges {
         let (own_a, own_b) = self.system();
         let difference = &own_a - a;
         difference.outer_iterator().enumerate().all(|(node, differences)| {
-            let edges = self.topology.adjacent(node as u32);
-            let values = || edges.iter().map(|&(_, edge)| self.values[edge as usize]);
+            let links = self.topology.adjacent(node as u32);
+            let values = || links.iter().map(|link| self.values[link.edge as usize]);
             let weights: f64 = values().map(|values| values.weight.abs()).sum();
             let sources =
                 self.injection[node].abs() + values().map(EdgeValues::offset_scale).sum::<f64>();
-            differences.data().iter().all(|value| value.abs() <= sum_slack(edges.len(), weights))
-                && (own_b[node] - b[node]).abs() <= sum_slack(edges.len(), sources)
+            differences.data().iter().all(|value| value.abs() <= sum_slack(links.len(), weights))
+                && (own_b[node] - b[node]).abs() <= sum_slack(links.len(), sources)
         })
     }
 
@@ -362,17 +190,18 @@ impl Edges {
     pub(crate) fn system(&self) -> (CsrMatrix, Vec<f64>) {
         let n = self.injection.len();
         let unchanged = Changes::default();
-        let row = &mut vec![];
+        let mut row = vec![];
         let mut pointers = vec![0];
-        let mut entries = (vec![], vec![]);
+        let mut indices = vec![];
+        let mut values = vec![];
         let mut b = vec![];
+
         for node in 0..n as u32 {
-            b.push(self.row(&unchanged, node, row));
-            entries.extend(row.iter().copied());
-            let (indices, _) = &entries;
+            b.push(self.row(&unchanged, node, &mut row));
+            indices.extend(row.iter().map(|&(col, _)| col));
+            values.extend(row.iter().map(|&(_, value)| value));
             pointers.push(indices.len() as u32);
         }
-        let (indices, values) = entries;
         (CsrMatrix::new((n, n), pointers, indices, values), b)
     }
 
@@ -389,6 +218,9 @@ impl Edges {
     ) -> [Residual; K] {
         let n = self.injection.len();
         let count = self.values.len();
+
+        // Between the edges that some case changes, all lanes have the same values. `count` ends the
+        // last such run.
         let changed = cases.iter().flat_map(|(changes, _)| &changes.edges);
         let mut changed = Vec::from_iter(changed.map(|&(edge, _)| edge as usize).chain([count]));
         changed.sort_unstable();
@@ -401,6 +233,7 @@ impl Edges {
                 for (lane, (changes, _)) in cases.iter().enumerate() {
                     changes.b.iter().for_each(|&(node, value)| r[node as usize][lane] = value);
                 }
+
                 let ends = &self.topology.ends;
                 let mut scale = [0.0; K];
                 let mut start = 0;
@@ -416,6 +249,7 @@ impl Edges {
                     }
                     start = stop + 1;
                 }
+
                 for (lane, (_, islands)) in cases.iter().enumerate() {
                     islands.pins().for_each(|pin| r[pin as usize][lane] = 0.0);
                 }
@@ -425,7 +259,7 @@ impl Edges {
             },
         );
 
-        let degree = self.topology.max_degree;
+        let degree = self.topology.max_degree();
         from_fn(|lane| {
             // Each flow enters two sums of at most `degree` terms.
             let norm = norm[lane];
@@ -439,11 +273,13 @@ impl Edges {
         self.topology.names.memory_bytes()
             + (48 * self.values.len()
                 + 24 * self.topology.potentials.len()
-                + 8 * self.topology.adjacent.len()
+                + 8 * self.topology.stored_links()
                 + 17 * self.injection.len()) as u64
     }
 }
 
+/// Moves the flow of one edge from `r[from]` to `r[to]` in each lane, adds its magnitude to `scale`, and
+/// returns it.
 #[inline(always)]
 fn subtract_flows<const K: usize>(
     [from, to]: [u32; 2],

@@ -11,6 +11,9 @@ use crate::accuracy::rounding::sum_slack;
 use crate::types::network::Id;
 use crate::types::undetermined::MAX_LISTED_UNKNOWNS;
 
+/// Above this number of switched edges, one search of the whole network is cheaper.
+const MAX_SEARCHES: usize = 16;
+
 /// A group of unknowns that is cut off from ground.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -27,10 +30,16 @@ pub struct Island<Unknown = Id> {
     pub is_balanced: bool,
 }
 
+#[derive(Debug, Clone)]
+pub(crate) struct PinnedIsland {
+    pub pin: u32,
+    pub island: Island<u32>,
+}
+
+/// All islands of a network.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Islands {
-    /// The islands with their pins.
-    pub groups: Vec<(u32, Island<u32>)>,
+    pub groups: Vec<PinnedIsland>,
     /// The unknowns in islands, ascending, with their indices into `groups`.
     members: Vec<(u32, u32)>,
 }
@@ -42,6 +51,8 @@ impl Islands {
         let mut islands = Self::default();
         let mut is_seen = edges.topology.is_fixed.clone();
         let mut queue = vec![];
+
+        // The search from ground comes first, so every later one finds an island.
         for start in [ground].into_iter().chain(0..ground) {
             if std::mem::replace(&mut is_seen[start as usize], true) {
                 continue;
@@ -67,12 +78,14 @@ impl Islands {
         let pin = nodes[0];
         nodes.sort_unstable();
         let injections = nodes.iter().map(|&node| edges.injection_after(changes, node));
+        // Adding 0 turns −0 into 0.
         let imbalance = injections.clone().sum::<f64>() + 0.0;
         let rounding = sum_slack(nodes.len(), injections.map(f64::abs).sum());
         let unknowns = nodes[..nodes.len().min(MAX_LISTED_UNKNOWNS)].to_vec();
         let is_balanced = imbalance.abs() <= rounding;
         self.members.extend(nodes.iter().map(|&node| (node, self.groups.len() as u32)));
-        self.groups.push((pin, Island { unknowns, count: nodes.len(), imbalance, is_balanced }));
+        let island = Island { unknowns, count: nodes.len(), imbalance, is_balanced };
+        self.groups.push(PinnedIsland { pin, island });
     }
 
     /// Returns the islands after `changes`, given that `self` are those before. The usual cases,
@@ -97,6 +110,7 @@ impl Islands {
 
         for &(edge, _) in switched.filter(|(_, values)| !values.is_in_service()) {
             match search.smaller_side(edges, changes, ends(edge)) {
+                // The edge has a detour.
                 None => {}
                 Some(side) if count == 1 && !side.contains(&edges.ground()) => {
                     let mut islands = self.clone();
@@ -117,38 +131,30 @@ impl Islands {
 
     /// Returns the island that contains `node`.
     pub(crate) fn containing(&self, node: u32) -> Option<&Island<u32>> {
-        let (_, island) = &self.groups[self.of(node)?];
-        Some(island)
+        Some(&self.groups[self.of(node)?].island)
     }
 
     pub(crate) fn pins(&self) -> impl Iterator<Item = u32> {
-        self.groups.iter().map(|&(pin, _)| pin)
+        self.groups.iter().map(|group| group.pin)
     }
 
     /// Iterates over the pins that `other` does not have, with their islands.
-    pub(crate) fn pins_missing_from(
-        &self,
-        other: &Self,
-    ) -> impl Iterator<Item = &(u32, Island<u32>)> {
-        let is_shared = |pin| other.of(pin).is_some_and(|group| other.groups[group].0 == pin);
-        self.groups.iter().filter(move |(pin, _)| !is_shared(*pin))
+    pub(crate) fn pins_missing_from(&self, other: &Self) -> impl Iterator<Item = &PinnedIsland> {
+        let is_shared = |pin| other.of(pin).is_some_and(|group| other.groups[group].pin == pin);
+        self.groups.iter().filter(move |group| !is_shared(group.pin))
     }
 
     /// Iterates over the islands that `base` does not have with the same unknowns and imbalance.
     pub(crate) fn new_since(&self, base: &Self) -> impl Iterator<Item = &Island<u32>> {
-        let islands = self.groups.iter().map(|(_, island)| island);
+        let islands = self.groups.iter().map(|group| &group.island);
         islands.filter(|&island| base.containing(island.unknowns[0]) != Some(island))
     }
 }
 
-/// Above this number of switched edges, one search of the whole network is cheaper.
-const MAX_SEARCHES: usize = 16;
-
 fn neighbors(edges: &Edges, changes: &Changes, node: u32) -> impl Iterator<Item = u32> {
-    let adjacent = edges.topology.adjacent(node).iter();
-    let in_service =
-        adjacent.filter(|&&(_, edge)| edges.values_after(changes, edge).is_in_service());
-    in_service.map(|&(neighbor, _)| neighbor)
+    let links = edges.topology.adjacent(node).iter();
+    let in_service = links.filter(|link| edges.values_after(changes, link.edge).is_in_service());
+    in_service.map(|link| link.neighbor)
 }
 
 /// The workspace of a bidirectional breadth-first search.
@@ -177,6 +183,7 @@ impl Search {
             self.queues[side].push(end);
         }
 
+        // The sides take turns, so the smaller component is exhausted first.
         for step in 0.. {
             let side = step % 2;
             let Some(&node) = self.queues[side].get(step / 2) else {

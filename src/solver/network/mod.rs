@@ -1,28 +1,36 @@
 //! [`Network`]: the labels, edges and outputs of a system.
+//!
+//! This file has its lookups. `definition.rs` builds one, and `plan.rs` applies an update to it.
 
 pub(crate) mod alerts;
+mod changes;
+mod definition;
 pub(crate) mod edges;
 pub(crate) mod islands;
 pub(crate) mod labels;
 pub(crate) mod names;
 pub(crate) mod outputs;
 mod plan;
+mod replay;
 mod structure;
 mod target;
+mod topology;
 
 use std::sync::Arc;
 
 use crate::error::Error;
 use crate::sparse::csr::LinearSystem;
-use crate::types::network::{
-    Edge, Ground, Id, Limits, NetworkDefinition, NetworkError, NetworkField, Output,
-};
+#[cfg(feature = "serde")]
+use crate::types::network::NetworkDefinition;
+use crate::types::network::{Id, Limits, NetworkError, NetworkField};
 use crate::types::update::MAX_VALUE;
 
-use edges::{EdgeValues, Edges, Terminals, Topology};
+pub(crate) use changes::{Changes, matrix_edit_error};
+use edges::Edges;
 use names::Names;
-pub use plan::{Applied, ReplayError, replay};
-pub(crate) use plan::{Changes, matrix_edit_error};
+pub use plan::Applied;
+pub use replay::{ReplayError, replay};
+use topology::Terminals;
 
 /// Labels for the unknowns of a system, named outputs, and optionally the edges that define it.
 ///
@@ -70,8 +78,13 @@ enum Direction {
     Either,
 }
 
-/// The terms and the offset of an output.
-type LinearForm = (Vec<(u32, f64)>, f64);
+/// The value of an output that is not an edge: `Σ coefficient · x[unknown] + offset`.
+#[derive(Debug, PartialEq)]
+pub(crate) struct LinearForm {
+    /// The unknowns with their coefficients.
+    pub terms: Vec<(u32, f64)>,
+    pub offset: f64,
+}
 
 /// The outputs that are not edges.
 #[derive(Debug, Default, PartialEq)]
@@ -89,121 +102,8 @@ impl Network {
     /// Maximum total number of terms in those outputs.
     pub const MAX_TERMS: usize = 1 << 20;
 
-    /// Validates and indexes a definition, in O(m log m) for m unknowns, edges and terms.
-    ///
-    /// # Errors
-    /// Fails if a name is empty, too long or repeated, a label or index does not exist, a length is
-    /// wrong, a value is not finite or exceeds 1e100, or a lower limit exceeds the upper one.
-    pub fn new(definition: NetworkDefinition) -> Result<Self, Error> {
-        let labels = definition.labels.as_deref().unwrap_or_default();
-        names::check_names(labels).map_err(|error| in_field(error, NetworkField::Labels))?;
-        Self::restore(definition)
-    }
-
-    /// Rebuilds a network from its [`definition`](Self::definition), in which an empty label marks a
-    /// vacant position.
-    ///
-    /// # Errors
-    /// Fails like [`new`](Self::new), or if a vacant position has an edge or a nonzero `b`.
-    pub fn restore(definition: NetworkDefinition) -> Result<Self, Error> {
-        let NetworkDefinition { order, labels, edges, b, ground, outputs } = definition;
-        let mut network = Self::empty(order);
-        if let Some(labels) = labels {
-            check_length(NetworkField::Labels, labels.len(), order)?;
-            let names = Names::with_vacancies(labels)
-                .map_err(|error| in_field(error, NetworkField::Labels))?;
-            network.labels = Some(Arc::new(names));
-        }
-        check_length(NetworkField::B, b.len(), edges.as_ref().map_or(0, |_| order))?;
-        match edges {
-            Some(edges) => network.set_edges(edges, b, &ground)?,
-            None => network.ground_nodes(&ground, |_| true)?,
-        }
-        network.plain = Arc::new(network.index_outputs(&outputs, NetworkField::Outputs)?);
-        network.limits.extend(outputs.iter().map(|output| output.limits));
-        Ok(network)
-    }
-
     pub(crate) fn empty(order: usize) -> Self {
         Self { order, labels: None, edges: None, plain: Arc::default(), limits: vec![] }
-    }
-
-    fn set_edges(
-        &mut self,
-        edges: Vec<Edge>,
-        injection: Vec<f64>,
-        ground: &[Ground],
-    ) -> Result<(), NetworkError> {
-        if self.order == 0 {
-            return Err(NetworkError::new("at least one node", 0).at(NetworkField::B, 0));
-        }
-        for (index, &value) in injection.iter().enumerate() {
-            check_value(value).map_err(|error| error.at(NetworkField::B, index))?;
-        }
-        self.check_vacant_b(&injection).map_err(|error| in_field(error, NetworkField::B))?;
-
-        let mut topology = Topology::default();
-        topology.is_fixed = (0..=self.order).map(|node| self.is_vacant(node)).collect();
-        self.edges = Some(Edges { topology: Arc::new(topology), values: vec![], injection });
-        self.ground_nodes(ground, |_| true)?;
-
-        let mut names = vec![];
-        let mut terminals = vec![];
-        let mut values = vec![];
-        for (index, edge) in edges.into_iter().enumerate() {
-            let (edge_terminals, edge_values) =
-                self.check_edge(&edge).map_err(|error| error.at(NetworkField::Edges, index))?;
-            terminals.push(edge_terminals);
-            values.push(edge_values);
-            self.limits.push(edge.limits);
-            names.push(edge.name);
-        }
-
-        let edges = self.edges.as_mut().expect("they were just created");
-        let topology = Arc::make_mut(&mut edges.topology);
-        topology.names = Names::new(names).map_err(|error| in_field(error, NetworkField::Edges))?;
-        topology.terminals = terminals;
-        edges.values = values;
-        topology.build_lists();
-        Ok(())
-    }
-
-    /// Grounds nodes. Each must be new, so that it has no edges yet.
-    fn ground_nodes(
-        &mut self,
-        ground: &[Ground],
-        is_new: impl Fn(u32) -> bool,
-    ) -> Result<(), NetworkError> {
-        let mut fix = |Ground { node: id, potential }: &Ground| {
-            let node = self.require_edges().and(check_value(*potential)).and(self.unknown(id))?;
-            if !is_new(node as u32) {
-                return Err(NetworkError::new("a node that this update adds", format!("`{id}`")));
-            }
-            let edges = self.edges.as_mut().expect("they were required");
-            let topology = Arc::make_mut(&mut edges.topology);
-            topology.is_fixed[node] = true;
-            edges.injection[node] = 0.0;
-            match topology.potentials.insert(node as u32, *potential) {
-                Some(other) if other != *potential => Err(names::repeated(&id.to_string(), 0)),
-                Some(_) | None => Ok(()),
-            }
-        };
-        let located =
-            |(index, ground)| fix(ground).map_err(|error| error.at(NetworkField::Ground, index));
-        ground.iter().enumerate().try_for_each(located)
-    }
-
-    /// Validates `edge`, and returns it in its stored form.
-    fn check_edge(&self, edge: &Edge) -> Result<(Terminals, EdgeValues), NetworkError> {
-        let Edge { weight, shift, offset, limits, .. } = *edge;
-        let node = |end: &Option<Id>| end.as_ref().map_or(Ok(usize::MAX), |id| self.unknown(id));
-        let nodes = [node(&edge.from)? as u32, node(&edge.to)? as u32];
-        check_value(weight)
-            .and(check_value(shift))
-            .and(check_value(offset))
-            .and(check_limits(limits))?;
-        let terminals = Terminals { nodes, shift };
-        Ok((terminals, EdgeValues { weight, offset, shift: self.total_shift(terminals) }))
     }
 
     /// Returns the shift of an edge, including the potentials of its grounded ends.
@@ -215,75 +115,6 @@ impl Network {
     /// Returns the value of `x` at a grounded node.
     pub(crate) fn potential(&self, node: u32) -> Option<f64> {
         self.edges.as_ref()?.topology.potential(node)
-    }
-
-    fn index_outputs(
-        &self,
-        outputs: &[Output],
-        field: NetworkField,
-    ) -> Result<PlainOutputs, NetworkError> {
-        let mut forms = vec![];
-        let mut term_count = 0;
-        for (index, output) in outputs.iter().enumerate() {
-            term_count += output.terms.len();
-            if index >= Self::MAX_OUTPUTS || term_count > Self::MAX_TERMS {
-                let outputs = Self::MAX_OUTPUTS;
-                let terms = Self::MAX_TERMS;
-                let expected = format!("at most {outputs} outputs with {terms} terms in total");
-                return Err(NetworkError::new(expected, "more").at(field, index));
-            }
-            let terms = self.terms_of(output).map_err(|error| error.at(field, index))?;
-            forms.push((terms, output.offset));
-        }
-        let names = Names::new(outputs.iter().map(|output| output.name.clone()).collect());
-        Ok(PlainOutputs {
-            names: names.map_err(|error| in_field(error, field))?,
-            forms,
-            term_count,
-        })
-    }
-
-    /// Validates `output`, and returns its terms with indices.
-    fn terms_of(&self, output: &Output) -> Result<Vec<(u32, f64)>, NetworkError> {
-        if self.has_edge(&output.name) {
-            return Err(names::repeated(&output.name, 0));
-        }
-        check_value(output.offset).and(check_limits(output.limits))?;
-        let term = |(id, value): &(Id, f64)| Ok((self.unknown(id)? as u32, check_value(*value)?));
-        output.terms.iter().map(term).collect()
-    }
-
-    /// Returns the definition of the current state, in which all references are indices.
-    pub fn definition(&self) -> NetworkDefinition {
-        let end = |node: u32| (node != u32::MAX).then_some(Id::Index(node as usize));
-        let edge = |edges: &Edges, index: usize| {
-            let EdgeValues { weight, offset, .. } = edges.values[index];
-            let Terminals { nodes: [from, to], shift } = edges.topology.terminals[index];
-            let name = self.output_name(index).to_owned();
-            let limits = self.limits[index];
-            Edge { name, from: end(from), to: end(to), weight, shift, offset, limits }
-        };
-        let output = |(index, (terms, offset)): (usize, &LinearForm)| Output {
-            name: self.output_name(index).to_owned(),
-            terms: terms.iter().map(|&(node, value)| (Id::Index(node as usize), value)).collect(),
-            offset: *offset,
-            limits: self.limits[index],
-        };
-
-        let count = self.edge_count();
-        let potentials = self.edges.iter().flat_map(|edges| &edges.topology.potentials);
-        let ground = |(&node, &potential)| Ground { node: Id::Index(node as usize), potential };
-        NetworkDefinition {
-            order: self.order,
-            labels: self.labels().map(<[String]>::to_vec),
-            edges: self
-                .edges
-                .as_ref()
-                .map(|edges| (0..count).map(|index| edge(edges, index)).collect()),
-            ground: potentials.map(ground).collect(),
-            b: self.b().unwrap_or_default().to_vec(),
-            outputs: (count..).zip(&self.plain.forms).map(output).collect(),
-        }
     }
 
     /// Returns the system that the edges define, or `None` without edges. O(n + edges).
@@ -343,12 +174,15 @@ impl Network {
         let Id::Pair(ends) = id else {
             return names::resolve(id, self.edge_count(), &[&topology.names], "an edge's name");
         };
+
+        // Without labels, a pair holds indices as text.
         let [from, to] = ends.each_ref().map(|label| {
             let index = label.parse().ok().filter(|_| self.labels.is_none());
             self.unknown(&index.map_or_else(|| label.as_str().into(), Id::Index))
         });
         let from = from? as u32;
         let to = to? as u32;
+
         let is_reversed = direction == Direction::Either && topology.between([from, to]).len() == 0;
         let mut found = topology.between(if is_reversed { [to, from] } else { [from, to] });
         let count = found.len();
@@ -356,6 +190,8 @@ impl Network {
         if let (Some(edge), 1) = (first, count) {
             return Ok(edge as usize);
         }
+
+        // The error suggests one of several parallel edges, or one in the other direction.
         let other = first.or_else(|| topology.between([to, from]).next());
         Err(NetworkError {
             is_unknown_name: true,
@@ -397,10 +233,9 @@ impl Network {
         edge.unwrap_or_else(|| &self.plain.names.list[index - self.edge_count()])
     }
 
-    /// Returns the terms and the offset of an output that is not an edge.
-    pub(crate) fn plain_output(&self, index: usize) -> (&[(u32, f64)], f64) {
-        let (terms, offset) = &self.plain.forms[index - self.edge_count()];
-        (terms, *offset)
+    /// Returns the definition of an output that is not an edge.
+    pub(crate) fn plain_output(&self, index: usize) -> &LinearForm {
+        &self.plain.forms[index - self.edge_count()]
     }
 
     /// Returns the label of an unknown or, without labels, its index.
@@ -458,24 +293,6 @@ impl Error {
         let message = network.relabel(&self.diagnosis().to_string());
         self.reworded(message, hint)
     }
-}
-
-impl TryFrom<NetworkDefinition> for Network {
-    type Error = Error;
-
-    fn try_from(definition: NetworkDefinition) -> Result<Self, Error> {
-        Self::restore(definition)
-    }
-}
-
-impl From<Network> for NetworkDefinition {
-    fn from(network: Network) -> Self {
-        network.definition()
-    }
-}
-
-fn in_field(error: NetworkError, field: NetworkField) -> NetworkError {
-    NetworkError { field, ..error }
 }
 
 pub(crate) fn check_length(

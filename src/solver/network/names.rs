@@ -1,10 +1,11 @@
-//! A list of distinct names with lookup.
+//! [`Names`]: a list of distinct names with lookup, and suggestions for a name that does not exist.
 
-use super::Network;
-use crate::types::network::{Id, NetworkError};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use super::Network;
+use crate::types::network::{Id, NetworkError};
 
 /// Bounds the search for a similar name, which a single misspelled edit triggers. Each comparison
 /// costs the product of the two lengths.
@@ -68,16 +69,16 @@ impl Names {
             .sorted
             .partition_point(|positions| compare(&positions[0]).is_le())
             .saturating_sub(1);
-        (
-            block,
-            self.sorted.get(block).map_or(Err(0), |positions| positions.binary_search_by(compare)),
-        )
+        match self.sorted.get(block) {
+            Some(positions) => (block, positions.binary_search_by(compare)),
+            None => (block, Err(0)),
+        }
     }
 
     /// Checks that `name` is valid and not in use.
     pub(crate) fn check_new(&self, name: &str) -> Result<(), NetworkError> {
         check_names(&[name])?;
-        self.find(name).map_or(Ok(()), |_| Err(repeated(name, 0)))
+        if self.find(name).is_some() { Err(repeated(name, 0)) } else { Ok(()) }
     }
 
     /// Gives `position` an unused or empty name, and returns its earlier one. O(log n).
@@ -90,18 +91,22 @@ impl Names {
                 self.sorted.remove(block);
             }
         }
+
         if name.is_empty() {
             self.vacant.insert(position);
         } else {
             self.vacant.remove(&position);
             let (block, Ok(place) | Err(place)) = self.search(&name);
-            self.sorted.resize(self.sorted.len().max(1), vec![]);
+            if self.sorted.is_empty() {
+                self.sorted.push(vec![]);
+            }
             self.sorted[block].insert(place, position);
             if self.sorted[block].len() > MAX_BLOCK_LEN {
                 let upper = self.sorted[block].split_off(MAX_BLOCK_LEN / 2);
                 self.sorted.insert(block + 1, upper);
             }
         }
+
         let old = &mut Arc::make_mut(&mut self.list)[position as usize];
         self.text_bytes = self.text_bytes + name.len() - old.len();
         std::mem::replace(old, name)
@@ -124,9 +129,11 @@ impl Names {
     fn candidates(&self, name: &str) -> impl Iterator<Item = &String> + use<'_> {
         let (block, Ok(place) | Err(place)) = self.search(name);
         let (earlier, later) = self.sorted.split_at(block);
-        let own = later.first().map_or(&[][..], |positions| &positions[..place]);
-        let mut before = earlier.iter().flatten().chain(own);
+        let earlier_in_block = later.first().map_or(&[][..], |positions| &positions[..place]);
+        let mut before = earlier.iter().flatten().chain(earlier_in_block);
         let mut after = later.iter().flatten().skip(place);
+
+        // Alternates between the two directions.
         let pairs = (0..self.list.len()).flat_map(move |_| [after.next(), before.next_back()]);
         pairs.flatten().map(|&position| &self.list[position as usize])
     }
@@ -167,21 +174,21 @@ pub(super) fn resolve(
         Id::Name(name) => name,
         Id::Pair(_) => return Err(NetworkError::new(noun, format!("the pair {id}"))),
     };
-    let mut first = 0;
+
+    let mut earlier_names = 0;
     for names in lists {
         if let Some(index) = names.find(name) {
-            return Ok(first + index);
+            return Ok(earlier_names + index);
         }
-        first += names.list.len();
+        earlier_names += names.list.len();
     }
+
     let name = &name[..name.floor_char_boundary(Network::MAX_NAME_BYTES)];
-    let expected = if first == 0 { format!("{noun} (there are none)") } else { noun.to_owned() };
+    let expected =
+        if earlier_names == 0 { format!("{noun} (there are none)") } else { noun.to_owned() };
     let error = NetworkError::new(expected, format!("`{name}`"));
-    Err(NetworkError {
-        is_unknown_name: true,
-        closest: MAY_SUGGEST.get().then(|| closest(name, lists)).flatten(),
-        ..error
-    })
+    let closest = if MAY_SUGGEST.get() { closest(name, lists) } else { None };
+    Err(NetworkError { is_unknown_name: true, closest, ..error })
 }
 
 thread_local!(static MAY_SUGGEST: Cell<bool> = const { Cell::new(true) });
@@ -225,6 +232,7 @@ fn closest<'a>(name: &str, lists: &[&'a Names]) -> Option<String> {
         .map(|(_, known)| known.clone())
 }
 
+/// Iterates over the runs of digits in `name`, without leading zeros.
 fn numbers(name: &str) -> impl Iterator<Item = &str> {
     let runs = name.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty());
     runs.map(|digits| digits.trim_start_matches('0'))

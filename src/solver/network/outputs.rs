@@ -148,9 +148,10 @@ impl Reading<'_> {
     pub(crate) fn output(&self, index: usize) -> Option<Estimate> {
         let edges = self.network.edges.as_ref().filter(|edges| index < edges.values.len());
         let Some(edges) = edges else {
-            let (terms, offset) = self.network.plain_output(index);
-            return self.combination(terms, offset);
+            let form = self.network.plain_output(index);
+            return self.combination(&form.terms, form.offset);
         };
+
         let values = edges.values_after(self.changes, index as u32);
         if !values.is_in_service() {
             return Some(Estimate { value: 0.0, bound: 0.0, kind: BoundKind::Proven });
@@ -187,7 +188,7 @@ impl Reading<'_> {
                 norm += coefficient.abs();
             }
             let (group, _) = terms[0];
-            let (_, island) = &self.islands.groups[group];
+            let island = &self.islands.groups[group].island;
             let is_determined = island.is_balanced && sum.abs() <= sum_slack(terms.len(), norm);
             if !is_determined {
                 return None;
@@ -236,8 +237,13 @@ fn estimate(value: f64, bound: f64, kind: BoundKind) -> Estimate {
 
 fn describe(name: String, limits: Limits, estimate: Option<Estimate>) -> OutputValue {
     let Limits { min, max } = limits;
+    // Adding 0 turns −0 into 0.
     let value = estimate.map(|estimate| estimate.value + 0.0);
-    let loading = value.and_then(|value| Some(value / if value < 0.0 { min } else { max }?));
+    let loading = value.and_then(|value| {
+        let limit = if value < 0.0 { min } else { max };
+        Some(value / limit?)
+    });
+
     OutputValue {
         name,
         value,
@@ -264,13 +270,13 @@ impl Network {
                 let indices = resolve_all(ids, |id| self.output(id))?;
                 // Only repeated names can exceed this, and they would make a short query expensive.
                 let plain = indices.iter().filter(|&&index| index >= self.edge_count());
-                match plain.map(|&index| self.plain_output(index).0.len()).sum() {
-                    0..=Self::MAX_TERMS => Ok(indices),
-                    terms => Err(NetworkError::new(
-                        format!("outputs with at most {} terms in total", Self::MAX_TERMS),
-                        terms,
-                    )),
+                let terms: usize = plain.map(|&index| self.plain_output(index).terms.len()).sum();
+                if terms > Self::MAX_TERMS {
+                    let expected =
+                        format!("outputs with at most {} terms in total", Self::MAX_TERMS);
+                    return Err(NetworkError::new(expected, terms));
                 }
+                Ok(indices)
             }
         }
     }

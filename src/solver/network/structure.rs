@@ -9,7 +9,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::edges::{EdgeValues, Terminals, Topology};
+use super::edges::EdgeValues;
+use super::topology::{NO_NODE, Terminals, Topology};
 use super::{Direction, Network, names};
 use crate::sparse::csr::CsrMatrix;
 use crate::types::network::{Edge, Id, Limits, NetworkError, NetworkField, StructureEdits};
@@ -70,7 +71,7 @@ impl Journal {
 
     /// Returns the pairs of nodes whose entries of `A` may have changed.
     pub(crate) fn pairs(&self, topology: &Topology) -> Vec<[u32; 2]> {
-        let ground = topology.end(u32::MAX);
+        let ground = topology.end(NO_NODE);
         let old = self.edges.put.iter().map(|(_, record)| record.terminals.nodes);
         let old = old.map(|nodes| nodes.map(|node| node.min(ground)));
         let new = self.edges.take.iter().map(|&edge| topology.ends[edge as usize]);
@@ -86,10 +87,10 @@ impl Network {
         keeps_outputs: bool,
         journal: &mut Journal,
     ) -> Result<(), NetworkError> {
-        let mut edges = distinct(&edits.remove_edges, NetworkField::RemoveEdges, |id| {
+        let mut removed_edges = distinct(&edits.remove_edges, NetworkField::RemoveEdges, |id| {
             self.edge(id, Direction::Either)
         })?;
-        let nodes = self.removable_nodes(&edits.remove_nodes, keeps_outputs)?;
+        let removed_nodes = self.removable_nodes(&edits.remove_nodes, keeps_outputs)?;
 
         let count = edits.add_nodes.len();
         let mut positions = Vec::from_iter(self.vacant_positions().take(count));
@@ -100,8 +101,10 @@ impl Network {
             positions = self.vacant_positions().take(count).collect();
         }
 
-        edges.extend(self.edges.iter().flat_map(|edges| edges.topology.incident(&nodes)));
-        for node in nodes {
+        if let Some(edges) = &self.edges {
+            removed_edges.extend(edges.topology.incident(&removed_nodes));
+        }
+        for node in removed_nodes {
             journal.nodes.push(self.exchange_node(NodeRecord::new(node, String::new())));
         }
         for (index, (label, &node)) in edits.add_nodes.iter().zip(&positions).enumerate() {
@@ -111,8 +114,8 @@ impl Network {
         }
 
         self.ground_nodes(&edits.ground, |node| positions.binary_search(&node).is_ok())?;
-        let added = self.new_edges(&edits.add_edges, &edges)?;
-        journal.edges = self.exchange_edges(self.fill_gaps(edges, added));
+        let added = self.new_edges(&edits.add_edges, &removed_edges)?;
+        journal.edges = self.exchange_edges(self.fill_gaps(removed_edges, added));
         Ok(())
     }
 
@@ -140,9 +143,12 @@ impl Network {
         let field = NetworkField::RemoveNodes;
         let nodes =
             distinct(ids, field, |id| self.require_labels().and_then(|_| self.unknown(id)))?;
-        let outputs = self.plain.names.list.iter().zip(&self.plain.forms);
-        for (name, (terms, _)) in outputs.take_while(|_| keeps_outputs && !nodes.is_empty()) {
-            if let Some(&(node, _)) = terms.iter().find(|(node, _)| nodes.contains(node)) {
+        if !keeps_outputs || nodes.is_empty() {
+            return Ok(nodes);
+        }
+
+        for (name, form) in self.plain.names.list.iter().zip(&self.plain.forms) {
+            if let Some(&(node, _)) = form.terms.iter().find(|(node, _)| nodes.contains(node)) {
                 let index = ids.iter().position(|id| self.unknown(id) == Ok(node as usize));
                 let found = format!("`{}`, which `{name}` uses", self.label(node as usize));
                 let error = NetworkError::new("a node that no output uses", found);
@@ -178,10 +184,18 @@ impl Network {
 
     /// Gives the indices of the `removed` edges to the `added` ones, and then to the last ones.
     fn fill_gaps(&self, mut removed: BTreeSet<u32>, mut added: Vec<EdgeRecord>) -> EdgeExchange {
-        let old = self.edge_count() as u32;
-        let new = old + added.len() as u32 - removed.len() as u32;
-        added.extend((new..old).filter(|&edge| removed.insert(edge)).map(|edge| self.record(edge)));
-        let put = removed.range(..new).copied().chain(old..new).zip(added).collect();
+        let old_count = self.edge_count() as u32;
+        let new_count = old_count + added.len() as u32 - removed.len() as u32;
+
+        // An edge that remains beyond the new end moves: it is removed, and added again.
+        for edge in new_count..old_count {
+            if removed.insert(edge) {
+                added.push(self.record(edge));
+            }
+        }
+
+        let free_indices = removed.range(..new_count).copied().chain(old_count..new_count);
+        let put = free_indices.zip(added).collect();
         EdgeExchange { take: removed.into_iter().collect(), put }
     }
 
@@ -289,10 +303,13 @@ impl Network {
 
     /// Checks that `b`, of length n, is 0 at the vacant positions.
     pub(crate) fn check_vacant_b(&self, b: &[f64]) -> Result<(), NetworkError> {
-        let row = self.vacant_positions().map(|row| row as usize).find(|&row| b[row] != 0.0);
-        let error =
-            |row| NetworkError::new("0 at a vacant position", b[row]).at(NetworkField::BEdits, row);
-        row.map(error).map_or(Ok(()), Err)
+        for row in self.vacant_positions().map(|row| row as usize) {
+            if b[row] != 0.0 {
+                let error = NetworkError::new("0 at a vacant position", b[row]);
+                return Err(error.at(NetworkField::BEdits, row));
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the vacant rows and columns of the n × n matrix `a` are those of the identity.
@@ -317,7 +334,8 @@ fn distinct(
 ) -> Result<BTreeSet<u32>, NetworkError> {
     let mut found = BTreeSet::new();
     for (index, id) in ids.iter().enumerate() {
-        if !found.insert(resolve(id).map_err(|error| error.at(field, index))? as u32) {
+        let resolved = resolve(id).map_err(|error| error.at(field, index))?;
+        if !found.insert(resolved as u32) {
             return Err(names::repeated(&id.to_string(), 0).at(field, index));
         }
     }

@@ -229,11 +229,11 @@ impl LinearSystem {
     /// Returns the size of `A` and `b` in bytes.
     pub fn memory_bytes(&self) -> u64 {
         let stencils = self.stencils.as_ref().map_or(0, Stencils::memory_bytes);
-        (self.nonzeros() * 12
-            + self.order() * 12
-            + 4
-            + self.row_order.as_ref().map_or(0, |order| order.offsets().len())) as u64
-            + stencils
+        let row_order = self.row_order.as_ref().map_or(0, |order| order.offsets().len());
+        let entries = self.nonzeros() * (size_of::<u32>() + size_of::<f64>());
+        let pointers = (self.order() + 1) * size_of::<u32>();
+        let b = self.order() * size_of::<f64>();
+        (entries + pointers + b + row_order) as u64 + stencils
     }
 }
 

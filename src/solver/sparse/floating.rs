@@ -104,6 +104,7 @@ pub(crate) fn component_roots(rows: Rows) -> Vec<u32> {
             }
         }
     }
+    // A parent is never larger than its child, so one ascending pass reaches the roots.
     (0..rows.count()).for_each(|node| parents[node] = parents[parents[node] as usize]);
     parents
 }
@@ -175,6 +176,7 @@ pub(crate) fn follow_fastest_transitions(rows: Rows, start: u32) -> u32 {
 pub(crate) struct ClosedClassSearch {
     /// The order in which each row was first visited, counting from 1. 0 means unvisited.
     preorder: Vec<u32>,
+    /// The smallest `preorder` that is known to be reachable from each row.
     lowlink: Vec<u32>,
     count: u32,
 }
@@ -188,38 +190,24 @@ impl ClosedClassSearch {
     pub(crate) fn row(&mut self, rows: Rows, start: u32) -> u32 {
         self.preorder.resize(rows.count(), 0);
         self.lowlink.resize(rows.count(), 0);
-        let mut path = vec![(start, 0)];
+        let mut path = vec![PathStep { row: start, next_entry: 0 }];
         self.visit(start);
 
         loop {
-            let (node, next) =
-                path.last_mut().expect("the search returns before the path becomes empty");
-            let row = *node;
-            let (cols, values) = rows.row(row as usize);
-            let edges = cols.iter().zip(values).skip(*next);
-            let Some((skipped, (&to, _))) =
-                edges.enumerate().find(|(_, (_, value))| **value != 0.0)
-            else {
-                let lowlink = self.lowlink[row as usize];
-                if lowlink == self.preorder[row as usize] {
-                    return row;
-                }
-                path.pop();
-                let (parent, _) = path.last().expect("a row with a smaller lowlink has a parent");
-                let parent = &mut self.lowlink[*parent as usize];
-                *parent = lowlink.min(*parent);
-                continue;
-            };
-
-            *next += skipped + 1;
-            match self.preorder[to as usize] {
-                0 => {
+            let step = path.last_mut().expect("the search returns before the path becomes empty");
+            let row = step.row as usize;
+            match step.take_edge(rows) {
+                Some(to) if self.preorder[to as usize] == 0 => {
                     self.visit(to);
-                    path.push((to, 0));
+                    path.push(PathStep { row: to, next_entry: 0 });
                 }
-                preorder => {
-                    let lowlink = &mut self.lowlink[row as usize];
-                    *lowlink = preorder.min(*lowlink);
+                Some(to) => self.lowlink[row] = self.lowlink[row].min(self.preorder[to as usize]),
+                None if self.lowlink[row] == self.preorder[row] => return row as u32,
+                None => {
+                    path.pop();
+                    let parent = path.last().expect("a row with a smaller lowlink has a parent");
+                    let parent = parent.row as usize;
+                    self.lowlink[parent] = self.lowlink[parent].min(self.lowlink[row]);
                 }
             }
         }
@@ -229,6 +217,25 @@ impl ClosedClassSearch {
         self.count += 1;
         self.preorder[row as usize] = self.count;
         self.lowlink[row as usize] = self.count;
+    }
+}
+
+/// A row on the path of a depth-first search.
+struct PathStep {
+    row: u32,
+    /// The first entry of the row that has not been followed.
+    next_entry: usize,
+}
+
+impl PathStep {
+    /// Advances past the next nonzero entry of the row, and returns its column.
+    #[inline(always)]
+    fn take_edge(&mut self, rows: Rows) -> Option<u32> {
+        let (cols, values) = rows.row(self.row as usize);
+        let zeros = values[self.next_entry..].iter().position(|value| *value != 0.0)?;
+        let entry = self.next_entry + zeros;
+        self.next_entry = entry + 1;
+        Some(cols[entry])
     }
 }
 

@@ -94,17 +94,20 @@ pub(crate) fn bilinear_backward_error(rows: Rows, w: &[f64], z: &[f64]) -> f64 {
     if magnitude > 0.0 { sum.abs() / magnitude } else { 0.0 }
 }
 
+/// Returns `maxᵢ |A z|ᵢ / (|A| |z|)ᵢ`.
 fn relative_product(rows: Rows, z: &[f64]) -> f64 {
     let ratio = |i| {
         let (cols, values) = rows.row(i);
         let terms = || cols.iter().zip(values).map(|(&col, value)| value * z[col as usize]);
         let magnitude: f64 = terms().map(f64::abs).sum();
-        match magnitude {
-            0.0 => 0.0,
+        if magnitude == 0.0 {
+            0.0
+        } else if !magnitude.is_finite() {
             // An overflowing row is no evidence of singularity, and a NaN would be dropped by
             // `max`.
-            _ if !magnitude.is_finite() => 1.0,
-            _ => terms().sum::<f64>().abs() / magnitude,
+            1.0
+        } else {
+            terms().sum::<f64>().abs() / magnitude
         }
     };
     (0..rows.count()).map(ratio).fold(0.0, f64::max)

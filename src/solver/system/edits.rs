@@ -18,7 +18,7 @@ pub(crate) struct Edits {
 
 impl Edits {
     /// Validates `update` for the system with the right-hand side `b`, whose stored entries are
-    /// given by `entry`. `capacity` is the current and the largest number of entries.
+    /// given by `entry`. It has `nonzeros` of them, and may grow to `max_entries`.
     ///
     /// # Errors
     /// Returns the errors of the invalid edits.

@@ -1,7 +1,11 @@
 //! The fused measurement of `r = b − A x`, and the test of whether it meets a goal.
+//!
+//! One pass computes each `rᵢ`, a bound on its rounding error (its *slack*), and the [`Sums`] over the
+//! rows. After a local change, only the affected *leaves* of the [`MeasurementTree`], which are blocks of
+//! consecutive rows, are computed again. [`convergence`] defines the norm test and the row test.
 
 use super::slices::Slices;
-use super::{Stale, Storage, System};
+use super::{Components, Stale, Storage, System};
 use crate::accuracy::rounding::slack_of;
 use crate::accuracy::{Goal, Measurement, MeasurementTree, Residual, RowData, Sums, reduce};
 use crate::sparse::convergence::COMPONENT_SPREAD;
@@ -137,6 +141,7 @@ impl Inputs<'_> {
             }),
         }
 
+        // `slacks` holds `|b| + |A| |x|` until the last loop.
         let mut added = [0; BATCH];
         for entry in self.storage.overlay().rows(first..first + r.len()) {
             let i = entry.row as usize - first;
@@ -164,6 +169,13 @@ impl Storage {
 }
 
 impl Stale {
+    /// The measurement is current.
+    const NOTHING: Self = Self::Leaves(Vec::new());
+
+    fn is_nothing(&self) -> bool {
+        matches!(self, Self::Leaves(leaves) if leaves.is_empty())
+    }
+
     /// Adds the leaf of `row`, unless `is_listed` says that it is there.
     pub(super) fn touch(&mut self, is_listed: &mut [bool], row: usize) {
         if let Self::Leaves(leaves) = self
@@ -187,7 +199,7 @@ impl System {
 
     /// Returns whether the measurement is current, and was computed from all rows at once.
     pub(crate) fn is_measured_in_full(&self) -> bool {
-        self.is_measured_in_full && self.stale == Stale::Leaves(vec![])
+        self.is_measured_in_full && self.stale.is_nothing()
     }
 
     /// Returns whether `r` is valid in every row.
@@ -209,7 +221,7 @@ impl System {
     /// Brings the measurement up to date. After a local change that reads only the blocks of rows
     /// that it touched, except for the first time after a pass over `A`.
     pub(crate) fn measure(&mut self) -> Measurement {
-        let stale = std::mem::replace(&mut self.stale, Stale::Leaves(vec![]));
+        let stale = std::mem::replace(&mut self.stale, Stale::NOTHING);
         match &stale {
             Stale::Leaves(leaves) if leaves.is_empty() => return self.measurement,
             Stale::Leaves(leaves) => {
@@ -277,7 +289,7 @@ impl System {
     /// Returns at least [the norms](Measurement::of_vectors) of a measurement. It does not read `A`
     /// after edits and pushes, which maintain `r`.
     pub(crate) fn norms(&mut self) -> Measurement {
-        if self.has_residual() && self.stale != Stale::Leaves(vec![]) {
+        if self.has_residual() && !self.stale.is_nothing() {
             Measurement::of_vectors(&self.r, self.storage.b())
         } else {
             self.measure()
@@ -319,15 +331,22 @@ impl System {
         nearest: &mut Vec<usize>,
         passes: impl Fn(usize) -> bool,
     ) -> bool {
-        nearest.splice(.., [row]);
-        (0..MAX_NEAREST).any(|index| {
-            let Some(&next) = nearest.get(index) else { return false };
+        // A breadth-first search that does not mark what it has visited.
+        nearest.clear();
+        nearest.push(row);
+        let mut visited = 0;
+        while let Some(&unknown) = nearest.get(visited) {
+            if passes(unknown) {
+                return true;
+            }
+            visited += 1;
+
             let room = MAX_NEAREST - nearest.len();
-            let nonzero = self.storage.row(next).filter(|&(_, value)| value != 0.0);
+            let nonzero = self.storage.row(unknown).filter(|&(_, value)| value != 0.0);
             let cols = nonzero.map(|(col, _)| col as usize);
-            nearest.extend(cols.filter(|col| *col != next).take(room));
-            passes(next)
-        })
+            nearest.extend(cols.filter(|col| *col != unknown).take(room));
+        }
+        false
     }
 
     /// Measures all rows again. Returns how much the norm differs from that of the residual that
@@ -343,10 +362,13 @@ impl System {
             }
         }
         let before = kernel::norm2(&self.r);
+
+        // Without a tree, any stale leaf makes `measure` read all rows of `A` itself, and build one.
         self.tree = None;
         self.stale = Stale::Leaves(vec![0]);
         let after = self.measure();
         self.is_stale_leaf.fill(false);
+
         let gap = (after.norm - before).abs() - 2.0 * after.rounding - NORM_TOLERANCE * before;
         if gap.is_nan() { f64::INFINITY } else { gap.max(0.0) }
     }
@@ -354,20 +376,24 @@ impl System {
     /// Measures the residual, and compares it with `goal`. If `b` is 0, sets `x` to 0 first: no
     /// iteration reaches that solution to a relative tolerance.
     pub(crate) fn judge(&mut self, goal: &Goal, scope: Scope) -> ResidualVerdict {
-        let mut m = self.measure();
-        if m.b_norm == 0.0 && (m.x_max > 0.0 || m.norm != 0.0) {
+        let mut measured = self.measure();
+        if measured.b_norm == 0.0 && (measured.x_max > 0.0 || measured.norm != 0.0) {
             self.x_mut().fill(0.0);
-            m = self.measure();
+            measured = self.measure();
         }
 
-        let is_resolved = scope == Scope::Local || m.excess <= goal.update_limit;
-        if !(is_resolved && m.norm.is_finite() && m.scaled_max <= goal.row_limit(m.x_max)) {
+        let is_resolved = scope == Scope::Local || measured.excess <= goal.update_limit;
+        if !(is_resolved
+            && measured.norm.is_finite()
+            && measured.scaled_max <= goal.row_limit(measured.x_max))
+        {
             return ResidualVerdict::Unsolved;
         }
 
+        // The test above has used `‖x‖∞`, which may belong to another connected component.
         if scope == Scope::Global
-            && !m.is_backward_stable()
-            && self.components.as_ref().is_none_or(|parents| !parents.is_empty())
+            && !measured.is_backward_stable()
+            && !matches!(self.components, Components::One)
             && !self.passes_locally(goal)
         {
             let limits = self.row_limits(goal);
@@ -376,11 +402,12 @@ impl System {
             }
         }
 
-        let threshold = goal.threshold(&m);
+        let threshold = goal.threshold(&measured);
         let sqrt_order = (self.order() as f64).sqrt();
-        if m.norm <= threshold {
+        if measured.norm <= threshold {
             ResidualVerdict::Solved
-        } else if m.excess <= threshold / sqrt_order && m.rounding <= m.b_norm {
+        } else if measured.excess <= threshold / sqrt_order && measured.rounding <= measured.b_norm
+        {
             // If rounding can exceed `‖b‖₂`, `x` is no better than zero.
             ResidualVerdict::AtFloor
         } else {

@@ -1,5 +1,8 @@
 //! [`System`]: `A`, `b`, `x` and `r = b − A x` as flat arrays, which stay consistent while `A` and
 //! `b` change. Reducing `r` is the job of the engines.
+//!
+//! A *proof* shows that `A` is an H-matrix, and turns `r` into an error bound. The proof by rows is a
+//! [`ScalingVector`]. The proof by columns is a positive margin of diagonal dominance in every column.
 
 mod edits;
 mod integrity;
@@ -53,9 +56,7 @@ pub(crate) struct System {
     tree: Option<MeasurementTree>,
     /// Whether the measurement was computed from all rows.
     is_measured_in_full: bool,
-    /// The connected components as a union-find forest, or nothing if there is only one. Computed
-    /// on demand. Edits join components, but do not split them.
-    components: Option<Vec<u32>>,
+    components: Components,
     /// The checksum of each row. Empty unless verification is enabled.
     digests: Vec<RowDigest>,
     /// The rows in which `x` has changed since they were last taken, or `None` for all.
@@ -67,9 +68,19 @@ pub(crate) struct System {
 enum Stale {
     /// These leaves of the tree.
     Leaves(Vec<u32>),
+    /// All sums, but not `r`.
     Sums,
     /// The sums and `r` itself.
     Residual,
+}
+
+/// The connected components of `A`, which are found on demand. Edits join them, but do not split them.
+#[derive(Debug, Clone)]
+enum Components {
+    Unknown,
+    One,
+    /// The parent of each row in a union-find forest.
+    Several(Vec<u32>),
 }
 
 impl System {
@@ -92,7 +103,7 @@ impl System {
             stale: Stale::Residual,
             tree: None,
             is_measured_in_full: false,
-            components: None,
+            components: Components::Unknown,
             digests: vec![],
             moved_rows: None,
         }
@@ -149,7 +160,7 @@ impl System {
     pub(crate) fn merged(&mut self) -> &LinearSystem {
         if !self.storage.overlay().is_empty() {
             self.storage.merge();
-            self.components = None;
+            self.components = Components::Unknown;
             self.restore_redundancy();
         }
         self.storage.compressed()
@@ -200,7 +211,7 @@ impl System {
     /// Applies `edits`, and recomputes what depends on the edited rows, at the cost of their
     /// length. Returns the result of [`Storage::set`] for each entry.
     pub(crate) fn write(&mut self, edits: &Edits) -> Vec<usize> {
-        if let Some(parents) = self.components.as_mut().filter(|parents| !parents.is_empty()) {
+        if let Components::Several(parents) = &mut self.components {
             let new_entries = edits.entries.iter().filter(|edit| edit.current == 0.0);
             for PlannedEdit { position, .. } in new_entries {
                 floating::join(parents, position.row as u32, position.col as u32);
@@ -258,10 +269,18 @@ impl System {
             return;
         }
         self.storage.build_columns();
-        // NaN marks the columns that are listed.
-        let take = |col: usize| (col, std::mem::replace(&mut self.column_margins[col], f64::NAN));
-        let cols = edits.entries.iter().map(|edit| edit.position.col).map(take);
-        for (col, old) in Vec::from_iter(cols.filter(|(_, margin)| !margin.is_nan())) {
+
+        // List each edited column once, with its old margin. NaN marks those that are listed.
+        let mut edited = vec![];
+        for edit in &edits.entries {
+            let col = edit.position.col;
+            let old = std::mem::replace(&mut self.column_margins[col], f64::NAN);
+            if !old.is_nan() {
+                edited.push((col, old));
+            }
+        }
+
+        for (col, old) in edited {
             let (rows, values): (Vec<_>, Vec<_>) = self.storage.column(col).unzip();
             let margin = profile::margin(&LineSum::new(col as u32, &rows, &values));
             self.column_margins[col] = margin;
@@ -282,7 +301,9 @@ impl System {
         }
         if let Some(values) = values {
             self.storage.drop_columns();
-            self.components.take_if(|roots| !roots.is_empty());
+            if matches!(self.components, Components::Several(_)) {
+                self.components = Components::Unknown;
+            }
             self.storage.row_values_mut(0..self.x.len()).copy_from_slice(values);
             if !self.digests.is_empty() {
                 self.enable_verification();
@@ -294,7 +315,7 @@ impl System {
 
     /// Scans `A` again, and retains a scaling vector that is still valid. O(nnz).
     pub(crate) fn rescan(&mut self) {
-        self.components = None;
+        self.components = Components::Unknown;
         self.scan(Columns::Scan);
     }
 
@@ -378,20 +399,23 @@ impl System {
 
     /// Returns whether `A` has only one connected component. O(nnz) the first time.
     pub(crate) fn is_connected(&mut self) -> bool {
-        if self.components.is_none() {
+        if matches!(self.components, Components::Unknown) {
             let roots = floating::component_roots(self.rows());
+            let has_one_root = roots.iter().all(|root| *root == 0);
             self.components =
-                Some(if roots.iter().all(|root| *root == 0) { vec![] } else { roots });
+                if has_one_root { Components::One } else { Components::Several(roots) };
         }
-        self.components.as_ref().is_some_and(Vec::is_empty)
+        matches!(self.components, Components::One)
     }
 
     /// Returns the first row of the connected component of `row`.
     pub(crate) fn component(&mut self, row: usize) -> u32 {
-        match (self.is_connected(), &mut self.components) {
-            (false, Some(parents)) => floating::find_root(parents, row as u32),
-            _ => 0,
+        if !self.is_connected()
+            && let Components::Several(parents) = &mut self.components
+        {
+            return floating::find_root(parents, row as u32);
         }
+        0
     }
 
     /// Returns every row in which `x` may have changed since the last call, possibly with repeats,
@@ -401,7 +425,11 @@ impl System {
     }
 
     pub(crate) fn memory_bytes(&self) -> u64 {
-        let words = self.digests.len() + self.components.as_ref().map_or(0, Vec::len);
+        let parents = match &self.components {
+            Components::Several(parents) => parents.len(),
+            Components::Unknown | Components::One => 0,
+        };
+        let words = self.digests.len() + parents;
         self.storage.memory_bytes()
             + (8 * (3 * self.order() + self.column_margins.len()) + 4 * words) as u64
             + self.scaling.as_ref().map_or(0, ScalingVector::memory_bytes)

@@ -1,6 +1,8 @@
 //! Local relaxation by residual push: solves one row at a time, and queues the rows whose residuals
 //! that raises above a limit. Rows that the change does not reach are never read.
 //!
+//! Relaxing row `i` adds the step `rᵢ / aᵢᵢ` to `xᵢ`, and subtracts that multiple of column `i` from `r`.
+//!
 //! Source: Southwell 1940; Andersen, Chung and Lang, *Local graph partitioning using PageRank
 //! vectors*, FOCS 2006; for the change to sweeps, Wu, Gan, Wei and Zhang, *Unifying the global and local
 //! approaches*, SIGMOD 2021.
@@ -99,13 +101,10 @@ impl Push {
         system.storage.build_columns();
         let n = system.order();
         let Self { queue, flags, influence, reached } = self;
-        // `x` grows at least to the size of the steps that are waiting.
-        let step = |&row: &u32| system.r[row as usize].abs() * system.inverse_norms[row as usize];
-        let x_max = queue.iter().map(step).fold(system.measurement.x_max, f64::max);
-        let (by_norm, by_row) = system.relaxation_limits(goal, b_norm, x_max);
-        let share = (SHARE_PER_HEADROOM * goal.headroom).min(MAX_TOLERANCE_SHARE);
-        let limit = by_norm.max(by_norm * share / TOLERANCE_SHARE).min(by_row);
+        let limit = system.relaxation_limit(queue, goal, b_norm);
         let System { storage, x, r, .. } = &mut *system;
+
+        // A strict update also relaxes smaller residuals, but only in the rows that it has influenced.
         let is_strict = goal.update_limit < limit;
         if is_strict && reached.is_empty() {
             influence.resize(n, 0.0);
@@ -125,9 +124,11 @@ impl Push {
         let mut work = 0;
         let mut head = 0;
         let max_waiting = max_waiting(n);
+
         while (1..=max_waiting).contains(&(queue.len() - head)) && work < max_entries {
             let i = queue[head] as usize;
             head += 1;
+
             // The rows are scattered, so each would wait for its pointer, and then for its column.
             let upcoming = |ahead: usize| queue[(head + ahead).min(queue.len() - 1)] as usize;
             let near = upcoming(PREFETCH_NEAR);
@@ -137,17 +138,19 @@ impl Push {
             kernel::prefetch(entries.pointers(), far);
             kernel::prefetch(entries.indices(), entries.pointers()[near] as usize);
             kernel::prefetch(entries.values(), entries.pointers()[near] as usize);
+
             let step = advance(&mut x[i], r[i] * columns.inverse_diagonal[i]);
-            let share = if is_strict { influence[i] * columns.inverse_diagonal[i] } else { 0.0 };
+            let influence_step =
+                if is_strict { influence[i] * columns.inverse_diagonal[i] } else { 0.0 };
             let mut subtract = |row: u32, value: f64| {
                 r[row as usize] -= value * step;
                 let size = r[row as usize].abs();
                 let mut is_large = size > limit;
                 if is_strict {
-                    let own = &mut influence[row as usize];
-                    reached.extend((*own == 0.0).then_some(row));
-                    *own += (value * share).abs();
-                    is_large |= size.min(*own / NEGLIGIBLE_INFLUENCE) > goal.update_limit;
+                    let row_influence = &mut influence[row as usize];
+                    reached.extend((*row_influence == 0.0).then_some(row));
+                    *row_influence += (value * influence_step).abs();
+                    is_large |= size.min(*row_influence / NEGLIGIBLE_INFLUENCE) > goal.update_limit;
                 }
                 // Whether a row joins is unpredictable, so there is no branch on it.
                 let joins = u8::from(is_large) & !flags[row as usize];
@@ -160,6 +163,7 @@ impl Push {
             if overlay.has_column(i) {
                 overlay.column(i).for_each(|entry| subtract(entry.row, entry.value));
             }
+
             if is_strict {
                 influence[i] = 0.0;
             }
@@ -168,6 +172,7 @@ impl Push {
             }
             work += entries.cols(i).len() as u64 + 1;
         }
+
         queue.drain(..head);
         for &row in &moved {
             flags[row as usize] &= QUEUED;
@@ -194,10 +199,17 @@ fn advance(x: &mut f64, step: f64) -> f64 {
 }
 
 impl System {
-    /// Returns the residual above which a row is relaxed, for `‖r‖₂` and for the row test.
-    fn relaxation_limits(&self, goal: &Goal, b_norm: f64, x_max: f64) -> (f64, f64) {
+    /// Returns the residual above which a row is relaxed: the smaller of the limits for `‖r‖₂` and for
+    /// the row test. `waiting` lists the queued rows.
+    fn relaxation_limit(&self, waiting: &[u32], goal: &Goal, b_norm: f64) -> f64 {
+        // `x` grows at least to the size of the steps that are waiting.
+        let step = |&row: &u32| self.r[row as usize].abs() * self.inverse_norms[row as usize];
+        let x_max = waiting.iter().map(step).fold(self.measurement.x_max, f64::max);
+
         let by_norm = TOLERANCE_SHARE * goal.tolerance * b_norm / (self.order() as f64).sqrt();
-        (by_norm, TOLERANCE_SHARE * goal.row_limit(x_max) / self.max_inverse_norm)
+        let by_row = TOLERANCE_SHARE * goal.row_limit(x_max) / self.max_inverse_norm;
+        let share = (SHARE_PER_HEADROOM * goal.headroom).min(MAX_TOLERANCE_SHARE);
+        by_norm.max(by_norm * share / TOLERANCE_SHARE).min(by_row)
     }
 
     /// Marks the rows that read the entries `moved` of `x` for the next measurement.

@@ -261,18 +261,23 @@ impl Storage {
     pub(crate) fn rebuilt(&mut self, order: usize) -> LinearSystem {
         self.merge();
         let mut pointers = vec![0];
-        let mut entries = (vec![], vec![]);
+        let mut indices = vec![];
+        let mut values = vec![];
         for row in 0..order {
             if row < self.order() {
-                let is_retained = |&(col, value): &(u32, f64)| value != 0.0 || col == row as u32;
-                entries.extend(self.row(row).filter(is_retained));
+                for (col, value) in self.row(row) {
+                    if value != 0.0 || col == row as u32 {
+                        indices.push(col);
+                        values.push(value);
+                    }
+                }
             } else {
-                entries.extend([(row as u32, 1.0)]);
+                indices.push(row as u32);
+                values.push(1.0);
             }
-            let (indices, _) = &entries;
             pointers.push(indices.len() as u32);
         }
-        let (indices, values) = entries;
+
         let mut b = self.b().to_vec();
         b.resize(order, 0.0);
         let matrix = CsrMatrix::new((order, order), pointers, indices, values);

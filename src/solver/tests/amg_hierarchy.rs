@@ -39,12 +39,24 @@ impl Triplets {
         }
     }
 
+    fn copy_row(&mut self, system: &LinearSystem, row: usize) {
+        let (cols, values) = system.rows().row(row);
+        for (&col, &value) in cols.iter().zip(values) {
+            self.push(row, col as usize, value);
+        }
+    }
+
+    /// Adds `leak(node)` to each diagonal entry.
     fn ground(&mut self, leak: impl Fn(usize) -> f64) {
         (0..self.n).for_each(|node| self.push(node, node, leak(node)));
     }
 
     fn into_system(self) -> LinearSystem {
         let b = (0..self.n).map(|i| noise(i as u64)).collect();
+        self.with_b(b)
+    }
+
+    fn with_b(self, b: Vec<f64>) -> LinearSystem {
         let Self { n, rows, cols, values } = self;
         let arrays = MatrixArrays::Coordinates { row_indices: rows, col_indices: cols, values };
         LinearSystem::assemble(n, n, arrays, b).unwrap()
@@ -221,6 +233,7 @@ fn memory_limit_is_checked_before_allocation() {
     }
 }
 
+/// Returns `M r`, where `M` is one multigrid cycle.
 fn apply(hierarchy: &mut Hierarchy, r: &[f64]) -> Vec<f64> {
     let mut z = vec![f64::NAN; r.len()];
     hierarchy.apply(r, &mut z);
@@ -245,11 +258,11 @@ fn cycle_is_spd_for_spd_matrix() {
         for seed in 0..4 {
             let r = random_vector(system.order(), seed);
             let s = random_vector(system.order(), seed + 10);
-            let mr = apply(&mut hierarchy, &r);
-            let ms = apply(&mut hierarchy, &s);
-            let left = dot(&s, &mr);
-            let right = dot(&r, &ms);
-            let size = (dot(&r, &mr) * dot(&s, &ms)).sqrt();
+            let m_r = apply(&mut hierarchy, &r);
+            let m_s = apply(&mut hierarchy, &s);
+            let left = dot(&s, &m_r);
+            let right = dot(&r, &m_s);
+            let size = (dot(&r, &m_r) * dot(&s, &m_s)).sqrt();
             assert!(size > 0.0 && (left - right).abs() <= 1e-5 * size, "{left} {right} {size}");
         }
     }
@@ -264,20 +277,21 @@ fn cycle_is_linear_at_every_scale() {
         let mut hierarchy = build(&system, symmetry).unwrap();
         let r = random_vector(system.order(), 1);
         let s = random_vector(system.order(), 2);
-        let mr = apply(&mut hierarchy, &r);
-        let ms = apply(&mut hierarchy, &s);
+        let m_r = apply(&mut hierarchy, &r);
+        let m_s = apply(&mut hierarchy, &s);
         let sum: Vec<f64> = r.iter().zip(&s).map(|(r, s)| 3.0 * r - 0.5 * s).collect();
-        let msum = apply(&mut hierarchy, &sum);
-        let largest = msum.iter().fold(0.0_f64, |largest, z| largest.max(z.abs()));
+        let m_sum = apply(&mut hierarchy, &sum);
+        let largest = m_sum.iter().fold(0.0_f64, |largest, z| largest.max(z.abs()));
         for i in 0..r.len() {
-            assert!((msum[i] - (3.0 * mr[i] - 0.5 * ms[i])).abs() <= 1e-5 * largest);
+            assert!((m_sum[i] - (3.0 * m_r[i] - 0.5 * m_s[i])).abs() <= 1e-5 * largest);
         }
+
         // Scaling by a power of two is exact.
         for exponent in [-900, -300, -1, 5, 300, 900] {
             let power = 2_f64.powi(exponent);
             let scaled: Vec<f64> = r.iter().map(|r| r * power).collect();
             let found = apply(&mut hierarchy, &scaled);
-            assert!(found.iter().zip(&mr).all(|(z, mr)| *z == mr * power), "2^{exponent}");
+            assert!(found.iter().zip(&m_r).all(|(z, m_r)| *z == m_r * power), "2^{exponent}");
         }
         assert!(apply(&mut hierarchy, &vec![0.0; r.len()]).iter().all(|z| *z == 0.0));
         let mut broken = r.clone();
@@ -296,7 +310,7 @@ fn scaled(plain: &LinearSystem, scaling: impl Fn(usize) -> f64) -> LinearSystem 
         }
     }
     let b = plain.b().iter().enumerate().map(|(i, b)| b * scaling(i)).collect();
-    LinearSystem::new(triplets.into_system().into_parts().0, b).unwrap()
+    triplets.with_b(b)
 }
 
 #[test]
@@ -389,12 +403,10 @@ fn explicit_zeros_do_not_affect_cycle() {
     let plain = gallery::poisson_2d(40, 1).unwrap();
     let mut triplets = Triplets::new(plain.order());
     for row in 0..plain.order() {
-        let (cols, values) = plain.rows().row(row);
-        cols.iter().zip(values).for_each(|(&col, value)| triplets.push(row, col as usize, *value));
+        triplets.copy_row(&plain, row);
         triplets.push(row, (row + 700) % plain.order(), 0.0);
     }
-    let with_zeros =
-        LinearSystem::new(triplets.into_system().into_parts().0, plain.b().to_vec()).unwrap();
+    let with_zeros = triplets.with_b(plain.b().to_vec());
     let one = apply(&mut build(&plain, Symmetry::Symmetric).unwrap(), plain.b());
     let other = apply(&mut build(&with_zeros, Symmetry::Symmetric).unwrap(), plain.b());
     assert_eq!(one, other);
@@ -441,8 +453,7 @@ fn unsuitable_matrices_give_typed_errors() {
     let mut triplets = Triplets::new(900);
     let plain = gallery::poisson_2d(30, 1).unwrap();
     for row in 0..900 {
-        let (cols, values) = plain.rows().row(row);
-        cols.iter().zip(values).for_each(|(&col, value)| triplets.push(row, col as usize, *value));
+        triplets.copy_row(&plain, row);
         triplets.push(row, row, -0.04);
     }
     let shifted = triplets.into_system();
@@ -473,7 +484,7 @@ fn excessive_fill_is_rejected() {
 fn m_matrix() -> impl Strategy<Value = (Vec<Vec<f64>>, Symmetry)> {
     let edge = (0..1_000_usize, 0..1_000_usize, -1.5..1.5f64, -1.5..1.5f64);
     (1..420_usize, proptest::collection::vec(edge, 0..1_500), any::<bool>(), 0..7usize).prop_map(
-        |(n, edges, is_symmetric, every)| {
+        |(n, edges, is_symmetric, ground_gap)| {
             let mut dense = vec![vec![0.0; n]; n];
             for (one, other, forward, backward) in edges {
                 let one = one % n;
@@ -489,7 +500,7 @@ fn m_matrix() -> impl Strategy<Value = (Vec<Vec<f64>>, Symmetry)> {
                 }
             }
             for (row, values) in dense.iter_mut().enumerate() {
-                values[row] += if row % (every + 1) == 0 { 1.0 } else { 0.1 };
+                values[row] += if row % (ground_gap + 1) == 0 { 1.0 } else { 0.1 };
             }
             let symmetry = if is_symmetric { Symmetry::Symmetric } else { Symmetry::General };
             (dense, symmetry)

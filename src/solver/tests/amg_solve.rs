@@ -226,6 +226,7 @@ fn hybrid_avoids_amg_on_expander_graph() {
     for node in 0..n {
         push(node, node, 1e-3);
         for _ in 0..4 {
+            // A linear congruential generator.
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695);
             let other = (state >> 33) as usize % n;
             if other == node {
@@ -281,8 +282,8 @@ enum MatrixKind {
     Hubs,
 }
 
-fn max_abs(dense: &Dense) -> f64 {
-    dense.iter().flatten().fold(0.0, |max_abs, entry| entry.abs().max(max_abs))
+fn largest_entry(dense: &Dense) -> f64 {
+    dense.iter().flatten().fold(0.0, |largest, entry| entry.abs().max(largest))
 }
 
 /// Generates a random matrix together with its family.
@@ -291,55 +292,70 @@ fn random_matrix() -> impl Strategy<Value = (MatrixKind, Dense)> {
     let kind =
         proptest::sample::select(vec![MMatrix, Jumps, Convection, Neumann, Indefinite, Hubs]);
     (kind, 2..22_usize, proptest::collection::vec(-1.5..1.5f64, 64), 0..8_u32).prop_map(
-        |(kind, side, samples, decades)| {
-            let n = side * side;
-            let mut dense = vec![vec![0.0; n]; n];
-            let mut index = 0;
-            let mut sample = || {
-                index += 1;
-                samples[index % samples.len()]
-            };
-            let add_edge =
-                |dense: &mut Dense, one: usize, other: usize, forward: f64, backward: f64| {
-                    dense[one][other] -= forward;
-                    dense[one][one] += forward;
-                    dense[other][one] -= backward;
-                    dense[other][other] += backward;
-                };
-            let block = |node: usize| (node % side / 4 + node / side / 4) % 2;
-            for node in 0..n {
-                let right = (node % side + 1 < side).then_some(node + 1);
-                let down = (node + side < n).then_some(node + side);
-                for other in right.into_iter().chain(down) {
-                    let (forward, backward) = match kind {
-                        MMatrix | Neumann | Indefinite | Hubs => {
-                            let weight = 10_f64.powf(sample());
-                            (weight, weight)
-                        }
-                        Jumps => {
-                            let jump = 10_f64.powi(decades as i32);
-                            let weight =
-                                if block(node) == 1 && block(other) == 1 { jump } else { 1.0 };
-                            (weight, weight)
-                        }
-                        Convection => (10_f64.powf(sample()), 10_f64.powf(sample())),
-                    };
-                    add_edge(&mut dense, node, other, forward, backward);
-                }
-                if let Hubs = kind {
-                    add_edge(&mut dense, node, node % 3, 0.1, 0.1);
-                }
-            }
-            for node in (0..n).step_by(7) {
-                dense[node][node] += match kind {
-                    MMatrix | Jumps | Convection | Hubs => 1.0,
-                    Neumann => 0.0,
-                    Indefinite => -1.0,
-                };
-            }
-            (kind, dense)
-        },
+        |(kind, side, exponents, decades)| (kind, grid_matrix(kind, side, &exponents, decades)),
     )
+}
+
+/// Returns a matrix of this `kind` on a `side` × `side` grid. The weights are ten to the power of
+/// the `exponents`, in turn, except that those of [`MatrixKind::Jumps`] jump by `jump_decades`.
+fn grid_matrix(kind: MatrixKind, side: usize, exponents: &[f64], jump_decades: u32) -> Dense {
+    use MatrixKind::{Convection, Hubs, Indefinite, Jumps, MMatrix, Neumann};
+    let mut index = 0;
+    let mut next_weight = || {
+        index += 1;
+        10_f64.powf(exponents[index % exponents.len()])
+    };
+    // Blocks of 4 × 4 nodes form a checkerboard.
+    let is_conductive = |node: usize| (node % side / 4 + node / side / 4) % 2 == 1;
+
+    let n = side * side;
+    let mut dense = vec![vec![0.0; n]; n];
+    for node in 0..n {
+        let right = (node % side + 1 < side).then_some(node + 1);
+        let down = (node + side < n).then_some(node + side);
+        for other in right.into_iter().chain(down) {
+            let forward = match kind {
+                Jumps if is_conductive(node) && is_conductive(other) => {
+                    10_f64.powi(jump_decades as i32)
+                }
+                Jumps => 1.0,
+                MMatrix | Convection | Neumann | Indefinite | Hubs => next_weight(),
+            };
+            let backward = if let Convection = kind { next_weight() } else { forward };
+            add_edge(&mut dense, node, other, forward, backward);
+        }
+        if let Hubs = kind {
+            add_edge(&mut dense, node, node % 3, 0.1, 0.1);
+        }
+    }
+
+    for node in (0..n).step_by(7) {
+        dense[node][node] += match kind {
+            MMatrix | Jumps | Convection | Hubs => 1.0,
+            Neumann => 0.0,
+            Indefinite => -1.0,
+        };
+    }
+    dense
+}
+
+/// Adds an edge to a Laplacian, with a weight for each direction.
+fn add_edge(dense: &mut Dense, one: usize, other: usize, forward: f64, backward: f64) {
+    dense[one][other] -= forward;
+    dense[one][one] += forward;
+    dense[other][one] -= backward;
+    dense[other][other] += backward;
+}
+
+/// Returns whether `method` may reject a matrix of this `kind` with `error`.
+fn is_justified(error: &MethodError, kind: MatrixKind, method: MethodName) -> bool {
+    match error {
+        MethodError::NotSymmetric { .. } => matches!(kind, MatrixKind::Convection) && method == Cg,
+        MethodError::NotPositiveDefinite { .. } | MethodError::ZeroDiagonal { .. } => {
+            matches!(kind, MatrixKind::Indefinite)
+        }
+        _ => false,
+    }
 }
 
 proptest! {
@@ -354,23 +370,17 @@ proptest! {
             let result = match checked_solve(&system, options) {
                 Ok(result) => result,
                 Err(error) => {
-                    let not_symmetric = matches!(error, MethodError::NotSymmetric { .. });
-                    let not_positive = matches!(
-                        error,
-                        MethodError::NotPositiveDefinite { .. } | MethodError::ZeroDiagonal { .. }
-                    );
-                    let expected = (matches!(kind, MatrixKind::Convection) && not_symmetric && method == Cg)
-                        || (matches!(kind, MatrixKind::Indefinite) && not_positive);
-                    prop_assert!(expected, "{kind:?}, {method}: {error}");
+                    prop_assert!(is_justified(&error, kind, method), "{kind:?}, {method}: {error}");
                     continue;
                 }
             };
+
             match (kind, outcome_code(&result.outcome)) {
                 // With entries of 10⁷, the rounding floor of the residual may exceed the tolerance.
                 (MatrixKind::Jumps, "precision_limit") => continue,
                 // An f32 hierarchy cannot resolve jumps of 10⁶ or more. A requested method may then
                 // report a failure, but `hybrid` must switch methods and converge.
-                (MatrixKind::Jumps, found) if found != "converged" && max_abs(&dense) >= 1e6 => {
+                (MatrixKind::Jumps, found) if found != "converged" && largest_entry(&dense) >= 1e6 => {
                     prop_assert!(method != Hybrid, "{}", found);
                     continue;
                 }
@@ -384,6 +394,7 @@ proptest! {
                 // verified the residual of a converged solve.
                 (MatrixKind::Neumann | MatrixKind::Indefinite, _) => continue,
             }
+
             let expected = dense_solution(&dense, system.b()).unwrap();
             let scale = expected.iter().fold(0.0_f64, |scale, x| scale.max(x.abs()));
             for (found, expected) in result.x.iter().zip(&expected) {

@@ -3,7 +3,9 @@
 
 use proptest::prelude::*;
 
-use crate::advanced::analysis::{Analysis, Definiteness, DominanceKind, StructuralRank, Verdict};
+use crate::advanced::analysis::{
+    Analysis, Definiteness, DominanceKind, Entry, StructuralRank, Verdict,
+};
 use crate::advanced::{LinearSystem, MatrixArrays, Outcome};
 use crate::analysis::SYMMETRY_ROUNDING;
 use crate::tests::support::{power_grid, solve, system_from_dense};
@@ -136,6 +138,7 @@ fn stationary_error(dense: &Dense, method: MethodName) -> f64 {
     x.iter().fold(0.0, |worst: f64, a| worst.max(a.abs()))
 }
 
+/// Returns the number of connected components, and the size of the largest.
 fn components(dense: &Dense) -> (usize, usize) {
     let n = dense.len();
     let both: Dense =
@@ -144,6 +147,21 @@ fn components(dense: &Dense) -> (usize, usize) {
     let sizes: Vec<usize> = reach.iter().map(|row| row.iter().filter(|r| **r).count()).collect();
     let count = (0..n).filter(|i| (0..*i).all(|j| !reach[*i][j])).count();
     (count, sizes.into_iter().max().unwrap())
+}
+
+fn has_symmetric_pattern(dense: &Dense) -> bool {
+    let n = dense.len();
+    (0..n).all(|i| (0..n).all(|j| (dense[i][j] != 0.0) == (dense[j][i] != 0.0)))
+}
+
+fn lower_bandwidth(dense: &Dense) -> usize {
+    let n = dense.len();
+    let distance = |i: usize, j: usize| if dense[i][j] != 0.0 { i.saturating_sub(j) } else { 0 };
+    (0..n).flat_map(|i| (0..n).map(move |j| distance(i, j))).max().unwrap()
+}
+
+fn count_empty_rows(dense: &Dense) -> usize {
+    dense.iter().filter(|row| row.iter().all(|a| *a == 0.0)).count()
 }
 
 /// Generates a sparse matrix of small integers whose diagonal entries often equal the off-diagonal
@@ -188,18 +206,20 @@ proptest! {
         prop_assert_eq!(found.column_dominance.kind, expected_dominance(&transpose));
         let smallest = gaps(&dense).into_iter().fold(f64::INFINITY, f64::min);
         prop_assert_eq!(found.row_dominance.min_gap, smallest);
+
         prop_assert_eq!(found.symmetry.values, dense == transpose);
-        prop_assert_eq!(found.symmetry.pattern, (0..n).all(|i| (0..n).all(|j| (dense[i][j] != 0.0) == (transpose[i][j] != 0.0))));
+        prop_assert_eq!(found.symmetry.pattern, has_symmetric_pattern(&dense));
         if let Some(first) = found.symmetry.first_asymmetry {
-            prop_assert_eq!((first.value, first.mirrored), (dense[first.row][first.col], dense[first.col][first.row]));
+            prop_assert_eq!(first.value, dense[first.row][first.col]);
+            prop_assert_eq!(first.mirrored, dense[first.col][first.row]);
         }
-        let distance = |i: usize, j: usize| if dense[i][j] != 0.0 { i.saturating_sub(j) } else { 0 };
-        prop_assert_eq!(found.bandwidth.lower, (0..n).flat_map(|i| (0..n).map(move |j| distance(i, j))).max().unwrap());
+
+        prop_assert_eq!(found.bandwidth.lower, lower_bandwidth(&dense));
         prop_assert_eq!((found.components.count, found.components.largest), components(&dense));
         prop_assert_eq!(found.diagonal.first_zero, (0..n).find(|i| dense[*i][*i] == 0.0));
         prop_assert_eq!(found.diagonal.negatives, (0..n).filter(|i| dense[*i][*i] < 0.0).count());
-        prop_assert_eq!(found.structure.empty_rows, dense.iter().filter(|row| row.iter().all(|a| *a == 0.0)).count());
-        prop_assert_eq!(found.structure.empty_columns, transpose.iter().filter(|row| row.iter().all(|a| *a == 0.0)).count());
+        prop_assert_eq!(found.structure.empty_rows, count_empty_rows(&dense));
+        prop_assert_eq!(found.structure.empty_columns, count_empty_rows(&transpose));
         let z_matrix = (0..n).all(|i| (0..n).all(|j| i == j || dense[i][j] <= 0.0));
         prop_assert_eq!(found.signs.z_matrix, z_matrix);
     }
@@ -239,8 +259,9 @@ proptest! {
                 Verdict::Impossible if found.diagonal.zeros == 0 && inverse(&dense).is_some() => {
                     // The initial error, or else rounding, has a component along the growing
                     // eigenvector.
-                    let ones = stationary_error(&dense, method);
-                    prop_assert!(!is_positive_definite(&dense) && !is_positive_definite(&negated), "{ones}");
+                    let error = stationary_error(&dense, method);
+                    let is_definite = is_positive_definite(&dense) || is_positive_definite(&negated);
+                    prop_assert!(!is_definite, "{error}");
                 }
                 Verdict::Possible | Verdict::Impossible => {}
             }
@@ -290,20 +311,20 @@ proptest! {
     #[test]
     fn symmetry_matches_pairwise_comparison((n, stored) in sparse_matrix()) {
         let found = analyze_triplets(n, stored.iter().copied()).symmetry;
-        let at = |row: u32, col: u32| {
+        let entry = |row: u32, col: u32| {
             stored.iter().find(|&&(i, j, _)| (i, j) == (row, col)).map(|&(.., value)| value)
         };
 
-        let mut pattern = true;
+        let mut is_pattern_symmetric = true;
         let mut largest = 0.0_f64;
         let mut first = None;
-        let diagonal = |row: u32| at(row, row).unwrap_or(0.0).abs().sqrt();
+        let diagonal = |row: u32| entry(row, row).unwrap_or(0.0).abs().sqrt();
         let mut is_rounding = true;
         for row in 0..n as u32 {
             for col in 0..n as u32 {
-                pattern &= at(row, col).is_some() == at(col, row).is_some();
-                let value = at(row, col).unwrap_or(0.0);
-                let mirrored = at(col, row).unwrap_or(0.0);
+                is_pattern_symmetric &= entry(row, col).is_some() == entry(col, row).is_some();
+                let value = entry(row, col).unwrap_or(0.0);
+                let mirrored = entry(col, row).unwrap_or(0.0);
                 if value != mirrored {
                     let scale = value.abs().max(mirrored.abs());
                     let difference = (value / scale - mirrored / scale).abs();
@@ -315,10 +336,13 @@ proptest! {
             }
         }
 
-        prop_assert_eq!((found.pattern, found.values), (pattern, first.is_none()));
+        prop_assert_eq!((found.pattern, found.values), (is_pattern_symmetric, first.is_none()));
         prop_assert_eq!(found.holds_up_to_rounding(), is_rounding);
         let reported = found.max_relative_difference;
-        prop_assert!(reported == largest || (is_rounding && reported < largest), "expected {largest:e}, found {reported:e}");
+        prop_assert!(
+            reported == largest || (is_rounding && reported < largest),
+            "expected {largest:e}, found {reported:e}"
+        );
         let reported_first = found
             .first_asymmetry
             .map(|entry| (entry.row, entry.col, entry.value, entry.mirrored));
@@ -340,9 +364,12 @@ proptest! {
         prop_assert_eq!(found.structure.first_empty_column, transpose.structure.first_empty_row);
         prop_assert_eq!(found.components, transpose.components);
         prop_assert_eq!(found.signs.positive_off_diagonals, transpose.signs.positive_off_diagonals);
-        prop_assert_eq!(found.signs.first_positive, stored.iter()
+
+        let first_positive = stored
+            .iter()
             .find(|(row, col, value)| row != col && *value > 0.0)
-            .map(|&(row, col, value)| crate::advanced::analysis::Entry { row: row as usize, col: col as usize, value }));
+            .map(|&(row, col, value)| Entry { row: row as usize, col: col as usize, value });
+        prop_assert_eq!(found.signs.first_positive, first_positive);
     }
 }
 

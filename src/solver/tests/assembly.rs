@@ -3,7 +3,7 @@
 
 use proptest::prelude::*;
 
-use crate::advanced::{LinearSystem, MatrixArrays, SystemError, SystemField as M};
+use crate::advanced::{LinearSystem, MatrixArrays, SystemError, SystemField};
 
 /// A matrix as entries without duplicates, sorted by row and column.
 #[derive(Debug, Clone)]
@@ -171,18 +171,37 @@ proptest! {
         let n = matrix.n;
         let count = matrix.entries.len();
         let index = index % count;
-        let MatrixArrays::CompressedRows { mut row_pointers, mut col_indices, mut values } = matrix.to_csr() else {
+        let MatrixArrays::CompressedRows { mut row_pointers, mut col_indices, mut values } =
+            matrix.to_csr()
+        else {
             unreachable!("`to_csr` returns compressed rows")
         };
-        let expected @ (expected_field, _) = match kind {
-            0 => { values[index] = f64::NAN; (M::Values, Some(index)) }
-            1 => { values[index] = f64::NEG_INFINITY; (M::Values, Some(index)) }
-            2 => { col_indices[index] = n as u32; (M::ColIndices, Some(index)) }
-            3 => { row_pointers[n] += 1; (M::RowPointers, Some(n)) }
-            _ => { row_pointers.push(count as u32); (M::RowPointers, None) }
+        let (expected_field, expected_index) = match kind {
+            0 => {
+                values[index] = f64::NAN;
+                (SystemField::Values, Some(index))
+            }
+            1 => {
+                values[index] = f64::NEG_INFINITY;
+                (SystemField::Values, Some(index))
+            }
+            2 => {
+                col_indices[index] = n as u32;
+                (SystemField::ColIndices, Some(index))
+            }
+            3 => {
+                row_pointers[n] += 1;
+                (SystemField::RowPointers, Some(n))
+            }
+            _ => {
+                row_pointers.push(count as u32);
+                (SystemField::RowPointers, None)
+            }
         };
-        let errors = assembly_errors(n, MatrixArrays::CompressedRows { row_pointers, col_indices, values });
-        prop_assert!(errors.iter().any(|error| (error.field, error.index) == expected), "{errors:?}");
+
+        let arrays = MatrixArrays::CompressedRows { row_pointers, col_indices, values };
+        let errors = assembly_errors(n, arrays);
+        prop_assert!(errors.iter().any(|error| error.index == expected_index), "{errors:?}");
         prop_assert!(errors.iter().all(|error| error.field == expected_field), "{errors:?}");
     }
 }

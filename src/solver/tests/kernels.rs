@@ -14,6 +14,7 @@ use crate::{
     Orientation, Solver, Update, gallery,
 };
 
+/// An n × n matrix, with its entries by row and column.
 #[derive(Clone)]
 struct Case {
     n: usize,
@@ -24,7 +25,10 @@ struct Case {
 enum Kind {
     Symmetric,
     Nonsymmetric,
+    /// Nonsymmetric, and the links of the first fifth of the nodes have entries only below the
+    /// diagonal.
     Reducible,
+    /// Reducible, with its rows rotated so that the dominant entries are off the diagonal.
     Permuted,
 }
 
@@ -57,16 +61,24 @@ impl Case {
         let n = nodes * size - rng.below(size);
 
         let mut entries = BTreeMap::new();
-        for (a, link) in (0..nodes).flat_map(|a| (0..=links).map(move |link| (a, link))) {
-            let b = if link == 0 { a } else { rng.below(nodes) };
-            let block =
-                (0..size * size).map(|k| (a.max(b) * size + k / size, a.min(b) * size + k % size));
-            for (i, j) in block.filter(|&(i, j)| j < i && i < n) {
-                entries.insert((i, j), rng.integer(4));
-                if kind == Kind::Symmetric {
-                    entries.insert((j, i), entries[&(i, j)]);
-                } else if kind == Kind::Nonsymmetric || a == b || a.min(b) > nodes / 5 {
-                    entries.insert((j, i), rng.integer(4));
+        for node in 0..nodes {
+            for link in 0..=links {
+                // The first link fills the diagonal block of the node.
+                let other = if link == 0 { node } else { rng.below(nodes) };
+                let later = node.max(other);
+                let earlier = node.min(other);
+                let is_two_way = kind == Kind::Nonsymmetric || node == other || earlier > nodes / 5;
+
+                for i in later * size..n.min((later + 1) * size) {
+                    for j in earlier * size..i.min((earlier + 1) * size) {
+                        let value = rng.integer(4);
+                        entries.insert((i, j), value);
+                        if kind == Kind::Symmetric {
+                            entries.insert((j, i), value);
+                        } else if is_two_way {
+                            entries.insert((j, i), rng.integer(4));
+                        }
+                    }
                 }
             }
         }
@@ -89,13 +101,19 @@ impl Case {
         Self { n: self.n, entries: self.entries.iter().map(entry).collect() }
     }
 
+    /// Returns the real matrix of order 2 n that represents the complex matrix with this real part
+    /// and [`imaginary_part`](Self::imaginary_part). Each entry becomes a 2 × 2 block.
     fn real_form(&self) -> Self {
-        let block = |((&(i, j), &p), q): ((&(usize, usize), &f64), f64)| {
-            [(0, 0, p), (0, 1, -q), (1, 0, q), (1, 1, p)]
-                .map(|(r, c, a)| ((2 * i + r, 2 * j + c), a))
-        };
-        let parts = self.entries.iter().zip(self.imaginary_part().entries.into_values());
-        Self { n: 2 * self.n, entries: parts.flat_map(block).collect() }
+        let imaginary_part = self.imaginary_part();
+        let mut entries = BTreeMap::new();
+        for (&(i, j), &real) in &self.entries {
+            let imaginary = imaginary_part.entries[&(i, j)];
+            entries.insert((2 * i, 2 * j), real);
+            entries.insert((2 * i, 2 * j + 1), -imaginary);
+            entries.insert((2 * i + 1, 2 * j), imaginary);
+            entries.insert((2 * i + 1, 2 * j + 1), real);
+        }
+        Self { n: 2 * self.n, entries }
     }
 
     fn matrix(&self) -> CsrMatrix {
@@ -120,10 +138,13 @@ impl Case {
                 let (i, j) = if orientation == Orientation::Normal { (i, j) } else { (j, i) };
                 b[i] += a * x[j];
             }
-            let spread = |value: &f64| {
+
+            // Scaling by a power of two is exact, so a block of such multiples of `b` must give the
+            // same multiples of the single solution.
+            let multiples = |value: &f64| {
                 [1.0, -1.0, 2.0, -2.0, 4.0, -4.0, 8.0, -8.0].map(|scale| scale * value)
             };
-            let mut block = Vec::from_iter(b.iter().map(spread));
+            let mut block = Vec::from_iter(b.iter().map(multiples));
             factor.solve::<1>(b.as_chunks_mut().0, orientation);
             factor.solve(&mut block, orientation);
             assert!(
@@ -131,13 +152,16 @@ impl Case {
                 "{orientation:?}: {:e}",
                 max_difference(&b, &x)
             );
-            assert!(b.iter().map(spread).eq(block), "a column depends on its neighbors");
+            assert!(b.iter().map(multiples).eq(block), "a column depends on its neighbors");
         }
 
+        // If `b` is a column of the matrix, the solution is a unit vector.
         let col = rng.below(self.n);
         let mut b = vec![[0.0; 2]; self.n];
         let column = self.entries.iter().filter(|&(&(_, j), _)| j == col);
-        column.clone().for_each(|(&(i, _), &a)| b[i] = [a; 2]);
+        for (&(i, _), &a) in column.clone() {
+            b[i] = [a; 2];
+        }
         factor.solve_sparse(column.map(|(&(i, _), _)| i as u32), &mut b);
         assert!(b.iter().enumerate().all(|(i, x)| (x[1] - f64::from(i == col)).abs() < 1e-12));
     }
@@ -150,7 +174,9 @@ impl Case {
             let (i, j) = positions[rng.below(positions.len())];
             let amount = (rng.eighths() / 4.0).copysign(rng.number());
             changes.insert((i, j), amount);
-            changes.extend((kind == Kind::Symmetric).then_some(((j, i), amount)));
+            if kind == Kind::Symmetric {
+                changes.insert((j, i), amount);
+            }
         }
         for (position, amount) in &changes {
             *self.entries.get_mut(position).unwrap() += amount;
@@ -170,14 +196,15 @@ fn new_factor() -> Factor {
     })
 }
 
-/// Returns the number of orderings and numeric factorizations.
+/// Makes `factor` ready for `a`. Returns the number of orderings and numeric factorizations.
 fn refactorize(factor: &mut Factor, a: &CsrMatrix) -> usize {
     factor.invalidate();
-    let step = || {
-        (!factor.is_ready())
-            .then(|| factor.prepare(Rows::from_matrix(a), &CancelToken::new()).unwrap())
-    };
-    std::iter::from_fn(step).count()
+    let mut steps = 0;
+    while !factor.is_ready() {
+        factor.prepare(Rows::from_matrix(a), &CancelToken::new()).unwrap();
+        steps += 1;
+    }
+    steps
 }
 
 fn factorize(a: &CsrMatrix) -> Factor {
@@ -198,10 +225,11 @@ fn check_kernels(seed: u64, shapes: &[Shape]) {
             continue;
         }
         complex.check(&factorize(&complex.matrix()), rng);
+
         refactorize(&mut factor, &case.matrix());
-        for (count, edit) in [(1, kind), (40, kind), (3, Kind::Nonsymmetric)] {
+        for (count, edit_kind) in [(1, kind), (40, kind), (3, Kind::Nonsymmetric)] {
             case.check(&factor, rng);
-            let changes = case.edit(rng, count, edit);
+            let changes = case.edit(rng, count, edit_kind);
             let a = case.matrix();
             factor.update(&changes, Rows::from_matrix(&a));
             // An entry outside the diagonal blocks takes a refactorization.
@@ -233,7 +261,7 @@ fn refactorizations_updates_and_downdates_give_the_exact_solution() {
 
 #[test]
 fn badly_scaled_and_nearly_singular_sequences_stay_within_their_bounds() {
-    for seed in 0..48 {
+    for seed in 0..48_u64 {
         let rng = &mut TestRng::seeded(seed);
         let kind = KINDS[seed as usize % 4];
         let shape = if seed < 8 {
@@ -244,13 +272,19 @@ fn badly_scaled_and_nearly_singular_sequences_stay_within_their_bounds() {
         let mut case = Case::random(rng, shape, kind);
         let n = case.n;
         let scales = Vec::from_iter((0..n).map(|_| rng.integer(20).exp2()));
-        match seed / 4 % 2 {
-            0 => case.entries.iter_mut().for_each(|(&(i, j), a)| *a *= scales[i] * scales[j]),
-            _ => (0..n).for_each(|i| {
+        let is_badly_scaled = (seed / 4).is_multiple_of(2);
+        if is_badly_scaled {
+            for (&(i, j), a) in &mut case.entries {
+                *a *= scales[i] * scales[j];
+            }
+        } else {
+            // Rows that sum to 2⁻¹⁶ make the matrix nearly singular.
+            for i in 0..n {
                 let sum: f64 = case.entries.range((i, 0)..(i, n)).map(|(_, a)| a).sum();
                 *case.entries.entry((i, i)).or_default() -= sum - 2f64.powi(-16);
-            }),
+            }
         }
+
         let b = Vec::from_iter((0..n).map(|_| rng.eighths()));
         let options = Options { method: MethodName::Direct, ..Options::default() };
         let mut solver = Solver::new(case.matrix(), b.clone(), options).unwrap();
@@ -260,6 +294,7 @@ fn badly_scaled_and_nearly_singular_sequences_stay_within_their_bounds() {
             *a *= scale;
             solver.apply(Update::new().set_entry(i, j, *a)).unwrap();
             solver.settle().unwrap();
+
             let dense = case.dense();
             let block = solver.solve_block(&b, None, Orientation::Transposed).unwrap();
             let transposed = Vec::from_iter((0..n * n).map(|k| dense[k % n * n + k / n]));
@@ -286,10 +321,12 @@ fn pivot_that_becomes_zero_leads_to_a_new_matching() {
         for shift in [0, 1, 2, 0] {
             // On one pattern, the only nonzero of the first three diagonals moves.
             let mut case = base.clone();
-            case.entries.extend(
-                (0..3 * n)
-                    .map(|k| ((k / 3, (k / 3 + k % 3) % n), 512.0 * f64::from(k % 3 == shift))),
-            );
+            for row in 0..n {
+                for offset in 0..3 {
+                    let value = if offset == shift { 512.0 } else { 0.0 };
+                    case.entries.insert((row, (row + offset) % n), value);
+                }
+            }
             refactorize(&mut factor, &case.matrix());
             case.check(&factor, rng);
         }
@@ -332,16 +369,22 @@ fn triangular_matrix_and_dense_row_cause_no_fill() {
 #[test]
 fn dropped_zeros_do_not_change_the_ordering_of_blocks() {
     let mesh = gallery::poisson_2d(30, 1).unwrap().into_parts().0;
-    let fill = [&[0, 1, 2, 3][..], &[0, 3]].map(|kept| {
-        let entries = mesh.iter().flat_map(|(&a, (i, j))| {
-            let lanes = if (i + j) % 3 == 0 { kept } else { &[0, 1, 2, 3] };
-            lanes
-                .iter()
-                .map(move |k| (2 * i + k / 2, 2 * j + k % 2, if k % 3 == 0 { a } else { 1e-4 }))
-        });
+    // Each entry of the mesh becomes a 2 × 2 block, whose places are numbered row by row. A third of
+    // the blocks has only the places in `kept`.
+    const WHOLE: &[u32] = &[0, 1, 2, 3];
+    const DIAGONAL: &[u32] = &[0, 3];
+    let solve_work = |kept: &[u32]| {
+        let mut entries = vec![];
+        for (&a, (i, j)) in mesh.iter() {
+            let places = if (i + j) % 3 == 0 { kept } else { WHOLE };
+            for &place in places {
+                let value = if DIAGONAL.contains(&place) { a } else { 1e-4 };
+                entries.push((2 * i + place / 2, 2 * j + place % 2, value));
+            }
+        }
         factorize(&Matrix::from_triplets(1_800, entries).into_csr().unwrap()).solve_work()
-    });
-    assert_eq!(fill[0], fill[1]);
+    };
+    assert_eq!(solve_work(WHOLE), solve_work(DIAGONAL));
 }
 
 #[test]
@@ -432,30 +475,30 @@ fn hundred_thousand_outages_and_restorations_do_not_drift() {
     let (a, b) = power_grid("ieee118").into_parts();
     let n = b.len() as u32;
     let rng = &mut TestRng::seeded(1);
-    let get = |i: u32, j: u32| *a.get(i as usize, j as usize).unwrap_or(&0.0);
+    let entry = |i: u32, j: u32| *a.get(i as usize, j as usize).unwrap_or(&0.0);
 
     // The outage of a line in a triangle leaves no island.
     let is_meshed = |&(i, j): &(u32, u32)| {
-        i < j && (0..n).filter(|&k| get(i, k) * get(j, k) != 0.0).count() > 2
+        i < j && (0..n).filter(|&k| entry(i, k) * entry(j, k) != 0.0).count() > 2
     };
     let lines = Vec::from_iter(a.iter().map(|(_, position)| position).filter(is_meshed));
 
     let options = Options { method: MethodName::Direct, ..Options::default() };
     let mut solver = Solver::new(&a, b, options).unwrap();
     solver.settle().unwrap();
-    let first = solver.iterate();
+    let initial_x = solver.iterate();
 
     for _ in 0..100_000 {
         let (i, j) = lines[rng.below(lines.len())];
-        for change in [get(i, j), 0.0] {
+        for change in [entry(i, j), 0.0] {
             let edits = [(i, i, change), (j, j, change), (i, j, -change), (j, i, -change)];
             let set = |update: &mut Update, (i, j, change): (u32, u32, f64)| {
-                update.set_entry(i as usize, j as usize, get(i, j) + change);
+                update.set_entry(i as usize, j as usize, entry(i, j) + change);
             };
             solver.apply(&update_for(edits, set)).unwrap();
             solver.settle().unwrap();
         }
-        assert!(max_difference(&solver.iterate(), &first) <= 1e-12 * max_abs(&first));
+        assert!(max_difference(&solver.iterate(), &initial_x) <= 1e-12 * max_abs(&initial_x));
     }
 }
 
@@ -472,6 +515,7 @@ fn scaled_columns_hide_neither_a_singularity_nor_an_unstable_pivot() {
     assert!(
         factorize(&[-2.0, -2.0, 2.0, 2.0, 2.0, -1.0, -2.0, -2.0, -1.0], &[1e4, 1e4, 1e-4]).is_err()
     );
+
     for _ in 0..2_000 {
         let mut a = Vec::from_iter((0..25).map(|_| [-2.0, -1.0, 1.0, 2.0][rng.below(4)]));
         let expected = dense_log_determinant(5, a.iter().map(Into::into).collect()).exp().re;
@@ -479,7 +523,11 @@ fn scaled_columns_hide_neither_a_singularity_nor_an_unstable_pivot() {
             let found = factorize(&a, &[1.0, 1e6, 1e-6, 1.0, 1.0]).unwrap().slogdet().unwrap();
             assert!((found.sign * found.log_abs.exp() / expected - 1.0).abs() < 1e-8, "{a:?}");
         }
-        (0..5).for_each(|row| a[5 * row + 1] = a[5 * row]);
+
+        // Two equal columns make the matrix singular.
+        for row in 0..5 {
+            a[5 * row + 1] = a[5 * row];
+        }
         let singular = factorize(&a, &[1e6, 1e6, 1e-6, 1.0, 1.0]);
         assert!(singular.is_err(), "{a:?}");
     }
@@ -491,6 +539,7 @@ fn determinant_with_partial_pivoting_does_not_depend_on_the_scaling() {
     let n = 100;
     let cancel = &CancelToken::new();
     for _ in 0..20 {
+        // Each row has seven entries, from the diagonal to the right and around the corner.
         let band = (0..7 * n)
             .map(|k| ((k / 7, (k / 7 + k % 7) % n), rng.number() * rng.integer(12).exp2()));
         let mut case = Case { n, entries: band.collect() };
@@ -498,6 +547,7 @@ fn determinant_with_partial_pivoting_does_not_depend_on_the_scaling() {
         let expected = dense_log_determinant(n, case.dense().into_iter().map(Into::into).collect())
             .re
             + scales.iter().map(|scale| scale.ln()).sum::<f64>();
+
         case.entries.iter_mut().for_each(|(&(_, j), a)| *a *= scales[j]);
         let a = case.matrix();
         let mut factor = new_factor();

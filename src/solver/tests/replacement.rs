@@ -9,35 +9,76 @@ fn matrix(dense: &Dense) -> Matrix {
     system_from_dense(dense, vec![0.0; dense.len()]).into_parts().0.into()
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum MatrixChange {
+    NewUnknown,
+    OneEntry,
+    ManyEntries,
+    /// New values for all entries, about a fifth of which become 0.
+    ValuesWithDeletions,
+    Values,
+}
+
+const CHANGES: [MatrixChange; 6] = [
+    MatrixChange::NewUnknown,
+    MatrixChange::OneEntry,
+    MatrixChange::ManyEntries,
+    MatrixChange::ValuesWithDeletions,
+    MatrixChange::Values,
+    MatrixChange::Values,
+];
+
+/// Changes the order, the pattern or the values of `a`.
+fn change_entries(a: &mut Dense, rng: &mut TestRng, change: MatrixChange) {
+    match change {
+        MatrixChange::NewUnknown => {
+            let n = a.len() + 1;
+            a.resize(n, vec![]);
+            for row in a.iter_mut() {
+                row.resize(n, 0.0);
+            }
+            set_random_entries(a, rng, 3);
+        }
+        MatrixChange::OneEntry => set_random_entries(a, rng, 1),
+        MatrixChange::ManyEntries => {
+            let n = a.len();
+            set_random_entries(a, rng, n);
+        }
+        MatrixChange::ValuesWithDeletions | MatrixChange::Values => {
+            for value in a.iter_mut().flatten().filter(|value| **value != 0.0) {
+                let is_deleted = change == MatrixChange::ValuesWithDeletions && rng.below(5) == 0;
+                *value = if is_deleted { 0.0 } else { rng.number() };
+            }
+        }
+    }
+}
+
+fn set_random_entries(a: &mut Dense, rng: &mut TestRng, count: usize) {
+    let n = a.len();
+    for _ in 0..count {
+        a[rng.below(n)][rng.below(n)] = rng.number();
+    }
+}
+
 /// Changes `a` in one of several ways. It stays diagonally dominant by rows, or by columns.
 fn change_matrix(a: &mut Dense, rng: &mut TestRng, is_symmetric: bool) {
-    let kind = rng.below(6);
+    let change = CHANGES[rng.below(CHANGES.len())];
     let by_rows = rng.below(2) == 0;
-    if kind == 0 {
-        let n = a.len() + 1;
-        a.resize(n, vec![]);
-        for row in a.iter_mut() {
-            row.resize(n, 0.0);
+    change_entries(a, rng, change);
+
+    let n = a.len();
+    if is_symmetric {
+        for (row, col) in (0..n).flat_map(|row| (0..row).map(move |col| (row, col))) {
+            a[row][col] = a[col][row];
         }
     }
 
-    let n = a.len();
-    for _ in 0..[3, 1, n, 0, 0, 0][kind] {
-        a[rng.below(n)][rng.below(n)] = rng.number();
-    }
-    for value in a.iter_mut().flatten().filter(|value| kind >= 3 && **value != 0.0) {
-        *value = if kind == 3 && rng.below(5) == 0 { 0.0 } else { rng.number() };
-    }
-
-    for row in (0..n).filter(|_| is_symmetric) {
-        (0..row).for_each(|col| a[row][col] = a[col][row]);
-    }
-
-    let others = |i: usize| {
+    let off_diagonal_sum = |i: usize| {
         let line = (0..n).filter(|j| *j != i).map(|j| if by_rows { a[i][j] } else { a[j][i] });
         line.map(f64::abs).sum::<f64>()
     };
-    for (i, sum) in Vec::from_iter((0..n).map(others)).into_iter().enumerate() {
+    let sums = Vec::from_iter((0..n).map(off_diagonal_sum));
+    for (i, sum) in sums.into_iter().enumerate() {
         a[i][i] = 0.01 + sum;
     }
 }
@@ -53,21 +94,28 @@ fn random_replacements_are_solved_within_their_bounds() {
         let options = Options { method, ..Options::default() };
         let mut solver = Solver::new(matrix(&a), b.clone(), options).unwrap();
         solver.enable_verification();
+
         for version in 1..=25 {
             let has_matrix = rng.below(3) > 0;
             if has_matrix {
-                change_matrix(&mut a, &mut rng, seed >= 6 && version < 15);
+                let is_symmetric = seed >= 6 && version < 15;
+                change_matrix(&mut a, &mut rng, is_symmetric);
             }
             let n = a.len();
             let scale = [1e-3, 1.0, 1e3][rng.below(3)];
             b.resize(n, 1.0);
-            (0..[0, 1, 3 * n][rng.below(3)]).for_each(|_| b[rng.below(n)] = scale * rng.number());
+            let b_edits = [0, 1, 3 * n][rng.below(3)];
+            for _ in 0..b_edits {
+                b[rng.below(n)] = scale * rng.number();
+            }
+
             assert_eq!(solver.replace(has_matrix.then(|| matrix(&a)), Some(&b)), Ok(version));
             if rng.below(4) == 0 {
                 solver.step(1).unwrap();
                 continue;
             }
             solver.settle().unwrap();
+
             let exact = dense_solution(&a, &b).unwrap();
             let bound = solver.error_bound();
             let size = exact.iter().fold(0.0, |max: f64, x| max.max(x.abs()));
@@ -77,6 +125,7 @@ fn random_replacements_are_solved_within_their_bounds() {
                 assert!((x - exact).abs() <= allowed + 1e-13 * size, "seed {seed}, {version}");
             }
             assert!(bound.absolute < 1e-3 * size, "seed {seed}, version {version}: {bound}");
+
             let (_, probe) = solver.probe();
             assert!(
                 (0..n).all(|row| probe(row).is_intact && probe(row).is_tracked),
@@ -153,10 +202,11 @@ fn newton_step_refactorizes_once_with_the_same_symbolic_analysis() {
                 update.set_entry(row as usize, col as usize, *value);
             }
             if as_edits {
-                solver.apply(&update).unwrap()
+                solver.apply(&update).unwrap();
             } else {
-                solver.replace(Some(system.matrix().into()), Some(system.b())).unwrap()
-            };
+                solver.replace(Some(system.matrix().into()), Some(system.b())).unwrap();
+            }
+
             let Settled { reports, strategy, .. } = settle(&mut solver);
             assert_eq!(strategy, Some(Strategy::FactorUpdate), "step {step}");
             if step > 1 {

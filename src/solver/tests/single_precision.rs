@@ -7,10 +7,12 @@ use super::support::*;
 use crate::advanced::LinearSystem;
 use crate::{BoundKind, Matrix, MethodName, Options, PreconditionerName, Solver, Update, gallery};
 
+// The two methods that iterate on a copy of `A` in single precision.
 const SWEEPS: (MethodName, PreconditionerName) =
     (MethodName::GaussSeidel, PreconditionerName::None);
 const SSOR: (MethodName, PreconditionerName) = (MethodName::Cg, PreconditionerName::Ssor);
 
+/// A matrix and the exact solution, from which `b` follows.
 #[derive(Clone)]
 struct Case {
     entries: BTreeMap<(usize, usize), f64>,
@@ -18,6 +20,7 @@ struct Case {
 }
 
 impl Case {
+    /// Sums `terms` into a matrix, and chooses a solution of small integers.
     fn new(rng: &mut TestRng, n: usize, terms: Vec<(usize, usize, f64)>) -> Self {
         let mut entries = BTreeMap::new();
         for (i, j, a) in terms {
@@ -26,25 +29,29 @@ impl Case {
         Self { entries, x: Vec::from_iter((0..n).map(|_| 1.0 + rng.below(64) as f64)) }
     }
 
+    /// Returns the matrix `I − damping · P`, where page `j` divides its rank among `links[j]`. The
+    /// shares are rounded down to 16 bits.
     fn page_rank(rng: &mut TestRng, links: &[Vec<usize>], damping: f64) -> Self {
-        let columns = links.iter().enumerate().flat_map(|(j, targets)| {
+        let mut terms = vec![];
+        for (page, targets) in links.iter().enumerate() {
             let share = (damping / targets.len() as f64 * 65_536.0).floor() / 65_536.0;
-            targets.iter().map(move |&i| (i, j, -share)).chain([(j, j, 1.0)])
-        });
-        Self::new(rng, links.len(), columns.collect())
+            terms.extend(targets.iter().map(|&target| (target, page, -share)));
+            terms.push((page, page, 1.0));
+        }
+        Self::new(rng, links.len(), terms)
     }
 
     /// Node `k` is grounded by the conductance `grounds[k]`.
     fn laplacian(rng: &mut TestRng, n: usize, edges: &[[usize; 2]], grounds: &[f64]) -> Self {
-        let terms = edges.iter().flat_map(|&[i, j]| {
+        let mut terms = vec![];
+        for &[i, j] in edges {
             let weight = 1.0 + ((i ^ j) % 7) as f64;
-            [(i, i, weight), (j, j, weight), (i, j, -weight), (j, i, -weight)]
-        });
-        Self::new(
-            rng,
-            n,
-            terms.chain((0..).zip(grounds).map(|(k, ground)| (k, k, *ground))).collect(),
-        )
+            terms.extend([(i, i, weight), (j, j, weight), (i, j, -weight), (j, i, -weight)]);
+        }
+        for (node, &ground) in grounds.iter().enumerate() {
+            terms.push((node, node, ground));
+        }
+        Self::new(rng, n, terms)
     }
 
     fn system(&self) -> LinearSystem {
@@ -54,19 +61,26 @@ impl Case {
         LinearSystem::new(a.into_csr().unwrap(), b).unwrap()
     }
 
-    /// Changes the system of `solver` from this one to `next`. Returns the number of setups.
+    /// Changes the system of `solver` from this one to `next`. Returns how often the solver has
+    /// set up its copy of `A` again.
     fn change_to(&mut self, next: Self, solver: &mut Solver) -> usize {
-        let removed = self.entries.keys().map(|position| (position, &0.0));
-        let entries = removed.chain(&next.entries);
-        let mut update = entries
-            .fold(&mut Update::new(), |update, (&(i, j), &a)| update.set_entry(i, j, a))
-            .clone();
-        let b = (0..).zip(next.system().b().to_vec());
-        solver.apply(&b.fold(&mut update, |update, (i, b)| update.set_b(i, b)).clone()).unwrap();
+        let mut update = Update::new();
+        for &(i, j) in self.entries.keys() {
+            update.set_entry(i, j, 0.0);
+        }
+        for (&(i, j), &a) in &next.entries {
+            update.set_entry(i, j, a);
+        }
+        for (i, &b) in next.system().b().iter().enumerate() {
+            update.set_b(i, b);
+        }
+        solver.apply(&update).unwrap();
+
         *self = next;
         setups(&run(solver)).filter(|setup| setup.contains("sorted copy")).count()
     }
 
+    /// Asserts that the error is within both its bound and `max_error`. Returns the kind of bound.
     fn check(&self, solver: &mut Solver, max_error: f64) -> BoundKind {
         solver.settle().unwrap();
         let error = max_difference(&solver.iterate(), &self.x);
@@ -82,6 +96,8 @@ fn method(solver: &Solver) -> (MethodName, PreconditionerName) {
 
 /// Returns the links of each page. The graph has hubs, dangling and isolated pages, and closed cycles.
 fn web(rng: &mut TestRng, n: usize) -> Vec<Vec<usize>> {
+    // Pages come in groups of five. A group has no links, is a cycle, or has random links, the first
+    // of which leads to one of the hubs 10, 11 and 12.
     let links = |page: usize| match page / 5 % 4 {
         0 => vec![],
         1 => vec![page / 5 * 5 + (page + 1) % 5],
@@ -149,22 +165,23 @@ pub(super) fn check_edits(n: usize, steps: usize) {
     let options = Options { max_memory_bytes: 1_000 * n as u64, ..Options::default() };
 
     for expected in [SWEEPS, SSOR] {
-        let mut next = || {
+        let mut next_case = || {
             links[rng.below(n)].push(rng.below(n));
             links[rng.below(n)].pop();
             edges[2 * rng.below(n) + 1] = [rng.below(n), rng.below(n)];
-            match expected {
-                SWEEPS => Case::page_rank(rng, &links, 0.85),
-                _ => Case::laplacian(rng, n, &edges, &[1.0]),
+            if expected == SWEEPS {
+                Case::page_rank(rng, &links, 0.85)
+            } else {
+                Case::laplacian(rng, n, &edges, &[1.0])
             }
         };
 
-        let mut case = next();
+        let mut case = next_case();
         let mut setups = 0;
         let mut solver = live_solver(&case.system(), options.clone());
         for _ in 0..steps {
             let before = solver.iterations();
-            setups += case.change_to(next(), &mut solver);
+            setups += case.change_to(next_case(), &mut solver);
             case.check(&mut solver, 1e-3);
             let mut fresh = cold_solver(&case.system(), options.clone());
             finish(&mut fresh);
@@ -190,7 +207,7 @@ fn proven_bounds_hold_on_web_graphs_with_any_damping_and_row_scale() {
         let exponent = [0, 10, 60][seed as usize / 4];
         let scales =
             Vec::from_iter((0..n).map(|_| 2f64.powi(exponent * (rng.below(3) as i32 - 1))));
-        let mut next = || {
+        let mut next_case = || {
             links[rng.below(n)].push(rng.below(n));
             let mut case = Case::page_rank(&mut TestRng::seeded(seed), &links, damping);
             case.x[rng.below(n)] += 1.0;
@@ -201,12 +218,12 @@ fn proven_bounds_hold_on_web_graphs_with_any_damping_and_row_scale() {
             }
             case
         };
-        let mut case = next();
+        let mut case = next_case();
         let mut solver = cold_solver(&case.system(), Options::default());
         for _ in 0..10 {
             let kind = case.check(&mut solver, 1e-2);
             assert_eq!(kind, BoundKind::Proven, "seed {seed}");
-            case.change_to(next(), &mut solver);
+            case.change_to(next_case(), &mut solver);
         }
         assert_eq!(method(&solver) == SWEEPS, exponent < 60 && damping < 0.98, "seed {seed}");
     }
@@ -228,13 +245,18 @@ fn weak_grounds_of_several_components_cost_no_iterations() {
     let case = Case::laplacian(rng, n, &edges, &Vec::from_iter((0..8).map(|k| 2f64.powi(3 - k))));
     let textbook =
         Options { preconditioner: Some(PreconditionerName::Ssor), ..options_for(MethodName::Cg) };
-    let [with, without] = [Options::default(), textbook].map(|options| {
-        let mut solver = cold_solver(&case.system(), options);
-        case.check(&mut solver, 1e-2);
-        assert_eq!(method(&solver), SSOR);
-        solver.iterations()
-    });
-    assert!(with < 35 && without > 2 * with, "{with}, {without}");
+    let [selected_iterations, textbook_iterations] =
+        [Options::default(), textbook].map(|options| {
+            let mut solver = cold_solver(&case.system(), options);
+            case.check(&mut solver, 1e-2);
+            assert_eq!(method(&solver), SSOR);
+            solver.iterations()
+        });
+    assert!(selected_iterations < 35, "{selected_iterations}");
+    assert!(
+        textbook_iterations > 2 * selected_iterations,
+        "{selected_iterations}, {textbook_iterations}"
+    );
 }
 
 #[test]
@@ -251,6 +273,7 @@ fn double_precision_takes_over_where_single_precision_cannot_serve() {
 
     let mut solver = live_solver(&case.system(), Options::default());
     let mut next = Case::page_rank(rng, &links, 0.85);
+    // This row is beyond the range of single precision.
     next.entries.range_mut((10, 0)..(11, 0)).for_each(|(_, a)| *a *= 2f64.powi(140));
     case.change_to(next, &mut solver);
     case.check(&mut solver, 1e-3);

@@ -78,6 +78,7 @@ impl Inverse {
             None => Factorization::factorize(a, earlier, options.max_memory_bytes, cancel)?,
         };
 
+        // The estimator cannot fail, so an error of one of its solves is reported afterward.
         let mut failure = None;
         let norm = InverseNorm::estimate(&sizes, ESTIMATOR_STEPS, |x, orientation| {
             match factorization.solve_with_bounds(x, orientation, cancel) {
@@ -85,13 +86,16 @@ impl Inverse {
                 Err(error) => failure = Some(error),
             }
         });
+        if let Some(error) = failure {
+            return Err(error);
+        }
 
         // The largest entry of the scaled inverse is the norm that goes with a 1-norm of the
         // residual.
         let gain =
             norm.row.iter().zip(&sizes).map(|(entry, size)| entry.abs() * size).fold(0.0, f64::max);
         let row_weights = sizes.into_iter().map(|size| size.recip().min(f64::MAX)).collect();
-        failure.map_or(Ok(Arc::new(Self { factorization, row_weights, gain })), Err)
+        Ok(Arc::new(Self { factorization, row_weights, gain }))
     }
 
     /// Returns the factor, for a caller that knows that there is one.
@@ -113,6 +117,7 @@ pub(super) struct Base {
     pub inverse: Arc<Inverse>,
     pub islands: Islands,
     pub pin_weight: f64,
+    /// The number of edges with a negative weight.
     pub negative_count: usize,
     pub flow_gain: FlowGain,
     /// The solution, followed by 0 for ground.
@@ -139,7 +144,9 @@ impl Base {
             negative_count = edges.negative_count();
             let total: f64 = edges.values.iter().map(|values| values.weight.abs()).sum();
             pin_weight = if total > 0.0 { total / edges.values.len() as f64 } else { 1.0 };
-            islands.pins().for_each(|pin| a[[pin as usize; 2]] += pin_weight);
+            for pin in islands.pins() {
+                a[[pin as usize, pin as usize]] += pin_weight;
+            }
         }
 
         let inverse = Inverse::new(a, network.has_edges(), previous, shared, options, cancel)?;
@@ -148,9 +155,12 @@ impl Base {
         let b = network.b().map_or(b, <[f64]>::to_vec);
         let residual = Residual::default();
 
-        let negative = network.edges.as_ref().filter(|_| negative_count > 0);
-        let flow_gain = negative.map(|edges| FlowGain::new(edges, &inverse.factorization, cancel));
-        let flow_gain = flow_gain.transpose()?.unwrap_or_default();
+        let flow_gain = match &network.edges {
+            Some(edges) if negative_count > 0 => {
+                FlowGain::new(edges, &inverse.factorization, cancel)?
+            }
+            Some(_) | None => FlowGain::default(),
+        };
 
         let mut base = Self {
             network,
@@ -330,22 +340,27 @@ impl Base {
         options: &Options,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
-        let n = self.b.len();
         let mut network = self.network.clone();
         network.assign(changes);
-        let system = network.edges.as_ref().map_or_else(
-            || {
-                let mut a = sprs::TriMatI::new((n, n));
-                for row in 0..n {
-                    self.row_after(changes, row)
-                        .for_each(|(col, value)| a.add_triplet(row, col, value));
-                }
-                (a.to_csr(), (0..n).map(|row| self.b_after(changes, row)).collect())
-            },
-            |edges| edges.system(),
-        );
+        let system = match &network.edges {
+            Some(edges) => edges.system(),
+            None => self.system_after(changes),
+        };
         Self::new(system, network, Some(Arc::clone(&self.inverse)), |_| Ok(None), options, cancel)
             .map_err(|error| error.with_labels(Some(&self.network)))
+    }
+
+    /// Returns `A` and `b` of a system without edges after `changes`.
+    fn system_after(&self, changes: &Changes) -> (CsrMatrix, Vec<f64>) {
+        let n = self.b.len();
+        let mut a = sprs::TriMatI::<f64, u32>::new((n, n));
+        for row in 0..n {
+            for (col, value) in self.row_after(changes, row) {
+                a.add_triplet(row, col, value);
+            }
+        }
+        let b = (0..n).map(|row| self.b_after(changes, row)).collect();
+        (a.to_csr(), b)
     }
 }
 

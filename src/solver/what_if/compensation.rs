@@ -1,14 +1,15 @@
 //! Solves a changed system with the factorization of the unchanged one.
 //!
 //! A case changes `A` by `Δ` on a small set of unknowns `R`. With `Z = A⁻¹[R, R]`, its solution is
-//! `x + A⁻¹ g`, where `(I + Δ Z) g` is the residual of `x` in the changed system.
+//! `x + A⁻¹ g`, where `(I + Δ Z) g` is the residual of `x` in the changed system. `x` is the
+//! solution of the base case, `g` is called the *source*, and `I + Δ Z` is the capacitance matrix.
 //!
 //! Source: Alsac, Stott and Tinney, *Sparsity-oriented compensation methods for modified network
 //! solutions*, IEEE Trans. Power Apparatus and Systems 102 (1983).
 
 use super::base::{Base, Gains};
 use crate::network::Changes;
-use crate::network::islands::Islands;
+use crate::network::islands::{Islands, PinnedIsland};
 use crate::sparse::kernel::lanes::aligned_block;
 use crate::types::orientation::Orientation;
 
@@ -58,6 +59,8 @@ impl Compensation {
         for (row, col, value) in entries {
             delta[position(row).ok()? * size + position(col).ok()?] += value;
         }
+
+        // The part of the residual on `R` moves from `source` to `residual`.
         source.retain(|&(node, value)| match position(node) {
             Ok(index) => {
                 residual[index] += value;
@@ -72,7 +75,9 @@ impl Compensation {
             .factor()?
             .inverse_entries(&unknowns, aligned_block::<4>(scratch, base.b.len()));
         let mut capacitance = multiply(&delta, &z, size);
-        (0..size).for_each(|index| capacitance[index * (size + 1)] += 1.0);
+        for index in 0..size {
+            capacitance[index * size + index] += 1.0;
+        }
         let inverse = invert(capacitance, size)?;
         source.extend(unknowns.iter().copied().zip(multiply(&inverse, &residual, size)));
 
@@ -81,9 +86,9 @@ impl Compensation {
         let changed = multiply(&z, &inverse, size).into_iter().zip(&z).zip(weights);
         let growth =
             changed.map(|((new, old), weight)| (new - old).abs() / weight).fold(0.0, f64::max);
-        let old = base.inverse.gain;
-        let mut gain = base.inverse.gain + growth;
-        let is_moderate = gain <= MAX_GROWTH * old;
+        let base_gain = base.inverse.gain;
+        let mut gain = base_gain + growth;
+        let is_moderate = gain <= MAX_GROWTH * base_gain;
         if !is_moderate {
             return None;
         }
@@ -93,7 +98,7 @@ impl Compensation {
             let core = multiply(&inverse, &delta, size).into_iter().enumerate();
             let weight = |index: usize| base.inverse.row_weights[unknowns[index / size] as usize];
             let norm: f64 = core.map(|(index, entry)| weight(index) * entry.abs()).sum();
-            gain = old + old * old * norm;
+            gain = base_gain + base_gain * base_gain * norm;
         }
         let gains = Gains { x: gain, flow: base.flow_gain.after(&unknowns, &inverse) };
         Some(Self { unknowns, delta, inverse, source, gains })
@@ -107,16 +112,21 @@ impl Compensation {
             x.iter_mut().zip(&*r).for_each(|([x], [step])| *x += step);
         };
         add_solution(r);
+
+        // `r` now holds the step. The second solve compensates for the effect of `Δ` on it.
         let size = self.unknowns.len();
         let nodes = self.unknowns.iter().map(|&node| node as usize);
         let step = Vec::from_iter(nodes.clone().map(|node| -r[node][0]));
         let source = multiply(&self.inverse, &multiply(&self.delta, &step, size), size);
         r.fill([0.0]);
-        nodes.zip(source).for_each(|(node, value)| r[node] = [value]);
+        for (node, value) in nodes.zip(source) {
+            r[node] = [value];
+        }
         add_solution(r);
     }
 }
 
+/// The row, the column and the value of an entry.
 type Triplet = (u32, u32, f64);
 
 /// Returns the entries of `Δ`, and of the residual of the base solution in the changed system.
@@ -154,12 +164,13 @@ fn differences(
         source.retain(|&(node, _)| node != edges.ground());
     }
 
-    for (pin, _) in islands.pins_missing_from(&base.islands) {
-        entries.push((*pin, *pin, base.pin_weight));
+    // A new island gains a pin, and one that the case reconnects loses it.
+    for &PinnedIsland { pin, .. } in islands.pins_missing_from(&base.islands) {
+        entries.push((pin, pin, base.pin_weight));
     }
-    for (pin, island) in base.islands.pins_missing_from(islands) {
-        entries.push((*pin, *pin, -base.pin_weight));
-        source.push((*pin, island.imbalance));
+    for &PinnedIsland { pin, ref island } in base.islands.pins_missing_from(islands) {
+        entries.push((pin, pin, -base.pin_weight));
+        source.push((pin, island.imbalance));
     }
     (entries, source)
 }
@@ -180,14 +191,20 @@ fn invert(mut a: Vec<f64>, size: usize) -> Option<Vec<f64>> {
         let best = (step..size).max_by(|i, j| magnitude(i).total_cmp(&magnitude(j)))?;
         let pivot = a[best * size + step];
         for matrix in [&mut a, &mut inverse] {
-            (0..size).for_each(|col| matrix.swap(step * size + col, best * size + col));
-            matrix[step * size..][..size].iter_mut().for_each(|value| *value /= pivot);
+            for col in 0..size {
+                matrix.swap(step * size + col, best * size + col);
+            }
+            for value in &mut matrix[step * size..][..size] {
+                *value /= pivot;
+            }
         }
+
         for row in (0..size).filter(|row| *row != step) {
             let factor = a[row * size + step];
             for matrix in [&mut a, &mut inverse] {
-                (0..size)
-                    .for_each(|col| matrix[row * size + col] -= factor * matrix[step * size + col]);
+                for col in 0..size {
+                    matrix[row * size + col] -= factor * matrix[step * size + col];
+                }
             }
         }
     }

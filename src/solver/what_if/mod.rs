@@ -1,37 +1,31 @@
 //! [`WhatIf`]: evaluates changes of a system without applying them.
+//!
+//! `base.rs` solves the unchanged system, `cases.rs` the changed ones, and `report.rs` selects what is
+//! returned for each.
 
 mod base;
+mod cases;
 mod compensation;
 mod flow_gain;
 pub(crate) mod report;
 pub(crate) mod sensitivities;
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::direct::Factor;
-use crate::direct::{Convergence, refine};
 use crate::error::{Diagnosis, Error};
-use crate::factorization::BLOCK_WIDTH;
-use crate::network::edges::Residual;
-use crate::network::islands::{Islands, Search};
-use crate::network::outputs::{LimitState, OutputSelection, OutputValue, Reading};
-use crate::network::{Changes, Network, check_length};
+use crate::network::outputs::{LimitState, OutputSelection, OutputValue};
+use crate::network::{Network, check_length};
 use crate::sparse::csr::{CsrMatrix, LinearSystem};
-use crate::sparse::kernel::lanes::aligned_block;
-use crate::sparse::kernel::vectorized;
 use crate::types::cancel::CancelToken;
 use crate::types::network::NetworkField;
 use crate::types::options::Options;
-use crate::types::update::{EntryIndex, Update};
+use crate::types::update::Update;
 
+use base::Base;
 pub(crate) use base::Inverse;
-use base::{Base, MAX_REFINEMENTS, TOLERANCE};
-use compensation::Compensation;
-use report::{CaseMethod, CaseResult, Report, Screen, Selected};
-
-/// A case has also converged if its residual is within this factor of that of the base case.
-const MAX_RESIDUAL_GROWTH: f64 = 4.0;
+use cases::{Solved, Visitor};
+use report::{CaseResult, Report, Screen, Selected};
 
 /// A factorized snapshot of a system, which answers what-if and sensitivity queries.
 ///
@@ -64,28 +58,6 @@ pub struct WhatIf {
     options: Options,
 }
 
-/// A case that is solved with the factorization of the base case.
-struct Lane<'a> {
-    /// The position among the cases of the call.
-    index: usize,
-    changes: Changes,
-    islands: Cow<'a, Islands>,
-    compensation: Compensation,
-}
-
-/// The solution of a case.
-struct Solved<'a> {
-    reading: &'a Reading<'a>,
-    /// The edges whose flows left their ranges, if those were checked.
-    suspects: Option<&'a [usize]>,
-    method: CaseMethod,
-    /// Whether the case has its own nodes and edges, and therefore other indices.
-    is_restructured: bool,
-}
-
-/// Receives the position and the outcome of each case, in any order.
-type Visitor<'a> = dyn FnMut(usize, Result<Solved, Error>) + 'a;
-
 /// The result of one case of [`WhatIf::flows_outside`].
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct CaseFlows {
@@ -93,14 +65,6 @@ pub struct CaseFlows {
     pub flows: Vec<(usize, f64)>,
     /// The number of islands that the case creates or changes.
     pub island_count: usize,
-}
-
-#[derive(Default)]
-struct Workspace {
-    search: Search,
-    inverse: Vec<f64>,
-    x: Vec<f64>,
-    r: Vec<f64>,
 }
 
 impl WhatIf {
@@ -242,11 +206,8 @@ impl WhatIf {
         let describe = |case: Solved| {
             if case.is_restructured {
                 let screen = self.screen.reindexed(self.network(), case.reading.network);
-                Ok(screen.report(
-                    &self.base,
-                    &case,
-                    &selected.reindexed(self.network(), case.reading.network)?,
-                ))
+                let selected = selected.reindexed(self.network(), case.reading.network)?;
+                Ok(screen.report(&self.base, &case, &selected))
             } else {
                 Ok(self.screen.report(&self.base, &case, &selected))
             }
@@ -297,205 +258,4 @@ impl WhatIf {
         self.solve_cases(cases, ranges, cancel, visit)?;
         Ok(results)
     }
-
-    fn solve_cases(
-        &self,
-        cases: &[Update],
-        ranges: &[[f64; 2]],
-        cancel: &CancelToken,
-        visit: &mut Visitor,
-    ) -> Result<(), Error> {
-        let mut lanes = vec![];
-        let workspace = &mut Workspace::default();
-
-        let is_structural = |index: usize| {
-            cases[index]
-                .network_edits()
-                .is_some_and(|edits| edits.structure.first_field().is_some())
-        };
-        let visit_base = |index, changed: Result<Base, Error>, visit: &mut Visitor| match changed {
-            Ok(changed) => changed.read(|reading| {
-                let method = CaseMethod::FromScratch;
-                let is_restructured = is_structural(index);
-                visit(index, Ok(Solved { reading, suspects: None, method, is_restructured }));
-            }),
-            Err(error) => visit(index, Err(error)),
-        };
-        let from_scratch =
-            |changes: &Changes| self.base.with_changes(changes, &self.options, cancel);
-
-        for (index, case) in cases.iter().enumerate() {
-            if is_structural(index) {
-                visit_base(index, self.base.restructured(case, &self.options, cancel), visit);
-            } else {
-                match self.changes(case).map(|changes| self.lane(index, changes, workspace)) {
-                    Ok(Ok(lane)) => lanes.push(lane),
-                    Ok(Err(changes)) => visit_base(index, from_scratch(&changes), visit),
-                    Err(error) => visit(index, Err(error)),
-                }
-            }
-            if lanes.len() == BLOCK_WIDTH || (index + 1 == cases.len() && !lanes.is_empty()) {
-                for lane in self.solve_block(&lanes, ranges, workspace, visit) {
-                    visit_base(lane.index, from_scratch(&lane.changes), visit);
-                }
-                lanes.clear();
-            }
-            if cancel.is_cancelled() {
-                return Err(Diagnosis::Cancelled.into());
-            }
-        }
-        Ok(())
-    }
-
-    fn changes(&self, case: &Update) -> Result<Changes, Error> {
-        let rows = self.base.rows();
-        let b = |row| self.base.b[row];
-        let entry = |EntryIndex { row, col }| rows.value_at(row, col as u32);
-        let changes = self.network().changes(case, b, entry)?;
-        Ok(Changes { limits: self.network().limit_changes(case)?, ..changes })
-    }
-
-    /// Prepares the compensation of a case, or returns its changes if there is none.
-    fn lane(
-        &self,
-        index: usize,
-        changes: Changes,
-        work: &mut Workspace,
-    ) -> Result<Lane<'_>, Changes> {
-        let islands = match &self.network().edges {
-            Some(edges) => self.base.islands.after(edges, &changes, &mut work.search),
-            None => Cow::Borrowed(&self.base.islands),
-        };
-        match Compensation::new(&self.base, &changes, &islands, &mut work.inverse) {
-            Some(compensation) => Ok(Lane { index, changes, islands, compensation }),
-            None => Err(changes),
-        }
-    }
-
-    /// Solves up to eight cases together, and returns those that do not converge.
-    fn solve_block<'a>(
-        &self,
-        lanes: &'a [Lane],
-        ranges: &[[f64; 2]],
-        workspace: &mut Workspace,
-        visit: &mut Visitor,
-    ) -> Vec<&'a Lane<'a>> {
-        let base = &self.base;
-        let n = self.network().order();
-        let x = aligned_block::<BLOCK_WIDTH>(&mut workspace.x, n + 1);
-        let r = aligned_block::<BLOCK_WIDTH>(&mut workspace.r, n + 1);
-
-        // Spare lanes repeat the last case.
-        let block: [_; BLOCK_WIDTH] = std::array::from_fn(|slot| &lanes[slot.min(lanes.len() - 1)]);
-        let sources = block.map(|lane| &lane.compensation.source[..]);
-        x[..n].fill([0.0; BLOCK_WIDTH]);
-        for (lane, entries) in sources.iter().enumerate() {
-            entries.iter().for_each(|&(row, value)| x[row as usize][lane] += value);
-        }
-
-        let source_rows = sources.into_iter().flatten().map(|&(row, _)| row);
-        base.inverse.factor().solve_sparse(source_rows, &mut x[..n]);
-        vectorized(
-            #[inline(always)]
-            || {
-                x.iter_mut()
-                    .zip(&base.x)
-                    .for_each(|(x, base)| x.iter_mut().for_each(|x| *x += base))
-            },
-        );
-
-        let mut suspects: [Vec<usize>; BLOCK_WIDTH] = Default::default();
-        let residuals = base.measure(
-            block.map(|lane| (&lane.changes, &*lane.islands)),
-            x,
-            r,
-            #[inline(always)]
-            |edge, flows| {
-                let signs = sign_bits(flows, ranges[edge]);
-                if signs.into_iter().fold(-1, |all, sign| all & sign) >= 0 {
-                    record(&mut suspects, edge, *flows, ranges[edge]);
-                }
-            },
-        );
-
-        let mut unconverged = vec![];
-        for (slot, lane) in lanes.iter().enumerate() {
-            let column =
-                |block: &[[f64; BLOCK_WIDTH]]| block.iter().map(|row| [row[slot]]).collect();
-            if residuals[slot].norm <= self.residual_limit(residuals[slot]) {
-                self.visit_lane(
-                    lane,
-                    &|node| x[node as usize][slot],
-                    Some(&suspects[slot]),
-                    residuals[slot],
-                    visit,
-                );
-            } else if let Some((x, residual)) = self.refine(lane, column(x), column(r)) {
-                self.visit_lane(lane, &|node| x[node as usize][0], None, residual, visit);
-            } else {
-                unconverged.push(lane);
-            }
-        }
-        unconverged
-    }
-
-    /// Returns the largest acceptable norm of `residual`. It is finite.
-    fn residual_limit(&self, residual: Residual) -> f64 {
-        let base = self.base.residual;
-        (TOLERANCE * (residual.scale + base.scale) + MAX_RESIDUAL_GROWTH * base.norm).min(f64::MAX)
-    }
-
-    fn refine(
-        &self,
-        lane: &Lane,
-        mut x: Vec<[f64; 1]>,
-        mut r: Vec<[f64; 1]>,
-    ) -> Option<(Vec<[f64; 1]>, Residual)> {
-        let n = self.network().order();
-        let case = [(&lane.changes, &*lane.islands)];
-        let mut residual = Residual { norm: f64::INFINITY, ..Residual::default() };
-        let [state] = refine([Convergence::Improving], MAX_REFINEMENTS, |_| {
-            let previous = residual.norm;
-            lane.compensation.correct(&self.base, &mut r[..n], &mut x[..n]);
-            [residual] = self.base.measure(case, &x, &mut r, |_, _| {});
-            [Convergence::of(residual.norm, previous, self.residual_limit(residual))]
-        });
-        (state == Convergence::Converged).then_some((x, residual))
-    }
-
-    /// Passes on the solution `x` of a lane. It has no `suspects` if it was refined.
-    fn visit_lane(
-        &self,
-        Lane { index, changes, islands, compensation }: &Lane,
-        x: &dyn Fn(u32) -> f64,
-        suspects: Option<&[usize]>,
-        residual: Residual,
-        visit: &mut Visitor,
-    ) {
-        let errors = self.base.errors(changes, residual, compensation.gains);
-        let reading = &Reading { network: self.network(), changes, islands, x, errors };
-        let method = suspects.map_or(CaseMethod::Refinement, |_| CaseMethod::Compensation);
-        visit(*index, Ok(Solved { reading, suspects, method, is_restructured: false }));
-    }
-}
-
-/// Returns a negative number for each flow strictly inside the range. Unlike comparisons, these
-/// integers are combined in vector registers.
-#[inline(always)]
-fn sign_bits<const K: usize>(flows: &[f64; K], [low, high]: [f64; 2]) -> [i64; K] {
-    std::array::from_fn(|lane| {
-        ((flows[lane] - high).to_bits() & (low - flows[lane]).to_bits()) as i64
-    })
-}
-
-#[cold]
-#[inline(never)]
-fn record<const K: usize>(
-    suspects: &mut [Vec<usize>; K],
-    edge: usize,
-    flows: [f64; K],
-    range: [f64; 2],
-) {
-    let lanes = suspects.iter_mut().zip(sign_bits(&flows, range));
-    lanes.filter(|(_, sign)| *sign >= 0).for_each(|(suspects, _)| suspects.push(edge));
 }

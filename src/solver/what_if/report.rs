@@ -1,7 +1,11 @@
 //! What is reported for a case.
+//!
+//! Most flows of a case stay far from their limits. The [`Screen`] gives each edge a *quiet range*, inside
+//! which its flow can be neither a new or worse violation nor a relieved one. Only the flows that leave
+//! their ranges, the *suspects*, are compared with the limits and with the base case.
 
-use super::Solved;
 use super::base::Base;
+use super::cases::Solved;
 use crate::network::Network;
 use crate::network::islands::Island;
 use crate::network::outputs::{
@@ -154,6 +158,7 @@ impl Selected {
 /// The outputs of the base case, and the ranges within which a flow need not be examined.
 #[derive(Debug, Default)]
 pub(super) struct Screen {
+    /// The value of each output without any case, unless it is undetermined.
     before: Vec<Option<Estimate>>,
     limits: Vec<Limits>,
     /// The counts of a case that changes no value.
@@ -172,23 +177,29 @@ impl Screen {
         let before = base.read(|reading| outputs.map(|index| reading.output(index)).collect());
         let flow_margin = ERROR_MARGIN * base.residual.bound;
         let x_margin = ERROR_MARGIN * base.read(|reading| reading.errors.x);
-        let values = network.edges.iter().flat_map(|edges| &edges.values);
         let mut screen =
             Self { flow_margin, x_margin, ..Self::unchecked(before, network.limits.clone()) };
-        let ranges = values.enumerate().map(|(index, values)| {
-            let [min, max] = screen.limits[index].range();
-            let [low, high] = screen.accepted_range(index, screen.limits[index]);
-            // A violation must also be examined if it may be relieved.
-            let [low, high] = match screen.violation(index) {
-                Some(violation) if violation.value > max => [max, high],
-                Some(_) => [low, min],
-                None => [low, high],
-            };
-            let margin = 2.0 * (flow_margin + 2.0 * values.weight.abs() * x_margin);
-            [low + margin, high - margin]
-        });
-        screen.quiet_ranges = ranges.collect();
+
+        if let Some(edges) = &network.edges {
+            let values = edges.values.iter().enumerate();
+            let ranges = values.map(|(edge, values)| screen.quiet_range(edge, values.weight));
+            screen.quiet_ranges = ranges.collect();
+        }
         screen
+    }
+
+    /// Returns the range within which the flow of an `edge` with this `weight` need not be examined.
+    fn quiet_range(&self, edge: usize, weight: f64) -> [f64; 2] {
+        let [min, max] = self.limits[edge].range();
+        let [low, high] = self.accepted_range(edge, self.limits[edge]);
+        // A violation must also be examined if it may be relieved.
+        let [low, high] = match self.violation(edge) {
+            Some(violation) if violation.value > max => [max, high],
+            Some(_) => [low, min],
+            None => [low, high],
+        };
+        let margin = 2.0 * (self.flow_margin + 2.0 * weight.abs() * self.x_margin);
+        [low + margin, high - margin]
     }
 
     /// Returns a screen without ranges.
@@ -223,6 +234,8 @@ impl Screen {
         let [min, max] = limits.range();
         let [old_min, old_max] = self.limits[index].range();
         let Some(Estimate { value, bound, .. }) = self.violation(index) else { return [min, max] };
+
+        // Moves a `value` above the upper limit `old` along with that limit to `new`.
         let widen = |value: f64, old: f64, new: f64| {
             let scaled = if old * new > 0.0 { value * (new / old) } else { value + (new - old) };
             scaled + (WORSENING * new.abs()).max(bound)
@@ -234,16 +247,21 @@ impl Screen {
         }
     }
 
+    /// Returns whether the margins of the quiet ranges allow for the `errors` of a case.
     fn covers(&self, errors: Errors) -> bool {
-        errors.flow.map_or(
-            errors.x <= self.x_margin || errors.estimated_flow <= self.flow_margin,
-            |error| error <= self.flow_margin,
-        )
+        match errors.flow {
+            Some(error) => error <= self.flow_margin,
+            None => errors.x <= self.x_margin || errors.estimated_flow <= self.flow_margin,
+        }
     }
 
     /// Returns how far beyond its limit an output is, relative to that limit, if it is reported.
     fn severity(&self, case: &Reading, index: usize) -> Option<f64> {
-        let limits = Some(case.limits(index)).filter(|limits| limits.is_set())?;
+        let limits = case.limits(index);
+        if !limits.is_set() {
+            return None;
+        }
+
         let after = case.output(index)?;
         let [min, max] = limits.range();
         let [low, high] = self.accepted_range(index, limits);
@@ -296,6 +314,8 @@ impl Screen {
             }
             found.extend(severity.map(|severity| (index, severity)));
         }
+
+        // Violations by outputs that the case removes were relieved before this loop.
         counts.remaining -= counts.worse + counts.relieved - self.counts.relieved;
         (found, counts)
     }

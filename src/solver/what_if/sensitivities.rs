@@ -133,7 +133,7 @@ impl WhatIf {
                 let weight = edges.values[index].weight;
                 add(&[(from, weight), (to, -weight)]);
             }
-            None => add(network.plain_output(index).0),
+            None => add(&network.plain_output(index).terms[..]),
         }
         c
     }

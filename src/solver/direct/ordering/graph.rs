@@ -30,6 +30,8 @@ impl Graph {
         sources: &[u32],
         targets: impl Iterator<Item = u32>,
     ) -> Self {
+        // The counts are shifted by two. After their prefix sum, `pointers[node + 1]` is where the
+        // list of `node` starts, and filling the list advances it to where that ends.
         let mut pointers = vec![0; count + 2];
         let mut neighbors = vec![0; sources.len()];
         for &source in sources {
@@ -72,6 +74,8 @@ impl Graph {
             let mut left = first.range(node);
             let mut right = second.range(node);
             while !left.is_empty() || !right.is_empty() {
+                // The merge has no branches. An exhausted list has the head `NONE`, which is never
+                // the smaller.
                 let head = |lists: Adjacency, rest: &Range<usize>| {
                     let entry = lists.indices.get(rest.start).copied().unwrap_or(NONE);
                     std::hint::select_unpredictable(rest.is_empty(), NONE, entry)
@@ -125,6 +129,7 @@ pub(crate) fn inverse(permutation: &[u32]) -> Vec<u32> {
     inverse
 }
 
+/// Returns `values[index]` for each of the `indices`.
 pub(super) fn select(values: &[u32], indices: &[u32]) -> Vec<u32> {
     indices.iter().map(|&index| values[index as usize]).collect()
 }

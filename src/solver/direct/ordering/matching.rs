@@ -30,6 +30,7 @@ pub(crate) fn match_rows(rows: Rows, cancel: &CancelToken) -> Option<Vec<u32>> {
 /// and no entry to much more. Fails like [`match_rows`].
 pub(crate) fn scaling_exponents(rows: Rows, cancel: &CancelToken) -> Option<(Vec<i64>, Vec<i64>)> {
     let search = search(rows, cancel)?;
+    // After the scaling of the columns, that of a row must undo the logarithm of its matched entry.
     let octave = logarithm(2.0) - logarithm(1.0);
     let of_row = |&entry: &u32| (search.cost(entry) + logarithm(1.0)).div_euclid(octave);
     let of_col = |price: &i64| (-price).div_euclid(octave);
@@ -38,6 +39,7 @@ pub(crate) fn scaling_exponents(rows: Rows, cancel: &CancelToken) -> Option<(Vec
     Some((row_exponents, col_exponents))
 }
 
+/// Matches each row to its cheapest column if that is free, and the others along augmenting paths.
 fn search<'a>(rows: Rows<'a>, cancel: &CancelToken) -> Option<Search<'a>> {
     let n = rows.count();
     let mut search = Search {
@@ -46,7 +48,7 @@ fn search<'a>(rows: Rows<'a>, cancel: &CancelToken) -> Option<Search<'a>> {
         col_rows: vec![NONE; n],
         row_entries: vec![NONE; n],
         distances: vec![INFINITE; n],
-        sources: vec![(NONE, NONE); n],
+        sources: vec![Source { row: NONE, entry: NONE }; n],
         reached: vec![],
         queue: BinaryHeap::new(),
         budget: MAX_PASSES.saturating_mul(rows.values().len()),
@@ -62,9 +64,10 @@ fn search<'a>(rows: Rows<'a>, cancel: &CancelToken) -> Option<Search<'a>> {
                 + i64::from(col != row as usize)
         };
         let entry = search.entries(row).min_by_key(key)?;
-        match search.col_rows[search.col(entry)] {
-            NONE => search.assign(row, entry),
-            _ => unmatched.push(row),
+        if search.col_rows[search.col(entry)] == NONE {
+            search.assign(row, entry);
+        } else {
+            unmatched.push(row);
         }
     }
 
@@ -93,6 +96,7 @@ fn initial_prices(rows: Rows) -> Vec<i64> {
 /// Approximates `16 log₂ |value|`, plus a constant, by the leading bits of the float. Integers keep the
 /// search free of rounding errors.
 fn logarithm(value: f64) -> i64 {
+    // This leaves the exponent and 4 of the 52 bits of the fraction.
     (value.abs().to_bits() >> 48) as i64
 }
 
@@ -101,14 +105,25 @@ struct Search<'a> {
     rows: Rows<'a>,
     /// The dual variable of each column.
     prices: Vec<i64>,
+    /// The row that is matched to each column, and the matched entry of each row, or [`NONE`].
     col_rows: Vec<u32>,
     row_entries: Vec<u32>,
-    /// For each column, the length of the shortest alternating path, and its last row and entry.
+    /// For each column, the length of the shortest alternating path so far, and its last step.
     distances: Vec<i64>,
-    sources: Vec<(u32, u32)>,
+    sources: Vec<Source>,
+    /// The columns whose distance the current search has lowered, once for each time.
     reached: Vec<usize>,
+    /// The matched columns to continue from, each as its distance and its index in `reached`.
     queue: BinaryHeap<Reverse<(i64, usize)>>,
+    /// The number of entries that may still be scanned.
     budget: usize,
+}
+
+/// The entry by which a path reaches a column, and its row.
+#[derive(Clone, Copy)]
+struct Source {
+    row: u32,
+    entry: u32,
 }
 
 impl<'a> Search<'a> {
@@ -134,51 +149,79 @@ impl<'a> Search<'a> {
         self.row_entries[row as usize] = entry;
     }
 
-    /// Matches `start` along the shortest augmenting path, by Dijkstra's algorithm.
+    /// Matches `start` along the shortest augmenting path. Returns `None` if there is none, or at
+    /// the work limit.
     fn augment(&mut self, start: u32) -> Option<()> {
-        let mut next = Some((start, 0));
-        let mut shortest = INFINITE;
-        let mut end = None;
+        let end = self.find_nearest_free_col(start)?;
+        let path_length = self.distances[end];
+        self.flip_path(start, end);
 
-        while let Some((row, offset)) = next.take() {
+        // Raising the prices of the nearer columns restores the invariant.
+        self.queue.clear();
+        for col in self.reached.drain(..) {
+            let distance = std::mem::replace(&mut self.distances[col], INFINITE);
+            self.prices[col] += (path_length - distance).max(0);
+        }
+        Some(())
+    }
+
+    /// Returns the end of the shortest alternating path from the row `start` to a free column, by
+    /// Dijkstra's algorithm.
+    fn find_nearest_free_col(&mut self, start: u32) -> Option<usize> {
+        let mut nearest_free = None;
+        let mut shortest = INFINITE;
+        let mut row = start;
+        // The distance of `row`, less the cost of its matched entry.
+        let mut offset = 0;
+
+        loop {
             self.budget = self.budget.checked_sub(self.rows.cols(row as usize).len())?;
             for entry in self.entries(row) {
                 let col = self.col(entry);
                 let distance = offset + self.cost(entry);
                 if distance < shortest.min(self.distances[col]) {
                     self.distances[col] = distance;
-                    self.sources[col] = (row, entry);
-                    match self.col_rows[col] {
-                        NONE => {
-                            shortest = distance;
-                            end = Some(col);
-                        }
-                        _ => self.queue.push(Reverse((distance, self.reached.len()))),
+                    self.sources[col] = Source { row, entry };
+                    if self.col_rows[col] == NONE {
+                        shortest = distance;
+                        nearest_free = Some(col);
+                    } else {
+                        self.queue.push(Reverse((distance, self.reached.len())));
                     }
                     self.reached.push(col);
                 }
             }
-            while next.is_none()
-                && let Some(Reverse((distance, index))) = self.queue.pop()
-                && distance < shortest
-            {
-                let col = self.reached[index];
-                let row = Some(self.col_rows[col]).filter(|_| distance == self.distances[col]);
-                next = row.map(|row| (row, distance - self.cost(self.row_entries[row as usize])));
+
+            let Some(col) = self.pop_nearest_col(shortest) else { return nearest_free };
+            row = self.col_rows[col];
+            offset = self.distances[col] - self.cost(self.row_entries[row as usize]);
+        }
+    }
+
+    /// Removes the nearest column from the queue, and returns it if its distance is below `limit`.
+    #[inline(always)]
+    fn pop_nearest_col(&mut self, limit: i64) -> Option<usize> {
+        while let Some(Reverse((distance, index))) = self.queue.pop()
+            && distance < limit
+        {
+            let col = self.reached[index];
+            // Otherwise a shorter path has superseded this one.
+            if distance == self.distances[col] {
+                return Some(col);
             }
         }
+        None
+    }
 
-        end?;
-        while let Some((row, entry)) = end.map(|col| self.sources[col]) {
-            end = (row != start).then(|| self.col(self.row_entries[row as usize]));
-            self.assign(row, entry);
+    /// Matches each row on the path from the row `start` to the column `end` to the column after
+    /// it.
+    fn flip_path(&mut self, start: u32, end: usize) {
+        let mut source = self.sources[end];
+        while source.row != start {
+            let released_col = self.col(self.row_entries[source.row as usize]);
+            self.assign(source.row, source.entry);
+            source = self.sources[released_col];
         }
-
-        self.queue.clear();
-        for col in self.reached.drain(..) {
-            let distance = std::mem::replace(&mut self.distances[col], INFINITE);
-            self.prices[col] += (shortest - distance).max(0);
-        }
-        Some(())
+        self.assign(start, source.entry);
     }
 }

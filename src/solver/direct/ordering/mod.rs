@@ -5,7 +5,9 @@
 //! groups → block triangular form → fill-reducing order → elimination tree → supernodes → pattern
 //! ```
 //!
-//! A *node* is what one pivot eliminates: an unknown, or a pair of unknowns.
+//! A *node* is what one pivot eliminates: an unknown, or a pair of unknowns. A *group* is a set of
+//! unknowns that is ordered as one, and a *stage* is a set of diagonal blocks of the block
+//! triangular form that depend only on earlier stages.
 
 mod candidates;
 mod dissection;
@@ -138,16 +140,23 @@ impl Ordering {
         this.with_supernodes(&parents, Pairing::Forbidden)
     }
 
-    /// Chooses the layout and its supernodes. `parents` is the elimination tree of the groups.
+    /// Chooses the layout and its supernodes. `parents` is the elimination tree of the groups. The
+    /// layout must start as [`Layout::Pairs`], which is tried first.
     fn with_supernodes(mut self, parents: &[u32], pairing: Pairing) -> Self {
         let n = self.members.neighbors.len();
         // A node with only one unknown is padded.
         let has_pairs = pairing == Pairing::Allowed
             && 8 * self.widths().iter().sum::<u32>() as usize <= MAX_PAIRED_EIGHTHS * n;
-        let pairs =
-            has_pairs.then(|| self.columns(parents)).filter(|columns| is_very_sparse(columns));
-        self.layout = if pairs.is_some() { Layout::Pairs } else { Layout::Simplicial };
-        let columns = pairs.unwrap_or_else(|| self.columns(parents));
+        if has_pairs {
+            let columns = self.columns(parents);
+            if is_very_sparse(&columns) {
+                self.sort_by_height(&columns, parents);
+                return self;
+            }
+        }
+
+        self.layout = Layout::Simplicial;
+        let columns = self.columns(parents);
         if is_very_sparse(&columns) {
             self.sort_by_height(&columns, parents);
         } else {
@@ -190,15 +199,20 @@ impl Ordering {
         for (group, &parent) in parents.iter().enumerate().filter(|&(_, &parent)| parent != NONE) {
             heights[parent as usize] = heights[parent as usize].max(heights[group] + 1);
         }
+        let lengths: Vec<u32> = columns.iter().map(|column| column.below).collect();
+        // Both the stages and the windows ascend, so their sum keeps a group within both.
         let mut windows = select(&self.stages, &self.order);
-        windows
-            .iter_mut()
-            .enumerate()
-            .for_each(|(index, window)| *window += (index / WINDOW) as u32);
-        let keys = [columns.iter().map(|column| column.below).collect(), heights, windows];
-        let identity = Vec::from_iter(0..columns.len() as u32);
-        let sorted = keys.iter().fold(identity, |indices, keys| sort_by_keys(&indices, keys));
+        for (index, window) in windows.iter_mut().enumerate() {
+            *window += (index / WINDOW) as u32;
+        }
+
+        // Each sort is stable, so the last key is the most significant.
+        let mut sorted = Vec::from_iter(0..columns.len() as u32);
+        for keys in [&lengths, &heights, &windows] {
+            sorted = sort_by_keys(&sorted, keys);
+        }
         self.order = select(&self.order, &sorted);
+
         for Supernode { width, below } in sorted.into_iter().map(|group| columns[group as usize]) {
             self.supernodes
                 .extend((below..below + width).rev().map(|below| Supernode { width: 1, below }));
@@ -210,8 +224,14 @@ impl Ordering {
 /// `sorted` is `rows` with sorted lists, if that is at hand.
 fn symmetrize(rows: Adjacency, sorted: Option<Adjacency>) -> (Graph, Vec<u32>) {
     let transposed = Graph::transposed(rows);
-    let own_sorted = sorted.is_none().then(|| Graph::transposed(transposed.lists()));
-    let sorted = sorted.or(own_sorted.as_ref().map(Graph::lists)).expect("one of them exists");
+    let sorted_copy: Graph;
+    let sorted = match sorted {
+        Some(sorted) => sorted,
+        None => {
+            sorted_copy = Graph::transposed(transposed.lists());
+            sorted_copy.lists()
+        }
+    };
     if transposed.is_pattern_of(sorted) {
         return (transposed, vec![0; rows.count()]);
     }
@@ -251,7 +271,10 @@ fn postorder(graph: &Graph, order: &[u32]) -> (Vec<u32>, Vec<u32>) {
     let parents = elimination_tree::parents(&graph.permuted(order));
     let steps = elimination_tree::postorder(&parents);
     let position = inverse(&steps);
-    let parent = |&step: &u32| *position.get(parents[step as usize] as usize).unwrap_or(&NONE);
+    let parent = |&step: &u32| {
+        let old_parent = parents[step as usize];
+        if old_parent == NONE { NONE } else { position[old_parent as usize] }
+    };
     (select(order, &steps), steps.iter().map(parent).collect())
 }
 
@@ -271,11 +294,11 @@ struct Candidate {
 
 /// Merges groups with their parents into relaxed supernodes, where that adds few explicit zeros.
 fn amalgamate(columns: &[Supernode], parents: &[u32]) -> Vec<Supernode> {
-    let mut list: Vec<Candidate> = vec![];
+    let mut candidates: Vec<Candidate> = vec![];
     for (group, (&column, &parent_group)) in (0..).zip(columns.iter().zip(parents)) {
         let mut shape = column;
         let mut nonzeros = column.entries();
-        while let Some(&child) = list.last().filter(|last| last.parent_group <= group) {
+        while let Some(&child) = candidates.last().filter(|last| last.parent_group <= group) {
             let merged = Supernode { width: child.shape.width + shape.width, ..shape };
             let zeros = merged.entries() - nonzeros - child.nonzeros;
             if zeros > MAX_ZEROS + MAX_ZERO_FRACTION * merged.entries() {
@@ -283,9 +306,9 @@ fn amalgamate(columns: &[Supernode], parents: &[u32]) -> Vec<Supernode> {
             }
             shape = merged;
             nonzeros += child.nonzeros;
-            list.pop();
+            candidates.pop();
         }
-        list.push(Candidate { shape, nonzeros, parent_group });
+        candidates.push(Candidate { shape, nonzeros, parent_group });
     }
-    list.into_iter().map(|candidate| candidate.shape).collect()
+    candidates.into_iter().map(|candidate| candidate.shape).collect()
 }

@@ -85,68 +85,79 @@ impl Ordering {
 
         let mut pattern = Pattern::without_rows(&self.supernodes, &order, self.layout);
         let Pattern { starts, nodes, parents, owners, stage_ends, .. } = &mut pattern;
+        // Where each list ends so far, and the last row that was appended to it.
         let mut ends = Vec::from_iter(
             starts.iter().zip(&self.supernodes).map(|(start, shape)| start + shape.width),
         );
+        let mut last_rows = vec![NONE; ends.len()];
+        // The first supernode of each group. It is `NONE`, from which no path starts, until the
+        // group is visited.
+        let mut first_supernodes = vec![NONE; widths.len()];
 
-        // The first supernode of each group that has been visited, and the last row of each list.
-        let mut leaves = vec![NONE; widths.len()];
-        let mut marks = vec![NONE; ends.len()];
         let mut remaining = order.iter();
         for (&group, &width) in self.order.iter().zip(&widths) {
-            // The pattern of a row is the union of the tree paths from its entries in `A`.
             for &node in remaining.by_ref().take(width as usize) {
                 let group = group as usize;
                 let owner = owners[node as usize];
-                leaves[group] = leaves[group].min(owner);
-                let neighbors =
-                    self.graph.lists().cols(group).iter().map(|&other| leaves[other as usize]);
-                neighbors.chain([leaves[group]]).for_each(|mut next| {
-                    while next < owner && std::mem::replace(&mut marks[next as usize], node) != node
-                    {
-                        let at = next as usize;
-                        nodes[ends[at] as usize] = node;
-                        ends[at] += 1;
-                        parents[at] = parents[at].min(owner);
-                        next = parents[at];
+                first_supernodes[group] = first_supernodes[group].min(owner);
+
+                // The pattern of a row is the union of the tree paths from its entries in `A`. A
+                // path ends at the diagonal, or where it meets an earlier one. The tree is built on
+                // the way.
+                let neighbors = self.graph.lists().cols(group).iter();
+                let path_starts = neighbors.map(|&other| first_supernodes[other as usize]);
+                path_starts.chain([first_supernodes[group]]).for_each(|mut next| {
+                    while next < owner && last_rows[next as usize] != node {
+                        let supernode = next as usize;
+                        last_rows[supernode] = node;
+                        nodes[ends[supernode] as usize] = node;
+                        ends[supernode] += 1;
+                        parents[supernode] = parents[supernode].min(owner);
+                        next = parents[supernode];
                     }
                 });
+
+                // The current stage ends after this supernode, unless another one follows.
                 stage_ends.truncate(self.stages[group] as usize);
                 stage_ends.push(owner + 1);
             }
         }
 
-        for (at, shape) in self.supernodes.iter().enumerate() {
+        for (supernode, shape) in self.supernodes.iter().enumerate() {
             assert!(
-                ends[at] == starts[at] + shape.width + shape.below,
+                ends[supernode] == starts[supernode] + shape.width + shape.below,
                 "the column counts are exact"
             );
-            nodes[ends[at] as usize..starts[at + 1] as usize].fill(marks[at]);
+            let padding = ends[supernode] as usize..starts[supernode + 1] as usize;
+            nodes[padding].fill(last_rows[supernode]);
         }
         pattern
     }
 }
 
 impl Pattern {
+    /// Returns a pattern whose lists have only their own nodes, and room for those below.
     fn without_rows(supernodes: &[Supernode], order: &[u32], layout: Layout) -> Self {
         let mut starts = vec![0; supernodes.len() + 1];
         let mut firsts = vec![0; supernodes.len() + 1];
-        for (at, &Supernode { width, below }) in supernodes.iter().enumerate() {
+        for (supernode, &Supernode { width, below }) in supernodes.iter().enumerate() {
             let below =
                 if layout == Layout::Multifrontal { below.next_multiple_of(4) } else { below };
-            starts[at + 1] = starts[at] + width + below;
-            firsts[at + 1] = firsts[at] + width;
+            starts[supernode + 1] = starts[supernode] + width + below;
+            firsts[supernode + 1] = firsts[supernode] + width;
         }
+
         let mut nodes = vec![0; starts[supernodes.len()] as usize];
         let mut owners = vec![0; order.len()];
-        for at in 0..supernodes.len() {
-            for (index, &node) in
-                (starts[at]..).zip(&order[firsts[at] as usize..firsts[at + 1] as usize])
+        for supernode in 0..supernodes.len() {
+            for (index, &node) in (starts[supernode]..)
+                .zip(&order[firsts[supernode] as usize..firsts[supernode + 1] as usize])
             {
                 nodes[index as usize] = node;
-                owners[node as usize] = at as u32;
+                owners[node as usize] = supernode as u32;
             }
         }
+
         let parents = vec![NONE; supernodes.len()];
         let positions = inverse(order);
         Self { starts, nodes, firsts, parents, positions, owners, stage_ends: vec![] }
@@ -170,6 +181,13 @@ impl Pattern {
         &self.parents
     }
 
+    /// Returns the parent of a supernode, or `None` for a root.
+    #[inline(always)]
+    pub(crate) fn parent(&self, supernode: usize) -> Option<usize> {
+        let parent = self.parents[supernode];
+        (parent != NONE).then_some(parent as usize)
+    }
+
     /// Returns the position of each node in the order of elimination.
     #[inline(always)]
     pub(crate) fn positions(&self) -> &[u32] {
@@ -188,21 +206,31 @@ impl Pattern {
         &self.stage_ends
     }
 
+    /// Returns the supernodes of a stage.
+    #[inline(always)]
+    pub(crate) fn stage_range(&self, stage: usize) -> Range<usize> {
+        let start = if stage == 0 { 0 } else { self.stage_ends[stage - 1] };
+        start as usize..self.stage_ends[stage] as usize
+    }
+
     /// Returns the number of supernodes.
     pub(crate) fn count(&self) -> usize {
         self.parents.len()
     }
 
+    /// Returns where the list of a supernode is in [`nodes`](Self::nodes).
     #[inline(always)]
     pub(crate) fn range(&self, supernode: usize) -> Range<usize> {
         self.starts[supernode] as usize..self.starts[supernode + 1] as usize
     }
 
+    /// Returns the nodes that a supernode eliminates, followed by the rows below them.
     #[inline(always)]
     pub(crate) fn list(&self, supernode: usize) -> &[u32] {
         &self.nodes[self.range(supernode)]
     }
 
+    /// Returns the number of nodes that a supernode eliminates.
     #[inline(always)]
     pub(crate) fn width(&self, supernode: usize) -> usize {
         (self.firsts[supernode + 1] - self.firsts[supernode]) as usize
@@ -234,18 +262,21 @@ impl Pattern {
     /// Returns the supernodes on the paths from `nodes` to the roots of the elimination tree, in
     /// ascending order.
     pub(crate) fn paths(&self, nodes: impl Iterator<Item = u32>) -> Vec<Range<usize>> {
+        // One bit per supernode. A path ends at a marked one, or after the root, whose parent is
+        // out of range.
         let mut marks = vec![0_u64; self.count().div_ceil(64)];
         let mut paths = vec![];
-        for mut at in nodes.map(|node| self.owners[node as usize] as usize) {
-            while at < self.count() && marks[at / 64] >> (at % 64) & 1 == 0 {
-                marks[at / 64] |= 1 << (at % 64);
-                at = self.parents[at] as usize;
+        for mut supernode in nodes.map(|node| self.owners[node as usize] as usize) {
+            while supernode < self.count() && marks[supernode / 64] >> (supernode % 64) & 1 == 0 {
+                marks[supernode / 64] |= 1 << (supernode % 64);
+                supernode = self.parents[supernode] as usize;
             }
         }
+
         for (word, mut bits) in marks.into_iter().enumerate() {
             while bits != 0 {
-                let at = 64 * word + bits.trailing_zeros() as usize;
-                paths.push(at..at + 1);
+                let supernode = 64 * word + bits.trailing_zeros() as usize;
+                paths.push(supernode..supernode + 1);
                 bits &= bits - 1;
             }
         }
@@ -254,12 +285,12 @@ impl Pattern {
 
     /// Returns the mean number of entries on the path from a node to its root.
     pub(crate) fn mean_path_entries(&self) -> f64 {
-        let mut entries = vec![0.0; self.count()];
+        let mut entries = vec![0.0_f64; self.count()];
         let mut sum = 0.0;
-        for at in (0..self.count()).rev() {
-            entries[at] =
-                self.shape(at).entries() + entries.get(self.parents[at] as usize).unwrap_or(&0.0);
-            sum += entries[at] * self.width(at) as f64;
+        for supernode in (0..self.count()).rev() {
+            let above = self.parent(supernode).map_or(0.0, |parent| entries[parent]);
+            entries[supernode] = self.shape(supernode).entries() + above;
+            sum += entries[supernode] * self.width(supernode) as f64;
         }
         sum / self.owners.len() as f64
     }

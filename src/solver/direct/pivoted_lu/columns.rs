@@ -24,6 +24,7 @@ pub(super) struct Columns {
     /// The rows of each step's column, and the index in [`Positions`] of each of these entries.
     rows: Graph,
     entries: Vec<u32>,
+    /// The row of `A` of which each row from stretching is a piece.
     origins: Vec<u32>,
     /// The pattern of `A` in CSR form.
     pattern: Graph,
@@ -143,27 +144,40 @@ fn fill_bound(
 
     let mut tree = vec![0_u32; n];
     let mut postorder = vec![0_u32; n];
-    let mut upper = vec![0_u32; n];
+    let mut upper_counts = vec![0_u32; n];
     let mut first_cols = vec![0_u32; n];
     let tree = qr::col_etree(pattern(columns), Some(order), &mut tree, stack);
     qr::postorder(&mut postorder, tree, stack);
     let rows = pattern(rows);
-    qr::column_counts_ata(&mut upper, &mut first_cols, rows, Some(order), tree, &postorder, stack);
+    qr::column_counts_ata(
+        &mut upper_counts,
+        &mut first_cols,
+        rows,
+        Some(order),
+        tree,
+        &postorder,
+        stack,
+    );
 
-    let mut lower = vec![0_u32; n];
+    // A column of `L` can have each row that starts in it, and those that its children have not
+    // taken as their pivots. The parent of a root is negative.
+    let mut lower_counts = vec![0_u32; n];
     for &col in first_cols.iter().filter(|&&col| (col as usize) < n) {
-        lower[col as usize] += 1;
+        lower_counts[col as usize] += 1;
     }
     for (col, &parent) in tree.into_inner().iter().enumerate() {
         if let Ok(parent) = usize::try_from(parent) {
-            lower[parent] = lower[parent].saturating_add(lower[col].saturating_sub(1));
+            lower_counts[parent] =
+                lower_counts[parent].saturating_add(lower_counts[col].saturating_sub(1));
         }
     }
 
     let mut lower_entries = 0.0;
     let mut upper_entries = 0.0;
     let mut flops = 0.0;
-    for (upper, lower) in upper.into_iter().map(f64::from).zip(lower.into_iter().map(f64::from)) {
+    for (upper, lower) in
+        upper_counts.into_iter().map(f64::from).zip(lower_counts.into_iter().map(f64::from))
+    {
         lower_entries += lower;
         upper_entries += upper;
         flops += lower + 2.0 * upper * lower;

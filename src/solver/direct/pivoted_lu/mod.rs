@@ -204,6 +204,7 @@ impl PivotedLu {
         let parts = self.field.parts() as f64;
         let n = self.columns.count() as f64;
         let symbolic_bytes = self.columns.memory_bytes();
+        // An entry has a row index of 4 bytes, and 8 bytes per part.
         let factor_bytes = ((4.0 + 8.0 * parts) * entries + 64.0 * n) as u64;
         // Releasing the unused capacity may copy the values of one triangle.
         let workspace_bytes = (PanelWorkspace::ROW_BYTES * n + 4.0 * parts * entries) as u64;
@@ -283,6 +284,8 @@ impl PivotedLu {
         result.inspect_err(|_| self.release())
     }
 
+    /// Replays the pivots if possible, and otherwise chooses new ones. A number has `P` parts, and
+    /// `W` columns are eliminated together.
     fn factorize_in<const P: usize, const W: usize>(
         &mut self,
         matrix: MatrixView,
@@ -297,8 +300,10 @@ impl PivotedLu {
         }
 
         let overhead = self.cost(0.0, 0.0).peak_bytes;
-        let affordable = max_bytes.saturating_sub(overhead) / (4 + 8 * P as u64);
+        let entry_bytes = (size_of::<u32>() + size_of::<[f64; P]>()) as u64;
+        let affordable = max_bytes.saturating_sub(overhead) / entry_bytes;
         let affordable = affordable.try_into().unwrap_or(usize::MAX);
+
         let is_first = !self.has_values();
         if is_first {
             let Factors { lower, upper, .. } = &mut self.factors;

@@ -4,6 +4,12 @@
 //! This module maps `A` to a kernel: it permutes matched rows, pairs unknowns, and applies the entries
 //! outside the diagonal blocks of the block triangular form.
 //!
+//! - A *side* is one of the factors `L` and `M`.
+//! - A *node* is what one pivot eliminates: a real unknown, a complex one, or a pair of real ones.
+//! - A *place* is a row or a column of the real matrix that a kernel sees. A node has one or two.
+//! - A *stage* is a set of diagonal blocks of the block triangular form that depend only on earlier
+//!   stages. A *coupling* is an entry between two stages.
+//!
 //! Source: Li and Demmel, *Making sparse Gaussian elimination scalable by static pivoting*, 1998;
 //! Tinney, Brandwajn and Chan, *Sparse vector methods*, 1985, for solves along paths.
 
@@ -92,6 +98,13 @@ macro_rules! with_kernel {
 }
 use with_kernel;
 
+/// The predicted memory of a kernel.
+struct KernelBytes {
+    factor: u64,
+    /// What a factorization needs in addition while it runs.
+    workspace: u64,
+}
+
 /// What is known about the pattern whose entries the kernel has placed.
 #[derive(Debug)]
 struct Placement {
@@ -126,6 +139,7 @@ impl Side {
 #[derive(Clone, Copy)]
 struct Entries<'a> {
     matrix: MatrixView<'a>,
+    /// The place of each row and of each column, unless they are the same.
     places: Option<&'a [Vec<u32>; 2]>,
     /// The stage of each place. Entries in the column of an earlier stage are left out.
     stages: &'a [u32],
@@ -181,14 +195,16 @@ impl Pivoting<'_> {
         }
     }
 
-    /// Returns the real number that replaces a real or complex `pivot`, if that is too small.
+    /// Returns the real number that replaces a real or complex `pivot`, if that is too small, and
+    /// records the perturbation.
     #[inline(always)]
     fn replacement<const P: usize>(&self, node: u32, pivot: [f64; P]) -> Option<f64> {
         let floor = *self.floors.get(node as usize)?;
-        pivot.iter().all(|part| part.abs() < floor.abs()).then(|| {
-            self.is_perturbed.store(true, Relaxed);
-            floor
-        })
+        if !pivot.iter().all(|part| part.abs() < floor.abs()) {
+            return None;
+        }
+        self.is_perturbed.store(true, Relaxed);
+        Some(floor)
     }
 }
 
@@ -222,7 +238,10 @@ impl StaticLu {
 
     /// Returns the number of places per node.
     pub(crate) fn node_size(&self) -> usize {
-        1 + usize::from(matches!(self.kernel, Kernel::Pairs(_) | Kernel::Complex(_)))
+        match self.kernel {
+            Kernel::Scalars(_) | Kernel::Real(_) => 1,
+            Kernel::Pairs(_) | Kernel::Complex(_) => 2,
+        }
     }
 
     pub(crate) fn field(&self) -> Field {
@@ -240,11 +259,8 @@ impl StaticLu {
         if self.matching.is_empty() || self.is_multifrontal() {
             return None;
         }
-        let ends = self.pattern.stage_ends();
-        let stage = |index: usize| {
-            index.checked_sub(1).map_or(0, |previous| ends[previous] as usize)..ends[index] as usize
-        };
-        let nodes = (0..ends.len()).rev().flat_map(|index| self.nodes(stage(index)));
+        let stages = (0..self.pattern.stage_ends().len()).rev();
+        let nodes = stages.flat_map(|stage| self.nodes(self.pattern.stage_range(stage)));
         let (cols, rows) = nodes.map(|col| (col as u32, self.matching[col])).unzip();
         Some(PivotOrder { cols, rows })
     }

@@ -6,7 +6,9 @@ use super::{
     Kernel, Multifrontal, Regularization, Simplicial, StaticLu, is_symmetric, with_kernel,
 };
 use crate::direct::fill::{FillEstimate, Weights};
-use crate::direct::ordering::{Graph, Layout, Ordering, Pairing, Supernode, inverse, match_rows};
+use crate::direct::ordering::{
+    Graph, Layout, Ordering, Pairing, Pattern, Supernode, inverse, match_rows,
+};
 use crate::direct::{EliminationOrder, FactorError, FactorOptions, Level};
 use crate::sparse::csr::Rows;
 use crate::sparse::pattern::Adjacency;
@@ -23,6 +25,13 @@ const MIN_CONSTRAINT_ENTRIES: usize = 3;
 
 /// An ordering needs up to 2.5 signed 32-bit indices for each entry of `A`.
 const MAX_ORDERED_ENTRIES: usize = u32::MAX as usize / 5;
+
+/// The memory beside that of the kernel, in bytes per value of `A` or per `f64` value of a vector.
+const COUPLING_BYTES_PER_VALUE: u64 = 24;
+const REGULARIZATION_BYTES_PER_UNKNOWN: u64 = 16;
+const PLACES_BYTES_PER_UNKNOWN: u64 = 28;
+/// The test of the factor takes a few vectors.
+const TEST_BYTES_PER_UNKNOWN: u64 = 48;
 
 /// The analysis of a matrix, before anything of the size of its factor is allocated.
 pub(crate) struct Plan {
@@ -56,7 +65,10 @@ impl Plan {
     ) -> Result<Option<Self>, FactorError> {
         check_entry_count(matrix)?;
         let is_complex = matrix.field() == Field::Complex;
-        let is_symmetric = options.is_symmetric && !is_complex || is_symmetric(matrix, &mut vec![]);
+        let is_known_symmetric = options.is_symmetric && !is_complex;
+        let is_symmetric = is_known_symmetric || is_symmetric(matrix, &mut vec![]);
+
+        // The pivots of a complex matrix are chosen by the magnitudes of its entries.
         let magnitudes: Vec<f64>;
         let rows = match matrix.real_rows() {
             Some(rows) => rows,
@@ -65,7 +77,7 @@ impl Plan {
                 Rows::new(matrix.pattern(), &magnitudes)
             }
         };
-        let order = |graph: Adjacency, pairing: Pairing, is_symmetric: bool| {
+        let order_graph = |graph: Adjacency, pairing: Pairing, is_symmetric: bool| {
             let check_size =
                 |graph: Adjacency| options.check_front(graph, matrix.into(), is_symmetric);
             let sides = if is_symmetric { 1.0 } else { 2.0 };
@@ -86,7 +98,7 @@ impl Plan {
             if has_pivots || is_saddle_point {
                 let pairing =
                     if is_symmetric || is_complex { Pairing::Forbidden } else { Pairing::Allowed };
-                let ordering = order(rows.lists(), pairing, is_symmetric)?;
+                let ordering = order_graph(rows.lists(), pairing, is_symmetric)?;
                 // A very sparse factor stays so after a matching, and then needs no refinement.
                 let is_regularized = is_saddle_point && ordering.layout() == Layout::Multifrontal;
                 if has_pivots || is_regularized {
@@ -99,7 +111,9 @@ impl Plan {
         let Some(matching) = match_rows(rows, cancel) else {
             return if cancel.is_cancelled() { Err(FactorError::Cancelled) } else { Ok(None) };
         };
-        let ordering = order(permute(rows, &matching).lists(), Pairing::Forbidden, false)?;
+        let is_symmetric = false;
+        let ordering =
+            order_graph(permute(rows, &matching).lists(), Pairing::Forbidden, is_symmetric)?;
         Ok(Some(Self { matching: Some(matching), ..Self::with_ordering(matrix, ordering) }))
     }
 
@@ -114,12 +128,13 @@ impl Plan {
         options: FactorOptions,
     ) -> Result<Self, FactorError> {
         check_entry_count(matrix)?;
-        let check_size = |graph: Adjacency| options.check_front(graph, matrix.into(), true);
+        let is_symmetric = true;
+        let check_size = |graph: Adjacency| options.check_front(graph, matrix.into(), is_symmetric);
         let ordering = match order.permutation(matrix.order()) {
             Some(permutation) => Ordering::following(matrix.lists(), &permutation),
             None => Ordering::new(matrix.lists(), Pairing::Forbidden, 1.0, options, check_size)?,
         };
-        Ok(Self { is_symmetric: true, is_definite: true, ..Self::with_ordering(matrix, ordering) })
+        Ok(Self { is_symmetric, is_definite: true, ..Self::with_ordering(matrix, ordering) })
     }
 
     fn with_ordering(matrix: MatrixView, ordering: Ordering) -> Self {
@@ -149,6 +164,8 @@ impl Plan {
     /// Returns the cost of the factorization. Its bytes are only those of the values.
     pub(crate) fn fill(&self) -> FillEstimate {
         let Self { entries, flops, .. } = *self;
+        // A 2 × 2 block has 4 values and 8 multiplications in a product. A complex number has 2 and
+        // 4.
         let (entries, flops) = match (self.ordering.layout(), self.field == Field::Complex) {
             (Layout::Pairs, _) | (Layout::Simplicial, true) => (4.0 * entries, 8.0 * flops),
             (Layout::Multifrontal, true) => (2.0 * entries, 4.0 * flops),
@@ -176,49 +193,11 @@ impl Plan {
     /// # Errors
     /// Fails if the pattern is too large for 32-bit indices.
     pub(crate) fn build(self) -> Result<(StaticLu, FillEstimate), FactorError> {
-        let is_complex = self.field == Field::Complex;
-        let is_symmetric = self.is_symmetric;
-        let fill = self.fill();
-        let indices =
-            self.ordering.supernodes().iter().map(|shape| u64::from(shape.width + shape.below) + 3);
-        // The simplicial kernel indexes values, of which two 2 × 2 blocks have eight.
-        let slots_per_index = if self.ordering.layout() == Layout::Multifrontal { 1 } else { 8 };
-        u32::try_from(slots_per_index * indices.sum::<u64>())
-            .map_err(|_| FactorError::TOO_LARGE)?;
-
+        self.check_index_range()?;
         let pattern = Arc::new(self.ordering.to_pattern());
-        let parts = self.field.parts() as u32;
-        let mut places = self.matching.as_ref().map(|matching| {
-            let rows = inverse(matching).into_iter().flat_map(|col| parts * col..parts * (col + 1));
-            [rows.collect(), (0..self.order as u32).collect()]
-        });
-        let shared = pattern.clone();
-        let kernel = match (self.ordering.layout(), is_complex) {
-            (Layout::Pairs, _) => {
-                let (pairs, padded) = self.ordering.pair_places();
-                places = Some([pairs.clone(), pairs]);
-                Kernel::Pairs(Simplicial::new(shared, padded, false))
-            }
-            (Layout::Simplicial, true) => Kernel::Pairs(Simplicial::new(shared, vec![], false)),
-            (Layout::Simplicial, false) => {
-                Kernel::Scalars(Simplicial::new(shared, vec![], is_symmetric))
-            }
-            (Layout::Multifrontal, true) => {
-                Kernel::Complex(Multifrontal::new(shared, is_symmetric))
-            }
-            (Layout::Multifrontal, false) => Kernel::Real(Multifrontal::new(shared, is_symmetric)),
-        };
-        let (values, workspace) =
-            with_kernel!(&kernel, kernel => kernel.predict_bytes(self.nonzeros));
-        let has_couplings = pattern.stage_ends().len() > 1;
-        let coupling_bytes = if has_couplings { 24 * u64::from(parts) * self.nonzeros } else { 0 };
-        let placement_bytes = 4 * (self.nonzeros + self.order);
-        let regularization_bytes = if self.is_regularized { 16 * self.order } else { 0 };
-        let factor_bytes = values + coupling_bytes + placement_bytes + regularization_bytes;
-        let symbolic_bytes =
-            pattern.memory_bytes() + if places.is_some() { 28 * self.order } else { 0 };
-        // The test of the factor takes a few vectors.
-        let peak_bytes = symbolic_bytes + factor_bytes + workspace.max(48 * self.order);
+        let (kernel, places) = self.new_kernel(Arc::clone(&pattern));
+        let fill = self.full_cost(&pattern, &kernel, places.as_ref());
+
         let factor = StaticLu {
             mean_path_entries: pattern.mean_path_entries(),
             pattern,
@@ -234,7 +213,80 @@ impl Plan {
             is_perturbed: false,
             update_error: 0.0,
         };
-        Ok((factor, FillEstimate { symbolic_bytes, factor_bytes, peak_bytes, ..fill }))
+        Ok((factor, fill))
+    }
+
+    /// Fails unless 32 bits can index the pattern, and the values of a simplicial kernel.
+    fn check_index_range(&self) -> Result<(), FactorError> {
+        // A list is padded with at most three nodes.
+        let list_len = |shape: &Supernode| u64::from(shape.width + shape.below) + 3;
+        let index_count: u64 = self.ordering.supernodes().iter().map(list_len).sum();
+        // The simplicial kernel indexes values, of which two 2 × 2 blocks have eight.
+        let slots_per_index: u64 =
+            if self.ordering.layout() == Layout::Multifrontal { 1 } else { 8 };
+        u32::try_from(slots_per_index * index_count).map_err(|_| FactorError::TOO_LARGE)?;
+        Ok(())
+    }
+
+    /// Returns a kernel without values, and the place in it of each row and each column of `A`,
+    /// unless they are the same.
+    fn new_kernel(&self, pattern: Arc<Pattern>) -> (Kernel, Option<[Vec<u32>; 2]>) {
+        let parts = self.field.parts() as u32;
+        let mut places: Option<[Vec<u32>; 2]> = self.matching.as_ref().map(|matching| {
+            let rows = inverse(matching).into_iter().flat_map(|col| parts * col..parts * (col + 1));
+            [rows.collect(), (0..self.order as u32).collect()]
+        });
+
+        // The kernel of 2 × 2 blocks always stores both sides.
+        let is_symmetric = self.is_symmetric;
+        let kernel = match (self.ordering.layout(), self.field) {
+            (Layout::Pairs, _) => {
+                let (pairs, padded) = self.ordering.pair_places();
+                places = Some([pairs.clone(), pairs]);
+                Kernel::Pairs(Simplicial::new(pattern, padded, false))
+            }
+            (Layout::Simplicial, Field::Complex) => {
+                Kernel::Pairs(Simplicial::new(pattern, vec![], false))
+            }
+            (Layout::Simplicial, Field::Real) => {
+                Kernel::Scalars(Simplicial::new(pattern, vec![], is_symmetric))
+            }
+            (Layout::Multifrontal, Field::Complex) => {
+                Kernel::Complex(Multifrontal::new(pattern, is_symmetric))
+            }
+            (Layout::Multifrontal, Field::Real) => {
+                Kernel::Real(Multifrontal::new(pattern, is_symmetric))
+            }
+        };
+        (kernel, places)
+    }
+
+    /// Returns the [`fill`](Self::fill) with all memory of the factor and of its computation.
+    fn full_cost(
+        &self,
+        pattern: &Pattern,
+        kernel: &Kernel,
+        places: Option<&[Vec<u32>; 2]>,
+    ) -> FillEstimate {
+        let kernel_bytes = with_kernel!(kernel, kernel => kernel.predict_bytes(self.nonzeros));
+        // The placement has a copy of the pattern of `A`.
+        let placement_bytes = 4 * (self.nonzeros + self.order);
+        let mut factor_bytes = kernel_bytes.factor + placement_bytes;
+        if pattern.stage_ends().len() > 1 {
+            factor_bytes += COUPLING_BYTES_PER_VALUE * self.field.parts() as u64 * self.nonzeros;
+        }
+        if self.is_regularized {
+            factor_bytes += REGULARIZATION_BYTES_PER_UNKNOWN * self.order;
+        }
+
+        let mut symbolic_bytes = pattern.memory_bytes();
+        if places.is_some() {
+            symbolic_bytes += PLACES_BYTES_PER_UNKNOWN * self.order;
+        }
+
+        let workspace_bytes = kernel_bytes.workspace.max(TEST_BYTES_PER_UNKNOWN * self.order);
+        let peak_bytes = symbolic_bytes + factor_bytes + workspace_bytes;
+        FillEstimate { symbolic_bytes, factor_bytes, peak_bytes, ..self.fill() }
     }
 }
 
@@ -254,13 +306,12 @@ fn lacks_diagonal(rows: Rows, zeros: &[usize]) -> bool {
     let mut all = 0;
     for &row in zeros {
         let is_paired = |col: &&u32| rows.value_at(**col as usize, row as u32) != 0.0;
-        match rows.cols(row).iter().filter(is_paired).count() {
-            0 => return true,
-            count => {
-                paired += count;
-                all += rows.cols(row).len();
-            }
+        let count = rows.cols(row).iter().filter(is_paired).count();
+        if count == 0 {
+            return true;
         }
+        paired += count;
+        all += rows.cols(row).len();
     }
     4 * paired < MIN_PAIRED_QUARTERS * all
 }

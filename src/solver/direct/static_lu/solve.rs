@@ -67,18 +67,20 @@ impl StaticLu {
         side: Side,
         gathered: &mut [[f64; K]],
     ) {
-        let ends = self.pattern.stage_ends();
+        let stage_count = self.pattern.stage_ends().len();
         // The kernel solves with the complex transpose, not the conjugate one.
         let is_conjugated = side == Side::M && matches!(self.kernel, Kernel::Complex(_));
         let conjugate = |x: &mut [[f64; K]], range: Range<usize>| {
-            for node in self.nodes(range).take_while(|_| is_conjugated) {
-                x[2 * node + 1] = x[2 * node + 1].map(|part| -part);
+            if is_conjugated {
+                for node in self.nodes(range) {
+                    x[2 * node + 1] = x[2 * node + 1].map(|part| -part);
+                }
             }
         };
-        for step in 0..ends.len() {
-            let stage = if side == Side::L { step } else { ends.len() - 1 - step };
-            let start = stage.checked_sub(1).map_or(0, |previous| ends[previous]);
-            let range = start as usize..ends[stage] as usize;
+
+        for step in 0..stage_count {
+            let stage = if side == Side::L { step } else { stage_count - 1 - step };
+            let range = self.pattern.stage_range(stage);
             match side {
                 Side::L => self.couplings.apply(stage, side, x),
                 Side::M => conjugate(x, range.clone()),
@@ -92,6 +94,8 @@ impl StaticLu {
         }
     }
 
+    /// Substitutes forward with `side` in the supernodes `down`, and backward with the other side
+    /// in the supernodes `up`.
     fn substitute<const K: usize>(
         &self,
         down: &[Range<usize>],
@@ -111,7 +115,7 @@ impl StaticLu {
     /// Returns the nodes that the supernodes `range` eliminate.
     pub(crate) fn nodes(&self, range: Range<usize>) -> impl Iterator<Item = usize> {
         range
-            .flat_map(|at| &self.pattern.list(at)[..self.pattern.width(at)])
+            .flat_map(|supernode| &self.pattern.list(supernode)[..self.pattern.width(supernode)])
             .map(|&node| node as usize)
     }
 

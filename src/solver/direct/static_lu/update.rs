@@ -86,9 +86,10 @@ pub(crate) struct NetChanges {
     /// The change of `ln |det A|` by the terms at each pair of places. Restoring an edge cancels its
     /// outage.
     logarithms: BTreeMap<[u32; 2], f64>,
-    /// The sum of their absolute values. If `A` is positive definite, increases only shrink `A⁻¹`, so
-    /// just the largest counts, for the growth of its rows.
+    /// The sum of their absolute values, or only of the decreases while `A` is positive definite.
     sum: f64,
+    /// If `A` is positive definite, increases only shrink `A⁻¹`, so just the largest counts, for
+    /// the growth of its rows.
     largest_increase: f64,
     is_definite: bool,
 }
@@ -107,13 +108,17 @@ impl NetChanges {
 
     /// Records a term that has divided the determinant by `ratio`.
     fn add(&mut self, term: &RankOne, ratio: f64) {
-        if !(ratio > 0.0 && term.is_symmetric()) && self.is_definite {
+        let preserves_definiteness = ratio > 0.0 && term.is_symmetric();
+        if self.is_definite && !preserves_definiteness {
+            // From now on, the earlier increases count too.
             self.is_definite = false;
             self.sum += self.logarithms.values().map(|net| net.max(0.0)).sum::<f64>();
         }
+
         let weight = |net: f64| if self.is_definite { (-net).max(0.0) } else { net.abs() };
         let net = self.logarithms.entry(term.places).or_default();
-        let old = std::mem::replace(net, *net - ratio.abs().ln());
+        let old = *net;
+        *net -= ratio.abs().ln();
         self.sum += weight(*net) - weight(old);
         self.largest_increase = self.largest_increase.max(*net - weight(*net));
     }
@@ -133,8 +138,11 @@ impl StaticLu {
     pub(crate) fn update_work(&self) -> Option<Work> {
         // A regularized factor is known to suit refinement, and stays so after a small change.
         let has_unknown_error = self.is_perturbed && self.regularization.is_none();
+        if self.field == Field::Complex || has_unknown_error {
+            return None;
+        }
+
         let per_entry = match self.kernel {
-            _ if self.field == Field::Complex || has_unknown_error => return None,
             Kernel::Scalars(_) => SCALAR_UPDATE_WORK,
             Kernel::Pairs(_) => PAIR_UPDATE_WORK,
             Kernel::Real(_) | Kernel::Complex(_) => MULTIFRONTAL_UPDATE_WORK,
@@ -152,21 +160,13 @@ impl StaticLu {
         rows: Rows,
         net: &mut NetChanges,
     ) -> Option<f64> {
+        // A factor without a predicted work cannot be updated.
         self.update_work()?;
         let is_symmetric = self.is_symmetric() && self.places.is_none();
-        let terms = symmetric_terms(changes, rows).filter(|_| is_symmetric).unwrap_or_else(|| {
-            let term = |&EntryChange { row, col, difference }| {
-                let places = self
-                    .places
-                    .as_ref()
-                    .map_or([row, col], |[rows, cols]| [rows[row as usize], cols[col as usize]]);
-                // Such a change can enlarge `A⁻¹` without changing the determinant.
-                let norm = || convergence::row_norm(rows, row as usize);
-                net.sum += if places[0] == places[1] { 0.0 } else { difference.abs() / norm() };
-                RankOne::new(difference, places, [[1.0, 0.0], [0.0, 1.0]])
-            };
-            changes.iter().map(term).collect()
-        });
+        let terms = match symmetric_terms(changes, rows) {
+            Some(terms) if is_symmetric => terms,
+            Some(_) | None => self.single_entry_terms(changes, rows, net),
+        };
 
         let mut applied = terms.clone();
         match &mut self.kernel {
@@ -178,11 +178,39 @@ impl StaticLu {
 
         for (before, after) in terms.iter().zip(applied) {
             // This is the determinant before the term divided by the one after it.
-            let ratio = Some(after.alpha / before.alpha).filter(|ratio| ratio.is_normal())?;
+            let ratio = after.alpha / before.alpha;
+            if !ratio.is_normal() {
+                return None;
+            }
             net.add(before, ratio);
             self.update_error += f64::EPSILON * after.growth;
         }
         (self.update_error <= MAX_UPDATE_ERROR).then(|| net.drift())
+    }
+
+    /// Writes each of the `changes` as the term `difference · eᵢ eⱼᵀ`. Adds the relative size of
+    /// those off the diagonal to `net`, because they can enlarge `A⁻¹` without changing the
+    /// determinant.
+    fn single_entry_terms(
+        &self,
+        changes: &[EntryChange],
+        rows: Rows,
+        net: &mut NetChanges,
+    ) -> Vec<RankOne> {
+        let mut terms = Vec::with_capacity(changes.len());
+        for &EntryChange { row, col, difference } in changes {
+            let places = match &self.places {
+                Some([row_places, col_places]) => {
+                    [row_places[row as usize], col_places[col as usize]]
+                }
+                None => [row, col],
+            };
+            if places[0] != places[1] {
+                net.sum += difference.abs() / convergence::row_norm(rows, row as usize);
+            }
+            terms.push(RankOne::new(difference, places, [[1.0, 0.0], [0.0, 1.0]]));
+        }
+        terms
     }
 }
 
@@ -197,11 +225,14 @@ fn symmetric_terms(changes: &[EntryChange], rows: Rows) -> Option<Vec<RankOne>> 
         if changes[mirrored].difference != difference {
             return None;
         }
+        // The term of a pair is `−difference (eᵢ − eⱼ)(eᵢ − eⱼ)ᵀ`, whose diagonal must be added
+        // back.
         *diagonal.entry(row).or_default() += difference;
         if row < col {
             terms.push(RankOne::new(-difference, [row, col], [[1.0, -1.0]; 2]));
         }
     }
+
     for (row, alpha) in diagonal {
         // What remains of a removed edge is smaller than the factor's own rounding errors.
         if alpha.abs() > f64::EPSILON * rows.diagonal(row as usize).unwrap_or(0.0).abs() {

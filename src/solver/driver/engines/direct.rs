@@ -118,13 +118,11 @@ impl DirectEngine {
     /// Returns the work of applying `count` changed entries, or infinity if that is impossible. Without a
     /// factor, each is assumed to cost a pass over a vector, as on a planar graph.
     fn update_cost(&self, size: MatrixSize, count: usize) -> f64 {
-        match &self.factor {
-            _ if count == 0 => 0.0,
-            Some(factor) => {
-                factor.update_work(count).map_or(f64::INFINITY, |work| work.nonzeros as f64)
-            }
-            None => count as f64 * size.order as f64,
+        if count == 0 {
+            return 0.0;
         }
+        let Some(factor) = &self.factor else { return count as f64 * size.order as f64 };
+        factor.update_work(count).map_or(f64::INFINITY, |work| work.nonzeros as f64)
     }
 
     /// Returns whether a solve needs a setup step first, because an update is impossible or more expensive.
@@ -215,10 +213,10 @@ impl DirectEngine {
     pub(crate) fn take_factor(&mut self, options: FactorOptions, size: MatrixSize) -> Arc<Factor> {
         self.prediction = Some(self.factor_cost(size));
         let mut factor = self.factor.take().unwrap_or_default();
-        let own = Arc::make_mut(&mut factor);
-        own.options = options;
+        let unshared = Arc::make_mut(&mut factor);
+        unshared.options = options;
         if self.has_missed_changes() {
-            own.invalidate();
+            unshared.invalidate();
         }
         self.log = Some(BTreeMap::new());
         factor
@@ -228,7 +226,10 @@ impl DirectEngine {
     /// about the cost is kept.
     pub(crate) fn return_factor(&mut self, factor: Arc<Factor>, error: Option<&FactorError>) {
         match error {
-            None | Some(FactorError::Cancelled) => return self.factor = Some(factor),
+            None | Some(FactorError::Cancelled) => {
+                self.factor = Some(factor);
+                return;
+            }
             Some(FactorError::TooExpensive(cost)) => self.prediction = Some(*cost),
             Some(FactorError::OutOfMemory { .. }) => {
                 self.prediction = Some(FactorCost::UNAVAILABLE)
@@ -273,6 +274,7 @@ impl DirectEngine {
         if requirements.is_routine(order) {
             system.build_slices();
         }
+
         let needs_full_precision = requirements.is_first || requirements.goal.aim < 1.0;
         let may_reuse_x = attempt.rung().may_reuse_x();
         let edited = edited
@@ -305,6 +307,7 @@ impl DirectEngine {
             factor.refine(block, x.as_chunks_mut().0, refinements, max_steps, workspace);
             self.last_solve.refinement = Some(refinement);
         }
+
         let is_cut_short = self.refinement().is_some_and(|refinement| !refinement.is_done);
         attempt.end = Some(if is_cut_short { Err(settings.iteration_limit()) } else { Ok(()) });
         attempt.iterations.add(refinement.count.into());
@@ -329,10 +332,12 @@ impl DirectEngine {
 
 /// Returns whether `x` meets the `tolerance` already, so that it is only refined.
 fn has_good_guess(system: &mut System, tolerance: f64) -> bool {
-    kernel::max_abs(system.x()) > 0.0 && {
-        let measured = system.measure();
-        measured.norm <= tolerance * measured.b_norm
+    let has_guess = kernel::max_abs(system.x()) > 0.0;
+    if !has_guess {
+        return false;
     }
+    let measured = system.measure();
+    measured.norm <= tolerance * measured.b_norm
 }
 
 /// Replaces `x` by `A⁻¹ b`, or adds the solution for the residuals of the `edited` rows to it. Returns
@@ -352,12 +357,16 @@ fn substitute(factor: &Factor, system: &mut System, edited: Option<&[u32]>) -> R
             factor.solve(step.as_chunks_mut::<1>().0, Orientation::Normal);
         }
     }
+
     let size = kernel::max_abs(&step);
     let mut refinement = Refinement::after_solve(size);
-    match (size < MAX_SOLUTION, edited) {
-        (true, Some(_)) => kernel::add_scaled(system.x_mut(), 1.0, &step),
-        (true, None) => *system.x_mut() = step,
-        (false, _) => refinement.record(f64::NAN, 0.0),
+    let is_usable = size < MAX_SOLUTION;
+    if !is_usable {
+        refinement.record(f64::NAN, 0.0);
+    } else if edited.is_some() {
+        kernel::add_scaled(system.x_mut(), 1.0, &step);
+    } else {
+        *system.x_mut() = step;
     }
     refinement
 }

@@ -6,8 +6,9 @@
 //! If `x` is solved before it has met the tolerance for `consecutive_iterations`, further rounds confirm
 //! it. They end with that count instead of a target.
 
+use super::rounds::{RoundPlan, Rounds, stagnation};
 use super::{SLICE_ENTRIES, smoothed};
-use crate::accuracy::Goal;
+use crate::accuracy::Measurement;
 use crate::driver::attempt::Attempt;
 use crate::driver::selection::{Candidate, Selector};
 use crate::driver::settings::Settings;
@@ -17,27 +18,11 @@ use crate::sparse::iterate::{Halt, Problem};
 use crate::sparse::kernel;
 use crate::system::{Edits, ResidualVerdict, System};
 use crate::types::memory_fault::MemoryFault;
-use crate::types::options::MethodName;
 use crate::types::outcome::{Progress, StopReason, Work};
 use crate::types::update::EntryIndex;
 
 /// The fraction of a limit that an iteration aims for. The rest is left for later pushes.
 const TARGET_FRACTION: f64 = 0.5;
-
-/// The fraction of its limit that a row aims for in a further round, and below which it is left
-/// out.
-const MASK_FRACTION: f64 = 0.02;
-
-/// A further round works on all rows while rounding explains less than this fraction of the norm.
-const MAX_NOISE_FRACTION: f64 = 0.1;
-
-/// Such a round aims for at most this fraction of the norm.
-const MAX_ROUND_TARGET: f64 = 0.3;
-
-/// A round should reduce the norm by this percentage. The method has stagnated once more than
-/// [`MAX_STRIKES`] rounds have not.
-const EXPECTED_FALL_PERCENT: u32 = 50;
-const MAX_STRIKES: u32 = 2;
 
 /// A run that halts below this fraction of its first norm has met its rounding floor, which another
 /// round lowers.
@@ -76,27 +61,6 @@ enum Staleness {
     Changed(u64),
     /// The next round needs a new setup.
     Expired,
-}
-
-/// The rounds on the current rung.
-#[derive(Debug, Clone, Default)]
-struct Rounds {
-    finished: u32,
-    /// The verdict on the last finished round.
-    verdict: ResidualVerdict,
-    /// The number of rounds that have not reduced the norm as expected.
-    strikes: u32,
-    /// The norm with which the last round has started, unless the preconditioner was rebuilt since.
-    start_norm: Option<f64>,
-    /// Whether the last round has started from `x = 0`, and its work so far.
-    is_from_zero: bool,
-    work: u64,
-    /// The largest acceptable residual norm, and the consecutive iterations that have met it.
-    threshold: f64,
-    iterations_below_threshold: u64,
-    /// Whether the last round has started from a solved `x`.
-    is_confirming: bool,
-    has_iterated: bool,
 }
 
 impl IterativeEngine {
@@ -138,8 +102,8 @@ impl IterativeEngine {
     /// Returns the work that the current run still needs at its rate so far.
     pub(crate) fn remaining_work(&self) -> f64 {
         match &self.run {
-            Some(run) if self.rounds.work > 0 && !self.rounds.is_confirming => {
-                self.rounds.work as f64 * (run.progress().recip() - 1.0)
+            Some(run) if self.rounds.last.work > 0 && !self.rounds.last.is_confirming => {
+                self.rounds.last.work as f64 * (run.progress().recip() - 1.0)
             }
             Some(_) | None => 0.0,
         }
@@ -156,7 +120,7 @@ impl IterativeEngine {
 
     /// Returns `false` if the method has broken down in a confirming round before its first iteration.
     pub(crate) fn can_confirm(&self) -> bool {
-        !self.rounds.is_confirming || self.rounds.has_iterated
+        !self.rounds.last.is_confirming || self.rounds.last.has_iterated
     }
 
     /// Returns whether `candidate` must be set up before the next step.
@@ -166,7 +130,7 @@ impl IterativeEngine {
             Staleness::Changed(work) => work / STALENESS_FACTOR > self.setup_work,
             Staleness::Expired => true,
         };
-        !self.has_method() || is_stale && !self.is_running() && candidate.has_long_setup()
+        !self.has_method() || (is_stale && !self.is_running() && candidate.has_long_setup())
     }
 
     /// Discards the setup, and tracks the changes of `A` for the next one from now on.
@@ -229,7 +193,7 @@ impl IterativeEngine {
 
     /// Returns whether the last round has started from `x = 0`, perhaps by discarding another `x`.
     pub(crate) fn is_from_zero(&self) -> bool {
-        self.rounds.is_from_zero
+        self.rounds.last.is_from_zero
     }
 
     /// Returns the work of one iteration.
@@ -264,26 +228,22 @@ impl IterativeEngine {
             let wants_gain = !system.has_proof();
             let wants_more = |work: Work| settings.is_live && work.nonzeros < SLICE_ENTRIES;
             while run.end.is_none() && (progress.is_none() || wants_more(work)) {
-                let Some(left) =
-                    attempt.iterations.left(settings.options.max_iterations).checked_sub(1)
-                else {
+                let left = attempt.iterations.left(settings.options.max_iterations);
+                if left == 0 {
                     run.end = Some(Err(settings.iteration_limit()));
                     break;
-                };
+                }
+
                 let problem =
                     settings.problem(system.storage().compressed(), attempt.iterations.total());
-                progress = run.step(
-                    method,
-                    Problem { corrections: &corrections, ..problem },
-                    left,
-                    wants_gain,
-                );
+                let problem = Problem { corrections: &corrections, ..problem };
+                progress = run.step(method, problem, left - 1, wants_gain);
                 if let Some(progress) = progress {
                     attempt.iterations.add(1);
                     work += progress.work;
                     self.rounds.record_iteration(progress.residual_norm);
                 }
-                if self.rounds.is_confirming && self.rounds.is_confirmed(settings) {
+                if self.rounds.last.is_confirming && self.rounds.is_confirmed(settings) {
                     run.end = Some(Ok(()));
                 }
             }
@@ -291,20 +251,21 @@ impl IterativeEngine {
 
         attempt.work += work.nonzeros;
         attempt.iterative_work += work.nonzeros;
-        self.rounds.work += work.nonzeros;
+        self.rounds.last.work += work.nonzeros;
         if self.is_running() {
-            attempt.end = self.end_of_run(work, attempt.work);
+            attempt.end = self.check_end_of_run(work, attempt.work);
         }
 
         progress.map_or(Step::Continued(work), |progress| {
             // The residual of a correction is that of `x` only if `x` was zero.
-            let is_true_residual = progress.is_true_residual && self.rounds.is_from_zero;
+            let is_true_residual = progress.is_true_residual && self.rounds.last.is_from_zero;
             Step::Iterated(Progress { work, is_true_residual, ..progress })
         })
     }
 
     /// Returns how the run has ended, if it has, after a step of this `work`. The rung has `spent` so much.
-    fn end_of_run(&mut self, work: Work, spent: u64) -> Option<Result<(), Halt>> {
+    /// A slow run with a stale preconditioner is ended here, and the preconditioner expires.
+    fn check_end_of_run(&mut self, work: Work, spent: u64) -> Option<Result<(), Halt>> {
         let run = self.run.as_ref()?;
         if let Staleness::Changed(since) = &mut self.staleness {
             *since = since.saturating_add(work.nonzeros);
@@ -326,7 +287,8 @@ impl IterativeEngine {
         }
     }
 
-    /// Starts a run on the measured residual. Returns the end of the round if there is nothing to run.
+    /// Starts a run on the measured residual, while none is running. Returns the end of the round if
+    /// there is nothing to run.
     fn start_round(
         &mut self,
         system: &mut System,
@@ -336,75 +298,65 @@ impl IterativeEngine {
     ) -> Option<Result<(), Halt>> {
         let candidate = selector.iterative().expect("the rung has a method");
         let goal = attempt.requirements.goal;
-        let is_first_round = self.rounds.finished == 0;
         if attempt.requirements.is_routine(system.order()) && candidate.is_single {
             system.build_slices();
         }
-        let mut measured = system.norms();
-        let is_useful = measured.norm * f64::EPSILON <= measured.b_norm;
-        if is_first_round && !is_useful {
-            // Removing the residual of this `x` would take more digits than a run has.
-            system.x_mut().fill(0.0);
-            measured = system.measure();
-        }
-        self.rounds.is_from_zero = is_first_round && system.x().iter().all(|x| *x == 0.0);
-        self.rounds.work = 0;
-        self.rounds.threshold = goal.threshold(&measured);
-        self.rounds.is_confirming =
-            !is_first_round && self.rounds.verdict == ResidualVerdict::Solved;
-        self.rounds.has_iterated = false;
 
-        let is_only_version = settings.mode != Mode::Live && attempt.requirements.is_first;
-        let fraction = if is_only_version && is_first_round { 1.0 } else { TARGET_FRACTION };
-        let has_alternative = attempt.may_factorize(settings);
-        let mut target = RunTarget {
-            norm: goal.aim * goal.threshold(&measured) * fraction,
-            max: TARGET_FRACTION * goal.update_limit,
-            is_guaranteed: selector.is_guaranteed(&settings.options)
-                && goal.aim == 1.0
-                && !has_alternative,
+        let measured = self.rounds.begin(system, &goal);
+        let usual_target = self.usual_target(&measured, attempt, settings, selector);
+        let Some(RoundPlan { target, residual }) =
+            self.rounds.plan(system, &goal, &measured, usual_target)
+        else {
+            return Some(Ok(()));
         };
-        // The estimate on which the last run has stopped may have been too small.
-        let is_far_from_floor = measured.rounding < MAX_NOISE_FRACTION * measured.norm
-            && (measured.norm > goal.threshold(&measured) || measured.excess > goal.update_limit);
-        let mut own_residual = None;
-        if self.rounds.is_confirming {
-            target.norm = 0.0;
-        } else if is_first_round && goal.is_near_floor {
-            own_residual = Some(system.accurate_residual());
-        } else if is_first_round {
-            if measured.norm <= target.norm && measured.r_max <= target.max {
-                return Some(Ok(()));
-            }
-        } else if is_far_from_floor {
-            target.norm = target.norm.min(MAX_ROUND_TARGET * measured.norm);
-        } else {
-            own_residual = Some(masked_residual(system, &goal, self.rounds.verdict, &mut target));
-        }
         if candidate.is_relaxation() {
             system.merged();
         }
 
-        let start_norm = own_residual.as_deref().map_or(measured.norm, kernel::norm2);
-        if !self.rounds.is_confirming && self.rounds.has_stagnated(start_norm) {
+        let start_norm = residual.as_deref().map_or(measured.norm, kernel::norm2);
+        if !self.rounds.last.is_confirming && self.rounds.check_stagnation(start_norm) {
             let reason = stagnation(system, candidate.method, attempt.iterations.of_version());
             return Some(Err(Halt::Failed(reason)));
         }
+
         let method = self.method.as_mut().expect("the setup comes first");
-        if !candidate.has_long_setup() && std::mem::take(&mut self.staleness) != Staleness::Current
-        {
+        if !candidate.has_long_setup() && self.staleness != Staleness::Current {
             method.refresh_diagonal(system.storage().compressed().rows());
+            self.staleness = Staleness::Current;
         }
-        let r = own_residual.as_deref().unwrap_or(system.r());
+
+        let r = residual.as_deref().unwrap_or(system.r());
         // Without a proof, the estimate of the error needs the checkpoint of a whole run.
-        let may_be_short = settings.is_live && system.has_proof();
-        let iterations = attempt.iterations.total();
-        let short_run = may_be_short.then(|| Run::of_one_cycle(method, r, start_norm, target));
-        let run = short_run.flatten().unwrap_or_else(|| {
-            Run::new(method, candidate.method, r, start_norm, target, iterations)
-        });
-        self.run = Some(run);
+        if settings.is_live && system.has_proof() {
+            self.run = Run::of_one_cycle(method, r, start_norm, target);
+        }
+        if self.run.is_none() {
+            let iterations = attempt.iterations.total();
+            self.run = Some(Run::new(method, candidate.method, r, start_norm, target, iterations));
+        }
         None
+    }
+
+    /// Returns the target of a run that follows from the goal, before [`Rounds::plan`] adapts it.
+    fn usual_target(
+        &self,
+        measured: &Measurement,
+        attempt: &Attempt,
+        settings: &Settings,
+        selector: &Selector,
+    ) -> RunTarget {
+        let goal = attempt.requirements.goal;
+        let is_only_version = settings.mode != Mode::Live && attempt.requirements.is_first;
+        let fraction =
+            if is_only_version && self.rounds.is_first() { 1.0 } else { TARGET_FRACTION };
+        let has_alternative = attempt.may_factorize(settings);
+        RunTarget {
+            norm: goal.aim * goal.threshold(measured) * fraction,
+            max: TARGET_FRACTION * goal.update_limit,
+            is_guaranteed: selector.is_guaranteed(&settings.options)
+                && goal.aim == 1.0
+                && !has_alternative,
+        }
     }
 
     /// Returns the largest unexplained gap between the tracked and the true residual since the last call.
@@ -421,11 +373,7 @@ impl IterativeEngine {
 
     /// Records the measured result of a round, which overrules the norm that the method has tracked.
     pub(crate) fn finish_round(&mut self, verdict: ResidualVerdict, is_below_threshold: bool) {
-        let rounds = &mut self.rounds;
-        rounds.finished += 1;
-        rounds.verdict = verdict;
-        rounds.iterations_below_threshold =
-            if is_below_threshold { rounds.iterations_below_threshold.max(1) } else { 0 };
+        self.rounds.finish(verdict, is_below_threshold);
     }
 
     /// Returns `x` with the correction of the current run, which may not be finite.
@@ -449,71 +397,5 @@ impl IterativeEngine {
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.method.as_ref().map_or(0, |method| method.memory_bytes())
             + self.run.as_ref().map_or(0, Run::memory_bytes)
-    }
-}
-
-impl Rounds {
-    fn record_iteration(&mut self, residual_norm: f64) {
-        self.has_iterated = true;
-        self.iterations_below_threshold =
-            if residual_norm <= self.threshold { self.iterations_below_threshold + 1 } else { 0 };
-    }
-
-    fn is_confirmed(&self, settings: &Settings) -> bool {
-        self.iterations_below_threshold >= settings.options.consecutive_iterations
-    }
-
-    /// Records the norm with which a round starts, and returns whether the rounds should stop instead.
-    fn has_stagnated(&mut self, start_norm: f64) -> bool {
-        let previous = self.start_norm.replace(start_norm).unwrap_or(f64::INFINITY);
-        if start_norm < (1.0 - f64::from(EXPECTED_FALL_PERCENT) / 100.0) * previous {
-            return false;
-        }
-        self.strikes += 1;
-        self.verdict == ResidualVerdict::AtFloor || self.strikes > MAX_STRIKES
-    }
-}
-
-/// Returns the residual without the rows that are solved or at their rounding floor, so that the method
-/// can work on rows of a much smaller scale. Lowers `target` to the strictest limit of those.
-fn masked_residual(
-    system: &mut System,
-    goal: &Goal,
-    verdict: ResidualVerdict,
-    target: &mut RunTarget,
-) -> Vec<f64> {
-    let limits = system.row_limits(goal);
-    let share = target.norm / (limits.len() as f64).sqrt();
-    let storage = system.storage();
-    let mask = |(row, limit): (usize, f64)| {
-        let limit = limit.max(goal.row_limit(storage.b()[row].abs())).min(goal.update_limit);
-        let r = system.r()[row];
-        // At the floor, the noise is all that is left to work on.
-        let floor = if verdict == ResidualVerdict::AtFloor {
-            0.0
-        } else {
-            storage.residual(row, system.x()).slack
-        };
-        if r.abs() <= floor.max(MASK_FRACTION * limit.min(share)) {
-            return 0.0;
-        }
-        target.max = target.max.min(MASK_FRACTION * limit);
-        r
-    };
-    limits.into_iter().enumerate().map(mask).collect()
-}
-
-/// Returns why the rounds of `method` make no more progress after `window` iterations.
-fn stagnation(system: &System, method: MethodName, window: u64) -> StopReason {
-    let measured = system.last_measurement();
-    let residual_norm = measured.norm;
-    if residual_norm <= measured.rounding {
-        return StopReason::PrecisionLimit { residual_norm, rounding_limit: measured.rounding };
-    }
-    StopReason::Stagnated {
-        method,
-        residual_norm,
-        window,
-        expected_fall_percent: EXPECTED_FALL_PERCENT,
     }
 }

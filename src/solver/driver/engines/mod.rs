@@ -4,6 +4,7 @@
 mod direct;
 mod iteration;
 mod push;
+mod rounds;
 
 pub(super) use direct::DirectEngine;
 pub(super) use iteration::IterativeEngine;

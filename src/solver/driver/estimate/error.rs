@@ -43,7 +43,8 @@ enum Check {
 }
 
 impl Driver {
-    /// Estimates the error of `x` for a version that has ended.
+    /// Estimates the error of `x` for a version that has ended. `has_loose_proof` says that there is a
+    /// proven bound, which guarantees fewer than three digits.
     pub(super) fn estimate_error(&mut self, has_loose_proof: bool) -> Option<f64> {
         let measured = self.system.measure();
         if measured.b_norm == 0.0 && measured.x_max == 0.0 {
@@ -75,7 +76,8 @@ impl Driver {
         links.displacement(&noise).max(SAFETY_FACTOR * self.gain() * kernel::norm2(&noise))
     }
 
-    /// Estimates the error of a settled `x` that was not refined.
+    /// Estimates the error of a settled `x` that was not refined. The estimate from the residual norm is
+    /// checked by a factor if that is affordable, or else by an iterative solve if it is doubtful.
     fn settled_error(&mut self, has_loose_proof: bool) -> Option<f64> {
         let order = self.system.order();
         let error = self.error_from_norm();
@@ -88,12 +90,13 @@ impl Driver {
         let was_dominant = self.selector.class().is_dominant;
         let is_suspect = !self.system.has_proof()
             && (!was_dominant || self.selector.changed_entries() >= order as u64);
+
         let hidden = self.hidden_error();
-        let mut is_doubtful =
-            |hidden| !is_tight || has_loose_proof || !self.estimated(Some(hidden)).is_tight();
-        let needs_solve = is_doubtful(hidden);
+        let is_doubtful = !is_tight || has_loose_proof;
+        let needs_solve = is_doubtful || !self.estimated(Some(hidden)).is_tight();
         // An iterative solve for the error shrinks the hidden part with the residual.
-        let needs_factor = is_doubtful(SAFETY_FACTOR * ERROR_TOLERANCE * hidden);
+        let hidden_after_solve = SAFETY_FACTOR * ERROR_TOLERANCE * hidden;
+        let needs_factor = is_doubtful || !self.estimated(Some(hidden_after_solve)).is_tight();
 
         let worth = if needs_factor {
             prediction::general_krylov(self.system.size())
@@ -103,13 +106,18 @@ impl Driver {
             0.0
         };
         match self.check_by_factor(worth) {
-            Check::Error(error) => Some(error),
-            Check::Unreliable => None,
-            Check::Unaffordable if hidden.is_infinite() => None,
-            Check::Unaffordable if is_suspect && !was_dominant && !self.passes_probe() => None,
-            Check::Unaffordable if needs_solve => self.error_from_iteration(),
-            Check::Unaffordable => Some(error?.max(hidden)),
+            Check::Error(error) => return Some(error),
+            Check::Unreliable => return None,
+            Check::Unaffordable => {}
         }
+
+        if hidden.is_infinite() {
+            return None;
+        }
+        if is_suspect && !was_dominant && !self.probe_inverse() {
+            return None;
+        }
+        if needs_solve { self.error_from_iteration() } else { Some(error?.max(hidden)) }
     }
 
     /// Estimates the error from the residual and what is known of `‖A⁻¹‖`.
@@ -186,13 +194,14 @@ impl Driver {
         let options = Options { tolerance, ..self.options().clone() };
         let analysis = self.known_analysis().cloned();
         let mut inner = Self::new(system, analysis, None, options, Mode::Once).ok()?;
-        inner.borrow_method(self, |inner| inner.run_within(&mut { u64::MAX }, || true));
+        let mut unlimited = u64::MAX;
+        inner.borrow_method(self, |inner| inner.run_within(&mut unlimited, || true));
         inner.is_settled().then(|| kernel::max_abs(inner.x()))
     }
 
-    /// Returns whether a random right-hand side has a solution of moderate size. Unlike `b`, it
-    /// excites every singular vector, with about `1 / √n` of its norm. A success is not repeated.
-    fn passes_probe(&mut self) -> bool {
+    /// Solves for a random right-hand side, and returns whether the solution has a moderate size. Unlike
+    /// `b`, it excites every singular vector, with about `1 / √n` of its norm. A success is not repeated.
+    fn probe_inverse(&mut self) -> bool {
         if !self.knowledge.is_probed {
             let probe = random_probe(&convergence::row_norms(self.system.rows()));
             let size =

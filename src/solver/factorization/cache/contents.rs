@@ -87,10 +87,12 @@ impl Contents {
         };
         let mut candidates = Vec::from_iter(self.entries.iter().enumerate().filter(is_candidate));
         let nonzeros = matrix.layout().nonzeros();
+        // An equal key comes first, then an equal number of entries, and a recurring matrix last.
         candidates.sort_by_key(|(_, entry)| {
             (entry.key != key, entry.nonzeros() != nonzeros, entry.is_recurring)
         });
 
+        // `pad` changes `matrix` only if it succeeds, which ends the search.
         let (index, _) = candidates.into_iter().find(|(_, entry)| {
             let layout = entry.factored.matrix().layout();
             let max_new =
@@ -129,14 +131,18 @@ impl Contents {
         self.evict();
     }
 
+    /// Enforces the limits. The most recently used entries that fit in memory remain.
     pub(super) fn evict(&mut self) {
         self.entries.truncate(MAX_ENTRIES);
         self.overwritten.truncate(MAX_ENTRIES);
         let mut free = self.max_bytes;
         self.entries.retain(|entry| {
-            let rest = free.checked_sub(entry.memory_bytes());
-            free = rest.unwrap_or(free);
-            rest.is_some()
+            let bytes = entry.memory_bytes();
+            let fits = bytes <= free;
+            if fits {
+                free -= bytes;
+            }
+            fits
         });
     }
 }

@@ -20,6 +20,7 @@ pub(super) struct Entry {
     pub factored: Arc<Factored>,
     pub state: State,
     pub key: Key,
+    /// The number of times that a later matrix has added entries to the pattern.
     pub unions: u32,
     /// The work that padding has been charged with since a matrix needed none.
     pub padding_work: f64,
@@ -124,6 +125,7 @@ impl Entry {
         Cached { value: Factorization::wrap(self.factored), reuse, is_nearly_singular }
     }
 
+    /// Returns this entry with its `reuse`, or the error of its factorization.
     pub(super) fn result(self, reuse: Reuse) -> Result<(Entry, Reuse), Error> {
         self.factored.factors()?;
         Ok((self, reuse))

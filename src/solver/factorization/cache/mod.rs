@@ -119,7 +119,7 @@ impl FactorizationCache {
     ) -> Result<Cached<Factorization<T>>, Error> {
         let options = options.into();
         let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
-        let (entry, reuse) = self.get(matrix, Demand::Factor, options, cancel)?;
+        let (entry, reuse) = self.lookup_or_prepare(matrix, Demand::Factor, options, cancel)?;
         Ok(entry.into_factorization(reuse))
     }
 
@@ -140,7 +140,8 @@ impl FactorizationCache {
         let input = a.into().into_input().map_err(Diagnosis::System)?;
         let matrix = self.store_as(&input, |entry| entry.cholesky_order().is_some())?;
         check_order(order, matrix.view().order())?;
-        let (entry, reuse) = self.get(matrix, Demand::Cholesky(order), options, cancel)?;
+        let (entry, reuse) =
+            self.lookup_or_prepare(matrix, Demand::Cholesky(order), options, cancel)?;
         let Cached { value, reuse, is_nearly_singular } = entry.into_factorization(reuse);
         Ok(Cached { value: Cholesky::wrap(value), reuse, is_nearly_singular })
     }
@@ -161,7 +162,8 @@ impl FactorizationCache {
     ) -> Result<Budgeted<T>, Error> {
         let options = options.into();
         let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
-        let (entry, reuse) = self.get(matrix, Demand::Work(max_work), options, cancel)?;
+        let (entry, reuse) =
+            self.lookup_or_prepare(matrix, Demand::Work(max_work), options, cancel)?;
         let cost = entry.cost();
         let has_factor = entry.factored.factor().is_some();
         Ok(Budgeted { factorization: has_factor.then(|| entry.into_factorization(reuse)), cost })
@@ -186,7 +188,7 @@ impl FactorizationCache {
         let options = options.into();
         let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
         let demand = Demand::of_solve(matrix.view(), b.len(), refine);
-        let found = self.get(matrix, demand, options, cancel)?;
+        let found = self.lookup_or_prepare(matrix, demand, options, cancel)?;
         self.solve_entry(found, parts(b), bytemuck::cast_slice_mut(x), refine, options, cancel)
     }
 
@@ -207,7 +209,7 @@ impl FactorizationCache {
         let options = options.into();
         let matrix = self.store(&a.into().into_input().map_err(Diagnosis::System)?)?;
         let demand = Demand::of_solve(matrix.view(), b.len(), refine);
-        let (entry, reuse) = self.get(matrix, demand, options, cancel)?;
+        let (entry, reuse) = self.lookup_or_prepare(matrix, demand, options, cancel)?;
         if entry.cost() == FactorCost::UNAVAILABLE {
             return Ok(None);
         }
@@ -215,6 +217,8 @@ impl FactorizationCache {
         self.solve_entry((entry, reuse), parts(b), x, refine, options, cancel).map(Some)
     }
 
+    /// Solves with an entry from [`lookup_or_prepare`](Self::lookup_or_prepare). Without a factor
+    /// it iterates, and asks for one again whenever that falls short.
     fn solve_entry(
         &self,
         (mut entry, mut reuse): (Entry, Reuse),
@@ -230,7 +234,8 @@ impl FactorizationCache {
         {
             let view = entry.factored.view();
             check_lengths(view, b.len(), x.len())?;
-            let worth = match iteration::solve_componentwise(
+            // The number of iterative solves that a factor has turned out to be worth.
+            let worth_in_solves = match iteration::solve_componentwise(
                 view,
                 factor,
                 options.max_memory_bytes,
@@ -248,10 +253,14 @@ impl FactorizationCache {
                 Err(Shortfall::Inaccurate) => f64::INFINITY,
             };
 
-            let demand = if worth.is_finite() { Demand::Solves(worth) } else { Demand::Factor };
+            let demand = if worth_in_solves.is_finite() {
+                Demand::Solves(worth_in_solves)
+            } else {
+                Demand::Factor
+            };
             let matrix = entry.factored.matrix().clone();
-            (entry, reuse) = self.get(matrix, demand, options, cancel)?;
-            if worth.is_infinite() {
+            (entry, reuse) = self.lookup_or_prepare(matrix, demand, options, cancel)?;
+            if worth_in_solves.is_infinite() {
                 entry.factored.require_factor(cancel)?;
                 break;
             }
@@ -294,7 +303,7 @@ impl FactorizationCache {
     }
 
     /// Returns `matrix` with its factor. It has none if that would cost more than it is worth.
-    fn get(
+    fn lookup_or_prepare(
         &self,
         mut matrix: StoredMatrix,
         demand: Demand,

@@ -1,7 +1,10 @@
 //! CG with symmetric Gauss-Seidel in Eisenstat's form, for well-conditioned symmetric M-matrices.
 //!
-//! With `A = L + D + U`, it is CG on `(D + L)⁻¹ A (D + U)⁻¹` with the preconditioner `D`, so one
-//! iteration reads `A` once. Rows are sorted by color, which makes those of a block independent. A
+//! `L`, `D` and `U` are the lower triangle, the diagonal and the upper triangle of `A`. The method is CG on
+//! the *transformed* matrix `(D + L)⁻¹ A (D + U)⁻¹` with the preconditioner `D`, so one iteration reads `A`
+//! once.
+//!
+//! Rows are sorted by the colors of a graph coloring, which makes those of a block independent. A
 //! grounded Laplacian has one tiny eigenvalue for each connected component; the constant vectors of
 //! the components are an additive coarse space that removes them.
 //!
@@ -89,20 +92,20 @@ impl Eisenstat {
         let colors = greedy_colors(rows);
         let mut lengths = vec![[0; 2]; n];
         let mut sums = vec![0.0; n];
-        let mut is_proper = true;
+        let mut is_coloring_proper = true;
         rows.for_each_row(0..n, |row, cols, values| {
-            let own = colors[row];
+            let row_color = colors[row];
             let mut lower = 0;
             let mut upper = 0;
             for color in cols.iter().map(|&col| colors[col as usize]) {
-                lower += u32::from(color < own);
-                upper += u32::from(color > own);
+                lower += u32::from(color < row_color);
+                upper += u32::from(color > row_color);
             }
-            is_proper &= (lower + upper + 1) as usize == cols.len();
+            is_coloring_proper &= (lower + upper + 1) as usize == cols.len();
             lengths[row] = [lower, upper];
             sums[row] = values.iter().sum();
         });
-        if !is_proper {
+        if !is_coloring_proper {
             return Err(SetupError::Pattern);
         }
 
@@ -116,6 +119,7 @@ impl Eisenstat {
         let layout = Layout::new(keys.collect(), |_| ());
         let matrix = SlicedMatrix::new(problem, layout, |row| lengths[row], RESERVED_VECTORS)?;
 
+        // Number the components. The root of each is its first row, so its label is set before the others.
         let mut labels = floating::component_roots(rows);
         let mut components = vec![];
         for row in 0..n {
@@ -143,6 +147,7 @@ impl Eisenstat {
             && self.matrix.set(edit)
     }
 
+    /// Computes the [`Component::vector`] of every component.
     fn transform_constants(&mut self) {
         let Self { matrix, labels, components, .. } = self;
         let minus_ones = vec![[-1.0; LANES]; matrix.diagonal.len()];
@@ -150,8 +155,8 @@ impl Eisenstat {
             component.vector.clear();
         }
         for (block, rows) in matrix.layout.rows.chunks(LANES).enumerate() {
-            let own = matrix.diagonal[block];
-            let sums = matrix.subtract_product(Simd::Portable, own, block, UPPER, &minus_ones);
+            let diagonal = matrix.diagonal[block];
+            let sums = matrix.subtract_product(Simd::Portable, diagonal, block, UPPER, &minus_ones);
             for (lane, &row) in rows.iter().enumerate().filter(|&(_, &row)| row != u32::MAX) {
                 let vector = &mut components[labels[row as usize] as usize].vector;
                 if vector.last().is_none_or(|&(last_block, _)| last_block != block as u32) {
@@ -201,6 +206,7 @@ impl Eisenstat {
             self.vectors.p.fill([0.0; LANES]);
         }
         self.square = square;
+        // An infinite `rho` makes the next `β` zero.
         self.rho = growth.map_or(f64::INFINITY, |growth| growth * self.rho);
     }
 
@@ -219,6 +225,7 @@ impl Eisenstat {
         )
     }
 
+    /// Computes `p = D r + β p`, and adds the coarse correction of each component.
     #[inline(always)]
     fn next_direction(&mut self, simd: Simd) {
         let r = &self.vectors.r[..];

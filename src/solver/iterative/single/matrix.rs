@@ -1,7 +1,8 @@
 //! A copy of `A` in single precision, in blocks of eight rows of similar length (SELL-C-σ).
 //!
 //! A row's index in the copy is its *position*. Block 0 is padding, and every vector is 0 there, so
-//! short rows are padded with entries that refer to position 0.
+//! short rows are padded with entries that refer to position 0. Each row of a block has a *lane*, and a
+//! *slice* holds one off-diagonal entry for each lane.
 //!
 //! Source: Kreutzer, Hager, Wellein, Fehske and Bishop, SIAM J. Sci. Comput. 36 (2014).
 
@@ -78,8 +79,9 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Sorts the rows by their `keys`. `arrange` may permute the rows of each key. O(n).
+    /// Sorts the rows by their `keys`, by a counting sort. `arrange` may permute the rows of each key. O(n).
     pub(crate) fn new(mut keys: Vec<u32>, mut arrange: impl FnMut(&mut [u32])) -> Self {
+        // For each key, first the number of its rows, and then the position of its next row.
         let mut next = vec![0; keys.iter().fold(0, |max, key| max.max(*key)) as usize + 1];
         for &key in &keys {
             next[key as usize] += 1;
@@ -103,6 +105,7 @@ impl Layout {
             next[key as usize] += 1;
         }
 
+        // The keys are no longer needed, so their vector receives the positions.
         for range in ranges {
             arrange(&mut rows[range.clone()]);
             range.for_each(|position| keys[rows[position] as usize] = position as u32);
@@ -213,9 +216,10 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
                 len = end;
             }
         }
-        if 64 * u64::from(len) + 32 * (vectors as u64 + 4) * blocks as u64
-            > problem.max_memory_bytes
-        {
+
+        let slice_bytes = size_of::<Slice>() as u64 * u64::from(len);
+        let vector_bytes = size_of::<Lanes>() as u64 * blocks as u64;
+        if slice_bytes + (vectors as u64 + 4) * vector_bytes > problem.max_memory_bytes {
             return Err(SetupError::Memory);
         }
 
@@ -224,25 +228,26 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
         layout.scale = kernel::power_of_two_below(kernel::max_abs(rows.values()));
         let positions = &layout.positions[..];
         let factor = layout.scale.recip();
-        let all = &mut slices[..];
+        let all_slices = &mut slices[..];
 
         rows.for_each_row(0..rows.count(), |row, cols, values| {
-            let own = positions[row];
-            let block = own as usize / LANES;
-            let lane = own as usize % LANES;
+            let row_position = positions[row];
+            let block = row_position as usize / LANES;
+            let lane = row_position as usize % LANES;
             let mut lower = ranges[block][0].start;
             let mut upper = ranges[block][PARTS - 1].start;
             for (&col, value) in cols.iter().zip(values) {
                 let position = positions[col as usize];
-                let is_upper = u32::from(PARTS > 1 && position > own);
+                // Both flags are 0 for the diagonal entry, which selects slice 0.
+                let is_upper = u32::from(PARTS > 1 && position > row_position);
                 let is_lower = u32::from(col as usize != row) - is_upper;
-                let slice = &mut all[(is_lower * lower + is_upper * upper) as usize];
+                let slice = &mut all_slices[(is_lower * lower + is_upper * upper) as usize];
                 slice.values[lane] = (value * factor) as f32;
                 slice.positions[lane] = position;
                 lower += is_lower;
                 upper += is_upper;
             }
-            diagonal[block][lane] = std::mem::take(&mut all[0].values[lane]);
+            diagonal[block][lane] = std::mem::take(&mut all_slices[0].values[lane]);
         });
 
         let is_in_range = diagonal.as_flattened().iter().all(|value| value.abs() >= RANGE.recip());
@@ -255,36 +260,39 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
 
     /// Prefetches the two places at which the entry of `edit` most likely is.
     pub(crate) fn prefetch(&self, edit: EntryEdit) {
-        let at = self.ranges[self.layout.block(edit.row)][0].start as usize + edit.index;
-        (at - 1..=at).for_each(|at| kernel::prefetch(&self.slices, at));
+        // An entry right of the diagonal is one slice earlier than its index in `A`.
+        let slice = self.ranges[self.layout.block(edit.row)][0].start as usize + edit.index;
+        kernel::prefetch(&self.slices, slice - 1);
+        kernel::prefetch(&self.slices, slice);
     }
 
     /// Sets or inserts an entry. Returns `false` if the copy must be rebuilt instead.
     pub(crate) fn set(&mut self, EntryEdit { row, col, index, value, .. }: EntryEdit) -> bool {
         let Layout { positions, rows, scale } = &self.layout;
-        let own = positions[row];
+        let row_position = positions[row];
         let position = positions[col];
         let value = (value / scale) as f32;
-        let block = own as usize / LANES;
-        let lane = own as usize % LANES;
+        let block = row_position as usize / LANES;
+        let lane = row_position as usize % LANES;
 
         if row == col {
             self.diagonal[block][lane] = value;
             return (RANGE.recip()..RANGE).contains(&value.abs());
         }
 
-        let range = &mut self.ranges[block][usize::from(position > own).min(PARTS - 1)];
+        let range = &mut self.ranges[block][usize::from(position > row_position).min(PARTS - 1)];
         let old = range.start as usize..range.end as usize;
         let slices = &mut self.slices[old.clone()];
         // Each probe of a search misses the cache, and few entries are far from their index in `A`.
         let mut nearby = index.saturating_sub(1)..slices.len().min(index + NEARBY_SLICES);
-        let found = nearby.find(|&at| slices[at].positions[lane] == position);
+        let found = nearby.find(|&slice| slices[slice].positions[lane] == position);
         let col_of = |slice: &Slice| rows[slice.positions[lane] as usize];
 
         match found.map_or_else(|| slices.binary_search_by_key(&(col as u32), col_of), Ok) {
             Ok(index) => slices[index].values[lane] = value,
             Err(index) => {
-                if slices.last().is_none_or(|last| last.positions[lane] != 0) {
+                let is_row_full = slices.last().is_none_or(|last| last.positions[lane] != 0);
+                if is_row_full {
                     // The block moves to the end, with room for further entries.
                     let start = self.slices.len();
                     let len = old.len() + old.len() / BLOCK_SLACK_DIVISOR + 1;
@@ -299,6 +307,8 @@ impl<const PARTS: usize> SlicedMatrix<PARTS> {
                     self.slices.resize(start + len, Slice::default());
                     *range = start as u32..(start + len) as u32;
                 }
+
+                // Insert the entry, and shift the later ones of its row by one slice.
                 let mut carried_value = value;
                 let mut carried_position = position;
                 for slice in &mut self.slices[range.start as usize + index..range.end as usize] {

@@ -1,7 +1,10 @@
 //! Gauss-Seidel with Anderson acceleration, for diagonally dominant matrices.
 //!
 //! The rows of a block are relaxed simultaneously. Rows that read no other unknown, and rows that no
-//! other row reads, are relaxed only once: they are half of a web graph.
+//! other row reads, are relaxed only once: they are half of a web graph. The rest are *coupled*.
+//!
+//! A cycle solves `A d = b` for a scaled residual `b`. Acceleration replaces `d` by the combination of the
+//! last sweeps whose residual is smallest, which it finds from the Gram matrix of their residuals.
 //!
 //! Source: Walker and Ni, *Anderson acceleration for fixed-point iterations*, SIAM J. Numer. Anal.
 //! 49 (2011).
@@ -35,6 +38,12 @@ const LONG_CLASS_WIDTH: u32 = 64;
 /// The number of consecutive rows of one length that are dealt to blocks in turn.
 const TILE: usize = 2048;
 
+/// The groups into which the rows are sorted: those that read no other unknown, the coupled ones, and
+/// those that no other row reads.
+const INDEPENDENT: u32 = 0;
+const COUPLED: u32 = 1;
+const UNREAD: u32 = 2;
+
 #[derive(Debug, Clone)]
 pub(super) struct Sweeps {
     pub matrix: SlicedMatrix<1>,
@@ -51,7 +60,8 @@ pub(super) struct Sweeps {
     gram: [[f64; HISTORY]; HISTORY],
     used: usize,
     is_accelerated: bool,
-    count: u32,
+    /// The number of sweeps of this cycle, and the residual norm that the last one saw.
+    sweep_count: u32,
     last_norm: f64,
 }
 
@@ -80,7 +90,11 @@ impl Sweeps {
         }
 
         let length = |row: usize| rows.pointers()[row + 1] - rows.pointers()[row] - 1;
-        let group = |row: usize| u32::from(length(row) > 0) * (1 + u32::from(readers[row] == 1));
+        let group = |row: usize| {
+            // Every row reads its own unknown.
+            let with_entries = if readers[row] == 1 { UNREAD } else { COUPLED };
+            if length(row) > 0 { with_entries } else { INDEPENDENT }
+        };
         let class = |length: u32| {
             length.min(LONG_CLASS_OFFSET + length / LONG_CLASS_WIDTH).min(GROUP_KEYS - 1)
         };
@@ -94,8 +108,8 @@ impl Sweeps {
                 .map(|(block, _)| block)
                 .collect()
         };
-        let coupled = blocks_in_group(1);
-        let unread = blocks_in_group(2);
+        let coupled = blocks_in_group(COUPLED);
+        let unread = blocks_in_group(UNREAD);
 
         let matrix = SlicedMatrix::new(problem, layout, |row| [length(row)], Self::VECTORS)?;
         let b = matrix.layout.zeros();
@@ -111,7 +125,7 @@ impl Sweeps {
             gram: Default::default(),
             used: 0,
             is_accelerated: false,
-            count: 0,
+            sweep_count: 0,
             last_norm: 0.0,
         })
     }
@@ -157,7 +171,7 @@ impl Sweeps {
         );
 
         self.used = 0;
-        self.count = 0;
+        self.sweep_count = 0;
         self.last_norm = 0.0;
     }
 
@@ -177,8 +191,8 @@ impl Sweeps {
         };
         let rate = (seen.norm / self.last_norm).min(1.0);
         self.last_norm = seen.norm;
-        self.count += 1;
-        self.is_accelerated |= self.count > WARMUP_SWEEPS && rate > SLOW_RATE;
+        self.sweep_count += 1;
+        self.is_accelerated |= self.sweep_count > WARMUP_SWEEPS && rate > SLOW_RATE;
 
         // A sweep sees the residuals from before it, and reduces them as much as the last one did.
         Estimate { norm: seen.norm * rate, ..seen }
@@ -260,7 +274,11 @@ fn separate_neighbors(rows: &mut [u32]) {
     for tile in rows.chunks_mut(TILE).filter(|tile| tile.len() > LANES) {
         let old = tile.to_vec();
         let blocks = tile.len() / LANES;
-        (0..blocks * LANES).for_each(|at| tile[at] = old[at % LANES * blocks + at / LANES]);
+        for (position, row) in tile[..blocks * LANES].iter_mut().enumerate() {
+            let block = position / LANES;
+            let lane = position % LANES;
+            *row = old[lane * blocks + block];
+        }
     }
 }
 
@@ -296,7 +314,8 @@ fn relax(
     )
 }
 
-/// Returns the `w` that minimizes `wᵀ G w`, sums to 1, and is 0 before `first`.
+/// Returns the `w` that minimizes `wᵀ G w`, sums to 1, and is 0 before `first`. It solves
+/// `G w = 1` by Gauss-Jordan elimination, and normalizes the result.
 fn least_norm_weights(mut gram: [[f64; HISTORY]; HISTORY], first: usize) -> [f32; HISTORY] {
     let mut weights = [0.0; HISTORY];
     for k in first..HISTORY {

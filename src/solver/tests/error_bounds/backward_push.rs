@@ -19,11 +19,12 @@ use crate::system::System;
 use crate::tests::support::solve;
 use crate::{Options, gallery};
 
+/// A system with an H-matrix, and what a query needs to bound the error of its entries.
 struct Fixture {
     system: LinearSystem,
     scaling: ScalingVector,
+    /// [`EntryQuery::quotient`] for `x = 0`. Before any push, `v_i` times this bounds entry `i`.
     quotient: f64,
-    zero: Vec<f64>,
 }
 
 impl Fixture {
@@ -32,7 +33,7 @@ impl Fixture {
             find(system.rows(), SearchLimits::default()).expect("the fixture is an H-matrix");
         let zero = vec![0.0; system.order()];
         let quotient = quotient(&system, &scaling, &zero);
-        Self { system, scaling, quotient, zero }
+        Self { system, scaling, quotient }
     }
 
     fn query(&self, entry: usize, accuracy: f64) -> EntryQuery<'_> {
@@ -283,7 +284,7 @@ fn handles_1x1_system_decoupled_row_and_zero_b() {
     let zero = Fixture::new(system(2, vec![3.0, 1.0, 1.0, 3.0], vec![0.0, 0.0]));
     let estimate = push(&zero.query(1, 0.0), &mut workspace).unwrap();
     assert_eq!((estimate.value, estimate.bound, estimate.pushes), (0.0, 0.0, 0));
-    assert_eq!(zero.zero.len(), 2);
+    assert_eq!(zero.system.order(), 2);
 }
 
 #[test]

@@ -59,10 +59,12 @@ impl<'a> ComponentwiseBound<'a> {
             return None;
         }
         let min_norm = (x_norm - absolute).next_down();
-        let relative = match (absolute == 0.0, min_norm > 0.0) {
-            (true, _) => Some(0.0),
-            (false, true) => Some(div_up(absolute, min_norm)),
-            (false, false) => None,
+        let relative = if absolute == 0.0 {
+            Some(0.0)
+        } else if min_norm > 0.0 {
+            Some(div_up(absolute, min_norm))
+        } else {
+            None
         };
         Some(ProvenBound { absolute, relative })
     }

@@ -14,7 +14,9 @@ use crate::advanced::entries::{
 };
 use crate::advanced::random::{uniform, uniform_index};
 use crate::advanced::{LinearSystem, MatrixArrays, Outcome, SolverExt, StepReport};
-use crate::tests::support::{Dense, cold_solver, dense_solution, solve, step, system_from_dense};
+use crate::tests::support::{
+    cold_solver, dense_solution, solve, step, system_from_dense, to_dense,
+};
 use crate::{MethodName, Options, gallery};
 
 fn options(accuracy: AccuracyTarget) -> EntryOptions {
@@ -25,16 +27,6 @@ fn options(accuracy: AccuracyTarget) -> EntryOptions {
         max_entries: 1 << 32,
         max_memory_bytes: 1 << 30,
     }
-}
-
-fn to_dense(system: &LinearSystem) -> Dense {
-    let n = system.order();
-    let mut dense = vec![vec![0.0; n]; n];
-    for (row, entries) in dense.iter_mut().enumerate() {
-        let (cols, values) = system.rows().row(row);
-        cols.iter().zip(values).for_each(|(&col, value)| entries[col as usize] = *value);
-    }
-    dense
 }
 
 fn oracle(system: &LinearSystem) -> Vec<f64> {

@@ -64,25 +64,34 @@ fn check_inverse<T: Number>(
     used_solves
 }
 
-/// Returns a matrix whose nodes have `size` unknowns and `links` neighbors. The first fifth of the
-/// nodes is not reached from the others. Its dominant entries are `shift` rows from the diagonal.
-fn dominant<T: Number>(
-    rng: &mut TestRng,
-    [nodes, links, size]: [usize; 3],
-    shift: usize,
-) -> Problem<T> {
+/// The number of nodes of a matrix, and the number of links and of unknowns of each node.
+#[derive(Debug, Clone, Copy)]
+struct Shape {
+    nodes: usize,
+    links: usize,
+    size: usize,
+}
+
+/// Returns a matrix of this `shape`. The first fifth of the nodes is not reached from the others.
+/// Its dominant entries are `shift` rows from the diagonal.
+fn dominant<T: Number>(rng: &mut TestRng, shape: Shape, shift: usize) -> Problem<T> {
+    let Shape { nodes, links, size } = shape;
     let n = nodes * size;
     let mut pairs = Vec::from_iter((0..nodes).map(|node| (node, node)));
     for node in (0..nodes * links).map(|link| link / links) {
         let other = rng.below(nodes);
         pairs.push((node.max(other), node.min(other)));
-        pairs.extend((node.min(other) > nodes / 5).then_some((node.min(other), node.max(other))));
+        if node.min(other) > nodes / 5 {
+            pairs.push((node.min(other), node.max(other)));
+        }
     }
+
     let block = |(i, j): (usize, usize)| {
         (0..size * size).map(move |k| (i * size + k / size, j * size + k % size))
     };
     let positions = pairs.into_iter().flat_map(block).filter(|(row, col)| row != col);
     let mut problem = Problem::<T>::random(rng, n, positions, 0.0);
+
     problem.rows.extend(0..n);
     problem.cols.extend(0..n);
     let weight = (4 * (links + 1) * size) as f64;
@@ -92,17 +101,15 @@ fn dominant<T: Number>(
 }
 
 /// Covers scalars, pairs and fronts, each symmetric, reducible and after a matching.
-fn check_kernels<T: Number>(seed: u64, shapes: &[[usize; 3]]) {
+fn check_kernels<T: Number>(seed: u64, shapes: &[Shape]) {
     let rng = &mut TestRng::seeded(seed);
     for &shape in shapes {
         let plain = dominant::<T>(rng, shape, 0);
-        for problem in [plain.symmetrized(), plain, dominant(rng, shape, 1 + shape[0] / 3)] {
+        for problem in [plain.symmetrized(), plain, dominant(rng, shape, 1 + shape.nodes / 3)] {
             println!("seed {seed}, {shape:?}");
-            assert!(!check_inverse(
-                &Factorization::new(problem.matrix()).unwrap(),
-                &problem,
-                InversionOptions::default()
-            ));
+            let lu = Factorization::new(problem.matrix()).unwrap();
+            let used_solves = check_inverse(&lu, &problem, InversionOptions::default());
+            assert!(!used_solves);
         }
     }
 }
@@ -112,25 +119,41 @@ mod memory {
 
     #[test]
     fn every_kernel_inverts() {
-        check_kernels::<f64>(0, &[[70, 1, 1], [40, 1, 2], [30, 4, 4]]);
-        check_kernels::<Complex64>(0, &[[70, 1, 1], [24, 4, 4]]);
+        check_kernels::<f64>(
+            0,
+            &[
+                Shape { nodes: 70, links: 1, size: 1 },
+                Shape { nodes: 40, links: 1, size: 2 },
+                Shape { nodes: 30, links: 4, size: 4 },
+            ],
+        );
+        check_kernels::<Complex64>(
+            0,
+            &[Shape { nodes: 70, links: 1, size: 1 }, Shape { nodes: 24, links: 4, size: 4 }],
+        );
     }
 }
 
 #[test]
 fn takahashi_equations_match_the_dense_inverse() {
     for seed in 1..8 {
-        let shapes = [[70, 1, 1], [50, 1, 2], [120, 5, 1], [40, 3, 3]];
+        let shapes = [
+            Shape { nodes: 70, links: 1, size: 1 },
+            Shape { nodes: 50, links: 1, size: 2 },
+            Shape { nodes: 120, links: 5, size: 1 },
+            Shape { nodes: 40, links: 3, size: 3 },
+        ];
         check_kernels::<f64>(seed, &shapes);
         check_kernels::<Complex64>(seed, &shapes);
     }
     // The root has several blocks of columns.
-    check_kernels::<f64>(0, &[[60, 12, 5]]);
-    check_kernels::<Complex64>(0, &[[60, 12, 5]]);
+    check_kernels::<f64>(0, &[Shape { nodes: 60, links: 12, size: 5 }]);
+    check_kernels::<Complex64>(0, &[Shape { nodes: 60, links: 12, size: 5 }]);
 }
 
 fn check_random_pivots<T: Number>() {
-    let mut counts = [0; 2];
+    let mut by_solves = 0;
+    let mut by_selected_inversion = 0;
     for seed in 0..300 {
         let rng = &mut TestRng::seeded(seed);
         let n = 1 + rng.below(70);
@@ -147,10 +170,15 @@ fn check_random_pivots<T: Number>() {
                 .for_each(|value| *value = unit * 1_f64.copysign(rng.number()));
         }
         if let Ok(lu) = Factorization::new(problem.matrix()) {
-            counts[usize::from(check_inverse(&lu, &problem, InversionOptions::default()))] += 1;
+            if check_inverse(&lu, &problem, InversionOptions::default()) {
+                by_solves += 1;
+            } else {
+                by_selected_inversion += 1;
+            }
         }
     }
-    assert!(counts.iter().all(|count| *count > 20), "{counts:?}");
+    assert!(by_solves > 20, "{by_solves}");
+    assert!(by_selected_inversion > 20, "{by_selected_inversion}");
 }
 
 #[test]
@@ -169,7 +197,8 @@ fn small_pivot_does_not_cost_digits() {
     let random = (0..2_000).map(|seed| {
         let rng = &mut TestRng::seeded(seed);
         // The largest size has one front.
-        let n = [2, 3, 3, 4, 4, 40][seed as usize % if seed < 300 { 6 } else { 5 }];
+        let sizes: &[usize] = if seed < 300 { &[2, 3, 3, 4, 4, 40] } else { &[2, 3, 3, 4, 4] };
+        let n = sizes[seed as usize % sizes.len()];
         let mut problem = dense(n, (0..n * n).map(|_| rng.integer(3)).collect());
         problem.values[0] = 0.1_f64.powi(2 + rng.below(10) as i32);
         problem

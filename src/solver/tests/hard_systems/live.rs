@@ -6,12 +6,27 @@ use crate::advanced::Outcome;
 use crate::tests::support::{Dense, TestRng, live_solver, run, settle, setups, system_from_dense};
 use crate::{Change, Options, Solver, Update};
 
+/// A conductance to ground above this value is a penalty that pins its bus.
+const MIN_PENALTY: f64 = 100.0;
+
+struct Line {
+    ends: (usize, usize),
+    conductance: f64,
+    /// An open line is out of service.
+    is_open: bool,
+}
+
+impl Line {
+    fn closed(ends: (usize, usize), conductance: f64) -> Self {
+        Self { ends, conductance, is_open: false }
+    }
+}
+
 /// A power grid whose lines are switched and whose loads change.
 struct Grid {
     a: Dense,
     b: Vec<f64>,
-    lines: Vec<((usize, usize), f64)>,
-    is_open: Vec<bool>,
+    lines: Vec<Line>,
     /// The conductance from each bus to ground.
     grounds: Vec<f64>,
 }
@@ -19,21 +34,21 @@ struct Grid {
 impl Grid {
     fn random(rng: &mut TestRng) -> Self {
         let n = 3 + rng.below(6);
-        let mut lines: Vec<_> = (1..n).map(|bus| ((bus, rng.below(bus)), rng.eighths())).collect();
+        let mut lines: Vec<_> =
+            (1..n).map(|bus| Line::closed((bus, rng.below(bus)), rng.eighths())).collect();
         for _ in 0..rng.below(3) {
             let from = rng.below(n);
             let to = rng.below(n);
-            let is_new =
-                |&(ends, _): &((usize, usize), f64)| ends != (from, to) && ends != (to, from);
+            let is_new = |line: &Line| line.ends != (from, to) && line.ends != (to, from);
             if from != to && lines.iter().all(is_new) {
-                lines.push(((from, to), rng.eighths()));
+                lines.push(Line::closed((from, to), rng.eighths()));
             }
         }
+
         let mut grounds = vec![0.0; n];
         grounds[rng.below(n)] = rng.eighths();
-        let is_open = vec![false; lines.len()];
         let b = (0..n).map(|_| rng.integer(8) / 8.0).collect();
-        let mut grid = Self { a: vec![], b, lines, is_open, grounds };
+        let mut grid = Self { a: vec![], b, lines, grounds };
         grid.a = grid.matrix();
         grid
     }
@@ -41,10 +56,12 @@ impl Grid {
     fn matrix(&self) -> Dense {
         let n = self.b.len();
         let mut a = vec![vec![0.0; n]; n];
-        for ((ends, value), _) in self.lines.iter().zip(&self.is_open).filter(|(_, open)| !**open) {
-            connect(&mut a, *ends, *value);
+        for line in self.lines.iter().filter(|line| !line.is_open) {
+            connect(&mut a, line.ends, line.conductance);
         }
-        (0..n).for_each(|bus| a[bus][bus] += self.grounds[bus]);
+        for (bus, ground) in self.grounds.iter().enumerate() {
+            a[bus][bus] += ground;
+        }
         a
     }
 
@@ -56,13 +73,13 @@ impl Grid {
 
         match rng.below(6) {
             0 | 1 => {
-                let line = rng.below(self.lines.len());
-                self.is_open[line] = !self.is_open[line];
+                let index = rng.below(self.lines.len());
+                self.lines[index].is_open = !self.lines[index].is_open;
             }
             2 => self.grounds[bus] = if self.grounds[bus] == 0.0 { rng.eighths() } else { 0.0 },
             3 => {
                 // Pin the voltage angle with a large penalty, or release it.
-                let weight = if self.grounds[bus] > 100.0 {
+                let weight = if self.grounds[bus] > MIN_PENALTY {
                     0.0
                 } else {
                     10_f64.powi(8 + rng.below(6) as i32)
@@ -107,9 +124,14 @@ pub(crate) fn live_solve(a: &Dense, b: &[f64], options: Options) -> Solver {
     live
 }
 
-/// Asserts that `live` agrees with a cold solve of the same system. Returns whether the cold solve
-/// converged, and whether all unknowns are determined.
-fn compare_with_cold(live: &mut Solver, a: &Dense, b: &[f64], context: &str) -> (bool, bool) {
+/// What a cold solve has found out about a system.
+struct Classification {
+    is_solved: bool,
+    is_singular: bool,
+}
+
+/// Asserts that `live` agrees with a cold solve of the same system.
+fn compare_with_cold(live: &mut Solver, a: &Dense, b: &[f64], context: &str) -> Classification {
     let cold = solve(system_from_dense(a, b.to_vec()), Options::default());
     let is_solved = matches!(cold.outcome, Outcome::Converged { .. });
     assert_eq!(live.is_settled(), is_solved, "{context}, {:?}", cold.outcome);
@@ -135,7 +157,7 @@ fn compare_with_cold(live: &mut Solver, a: &Dense, b: &[f64], context: &str) -> 
         assert!(error <= bound, "error {error:e} > bound {bound:e}: {context}");
         assert!(error <= 1e-5 * max_abs(&cold.x).max(1e-3), "error {error:e}: {context}");
     }
-    (is_solved, cold.undetermined.is_empty())
+    Classification { is_solved, is_singular: !cold.undetermined.is_empty() }
 }
 
 /// Uses small integer matrices that updates occasionally make singular, for example by duplicating
@@ -174,8 +196,8 @@ fn new_singularity_is_detected_even_if_x_still_solves() {
             live.apply(&update).unwrap();
             drop(settle(&mut live));
             let context = format!("seed {seed}, round {round}, A = {a:?}, b = {b:?}");
-            let (_, is_determined) = compare_with_cold(&mut live, &a, &b, &context);
-            singular += usize::from(!is_determined);
+            let found = compare_with_cold(&mut live, &a, &b, &context);
+            singular += usize::from(found.is_singular);
         }
     }
     assert!(singular > 400, "only {singular} of 2,400 systems were singular");
@@ -203,7 +225,7 @@ fn live_solve_settles_at_rounding_floor_like_cold_solve() {
     compare_with_cold(&mut live, &a, &b, "after the update");
 }
 
-fn check(seed: u64, coverage: &mut Coverage) {
+fn check_random_grid(seed: u64, coverage: &mut Coverage) {
     let mut rng = TestRng::seeded(10_000 + seed);
     let mut grid = Grid::random(&mut rng);
     let mut live = live_solve(&grid.a, &grid.b, Options::default());
@@ -212,10 +234,11 @@ fn check(seed: u64, coverage: &mut Coverage) {
         live.apply(&update).unwrap();
         let context = format!("seed {seed}, round {round}, A = {:?}, b = {:?}", grid.a, grid.b);
         drop(settle(&mut live));
-        let (is_solved, is_determined) = compare_with_cold(&mut live, &grid.a, &grid.b, &context);
-        coverage.singular += usize::from(!is_determined);
-        coverage.unbalanced += usize::from(!is_solved);
-        coverage.badly_scaled += usize::from(grid.grounds.iter().any(|ground| *ground > 100.0));
+        let found = compare_with_cold(&mut live, &grid.a, &grid.b, &context);
+        coverage.singular += usize::from(found.is_singular);
+        coverage.unbalanced += usize::from(!found.is_solved);
+        coverage.badly_scaled +=
+            usize::from(grid.grounds.iter().any(|ground| *ground > MIN_PENALTY));
     }
 }
 
@@ -248,7 +271,10 @@ fn factorization_is_reused_while_only_b_changes() {
 #[test]
 fn live_solve_agrees_with_cold_solve() {
     let mut coverage = Coverage::default();
-    (0..1_000).for_each(|seed| check(seed, &mut coverage));
+    for seed in 0..1_000 {
+        check_random_grid(seed, &mut coverage);
+    }
+
     let Coverage { singular, unbalanced, badly_scaled } = coverage;
     let min_count = singular.min(unbalanced).min(badly_scaled);
     assert!(

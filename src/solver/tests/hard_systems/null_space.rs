@@ -2,7 +2,7 @@
 //! singular.
 
 use super::{connect, solve, undetermined};
-use crate::advanced::{Outcome, StepReport};
+use crate::advanced::{LinearSystem, Outcome, StepReport};
 use crate::tests::support::{Dense, TestRng, cold_solver, step, system_from_dense};
 use crate::tests::sweep::sample_or_full;
 use crate::{CancelToken, Matrix, Options, Undetermined, gallery};
@@ -28,20 +28,37 @@ fn nullity(mut rows: Dense) -> usize {
     n - rank
 }
 
-/// Returns a random diagonal block: a grounded or ungrounded network, a low-rank product, a Markov
-/// chain, or an empty row.
+#[derive(Clone, Copy, PartialEq)]
+enum BlockKind {
+    FloatingNetwork,
+    GroundedNetwork,
+    LowRankProduct,
+    MarkovChain,
+    EmptyRow,
+}
+
+/// Returns a diagonal block of a random kind and size.
 fn random_block(rng: &mut TestRng) -> Dense {
-    let kind = rng.below(5);
-    let size = [5 + rng.below(60), 20 + rng.below(60), 3 + rng.below(6), 2 + rng.below(6)];
-    let n = size.get(kind).copied().unwrap_or(1);
+    let choice = rng.below(5);
+    let (kind, n) = [
+        (BlockKind::FloatingNetwork, 5 + rng.below(60)),
+        (BlockKind::GroundedNetwork, 20 + rng.below(60)),
+        (BlockKind::LowRankProduct, 3 + rng.below(6)),
+        (BlockKind::MarkovChain, 2 + rng.below(6)),
+        (BlockKind::EmptyRow, 1),
+    ][choice];
     let mut a = vec![vec![0.0; n]; n];
 
     match kind {
-        0 | 1 => {
-            (1..n).for_each(|bus| connect(&mut a, (bus, rng.below(bus)), rng.eighths()));
-            a[0][0] += kind as f64;
+        BlockKind::FloatingNetwork | BlockKind::GroundedNetwork => {
+            for bus in 1..n {
+                connect(&mut a, (bus, rng.below(bus)), rng.eighths());
+            }
+            if kind == BlockKind::GroundedNetwork {
+                a[0][0] += 1.0;
+            }
         }
-        2 => {
+        BlockKind::LowRankProduct => {
             let rank = n - 1 - rng.below(2);
             let mut factor = || -> Dense {
                 (0..n).map(|_| (0..rank).map(|_| rng.integer(3)).collect()).collect()
@@ -54,14 +71,14 @@ fn random_block(rng: &mut TestRng) -> Dense {
                 }
             }
         }
-        3 => {
+        BlockKind::MarkovChain => {
             for (state, row) in a.iter_mut().enumerate() {
                 row[state] += 1.0;
                 row[(state + 1) % n] -= 0.5;
                 row[rng.below(n)] -= 0.5;
             }
         }
-        _ => {}
+        BlockKind::EmptyRow => {}
     }
     a
 }
@@ -118,11 +135,7 @@ fn full_nullity_is_reported() {
         let b = a.iter().map(dot).collect();
         let result = solve(system_from_dense(&a, b), Options::default());
         let context = format!("seed {seed}, {} unknowns, nullity {total_nullity}", a.len());
-        assert!(
-            matches!(result.outcome, Outcome::Converged { .. }),
-            "{context}: {:?}",
-            result.outcome
-        );
+        result.assert_converged(&context);
         assert_eq!(result.undetermined.len(), total_nullity, "{context}");
     }
 }
@@ -135,6 +148,26 @@ struct FinishedSolve {
     x: Vec<f64>,
 }
 
+/// Solves `system` step by step. The token is cancelled only during the step `cancelled_step`.
+fn solve_with_cancellation(system: &LinearSystem, cancelled_step: Option<usize>) -> FinishedSolve {
+    let mut cold = cold_solver(system, Options::default());
+    let cancel = CancelToken::new();
+    cold.set_cancel_token(cancel.clone());
+
+    for index in 0..1_000 {
+        if cancelled_step == Some(index) {
+            cancel.cancel();
+        } else {
+            cancel.reset();
+        }
+        if let StepReport::Finished { outcome, .. } = step(&mut cold) {
+            let undetermined = undetermined(&mut cold);
+            return FinishedSolve { steps: index, outcome, undetermined, x: cold.iterate() };
+        }
+    }
+    panic!("the solve did not terminate");
+}
+
 #[test]
 fn cancelled_singular_solve_resumes_to_same_result() {
     let mut singular = 0;
@@ -144,40 +177,20 @@ fn cancelled_singular_solve_resumes_to_same_result() {
         couple_blocks(&mut rng, &mut a);
         let b = a.iter().map(|_| rng.integer(4)).collect();
         let system = system_from_dense(&a, b);
-        let solve = |cancel_at: usize| {
-            let mut cold = cold_solver(&system, Options::default());
-            let cancel = CancelToken::new();
-            cold.set_cancel_token(cancel.clone());
-            for index in 0..1_000 {
-                if index == cancel_at {
-                    cancel.cancel()
-                } else {
-                    cancel.reset()
-                }
-                if let StepReport::Finished { outcome, .. } = step(&mut cold) {
-                    let undetermined = undetermined(&mut cold);
-                    return FinishedSolve {
-                        steps: index,
-                        outcome,
-                        undetermined,
-                        x: cold.iterate(),
-                    };
-                }
-            }
-            panic!("the solve did not terminate");
-        };
-        let FinishedSolve { steps, outcome, undetermined, x } = solve(usize::MAX);
+        let FinishedSolve { steps, outcome, undetermined, x } =
+            solve_with_cancellation(&system, None);
         if undetermined.is_empty() {
             continue;
         }
+
         let mut interrupted = 0;
-        for at in 0..=steps {
-            let resumed = solve(at);
+        for cancelled_step in 0..=steps {
+            let resumed = solve_with_cancellation(&system, Some(cancelled_step));
             interrupted += usize::from(resumed.steps > steps);
             assert_eq!(
                 (&resumed.outcome, &resumed.undetermined, &resumed.x),
                 (&outcome, &undetermined, &x),
-                "seed {seed}, step {at}"
+                "seed {seed}, step {cancelled_step}"
             );
         }
         singular += usize::from(interrupted > 3);
@@ -199,12 +212,13 @@ fn large_kkt_system_is_not_reported_singular() {
             row[i] = rng.eighths() * 10_f64.powi(decade);
         }
         for constraint in 0..constraints {
-            for value in [4.0, 1.0, -2.0, 1.0] {
+            for (term, value) in [4.0, 1.0, -2.0, 1.0].into_iter().enumerate() {
                 // The first variable is unique to this constraint, so that the constraints are
                 // linearly independent.
-                let variable = match value {
-                    4.0 => constraint,
-                    _ => constraints + rng.below(variables - constraints),
+                let variable = if term == 0 {
+                    constraint
+                } else {
+                    constraints + rng.below(variables - constraints)
                 };
                 a[variables + constraint][variable] = value;
                 a[variable][variables + constraint] = value;

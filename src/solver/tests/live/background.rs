@@ -2,7 +2,6 @@
 //! of an inline setup. Whatever has changed by the time a setup completes, a settled state solves
 //! the current system and all bounds hold.
 
-use crate::tests::support::update_for;
 use std::time::Duration;
 
 use MethodName::{Bicgstab, Cg, Direct, Gmres};
@@ -182,6 +181,7 @@ fn cancelled_setup_is_redone_after_reset() {
 /// number of steps later.
 struct Session {
     solver: Solver,
+    /// The running setup, and the number of steps until it completes.
     pending: Option<(Box<SetupJob>, usize)>,
 }
 

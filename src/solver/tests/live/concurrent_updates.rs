@@ -27,13 +27,15 @@ impl History {
         self.updates.push(update);
     }
 
-    /// Returns the version that the solver reports as settled, after asserting that `x` solves it.
-    fn settled_version(&mut self) -> Option<usize> {
+    /// Advances the model to the version that the solver reports as settled, asserts that `x` solves
+    /// it, and returns it.
+    fn check_settled_version(&mut self) -> Option<usize> {
         let settlement = self.solver.state().settlement?;
         let version = settlement.version as usize;
         assert!(version >= self.version, "version {version} is settled after {}", self.version);
         self.updates[self.version..version].iter().for_each(|update| self.model.apply(update));
         self.version = version;
+
         let found = self.model.residual_norm(&self.solver.iterate());
         let b_norm = norm(&self.model.b);
         let context = format!("‖r‖ = {found:e}, ‖b‖ = {b_norm:e}, {settlement:?}");
@@ -58,10 +60,10 @@ impl History {
             assert!(has_work(&self.solver), "round {round}");
             let report = step(&mut self.solver);
             assert!(!matches!(report, StepReport::Stuck(_)), "{report:?}");
-            solved.extend(self.settled_version().map(|version| (version, round + 1)));
+            solved.extend(self.check_settled_version().map(|version| (version, round + 1)));
         }
         settle(&mut self.solver).unwrap();
-        assert_eq!(self.settled_version(), Some(rounds));
+        assert_eq!(self.check_settled_version(), Some(rounds));
         solved.dedup_by_key(|(version, _)| *version);
         solved
     }
@@ -155,15 +157,15 @@ fn settlement_is_withdrawn_once_x_moves() {
     let system = gallery::heat_step(150, 1.0, 3).unwrap();
     let mut history = History::new(&system, options_for(MethodName::GaussSeidel));
     settle(&mut history.solver).unwrap();
-    assert_eq!(history.settled_version(), Some(0));
+    assert_eq!(history.check_settled_version(), Some(0));
     (0..900).for_each(|row| history.apply(Update::new().add_b(25 * row, 1.5).clone()));
-    assert_eq!(history.settled_version(), Some(0), "x has not changed");
+    assert_eq!(history.check_settled_version(), Some(0), "x has not changed");
     history.solver.step(0).unwrap();
-    history.settled_version();
+    history.check_settled_version();
     history.apply(Update::new().add_b(3, 1.5).clone());
     while has_work(&history.solver) {
-        history.settled_version();
+        history.check_settled_version();
         step(&mut history.solver);
     }
-    assert_eq!(history.settled_version(), Some(901));
+    assert_eq!(history.check_settled_version(), Some(901));
 }

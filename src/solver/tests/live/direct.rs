@@ -1,7 +1,6 @@
 //! Tests of the direct method under updates, against dense elimination with pivoting and against a
 //! solve from scratch.
 
-use crate::tests::support::update_for;
 use proptest::prelude::*;
 
 use super::*;
@@ -58,9 +57,17 @@ fn edges(shape: Shape, n: usize, rng: &mut TestRng) -> Vec<(usize, usize)> {
     }
 }
 
+#[derive(Clone, Copy)]
+struct MatrixClass {
+    symmetric: bool,
+    /// Whether the diagonal has mixed signs.
+    indefinite: bool,
+}
+
 /// Returns a randomly permuted matrix that is dominant by rows, so that elimination needs no
-/// pivoting in any order. If `indefinite`, the diagonal has mixed signs.
-fn shaped_matrix(shape: Shape, n: usize, symmetric: bool, indefinite: bool, seed: u64) -> Dense {
+/// pivoting in any order.
+fn shaped_matrix(shape: Shape, n: usize, class: MatrixClass, seed: u64) -> Dense {
+    let MatrixClass { symmetric, indefinite } = class;
     let mut rng = TestRng::seeded(seed);
     let mut permutation: Vec<usize> = (0..n).collect();
     (1..n).for_each(|i| permutation.swap(i, rng.below(i + 1)));
@@ -112,7 +119,8 @@ proptest! {
         indefinite: bool,
         seed: u64,
     ) {
-        let system = with_random_b(&shaped_matrix(shape, n, symmetric, indefinite, seed), seed);
+        let class = MatrixClass { symmetric, indefinite };
+        let system = with_random_b(&shaped_matrix(shape, n, class, seed), seed);
         let (mut solver, mut model) = start_direct(&system);
         check_close(&mut solver, &model.solution(), 1e-11);
         let mut rng = TestRng::seeded(seed ^ 0xc4a);
@@ -171,7 +179,8 @@ fn many_updates_of_asymmetric_grid_match_fresh_solve() {
 
 #[test]
 fn entries_can_be_inserted_inside_and_outside_the_fill() {
-    let system = with_random_b(&shaped_matrix(Shape::Chain, 12, true, false, 9), 9);
+    let class = MatrixClass { symmetric: true, indefinite: false };
+    let system = with_random_b(&shaped_matrix(Shape::Chain, 12, class, 9), 9);
     let (mut solver, mut model) = start_direct(&system);
     for (row, col) in (0..144).map(|index| (index / 12, index % 12)) {
         if model.entry(row, col) == 0.0 {
@@ -187,7 +196,8 @@ fn matrices_that_need_pivoting_are_solved() {
     // No pivot is zero, but the first is so small that rounding errors swamp the other entries.
     let growing = vec![vec![1e-13, 1.0, 0.3], vec![1.0, 1e-13, 0.7], vec![0.3, 0.7, 1e-13]];
     // Without pivoting, the tiny diagonal entries cost about seven digits.
-    let mut grid = shaped_matrix(Shape::Grid, 36, false, true, 11);
+    let class = MatrixClass { symmetric: false, indefinite: true };
+    let mut grid = shaped_matrix(Shape::Grid, 36, class, 11);
     (0..36).step_by(7).for_each(|row| grid[row][row] = 1e-7);
 
     for a in [swap, growing, grid] {

@@ -11,33 +11,46 @@ use crate::advanced::{Diagnosis, EditError, MAX_VALUE, UpdateError, UpdateField}
 /// Returns a random change (set, add, negate or zero) of `current`, and half of the time a
 /// condition on the old value.
 fn random_change(rng: &mut TestRng, current: f64) -> (Change, Option<f64>) {
-    let values = [rng.number(), -current, 0.0];
-    let change =
-        values.get(rng.below(4)).map_or(Change::Add(values[0]), |value| Change::Set(*value));
+    let value = rng.number();
+    let change = match rng.below(4) {
+        0 => Change::Set(value),
+        1 => Change::Set(-current),
+        2 => Change::Set(0.0),
+        _ => Change::Add(value),
+    };
     (change, (rng.below(2) == 0).then_some(current))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Target {
+    B { row: usize },
+    Entry { row: usize, col: usize },
 }
 
 /// Returns an update with a few random edits of any kind, and applies it to `model`. Only positions
 /// that are new to `touched` get a condition.
-fn random_edits(
-    rng: &mut TestRng,
-    model: &mut Model,
-    touched: &mut BTreeSet<(usize, usize)>,
-) -> Update {
+fn random_edits(rng: &mut TestRng, model: &mut Model, touched: &mut BTreeSet<Target>) -> Update {
     let n = model.order();
     let mut update = Update::new();
     for _ in 0..1 + rng.below(6) {
         let row = rng.below(n);
-        let col = if rng.below(3) == 0 { n } else { rng.below(n) };
-        let (change, old) =
-            random_change(rng, if col == n { model.b[row] } else { model.entry(row, col) });
-        let is_first = touched.insert((row, col));
-        let old = old.filter(|_| is_first);
-        let mut edit = Update::new();
-        if col == n {
-            edit.edit_b(row, change, old)
+        let target = if rng.below(3) == 0 {
+            Target::B { row }
         } else {
-            edit.edit_entry(row, col, change, old)
+            Target::Entry { row, col: rng.below(n) }
+        };
+        let current = match target {
+            Target::B { row } => model.b[row],
+            Target::Entry { row, col } => model.entry(row, col),
+        };
+        let (change, old) = random_change(rng, current);
+        let is_first = touched.insert(target);
+        let old = old.filter(|_| is_first);
+
+        let mut edit = Update::new();
+        match target {
+            Target::B { row } => edit.edit_b(row, change, old),
+            Target::Entry { row, col } => edit.edit_entry(row, col, change, old),
         };
         model.apply(&edit);
         update.append(edit);
@@ -65,6 +78,7 @@ fn assert_true_residual(solver: &mut Solver, model: &Model) {
     assert!((reported - measured).abs() <= 1e-12 * size, "{reported:e}, measured {measured:e}");
 }
 
+/// Applies `update`, and returns its errors if it is rejected.
 fn rejection(solver: &mut Solver, update: &Update) -> Option<Vec<UpdateError>> {
     solver.apply(update).err().map(|error| match error.diagnosis() {
         Diagnosis::Update(errors) => errors.clone(),

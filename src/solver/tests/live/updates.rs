@@ -1,6 +1,5 @@
 //! Tests of updates that are solved one after another, with every method.
 
-use crate::tests::support::update_for;
 use MethodName::{Bicgstab, Cg, Direct, GaussSeidel, Gmres, Hybrid, Jacobi};
 
 use super::*;
@@ -177,7 +176,8 @@ fn symmetry_can_be_lost_and_regained_at_any_step() {
                 model.update(&mut solver, Update::new().set_entry(row, col, value));
                 let mut taken = 0..steps;
                 run_until(&mut solver, |_| taken.next().is_none());
-                if steps == MAX_STEPS && (method != Cg || index >= 3) {
+                let is_symmetric_again = index >= 3;
+                if steps == MAX_STEPS && (method != Cg || is_symmetric_again) {
                     check_residual(&mut solver, &model, &format!("{method}, edit {index}"));
                 }
             }
@@ -247,9 +247,11 @@ fn singular_update_fails_and_later_fix_recovers() {
         let (mut solver, mut model) = start(&dominant(n, &mut rng), Options::default());
         let a = model.to_dense();
         let set_row = |row: &[f64]| {
-            (0..n)
-                .fold(&mut Update::new(), |update, col| update.set_entry(4, col, row[col]))
-                .clone()
+            let mut update = Update::new();
+            for (col, &value) in row.iter().enumerate() {
+                update.set_entry(4, col, value);
+            }
+            update
         };
         // Two equal rows with different right-hand sides, then a row of zeros.
         for row in [&a[3], &vec![0.0; n]] {

@@ -25,7 +25,7 @@ fn outputs_follow_random_updates_within_their_bounds() {
             log.push(table.edit(random, 3.0));
             solver.apply(log.last().unwrap()).unwrap();
             table.check(&solver.outputs(&OutputSelection::All).unwrap());
-            let is_solvable = table.islands().iter().all(|&(_, imbalance)| imbalance == 0.0);
+            let is_solvable = table.islands().iter().all(|island| island.imbalance == 0.0);
             assert_eq!(solver.settle().is_ok(), is_solvable, "{table:?}");
             let values = solver.outputs(&OutputSelection::All).unwrap();
             table.check(&values);
@@ -34,6 +34,7 @@ fn outputs_follow_random_updates_within_their_bounds() {
                 "{values:?}"
             );
         }
+
         // No update leaves a remainder in `A` or `b`, and a replay gives the same bits.
         let rebuilt = table.solver();
         assert_eq!(
@@ -115,6 +116,7 @@ fn rejected_update_changes_nothing_and_suggests_the_closest_name() {
     let valid = Update::new().set_edge("e0", 0.0).clone();
     let error = network_error(solver.apply(valid.clone().set_edge("E1", 1.0)));
     assert_eq!((error.index, error.is_unknown_name, error.closest), (1, true, Some("e1".into())));
+
     let mut stale = valid.clone();
     stale.replace_outputs(vec![spread()]);
     stale.edit_b("n0", Change::Add(1.0), Some(7.0));

@@ -12,7 +12,9 @@ use super::error_bounds::exact::{self, Exact};
 use super::oracle::TestRng;
 use crate::*;
 
-/// An edge table that the tests edit themselves. Ground is node n.
+/// An edge table that the tests edit themselves. The n nodes are named `n0`, `n1`, …, and the edges
+/// `e0`, `e1`, …. Ground is node n. An edge with the weight 0 is out of service. Otherwise its flow
+/// is `weight · (x[from] − x[to]) + offset`.
 #[derive(Debug, Clone)]
 struct Table {
     ends: Vec<[usize; 2]>,
@@ -20,6 +22,14 @@ struct Table {
     offsets: Vec<f64>,
     limits: Vec<Limits>,
     injection: Vec<f64>,
+}
+
+/// A connected part of a [`Table`] that has no path to ground.
+#[derive(Debug, PartialEq)]
+struct TableIsland {
+    nodes: Vec<usize>,
+    /// The sum of the injections.
+    imbalance: f64,
 }
 
 impl Table {
@@ -114,28 +124,29 @@ impl Table {
         (0..parents.len()).map(|node| root(&mut parents, node)).collect()
     }
 
-    /// Returns the nodes of each island, with its imbalance.
-    fn islands(&self) -> Vec<(Vec<usize>, f64)> {
+    fn islands(&self) -> Vec<TableIsland> {
         let components = self.components();
         let n = self.injection.len();
         let island = |root| {
             let nodes = Vec::from_iter((0..n).filter(|&node| components[node] == root));
             let imbalance = nodes.iter().map(|&node| self.injection[node]).sum();
-            (nodes, imbalance)
+            TableIsland { nodes, imbalance }
         };
         (0..n).filter(|&node| components[node] == node).map(island).collect()
     }
 
     /// Returns for each edge whether it is in service in an unbalanced island.
     fn undetermined(&self) -> Vec<bool> {
-        let mut is_lost = vec![false; self.injection.len() + 1];
-        let unbalanced =
-            self.islands().into_iter().filter(|(_, imbalance)| imbalance.abs() > 1e-13);
-        unbalanced.flat_map(|(nodes, _)| nodes).for_each(|node| is_lost[node] = true);
+        let mut is_unbalanced = vec![false; self.injection.len() + 1];
+        for island in self.islands() {
+            for node in island.nodes {
+                is_unbalanced[node] = island.imbalance.abs() > 1e-13;
+            }
+        }
         self.ends
             .iter()
             .zip(&self.weights)
-            .map(|(ends, weight)| *weight != 0.0 && is_lost[ends[0]])
+            .map(|(ends, weight)| *weight != 0.0 && is_unbalanced[ends[0]])
             .collect()
     }
 
@@ -143,24 +154,29 @@ impl Table {
         Some(self.exact_solution()?.split_off(self.injection.len()))
     }
 
-    /// Solves for `x` and the flows together, so that no sum of weights is rounded.
+    /// Solves for `x` and the flows together, so that no sum of weights is rounded. The first n
+    /// rows balance the flows at each node, and each further row defines the flow of one edge.
     fn exact_solution(&self) -> Option<Vec<Exact>> {
         let n = self.injection.len();
         let components = self.components();
         let size = n + self.ends.len();
         let mut a = vec![0.0; size * size];
         let mut b = self.injection.clone();
+
         for (edge, (ends, &weight)) in self.ends.iter().zip(&self.weights).enumerate() {
-            a[(n + edge) * (size + 1)] = 1.0;
+            let flow = n + edge;
+            a[flow * size + flow] = 1.0;
             b.push(if weight == 0.0 { 0.0 } else { self.offsets[edge] });
             let signed_ends = [(ends[0], 1.0), (ends[1], -1.0)];
             for (node, sign) in signed_ends.into_iter().filter(|&(node, _)| node < n) {
-                a[node * size + n + edge] = sign;
-                a[(n + edge) * size + node] = -sign * weight;
+                a[node * size + flow] = sign;
+                a[flow * size + node] = -sign * weight;
             }
         }
+
+        // Grounding one node of each island makes the matrix nonsingular.
         for root in (0..n).filter(|&node| components[node] == node) {
-            a[root * (size + 1)] = 1.0;
+            a[root * size + root] = 1.0;
         }
         exact::solution(&a, &b)
     }

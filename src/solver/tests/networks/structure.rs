@@ -6,18 +6,39 @@ use super::*;
 use crate::advanced::{SolverExt, replay};
 use crate::tests::{oracle, support};
 
-/// A graph in which each node has an edge to ground. It is given to the solver as edges or as a matrix.
+/// How a graph is given to the solver.
+#[derive(Clone, Copy, PartialEq)]
+enum Form {
+    Edges,
+    /// A matrix with labels. The test edits its entries itself.
+    Matrix,
+}
+
+const FORMS: [Form; 2] = [Form::Edges, Form::Matrix];
+
+/// An edge between two nodes, which are given by their labels.
+#[derive(Clone)]
+struct Link {
+    from: String,
+    to: String,
+    weight: f64,
+}
+
+/// A graph in which each node has an edge of weight 1 to ground.
 #[derive(Clone)]
 struct Graph {
-    has_edges: bool,
+    form: Form,
+    /// The entry of `b` for each node, by label.
     injections: BTreeMap<String, f64>,
-    edges: BTreeMap<String, (String, String, f64)>,
+    /// The edges between nodes, by name.
+    edges: BTreeMap<String, Link>,
 }
 
 impl Graph {
-    fn new(has_edges: bool, method: MethodName) -> (Self, Solver) {
+    /// Returns the graph with the single node `n0`, and a solver for it.
+    fn new(form: Form, method: MethodName) -> (Self, Solver) {
         let mut definition = Table::new(&[1.0], &[(0, 1, 1.0)]).definition();
-        if !has_edges {
+        if form == Form::Matrix {
             definition.edges = None;
             definition.b = vec![];
         }
@@ -25,75 +46,92 @@ impl Graph {
         let mut solver = Solver::new(a, [1.0], support::options_for(method)).unwrap();
         solver.set_network(Network::new(definition).unwrap()).unwrap();
         solver.enable_verification();
-        (Self { has_edges, injections: [("n0".into(), 1.0)].into(), edges: [].into() }, solver)
+        (Self { form, injections: [("n0".into(), 1.0)].into(), edges: [].into() }, solver)
     }
 
     /// Makes random changes that keep about `size` nodes, and returns them.
     fn change(&mut self, random: &mut TestRng, step: usize, size: usize) -> Update {
         let mut update = Update::new();
         if let Some(name) = self.edges.keys().nth(random.below(8 * size)).cloned() {
-            let (u, v, weight) = self.edges.remove(&name).unwrap();
-            if self.has_edges {
-                update.remove_edge(name)
-            } else {
-                couple(&mut update, &u, &v, -weight)
-            };
+            self.remove_edge(&mut update, name);
         } else if self.injections.len() > 1 + random.below(4 * size) || self.injections.len() > size
         {
-            let node = self.node(random);
-            self.injections.remove(&node);
-            for (_, (u, v, weight)) in
-                self.edges.extract_if(.., |_, (u, v, _)| *u == node || *v == node)
-            {
-                if let Some(other) = [u, v].into_iter().find(|end| *end != node && !self.has_edges)
-                {
-                    update.add_entry(&*other, &*other, -weight);
-                }
-            }
-            update.remove_node(node);
+            let node = self.random_node(random);
+            self.remove_node(&mut update, node);
         }
 
         let node = format!("n{}", random.below(2 * size));
         if !self.injections.contains_key(&node) {
-            self.injections.insert(node.clone(), 0.0);
-            if self.has_edges {
-                update.add_edge(Edge::to_ground(&node, &*node, 1.0));
-            } else {
-                update.add_entry(&*node, &*node, 1.0);
-            }
-            update.add_node(node);
+            self.add_node(&mut update, node);
         }
 
-        for name in (0..random.below(4)).map(|index| format!("{step}.{index}")) {
-            let u = self.node(random);
-            let v = self.node(random);
+        for index in 0..random.below(4) {
+            let from = self.random_node(random);
+            let to = self.random_node(random);
             let weight = 1.0 + random.below(4) as f64;
-            if self.has_edges {
-                update.add_edge(Edge::new(&name, &*u, &*v, weight));
-            } else {
-                couple(&mut update, &u, &v, weight);
-            }
-            self.edges.insert(name, (u, v, weight));
+            self.add_edge(&mut update, format!("{step}.{index}"), Link { from, to, weight });
         }
 
-        let node = self.node(random);
+        let node = self.random_node(random);
         let value = random.eighths();
         *self.injections.get_mut(&node).unwrap() += value;
         update.add_b(node, value);
         update
     }
 
-    fn node(&self, random: &mut TestRng) -> String {
+    fn add_node(&mut self, update: &mut Update, node: String) {
+        self.injections.insert(node.clone(), 0.0);
+        if self.form == Form::Edges {
+            update.add_edge(Edge::to_ground(&node, &*node, 1.0));
+        } else {
+            update.add_entry(&*node, &*node, 1.0);
+        }
+        update.add_node(node);
+    }
+
+    /// Removes a node with its edges. In a matrix, their weights must also leave the diagonal
+    /// entries of the neighbors.
+    fn remove_node(&mut self, update: &mut Update, node: String) {
+        self.injections.remove(&node);
+        for (_, link) in self.edges.extract_if(.., |_, link| link.from == node || link.to == node) {
+            let neighbor = if link.from == node { link.to } else { link.from };
+            if self.form == Form::Matrix && neighbor != node {
+                update.add_entry(&*neighbor, &*neighbor, -link.weight);
+            }
+        }
+        update.remove_node(node);
+    }
+
+    fn add_edge(&mut self, update: &mut Update, name: String, link: Link) {
+        if self.form == Form::Edges {
+            update.add_edge(Edge::new(&name, &*link.from, &*link.to, link.weight));
+        } else {
+            couple(update, &link.from, &link.to, link.weight);
+        }
+        self.edges.insert(name, link);
+    }
+
+    fn remove_edge(&mut self, update: &mut Update, name: String) {
+        let link = self.edges.remove(&name).unwrap();
+        if self.form == Form::Edges {
+            update.remove_edge(name);
+        } else {
+            couple(update, &link.from, &link.to, -link.weight);
+        }
+    }
+
+    fn random_node(&self, random: &mut TestRng) -> String {
         self.injections.keys().nth(random.below(self.injections.len())).unwrap().clone()
     }
 
+    /// Settles the solver, and compares its potentials and flows with a dense solution.
     fn check(&self, solver: &mut Solver) {
         let n = self.injections.len();
         let index = BTreeMap::from_iter(self.injections.keys().zip(0_usize..));
         let mut a =
             Vec::from_iter((0..n).map(|i| Vec::from_iter((0..n).map(|j| f64::from(i == j)))));
-        for (u, v, weight) in self.edges.values() {
-            for (i, j) in [(index[u], index[v]), (index[v], index[u])] {
+        for Link { from, to, weight } in self.edges.values() {
+            for (i, j) in [(index[from], index[to]), (index[to], index[from])] {
                 a[i][i] += weight;
                 a[i][j] -= weight;
             }
@@ -108,25 +146,26 @@ impl Graph {
         }
 
         let flows = solver.outputs(&OutputSelection::All).unwrap();
-        assert_eq!(flows.len(), if self.has_edges { n + self.edges.len() } else { 0 });
-        for (flow, (u, v, weight)) in
+        assert_eq!(flows.len(), if self.form == Form::Edges { n + self.edges.len() } else { 0 });
+        for (flow, Link { from, to, weight }) in
             flows.iter().filter_map(|flow| Some((flow, self.edges.get(&flow.name)?)))
         {
-            let error = flow.value.unwrap() - weight * (x[index[u]] - x[index[v]]);
+            let error = flow.value.unwrap() - weight * (x[index[from]] - x[index[to]]);
             assert!(error.abs() <= flow.error_bound.min(1e-5) + 1e-13, "{flow:?}");
         }
     }
 }
 
-fn couple<'a>(update: &'a mut Update, u: &str, v: &str, weight: f64) -> &'a mut Update {
-    let diagonal = update.add_entry(u, u, weight).add_entry(v, v, weight);
-    diagonal.add_entry(u, v, -weight).add_entry(v, u, -weight)
+/// Adds the four entries of an edge to a Laplacian.
+fn couple(update: &mut Update, from: &str, to: &str, weight: f64) {
+    update.add_entry(from, from, weight).add_entry(to, to, weight);
+    update.add_entry(from, to, -weight).add_entry(to, from, -weight);
 }
 
 #[test]
 fn ten_thousand_structural_updates_match_a_solve_from_scratch_and_a_replay() {
-    for has_edges in [true, false] {
-        let (mut graph, mut solver) = Graph::new(has_edges, MethodName::Hybrid);
+    for form in FORMS {
+        let (mut graph, mut solver) = Graph::new(form, MethodName::Hybrid);
         let mut log = vec![];
         let system = support::current_system(&solver);
         let mut network = solver.network().cloned();
@@ -136,6 +175,7 @@ fn ten_thousand_structural_updates_match_a_solve_from_scratch_and_a_replay() {
             assert_eq!(solver.apply(&log[step]), Ok(step as u64 + 1));
             graph.check(&mut solver);
         }
+
         let (a, b) = replay(system, &mut network, &log).unwrap().into_parts();
         assert_eq!((a.to_dense(), &b[..]), (solver.matrix().to_dense(), solver.b()));
         let restored = Network::restore(network.unwrap().definition()).unwrap();
@@ -149,7 +189,7 @@ fn structure_can_change_during_any_step_of_any_method() {
     use MethodName::*;
     for (seed, method) in (0..40).zip([Hybrid, Direct, Cg, Gmres, GaussSeidel].into_iter().cycle())
     {
-        let (mut graph, mut solver) = Graph::new(seed % 2 == 0, method);
+        let (mut graph, mut solver) = Graph::new(FORMS[seed as usize % 2], method);
         let random = &mut TestRng::seeded(seed);
         for step in 0..300 {
             solver.apply(&graph.change(random, step, 60)).unwrap();
@@ -167,8 +207,8 @@ fn structure_can_change_during_any_step_of_any_method() {
 
 #[test]
 fn memory_does_not_grow_under_constant_churn() {
-    for has_edges in [true, false] {
-        let (mut graph, mut solver) = Graph::new(has_edges, MethodName::Cg);
+    for form in FORMS {
+        let (mut graph, mut solver) = Graph::new(form, MethodName::Cg);
         let random = &mut TestRng::seeded(2);
         let mut peaks = [0; 4];
         for step in 0..20_000 {
@@ -210,8 +250,8 @@ fn rejected_structural_update_names_its_cause_and_changes_nothing() {
         (|update| update.set_edge("?", 1.0), NetworkField::EdgeEdits),
         (|update| update.set_b("?", 1.0), NetworkField::BEdits),
     ];
-    for has_edges in [true, false] {
-        let (mut graph, mut solver) = Graph::new(has_edges, MethodName::Hybrid);
+    for form in FORMS {
+        let (mut graph, mut solver) = Graph::new(form, MethodName::Hybrid);
         let random = &mut TestRng::seeded(3);
         for step in 0..300 {
             let update = graph.change(random, step, 20);
@@ -227,7 +267,7 @@ fn rejected_structural_update_names_its_cause_and_changes_nothing() {
 
 #[test]
 fn vacant_position_rejects_edits_and_is_reused() {
-    let (_, mut solver) = Graph::new(false, MethodName::Hybrid);
+    let (_, mut solver) = Graph::new(Form::Matrix, MethodName::Hybrid);
     solver.apply(Update::new().add_node("a").set_entry("a", "a", 2.0).remove_node("n0")).unwrap();
     assert_eq!(solver.network().unwrap().labels().unwrap(), ["", "a"]);
     for update in [
@@ -287,7 +327,7 @@ fn parts_without_an_injection_stay_solvable_as_they_are_cut_up() {
 
 #[test]
 fn thousands_of_nodes_arrive_and_leave_in_one_update() {
-    let (_, mut solver) = Graph::new(true, MethodName::Hybrid);
+    let (_, mut solver) = Graph::new(Form::Edges, MethodName::Hybrid);
     let labels = Vec::from_iter((0..3_000).map(|index| format!("a{index}")));
     solver.apply(&labels.iter().fold(&mut Update::new(), Update::add_node).clone()).unwrap();
     let leaving = labels.iter().filter(|label| label.starts_with("a1")).cloned();
@@ -301,8 +341,8 @@ fn thousands_of_nodes_arrive_and_leave_in_one_update() {
 
 #[test]
 fn structural_case_matches_the_applied_update() {
-    for has_edges in [true, false] {
-        let (mut graph, mut solver) = Graph::new(has_edges, MethodName::Direct);
+    for form in FORMS {
+        let (mut graph, mut solver) = Graph::new(form, MethodName::Direct);
         let random = &mut TestRng::seeded(4);
         for step in 0..200 {
             let case = graph.change(random, step, 10);
@@ -313,8 +353,9 @@ fn structural_case_matches_the_applied_update() {
                 &CancelToken::new(),
             );
             let values = results.unwrap().remove(0).unwrap().values;
+
             let read = |solver: &mut Solver, name: &str| {
-                if has_edges {
+                if form == Form::Edges {
                     solver.outputs(&OutputSelection::Listed(vec![name.into()])).unwrap()[0]
                         .value
                         .unwrap()

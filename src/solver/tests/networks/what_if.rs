@@ -10,20 +10,29 @@ fn check_case(before: &Table, after: &Table, result: &CaseResult) {
     after.check(&result.values);
     let mut expected = after.islands();
     expected.retain(|island| !before.islands().contains(island));
-    expected.sort_by_key(|(nodes, _)| nodes[0]);
-    let indices = |island: &Island| island.unknowns.iter().map(number).collect();
-    let mut found =
-        Vec::from_iter(result.islands.iter().map(|island| (indices(island), island.imbalance)));
-    found.sort_by_key(|(nodes, _): &(Vec<usize>, f64)| nodes[0]);
+    expected.sort_by_key(|island| island.nodes[0]);
+
+    let mut found = Vec::from_iter(result.islands.iter().map(|island| TableIsland {
+        nodes: island.unknowns.iter().map(number).collect(),
+        imbalance: island.imbalance,
+    }));
+    found.sort_by_key(|island| island.nodes[0]);
     assert_eq!(found, expected, "{before:?} {after:?}");
 }
 
-/// Evaluates 11 random cases on each of `count` random networks.
-fn for_random_cases(
-    count: u64,
-    decades: f64,
-    mut check: impl FnMut(&Table, &Table, &Update, &WhatIf, &CaseResult),
-) {
+/// A random case and its evaluation.
+#[derive(Clone, Copy)]
+struct Trial<'a> {
+    before: &'a Table,
+    after: &'a Table,
+    case: &'a Update,
+    what_if: &'a WhatIf,
+    /// Has the values of all outputs.
+    result: &'a CaseResult,
+}
+
+/// Evaluates 11 random cases on each of `count` random networks, whose weights span `decades`.
+fn for_random_cases(count: u64, decades: f64, mut check: impl FnMut(Trial<'_>)) {
     for seed in 0..count {
         let random = &mut TestRng::seeded(seed);
         let table = Table::random(random, decades);
@@ -33,15 +42,16 @@ fn for_random_cases(
         for ((after, case), result) in
             tables.iter().zip(&cases).zip(evaluate(&what_if, &cases, &ALL))
         {
-            check(&table, after, case, &what_if, &result);
+            check(Trial { before: &table, after, case, what_if: &what_if, result: &result });
         }
     }
 }
 
 #[test]
 fn random_cases_are_accurate_and_need_no_factorization() {
-    let mut islands = [0; 2];
-    for_random_cases(200, 2.0, |before, after, case, what_if, result| {
+    let mut balanced = 0;
+    let mut unbalanced = 0;
+    for_random_cases(200, 2.0, |Trial { before, after, case, what_if, result }| {
         check_case(before, after, result);
         assert!(
             result.values.iter().all(|output| output.value.is_none() || output.error_bound < 1e-10)
@@ -51,39 +61,63 @@ fn random_cases_are_accurate_and_need_no_factorization() {
             result.values.iter().any(|output| output.value.is_some_and(|flow| flow.abs() > 1e-12));
         assert!(!has_flow || result.method != CaseMethod::FromScratch, "{before:?} {after:?}");
         assert_eq!(&evaluate(what_if, std::slice::from_ref(case), &ALL)[0], result);
-        result.islands.iter().for_each(|island| islands[usize::from(island.is_balanced)] += 1);
+
+        for island in &result.islands {
+            if island.is_balanced {
+                balanced += 1;
+            } else {
+                unbalanced += 1;
+            }
+        }
     });
-    assert!(islands.iter().all(|count| *count > 100), "{islands:?}");
+    assert!(balanced > 100 && unbalanced > 100, "{balanced} balanced, {unbalanced} unbalanced");
 }
 
 #[test]
 fn proven_bounds_hold_for_weights_that_span_ten_decades() {
-    for_random_cases(200, 10.0, |before, after, _, _, result| check_case(before, after, result));
+    for_random_cases(200, 10.0, |Trial { before, after, result, .. }| {
+        check_case(before, after, result)
+    });
+}
+
+/// Returns by which fraction `value` exceeds the symmetric limit of `output`. It is negative within
+/// the limit.
+fn excess(output: &OutputValue, value: f64) -> f64 {
+    value.abs() / output.max.unwrap() - 1.0
+}
+
+/// Returns whether `output` has a new violation, or one that has grown by more than 1% of the limit.
+/// A violation in the other direction is new.
+fn is_new_or_worse(output: &OutputValue) -> bool {
+    let Some(value) = output.value else { return false };
+    let base_in_same_direction = output.base.filter(|base| base * value > 0.0);
+    let base_excess = base_in_same_direction.map_or(0.0, |base| excess(output, base));
+    let threshold = if base_excess > 0.0 { base_excess + 0.01 } else { 0.0 };
+    excess(output, value) > threshold
 }
 
 #[test]
 fn limits_report_lists_exactly_the_new_or_worse_violations() {
     let mut reported = 0;
-    for_random_cases(200, 2.0, |_, _, case, what_if, all| {
-        let excess = |output: &OutputValue, value: f64| value.abs() / output.max.unwrap() - 1.0;
-        let is_reported = |output: &&OutputValue| {
-            let Some(value) = output.value else { return false };
-            let old =
-                output.base.filter(|old| old * value > 0.0).map_or(0.0, |old| excess(output, old));
-            excess(output, value) > if old > 0.0 { old + 0.01 } else { 0.0 }
-        };
-        let mut expected = Vec::from_iter(all.values.iter().filter(is_reported).cloned());
+    for_random_cases(200, 2.0, |Trial { case, what_if, result: all, .. }| {
+        let mut expected =
+            Vec::from_iter(all.values.iter().filter(|output| is_new_or_worse(output)).cloned());
         expected
             .sort_by(|a, b| excess(b, b.value.unwrap()).total_cmp(&excess(a, a.value.unwrap())));
         let result = evaluate(what_if, std::slice::from_ref(case), &Report::Limits).remove(0);
         assert_eq!((result.violations, &result.values), (expected.len(), &expected));
+
         let mut counts = crate::ViolationCounts::default();
         for output in &all.values {
-            match (output.base.is_some_and(|old| excess(output, old) > 0.0), is_reported(&output)) {
-                (false, is_new) => counts.new += usize::from(is_new),
-                (true, true) => counts.worse += 1,
-                (true, false) if output.state == LimitState::Within => counts.relieved += 1,
-                (true, false) => counts.remaining += 1,
+            let was_violated = output.base.is_some_and(|base| excess(output, base) > 0.0);
+            if !was_violated {
+                counts.new += usize::from(is_new_or_worse(output));
+            } else if is_new_or_worse(output) {
+                counts.worse += 1;
+            } else if output.state == LimitState::Within {
+                counts.relieved += 1;
+            } else {
+                counts.remaining += 1;
             }
         }
         assert_eq!(result.violation_counts, counts);
@@ -106,7 +140,8 @@ fn triangle() -> Table {
     Table::new(&[0.3, -1.1, 0.9, 0.25, -0.25], &edges)
 }
 
-fn with_weights(table: &Table, weights: &[(usize, f64)]) -> CaseResult {
+/// Evaluates the case that gives edges new weights, and checks its result.
+fn check_weights(table: &Table, weights: &[(usize, f64)]) -> CaseResult {
     let mut after = table.clone();
     let mut case = Update::new();
     for &(edge, weight) in weights {
@@ -120,8 +155,8 @@ fn with_weights(table: &Table, weights: &[(usize, f64)]) -> CaseResult {
 
 #[test]
 fn edges_that_cut_only_together_leave_a_balanced_island_with_flows() {
-    assert_eq!([4, 5].map(|edge| with_weights(&triangle(), &[(edge, 0.0)]).island_count), [0, 0]);
-    let result = with_weights(&triangle(), &[(4, 0.0), (5, 0.0)]);
+    assert_eq!([4, 5].map(|edge| check_weights(&triangle(), &[(edge, 0.0)]).island_count), [0, 0]);
+    let result = check_weights(&triangle(), &[(4, 0.0), (5, 0.0)]);
     assert!(
         result.islands[0].is_balanced && (result.values[6].value.unwrap() - 0.25).abs() < 1e-14
     );
@@ -129,11 +164,11 @@ fn edges_that_cut_only_together_leave_a_balanced_island_with_flows() {
 
 #[test]
 fn losing_the_last_edge_to_ground_leaves_no_flow_determined_until_it_returns() {
-    let result = with_weights(&triangle(), &[(3, 0.0)]);
+    let result = check_weights(&triangle(), &[(3, 0.0)]);
     assert_eq!(result.values.iter().filter_map(|output| output.value).collect::<Vec<_>>(), [0.0]);
     let mut floating = triangle();
     floating.weights[3] = 0.0;
-    let result = with_weights(&floating, &[(3, 4.0)]);
+    let result = check_weights(&floating, &[(3, 4.0)]);
     assert!(
         result
             .values
@@ -146,10 +181,10 @@ fn losing_the_last_edge_to_ground_leaves_no_flow_determined_until_it_returns() {
 fn negative_weight_makes_the_bounds_estimates_that_still_hold() {
     let mut table = triangle();
     for weight in [-0.5, -2.9, -40.0] {
-        with_weights(&triangle(), &[(1, weight)]);
+        check_weights(&triangle(), &[(1, weight)]);
         table.weights[1] = weight;
         for edge in 0..7 {
-            let values = with_weights(&table, &[(edge, 0.0)]).values;
+            let values = check_weights(&table, &[(edge, 0.0)]).values;
             assert!(
                 values.iter().all(|output| output.value.is_none() || output.error_bound < 1e-9)
             );
@@ -173,7 +208,7 @@ fn output_that_is_already_uncertain_is_reported_when_it_worsens() {
 
 #[test]
 fn bridge_that_keeps_a_trillionth_of_its_weight_still_carries_its_flow() {
-    let result = with_weights(&triangle(), &[(6, 1.3e-12)]);
+    let result = check_weights(&triangle(), &[(6, 1.3e-12)]);
     assert_ne!(result.method, CaseMethod::Compensation);
     assert!(result.values.iter().all(|output| output.error_bound < 1e-12), "{result:?}");
 }
@@ -229,6 +264,7 @@ fn query_changes_nothing_and_an_invalid_case_stops_no_other() {
     let results = what_if.evaluate(&cases, &ALL, &cancel).unwrap();
     assert!(network_error(results[0].clone()).is_unknown_name && results[1].is_ok());
     assert_eq!(state(&mut solver), before);
+
     // The snapshot outlives updates, and the result does not depend on the solver's history.
     for weight in [0.0, 8.0, 5.0] {
         solver.apply(Update::new().set_edge(1, weight)).unwrap();
@@ -293,7 +329,7 @@ fn factorized_flows(table: &Table) -> Vec<f64> {
         triplets.extend([(i, i, w), (i, j, -w), (j, i, -w), (j, j, w)]);
     }
     triplets.retain(|&(row, col, _)| row.max(col) < n);
-    triplets.extend(table.islands().iter().map(|(nodes, _)| (nodes[0], nodes[0], 1.0)));
+    triplets.extend(table.islands().iter().map(|island| (island.nodes[0], island.nodes[0], 1.0)));
     let options = Options { method: MethodName::Direct, tolerance: 1e-12, ..Options::default() };
     let mut x = solve(Matrix::from_triplets(n, triplets), &table.injection[..], options).unwrap().x;
     x.push(0.0);
@@ -312,6 +348,7 @@ fn check_all_outages(name: &str) {
         assert_eq!(result.island_count, after.islands().len(), "{name}, edge {edge}");
         assert_ne!(result.method, CaseMethod::FromScratch, "{name}, edge {edge}");
         bridges += result.island_count;
+
         let expected = factorized_flows(&after).into_iter().zip(after.undetermined());
         for (output, (flow, is_undetermined)) in result.values.iter().zip(expected) {
             let is_right = output
@@ -364,12 +401,12 @@ fn large_cases_are_refined_or_factorized() {
 
 #[test]
 fn flows_outside_lists_every_flow_that_leaves_its_range() {
-    for_random_cases(100, 2.0, |_, after, case, what_if, all| {
+    for_random_cases(100, 2.0, |Trial { after, case, what_if, result: all, .. }| {
         let ranges = vec![[-0.3, 0.4]; all.values.len()];
         let results =
             what_if.flows_outside(std::slice::from_ref(case), &ranges, &CancelToken::new());
         let expected = all.values.iter().enumerate().filter_map(|(edge, output)| {
-            if after.islands().iter().any(|(nodes, _)| nodes.contains(&after.ends[edge][0])) {
+            if after.islands().iter().any(|island| island.nodes.contains(&after.ends[edge][0])) {
                 return None;
             }
             Some((edge, output.value.filter(|value| !(-0.3..0.4).contains(value))?))

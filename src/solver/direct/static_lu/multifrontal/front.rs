@@ -3,6 +3,11 @@
 //! It has one *plane* for each side (`L`, `M`) and each part of its entries. A plane is a lower
 //! triangle, stored as column-major strips that start at the diagonal. Small fronts have strips of
 //! one panel. Large ones have wide strips, which faer updates in parallel, one product each.
+//!
+//! Within a strip of a large front, and throughout a small one, the elimination is left-looking: a
+//! panel of four columns receives the updates of the earlier columns just before it is factorized.
+//! A large front then updates all later strips. A [`Quad`] holds four consecutive rows of one
+//! column.
 
 use std::ops::Range;
 
@@ -29,8 +34,11 @@ pub(super) struct Shape {
     pub skip: usize,
     /// The end of the columns to eliminate.
     pivots: usize,
+    /// The number of rows and of columns, including the empty ones.
     size: usize,
+    /// The number of columns in a strip.
     strip: usize,
+    /// The number of values in a plane.
     pub len: usize,
 }
 
@@ -55,9 +63,10 @@ impl Shape {
     /// Returns the index that row 0 of `col` would have. It is a multiple of 4.
     #[inline(always)]
     pub(crate) fn column(self, plane: usize, col: usize) -> usize {
-        let first = col & !(self.strip - 1);
-        let start = first * (2 * self.size + self.strip - first) / 2;
-        plane * self.len + start + (col - first) * (self.size - first) - first
+        let strip_start = col & !(self.strip - 1);
+        // Each of the earlier strips is `strip` rows shorter than the one before it.
+        let start = strip_start * (2 * self.size + self.strip - strip_start) / 2;
+        plane * self.len + start + (col - strip_start) * (self.size - strip_start) - strip_start
     }
 }
 
@@ -109,14 +118,15 @@ impl<'a, const P: usize> Front<'a, P> {
     pub(crate) unsafe fn pop_complement(&mut self, stack: &mut Vec<f64>, indices: &[u32]) {
         let shape = self.shape;
         let tiles = indices.as_chunks::<4>().0;
+        // A plane of `t` panels has strips of `4 t`, `4 (t − 1)`, … rows, so `8 t (t + 1)` values.
         let start = stack.len() - self.sides * P * 8 * tiles.len() * (tiles.len() + 1);
         let mut source = stack[start..].as_ptr();
         let values = self.values.as_mut_ptr();
 
         for plane in 0..self.sides * P {
-            for (first, cols) in tiles.iter().enumerate() {
-                let rows = &tiles[first..];
-                let height = 4 * (tiles.len() - first);
+            for (panel, cols) in tiles.iter().enumerate() {
+                let rows = &tiles[panel..];
+                let height = 4 * (tiles.len() - panel);
                 let targets = array!(j < 4 => shape.column(plane, shape.skip + cols[j] as usize) + shape.skip);
                 // SAFETY: the targets are in the plane, and the strips add up to the end of `stack`.
                 unsafe {
@@ -141,6 +151,7 @@ impl<'a, const P: usize> Front<'a, P> {
         stack.truncate(start);
     }
 
+    /// Appends the Schur complement to `stack`, in strips of one panel.
     #[inline(always)]
     pub(crate) fn push_complement(&self, stack: &mut Vec<f64>) {
         let shape @ Shape { pivots, size, len, .. } = self.shape;
@@ -165,13 +176,14 @@ impl<'a, const P: usize> Front<'a, P> {
         streams: &mut Streams,
     ) -> Result<(), KernelError> {
         let Shape { pivots, size, strip, .. } = self.shape;
-        let mut first = 0;
+        let mut start = 0;
+        // A small front is eliminated in one step, and a large one strip by strip.
         let step = if strip == 4 { size } else { strip };
-        while first < pivots {
-            let end = size.min(first + step);
-            for col in (first / 4..end / 4).map(|panel| 4 * panel) {
+        while start < pivots {
+            let end = size.min(start + step);
+            for col in (start / 4..end / 4).map(|panel| 4 * panel) {
                 pivoting.check_cancelled()?;
-                if col > first {
+                if col > start {
                     self.update_panel(simd, col);
                 }
                 if col < pivots {
@@ -179,10 +191,10 @@ impl<'a, const P: usize> Front<'a, P> {
                 }
             }
             if end < size {
-                self.update_strips(first..end, pivoting)?;
+                self.update_strips(start..end, pivoting)?;
                 self.scratch.columns.clear();
             }
-            first = end;
+            start = end;
         }
         Ok(())
     }
@@ -199,15 +211,16 @@ impl<'a, const P: usize> Front<'a, P> {
         let terms = &mut terms[..P * columns.len()];
 
         for plane in 0..self.sides * P {
-            let own = plane / P * P;
-            let other = (self.sides - 1 - plane / P) * P;
+            // The first plane of each side. The columns come from this one, and their multiples
+            // from the other.
+            let same_side = plane / P * P;
+            let opposite_side = (self.sides - 1 - plane / P) * P;
             for (terms, &(column, pivot)) in terms.as_chunks_mut::<P>().0.iter_mut().zip(&*columns)
             {
-                let entries =
-                    array!(part < P => quads[((other + part) * shape.len + column + col) / 4]);
+                let entries = array!(part < P => quads[((opposite_side + part) * shape.len + column + col) / 4]);
                 let multiples = multiples(simd, entries, pivot, plane % P);
                 for part in 0..P {
-                    terms[part] = ((own + part) * shape.len + column, multiples[part]);
+                    terms[part] = ((same_side + part) * shape.len + column, multiples[part]);
                 }
             }
 
@@ -240,16 +253,18 @@ impl<'a, const P: usize> Front<'a, P> {
         let shape = self.shape;
         let sides = self.sides;
         let quads = self.values.as_chunks_mut::<4>().0;
-        let first = shape.skip.saturating_sub(col);
+        // The empty columns, which only the first panel has.
+        let skipped = shape.skip.saturating_sub(col);
         let tiles = (shape.size - col) / 4;
         let start = shape.column(0, col);
         let height = shape.size - (col & !(shape.strip - 1));
+        // The quad of column `j` in the first tile, which holds the diagonal.
         let index = |side, part, j| ((side * P + part) * shape.len + start + j * height + col) / 4;
 
         // The inverse pivots, and each side's first tile before its columns are divided by them.
         let mut inverses = [[0.0; P]; 4];
         let mut unscaled = [[[[0.0; 4]; P]; 4]; 2];
-        for j in first..4 {
+        for j in skipped..4 {
             let mut pivot = array!(part < P => quads[index(0, part, j)][j]);
             let node = nodes[col + j - shape.skip];
             pivoting.check_sign(node, pivot[0])?;
@@ -278,16 +293,18 @@ impl<'a, const P: usize> Front<'a, P> {
             }
         }
 
+        // Writes the triangle. Then eliminates each later tile, and writes it to both the front and
+        // the stream.
         for (side, stream) in streams[..sides].iter_mut().enumerate() {
-            let panel = stream.split_off_mut(..P * panel_len(4 - first, 4 * (tiles - 1)));
+            let panel = stream.split_off_mut(..P * panel_len(4 - skipped, 4 * (tiles - 1)));
             let mut output = panel.expect("the stream has room for every panel").as_mut_ptr();
             let multiples = &unscaled[sides - 1 - side];
             let indices = array!(j < 4 => array!(part < P => index(side, part, j)));
             // SAFETY: the loops write one triangle and `tiles − 1` tiles, which is the length of
             // `panel`. Each column has `tiles` quads from its index on.
             unsafe {
-                for i in first..4 {
-                    for j in first..=i {
+                for i in skipped..4 {
+                    for j in skipped..=i {
                         *output.cast() = if j == i {
                             inverses[i]
                         } else {
@@ -300,7 +317,7 @@ impl<'a, const P: usize> Front<'a, P> {
                     let mut columns =
                         array!(j < 4 => array!(part < P => *tile.add(indices[j][part])));
                     for j in 0..4 {
-                        if j >= first {
+                        if j >= skipped {
                             let column = simd
                                 .product(columns[j], array!(part < P => [inverses[j][part]; 4]));
                             (0..P).for_each(|part| *tile.add(indices[j][part]) = column[part]);
@@ -328,6 +345,9 @@ impl<'a, const P: usize> Front<'a, P> {
         pivoting: &Pivoting,
     ) -> Result<(), KernelError> {
         let Self { shape, sides, .. } = *self;
+
+        // Each of the at most four planes is split after `strip`, into what is read and what is
+        // written.
         let mut sources: [&[f64]; 4] = Default::default();
         let mut later: [&mut [f64]; 4] = Default::default();
         for (plane, values) in self.values.chunks_mut(shape.len).enumerate() {
@@ -338,37 +358,40 @@ impl<'a, const P: usize> Front<'a, P> {
 
         let mut targets =
             later.into_iter().take(sides * P).enumerate().flat_map(|(plane, mut rest)| {
-                (strip.end..shape.size).step_by(WIDE_STRIP).map(move |first| {
-                    let height = shape.size - first;
+                (strip.end..shape.size).step_by(WIDE_STRIP).map(move |first_col| {
+                    let height = shape.size - first_col;
                     let width = WIDE_STRIP.min(height);
                     let values =
                         rest.split_off_mut(..height * width).expect("the strips fill the plane");
                     Strip {
                         plane,
-                        first,
+                        first_col,
                         values: MatMut::from_column_major_slice_mut(values, height, width),
                     }
                 })
             });
 
+        // One product per part: the eliminated columns, times their pivots and the opposite side's
+        // entries in the columns of the target.
         let columns = &self.scratch.columns[..];
         let update = |target: &mut Strip, scaled: &mut [Vec<Quad>; 2]| {
             pivoting.check_cancelled()?;
             packing::check_buffer()?;
-            let own = &sources[target.plane / P * P..];
-            let other = &sources[(sides - 1 - target.plane / P) * P..];
+            let same_side = &sources[target.plane / P * P..];
+            let opposite_side = &sources[(sides - 1 - target.plane / P) * P..];
             let (height, width) = target.values.shape();
             scaled.iter_mut().for_each(Vec::clear);
             for &(column, pivot) in columns {
-                for tile in (column + target.first) / 4..(column + target.first + width) / 4 {
-                    let entries = array!(part < P => other[part].as_chunks().0[tile]);
+                for tile in (column + target.first_col) / 4..(column + target.first_col + width) / 4
+                {
+                    let entries = array!(part < P => opposite_side[part].as_chunks().0[tile]);
                     let multiples = multiples(Simd::Portable, entries, pivot, target.plane % P);
                     (0..P).for_each(|part| scaled[part].push(multiples[part]));
                 }
             }
-            for (source, scaled) in own.iter().zip(&scaled[..P]) {
+            for (source, scaled) in same_side.iter().zip(&scaled[..P]) {
                 let (first_column, _) = columns[0];
-                let source = &source[first_column + target.first..];
+                let source = &source[first_column + target.first_col..];
                 let stride = shape.size - strip.start;
                 let depth = columns.len();
                 let left =
@@ -391,10 +414,10 @@ impl<'a, const P: usize> Front<'a, P> {
     }
 }
 
-/// The columns of one plane of a large front, from `first` on, that one product updates.
+/// The columns of one plane of a large front, from `first_col` on, that one product updates.
 struct Strip<'a> {
     plane: usize,
-    first: usize,
+    first_col: usize,
     values: MatMut<'a, f64>,
 }
 

@@ -12,7 +12,7 @@ use crate::sparse::kernel::prefetch_address;
 use crate::sparse::kernel::simd::{Quad, Simd, array};
 
 /// How many values ahead the stream is prefetched.
-const AHEAD: isize = 256;
+const PREFETCH_DISTANCE: isize = 256;
 
 /// Four rows, whose `4 K` values per part are cut into quads.
 type Tile<const P: usize, const K: usize> = [[Quad; P]; K];
@@ -46,6 +46,8 @@ impl<const P: usize> Multifrontal<P> {
         self.sweep::<K, false>(up.iter().cloned().flatten().rev(), side.other(), x, gathered);
     }
 
+    /// Substitutes with one `side` in the `supernodes`, in their order. The backward sweep also
+    /// applies `D⁻¹`.
     fn sweep<const K: usize, const FORWARD: bool>(
         &self,
         supernodes: impl Iterator<Item = usize>,
@@ -64,10 +66,10 @@ impl<const P: usize> Multifrontal<P> {
         Simd::run(
             #[inline(always)]
             move |simd| unsafe {
-                for at in supernodes {
-                    let list = pattern.list(at);
-                    let width = pattern.width(at);
-                    let start = stream.add(offsets[at]);
+                for supernode in supernodes {
+                    let list = pattern.list(supernode);
+                    let width = pattern.width(supernode);
+                    let start = stream.add(offsets[supernode]);
                     let row = |index: usize| x.add(*list.get_unchecked(index) as usize);
                     if width <= 4 {
                         let panel = Panel::<P, FORWARD> {
@@ -79,6 +81,7 @@ impl<const P: usize> Multifrontal<P> {
                         by_width!(width, panel.substitute(row));
                         continue;
                     }
+
                     let gathered = &mut gathered[..list.len()];
                     for (index, value) in gathered.iter_mut().enumerate() {
                         *value = *row(index);
@@ -109,6 +112,7 @@ impl<const P: usize> Multifrontal<P> {
     }
 }
 
+/// A triangle of at most four columns at `values`, followed by `tiles` tiles of four rows.
 #[derive(Clone, Copy)]
 struct Panel<const P: usize, const FORWARD: bool> {
     simd: Simd,
@@ -131,16 +135,25 @@ impl<const P: usize, const FORWARD: bool> Panel<P, FORWARD> {
         unsafe {
             let entry =
                 |i: usize, j: usize| *self.values.add(P * (panel_len(i, 0) + j)).cast::<[f64; P]>();
-            let mut own = array!(j < W => *row(j));
+            let mut unknowns = array!(j < W => *row(j));
             if FORWARD {
+                // Solves with the unit triangle, and subtracts the tiles times that solution from
+                // their rows.
                 for i in 0..W {
-                    (0..i).for_each(|j| own[i] = difference(own[i], scaled(entry(i, j), own[j])));
+                    (0..i).for_each(|j| {
+                        unknowns[i] = difference(unknowns[i], scaled(entry(i, j), unknowns[j]))
+                    });
                 }
-                let known = array!(j < W => to_tile([own[j]; 4]));
+                let known = array!(j < W => to_tile([unknowns[j]; 4]));
                 for tile in 0..self.tiles {
                     let columns = self.tile::<W>(tile);
-                    let first = W + 4 * tile;
-                    let targets = [row(first), row(first + 1), row(first + 2), row(first + 3)];
+                    let first_row = W + 4 * tile;
+                    let targets = [
+                        row(first_row),
+                        row(first_row + 1),
+                        row(first_row + 2),
+                        row(first_row + 3),
+                    ];
                     let mut sum = to_tile(array!(i < 4 => *targets[i]));
                     for j in 0..W {
                         self.subtract(&mut sum, &*columns.add(j), &known[j]);
@@ -153,6 +166,8 @@ impl<const P: usize, const FORWARD: bool> Panel<P, FORWARD> {
                     }
                 }
             } else {
+                // Sums the products of each column with the known rows below, in one lane per row
+                // of a tile.
                 let mut sums = [[[[0.0; 4]; P]; K]; W];
                 for tile in (0..self.tiles).rev() {
                     let columns = self.tile::<W>(tile);
@@ -161,24 +176,27 @@ impl<const P: usize, const FORWARD: bool> Panel<P, FORWARD> {
                         self.subtract(sum, &*columns.add(j), &known);
                     }
                 }
+                // Applies `D⁻¹`, adds the lanes, and solves with the transposed unit triangle.
                 for j in (0..W).rev() {
                     let [a, b, c, d] = to_rows(sums[j]);
-                    let y = scaled(entry(j, j), own[j]);
-                    own[j] = array!(p < P => array!(k < K => y[p][k] + ((a[p][k] + c[p][k]) + (b[p][k] + d[p][k]))));
-                    (j + 1..W)
-                        .rev()
-                        .for_each(|i| own[j] = difference(own[j], scaled(entry(i, j), own[i])));
+                    let y = scaled(entry(j, j), unknowns[j]);
+                    unknowns[j] = array!(p < P => array!(k < K => y[p][k] + ((a[p][k] + c[p][k]) + (b[p][k] + d[p][k]))));
+                    (j + 1..W).rev().for_each(|i| {
+                        unknowns[j] = difference(unknowns[j], scaled(entry(i, j), unknowns[i]))
+                    });
                 }
             }
-            (0..W).for_each(|j| *row(j) = own[j]);
+            (0..W).for_each(|j| *row(j) = unknowns[j]);
         }
     }
 
-    /// Returns the `W` columns of a tile.
+    /// Returns the `W` columns of a tile, and prefetches as many cache lines further along the
+    /// sweep.
     #[inline(always)]
     fn tile<const W: usize>(self, index: usize) -> *const [Quad; P] {
         let tile = self.values.wrapping_add(P * panel_len(W, 4 * index));
-        let ahead = tile.wrapping_offset(if FORWARD { AHEAD } else { -AHEAD });
+        let ahead =
+            tile.wrapping_offset(if FORWARD { PREFETCH_DISTANCE } else { -PREFETCH_DISTANCE });
         (0..(P * W).div_ceil(2)).for_each(|line| prefetch_address(ahead.wrapping_add(8 * line)));
         tile.cast()
     }

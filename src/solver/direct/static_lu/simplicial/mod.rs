@@ -2,6 +2,10 @@
 //! operation is computed once, and a refactorization then works in place. The entries are `B` × `B`
 //! blocks, with `B` = 1 or 2. A complex number is such a block too.
 //!
+//! The factorization is `L D Mᵀ`, and every supernode of its [`Pattern`] is one column. Eliminating
+//! a column updates the entry `(b, a)` for each pair `a ≤ b` of its rows below the diagonal. The
+//! index of that entry is the *target* of the pair.
+//!
 //! Source: Gustavson, Liniger and Willoughby, *Symbolic generation of an optimal Crout algorithm for
 //! sparse systems of linear equations*, J. ACM 17 (1970).
 
@@ -11,7 +15,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::update::RankOne;
-use super::{Entries, Pivoting, Side};
+use super::{Entries, KernelBytes, Pivoting, Side};
 use crate::analysis::SYMMETRY_ROUNDING;
 use crate::direct::KernelError;
 use crate::direct::ordering::Pattern;
@@ -55,10 +59,11 @@ impl<const B: usize> Simplicial<B> {
         lengths.map(|len| len * (len - 1) / 2).sum()
     }
 
-    /// Returns the bytes of the factor of a matrix with `nonzeros` entries, and of the workspace.
-    pub(crate) fn predict_bytes(&self, nonzeros: u64) -> (u64, u64) {
-        let values = 2 * size_of::<Block<B>>() as u64 * self.pattern.nodes().len() as u64;
-        (values + 4 * (self.target_count() + nonzeros), 0)
+    /// Returns the memory for a matrix with `nonzeros` values.
+    pub(crate) fn predict_bytes(&self, nonzeros: u64) -> KernelBytes {
+        let value_bytes = 2 * size_of::<Block<B>>() as u64 * self.pattern.nodes().len() as u64;
+        let index_bytes = size_of::<u32>() as u64 * (self.target_count() + nonzeros);
+        KernelBytes { factor: value_bytes + index_bytes, workspace: 0 }
     }
 
     pub(crate) fn release(&mut self) {
@@ -76,13 +81,15 @@ impl<const B: usize> Simplicial<B> {
     fn find_slots(&self, entries: Entries) -> Option<Vec<u32>> {
         let pattern = &*self.pattern;
         let len = self.pattern.nodes().len();
-        let mut slots = vec![(2 * len * B * B) as u32; entries.count()];
+        // An entry that is not visited goes to the block after both sides.
+        let unused_slot = (2 * len * B * B) as u32;
+        let mut slots = vec![unused_slot; entries.count()];
         entries.try_for_each(|entry, row, col| {
             let is_upper = pattern.owners()[row / B] < pattern.owners()[col / B];
-            let (row, col, side) =
+            let (row, col, side_start) =
                 std::hint::select_unpredictable(is_upper, (col, row, len), (row, col, 0));
             let column = pattern.owners()[col / B] as usize;
-            let block = side
+            let block = side_start
                 + pattern.starts()[column] as usize
                 + pattern.find(column, (row / B) as u32)?;
             slots[entry] = ((block * B + col % B) * B + row % B) as u32;
@@ -99,7 +106,7 @@ impl<const B: usize> Simplicial<B> {
 
         // Where the targets of each column start, and the index of each row in the parent's list.
         let mut offsets = vec![targets.len(); pattern.count() + 1];
-        let mut indices = vec![];
+        let mut indices_in_parent = vec![];
 
         for column in (0..pattern.count()).rev() {
             let rows = &pattern.list(column)[1..];
@@ -109,24 +116,27 @@ impl<const B: usize> Simplicial<B> {
             }
 
             let parent = pattern.parents()[column] as usize;
-            let list = pattern.list(parent);
+            let parent_nodes = pattern.list(parent);
             let mut index = 0;
-            indices.clear();
-            indices.extend(rows.iter().map(|&row| {
-                while list[index] != row {
+            indices_in_parent.clear();
+            indices_in_parent.extend(rows.iter().map(|&row| {
+                while parent_nodes[index] != row {
                     index += 1;
                 }
                 index
             }));
 
+            // The first row is the parent itself, so its pairs are entries of that column.
             let mut next = offsets[column];
-            for &b in &indices {
+            for &b in &indices_in_parent {
                 targets[next] = pattern.starts()[parent] + b as u32;
                 next += 1;
             }
-            for (first, &a) in indices.iter().enumerate().skip(1) {
-                let diagonal = offsets[parent] + (a - 1) * list.len() - a * (a - 1) / 2;
-                for &b in &indices[first..] {
+            // The parent has every other pair too. Its targets are a packed triangle, where
+            // `(a, a)` is at `diagonal`.
+            for (position, &a) in indices_in_parent.iter().enumerate().skip(1) {
+                let diagonal = offsets[parent] + (a - 1) * parent_nodes.len() - a * (a - 1) / 2;
+                for &b in &indices_in_parent[position..] {
                     targets[next] = targets[diagonal + b - a];
                     next += 1;
                 }
@@ -156,6 +166,7 @@ impl<const B: usize> Simplicial<B> {
         if matrix.field() == Field::Complex {
             self.complete_complex_blocks();
         }
+        // A padding unknown gets the pivot 1.
         for column in self.padded.iter().map(|&node| self.pattern.owners()[node as usize]) {
             self.values[self.pattern.starts()[column as usize] as usize][B - 1][B - 1] = 1.0;
         }
@@ -163,6 +174,9 @@ impl<const B: usize> Simplicial<B> {
         Simd::run(
             #[inline(always)]
             |simd| {
+                if B == 1 {
+                    self.copy_diagonal_to_upper();
+                }
                 self.is_symmetric = B == 1 && self.has_equal_sides();
                 if B == 1 && self.is_symmetric {
                     self.eliminate::<1>(simd, pivoting)
@@ -188,16 +202,25 @@ impl<const B: usize> Simplicial<B> {
         }
     }
 
+    /// Copies the diagonal of `A` from the side `L`, where it was placed, to the side `M`.
     #[inline(always)]
-    fn has_equal_sides(&mut self) -> bool {
+    fn copy_diagonal_to_upper(&mut self) {
         let (lower, upper) = self.values.split_at_mut(self.pattern.nodes().len());
         for &start in &self.pattern.starts()[..self.pattern.count()] {
             upper[start as usize] = lower[start as usize];
         }
+    }
+
+    /// Returns whether the scalar values of both sides are equal up to rounding.
+    #[inline(always)]
+    fn has_equal_sides(&self) -> bool {
+        let (lower, upper) = self.values.split_at(self.pattern.nodes().len());
         let pairs = lower.iter().zip(upper).map(|(a, b)| (a[0][0], b[0][0]));
         pairs.fold(true, |all, (a, b)| all & ((a - b).abs() <= SYMMETRY_ROUNDING * a.abs()))
     }
 
+    /// Overwrites the values of `A` with the factor, by right-looking elimination. With one side,
+    /// `L` also serves as `M`.
     #[inline(always)]
     fn eliminate<const SIDES: usize>(
         &mut self,
@@ -279,7 +302,9 @@ impl<const B: usize> Simplicial<B> {
         let lower = self.side(side).as_ptr();
         let upper = self.side(side.other()).as_ptr();
 
-        // Most columns are short, and as long as the next. With a constant length, they need no loop.
+        // Most columns are short, and as long as the next. With a constant length, they need no
+        // loop. The second rule therefore expands to one loop over consecutive columns for each
+        // pattern of lengths.
         macro_rules! sweep {
             ($kernel:ident, $values:ident, $columns:expr) => {{
                 let mut columns = $columns.map(|ends| (ends[0] as usize, (ends[1] - ends[0]) as usize));
@@ -310,7 +335,8 @@ impl<const B: usize> Simplicial<B> {
         );
     }
 
-    /// Adds the `terms`. Returns `None` if one is outside the pattern.
+    /// Adds the `terms`, each along its path to the root. Returns `None` if one is outside the
+    /// pattern. [`super::update`] has the recurrences and their symbols.
     pub(crate) fn update(&mut self, terms: &mut [RankOne]) -> Option<()> {
         let pattern = &*self.pattern;
         let len = self.pattern.nodes().len();
@@ -319,11 +345,11 @@ impl<const B: usize> Simplicial<B> {
             self.values.copy_within(..len, len);
         }
 
-        let sides = 2 - usize::from(self.is_symmetric);
+        let sides = if self.is_symmetric { 1 } else { 2 };
         let mut spare = vec![];
         for term in terms {
             let (mut column, indices) = term.locate(pattern, B)?;
-            // The two vectors of the term, in the rows of the current column.
+            // The vectors `u` and `v` of the term, in the rows of the current column.
             let mut vectors = vec![[[0.0; B]; 2]; pattern.list(column).len()];
             for (side, k) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
                 vectors[indices[k]][side][term.places[k] as usize % B] += term.vectors[side][k];
@@ -331,13 +357,16 @@ impl<const B: usize> Simplicial<B> {
 
             loop {
                 let range = pattern.range(column);
+                // `heads` is `p` and `q`, and `solved` is both divided by the pivot.
                 let heads = vectors[0];
                 let solved = array!(side < 2 => apply(self.values[side % sides * len + range.start], heads[side % sides]));
                 let ratio = term.advance((0..B).map(|i| heads[sides - 1][i] * solved[0][i]).sum());
+
                 for side in 0..sides {
                     let (inverse, rest) =
                         self.values[side * len..][range.clone()].split_first_mut()?;
                     let weights = solved[1 - side].map(|entry| term.alpha * entry);
+                    // A 2 × 2 inverse is updated by the Sherman-Morrison formula.
                     *inverse = match B {
                         1 => [[inverse[0][0] * ratio; B]; B],
                         _ => {
@@ -351,9 +380,13 @@ impl<const B: usize> Simplicial<B> {
                     }
                 }
 
-                if range.len() == 1 {
+                let is_root = range.len() == 1;
+                if is_root {
                     break;
                 }
+
+                // The vectors move on to the rows of the parent, which include those of this
+                // column.
                 let mut rows = pattern.nodes()[range].iter().zip(&vectors).skip(1).peekable();
                 column = pattern.parents()[column] as usize;
                 let value = |node| {
@@ -369,6 +402,8 @@ impl<const B: usize> Simplicial<B> {
     }
 }
 
+/// Subtracts one column, times its unknown, from the later rows of `x`.
+///
 /// # Safety
 /// `nodes` and `values` must have `len ≥ 1` elements, and `x` one for each of these nodes.
 #[inline(always)]
@@ -389,6 +424,8 @@ unsafe fn forward<const B: usize, const K: usize>(
     }
 }
 
+/// Solves for the unknown of one column, whose later rows of `x` are known. It applies `D⁻¹` too.
+///
 /// # Safety
 /// As for [`forward`].
 #[inline(always)]
@@ -400,17 +437,18 @@ unsafe fn backward<const B: usize, const K: usize>(
 ) {
     // SAFETY: see above.
     unsafe {
-        let own = x.add(*nodes as usize);
-        let mut sum = apply_lanes(transpose(*values), *own);
+        let unknown = x.add(*nodes as usize);
+        let mut sum = apply_lanes(transpose(*values), *unknown);
         // The rows that were solved last come last, so that the others need not wait for them.
         for k in (1..len).rev() {
             let product = apply_lanes(transpose(*values.add(k)), *x.add(*nodes.add(k) as usize));
             sum = array!(i < B => array!(lane < K => sum[i][lane] - product[i][lane]));
         }
-        *own = sum;
+        *unknown = sum;
     }
 }
 
+/// Returns `a x` for `K` vectors.
 #[inline(always)]
 fn apply_lanes<const B: usize, const K: usize>(a: Block<B>, x: [[f64; K]; B]) -> [[f64; K]; B] {
     array!(i < B => array!(lane < K => match B {
@@ -455,6 +493,7 @@ fn subtract<const B: usize>(simd: Simd, a: &mut Block<B>, b: Block<B>) {
     }
 }
 
+/// Returns the inverse of the pivot `a` of `node`, or of its replacement if it is too small.
 #[inline(always)]
 fn invert<const B: usize>(
     mut a: Block<B>,

@@ -1,7 +1,9 @@
-//! Updates: edits of `b` and of entries of `A`, their validation, and how they are merged.
+//! [`Update`]: a list of edits of `A`, `b` and the network, and the methods that build and merge it.
+
+mod edit;
+mod error;
 
 use std::borrow::Cow;
-use std::fmt;
 use std::sync::Arc;
 
 use crate::types::assignments::Assignments;
@@ -9,59 +11,11 @@ use crate::types::network::{
     Coordinate, Edge, EdgeChange, Ground, Id, Limits, NetworkEdits, Output, OutputEdit,
 };
 
-/// Maximum number of errors reported for one update. Further errors are omitted.
-pub(crate) const MAX_ERRORS: usize = 64;
-
-/// Maximum magnitude of an entry of `A` or `b` in a system that accepts updates.
-pub const MAX_VALUE: f64 = 1e100;
-
-/// A sum of at most this fraction of an entry of `A` is taken for a rounding residue.
-///
-/// A residue is a few ulps of the largest value that the entry has had, so this allows for terms
-/// that differ by a factor of several hundred. Switching the lines of the IEEE 118-bus grid 4,000
-/// times left at most 28 ε. A larger limit would erase what remains when a penalty is subtracted.
-const CANCELLATION: f64 = 1024.0 * f64::EPSILON;
-
-/// Whether an edit replaces an entry of `A` or `b` or adds to it. See [`Update::edit_b`].
-#[derive(Debug, Clone, Copy, PartialEq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub enum Change {
-    /// Replaces the entry of `A` or `b` with the given number.
-    Set(f64),
-    /// Adds the given number to the entry of `A` or `b`.
-    Add(f64),
-}
-
-/// An edit of one entry of `A` or `b`. With `old_value` it is a compare-and-set: it succeeds only
-/// if the entry equals `old_value` when the edit is applied.
-#[derive(Debug, Clone, Copy, PartialEq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct Edit<Position> {
-    /// The entry to edit: an [`EntryIndex`] for `A`, or a [`BIndex`] for `b`.
-    pub position: Position,
-    /// The value to set, or the amount to add.
-    pub change: Change,
-    /// The value that the entry must have before the edit. `None` makes the edit unconditional.
-    pub old_value: Option<f64>,
-}
-
-/// The position of an entry of `A`. An entry that is not stored has the value 0.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct EntryIndex {
-    /// The zero-based row, which is the index of the equation.
-    pub row: usize,
-    /// The zero-based column, which is the index of the unknown.
-    pub col: usize,
-}
-
-/// The position of an entry of `b`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct BIndex {
-    /// The zero-based row, which is the index of the equation.
-    pub row: usize,
-}
+use edit::merge_edits;
+pub use edit::{BIndex, Change, Edit, EntryIndex, MAX_VALUE};
+pub(crate) use edit::{PlannedEdit, plan_edits};
+pub(crate) use error::push_error;
+pub use error::{EditError, UpdateError, UpdateField};
 
 /// Edits of `b` and of entries of `A` that are applied atomically. Indices count from 0.
 ///
@@ -121,121 +75,6 @@ impl From<UpdateParts<'_>> for Update {
             network: parts.network.map(|edits| Box::new(edits.into_owned())),
             assignments: parts.assignments.map(|assignments| Arc::new(assignments.into_owned())),
         }
-    }
-}
-
-/// Which of an [`Update`]'s two lists contains an invalid edit: the edits of `b` or the edits of
-/// `A`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub enum UpdateField {
-    /// The edits of the right-hand side `b`.
-    B,
-    /// The edits of the matrix `A`.
-    Entries,
-}
-
-/// An edit of `A` or `b` that cannot be applied: its position in the update, and the reason.
-#[derive(Debug, Clone, PartialEq, thiserror::Error)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[error("{field}[{index}]: {error}")]
-pub struct UpdateError {
-    /// The list of edits that contains the invalid one.
-    pub field: UpdateField,
-    /// The position of the invalid edit among the update's edits of `b` or of `A`, whichever
-    /// `field` names.
-    pub index: usize,
-    /// Why the edit cannot be applied.
-    pub error: EditError,
-}
-
-/// Why an edit of an entry of `A` or `b` cannot be applied, such as an index out of range, a value
-/// that is not finite, or a failed compare-and-set.
-#[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub enum EditError {
-    /// The row is outside the system.
-    #[error("expected a row index less than {order}, found {row}")]
-    RowOutOfRange {
-        /// The zero-based row that the edit refers to.
-        row: usize,
-        /// The number of unknowns, which every index must be less than.
-        order: usize,
-    },
-    /// The column is outside the matrix.
-    #[error("expected a column index less than {order}, found {col}")]
-    ColOutOfRange {
-        /// The zero-based column that the edit refers to.
-        col: usize,
-        /// The number of unknowns, which every index must be less than.
-        order: usize,
-    },
-    /// The value to set or add is NaN or infinite.
-    #[error("expected a finite value, found {value}")]
-    NotFinite {
-        /// The operand of the edit.
-        value: f64,
-    },
-    /// The `old_value` of a compare-and-set is NaN or infinite.
-    #[error("expected a finite `old_value`, found {value}")]
-    OldValueNotFinite {
-        /// The `old_value` of the edit.
-        value: f64,
-    },
-    /// A compare-and-set failed: the entry has changed since the sender read it.
-    #[error(
-        "stale `old_value`: the current value is {current}, not {expected}; retry with the \
-         current value"
-    )]
-    Stale {
-        /// The value of the entry before this edit.
-        current: f64,
-        /// The `old_value` of the edit.
-        expected: f64,
-    },
-    /// An addition has a result that is not finite.
-    #[error("{current} + {added} overflows; add a smaller value")]
-    Overflow {
-        /// The value of the entry before this edit.
-        current: f64,
-        /// The amount that the edit adds.
-        added: f64,
-    },
-    /// The value exceeds `MAX_VALUE`. A system with such a value cannot be opened, so it could not
-    /// be restored after a restart.
-    #[error("expected a resulting magnitude of at most {MAX_VALUE:e}, found {value:e}")]
-    TooLarge {
-        /// The value that the entry would have after the edit.
-        value: f64,
-    },
-    /// `A` would have more stored entries than the system allows.
-    #[error(
-        "the matrix has reached its limit of {max_entries} stored entries; open it again with \
-         a higher memory limit"
-    )]
-    TooManyEntries {
-        /// The limit on the number of stored entries.
-        max_entries: usize,
-    },
-}
-
-impl UpdateField {
-    /// Returns `current + added`, or 0 if an entry of `A` cancels. See [`Update::add_entry`].
-    ///
-    /// The result must not depend on earlier edits, because a replay starts from a checkpoint.
-    fn sum(self, current: f64, added: f64) -> f64 {
-        let sum = current + added;
-        let cancels = self == Self::Entries && sum.abs() <= CANCELLATION * current.abs();
-        if cancels { 0.0 } else { sum }
-    }
-}
-
-impl fmt::Display for UpdateField {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::B => "b",
-            Self::Entries => "entries",
-        })
     }
 }
 
@@ -372,7 +211,9 @@ impl Update {
     /// Appends an edit of the weight, the shift or the offset of an edge.
     pub fn edit_edge(&mut self, edge: impl Into<Id>, change: EdgeChange) -> &mut Self {
         let edits = self.network.get_or_insert_default();
-        edits.shifts.extend(change.shift.map(|shift| (edits.edges.len() as u32, shift)));
+        if let Some(shift) = change.shift {
+            edits.shifts.push((edits.edges.len() as u32, shift));
+        }
         edits.edges.push((edge.into(), change.weight, change.offset));
         self
     }
@@ -539,7 +380,9 @@ impl Update {
     /// labels.
     pub fn merged(updates: impl IntoIterator<Item = Self>) -> Self {
         let mut merged = Self::default();
-        updates.into_iter().for_each(|update| merged.append(update));
+        for update in updates {
+            merged.append(update);
+        }
         if merged.network_edits().is_none_or(|edits| edits.labels.is_empty()) {
             merge_edits(UpdateField::B, &mut merged.b);
             merge_edits(UpdateField::Entries, &mut merged.entries);
@@ -551,170 +394,6 @@ impl Update {
     /// [`merged`](Self::merged).
     pub fn merge(&mut self, later: Self) {
         *self = Self::merged([std::mem::take(self), later]);
-    }
-}
-
-impl Change {
-    fn operand(self) -> f64 {
-        match self {
-            Self::Set(value) | Self::Add(value) => value,
-        }
-    }
-}
-
-impl Edit<BIndex> {
-    /// Returns the result of applying the edit to the value `current`.
-    ///
-    /// # Errors
-    /// Fails if an operand is not finite, `old_value` is stale, or the sum overflows.
-    pub fn apply_to(&self, current: f64) -> Result<f64, EditError> {
-        self.evaluate(UpdateField::B, current)
-    }
-}
-
-impl Edit<EntryIndex> {
-    /// Returns the result of applying the edit to the value `current`. A sum that cancels is
-    /// exactly 0, as [`Update::add_entry`] describes.
-    ///
-    /// # Errors
-    /// Fails if an operand is not finite, `old_value` is stale, or the sum overflows.
-    pub fn apply_to(&self, current: f64) -> Result<f64, EditError> {
-        self.evaluate(UpdateField::Entries, current)
-    }
-}
-
-impl<Position> Edit<Position> {
-    fn evaluate(&self, field: UpdateField, current: f64) -> Result<f64, EditError> {
-        let value = self.change.operand();
-        if !value.is_finite() {
-            return Err(EditError::NotFinite { value });
-        }
-        if let Some(expected) = self.old_value {
-            if !expected.is_finite() {
-                return Err(EditError::OldValueNotFinite { value: expected });
-            }
-            if expected != current {
-                return Err(EditError::Stale { current, expected });
-            }
-        }
-        match self.change {
-            Change::Set(value) => Ok(value),
-            Change::Add(added) if (current + added).is_finite() => Ok(field.sum(current, added)),
-            Change::Add(added) => Err(EditError::Overflow { current, added }),
-        }
-    }
-
-    /// Returns the value that an entry of `A` or `b` has after this edit, if it can be determined
-    /// without knowing the current value.
-    fn known_result(&self, field: UpdateField) -> Option<f64> {
-        match (self.change, self.old_value) {
-            (Change::Set(value), _) => Some(value),
-            (Change::Add(added), Some(current)) => Some(field.sum(current, added)),
-            (Change::Add(_), None) => None,
-        }
-    }
-}
-
-impl<Position: PartialEq + Copy> Edit<Position> {
-    /// Returns a single edit equivalent to `self` followed by `later`, if one exists.
-    fn merged_with(&self, field: UpdateField, later: &Self) -> Option<Self> {
-        let is_valid = |edit: &Self| {
-            edit.change.operand().is_finite() && edit.old_value.is_none_or(f64::is_finite)
-        };
-        if self.position != later.position || !is_valid(self) || !is_valid(later) {
-            return None;
-        }
-        if later.old_value.is_some() && later.old_value != self.known_result(field) {
-            return None;
-        }
-        let change = match (self.change, later.change) {
-            (_, Change::Set(value)) => Change::Set(value),
-            (Change::Set(value), Change::Add(added)) => Change::Set(field.sum(value, added)),
-            // Whether either addition cancels depends on the stored value.
-            (Change::Add(_), Change::Add(_)) if field == UpdateField::Entries => return None,
-            (Change::Add(first), Change::Add(second)) => Change::Add(first + second),
-        };
-        // Do not merge away an overflow: the edits must still fail when they are applied.
-        let overflows = !change.operand().is_finite()
-            || self.known_result(field).is_some_and(|result| !result.is_finite());
-        (!overflows).then_some(Self { position: self.position, change, old_value: self.old_value })
-    }
-}
-
-fn merge_edits<Position: Ord + Copy>(field: UpdateField, edits: &mut Vec<Edit<Position>>) {
-    edits.sort_by_key(|edit| edit.position);
-    let mut len = 0_usize;
-    for i in 0..edits.len() {
-        let edit = edits[i];
-        if let Some(last) = len.checked_sub(1)
-            && let Some(merged) = edits[last].merged_with(field, &edit)
-        {
-            edits[last] = merged;
-        } else {
-            edits[len] = edit;
-            len += 1;
-        }
-    }
-    edits.truncate(len);
-}
-
-/// The net effect of all edits of one position: its storage slot, its current value and its new
-/// value.
-#[derive(Debug, Clone)]
-pub(crate) struct PlannedEdit<Position, Slot> {
-    pub position: Position,
-    pub slot: Slot,
-    pub current: f64,
-    pub value: f64,
-}
-
-/// Validates `edits` in a dry run and returns their net effect, one element per position, in
-/// ascending order.
-///
-/// `check` validates a position, and `find` returns the slot and current value of a valid one. The
-/// first error of each edit is appended to `errors`, up to [`MAX_ERRORS`] in total.
-pub(crate) fn plan_edits<Position: Ord + Copy, Slot>(
-    field: UpdateField,
-    edits: &[Edit<Position>],
-    check: impl Fn(Position) -> Result<(), EditError>,
-    find: impl Fn(Position) -> (Slot, f64),
-    errors: &mut Vec<UpdateError>,
-) -> Vec<PlannedEdit<Position, Slot>> {
-    let mut order: Vec<usize> = vec![];
-    if !edits.is_sorted_by_key(|edit| edit.position) {
-        order.extend(0..edits.len());
-        order.sort_by_key(|&i| edits[i].position);
-    }
-
-    let mut planned: Vec<PlannedEdit<Position, Slot>> = Vec::with_capacity(edits.len());
-    for step in 0..edits.len() {
-        let index = order.get(step).copied().unwrap_or(step);
-        let edit = &edits[index];
-        if planned.last().is_none_or(|last| last.position != edit.position) {
-            if let Err(error) = check(edit.position) {
-                push_error(errors, UpdateError { field, index, error });
-                continue;
-            }
-            let (slot, current) = find(edit.position);
-            planned.push(PlannedEdit { position: edit.position, slot, current, value: current });
-        }
-
-        let last = planned.last_mut().expect("the edit's position was just planned");
-        match edit.evaluate(field, last.value) {
-            Ok(value) if value.abs() <= MAX_VALUE => last.value = value,
-            Ok(value) => {
-                let error = EditError::TooLarge { value };
-                push_error(errors, UpdateError { field, index, error });
-            }
-            Err(error) => push_error(errors, UpdateError { field, index, error }),
-        }
-    }
-    planned
-}
-
-pub(crate) fn push_error(errors: &mut Vec<UpdateError>, error: UpdateError) {
-    if errors.len() < MAX_ERRORS {
-        errors.push(error);
     }
 }
 
