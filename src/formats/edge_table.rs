@@ -17,8 +17,9 @@ const FROM_COLUMNS: [&str; 2] = ["from", "from_bus"];
 const TO_COLUMNS: [&str; 2] = ["to", "to_bus"];
 const RESISTANCE_COLUMNS: [&str; 5] = ["ohm", "ohms", "resistance", "x", "reactance"];
 const CONDUCTANCE_COLUMNS: [&str; 3] = ["siemens", "conductance", "weight"];
-/// The optional columns with numbers. An empty cell stands for no offset or no limit.
-const NUMBER_COLUMNS: [&str; 4] = ["offset", "min", "max", "limit"];
+
+/// Maximum number of ignored columns that are listed.
+const MAX_IGNORED_COLUMNS: usize = 16;
 
 /// An error from reading an edge table or building its system. Line numbers are 1-based.
 #[derive(Debug, thiserror::Error)]
@@ -189,14 +190,17 @@ impl EdgeTable {
             is_grounded[self.node_index(name)?] = true;
         }
 
+        // The index of each node's unknown, or `None` if it is grounded.
+        let mut unknowns: Vec<Option<usize>> = Vec::with_capacity(self.nodes.len());
         let mut labels = vec![];
-        let unknowns = self.nodes.iter().zip(is_grounded).map(|(node, is_grounded)| {
-            (!is_grounded).then(|| {
+        for (node, is_grounded) in self.nodes.iter().zip(is_grounded) {
+            if is_grounded {
+                unknowns.push(None);
+            } else {
+                unknowns.push(Some(labels.len()));
                 labels.push(node.clone());
-                labels.len() - 1
-            })
-        });
-        let unknowns: Vec<Option<usize>> = unknowns.collect();
+            }
+        }
         if labels.is_empty() {
             return Err(EdgeTableError::AllGrounded);
         }
@@ -237,6 +241,7 @@ impl EdgeTable {
 
     fn node_index(&self, name: &str) -> Result<usize, EdgeTableError> {
         self.nodes.iter().position(|node| node == name).ok_or_else(|| {
+            // A network with these labels finds the most similar one.
             let order = self.nodes.len();
             let labels = Some(self.nodes.clone());
             let nodes = Network::new(NetworkDefinition { order, labels, ..Default::default() });
@@ -254,8 +259,11 @@ struct Columns {
     value: usize,
     is_resistance: bool,
     name: Option<usize>,
-    /// In the order of `NUMBER_COLUMNS`.
-    numbers: [Option<usize>; 4],
+    // In these optional columns, an empty cell stands for no offset or no limit.
+    offset: Option<usize>,
+    min: Option<usize>,
+    max: Option<usize>,
+    limit: Option<usize>,
 }
 
 impl Columns {
@@ -273,7 +281,10 @@ impl Columns {
                 value,
                 is_resistance: resistance.is_some(),
                 name: find_column(&["name"]),
-                numbers: NUMBER_COLUMNS.map(|name| find_column(&[name])),
+                offset: find_column(&["offset"]),
+                min: find_column(&["min"]),
+                max: find_column(&["max"]),
+                limit: find_column(&["limit"]),
             }),
             _ => Err(EdgeTableError::MissingColumns),
         }
@@ -281,11 +292,13 @@ impl Columns {
 
     fn ignored(&self, names: &StringRecord) -> Vec<String> {
         let required = self.ends.into_iter().chain([self.value]);
-        let read =
-            Vec::from_iter(required.chain(self.name).chain(self.numbers.into_iter().flatten()));
-        let ignored =
-            names.iter().enumerate().filter(|(k, name)| !read.contains(k) && !name.is_empty());
-        ignored.map(|(_, name)| name.to_owned()).take(16).collect()
+        let optional = [self.name, self.offset, self.min, self.max, self.limit];
+        let used = Vec::from_iter(required.chain(optional.into_iter().flatten()));
+        let ignored = names
+            .iter()
+            .enumerate()
+            .filter(|(column, name)| !used.contains(column) && !name.is_empty());
+        ignored.map(|(_, name)| name.to_owned()).take(MAX_IGNORED_COLUMNS).collect()
     }
 
     /// Reads the edge in `row` of the table, except for its ends.
@@ -296,13 +309,14 @@ impl Columns {
             expected,
             found: found.to_owned(),
         };
-        let [offset, min, max, limit] = self.numbers.map(|column| {
+        let number = |column: Option<usize>| -> Result<Option<f64>, EdgeTableError> {
             let Some(text) = cell(column) else { return Ok(None) };
             let value =
                 text.replace(',', ".").parse().ok().filter(|number: &f64| number.is_finite());
             value.map(Some).ok_or_else(|| invalid("a finite number or an empty cell", text))
-        });
-        let limits = match (min?, max?, limit?) {
+        };
+
+        let limits = match (number(self.min)?, number(self.max)?, number(self.limit)?) {
             (min, max, None) => Limits { min, max },
             (None, None, Some(limit)) => Limits::symmetric(limit),
             (.., Some(limit)) => {
@@ -311,7 +325,7 @@ impl Columns {
         };
         let name = cell(self.name).map_or_else(|| row.to_string(), str::to_owned);
         let weight = self.conductance(record, line)?;
-        let offset = offset?.unwrap_or_default();
+        let offset = number(self.offset)?.unwrap_or_default();
         Ok(Edge { name, from: None, to: None, weight, shift: 0.0, offset, limits })
     }
 

@@ -98,16 +98,16 @@ impl ServerHandler for Handler {
         let arguments = request.arguments.unwrap_or_default();
         let files = self.files.clone();
         let progress = context.meta.get_progress_token().map(|token| (context.peer.clone(), token));
-        let call = async move |access: Access| {
-            let outcome =
-                call(tool, Call { access: access.clone(), arguments, files, progress }).await;
-            to_result(
-                outcome
-                    .map_err(|error| *error.0)
-                    .inspect_err(|problem| access.record_denial(problem.kind)),
-            )
+
+        let job = async move |access: Access| {
+            let call = Call { access: access.clone(), arguments, files, progress };
+            let outcome = run_tool(tool, call).await.map_err(|HttpProblem(problem)| *problem);
+            if let Err(problem) = &outcome {
+                access.record_denial(problem.kind);
+            }
+            to_result(outcome)
         };
-        Ok(self.run(&context, call).await?.into())
+        Ok(self.run(&context, job).await?.into())
     }
 
     async fn list_resource_templates(
@@ -163,7 +163,7 @@ impl ServerHandler for Handler {
 }
 
 /// Runs a tool for as long as its caller has the permission for it.
-async fn call(tool: &Tool, call: Call) -> Outcome {
+async fn run_tool(tool: &Tool, call: Call) -> Outcome {
     let access = call.access.clone();
     access.node.require(tool.permission)?;
     if tool.is_rate_limited {

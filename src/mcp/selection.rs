@@ -75,11 +75,14 @@ impl Selection {
         if !has_names || node.status(session).await?.output_count() == 0 {
             return Ok(resolved);
         }
-        let count = ids.len();
+
+        // Each lookup reports the first entry that is not a label.
+        let mut removed = 0;
         while let Err(error) = node.indices(session, &ids).await {
             let NodeError::Selection(error) = error else { return Err(error.into()) };
-            let pointer = format!("/entries/{}", error.index + count - ids.len());
+            let pointer = format!("/entries/{}", error.index + removed);
             let id = ids.remove(error.index);
+            removed += 1;
             resolved.add_output(RequestedOutput { id, pointer, label_error: Some(error) })?;
         }
         resolved.unknowns.ids = Some(ids);

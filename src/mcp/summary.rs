@@ -77,28 +77,39 @@ pub(crate) struct Entry {
 
 /// Returns the selected entries of `x`, or else the largest ones. O(n).
 fn entries(ReadResult { indices, labels, .. }: &ReadResult, x: &[f64]) -> Vec<Entry> {
+    // With a selection, `x` and `labels` have one item for each of `indices`.
     let label = |place: usize| labels.as_ref().map(|labels| &labels[place]);
     let entry = |(place, index)| Entry { index, label: label(place).cloned(), value: x[place] };
     if let Some(indices) = indices {
         return indices.iter().copied().enumerate().map(entry).collect();
     }
+
+    // An empty label marks a vacant position.
+    let occupied = (0..x.len()).filter(|&index| label(index).is_none_or(|label| !label.is_empty()));
+    let mut largest = largest_entries(x, occupied);
+
+    let mut label_bytes = 0;
+    largest.retain(|&index| {
+        label_bytes += label(index).map_or(0, |label| string_bytes(label));
+        label_bytes <= MAX_LABEL_BYTES
+    });
+    if x.len() <= LARGEST_ENTRIES {
+        largest.sort_unstable();
+    }
+    largest.into_iter().map(|index| entry((index, index as u32))).collect()
+}
+
+/// Returns the [`LARGEST_ENTRIES`] of `candidates` at which `|x|` is largest, in descending order.
+fn largest_entries(x: &[f64], candidates: impl Iterator<Item = usize>) -> Vec<usize> {
     let mut largest: Vec<usize> = vec![];
-    for index in (0..x.len()).filter(|&index| label(index).is_none_or(|label| !label.is_empty())) {
+    for index in candidates {
         if largest.get(LARGEST_ENTRIES - 1).is_none_or(|&last| x[index].abs() > x[last].abs()) {
             let rank = largest.partition_point(|&other| x[other].abs() >= x[index].abs());
             largest.insert(rank, index);
             largest.truncate(LARGEST_ENTRIES);
         }
     }
-    let mut bytes = 0;
-    largest.retain(|&index| {
-        bytes += label(index).map_or(0, |label| string_bytes(label));
-        bytes <= MAX_LABEL_BYTES
-    });
-    if x.len() <= LARGEST_ENTRIES {
-        largest.sort_unstable();
-    }
-    largest.into_iter().map(|index| entry((index, index as u32))).collect()
+    largest
 }
 
 impl Summary {
@@ -168,7 +179,7 @@ impl Summary {
         if self.settled
             && let Some(result) = selection.read_outputs(node, session).await?
         {
-            self.check_version(&result);
+            self.warn_if_other_version(&result);
             self.outputs = result.values;
         }
         Ok(())
@@ -182,7 +193,7 @@ impl Summary {
         }
         match node.reserved_outputs(session, OutputSelection::All, None).await {
             Ok((result, _memory)) => {
-                self.check_version(&result);
+                self.warn_if_other_version(&result);
                 let states = result.values.iter().map(|output| output.state);
                 self.violated = states.filter(|&state| state == LimitState::Violated).count();
                 self.outputs = main_outputs(&result.values, MAIN_OUTPUTS);
@@ -194,7 +205,7 @@ impl Summary {
     }
 
     /// Warns if another client's update has come between the reads of `x` and of the outputs.
-    fn check_version(&mut self, result: &OutputsResult) {
+    fn warn_if_other_version(&mut self, result: &OutputsResult) {
         if result.system_version != self.system_version {
             let version = result.system_version.0;
             let state = if result.converged { "solved" } else { "NOT solved yet" };
@@ -253,6 +264,7 @@ impl fmt::Display for Summary {
         let residual = Decimal(self.residual.relative_residual);
         let bound = self.error_bound;
         write!(f, "Relative residual {residual:.2}. Error bound of each entry: {bound}.")?;
+
         if !self.entries.is_empty() {
             let entries = Vec::from_iter(self.entries.iter().map(describe_entry));
             write!(f, "\n{}: {}", self.heading, entries.join(", "))?;

@@ -4,10 +4,12 @@
 //! parsed in parallel. The result, including the first error and its position, is that of a
 //! sequential parser, regardless of the thread count.
 
+use std::io::BufRead;
+
+use rayon::prelude::*;
+
 use super::lines::{ChunkLines, Line, LineReader};
 use super::{MatrixMarketError, Triplets};
-use rayon::prelude::*;
-use std::io::BufRead;
 
 /// Bytes of text buffered at a time. The parsed chunks can need up to eight times as much memory
 /// until they are concatenated.

@@ -7,19 +7,28 @@
 
 use std::io::BufRead;
 
+use super::header::{COMPLEX_HINT, Field, Symmetry};
 use super::lines::{Line, LineReader, parse_unsigned};
-use super::{Field, MatrixMarketError, RawMatrix, ReadLimits, Symmetry, Triplets};
+use super::{MatrixMarketError, RawMatrix, ReadLimits, Triplets};
 
-/// What the header of a Harwell-Boeing file declares: the matrix's value type, symmetry and size,
-/// the Fortran formats of the data, and whether a right-hand side follows.
+/// What the header of a Harwell-Boeing file declares: the matrix's symmetry and size,
+/// and the Fortran formats of the data.
 struct Header {
-    field: Field,
     symmetry: Symmetry,
     rows: usize,
     cols: usize,
     entries: usize,
-    formats: Vec<FortranFormat>,
-    has_b: bool,
+    formats: SectionFormats,
+}
+
+/// The format of each section of the data, in the order of the file.
+struct SectionFormats {
+    pointers: FortranFormat,
+    indices: FortranFormat,
+    /// `None` for a pattern matrix, which has no values.
+    values: Option<FortranFormat>,
+    /// `None` if the file has no right-hand side.
+    b: Option<FortranFormat>,
 }
 
 /// Reads a Harwell-Boeing matrix and its right-hand side, if any, in time linear in the input.
@@ -37,37 +46,36 @@ pub(super) fn read<R: BufRead>(
         Some(title) => title.unquoted_error(expected),
         None => return Err(lines.eof_error(expected.to_owned(), "an empty file")),
     };
-    let Header { field, symmetry, rows, cols, entries: count, formats, has_b } =
+    let Header { symmetry, rows, cols, entries: count, formats } =
         read_header(lines, limits)?.ok_or(unknown_format)?;
 
-    let pointers = read_pointers(lines, formats[0], cols, count)?;
-    let mut row_indices = vec![];
-    read_numbers(lines, formats[1], "row indices", count, |line| {
+    let pointers = read_pointers(lines, formats.pointers, cols, count)?;
+    let mut row_indices: Vec<u32> = vec![];
+    read_numbers(lines, formats.indices, "row indices", count, |line| {
         row_indices.push(line.index("row", rows)?);
         Ok(())
     })?;
 
     let mut entries = Triplets::default();
-    let mut read = 0;
+    let mut position: usize = 0;
     let mut col = 0;
     let mut consume = |value: f64, line: &Line<'_>| {
-        while pointers[col + 1] <= read {
+        while pointers[col + 1] <= position {
             col += 1;
         }
-        read += 1;
-        entries.add_entry(symmetry, (row_indices[read - 1], col as u32, value), line)
+        let row = row_indices[position];
+        position += 1;
+        entries.add_entry(symmetry, (row, col as u32, value), line)
     };
-    match field {
-        Field::Pattern => (0..count).try_for_each(|_| consume(1.0, &lines.line()))?,
-        Field::Real | Field::Integer => {
-            read_numbers(lines, formats[2], "values", count, |line| consume(line.real()?, line))?;
+    if let Some(format) = formats.values {
+        read_numbers(lines, format, "values", count, |line| consume(line.real()?, line))?;
+    } else {
+        for _ in 0..count {
+            consume(1.0, &lines.line())?;
         }
     }
 
-    let b = match (has_b, formats.last()) {
-        (true, Some(&format)) => Some(read_b(lines, format, rows)?),
-        _ => None,
-    };
+    let b = formats.b.map(|format| read_b(lines, format, rows)).transpose()?;
     let arrays = entries.merge_triangles(symmetry)?.into_arrays();
     Ok(RawMatrix { rows, cols, arrays, b })
 }
@@ -109,11 +117,18 @@ fn read_header<R: BufRead>(
     };
     // One format each for pointers and indices, plus those for values and right-hand sides if
     // present.
-    let needed = 2 + usize::from(field != Field::Pattern) + usize::from(has_b);
+    let has_values = field != Field::Pattern;
+    let needed = 2 + usize::from(has_values) + usize::from(has_b);
     let formats = FortranFormat::parse_all(&line).filter(|formats| formats.len() >= needed);
     let Some(formats) = formats else {
         let expected = "Fortran formats such as `(10I8) (10I8) (4E20.12)`";
         return Err(line.whole_line().syntax_error(expected.to_owned()));
+    };
+    let formats = SectionFormats {
+        pointers: formats[0],
+        indices: formats[1],
+        values: has_values.then(|| formats[2]),
+        b: has_b.then(|| formats[formats.len() - 1]),
     };
 
     if has_b {
@@ -128,21 +143,23 @@ fn read_header<R: BufRead>(
             return Err(line.unsupported("a sparse right-hand side", hint));
         }
     }
-    Ok(Some(Header { field, symmetry, rows, cols, entries, formats, has_b }))
+    Ok(Some(Header { symmetry, rows, cols, entries, formats }))
 }
 
 /// Parses the three-letter matrix type: value type, symmetry, and assembled or elemental. Returns
 /// `None` if the next token is not such a code, and an error if the type is unsupported.
 fn read_type(line: &mut Line<'_>) -> Result<Option<(Field, Symmetry)>, MatrixMarketError> {
     let &[values, symmetry_code, storage] = line.next_token() else { return Ok(None) };
-    let letters = [values, symmetry_code, storage].map(|letter| letter.to_ascii_uppercase());
-    let [b'R' | b'I' | b'P' | b'Q' | b'C', b'S' | b'U' | b'R' | b'Z' | b'H', b'A' | b'E'] = letters
-    else {
+    let [values, symmetry_code, storage] =
+        [values, symmetry_code, storage].map(|letter| letter.to_ascii_uppercase());
+    let is_type_code =
+        b"RIPQC".contains(&values) && b"SURZH".contains(&symmetry_code) && b"AE".contains(&storage);
+    if !is_type_code {
         return Ok(None);
-    };
+    }
 
-    let field = match letters[0] {
-        b'C' => return Err(line.unsupported("a complex matrix", super::COMPLEX_HINT)),
+    let field = match values {
+        b'C' => return Err(line.unsupported("a complex matrix", COMPLEX_HINT)),
         b'Q' => {
             let hint = "combine the pattern and the values into one Matrix Market file";
             return Err(line.unsupported("storing the values in a separate file", hint));
@@ -151,12 +168,12 @@ fn read_type(line: &mut Line<'_>) -> Result<Option<(Field, Symmetry)>, MatrixMar
         b'I' => Field::Integer,
         _ => Field::Real,
     };
-    if letters[2] == b'E' {
+    if storage == b'E' {
         let hint = "sum the element matrices and save the result as Matrix Market";
         return Err(line.unsupported("an elemental (unassembled) matrix", hint));
     }
 
-    let symmetry = match letters[1] {
+    let symmetry = match symmetry_code {
         b'S' | b'H' => Symmetry::Symmetric,
         b'Z' => Symmetry::Skew,
         _ => Symmetry::General,
@@ -173,6 +190,7 @@ fn read_pointers<R: BufRead>(
 ) -> Result<Vec<usize>, MatrixMarketError> {
     let mut pointers: Vec<usize> = vec![];
     read_numbers(lines, format, "column pointers", cols + 1, |line| {
+        // The offsets start at 0, never decrease, and end at `entries`.
         let min =
             if pointers.len() == cols { entries } else { pointers.last().copied().unwrap_or(0) };
         let max = if pointers.is_empty() { 0 } else { entries };
@@ -256,8 +274,8 @@ impl FortranFormat {
             Some((scale, rest)) => (scale, rest.trim_start_matches(',')),
             None => ("0", text.as_str()),
         };
-        let letters = text.find(|letter: char| letter.is_ascii_alphabetic())?;
-        let (repeat, rest) = text.split_at(letters);
+        let letter_offset = text.find(|letter: char| letter.is_ascii_alphabetic())?;
+        let (repeat, rest) = text.split_at(letter_offset);
         let letter = ["I", "F", "ES", "EN", "E", "D", "G"]
             .into_iter()
             .find(|letter| rest.starts_with(letter))?;

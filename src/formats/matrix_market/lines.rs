@@ -1,8 +1,9 @@
 //! Line reader and tokenizer for text matrix formats, with positions for error messages.
 
+use std::io::{self, BufRead, Read};
+
 use super::MatrixMarketError;
 use super::signatures::reject_other_formats;
-use std::io::{BufRead, Read};
 
 /// Maximum line length. The standard allows 1,024 characters, but comments are sometimes longer.
 const MAX_LINE_BYTES: usize = 1 << 16;
@@ -116,22 +117,22 @@ impl<R: BufRead> LineReader<R> {
         bytes: usize,
     ) -> Result<(), MatrixMarketError> {
         block.clear();
-        let read = self.input.by_ref().take(bytes as u64).read_to_end(block).and_then(|_| {
-            match block.last() {
-                None | Some(b'\n') => Ok(0),
-                // Finish the last line. If it exceeds this bound, the parser rejects it as too
-                // long.
-                Some(_) => {
-                    let mut bounded = self.input.by_ref().take(MAX_LINE_BYTES as u64 + 1);
-                    bounded.read_until(b'\n', block)
-                }
-            }
-        });
-        read.map(drop).map_err(|error| {
+        self.read_whole_lines(block, bytes).map_err(|error| {
             block.truncate(memchr::memrchr(b'\n', block).map_or(0, |pos| pos + 1));
             let line = self.line_number + memchr::memchr_iter(b'\n', block).count() + 1;
             MatrixMarketError::Io { line, message: error.to_string() }
         })
+    }
+
+    /// Appends `bytes` bytes to `block`, and the rest of the line in which they end.
+    fn read_whole_lines(&mut self, block: &mut Vec<u8>, bytes: usize) -> io::Result<()> {
+        self.input.by_ref().take(bytes as u64).read_to_end(block)?;
+        if block.last().is_some_and(|&byte| byte != b'\n') {
+            // If the line exceeds this bound, the parser rejects it as too long.
+            let mut bounded = self.input.by_ref().take(MAX_LINE_BYTES as u64 + 1);
+            bounded.read_until(b'\n', block)?;
+        }
+        Ok(())
     }
 
     /// Advances the line number past the lines in `block`.
@@ -274,14 +275,20 @@ impl<'a> Line<'a> {
         &bytes[self.token_start..pos]
     }
 
-    /// Matches the next token against `choices`, ignoring case, and returns the index of the match.
-    pub(crate) fn keyword(&mut self, choices: &[&str]) -> Result<usize, MatrixMarketError> {
-        let keyword = self.next_token();
-        let chosen = choices.iter().position(|name| keyword.eq_ignore_ascii_case(name.as_bytes()));
-        chosen.ok_or_else(|| {
-            let names: Vec<String> = choices.iter().map(|name| format!("`{name}`")).collect();
-            self.syntax_error(names.join(" or "))
-        })
+    /// Matches the next token against the names in `choices`, ignoring case, and returns the value
+    /// that belongs to the match.
+    pub(crate) fn keyword<T: Copy>(
+        &mut self,
+        choices: &[(&str, T)],
+    ) -> Result<T, MatrixMarketError> {
+        let token = self.next_token();
+        for &(name, value) in choices {
+            if token.eq_ignore_ascii_case(name.as_bytes()) {
+                return Ok(value);
+            }
+        }
+        let names: Vec<String> = choices.iter().map(|(name, _)| format!("`{name}`")).collect();
+        Err(self.syntax_error(names.join(" or ")))
     }
 
     /// Parses the next token as a count of at most `limit`.

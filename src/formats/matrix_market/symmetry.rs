@@ -3,8 +3,17 @@
 //! A file should store only the lower triangle, but some store the upper triangle or both. Entries
 //! above the diagonal are therefore set aside and compared with the lower triangle at the end.
 
+use super::header::Symmetry;
 use super::lines::Line;
-use super::{MatrixMarketError, Symmetry, Triplets};
+use super::{MatrixMarketError, Triplets};
+
+/// An entry of the file, reflected into the lower triangle if it was stored above the diagonal.
+struct LowerEntry {
+    row: u32,
+    col: u32,
+    was_above: bool,
+    value: f64,
+}
 
 impl Symmetry {
     /// Returns the value of entry `(j, i)`, given the `value` of entry `(i, j)`.
@@ -62,19 +71,23 @@ impl Triplets {
 
         let Self { rows, cols, values, above } = self;
         let below = rows.into_iter().zip(cols).zip(values).filter(|((row, col), _)| row >= col);
-        let below = below.map(|((row, col), value)| (row, col, false, value));
-        let above =
-            above.into_iter().map(|(row, col, value)| (col, row, true, symmetry.reflect(value)));
-        let mut stored: Vec<(u32, u32, bool, f64)> = below.chain(above).collect();
-        stored.sort_by_key(|&(row, col, is_above, _)| (row, col, is_above));
+        let below =
+            below.map(|((row, col), value)| LowerEntry { row, col, was_above: false, value });
+        let above = above.into_iter().map(|(row, col, value)| LowerEntry {
+            row: col,
+            col: row,
+            was_above: true,
+            value: symmetry.reflect(value),
+        });
+        let mut stored: Vec<LowerEntry> = below.chain(above).collect();
+        stored.sort_by_key(|entry| (entry.row, entry.col, entry.was_above));
 
+        let sum = |side: &[LowerEntry]| side.iter().map(|entry| entry.value).sum::<f64>();
         let mut merged = Self::default();
-        for pair in stored.chunk_by(|one, next| (one.0, one.1) == (next.0, next.1)) {
-            let (row, col, ..) = pair[0];
+        for entries in stored.chunk_by(|one, next| (one.row, one.col) == (next.row, next.col)) {
+            let LowerEntry { row, col, .. } = entries[0];
             let (below, above) =
-                pair.split_at(pair.partition_point(|&(_, _, is_above, _)| !is_above));
-            let sum =
-                |side: &[(u32, u32, bool, f64)]| side.iter().map(|entry| entry.3).sum::<f64>();
+                entries.split_at(entries.partition_point(|entry| !entry.was_above));
             if !below.is_empty() && !above.is_empty() && sum(below) != sum(above) {
                 return Err(MatrixMarketError::AsymmetricEntries {
                     row: row as usize + 1,

@@ -66,12 +66,16 @@ impl<'f> Array<'f> {
         let Dtype { kind: DtypeKind::Unicode, bytes, is_big_endian } = self.header.dtype else {
             return None;
         };
+        if self.shape().len() > 1 {
+            return None;
+        }
+
         let decode = if is_big_endian { u32::from_be_bytes } else { u32::from_le_bytes };
         let string = |item: &[u8]| {
             let chars = item.as_chunks().0.iter().map(|&code| char::from_u32(decode(code)));
             Some(chars.collect::<Option<String>>()?.trim_end_matches('\0').to_owned())
         };
-        (self.shape().len() <= 1).then(|| self.data.chunks(bytes).map(string).collect())?
+        self.data.chunks(bytes).map(string).collect()
     }
 
     /// Returns whether the array has no elements. A scalar has one.
@@ -116,6 +120,8 @@ impl<'f> Array<'f> {
                 .zip(&shape)
                 .rev()
                 .fold(0, |offset, (&index, &dim)| offset * dim + index);
+
+            // Advance to the next element in row-major order, in which the last index is the fastest.
             for (index, &dim) in indices.iter_mut().zip(&shape).rev() {
                 *index += 1;
                 if *index < dim {
@@ -183,7 +189,7 @@ pub fn to_values(array: Array<'_>) -> Result<Vec<f64>, NumpyError> {
 pub fn to_columns(mut array: Array<'_>) -> Result<Vec<f64>, NumpyError> {
     // The columns are the rows of the transpose, which has the same data in the other order.
     array.header.shape.reverse();
-    array.header.fortran_order ^= true;
+    array.header.fortran_order = !array.header.fortran_order;
     to_values(array)
 }
 

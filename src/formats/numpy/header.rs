@@ -53,6 +53,7 @@ impl Header {
         if !file.starts_with(ARRAY_MAGIC) {
             return Err(malformed("the data is not in `.npy` format"));
         }
+
         let rest = &file[ARRAY_MAGIC.len()..];
         // The version is followed by the header length, which takes two bytes in version 1 and four
         // in later versions.
@@ -62,12 +63,14 @@ impl Header {
         if length > MAX_HEADER_BYTES {
             return Err(malformed("the header is too long"));
         }
+
         let text = rest.get(2 + length_bytes..2 + length_bytes + length).ok_or_else(truncated)?;
         let text = String::from_utf8_lossy(text);
         let field = |name: &str| {
             let (_, after) = text.split_once(&format!("'{name}':"))?;
             Some(after.trim_start())
         };
+
         let dtype = field("descr").ok_or_else(|| malformed("the header has no `descr` field"))?;
         let fortran_order = field("fortran_order").is_some_and(|value| value.starts_with("True"));
         let shape = field("shape").and_then(parse_shape);

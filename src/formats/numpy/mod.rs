@@ -145,12 +145,12 @@ fn to_vector(array: Array<'_>, order: usize) -> Result<Vec<f64>, NumpyError> {
 /// Returns the number of matrix entries that `file` declares: 0 if it is malformed, or `None` if it
 /// is not a NumPy file.
 pub fn declared_entries(file: &[u8]) -> Option<u64> {
-    let declared = match file.starts_with(ARCHIVE_MAGIC) {
-        true => Archive::open(file).and_then(|archive| archive.array_len("data")),
-        false if file.starts_with(ARRAY_MAGIC) => {
-            Array::read("", file).map(|array| array.len() as u64)
-        }
-        false => return None,
+    let declared = if file.starts_with(ARCHIVE_MAGIC) {
+        Archive::open(file).and_then(|archive| archive.array_len("data"))
+    } else if file.starts_with(ARRAY_MAGIC) {
+        Array::read("", file).map(|array| array.len() as u64)
+    } else {
+        return None;
     };
     // An unreadable file needs no memory.
     Some(declared.unwrap_or(0))

@@ -13,6 +13,9 @@ use super::ARRAY_MAGIC;
 /// bytes.
 const ALIGNMENT: usize = 64;
 
+/// The major and minor version of the format. Version 1 stores the length of the header as a `u16`.
+const VERSION: [u8; 2] = [1, 0];
+
 /// The order in which an array stores its elements: by rows or by columns.
 #[derive(Clone, Copy)]
 enum Order {
@@ -130,11 +133,14 @@ fn write_header(output: &mut dyn Write, dtype: &str, order: Order, shape: &str) 
     };
     let mut header =
         format!("{{'descr': '{dtype}', 'fortran_order': {is_fortran}, 'shape': {shape}, }}");
-    let unaligned = ARRAY_MAGIC.len() + 4 + header.len() + 1;
+
+    let unaligned =
+        ARRAY_MAGIC.len() + VERSION.len() + size_of::<u16>() + header.len() + "\n".len();
     header.extend(std::iter::repeat_n(' ', unaligned.next_multiple_of(ALIGNMENT) - unaligned));
     header.push('\n');
+
     output.write_all(ARRAY_MAGIC)?;
-    output.write_all(&[1, 0])?;
+    output.write_all(&VERSION)?;
     output.write_all(&(header.len() as u16).to_le_bytes())?;
     output.write_all(header.as_bytes())
 }

@@ -115,6 +115,7 @@ fn syntax_errors_report_line_and_column() {
         "line 3, column 7: expected the end of the line (remove the extra text, or correct the \
          header), found `1`",
     );
+
     assert_rejected(
         "%%MatrixMarket matrix coordinate integer general\n1 1 1\n1 1 1.5\n",
         "line 3, column 5: expected an integer of magnitude at most 2^53 (the header declares \

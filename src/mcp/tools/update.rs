@@ -100,6 +100,13 @@ struct Updated {
     violations: Vec<OutputValue>,
 }
 
+/// An update that the session has applied, in this call or an earlier one.
+struct Applied {
+    system_version: SystemVersion,
+    duplicate: bool,
+    warnings: Vec<Warning>,
+}
+
 async fn run(mut call: Call) -> Outcome {
     let mut arguments: Arguments = call.parse()?;
     let name = session_name(&arguments.session_id)?;
@@ -109,7 +116,7 @@ async fn run(mut call: Call) -> Outcome {
         check_selection(&call, name, &selection).await?;
     }
 
-    let (system_version, duplicate, warnings) = apply(&call, name, arguments).await?;
+    let Applied { system_version, duplicate, warnings } = apply(&call, name, arguments).await?;
     let applied = if duplicate {
         format!("The update had already been applied, as version {}.", system_version.0)
     } else {
@@ -123,11 +130,11 @@ async fn run(mut call: Call) -> Outcome {
         ));
     }
 
-    let (summary, violations) =
-        summarize(&call, (name, system_version), &selection, &warnings).await.map_err(|error| {
-            let detail = format!("{applied} Do not send it again. But {}", error.0.detail);
-            Problem { detail, retry_after: None, ..*error.0 }
-        })?;
+    let summarized = summarize(&call, name, system_version, &selection, &warnings).await;
+    let (summary, violations) = summarized.map_err(|HttpProblem(problem)| {
+        let detail = format!("{applied} Do not send it again. But {}", problem.detail);
+        Problem { detail, retry_after: None, ..*problem }
+    })?;
 
     let mut text = format!("{applied}\n{summary}");
     let count = violations.len();
@@ -161,7 +168,7 @@ async fn apply(
     call: &Call,
     name: SessionName,
     arguments: Arguments,
-) -> Result<(SystemVersion, bool, Vec<Warning>), HttpProblem> {
+) -> Result<Applied, HttpProblem> {
     let mut edits = request_object([
         ("delta_costs", arguments.delta_costs),
         ("b_updates", arguments.b_updates),
@@ -188,9 +195,14 @@ async fn apply(
             (invalid.receipt, outcome)
         }
     };
+    let warnings = receipt.warnings;
     match outcome {
-        CostOutcome::Accepted(version, _) => Ok((version, false, receipt.warnings)),
-        CostOutcome::Duplicate(version, _) => Ok((version, true, receipt.warnings)),
+        CostOutcome::Accepted(system_version, _) => {
+            Ok(Applied { system_version, duplicate: false, warnings })
+        }
+        CostOutcome::Duplicate(system_version, _) => {
+            Ok(Applied { system_version, duplicate: true, warnings })
+        }
         CostOutcome::Rejected(mut problem) => {
             form.relocate(&mut problem);
             Err(HttpProblem(problem))
@@ -201,9 +213,12 @@ async fn apply(
     }
 }
 
+/// Waits for the solution of `version`. Returns its summary, and the outputs that are not within
+/// their limits.
 async fn summarize(
     call: &Call,
-    (name, version): (SessionName, SystemVersion),
+    name: SessionName,
+    version: SystemVersion,
     selection: &Selection,
     warnings: &[Warning],
 ) -> Result<(Summary, Vec<OutputValue>), HttpProblem> {
@@ -214,9 +229,11 @@ async fn summarize(
     let is_settled = read.solves(Some(version));
     let mut summary = Summary::new(&(read, is_settled), &selection, warnings)?;
     summary.add_selected_outputs(node, session, &selection).await?;
+
     let mut violations = vec![];
     if is_settled && summary.output_count > 0 {
-        violations = node.reserved_outputs(session, OutputSelection::Limited, None).await?.0.values;
+        let (limited, _) = node.reserved_outputs(session, OutputSelection::Limited, None).await?;
+        violations = limited.values;
         violations.retain(|output| output.state != LimitState::Within);
     }
     Ok((summary, violations))

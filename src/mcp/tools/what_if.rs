@@ -94,13 +94,14 @@ async fn run(mut call: Call) -> Outcome {
          any case: {base_violations}.",
         system_version.0
     );
-    if let count @ 1.. = base_undetermined {
-        let _ = write!(text, " Limits not checked because of an existing island: {count}.");
+    if base_undetermined > 0 {
+        let _ =
+            write!(text, " Limits not checked because of an existing island: {base_undetermined}.");
     }
 
-    let values = MAX_VALUES / cases.worst.len().max(1);
+    let values_per_case = MAX_VALUES / cases.worst.len().max(1);
     for case in &mut cases.worst {
-        abridge(case, values, &mut text);
+        abridge(case, values_per_case, &mut text);
     }
     for error in &mut cases.errors {
         error.problem.errors.clear();
@@ -133,10 +134,15 @@ fn abridge(case: &mut CaseLine, max_values: usize, text: &mut String) {
     let omitted = case.result.values.len().max(case.result.violations).saturating_sub(max_values);
     case.result.values.truncate(max_values);
     case.result.islands.truncate(MAX_ISLANDS);
+
     let mut parts: Vec<String> = case.result.values.iter().map(describe_value).collect();
-    parts.extend((omitted > 0).then(|| format!("further values: {omitted}")));
-    let counts = Some(case.result.violation_counts).filter(|counts| *counts != Default::default());
-    parts.extend(counts.map(|counts| format!("violations {counts}")));
+    if omitted > 0 {
+        parts.push(format!("further values: {omitted}"));
+    }
+    let counts = case.result.violation_counts;
+    if counts != Default::default() {
+        parts.push(format!("violations {counts}"));
+    }
     for island in &mut case.result.islands {
         island.unknowns.truncate(MAX_ISLAND_UNKNOWNS);
         let unknowns = Vec::from_iter(island.unknowns.iter().map(ToString::to_string)).join(", ");

@@ -131,9 +131,11 @@ pub(crate) fn register(config: &mut ServiceConfig, aliases: &[PathAlias]) {
             config.service(resource(path, path));
         }
     }
+
     for PathAlias { alias, path } in aliases.iter().filter(|entry| entry.alias != entry.path) {
         config.service(resource(alias, path));
     }
+
     config.default_service(web::to(not_found));
     // Otherwise actix responds to an invalid path segment with its own error format.
     config.app_data(web::PathConfig::default().error_handler(|error, _| {
@@ -147,11 +149,13 @@ fn resource(route: &str, path: &'static str) -> actix_web::Resource {
     let endpoints = || all_endpoints().filter(|endpoint| endpoint.path == path);
     let allowed = Vec::from_iter(endpoints().map(|endpoint| endpoint.method.as_str())).join(", ");
     let reject_method = move || std::future::ready(method_not_allowed(&allowed));
+
     let by_method =
         endpoints().map(|endpoint| (endpoint.method.clone(), endpoint.access)).collect();
     let rules = AccessRules { path, by_method };
     let routes =
         endpoints().map(|endpoint| (endpoint.handler)(web::method(endpoint.method.clone())));
+
     // OpenAPI has no notation for a parameter that can contain slashes.
     let route = route.replace("{path}", "{path:.*}");
     let resource = web::resource(route).app_data(rules).default_service(web::to(reject_method));

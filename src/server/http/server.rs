@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use actix_http::error::DispatchError;
 use actix_http::{ConnectionType, HttpService};
-use actix_service::{IntoServiceFactory, ServiceFactoryExt, fn_service, map_config};
+use actix_service::{
+    IntoServiceFactory, ServiceFactory, ServiceFactoryExt, fn_service, map_config,
+};
 use actix_web::body::{BodySize, MessageBody};
 use actix_web::dev::{AppConfig, ServiceRequest, ServiceResponse};
 use actix_web::http::{Method, Version};
@@ -17,6 +19,7 @@ use actix_web::{App, Error, middleware};
 use futures_util::Stream;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
+use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 use weir_node::Node;
 use weir_runtime::clock::Clock;
@@ -195,28 +198,18 @@ pub fn serve_on_socket(
         AccessControl::new(node.clone(), config.authenticator.clone(), config.proxies.clone());
     let control = Data::new(control);
     let state = Data::new(app_state(config, Clock::system(), draining_receiver));
+
     listen(&socket)?;
     let listener = TcpListener::from(socket);
     let address = listener.local_addr()?;
+
     let capacity = max_connections(node.event_loops().len());
-    let keep_alive = config.keep_alive;
-    let stopping = draining.subscribe();
-    let shutdown = move || {
-        let mut stopping = stopping.clone();
-        async move {
-            // Dropping the `RunningServer` leaves the server running.
-            if stopping.wait_for(|is_draining| *is_draining).await.is_err() {
-                std::future::pending().await
-            }
-        }
-    };
-    let stopped = shutdown();
     let acceptor = Arc::new(PortAcceptor {
         tls: config.tls.clone(),
         links: config.links.clone(),
         node: node.clone(),
         limits: connection_limits(config, capacity as usize),
-        timeouts: Timeouts { idle: keep_alive, header: config.header_timeout },
+        timeouts: Timeouts { idle: config.keep_alive, header: config.header_timeout },
         clock: state.clock.clone(),
     });
     if let Some(tls) = &config.tls {
@@ -225,32 +218,66 @@ pub fn serve_on_socket(
     if let Some(authenticator) = &config.authenticator {
         actix_rt::spawn(watch_access_file(Arc::clone(authenticator)));
     }
-    let aliases = config.aliases.clone();
-    let extra_routes = config.extra_routes;
-    let service = move || {
+
+    let parts = ServiceParts {
+        state,
+        control,
+        origins,
+        hosts,
+        aliases: config.aliases.clone(),
+        extra_routes: config.extra_routes,
+        keep_alive: config.keep_alive,
+        draining: draining.subscribe(),
+        acceptor,
+    };
+    let service = move || parts.build();
+    let stopped = wait_for_drain(draining.subscribe());
+    let task = listener::spawn(listener, node.event_loops(), capacity, service, stopped);
+    Ok(RunningServer { address, node, draining, task })
+}
+
+/// What each event loop needs to build the service for its connections.
+#[derive(Clone)]
+struct ServiceParts {
+    state: Data<AppState>,
+    control: Data<AccessControl>,
+    origins: Data<AllowedOrigins>,
+    hosts: Data<AllowedHosts>,
+    aliases: Vec<PathAlias>,
+    extra_routes: fn(&mut ServiceConfig),
+    keep_alive: Duration,
+    draining: watch::Receiver<bool>,
+    acceptor: Arc<PortAcceptor>,
+}
+
+impl ServiceParts {
+    /// Builds the service that accepts a connection and serves its requests.
+    fn build(&self) -> impl ServiceFactory<TcpStream, Config = ()> + use<> {
         let app = App::new()
-            .app_data(state.clone())
-            .app_data(control.clone())
-            .app_data(origins.clone())
-            .app_data(hosts.clone())
+            .app_data(self.state.clone())
+            .app_data(self.control.clone())
+            .app_data(self.origins.clone())
+            .app_data(self.hosts.clone())
             .wrap(middleware::from_fn(cors::reject_cross_origin_writes))
             .wrap(middleware::from_fn(access::add_rate_limit_headers))
-            .wrap(cors::cors(&origins))
+            .wrap(cors::cors(&self.origins))
             .wrap(middleware::from_fn(hosts::reject_unknown_hosts))
             .wrap(middleware::from_fn(final_newline::append_newline_to_json))
             .wrap(middleware::from_fn(manage_connection))
             .wrap(middleware::from_fn(observe::observe_request))
-            .configure(|config| router::register(config, &aliases))
-            .configure(extra_routes);
+            .configure(|config| router::register(config, &self.aliases))
+            .configure(self.extra_routes);
         let app = app.into_factory().map_err(|error| error.error_response());
+
+        let draining = self.draining.clone();
         let http = HttpService::build()
-            .keep_alive(keep_alive)
+            .keep_alive(self.keep_alive)
             // Disabled in favor of `RequestTimer`, which covers every request.
             .client_request_timeout(Duration::ZERO)
             // With half-close allowed (the default), a disconnect is noticed only at the next
             // write.
             .h1_allow_half_closed(false)
-            .graceful_shutdown_signal(shutdown.clone())
+            .graceful_shutdown_signal(move || wait_for_drain(draining.clone()))
             .on_connect_ext(|transport: &Transport, extensions| {
                 let io = match transport {
                     Transport::Left(io) => io,
@@ -259,15 +286,22 @@ pub fn serve_on_socket(
                 extensions.insert(io.connection());
             })
             .finish(map_config(app, |()| AppConfig::default()));
-        let acceptor = Arc::clone(&acceptor);
+
+        let acceptor = Arc::clone(&self.acceptor);
         let accept = move |socket| {
             let acceptor = Arc::clone(&acceptor);
             async move { acceptor.accept(socket).await.map_err(DispatchError::from) }
         };
         fn_service(accept).and_then(http)
-    };
-    let task = listener::spawn(listener, node.event_loops(), capacity, service, stopped);
-    Ok(RunningServer { address, node, draining, task })
+    }
+}
+
+/// Resolves when the server begins to drain.
+async fn wait_for_drain(mut draining: watch::Receiver<bool>) {
+    // Dropping the `RunningServer` leaves the server running.
+    if draining.wait_for(|is_draining| *is_draining).await.is_err() {
+        std::future::pending().await
+    }
 }
 
 /// Opens a WebSocket to `node` in memory, with the default limits and all permissions. A
@@ -303,8 +337,8 @@ pub fn app_state(config: &HttpConfig, clock: Clock, draining: watch::Receiver<bo
         None => total,
     };
 
-    let [body_kib, total_kib] =
-        [config.max_body_bytes, config.max_total_body_bytes].map(|bytes| bytes.div_ceil(1_024));
+    let body_kib = config.max_body_bytes.div_ceil(1_024);
+    let total_kib = config.max_total_body_bytes.div_ceil(1_024);
     let limits = BodyLimits {
         max_bytes: config.max_body_bytes,
         idle_timeout: config.body_idle_timeout,
@@ -345,10 +379,8 @@ async fn watch_access_file(authenticator: Arc<Authenticator>) {
 async fn watch_certificate(tls: Arc<TlsAcceptor>, node: Node) {
     let clock = Clock::system();
     loop {
-        node.record(
-            &Scope::default(),
-            Event::TlsCertificateChecked { expires_at: tls.expires_at() },
-        );
+        let event = Event::TlsCertificateChecked { expires_at: tls.expires_at() };
+        node.record(&Scope::default(), event);
         clock.sleep(CERTIFICATE_CHECK_INTERVAL).await;
     }
 }
@@ -357,7 +389,7 @@ fn connection_limits(config: &HttpConfig, capacity: usize) -> Arc<ConnectionLimi
     let proxies = config.proxies.clone();
     let trusts_loopback = config.authenticator.is_none();
     ConnectionLimits::new(capacity, config.max_connections_per_address, move |peer: IpAddr| {
-        trusts_loopback && peer.to_canonical().is_loopback()
+        (trusts_loopback && peer.to_canonical().is_loopback())
             || proxies.iter().any(|proxy| proxy.contains(peer))
     })
 }
@@ -394,14 +426,14 @@ async fn manage_connection<B: MessageBody + 'static>(
     let status = response.status();
     let is_error = status.is_client_error() || status.is_server_error();
     // An update stream is still reading its request body when the response starts.
-    let is_body_abandoned = version < Version::HTTP_2
-        && body.is_unread()
-        && (is_error || !may_stream_body && !status.is_informational());
+    let may_still_read = !is_error && (may_stream_body || status.is_informational());
+    let is_body_abandoned = version < Version::HTTP_2 && body.is_unread() && !may_still_read;
 
     let http_request = response.request();
-    let connection =
-        http_request.conn_data::<Connection>().zip(http_request.app_data::<Data<AppState>>());
-    if let Some((connection, state)) = connection.filter(|_| is_body_abandoned) {
+    if is_body_abandoned
+        && let Some(connection) = http_request.conn_data::<Connection>()
+        && let Some(state) = http_request.app_data::<Data<AppState>>()
+    {
         let connection = connection.clone();
         let clock = state.clock.clone();
         // Delay the close: data arriving at a closed socket causes a reset, and the client would

@@ -46,6 +46,7 @@ pub use crate::api::creation::Creation;
 use crate::api::creation::CreationLocks;
 pub use crate::api::slots::Slot;
 use crate::api::slots::Slots;
+use crate::api::stream_limit::StreamLimit;
 pub use crate::feeds::FeedReceipt;
 use crate::feeds::hub::FeedHub;
 pub use crate::lifecycle::NodeParts;
@@ -91,10 +92,7 @@ struct NodeInner {
     relay: Option<Arc<Relay>>,
     environment: Environment,
     max_session_duration: Duration,
-    /// A semaphore that limits the number of open subscriber streams on this node. Each stream
-    /// holds one permit.
-    stream_permits: Arc<Semaphore>,
-    max_streams: usize,
+    stream_limit: StreamLimit,
     /// Limits the node to computing one picture (a layout for drawing `x`) at a time.
     picture_permit: Semaphore,
     output_readers: api::watch::SharedReaders,

@@ -33,12 +33,14 @@ use weir_telemetry::{Telemetry, TelemetryConfig};
 
 use crate::actors::failover_supervisor::FailoverSupervisor;
 use crate::actors::session_directory::SessionDirectory;
+use crate::actors::session_store::SessionStore;
 use crate::actors::solver_worker::SolverWorker;
 use crate::actors::verifier::Verifier;
 use crate::actors::work_queue::WorkQueue;
 use crate::api::agents::Agents;
 use crate::api::creation::CreationLocks;
 use crate::api::slots::Slots;
+use crate::api::stream_limit::StreamLimit;
 use crate::api::watch;
 use crate::feeds::hub::FeedHub;
 use crate::messages::{CloseStore, Drain};
@@ -94,7 +96,7 @@ impl Node {
 
     /// Starts the failover supervisor if the store is shared with other nodes.
     fn supervise_failover(&self, lease: Option<Duration>) {
-        let (Some(store), Some(interval)) = (&self.inner.store, lease) else { return };
+        let (Some(store), Some(lease)) = (&self.inner.store, lease) else { return };
         let node = self.clone();
         let take_over = move |session| {
             let node = node.clone();
@@ -110,9 +112,10 @@ impl Node {
             };
             Box::pin(lookup) as LocalBoxFuture<'static, bool>
         };
+
         let supervisor = FailoverSupervisor {
             clock: self.inner.environment.clock.clone(),
-            interval: interval / 3,
+            interval: lease / 3,
             status: self.inner.directory.clone().recipient(),
             orphans: store.address.clone().recipient(),
             take_over: Box::new(take_over),
@@ -217,22 +220,12 @@ impl NodeInner {
         };
 
         let index = SessionIndex::default();
-        let shared_store =
-            store.as_ref().filter(|store| store.is_shared).map(|store| &store.address);
-        let names = Arc::new(Names::new(index.clone(), shared_store.cloned().map(Addr::recipient)));
-        let actor = SessionDirectory::new(
-            environment.clone(),
-            config,
-            Box::new(factory.into_fn()),
-            store.as_ref().map(|store| store.address.clone().recipient()),
-            shared_store.cloned().map(Addr::recipient),
-            index.clone(),
-            Arc::clone(&names),
-        );
+        let shared_names = shared_store(store.as_ref()).map(Addr::recipient);
+        let names = Arc::new(Names::new(index.clone(), shared_names));
+        let actor = new_directory(config, factory, index.clone(), Arc::clone(&names));
         Spawner(shared.start(|_| TaskHost))
             .spawn(|| Context::with_receiver(mailbox).into_future(actor));
 
-        let max_streams = config.max_streams.min(Semaphore::MAX_PERMITS);
         Self {
             event_loops,
             relay,
@@ -246,8 +239,7 @@ impl NodeInner {
             store,
             environment,
             max_session_duration: config.max_session_duration,
-            stream_permits: Arc::new(Semaphore::new(max_streams)),
-            max_streams,
+            stream_limit: StreamLimit::new(config.max_streams),
             picture_permit: Semaphore::new(1),
             output_readers: watch::SharedReaders::default(),
             agents: Agents::new(config.agents.clone()),
@@ -262,6 +254,33 @@ impl NodeInner {
             is_restoring: Watched::default(),
         }
     }
+}
+
+/// Returns the store's address if the store is shared with other nodes.
+fn shared_store(store: Option<&StoreHandle>) -> Option<Addr<SessionStore>> {
+    store.filter(|store| store.is_shared).map(|store| store.address.clone())
+}
+
+/// Builds the directory, which starts its sessions with `factory`.
+fn new_directory(
+    config: &NodeConfig,
+    factory: SessionFactory,
+    index: SessionIndex,
+    names: Arc<Names>,
+) -> SessionDirectory {
+    let environment = factory.environment.clone();
+    let delete_stored = factory.store.as_ref().map(|store| store.address.clone().recipient());
+    let release_all = shared_store(factory.store.as_ref()).map(Addr::recipient);
+    let start_session = Box::new(factory.into_fn());
+    SessionDirectory::new(
+        environment,
+        config,
+        start_session,
+        delete_stored,
+        release_all,
+        index,
+        names,
+    )
 }
 
 /// A node's event loops and solver workers.
@@ -295,14 +314,11 @@ impl Threads {
         ];
         let lanes = lanes.map(|(lane, count)| vec![(lane, queue.length(lane)); count.into()]);
         let queue = shared.start(|_| queue);
+
         let mut worker_ids = (0..).map(WorkerId);
         for ((lane, length), id) in lanes.concat().into_iter().zip(&mut worker_ids) {
-            let worker = SolverWorker::new(
-                id,
-                (lane, length),
-                environment.clone(),
-                queue.clone().recipient(),
-            );
+            let worker =
+                SolverWorker::new(id, lane, length, environment.clone(), queue.clone().recipient());
             placement.worker_executor(lane.priority()).start(|_| worker);
         }
 

@@ -23,6 +23,8 @@ use crate::messages::{NameLookup, SyncName};
 const MAX_CACHED_NAMES: usize = 1 << 16;
 /// Number of released names to remember, in case the store loses their release.
 const MAX_RELEASED: usize = 1_000;
+/// The [`Binding::token`] of a binding that no shared store has made.
+const NO_TOKEN: u64 = 0;
 
 /// Node → SessionStore: has the names of this node's sessions bound again whenever the shared store
 /// may have lost them, and at least once per `interval`.
@@ -37,7 +39,7 @@ pub(crate) struct MaintainNames {
 #[derive(Debug)]
 pub(crate) struct Names {
     /// All names, or a cache of them if there is a `shared` store.
-    pub(crate) table: Mutex<NameTable>,
+    table: Mutex<NameTable>,
     /// The names of the sessions that this node owns, including evicted ones.
     owned: Mutex<BTreeMap<SessionId, OwnedName>>,
     released: Mutex<VecDeque<(NameKey, SessionId)>>,
@@ -95,7 +97,7 @@ impl Names {
             return Ok(store.send(SyncName { key: key.clone(), change }).await??);
         }
         // Without a shared store no binding is lost, so none needs a token.
-        let binding = lock(&self.table).apply(key, change, 0);
+        let binding = lock(&self.table).apply(key, change, NO_TOKEN);
         let lookup = NameLookup { binding, is_final: true };
         self.update_state(key, change, lookup);
         Ok(lookup)
@@ -112,6 +114,7 @@ impl Names {
         cache.insert(key.clone(), binding);
     }
 
+    /// Updates the state of a name of this node's own after an attempt to bind it.
     fn update_state(&self, key: &NameKey, change: Option<NameChange>, lookup: NameLookup) {
         let Some(NameChange::Bind { binding, .. } | NameChange::Rebind(binding)) = change else {
             return;
@@ -136,6 +139,22 @@ impl Names {
         lock(&self.table).0.get(key).copied()
     }
 
+    /// Returns the names of `tenant` as this node last saw them.
+    pub(crate) fn cached_of_tenant(&self, tenant: &Tenant) -> Vec<(SessionName, Binding)> {
+        let table = lock(&self.table);
+        let bindings = table.0.iter().filter(|(key, _)| key.tenant == *tenant);
+        bindings.map(|(key, binding)| (key.name, *binding)).collect()
+    }
+
+    pub(crate) fn forget_cached(&self, key: &NameKey) {
+        lock(&self.table).0.remove(key);
+    }
+
+    /// Forgets the cached names except for those of the sessions for which `is_used` holds.
+    pub(crate) fn retain_cached(&self, is_used: impl Fn(SessionId) -> bool) {
+        lock(&self.table).0.retain(|_, binding| is_used(binding.session));
+    }
+
     /// Records that this node owns `session`, unless it is known to. Returns the session's name, if it
     /// needs one.
     pub(crate) fn adopt(
@@ -149,7 +168,7 @@ impl Names {
         let key = NameKey { tenant: tenant.clone(), name };
         let request_digest = stream.request_digest;
         let binding =
-            Binding { session, request_digest, is_persistent: stream.persistent, token: 0 };
+            Binding { session, request_digest, is_persistent: stream.persistent, token: NO_TOKEN };
         Some(lock(&self.owned).entry(session).or_insert(OwnedName { key, binding, state }).clone())
     }
 
@@ -240,7 +259,7 @@ impl Names {
         }
         let Some(OwnedName { key, .. }) = lock(&self.owned).remove(&session) else { return };
         let change = Some(NameChange::Release(session));
-        lock(&self.table).apply(&key, change, 0);
+        lock(&self.table).apply(&key, change, NO_TOKEN);
         if let Some(store) = &self.shared {
             let mut released = lock(&self.released);
             released.push_front((key.clone(), session));

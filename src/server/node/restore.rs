@@ -3,11 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::OptionFuture;
 use weir_policy::ids::SessionId;
 use weir_runtime::event::Event;
 use weir_runtime::origin::Scope;
-use weir_runtime::storage::{AcquireOutcome, StorageError};
+use weir_runtime::storage::{AcquireOutcome, StorageError, StoredSession};
 use weir_session::error::NodeError;
 use weir_session::messages::DeleteStored;
 use weir_session::prepared::PreparedSession;
@@ -90,7 +89,9 @@ impl Node {
             match self.restore_session(store, session).await {
                 Ok(is_truncated) => {
                     summary.restored += 1;
-                    summary.truncated.extend(is_truncated.then_some(session));
+                    if is_truncated {
+                        summary.truncated.push(session);
+                    }
                 }
                 Err(RestoreError::Expired) => {
                     store.address.do_send(DeleteStored(session));
@@ -101,20 +102,7 @@ impl Node {
                     | RestoreError::NoCapacity(_)
                     | RestoreError::Store(_)),
                 ) => {
-                    // An upper bound. The session's actual age is checked when it is restored.
-                    let is_unread = matches!(error, RestoreError::Store(_));
-                    let expires_after = if is_unread || self.inner.names.is_persistent(session) {
-                        Duration::MAX
-                    } else {
-                        self.inner.max_session_duration
-                    };
-                    let stored = match error {
-                        RestoreError::NoCapacity(shortfall) => {
-                            Some((shortfall.tenant, shortfall.stored_bytes))
-                        }
-                        _ => None,
-                    };
-                    let evicted = RegisterEvicted { session, expires_after, stored };
+                    let evicted = self.evicted_entry(session, error);
                     self.inner.directory.send(evicted).await?;
                     summary.evicted += 1;
                 }
@@ -129,6 +117,22 @@ impl Node {
             }
         }
         Ok(summary)
+    }
+
+    /// Describes to the directory a session that `error` has left in the store.
+    fn evicted_entry(&self, session: SessionId, error: RestoreError) -> RegisterEvicted {
+        let is_unread = matches!(error, RestoreError::Store(_));
+        // An upper bound. The session's actual age is checked when it is restored.
+        let expires_after = if is_unread || self.inner.names.is_persistent(session) {
+            Duration::MAX
+        } else {
+            self.inner.max_session_duration
+        };
+        let stored = match error {
+            RestoreError::NoCapacity(shortfall) => Some((shortfall.tenant, shortfall.stored_bytes)),
+            _ => None,
+        };
+        RegisterEvicted { session, expires_after, stored }
     }
 
     fn record_unreadable(&self, store: &StoreHandle, session: SessionId, error: &str) {
@@ -156,41 +160,9 @@ impl Node {
         store: &StoreHandle,
         session: SessionId,
     ) -> Result<bool, RestoreError> {
-        fn unreadable(error: impl std::fmt::Display) -> RestoreError {
-            RestoreError::Unreadable(error.to_string())
-        }
-
-        let started = self.inner.environment.clock.now();
-        let stored = loop {
-            let acquired = store.address.send(AcquireSession(session)).await.map_err(unreadable)?;
-            let waited = self.inner.environment.clock.now().since(started);
-            match acquired.map_err(RestoreError::Store)? {
-                AcquireOutcome::RetryLater if waited > TAKEOVER_TIMEOUT => {
-                    let error = "timed out waiting for the lease needed to take over the session";
-                    return Err(RestoreError::Store(StorageError::new(error)));
-                }
-                AcquireOutcome::Acquired(stored) => break stored,
-                AcquireOutcome::Missing => return Err(RestoreError::Missing),
-                AcquireOutcome::OwnedBy(owner) => return Err(RestoreError::OwnedElsewhere(owner)),
-                AcquireOutcome::RetryLater => {
-                    self.inner.environment.clock.sleep(POLL_INTERVAL).await
-                }
-            }
-        };
-
-        let now = self.inner.environment.clock.wall();
+        let stored = self.acquire_stored(store, session).await?;
         let is_truncated = stored.is_truncated;
-        let ready =
-            self.inner.environment.spawn_blocking(move || restore::restore(session, &stored, now));
-        let ready = ready
-            .await
-            .map_err(|error| unreadable(format!("panic while restoring the session: {error}")))?
-            .map_err(|error| self.recovery_error(session, &error))?;
-        if !ready.prepared.stream.is_long_lived()
-            && ready.restored.age >= self.inner.max_session_duration
-        {
-            return Err(RestoreError::Expired);
-        }
+        let ready = self.replay_stored(session, stored).await?;
 
         let RestoredSession { prepared, restored, checkpoint } = ready;
         let PreparedSession { solver, mut stream, warnings } = prepared;
@@ -229,19 +201,69 @@ impl Node {
         Ok(is_truncated)
     }
 
+    /// Takes ownership of a stored session and reads its records. Waits for the lease of a failed
+    /// owner to expire, for at most [`TAKEOVER_TIMEOUT`].
+    async fn acquire_stored(
+        &self,
+        store: &StoreHandle,
+        session: SessionId,
+    ) -> Result<StoredSession, RestoreError> {
+        let clock = &self.inner.environment.clock;
+        let started = clock.now();
+        loop {
+            let acquired = store.address.send(AcquireSession(session)).await.map_err(unreadable)?;
+            let waited = clock.now().since(started);
+            match acquired.map_err(RestoreError::Store)? {
+                AcquireOutcome::Acquired(stored) => return Ok(stored),
+                AcquireOutcome::Missing => return Err(RestoreError::Missing),
+                AcquireOutcome::OwnedBy(owner) => return Err(RestoreError::OwnedElsewhere(owner)),
+                AcquireOutcome::RetryLater if waited > TAKEOVER_TIMEOUT => {
+                    let error = "timed out waiting for the lease needed to take over the session";
+                    return Err(RestoreError::Store(StorageError::new(error)));
+                }
+                AcquireOutcome::RetryLater => clock.sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Rebuilds a session from its records on the blocking pool. Fails if it has expired.
+    async fn replay_stored(
+        &self,
+        session: SessionId,
+        stored: StoredSession,
+    ) -> Result<RestoredSession, RestoreError> {
+        let environment = &self.inner.environment;
+        let now = environment.clock.wall();
+        let replay = environment.spawn_blocking(move || restore::restore(session, &stored, now));
+        let ready = replay
+            .await
+            .map_err(|error| unreadable(format!("panic while restoring the session: {error}")))?
+            .map_err(|error| self.recovery_error(session, &error))?;
+
+        let is_too_old = ready.restored.age >= self.inner.max_session_duration;
+        if is_too_old && !ready.prepared.stream.is_long_lived() {
+            return Err(RestoreError::Expired);
+        }
+        Ok(ready)
+    }
+
     /// Restores an evicted session in the background, even if the caller disconnects.
     pub(crate) fn spawn_restore(&self, session: SessionId, shortfall: Option<CapacityShortfall>) {
         let node = self.clone();
         actix_rt::spawn(async move {
-            let shortfall =
-                OptionFuture::from(shortfall.map(|shortfall| node.recheck(shortfall))).await;
-            let result = match (&node.inner.store, shortfall.flatten()) {
+            let shortfall = match shortfall {
+                Some(shortfall) => node.recheck(shortfall).await,
+                None => None,
+            };
+
+            let result = match (&node.inner.store, shortfall) {
                 // The session still does not fit. Acquiring it again would waste a full read and an
                 // epoch.
                 (_, Some(shortfall)) => Err(node.hand_off(session, shortfall).await),
                 (Some(store), None) => node.restore_session(store, session).await.map(drop),
                 (None, None) => Err(RestoreError::Unreadable("no store is configured".to_owned())),
             };
+
             if let Err(error) = result {
                 if let (Some(store), RestoreError::Unreadable(error)) = (&node.inner.store, &error)
                 {
@@ -263,4 +285,8 @@ impl Node {
             Err(_) => Some(shortfall),
         }
     }
+}
+
+fn unreadable(error: impl std::fmt::Display) -> RestoreError {
+    RestoreError::Unreadable(error.to_string())
 }

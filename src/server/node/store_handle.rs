@@ -19,8 +19,7 @@ use crate::actors::session_directory::SessionDirectory;
 use crate::actors::session_store::SessionStore;
 use crate::name_registry::lock;
 use crate::placement::Placement;
-use crate::store_health::Membership;
-use crate::store_health::StoreHealth;
+use crate::store_health::{Membership, StoreHealth};
 
 /// The address, settings and shared state of the node's session store.
 #[derive(Debug, Clone)]
@@ -64,7 +63,7 @@ impl StoreHandle {
             Arc::clone(&health),
             lease.clone(),
         );
-        let writes = store.writes.clone();
+        let writes = store.queue.clone();
         let address = placement.executor().start(|_| store);
 
         let renewer = lease.map(|lease| {

@@ -18,6 +18,7 @@ use weir_runtime::storage::{Contact, LeaseRenewal, NodeAddress, Peer, StorageErr
 
 use crate::takeovers::RecentTakeovers;
 
+/// Number of nodes that have left the cluster that are remembered for its status.
 const MAX_DEPARTED: usize = 32;
 
 /// The store's failure state and the cluster membership. The store actor and the lease
@@ -175,6 +176,7 @@ impl StoreHealth {
         if was_erased {
             recorder.record(Event::StoreErased);
         }
+
         let mut membership = self.lock();
         let (mut lease_state, previous) = match membership.take() {
             Some(Membership { lease_state, others, .. }) => (lease_state, others),
@@ -193,25 +195,29 @@ impl StoreHealth {
             have_peers_repaired: others.iter().all(has_repaired),
             has_new_repair: others.iter().any(is_new_repair),
         };
+
         lease_state.renew(sent..received, view);
         *membership = Some(Membership { lease_state, own, others: others.clone(), warnings });
         drop(membership);
         self.record_peers(recorder, &previous, &others, during.end);
     }
 
+    /// Records the nodes that have joined or left the cluster since the `previous` renewal.
     fn record_peers(&self, recorder: &Recorder, previous: &[Peer], peers: &[Peer], now: Moment) {
-        let is_new =
+        let is_absent =
             |peer: &Peer, among: &[Peer]| among.iter().all(|other| other.address != peer.address);
-        let found = peers.iter().filter(|peer| is_new(peer, previous));
-        let lost = previous.iter().filter(|peer| is_new(peer, peers));
+        let found = peers.iter().filter(|peer| is_absent(peer, previous));
+        let lost = previous.iter().filter(|peer| is_absent(peer, peers));
+
         let mut departed = self.departed();
         for peer in lost.clone() {
             departed.push_front((peer.clone(), now));
         }
         // A node can return under its name at another address.
         let has_returned = |peer: &Peer| peers.iter().any(|current| current.name == peer.name);
-        departed.retain(|(peer, _)| is_new(peer, peers) && !has_returned(peer));
+        departed.retain(|(peer, _)| is_absent(peer, peers) && !has_returned(peer));
         departed.truncate(MAX_DEPARTED);
+
         let found = found.map(|peer| Event::PeerFound { peer: peer.address.socket });
         let lost = lost.map(|peer| Event::PeerLost { peer: peer.address.socket });
         for event in found.chain(lost) {

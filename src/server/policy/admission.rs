@@ -170,8 +170,8 @@ pub fn admit(load: Load, capacity: Capacity, needed_bytes: u64) -> Admission {
     }
 
     // Do not purge or evict anything for a session that would be rejected anyway.
-    let remaining = load.running_sessions - evicting_sessions;
-    if remaining - idle_sessions >= capacity.max_running_sessions {
+    let staying_sessions = load.running_sessions - evicting_sessions;
+    if staying_sessions - idle_sessions >= capacity.max_running_sessions {
         return Admission::Reject(Overload::Sessions { limit: capacity.max_running_sessions });
     }
     let available_bytes = capacity.max_memory_bytes.saturating_sub(load.unreclaimable_bytes());
@@ -184,11 +184,11 @@ pub fn admit(load: Load, capacity: Capacity, needed_bytes: u64) -> Admission {
     }
 
     let needs_space = needed_bytes > free_bytes || too_many_ended;
+    let needs_eviction = needed_bytes > available_bytes.saturating_sub(load.idle_bytes)
+        || staying_sessions >= capacity.max_running_sessions;
     if needs_space && load.ended_sessions > 0 {
         Admission::PurgeOldestEnded
-    } else if needed_bytes > available_bytes.saturating_sub(load.idle_bytes)
-        || remaining >= capacity.max_running_sessions
-    {
+    } else if needs_eviction {
         Admission::EvictLargestIdle
     } else {
         Admission::AwaitRelease

@@ -118,16 +118,18 @@ impl Drift {
     /// Returns the correction (damp, remeasure, precondition, restart or repair) that the drift's
     /// kind and severity suggest, ignoring the session's history.
     pub(crate) fn recommended(&self) -> Correction {
+        let is_minor = self.severity < MINOR_DRIFT;
         match self.kind {
             DriftKind::Corrupted => Correction::Repair,
-            DriftKind::Trend | DriftKind::Gap | DriftKind::Untracked => match () {
-                () if self.severity < MINOR_DRIFT && self.kind == DriftKind::Trend => {
-                    Correction::Damp
+            DriftKind::Trend if is_minor => Correction::Damp,
+            DriftKind::Gap | DriftKind::Untracked if is_minor => Correction::Measure,
+            DriftKind::Trend | DriftKind::Gap | DriftKind::Untracked => {
+                if self.severity < MODERATE_DRIFT {
+                    Correction::Precondition
+                } else {
+                    Correction::Restart
                 }
-                () if self.severity < MINOR_DRIFT => Correction::Measure,
-                () if self.severity < MODERATE_DRIFT => Correction::Precondition,
-                () => Correction::Restart,
-            },
+            }
         }
     }
 }
@@ -177,6 +179,7 @@ impl Corrector {
             return None;
         }
         self.tokens -= 1.0;
+
         let recommended = drift.recommended();
         if recommended == Correction::Repair {
             return Some(Correction::Repair);

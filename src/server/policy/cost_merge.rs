@@ -60,24 +60,25 @@ impl CostAggregation {
         values.sort_by(|one, other| {
             one.value.total_cmp(&other.value).then(one.confidence.total_cmp(&other.confidence))
         });
+
         let trimmed = |cut: usize| mean(&values[cut..count - cut], |_| 1.0);
         Some(match self {
-            Self::WeightedAverage => {
-                match values.iter().map(|reported| reported.confidence).fold(0.0, f64::max) {
-                    0.0 => trimmed(0),
-                    // Normalize the weights, because products with tiny confidences would
-                    // underflow.
-                    max_confidence => {
-                        mean(&values, |reported| reported.confidence / max_confidence)
-                    }
-                }
-            }
+            Self::WeightedAverage => weighted_average(&values),
             Self::Sum => values.iter().map(|reported| reported.value).sum(),
             Self::Median => trimmed((count - 1) / 2),
             Self::TrimmedMean => trimmed(count / 3),
             Self::Last => last,
         })
     }
+}
+
+fn weighted_average(sorted: &[AgentValue]) -> f64 {
+    let max_confidence = sorted.iter().map(|reported| reported.confidence).fold(0.0, f64::max);
+    if max_confidence == 0.0 {
+        return mean(sorted, |_| 1.0);
+    }
+    // Normalize the weights, because products with tiny confidences would underflow.
+    mean(sorted, |reported| reported.confidence / max_confidence)
 }
 
 /// Returns the weighted mean, clamped to the range of the values so that agents that agree get

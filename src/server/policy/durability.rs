@@ -45,19 +45,22 @@ pub enum Persistence {
 pub struct StoreActivity(Arc<AtomicU64>);
 
 impl StoreActivity {
+    /// The value while no operation runs. Any other is the start time in nanoseconds, plus 1.
+    const IDLE: u64 = 0;
+
     pub fn begin(&self, now: Duration) {
         self.0.store(now.as_nanos() as u64 + 1, Ordering::Relaxed);
     }
 
     pub fn end(&self) {
-        self.0.store(0, Ordering::Relaxed);
+        self.0.store(Self::IDLE, Ordering::Relaxed);
     }
 
     /// Returns whether the store has been busy with its current operation for longer than `limit`,
     /// which indicates a stall.
     pub fn exceeds(&self, limit: Duration, now: Duration) -> bool {
         let since = self.0.load(Ordering::Relaxed);
-        since > 0 && now.saturating_sub(Duration::from_nanos(since)) > limit
+        since != Self::IDLE && now.saturating_sub(Duration::from_nanos(since)) > limit
     }
 }
 

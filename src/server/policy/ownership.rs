@@ -165,7 +165,9 @@ impl LeaseState {
 
     /// Records a repair that began during `run`. Returns whether the lease states another run so far.
     pub fn record_repair(&mut self, run: StoreRun) -> bool {
-        self.repair_deadline.take_if(|_| run == self.run);
+        if run == self.run {
+            self.repair_deadline = None;
+        }
         std::mem::replace(&mut self.repaired_run, run) != run
     }
 
@@ -195,7 +197,9 @@ impl LeaseState {
     /// Records a verification that began while the node [could confirm](Self::can_confirm). Has no
     /// effect if a renewal has required another verification in the meantime.
     pub fn confirm_ownership(&mut self) {
-        self.unconfirmed_since.take_if(|_| !self.is_verification_due);
+        if !self.is_verification_due {
+            self.unconfirmed_since = None;
+        }
     }
 
     /// Returns whether the lease may have expired.
@@ -240,7 +244,7 @@ impl LeaseState {
     /// Returns whether the node may take over a session that its owner has offered to it. A new node
     /// need not wait, because it would have noticed any loss of data since the offer.
     pub fn can_accept_offer(&self, now: Duration) -> bool {
-        self.is_store_complete(now) || self.is_first_lease && !self.has_expired(now)
+        self.is_store_complete(now) || (self.is_first_lease && !self.has_expired(now))
     }
 }
 

@@ -24,12 +24,24 @@ pub struct Quota {
 }
 
 impl Quota {
+    /// Returns the time in which the quota regains one request.
+    fn interval(self) -> Duration {
+        self.window / self.requests.max(1)
+    }
+
+    /// Returns the number of requests that are allowed now, if the quota is full after `full_after`.
+    fn remaining(self, full_after: Duration) -> u32 {
+        let interval = self.interval().max(Duration::from_nanos(1));
+        let regained = (self.window - full_after).as_nanos() / interval.as_nanos();
+        u32::try_from(regained).unwrap_or(u32::MAX).min(self.requests)
+    }
+
     /// Returns the time until the quota is full again if a request is made at `now`. `full_at` is
     /// when it would be full without that request.
     ///
     /// The request exceeds the quota if the result is longer than the window.
     pub(crate) fn refill_time_after_request(self, full_at: Duration, now: Duration) -> Duration {
-        full_at.saturating_sub(now) + self.window / self.requests.max(1)
+        full_at.saturating_sub(now) + self.interval()
     }
 }
 
@@ -150,22 +162,27 @@ impl RateLimiter {
         if !exceeded.policies.is_empty() {
             return Err(exceeded);
         }
+
         self.prune(now);
-        let states = quotas.iter().zip(refill_times).map(|((subject, quota), full_after)| {
+        let mut states = Vec::with_capacity(quotas.len());
+        for ((subject, quota), full_after) in quotas.iter().zip(refill_times) {
             self.full_at.insert(subject.clone(), now + full_after);
-            let interval = (quota.window / quota.requests.max(1)).max(Duration::from_nanos(1));
-            let left = (quota.window - full_after).as_nanos() / interval.as_nanos();
-            let remaining = u32::try_from(left).unwrap_or(u32::MAX).min(quota.requests);
-            QuotaState { policy: subject.policy(), quota: *quota, remaining, full_after }
-        });
-        Ok(states.collect())
+            let remaining = quota.remaining(full_after);
+            states.push(QuotaState {
+                policy: subject.policy(),
+                quota: *quota,
+                remaining,
+                full_after,
+            });
+        }
+        Ok(states)
     }
 
     /// Returns the request that [`try_acquire`](Self::try_acquire) charged to the same `quotas`.
     pub fn refund(&mut self, quotas: &[(Subject, Quota)]) {
         for (subject, quota) in quotas {
             if let Some(full_at) = self.full_at.get_mut(subject) {
-                *full_at = full_at.saturating_sub(quota.window / quota.requests.max(1));
+                *full_at = full_at.saturating_sub(quota.interval());
             }
         }
     }
@@ -198,14 +215,17 @@ impl RateLimiter {
     /// # Errors
     /// Returns the policies whose limit is reached.
     pub fn acquire_stream(&mut self, limits: &[(Subject, u32)]) -> Result<(), Vec<&'static str>> {
-        let open = |subject: &Subject| self.streams.get(subject).copied().unwrap_or(0);
-        let full = limits.iter().filter(|(subject, max)| open(subject) >= *max);
-        let policy =
-            |subject| if subject == &Subject::All { "all-streams" } else { "user-streams" };
-        let full: Vec<&'static str> = full.map(|(subject, _)| policy(subject)).collect();
-        if !full.is_empty() {
-            return Err(full);
+        let mut reached = Vec::new();
+        for (subject, limit) in limits {
+            let open = self.streams.get(subject).copied().unwrap_or(0);
+            if open >= *limit {
+                reached.push(if *subject == Subject::All { "all-streams" } else { "user-streams" });
+            }
         }
+        if !reached.is_empty() {
+            return Err(reached);
+        }
+
         for (subject, _) in limits {
             *self.streams.entry(subject.clone()).or_default() += 1;
         }

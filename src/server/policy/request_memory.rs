@@ -53,12 +53,18 @@ pub enum Purpose {
     Response,
 }
 
+/// A group of reservations that share a limit. A reservation is charged to all that apply to it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Account {
+    /// All reservations. The limit is the budget.
     Node,
+    /// All responses: three quarters of the budget.
     NodeResponses,
+    /// The reservations of a tenant: half of the budget, or all of it for an administrator.
     Tenant(Tenant),
+    /// The responses of a tenant: three quarters of its limit, and at most its `memory` quota.
     TenantResponses(Tenant),
+    /// The reservations of the holders of a tenant's signed links: half of its limit for responses.
     Links(Tenant),
 }
 
@@ -109,10 +115,15 @@ impl RequestMemory {
         let used = self.used().get(&Account::Node).copied().unwrap_or(0);
         let mut free = self.limit_bytes.saturating_sub(used);
         let mut cache = self.cache();
-        let fits =
-            |cached: &&Cached| free.checked_sub(cached.bytes).map(|rest| free = rest).is_some();
-        let count = cache.iter().take(MAX_CACHED).take_while(fits).count();
-        let _displaced = cache.split_off(count);
+        let mut fitting = 0;
+        for cached in cache.iter().take(MAX_CACHED) {
+            if cached.bytes > free {
+                break;
+            }
+            free -= cached.bytes;
+            fitting += 1;
+        }
+        let _displaced = cache.split_off(fitting);
         drop(cache);
     }
 
@@ -157,7 +168,9 @@ impl Reservation {
             }
             for (account, _) in self.accounts() {
                 let total = used.remove(&account).unwrap_or(0) - old + new;
-                used.extend((total > 0).then_some((account, total)));
+                if total > 0 {
+                    used.insert(account, total);
+                }
             }
         }
         if new > old {
@@ -194,8 +207,8 @@ impl Reservation {
     /// Returns the value of this type that an earlier request for `session` has cached.
     pub fn cached<T: Any + Send + Sync>(&self, session: SessionId) -> Option<Arc<T>> {
         let cache = self.budget.cache();
-        let mut own = cache.iter().filter(|cached| cached.session == session);
-        own.find_map(|cached| Arc::clone(&cached.value).downcast().ok())
+        let mut of_session = cache.iter().filter(|cached| cached.session == session);
+        of_session.find_map(|cached| Arc::clone(&cached.value).downcast().ok())
     }
 
     /// Caches `value`, which takes `bytes`, in place of the one of its type for `session`.
@@ -221,6 +234,7 @@ impl Reservation {
         let share = if self.caller.can_access_all() { node } else { node / 2 };
         let quota = self.budget.quotas.get(tenant).memory_bytes.unwrap_or(u64::MAX);
         let responses = quota.min(share / 4 * 3);
+
         let mut accounts = vec![(Account::Node, node), (Account::Tenant(tenant.clone()), share)];
         if self.purpose == Purpose::Response {
             accounts.push((Account::NodeResponses, node / 4 * 3));
@@ -239,6 +253,7 @@ impl Drop for Reservation {
     }
 }
 
+/// Returns what a reservation of `bytes` adds to its accounts.
 fn charge(bytes: u64) -> u64 {
     if bytes > UNCHARGED_BYTES { bytes } else { 0 }
 }

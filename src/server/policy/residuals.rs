@@ -78,6 +78,7 @@ impl ResidualHistory {
         if states < 3 {
             return None;
         }
+
         let mean_index = (states - 1) as f64 / 2.0;
         let logs = || self.0.iter().rev().take(states).rev().map(|state| state.residual_norm.ln());
         let mean: f64 = logs().sum::<f64>() / states as f64;
@@ -89,12 +90,17 @@ impl ResidualHistory {
             variance += offset * offset;
         }
         let slope = covariance / variance;
-        let over_window = slope * (states - 1) as f64;
-        let direction = match () {
-            () if !slope.is_finite() => return None,
-            () if over_window < (1.0 - FLAT_THRESHOLD).ln() => TrendDirection::Falling,
-            () if over_window > (1.0 + FLAT_THRESHOLD).ln() => TrendDirection::Rising,
-            () => TrendDirection::Flat,
+        if !slope.is_finite() {
+            return None;
+        }
+
+        let log_change = slope * (states - 1) as f64;
+        let direction = if log_change < (1.0 - FLAT_THRESHOLD).ln() {
+            TrendDirection::Falling
+        } else if log_change > (1.0 + FLAT_THRESHOLD).ln() {
+            TrendDirection::Rising
+        } else {
+            TrendDirection::Flat
         };
         Some(Trend { direction, factor: slope.exp(), states })
     }
@@ -104,9 +110,16 @@ impl ResidualHistory {
 /// minimum so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct DriftMonitor {
-    /// The smoothed residual norm and its minimum so far (the baseline), or `None` before the first
-    /// state.
-    level: Option<(f64, f64)>,
+    /// `None` before the first state.
+    level: Option<Level>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct Level {
+    /// The moving average of the residual norm.
+    smoothed: f64,
+    /// The minimum of `smoothed` so far.
+    baseline: f64,
 }
 
 impl DriftMonitor {
@@ -116,14 +129,18 @@ impl DriftMonitor {
     /// Both start at the first norm. The baseline follows the smoothed norm downward, so a falling
     /// norm has no drift.
     pub fn observe(&mut self, residual_norm: f64) -> f64 {
-        let (smoothed, baseline) = self.level.unwrap_or((residual_norm, residual_norm));
-        let smoothed = EWMA_WEIGHT * residual_norm + (1.0 - EWMA_WEIGHT) * smoothed;
-        let baseline = baseline.min(smoothed);
-        self.level = Some((smoothed, baseline));
-        match () {
-            () if smoothed <= baseline => 0.0,
-            () if baseline > 0.0 => (smoothed - baseline) / baseline,
-            () => f64::INFINITY,
+        let previous =
+            self.level.unwrap_or(Level { smoothed: residual_norm, baseline: residual_norm });
+        let smoothed = EWMA_WEIGHT * residual_norm + (1.0 - EWMA_WEIGHT) * previous.smoothed;
+        let baseline = previous.baseline.min(smoothed);
+        self.level = Some(Level { smoothed, baseline });
+
+        if smoothed <= baseline {
+            0.0
+        } else if baseline > 0.0 {
+            (smoothed - baseline) / baseline
+        } else {
+            f64::INFINITY
         }
     }
 }

@@ -165,7 +165,8 @@ pub enum Workload {
 /// inline.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RunCostEstimator {
-    in_flight: bool,
+    /// Whether the current quantum only serves requests with edits, so that its flops are recorded.
+    is_measuring: bool,
     /// Exponential moving average of the flops needed to solve the system again after updates, or
     /// `None` before the first measurement.
     mean_flops: Option<u64>,
@@ -174,18 +175,22 @@ pub struct RunCostEstimator {
 impl RunCostEstimator {
     /// Returns the lane for the next quantum: [`Lane::Inline`] or [`Lane::Brief`] if it only serves
     /// requests that are predicted to be cheap, and otherwise `lane`, the lane for its first step.
+    ///
+    /// This also determines whether the next call of [`record`](Self::record) has an effect.
     pub fn lane(&mut self, lane: Lane, workload: Workload) -> Lane {
         let Workload::Requests { entries, edits, probed } = workload else {
-            self.in_flight = false;
+            self.is_measuring = false;
             return lane;
         };
-        self.in_flight = edits > 0;
+        self.is_measuring = edits > 0;
         let requested = probed.saturating_add(edits.saturating_mul(ENTRIES_PER_EDIT));
         let is_cheap = edits == 0 || self.mean_flops.is_some_and(|mean| mean <= MAX_INLINE_FLOPS);
-        match () {
-            () if lane != Lane::Short || !is_cheap || requested > MAX_BRIEF_ENTRIES => lane,
-            () if requested + entries <= MAX_INLINE_ENTRIES => Lane::Inline,
-            () => Lane::Brief,
+        if lane != Lane::Short || !is_cheap || requested > MAX_BRIEF_ENTRIES {
+            lane
+        } else if requested + entries <= MAX_INLINE_ENTRIES {
+            Lane::Inline
+        } else {
+            Lane::Brief
         }
     }
 
@@ -194,7 +199,7 @@ impl RunCostEstimator {
     /// lane, because its thread may only have been preempted.
     pub fn record(&mut self, flops: u64, is_finished: bool) {
         let flops = if is_finished { flops } else { flops.max(2 * MAX_INLINE_FLOPS) };
-        if self.in_flight {
+        if self.is_measuring {
             self.mean_flops =
                 Some(self.mean_flops.map_or(flops, |mean_flops| (3 * mean_flops + flops) / 4));
         }

@@ -126,7 +126,8 @@ fn degradations_of_session(mut updates: Vec<&ClientRequest>) -> Vec<Degradation>
     let mut periods: Vec<Degradation> = vec![];
     let mut is_previous_late = false;
     for update in &updates {
-        let follows_late_update = std::mem::replace(&mut is_previous_late, update.misses_maximum());
+        let follows_late_update = is_previous_late;
+        is_previous_late = update.misses_maximum();
         if !update.misses_maximum() {
             continue;
         }

@@ -52,7 +52,9 @@ pub struct Ledger {
     /// For each session, its slot index in the ledger file and the latest version and digests that
     /// the validator has signed.
     entries: BTreeMap<SessionId, (usize, Entry)>,
+    /// The sessions by the time of their last signature, in Unix microseconds.
     by_age: BTreeSet<(i64, SessionId)>,
+    /// The number of slots that have been allocated.
     slots: usize,
     max_slots: usize,
     /// Sessions whose latest signed version has been recorded in memory but may not be synced to
@@ -98,9 +100,11 @@ impl Ledger {
         file.try_lock().map_err(|_| {
             io::Error::other("cannot lock the ledger; another server may be using it")
         })?;
+
         // The previous process may have crashed between its last write and the sync.
         file.sync_all()?;
         File::open(std::path::absolute(path)?.with_file_name("."))?.sync_all()?;
+
         let mut contents = vec![];
         (&file).take((MAX_SLOTS * SLOT_BYTES) as u64).read_to_end(&mut contents)?;
         Self::from_bytes(Box::new(file), &contents)
@@ -111,13 +115,20 @@ impl Ledger {
     /// # Errors
     /// Fails if a slot's format version or checksum does not match.
     pub fn from_bytes(disk: Box<dyn Disk>, contents: &[u8]) -> io::Result<Self> {
-        let (entries, by_age, dirty) = Default::default();
-        let slots = contents.len().div_ceil(SLOT_BYTES);
-        let mut ledger = Self { disk, entries, by_age, slots, max_slots: MAX_SLOTS, dirty };
-        // A crash can leave the file extended with zero-filled slots. Nothing was signed for those.
-        for (slot, bytes) in
-            contents.chunks(SLOT_BYTES).enumerate().filter(|(_, bytes)| *bytes != [0; SLOT_BYTES])
-        {
+        let mut ledger = Self {
+            disk,
+            entries: BTreeMap::new(),
+            by_age: BTreeSet::new(),
+            slots: contents.len().div_ceil(SLOT_BYTES),
+            max_slots: MAX_SLOTS,
+            dirty: BTreeSet::new(),
+        };
+
+        for (slot, bytes) in contents.chunks(SLOT_BYTES).enumerate() {
+            // A crash can leave the file extended with zero-filled slots. Nothing was signed for those.
+            if bytes == [0; SLOT_BYTES] {
+                continue;
+            }
             if bytes[0] != FORMAT_VERSION {
                 return Err(io::Error::other(format!(
                     "the ledger is corrupt or has an unsupported format: expected \
@@ -200,7 +211,9 @@ impl Ledger {
             self.slots += 1;
             return Ok(self.slots - 1);
         }
-        let (slot, oldest) = self.entries[&self.by_age.first().ok_or(LedgerFull)?.1];
+
+        let (_, oldest_session) = self.by_age.first().ok_or(LedgerFull)?;
+        let (slot, oldest) = self.entries[oldest_session];
         if now.duration_since(oldest.signed_at) <= retention {
             return Err(LedgerFull);
         }

@@ -10,7 +10,7 @@
 pub enum SeededBug {
     /// An update is acknowledged as durable before it is persisted.
     AcknowledgesTooEarly,
-    /// Deliberate bug: a retried update is applied a second time instead of being recognized by its
+    /// A retried update is applied a second time instead of being recognized by its
     /// idempotency key.
     SkipsDeduplication,
     /// A reconnecting subscriber does not receive the first frame that it missed.
@@ -24,12 +24,12 @@ pub enum SeededBug {
     LeaksRecords,
     /// The relative residual is reported as the absolute residual.
     ReportsRelativeResidual,
-    /// Deliberate bug: a solution that only meets its tolerance is reported as proven exact.
+    /// A solution that only meets its tolerance is reported as proven exact.
     ReportsSolvedAsExact,
-    /// Deliberate bug: the simulated duration of solver work depends on a global counter, so the
+    /// The simulated duration of solver work depends on a global counter, so the
     /// same seed can give different traces.
     NondeterministicTiming,
-    /// Deliberate bug: a session labels a solver state with the system version before the one that
+    /// A session labels a solver state with the system version before the one that
     /// it belongs to.
     ReportsStaleVersion,
     /// An update that arrives while a worker is running the session's solve is applied but never
@@ -37,7 +37,7 @@ pub enum SeededBug {
     DropsReply,
     /// A subscriber that was slow once receives no further frames.
     StarvesSlowSubscribers,
-    /// Deliberate bug: verification of a solution ignores the rows of `A x = b` that it finds
+    /// Verification of a solution ignores the rows of `A x = b` that it finds
     /// faulty.
     IgnoresCorruption,
     /// Verification compares rows with the initial system instead of the current one.
@@ -55,19 +55,19 @@ pub enum SeededBug {
     RetriesUnkeyedUpdates,
     /// A relayed stream skips one frame when it resumes.
     RelaysOneTooLate,
-    /// Deliberate bug: a node that receives a request forwarded by another node may forward it
+    /// A node that receives a request forwarded by another node may forward it
     /// again, instead of serving only its own sessions.
     RelaysTwice,
     /// A draining node sends its shutdown frame to subscribers on other nodes.
     PropagatesDrain,
-    /// Deliberate bug: a validator confirms a proposed solution without checking it against its own
+    /// A validator confirms a proposed solution without checking it against its own
     /// copy of `A` and `b`.
     SignsWithoutChecking,
     /// A vote is counted again when another validator presents it as its own.
     CountsSignerTwice,
     /// A certificate is issued with one signature fewer than a quorum.
     QuorumOffByOne,
-    /// Deliberate bug: a validator signs without consulting its record of earlier signatures, so it
+    /// A validator signs without consulting its record of earlier signatures, so it
     /// can sign conflicting systems for one version.
     SkipsLedger,
     /// A validator sums the increments to an entry before applying them, which changes the

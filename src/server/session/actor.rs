@@ -11,23 +11,25 @@ use actix::{
 };
 use tokio::sync::oneshot;
 use weir_policy::durability::{Durability, StoreActivity};
-use weir_policy::ids::{SessionId, WorkerId};
+use weir_policy::ids::{SessionId, SubscriptionId, WorkerId};
 use weir_policy::scheduling::{InlineBudget, Lane, QueueLength};
 use weir_runtime::cancellable::Cancellable;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::environment::Environment;
 use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
+use weir_solver::CancelToken;
+use weir_solver::advanced::SetupJob;
 use weir_stream::publisher::Publisher;
 
 use crate::effect::{Effect, Input, Reachability, ResidualSamples, Timer};
 use crate::error::NodeError;
 use crate::labels;
 use crate::messages::{
-    ApplyFeed, ApplyUpdates, Ask, DeleteStored, DriftDetected, Evict, EvictionRequested, Expedite,
-    FromCoordinator, Observe, Outdated, OverQuota, Persist, PersistDone, QuantumDone,
+    ApplyFeed, ApplyUpdates, Ask, Challenge, DeleteStored, DriftDetected, Evict, EvictionRequested,
+    Expedite, FromCoordinator, Observe, Outdated, OverQuota, Persist, PersistDone, QuantumDone,
     RequestCertificate, RunQuantum, RunSetup, SessionEnded, SessionGauges, SessionIdleChanged,
-    SessionMemoryChanged, SessionSeed, SetupDone, StaleSince, StopSession, Subscribe,
+    SessionMemoryChanged, SessionSeed, SetupDone, StaleSince, StopSession, StoreWrite, Subscribe,
     SubscriberGone, ToCoordinator, Verify, WritesQueued,
 };
 use crate::quantum_run::QuantumRun;
@@ -140,13 +142,15 @@ impl Session {
     /// follow-up inputs.
     fn dispatch(&mut self, input: Input, ctx: &mut Context<Self>) {
         self.environment.recorder.trace(self.id, || labels::of_input(&input));
+        // The first input bypasses the queue, which then allocates only for follow-up inputs.
         let mut first = Some(input);
         let mut inputs = VecDeque::new();
-        if cfg!(debug_assertions) {
-            inputs.extend(
-                first.take().into_iter().flat_map(|input| self.seeded_bugs.filter_input(input)),
-            );
+        if cfg!(debug_assertions)
+            && let Some(input) = first.take()
+        {
+            inputs.extend(self.seeded_bugs.filter_input(input));
         }
+
         while let Some(input) = first.take().or_else(|| inputs.pop_front()) {
             let mut effects = self.state.handle(input, self.environment.clock.now());
             if cfg!(debug_assertions) {
@@ -158,6 +162,7 @@ impl Session {
             self.state.reuse(effects);
             inputs.extend(self.seeded_bugs.pop_premature());
         }
+
         self.links.stale_since.set(self.state.stale_since());
         self.state.update_gauges(&self.links.gauges);
     }
@@ -168,80 +173,27 @@ impl Session {
     fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) -> Option<Input> {
         let session = self.id;
         self.environment.recorder.trace(session, || labels::of_effect(&effect));
+
         match effect {
             Effect::Publish { system_version, frames } => {
                 self.publisher.publish(system_version, frames);
             }
             Effect::Subscribe { subscription, subscribe } => {
-                let Subscribe { subscriber, audience, follow, from } = subscribe;
-                let monitor = subscriber.monitor();
-                let gone = ctx.address().recipient();
-                let watchdog = SubscriberWatchdog { session, subscription, monitor, gone };
-                actix_rt::spawn(watchdog.run(self.environment.clone(), self.stall_timeout));
-                self.publisher.subscribe(subscription, subscriber, audience, follow, from);
+                self.subscribe(subscription, subscribe, ctx)
             }
             Effect::Unsubscribe(subscription) => self.publisher.unsubscribe(subscription),
-            Effect::RunQuantum(mut quantum) => {
-                quantum.solve.follow(self.publisher.followed_entries());
-                if quantum.lane == Lane::Inline {
-                    if self.links.inline_budget.allows(self.uptime()) {
-                        return self.run_inline(*quantum, ctx);
-                    }
-                    quantum.lane = Lane::Brief;
-                }
-                let scope = Arc::clone(self.environment.recorder.scope());
-                let run = RunQuantum { quantum, scope, reply_to: ctx.address().recipient() };
-                self.links.queue.do_send(run);
-            }
+            Effect::RunQuantum(quantum) => return self.run_quantum(quantum, ctx),
             Effect::Expedite => self.links.expedite.do_send(Expedite(session)),
-            Effect::RunSetup(job, cancel) => self.links.setups.do_send(RunSetup {
-                session,
-                job,
-                scope: Arc::clone(self.environment.recorder.scope()),
-                requested_at: self.environment.clock.now(),
-                cancel,
-                reply_to: ctx.address().recipient(),
-            }),
-            Effect::Persist { ticket, record } => {
-                if let Some(store) = &self.links.store {
-                    let reply_to = ctx.address().recipient();
-                    if store.writes.push(Persist { session, record, ticket, reply_to }) {
-                        store.queued.do_send(WritesQueued);
-                    }
-                }
-            }
+            Effect::RunSetup(job, cancel) => self.run_setup(job, cancel, ctx),
+            Effect::Persist { ticket, record } => self.persist(ticket, record, ctx),
             Effect::DeleteStored => {
                 if let Some(store) = &self.links.store {
                     store.delete.do_send(DeleteStored(session));
                 }
             }
-            Effect::Verify(challenge) => {
-                let verify = Verify { session: ctx.address().recipient(), challenge };
-                let verification = self.links.verify.send(verify).into_actor(self);
-                ctx.spawn(verification.map(|reply, session, ctx| {
-                    session.dispatch(Input::Verified(reply.ok().and_then(Result::ok)), ctx);
-                }));
-            }
-            Effect::Observe(observed) => {
-                let ResidualSamples { states, growth_means_divergence, residual_gap, is_new_run } =
-                    observed;
-                let reply_to = ctx.address().recipient();
-                self.links.observe.do_send(Observe {
-                    session,
-                    states,
-                    growth_means_divergence,
-                    residual_gap,
-                    is_new_run,
-                    reply_to,
-                });
-            }
-            Effect::Certify(message) => match (&self.links.coordinator, message) {
-                (Some(coordinator), message) => coordinator.do_send(message),
-                (None, ToCoordinator::Request(request, _)) => {
-                    drop(request.reply_to.send(Err(NodeError::NotCertified)))
-                }
-                (None, _) => {}
-            },
+            Effect::Verify(challenge) => self.verify(challenge, ctx),
+            Effect::Observe(samples) => self.observe(samples, ctx),
+            Effect::Certify(message) => self.certify(message),
             Effect::MemoryChanged(memory_bytes) => {
                 self.links.memory_changed.do_send(SessionMemoryChanged { session, memory_bytes });
             }
@@ -254,24 +206,9 @@ impl Session {
             Effect::MarkDeparted => self.links.has_departed.store(true, Ordering::Relaxed),
             Effect::Ended(ended) => self.links.ended.do_send(ended),
             Effect::Record(event) => self.environment.recorder.record(event),
-            Effect::SetTimer(timer, after) => {
-                let handle = run_later(ctx, &self.environment.clock, after, move |session, ctx| {
-                    session.timers.remove(&timer);
-                    session.dispatch(session.timer_input(timer), ctx);
-                });
-                if let Some(previous) = self.timers.insert(timer, handle) {
-                    ctx.cancel_future(previous);
-                }
-            }
-            Effect::CancelTimer(timer) => {
-                self.timers.remove(&timer).map(|handle| ctx.cancel_future(handle));
-            }
-            // A pending timer would keep the actor alive after its last handle is gone.
-            Effect::CancelAllTimers => {
-                for (_, handle) in std::mem::take(&mut self.timers) {
-                    ctx.cancel_future(handle);
-                }
-            }
+            Effect::SetTimer(timer, after) => self.set_timer(timer, after, ctx),
+            Effect::CancelTimer(timer) => self.cancel_timer(timer, ctx),
+            Effect::CancelAllTimers => self.cancel_all_timers(ctx),
             // A failed send only means that the caller has disconnected.
             Effect::ReplyToUpdates(reply_to, result) => drop(reply_to.send(result)),
             Effect::ReplyToQuery(reply_to, result) => drop(reply_to.send(result)),
@@ -281,6 +218,108 @@ impl Session {
         None
     }
 
+    fn subscribe(
+        &mut self,
+        subscription: SubscriptionId,
+        subscribe: Subscribe,
+        ctx: &mut Context<Self>,
+    ) {
+        let Subscribe { subscriber, audience, follow, from } = subscribe;
+        let monitor = subscriber.monitor();
+        let gone = ctx.address().recipient();
+        let watchdog = SubscriberWatchdog { session: self.id, subscription, monitor, gone };
+        actix_rt::spawn(watchdog.run(self.environment.clone(), self.stall_timeout));
+        self.publisher.subscribe(subscription, subscriber, audience, follow, from);
+    }
+
+    /// Sends a quantum to the workers, or runs it inline. Returns its result if it is complete.
+    fn run_quantum(&mut self, mut quantum: Box<Quantum>, ctx: &mut Context<Self>) -> Option<Input> {
+        quantum.solve.follow(self.publisher.followed_entries());
+        if quantum.lane == Lane::Inline {
+            if self.links.inline_budget.allows(self.uptime()) {
+                return self.run_inline(*quantum, ctx);
+            }
+            quantum.lane = Lane::Brief;
+        }
+
+        let scope = Arc::clone(self.environment.recorder.scope());
+        let run = RunQuantum { quantum, scope, reply_to: ctx.address().recipient() };
+        self.links.queue.do_send(run);
+        None
+    }
+
+    fn run_setup(&self, job: Box<SetupJob>, cancel: CancelToken, ctx: &mut Context<Self>) {
+        self.links.setups.do_send(RunSetup {
+            session: self.id,
+            job,
+            scope: Arc::clone(self.environment.recorder.scope()),
+            requested_at: self.environment.clock.now(),
+            cancel,
+            reply_to: ctx.address().recipient(),
+        });
+    }
+
+    fn persist(&self, ticket: u64, record: StoreWrite, ctx: &mut Context<Self>) {
+        let Some(store) = &self.links.store else { return };
+        let reply_to = ctx.address().recipient();
+        if store.writes.push(Persist { session: self.id, record, ticket, reply_to }) {
+            store.queued.do_send(WritesQueued);
+        }
+    }
+
+    fn verify(&mut self, challenge: Challenge, ctx: &mut Context<Self>) {
+        let verify = Verify { session: ctx.address().recipient(), challenge };
+        let verification = self.links.verify.send(verify).into_actor(self);
+        ctx.spawn(verification.map(|reply, session, ctx| {
+            session.dispatch(Input::Verified(reply.ok().and_then(Result::ok)), ctx);
+        }));
+    }
+
+    fn observe(&self, samples: ResidualSamples, ctx: &mut Context<Self>) {
+        let ResidualSamples { states, growth_means_divergence, residual_gap, is_new_run } = samples;
+        self.links.observe.do_send(Observe {
+            session: self.id,
+            states,
+            growth_means_divergence,
+            residual_gap,
+            is_new_run,
+            reply_to: ctx.address().recipient(),
+        });
+    }
+
+    fn certify(&self, message: ToCoordinator) {
+        match (&self.links.coordinator, message) {
+            (Some(coordinator), message) => coordinator.do_send(message),
+            (None, ToCoordinator::Request(request, _)) => {
+                drop(request.reply_to.send(Err(NodeError::NotCertified)))
+            }
+            (None, _) => {}
+        }
+    }
+
+    fn set_timer(&mut self, timer: Timer, after: Duration, ctx: &mut Context<Self>) {
+        let handle = run_later(ctx, &self.environment.clock, after, move |session, ctx| {
+            session.timers.remove(&timer);
+            session.dispatch(session.timer_input(timer), ctx);
+        });
+        if let Some(previous) = self.timers.insert(timer, handle) {
+            ctx.cancel_future(previous);
+        }
+    }
+
+    fn cancel_timer(&mut self, timer: Timer, ctx: &mut Context<Self>) {
+        if let Some(handle) = self.timers.remove(&timer) {
+            ctx.cancel_future(handle);
+        }
+    }
+
+    /// Cancels the pending timers, which would keep the actor alive after its last handle is gone.
+    fn cancel_all_timers(&mut self, ctx: &mut Context<Self>) {
+        for handle in std::mem::take(&mut self.timers).into_values() {
+            ctx.cancel_future(handle);
+        }
+    }
+
     fn timer_input(&self, timer: Timer) -> Input {
         if timer != Timer::AgentExpiry {
             return Input::TimerFired(timer);
@@ -288,11 +327,11 @@ impl Session {
 
         let now = self.environment.clock.now();
         let store = self.links.store.as_ref();
-        Input::ExpiryCheck(if store.is_none_or(|store| (store.admits_updates)(self.id, now)) {
-            Reachability::Reachable
+        if store.is_none_or(|store| (store.admits_updates)(self.id, now)) {
+            Input::ExpiryCheck(Reachability::Reachable)
         } else {
-            Reachability::Unreachable
-        })
+            Input::ExpiryCheck(Reachability::Unreachable)
+        }
     }
 
     /// Returns the time on the node's clock.
@@ -350,9 +389,13 @@ impl Handler<ApplyUpdates> for Session {
 impl Handler<StopSession> for Session {
     type Result = Cancellable<()>;
 
-    fn handle(&mut self, stop: StopSession, ctx: &mut Self::Context) -> Self::Result {
+    fn handle(
+        &mut self,
+        StopSession(reason): StopSession,
+        ctx: &mut Self::Context,
+    ) -> Self::Result {
         let (reply_to, stopped) = oneshot::channel();
-        self.dispatch(Input::Stop { reason: stop.0, reply_to }, ctx);
+        self.dispatch(Input::Stop { reason, reply_to }, ctx);
         Cancellable::new(async move {
             // The sender is dropped without a reply only if the session itself is gone.
             let _ = stopped.await;
@@ -377,13 +420,13 @@ inputs! {
     QuantumDone: done => Input::QuantumDone(done.result);
     SetupDone: done => Input::SetupDone(done.finished);
     PersistDone: PersistDone { ticket, result } => Input::PersistDone { ticket, result };
-    DriftDetected: drift => Input::DriftDetected(drift.0);
+    DriftDetected: DriftDetected(drift) => Input::DriftDetected(drift);
     Subscribe: subscribe => Input::Subscribe(subscribe);
     SubscriberGone: gone => Input::SubscriberGone(gone.subscription, gone.cause);
     RequestCertificate: request => Input::Certificate(request);
     FromCoordinator: message => Input::Coordinator(message);
     ApplyFeed: request => Input::Feed(request);
-    Outdated: outdated => Input::Outdated(outdated.0);
-    OverQuota: quota => Input::OverQuota(quota.0);
+    Outdated: Outdated(outdated_ms) => Input::Outdated(outdated_ms);
+    OverQuota: OverQuota(error) => Input::OverQuota(error);
     Evict: _ => Input::Evict;
 }

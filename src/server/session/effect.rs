@@ -14,10 +14,9 @@ use weir_runtime::origin::SpanIds;
 use weir_runtime::storage::StorageError;
 use weir_solver::CancelToken;
 use weir_solver::advanced::{Outcome, SetupJob};
-
-use crate::error::NodeError;
 use weir_stream::publisher::NumberedBody;
 
+use crate::error::NodeError;
 use crate::messages::{
     ApplyFeed, Challenge, FromCoordinator, RequestCertificate, SessionEnded, StoreWrite, Subscribe,
     ToCoordinator, UpdateVerdicts, Verification,
@@ -68,7 +67,6 @@ pub enum Input {
     Certificate(RequestCertificate),
     Coordinator(FromCoordinator),
     Subscribe(Subscribe),
-
     SubscriberGone(SubscriptionId, LeaveReason),
     /// The session is about to be stopped, because it has outgrown this quota.
     OverQuota(QuotaError),

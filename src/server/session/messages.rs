@@ -89,7 +89,7 @@ pub struct SessionGauges {
 }
 
 /// The arrival time of the oldest update that a session's settled solution lacks. The session sets
-/// it, and any thread can read it.
+/// it, and any thread can read it. It is stored as its nanoseconds plus 1, and 0 stands for `None`.
 #[derive(Debug, Clone, Default)]
 pub struct StaleSince(Arc<AtomicU64>);
 
@@ -216,9 +216,17 @@ pub struct FeedStep {
 /// feeds.
 #[derive(Debug)]
 pub struct FeedProgress {
-    pub positions: Vec<(FeedId, FeedPosition)>,
+    /// In the order of the feeds that the session follows.
+    pub feeds: Vec<FeedProgressEntry>,
     /// The reason why the session accepts no more updates, if it has stopped.
     pub stopped: Option<NodeError>,
+}
+
+/// A feed, and the position up to which a session has processed it.
+#[derive(Debug, Clone)]
+pub struct FeedProgressEntry {
+    pub feed: FeedId,
+    pub position: FeedPosition,
 }
 
 /// Whether each update of a batch was applied, a duplicate or rejected, in request order, and

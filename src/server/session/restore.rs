@@ -110,6 +110,7 @@ pub fn restore(
     }
 
     let age = now.duration_since(opened_at);
+    let initial_sequence = durability::initial_sequence(stored.epoch, now.unix_microseconds);
     let restored = RestoredState {
         session,
         tenant,
@@ -120,10 +121,7 @@ pub fn restore(
         epochs,
         accepted,
         reports,
-        initial_sequence: FrameSequence(durability::initial_sequence(
-            stored.epoch,
-            now.unix_microseconds,
-        )),
+        initial_sequence: FrameSequence(initial_sequence),
         final_sequence,
         opened_at,
         last_activity,
@@ -154,9 +152,13 @@ pub fn replay_records(
     }
     let mut record =
         SessionRecord::from_bytes(session, &stored.checkpoint).map_err(RecoveryError::Session)?;
+
     let final_sequence =
         stored.updates.last().and_then(|last| close_marker_from_bytes(session, last).ok());
-    let updates = &stored.updates[..stored.updates.len() - usize::from(final_sequence.is_some())];
+    // A close marker holds no updates.
+    let update_records = stored.updates.len() - usize::from(final_sequence.is_some());
+    let updates = &stored.updates[..update_records];
+
     let updates =
         decode_updates(session, record.checkpoint.version, updates, &mut record.stream.feeds)?;
     let has_updates = !updates.is_empty();

@@ -111,7 +111,7 @@ struct Channel {
     receiver_dropped: Notify,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
     queue: OutboundQueue,
     /// Covers the conflated frames until the socket has caught up.
@@ -120,13 +120,14 @@ struct State {
     receiver_waker: Option<Waker>,
     /// Whether the socket's task is still writing the last dequeued batch of frames to the client.
     is_writing: bool,
+    /// Whether no more frames will be queued, because the sender is gone or the queue overflowed.
     is_closed: bool,
     is_receiver_dropped: bool,
     has_received_end: bool,
     /// Whether the subscriber lost its connection to this node and may reconnect.
     is_interrupted: bool,
+    /// Number of frames that conflation has replaced.
     conflated: u64,
-
     /// Whether the `end` frame is final, so that the stream does not resume even if the session
     /// moved or was evicted.
     is_final: bool,
@@ -137,33 +138,17 @@ struct State {
 /// Creates the sender and receiver of a queue that carries a session's frames to one subscriber on
 /// `socket`.
 pub fn frame_channel(socket: &ClientSocket) -> (FrameSender, FrameReceiver) {
-    let state = State {
-        queue: OutboundQueue::default(),
-        memory: None,
-        receiver_waker: None,
-        is_writing: false,
-        is_closed: false,
-        is_receiver_dropped: false,
-        has_received_end: false,
-        is_interrupted: false,
-        conflated: 0,
-
-        is_final: false,
-        sender_waker: None,
-    };
-    let channel = Arc::new(Channel { state: Mutex::new(state), receiver_dropped: Notify::new() });
+    let channel = Arc::new(Channel { state: Mutex::default(), receiver_dropped: Notify::new() });
     let sender = FrameSender { channel: Arc::clone(&channel), socket: socket.clone() };
-    (
-        sender,
-        FrameReceiver {
-            channel,
-            socket: socket.clone(),
-            ended: false,
-            _permit: None,
-            _follow_memory: None,
-            resumption: None,
-        },
-    )
+    let receiver = FrameReceiver {
+        channel,
+        socket: socket.clone(),
+        ended: false,
+        _permit: None,
+        _follow_memory: None,
+        resumption: None,
+    };
+    (sender, receiver)
 }
 
 impl Channel {
@@ -197,8 +182,13 @@ impl FrameSender {
     pub async fn drained(&self) {
         poll_fn(|context| {
             let mut state = self.channel.state();
-            state.sender_waker = (!state.queue.is_empty()).then(|| context.waker().clone());
-            if state.sender_waker.is_some() { Poll::Pending } else { Poll::Ready(()) }
+            if state.queue.is_empty() {
+                state.sender_waker = None;
+                Poll::Ready(())
+            } else {
+                state.sender_waker = Some(context.waker().clone());
+                Poll::Pending
+            }
         })
         .await;
     }
@@ -265,7 +255,7 @@ impl SubscriberMonitor {
     /// counts as idle.
     pub fn is_idle(&self) -> bool {
         let state = self.channel.state();
-        self.socket.is_remote() || !state.is_writing && state.queue.is_empty()
+        self.socket.is_remote() || (!state.is_writing && state.queue.is_empty())
     }
 
     /// Returns whether the subscriber left only because its connection to this node broke.
@@ -367,17 +357,25 @@ impl FrameReceiver {
         while !self.ended {
             let mut batch = ready!(self.poll_channel(context));
             let Some(resumption) = &mut self.resumption else { return Poll::Ready(batch) };
+
             let can_resume = self.ended
                 && !self.channel.state().is_final
                 && !self.socket.0.is_aborted.load(Ordering::Relaxed);
-            let strip_handover_end = |batch: &mut FrameBatch| {
-                batch.drop_end(EndReason::Moved) || batch.drop_end(EndReason::Evicted)
+            let resumes = match &mut batch {
+                // The subscriber must not see the `end` frame of a session that continues.
+                Some(batch) if can_resume => {
+                    batch.drop_end(EndReason::Moved) || batch.drop_end(EndReason::Evicted)
+                }
+                Some(_) => false,
+                // The sender was dropped without an `end` frame.
+                None => can_resume,
             };
-            let resumes = can_resume && batch.as_mut().is_none_or(strip_handover_end);
             if let Some(batch) = &batch {
                 resumption.position.advance(batch);
             }
+
             if resumes {
+                // Switch to a new channel. `previous` ends up with the old one, and drops it.
                 let (sender, mut previous) = frame_channel(&self.socket);
                 sender.channel.state().memory = self.channel.state().memory.take();
                 std::mem::swap(&mut self.channel, &mut previous.channel);

@@ -31,12 +31,12 @@ impl LatestState {
                 self.update = Some(Arc::clone(frame));
                 self.solution = None;
                 self.apply_changes(&update.x_partial);
-                self.is_signal_current &= update.x_partial.indices.is_empty()
-                    && update.x_partial.dense.is_none()
-                    && self
-                        .signal
-                        .as_ref()
-                        .is_some_and(|signal| signal.system_version == frame.system_version);
+
+                let is_unchanged =
+                    update.x_partial.indices.is_empty() && update.x_partial.dense.is_none();
+                let signaled_version = self.signal.as_ref().map(|signal| signal.system_version);
+                self.is_signal_current &=
+                    is_unchanged && signaled_version == Some(frame.system_version);
             }
             FrameBody::Solution(solution) => {
                 // A live update may say that it is settled, but precedes the `x` that is sent.
@@ -76,8 +76,11 @@ impl LatestState {
             self.x = Some(Arc::clone(dense.x()));
             return;
         }
+        if changes.truncated {
+            self.x = None;
+            return;
+        }
         match &mut self.x {
-            _ if changes.truncated => self.x = None,
             Some(_) if changes.indices.is_empty() => {}
             Some(x) => changes.apply_to(Arc::make_mut(x)),
             // The first complete update has every entry; see `ChangeTracker`.
@@ -93,7 +96,9 @@ impl LatestState {
         let mut frames: Vec<_> = latest.into_iter().flatten().cloned().collect();
         frames.retain(|frame| frame.sequence >= since);
         let needs_snapshot = include_x && self.solution.is_none();
-        if let (Some(frame), Some(x)) = (frames.first().filter(|_| needs_snapshot), &self.x)
+        if needs_snapshot
+            && let Some(x) = &self.x
+            && let Some(frame) = frames.first()
             && let Some(update) = frame.update()
         {
             // A certified session repeats its state after the signal, with the result of the vote.
@@ -101,10 +106,12 @@ impl LatestState {
                 .signal
                 .as_ref()
                 .filter(|signal| self.is_signal_current && signal.sequence >= since);
-            let first = signal.map_or(frame.sequence, |signal| signal.sequence.min(frame.sequence));
+            let start = signal.map_or(frame.sequence, |signal| signal.sequence.min(frame.sequence));
+
             let [snapshot, update] = split_off_snapshot(frame, update, x, self.labels.clone());
-            let snapshot = Frame { sequence: FrameSequence(first.0 - 1), ..snapshot };
-            frames.retain(|frame| frame.sequence >= first && frame.sequence != update.sequence);
+            // The snapshot repeats the number before `start`, so that it sorts before those frames.
+            let snapshot = Frame { sequence: FrameSequence(start.0 - 1), ..snapshot };
+            frames.retain(|frame| frame.sequence >= start && frame.sequence != update.sequence);
             frames.extend([snapshot, update].map(Arc::new));
         }
         frames

@@ -31,6 +31,8 @@ const MAX_BATCH_FRAMES: usize = 128;
 /// Number of entries of `x` at which a batch of frames for one socket write is complete. The last
 /// group of frames may overshoot.
 const MAX_BATCH_ENTRIES: usize = 1 << 16;
+/// Size of an index and a value in an iteration update.
+const BYTES_PER_ENTRY: u64 = 12;
 
 /// A non-empty run of frames, in order, that is handed to the socket at once.
 #[derive(Debug)]
@@ -73,11 +75,13 @@ pub(crate) struct OutboundQueue {
     /// The frames that arrived while `queue` was full, in order. They have at most one
     /// `costs_accepted` frame, one convergence signal, and one iteration update on each side of it.
     held: Vec<Arc<Frame>>,
-    /// Numbers of frames, conflatable frames, entries in iteration updates and entries in
-    /// solutions in `queue`.
+    /// Number of frames in `queue`.
     frames: usize,
+    /// Number of those that are conflatable.
     conflatable: usize,
+    /// Number of entries of `x` in its iteration updates.
     entries: usize,
+    /// Number of entries of `x` in its solutions.
     solution_entries: usize,
     /// Most entries of `x` in any group of frames so far.
     largest_group: usize,
@@ -98,7 +102,7 @@ impl OutboundQueue {
     /// Returns the size of the entries of `x` that are being conflated, which no other queue shares.
     pub(crate) fn conflated_bytes(&self) -> u64 {
         let updates = self.held.iter().filter_map(|frame| frame.update());
-        updates.map(|update| 12 * update.x_partial.size() as u64).sum()
+        updates.map(|update| BYTES_PER_ENTRY * update.x_partial.size() as u64).sum()
     }
 
     /// Sets the frames to replay ahead of all others. Call this before pushing any frame.
@@ -117,7 +121,9 @@ impl OutboundQueue {
         }
         match published.conflated_update() {
             Some(update) => {
-                self.hold(Arc::new(update.clone())) + published.frames().len() as u64 - 1
+                let replaced = self.hold(Arc::new(update.clone()));
+                // `update` itself stands for the whole group.
+                replaced + published.frames().len() as u64 - 1
             }
             None => published.frames().iter().map(|frame| self.hold(Arc::clone(frame))).sum(),
         }
@@ -131,15 +137,22 @@ impl OutboundQueue {
             self.flush_held();
             return 0;
         }
+
         let is_signal = matches!(frame.body, FrameBody::ConvergenceSignal(_));
         self.held.push(frame);
         let last = self.held.len() - 1;
         if !self.absorb_previous(last) {
             return 0;
         }
+
+        let mut replaced = 1;
         // Without the earlier signal, nothing separates the iteration updates on its two sides.
-        let update = self.held.iter().rposition(|frame| is_signal && frame.update().is_some());
-        1 + u64::from(update.is_some_and(|position| self.absorb_previous(position)))
+        if is_signal
+            && let Some(last_update) = self.held.iter().rposition(|frame| frame.update().is_some())
+        {
+            replaced += u64::from(self.absorb_previous(last_update));
+        }
+        replaced
     }
 
     /// Merges the previous held frame of the same kind into the one at `position`, and returns

@@ -50,9 +50,8 @@ pub struct Publisher {
     system_version: SystemVersion,
     retained: Vec<Arc<Frame>>,
     history: FrameHistory,
-    /// The last sequence number before the session was restored and the first after it, if the
-    /// session had been closed cleanly. The numbers in between were never used.
-    sequence_jump: Option<(FrameSequence, FrameSequence)>,
+    /// Present if the session was restored after it had been closed cleanly.
+    sequence_jump: Option<SequenceJump>,
     latest: LatestState,
     /// Sequence number of the latest iteration update of a live solve.
     last_live_update: FrameSequence,
@@ -64,6 +63,13 @@ pub struct Publisher {
     subscribers: BTreeMap<SubscriptionId, Subscriber>,
     /// The result of `followed_entries`, until the subscribers change.
     followed: Option<Arc<[u32]>>,
+}
+
+/// The sequence numbers on the two sides of a restore. Those in between were never used.
+#[derive(Clone, Copy)]
+struct SequenceJump {
+    last_before: FrameSequence,
+    first_after: FrameSequence,
 }
 
 /// Who receives a stream.
@@ -116,7 +122,8 @@ impl Publisher {
     /// cleanly.
     pub fn resume_after(&mut self, sequence: FrameSequence, final_sequence: Option<FrameSequence>) {
         self.sequence = sequence;
-        self.sequence_jump = final_sequence.map(|last| (last, sequence.next()));
+        self.sequence_jump = final_sequence
+            .map(|last_before| SequenceJump { last_before, first_after: sequence.next() });
     }
 
     /// Adds a subscriber and sends it the frames that it has not seen.
@@ -133,18 +140,14 @@ impl Publisher {
     ) {
         let follow = locate(&requested, (0..).zip(self.latest.labels()));
         let from = from.map(|from| match self.sequence_jump {
-            Some((end, first)) if (end..=first).contains(&from) => first,
+            Some(jump) if (jump.last_before..=jump.first_after).contains(&from) => jump.first_after,
             _ => from,
         });
-        let missed = from.and_then(|from| self.replay(from, &requested)).unwrap_or_else(|| {
-            self.skipped_through = self.last_live_update;
-            let backlog = match from {
-                Some(from) => self.backlog_after_gap(from, &follow),
-                None => self.backlog(FrameSequence::default(), &follow),
-            };
-            PublishedFrames::batches(&backlog).collect()
-        });
+
+        let replayed = from.and_then(|from| self.replay(from, &requested));
+        let missed = replayed.unwrap_or_else(|| self.skip_to_latest(from, &follow));
         frames.replay(select(&missed, &follow, audience));
+
         let subscriber =
             Subscriber { frames, audience, requested, follow, is_starved: Cell::new(false) };
         self.subscribers.insert(subscription, subscriber);
@@ -162,13 +165,32 @@ impl Publisher {
         let may_lack_x = from <= self.skipped_through && self.retained.iter().any(is_last_received);
         let may_have_moved =
             matches!(follow, Follow::Labeled { .. }) && from <= self.last_relabeled;
-        if may_lack_x && follow.includes_solution() || may_have_moved {
+        if (may_lack_x && follow.includes_solution()) || may_have_moved {
             return None;
         }
+
         let missed = self.history.since(from, self.sequence)?;
         // Repeat the `end` frame, if any, or the subscriber would wait forever.
-        let end = self.end_frame().filter(|_| missed.is_empty());
-        Some(end.map_or(missed, |end| vec![Arc::new(PublishedFrames::new(vec![Arc::clone(end)]))]))
+        if missed.is_empty()
+            && let Some(end) = self.end_frame()
+        {
+            return Some(vec![Arc::new(PublishedFrames::new(vec![Arc::clone(end)]))]);
+        }
+        Some(missed)
+    }
+
+    /// Returns the catch-up of a subscriber that gets no replay, and records that it skips frames.
+    fn skip_to_latest(
+        &mut self,
+        from: Option<FrameSequence>,
+        follow: &Follow,
+    ) -> Vec<Arc<PublishedFrames>> {
+        self.skipped_through = self.last_live_update;
+        let backlog = match from {
+            Some(from) => self.backlog_after_gap(from, follow),
+            None => self.backlog(FrameSequence::default(), follow),
+        };
+        PublishedFrames::batches(&backlog).collect()
     }
 
     fn end_frame(&self) -> Option<&Arc<Frame>> {
@@ -220,12 +242,13 @@ impl Publisher {
         Arc::clone(self.followed.get_or_insert_with(|| {
             let mut all = BTreeSet::new();
             for subscriber in self.subscribers.values() {
-                if let Follow::Entries(own) = &subscriber.follow
-                    && own.len() <= MAX_ESTIMATED_ENTRIES
-                    && all.len() + own.iter().filter(|index| !all.contains(*index)).count()
-                        <= MAX_ESTIMATED_ENTRIES
-                {
-                    all.extend(own.iter().copied());
+                let Follow::Entries(entries) = &subscriber.follow else { continue };
+                if entries.len() > MAX_ESTIMATED_ENTRIES {
+                    continue;
+                }
+                let added = entries.iter().filter(|index| !all.contains(*index)).count();
+                if all.len() + added <= MAX_ESTIMATED_ENTRIES {
+                    all.extend(entries.iter().copied());
                 }
             }
             all.into_iter().collect()
@@ -249,23 +272,7 @@ impl Publisher {
                 continue;
             }
             self.sequence = sequence;
-            let frame = Arc::new(self.frame(body, timestamp));
-            if is_retained(&frame.body) {
-                retain_frame(&mut self.retained, Arc::clone(&frame));
-            }
-            if frame.update().is_some_and(|update| update.live.is_some()) {
-                self.last_live_update = self.sequence;
-            }
-            if new_labels(&frame).next().is_some()
-                || matches!(frame.body, FrameBody::SystemReplaced(_))
-            {
-                self.last_relabeled = self.sequence;
-                for subscriber in self.subscribers.values_mut() {
-                    subscriber.add_positions(&frame);
-                }
-            }
-            self.latest.apply(&frame);
-            frames.push(frame);
+            frames.push(self.add_frame(body, timestamp));
         }
 
         let full: Vec<_> = PublishedFrames::batches(&frames).collect();
@@ -295,6 +302,29 @@ impl Publisher {
             }
             self.followed = None;
         }
+    }
+
+    /// Builds the frame with the current sequence number, and records what later subscribers need
+    /// of it.
+    fn add_frame(&mut self, body: FrameBody, timestamp: Timestamp) -> Arc<Frame> {
+        let frame = Arc::new(self.frame(body, timestamp));
+        if is_retained(&frame.body) {
+            retain_frame(&mut self.retained, Arc::clone(&frame));
+        }
+        if frame.update().is_some_and(|update| update.live.is_some()) {
+            self.last_live_update = self.sequence;
+        }
+
+        if new_labels(&frame).next().is_some() || matches!(frame.body, FrameBody::SystemReplaced(_))
+        {
+            self.last_relabeled = self.sequence;
+            for subscriber in self.subscribers.values_mut() {
+                subscriber.add_positions(&frame);
+            }
+        }
+
+        self.latest.apply(&frame);
+        frame
     }
 }
 

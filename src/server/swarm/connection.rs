@@ -297,13 +297,20 @@ async fn read_loop(
         while let Some(bytes) = chunks.next_message(&mut buffer)? {
             let is_short = bytes.len() <= MAX_CHUNK_BYTES;
             let decode = move || Message::from_bytes(&bytes);
-            on_message(if is_short {
+            let message = if is_short {
                 decode()?
             } else {
                 environment.spawn_blocking(decode).await.map_err(|_| LinkError::Closed)??
-            })?;
+            };
+            on_message(message)?;
         }
     }
+}
+
+/// A message that takes several chunks, and the number of its bytes that have been written.
+struct LongMessage {
+    message: Outgoing,
+    written: usize,
 }
 
 /// Alternates between writing the queued short messages and one chunk of the current long message.
@@ -312,8 +319,9 @@ async fn write_loop(
     mut queue: mpsc::UnboundedReceiver<Outgoing>,
 ) -> Result<Infallible, LinkError> {
     let mut out = vec![];
-    let mut long = None;
+    let mut long: Option<LongMessage> = None;
     loop {
+        // Wait for a message only if there is nothing left to write.
         let mut first = match long {
             None => Some(queue.recv().await.ok_or(LinkError::Closed)?),
             Some(_) => None,
@@ -324,18 +332,20 @@ async fn write_loop(
             match next.bytes.len() {
                 0 => write_chunk(&mut out, ChunkKind::Ping, &[]),
                 1..=MAX_CHUNK_BYTES => write_chunk(&mut out, ChunkKind::Whole, &next.bytes),
-                _ => long = Some((next, 0)),
+                _ => long = Some(LongMessage { message: next, written: 0 }),
             }
         }
-        if let Some((message, written)) = long.take() {
+
+        if let Some(LongMessage { message, written }) = long.take() {
             let rest = &message.bytes[written..];
             if rest.len() <= MAX_CHUNK_BYTES {
                 write_chunk(&mut out, ChunkKind::LastPart, rest);
             } else {
                 write_chunk(&mut out, ChunkKind::Part, &rest[..MAX_CHUNK_BYTES]);
-                long = Some((message, written + MAX_CHUNK_BYTES));
+                long = Some(LongMessage { message, written: written + MAX_CHUNK_BYTES });
             }
         }
+
         writer.write_all(&out).await?;
         writer.flush().await?;
         out.clear();

@@ -43,6 +43,10 @@ const MAX_DEPTH: usize = 32;
 /// Maximum number of edits or indices in a query that is forwarded to another node on the
 /// connection for small requests, [`TrafficClass::Short`].
 const MAX_SHORT_ITEMS: usize = 512;
+/// Initial size of the buffer into which a message is encoded.
+const INITIAL_BUFFER_BYTES: usize = 1_024;
+/// Maximum length of the text of a decoding error, which may quote what the peer has sent.
+const MAX_ERROR_CHARS: usize = 200;
 
 /// Identifies a request and its follow-up messages within one connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -61,6 +65,7 @@ pub enum Message {
     Cancel(CallId),
     /// Cancels a stream whose subscriber is still connected and may resume through any node.
     Detach(CallId),
+    /// Answers a request. A stream has one more reply for each batch of frames.
     Reply(CallId, Reply),
     /// The responding node is shutting down. The requester starts no new calls and disconnects when
     /// the open ones finish.
@@ -75,9 +80,11 @@ pub struct Request {
     pub caller: Arc<Caller>,
     /// Number of times the request has been relayed, including this hop.
     pub hops: u8,
-    /// The system version that the session must not have lost, for read-your-writes consistency.
+    /// For read-your-writes consistency: the request fails if the session has lost the update that
+    /// produced this version, for example in a failover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_least: Option<SystemVersion>,
+    /// The client request that caused this one, for logs and traces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Arc<Origin>>,
     pub operation: Operation,
@@ -87,6 +94,7 @@ pub struct Request {
 /// to report its free capacity, or to act as a validator.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Operation {
+    /// Passes a client's request to the owner of the session.
     Session(SessionId, SessionRequest),
     /// Subscribes to a session. The reply is [`Response::Session`], followed by frames.
     Subscribe(Subscription),
@@ -115,6 +123,7 @@ pub enum Operation {
     Report,
     /// Requests a signature that proves the node is a validator, if it is one.
     Identify,
+    /// Passes a request about a session to the node's validator.
     Validator(SessionId, ValidatorRequest),
 }
 
@@ -136,20 +145,27 @@ pub enum SessionRequest {
     Query(Query),
     /// Requests the status once the session has processed everything currently in its feeds.
     CatchUp,
+    /// Requests the residual norms that the session has published most recently.
     Residuals,
     Update(Vec<SourcedUpdate>),
     Verify(Challenge),
     Certificate(CertificateRequest),
+    /// Requests a layout for drawing `x`.
     Picture,
+    /// Requests a backup of the session.
     Export,
     Delete,
-    /// Binds the name of a new session. Its owner does that, because it must know the token.
+    /// Binds the name of a new session in the store. The owner does that, because it must remember
+    /// the resulting [`Binding`], in order to repeat it if the store loses it.
     BindName,
-    /// Deletes a session after a failed `BindName`, unless it may have got its name all the same.
+    /// Deletes a session whose `BindName` has an unknown outcome. Does nothing if the session has
+    /// its name by now, because clients may be using it.
     Abandon,
-    /// Requests the session's binding, if its owner can vouch that it has this name.
+    /// Asks the owner whether the session has this name, when the store cannot be relied on. The
+    /// response has the binding if it does and the owner holds a lease.
     ConfirmName(SessionName),
-    /// What an agent that has joined needs to know. It does not require the `read` permission.
+    /// Requests the [`JoinedSession`] with which an agent's join is answered. Unlike the status, it
+    /// does not require the `read` permission.
     DescribeToAgent,
 }
 
@@ -167,6 +183,8 @@ pub enum Response {
     /// A [backup](weir_protocol::storage::backup) with one session.
     Export(ByteBuf),
     Deleted,
+    /// Answers `BindName`, with `None` if the tenant has too many persistent sessions, and
+    /// `ConfirmName`, with `None` if the name is not confirmed.
     Binding(Option<Binding>),
     Joined(Box<JoinedSession>),
     /// Confirms that the responding node has this session.
@@ -176,6 +194,7 @@ pub enum Response {
     FreeCapacity(FreeCapacity),
     Report(Box<(NodeReport, LatencyCounts)>),
     Certification(Box<Certification>),
+    /// Answers [`Operation::Identify`], with `None` if the node is not a validator.
     Identity(Option<ValidatorSignature>),
     Validator(ValidatorReply),
 }
@@ -222,6 +241,7 @@ impl Operation {
 }
 
 impl SessionRequest {
+    /// Returns the name for metrics and logs.
     fn name(&self) -> &'static str {
         match self {
             Self::Query(query) => query.name(),
@@ -252,8 +272,8 @@ impl SessionRequest {
         }
     }
 
-    /// Returns whether the request is a read that never waits for a given system version, so that a
-    /// required version must be checked before it runs.
+    /// Returns whether the request reads the session's state as it is, without waiting for a system
+    /// version. The owner checks [`Request::at_least`] before it runs such a request.
     pub fn is_immediate_read(&self) -> bool {
         match self {
             Self::Query(query) => !matches!(query, Query::Solution(_) | Query::Labels(_)),
@@ -270,6 +290,7 @@ impl SessionRequest {
         }
     }
 
+    /// Returns whether the request and its response are small enough for [`TrafficClass::Short`].
     fn is_short(&self) -> bool {
         match self {
             Self::Query(Query::Status(_))
@@ -281,8 +302,8 @@ impl SessionRequest {
             | Self::ConfirmName(_) => true,
             Self::Certificate(request) => !request.include_solution,
             Self::Update(updates) => {
-                updates.iter().map(|update| 1 + update.edits()).sum::<usize>() <= MAX_SHORT_ITEMS
-                    && !updates.iter().any(SourcedUpdate::is_replacement)
+                let items: usize = updates.iter().map(|update| 1 + update.edits()).sum();
+                items <= MAX_SHORT_ITEMS && !updates.iter().any(SourcedUpdate::is_replacement)
             }
             Self::Query(Query::Solution(read)) => {
                 read.unknowns.ids.as_ref().is_some_and(|ids| ids.len() <= MAX_SHORT_ITEMS)
@@ -299,7 +320,7 @@ impl Message {
     /// Encodes the message, or returns `None` if it exceeds `max_bytes`. The cost is linear in the
     /// bytes written.
     pub fn to_bytes(&self, max_bytes: usize) -> Option<Vec<u8>> {
-        let mut out = BoundedWriter { bytes: Vec::with_capacity(1_024), max_bytes };
+        let mut out = BoundedWriter { bytes: Vec::with_capacity(INITIAL_BUFFER_BYTES), max_bytes };
         rmp_serde::encode::write_named(&mut out, self).ok()?;
         Some(out.bytes)
     }
@@ -312,7 +333,7 @@ impl Message {
         let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
         reader.set_max_depth(MAX_DEPTH);
         let to_error = |error: rmp_serde::decode::Error| {
-            MessageError::Decode(error.to_string().chars().take(200).collect())
+            MessageError::Decode(error.to_string().chars().take(MAX_ERROR_CHARS).collect())
         };
         Self::deserialize(&mut reader).map_err(to_error)
     }

@@ -58,6 +58,7 @@ pub struct Call {
     id: CallId,
     link: Arc<Link>,
     replies: mpsc::Receiver<Reply>,
+    /// Whether the peer may still be working on the request, so that it must be cancelled.
     is_open_at_peer: bool,
 }
 
@@ -98,6 +99,7 @@ impl Peers {
             return Err(LinkError::LeaseLost);
         }
         let link = self.link(peer, request.operation.traffic_class());
+        // Wait until the connection is established or has failed.
         link.state.wait_for(Clone::clone).await?;
         let mut call = link.begin_call()?;
         call.link.outbox.send(Message::Request(call.id, request)).await?;
@@ -114,11 +116,16 @@ impl Peers {
         }
     }
 
+    /// Returns the link to `peer`, and starts connecting if there is none.
     fn link(self: &Arc<Self>, peer: Contact, class: TrafficClass) -> Arc<Link> {
         let connect = || {
             let (connection, outbox) = Connection::new(&self.context);
-            let (state, calls, drained) = Default::default();
-            let link = Arc::new(Link { outbox, state, calls, drained });
+            let link = Arc::new(Link {
+                outbox,
+                state: Watched::default(),
+                calls: Mutex::default(),
+                drained: Notify::new(),
+            });
             let peers = Arc::clone(self);
             let task_link = Arc::clone(&link);
             self.spawner.spawn(move || async move {
@@ -133,6 +140,7 @@ impl Peers {
         Arc::clone(lock(&self.links).entry((peer.key, class)).or_insert_with(connect))
     }
 
+    /// Connects to `peer` and handles its replies. Returns the reason why the link has closed.
     async fn run(&self, peer: Contact, link: &Link, connection: Connection) -> LinkError {
         let stream = match self.connect(peer).await {
             Ok(stream) => stream,
@@ -186,7 +194,9 @@ impl Link {
     fn begin_call(self: Arc<Self>) -> Result<Call, LinkError> {
         let mut calls = lock(&self.calls);
         // Check under the lock, so that every registered call is notified when the link closes.
-        self.error().map_or(Ok(()), Err)?;
+        if let Some(error) = self.error() {
+            return Err(error);
+        }
         if calls.open.len() >= MAX_OPEN_CALLS {
             return Err(LinkError::TooManyCalls);
         }

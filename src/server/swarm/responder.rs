@@ -58,6 +58,7 @@ pub async fn serve_calls(
 
     let (connection, outbox) = Connection::new(context);
     let calls = OpenCalls::default();
+
     let on_message = |message| {
         let mut open = calls.borrow_mut();
         match message {
@@ -66,10 +67,9 @@ pub async fn serve_calls(
             {
                 let signals = Rc::clone(open.entry(id).or_default());
                 drop(open);
-                handler(
-                    request,
-                    Responder { id, outbox: outbox.clone(), signals, calls: Rc::clone(&calls) },
-                );
+                let responder =
+                    Responder { id, outbox: outbox.clone(), signals, calls: Rc::clone(&calls) };
+                handler(request, responder);
             }
             Message::Credit(id) => {
                 if let Some(call) = open.get(&id) {

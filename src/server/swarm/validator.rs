@@ -142,6 +142,8 @@ impl Validator {
         Ok(None)
     }
 
+    /// Applies `batch` to the replica if it has the batch's base version. The replica is dropped if an
+    /// update fails.
     fn apply(
         &self,
         session: SessionId,
@@ -173,9 +175,9 @@ impl Validator {
         let proposed = self.validate_proposal(session, proposal)?;
         if let Some((cached, proposed)) = cached.as_mut().zip(proposed.as_ref()) {
             let previous = cached.proposed.replace(proposed.clone());
-            let own =
+            let by_same_signer =
                 previous.filter(|previous| previous.signed.validator == proposed.signed.validator);
-            self.evidence.check_contradiction(proposed, own.as_slice());
+            self.evidence.check_contradiction(proposed, by_same_signer.as_slice());
         }
 
         if !self.signer.ledger().allows(statement)
@@ -192,9 +194,9 @@ impl Validator {
             let version = statement.system_version;
             self.environment.recorder.record(Event::SolutionConfirmed { session, version });
         }
-        proposed.inspect(|proposed| {
-            self.evidence.check_contradiction(proposed, std::slice::from_ref(&vote))
-        });
+        if let Some(proposed) = &proposed {
+            self.evidence.check_contradiction(proposed, std::slice::from_ref(&vote));
+        }
         Ok(vote)
     }
 
@@ -255,7 +257,8 @@ impl Validator {
     }
 
     fn report_ledger_failure(&mut self, error: &dyn ToString) -> DeclineReason {
-        if !std::mem::replace(&mut self.is_failing, true) {
+        if !self.is_failing {
+            self.is_failing = true;
             self.environment.recorder.record(Event::LedgerFailed { error: error.to_string() });
         }
         DeclineReason::LedgerFailed
@@ -330,9 +333,12 @@ impl Handler<Commit> for Validator {
             committed.map_err(|error| self.report_ledger_failure(&format!("{error}; {hint}")));
         self.is_failing = committed.is_err();
         for (vote, reply) in self.uncommitted.drain(..) {
-            drop(reply.send(committed.map_or_else(ValidatorReply::Declined, |()| {
-                ValidatorReply::Voted(Box::new(vote))
-            })));
+            let response = match committed {
+                Ok(()) => ValidatorReply::Voted(Box::new(vote)),
+                Err(reason) => ValidatorReply::Declined(reason),
+            };
+            // The requester may have disconnected.
+            drop(reply.send(response));
         }
     }
 }

@@ -36,10 +36,20 @@ pub type CallValidator = Arc<
         + Sync,
 >;
 
+/// Identifies one of a session's ballots. A later ballot has a larger ID.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BallotId(u64);
+
+impl BallotId {
+    pub(crate) fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+}
+
 /// What is needed to ask each validator for one vote: the proposed solution, a copy of its `A` and
 /// `b` for validators that lack one, and where to send the result.
 pub struct Round {
-    pub ballot: u64,
+    pub ballot: BallotId,
     pub proposal: Arc<Proposal>,
     pub replica: Replica,
     pub reply_to: WeakRecipient<ValidatorReplied>,
@@ -50,7 +60,7 @@ pub struct Round {
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct ValidatorReplied {
-    pub ballot: u64,
+    pub ballot: BallotId,
     pub result: ValidatorResult,
 }
 
@@ -138,6 +148,8 @@ impl LinkTask {
                 }
                 QueueItem::Round(round) => round.upgrade(),
             };
+
+            // Send the collected updates in one call, before a proposal or when no more are queued.
             if round.is_some() || queue.is_empty() {
                 let (batches, _permits): (Vec<_>, Vec<_>) = batches.drain(..).unzip();
                 if self.is_in_sync && !batches.is_empty() {
@@ -168,7 +180,8 @@ impl LinkTask {
         let mut reply = self.call(ValidatorRequest::Validate(Arc::clone(proposal))).await;
         let replica_fetched = reply == Some(ValidatorReply::Declined(DeclineReason::NoReplica));
         if replica_fetched {
-            let version = *self.installed_version.insert(proposal.statement.system_version);
+            let version = proposal.statement.system_version;
+            self.installed_version = Some(version);
             reply =
                 match self.call(ValidatorRequest::InstallReplica(version, replica.clone())).await {
                     Some(ValidatorReply::Done) => {

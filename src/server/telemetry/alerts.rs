@@ -87,7 +87,9 @@ pub(crate) struct Batch {
 struct Table {
     alerts: BTreeMap<Kind, Alert>,
     sessions_without_quorum: BTreeSet<SessionId>,
+    /// Increases each time an alert is raised or resolved.
     revision: u64,
+    /// The revision of the last batch that arrived.
     delivered_revision: u64,
 }
 
@@ -166,8 +168,9 @@ impl Alerts {
 
         table.revision += 1;
         let alert = Alert { status, scope, ends_at, revision: table.revision, was_delivered };
-        if let Some(replaced) =
-            table.alerts.insert(kind, alert).filter(|alert| alert.has_ended(now))
+        let replaced = table.alerts.insert(kind, alert);
+        if let Some(replaced) = replaced
+            && replaced.has_ended(now)
         {
             self.count_if_dropped(&replaced);
         }
@@ -194,6 +197,7 @@ impl Alerts {
         self.wake_sender();
     }
 
+    /// Returns the time that is `HOLD_INTERVALS` send intervals after `time`.
     fn hold_from(&self, time: Timestamp) -> Timestamp {
         let hold = (self.interval * HOLD_INTERVALS).as_micros() as i64;
         Timestamp { unix_microseconds: time.unix_microseconds + hold }
@@ -357,7 +361,9 @@ mod tests {
         run(async |alerts| {
             for (is_delivered, dropped) in [(true, 0), (false, 1)] {
                 alerts.is_urgent(corruption(1));
-                is_delivered.then(|| alerts.mark_delivered(&alerts.batch()));
+                if is_delivered {
+                    alerts.mark_delivered(&alerts.batch());
+                }
                 alerts.clock.sleep(10 * MINUTE).await;
                 alerts.remove_ended();
                 assert_eq!(alerts.delivery.as_ref().unwrap().dropped.get(), dropped);

@@ -39,13 +39,17 @@ impl Destination {
         let (scheme, rest) = parts.ok_or(InvalidUrl::Scheme)?;
         let (authority, base) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let (user_info, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+
         let base = if path.is_empty() { base } else { base.trim_end_matches('/') };
         let url = format!("{scheme}://{host}{}{path}", base.trim_end_matches(path));
         let url: Uri = url.parse().map_err(|_| InvalidUrl::Syntax)?;
+
         let name = url.host().unwrap_or_default();
-        if name.is_empty() || name != host && url.port().is_none() || rest.contains(['?', '#']) {
+        let has_invalid_port = name != host && url.port().is_none();
+        if name.is_empty() || has_invalid_port || rest.contains(['?', '#']) {
             return Err(InvalidUrl::Syntax);
         }
+
         let decode = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let (user, password) = user_info.split_once(':').unwrap_or((user_info, ""));
         let credentials = (!user_info.is_empty()).then(|| (decode(user), decode(password)));
@@ -76,6 +80,7 @@ impl Destination {
         if let Some((user, password)) = &self.credentials {
             request = request.basic_auth(user, password);
         }
+
         let response = request.send_body(body).await.map_err(|error| describe_error(&error))?;
         let status = response.status();
         // Reading the body lets the connection be reused.

@@ -12,6 +12,12 @@ use serde::Serialize;
 use weir_protocol::status::cluster::TimedOperation;
 use weir_runtime::measurement::LatencySample;
 
+const SIGNIFICANT_DIGITS: u8 = 3;
+/// A longer latency is recorded as this one.
+const MAX_NANOSECONDS: u128 = 1 << 60;
+/// A decoded histogram that would raise the number of samples beyond this is rejected as corrupt.
+const MAX_SAMPLES: u64 = 1 << 62;
+
 /// The points of a percentile curve per power of ten, and the number of nines at which it ends.
 const POINTS_PER_NINE: u32 = 20;
 const NINES: u32 = 4;
@@ -82,7 +88,10 @@ impl Verdict {
 
 impl Default for LatencyHistograms {
     fn default() -> Self {
-        Self(TimedOperation::ALL.map(|_| Histogram::new(3).expect("the precision is valid")))
+        Self(
+            TimedOperation::ALL
+                .map(|_| Histogram::new(SIGNIFICANT_DIGITS).expect("the precision is valid")),
+        )
     }
 }
 
@@ -98,7 +107,7 @@ impl FromIterator<LatencySample> for LatencyHistograms {
 
 impl LatencyHistograms {
     pub fn record(&mut self, LatencySample { operation, elapsed, count }: LatencySample) {
-        let nanoseconds = elapsed.as_nanos().min(1 << 60) as u64;
+        let nanoseconds = elapsed.as_nanos().min(MAX_NANOSECONDS) as u64;
         let recorded = self.0[operation as usize].record_n(nanoseconds, count);
         recorded.expect("the histogram grows as needed");
     }
@@ -132,7 +141,7 @@ impl LatencyHistograms {
         let bytes = inflate(&bytes).ok_or(HistogramError::Corrupt)?;
         let decoded = Deserializer::new().deserialize::<u64, _>(&mut bytes.as_slice());
         let decoded = decoded.map_err(|_| HistogramError::Corrupt)?;
-        if self.0[operation as usize].len() + decoded.len() > 1 << 62 {
+        if self.0[operation as usize].len() + decoded.len() > MAX_SAMPLES {
             return Err(HistogramError::Corrupt);
         }
         self.0[operation as usize].add(decoded).map_err(|_| HistogramError::Corrupt)
@@ -164,23 +173,35 @@ impl LatencyHistograms {
 
 /// Decompresses a histogram, and checks the lengths and counts that the library would trust.
 fn inflate(compressed: &[u8]) -> Option<Vec<u8>> {
+    /// The bytes before the zlib stream.
+    const PREFIX_BYTES: usize = 8;
+    /// The decompressed header starts with the cookie of the V2 encoding, and the length of the counts.
     const HEADER_BYTES: usize = 40;
+    const V2_COOKIE: [u8; 4] = [0x1c, 0x84, 0x93, 0x13];
     const MAX_BYTES: u64 = 1 << 20;
     /// A count or a run of zeros is a variable-length integer, which is then below 2⁴².
     const MAX_COUNT_BYTES: usize = 6;
+    /// Set in every byte of such an integer but its last.
+    const CONTINUATION_BIT: u8 = 0x80;
+
     let mut bytes = vec![];
-    ZlibDecoder::new(compressed.get(8..)?).take(MAX_BYTES).read_to_end(&mut bytes).ok()?;
+    let stream = compressed.get(PREFIX_BYTES..)?;
+    ZlibDecoder::new(stream).take(MAX_BYTES).read_to_end(&mut bytes).ok()?;
+
     let (header, counts) = bytes.split_at_checked(HEADER_BYTES)?;
-    let length = u32::from_be_bytes(header[4..8].try_into().ok()?);
-    let is_short = counts.split(|byte| byte & 0x80 == 0).all(|run| run.len() < MAX_COUNT_BYTES);
-    (header[..4] == [0x1c, 0x84, 0x93, 0x13] && length as usize == counts.len() && is_short)
-        .then_some(bytes)
+    let declared_length = u32::from_be_bytes(header[4..8].try_into().ok()?);
+    let are_counts_short = counts
+        .split(|byte| byte & CONTINUATION_BIT == 0)
+        .all(|leading_bytes| leading_bytes.len() < MAX_COUNT_BYTES);
+    let is_valid =
+        header[..4] == V2_COOKIE && declared_length as usize == counts.len() && are_counts_short;
+    is_valid.then_some(bytes)
 }
 
 fn measure(operation: TimedOperation, histogram: &Histogram<u64>) -> MeasuredLatency {
-    let at = |percentile| histogram.value_at_percentile(percentile) as f64 / 1e3;
+    let microseconds_at = |percentile| histogram.value_at_percentile(percentile) as f64 / 1e3;
     let count = histogram.len();
-    let median = at(50.0);
+    let median = microseconds_at(50.0);
     let within = histogram.count_between(0, operation.maximum().as_nanos() as u64);
     let percent_within_maximum = 100.0 * within as f64 / count as f64;
     let percentiles = (0..=NINES * POINTS_PER_NINE)
@@ -194,12 +215,12 @@ fn measure(operation: TimedOperation, histogram: &Histogram<u64>) -> MeasuredLat
     MeasuredLatency {
         count,
         median,
-        p99: at(99.0),
-        slowest: at(100.0),
+        p99: microseconds_at(99.0),
+        slowest: microseconds_at(100.0),
         percent_within_maximum,
         target: Verdict::met_if(median < operation.target().as_secs_f64() * 1e6),
         maximum: Verdict::met_if(within == count),
         sla,
-        curve: percentiles.map(|percentile| (percentile, at(percentile))).collect(),
+        curve: percentiles.map(|percentile| (percentile, microseconds_at(percentile))).collect(),
     }
 }

@@ -164,7 +164,8 @@ impl Telemetry {
         &self,
         request: impl FnOnce() -> (Option<&'h str>, Sampling),
     ) -> Option<SpanIds> {
-        let (traceparent, sampling) = self.traces.as_ref().map(|_| request())?;
+        self.traces.as_ref()?;
+        let (traceparent, sampling) = request();
         traces::request_span(traceparent, sampling)
     }
 
@@ -181,6 +182,7 @@ impl Telemetry {
         if let Some(traces) = &self.traces {
             traces.wake_sender();
         }
+
         let is_delivered = || {
             self.alerts.is_delivered()
                 && self.traces.as_ref().is_none_or(|traces| traces.is_delivered())

@@ -94,11 +94,13 @@ async fn write_all(
 ) {
     let mut batch = Vec::new();
     let mut due = clock.now().after(LATENCY_INTERVAL);
+
     loop {
         let received = queue.recv_many(&mut batch, CAPACITY);
         if clock.timeout(due.since(clock.now()), received).await == Some(0) {
             return;
         }
+
         let stop =
             batch.extract_if(.., |line| line.event == RecordedEvent::RecordingStopped).last();
         let now = clock.now();
@@ -107,22 +109,25 @@ async fn write_all(
             due = now.after(LATENCY_INTERVAL);
             batch.extend(unwritten.take(now.nanoseconds()).into_iter().chain(stop));
         }
+
         match write_batch(&mut recording, batch.drain(..)) {
             Ok(true) if is_stopping => return,
             Ok(true) => clock.sleep(WRITE_INTERVAL).await,
             Ok(false) => {
-                return tracing::warn!(
+                tracing::warn!(
                     event = "recording_stopped",
                     "recording stopped: the `--record` file reached its size limit; restart the \
                      server to begin a new recording"
                 );
+                return;
             }
             Err(error) => {
-                return tracing::error!(
+                tracing::error!(
                     event = "recording_stopped",
                     "recording stopped: cannot write to the `--record` file ({error}); check the \
                      disk, then restart the server to record again"
                 );
+                return;
             }
         }
     }

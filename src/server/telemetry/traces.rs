@@ -53,19 +53,29 @@ impl Extractor for Traceparent<'_> {
     }
 }
 
+/// Returns the IDs of a request's span, unless it is not traced. A valid `traceparent` decides that,
+/// and otherwise `sampling` does.
 pub(crate) fn request_span(traceparent: Option<&str>, sampling: Sampling) -> Option<SpanIds> {
     let parent = traceparent.map(|header| {
         TraceContextPropagator::new().extract(&Traceparent(header)).span().span_context().clone()
     });
-    let (trace_id, span_id) = match (parent.filter(SpanContext::is_valid), sampling) {
-        (Some(parent), _) if parent.is_sampled() => {
-            (parent.trace_id().to_bytes(), u64::from_be_bytes(parent.span_id().to_bytes()))
+
+    if let Some(parent) = parent.filter(SpanContext::is_valid) {
+        if !parent.is_sampled() {
+            return None;
         }
-        (None, Sampling::Always) => (rand::random(), 0),
-        (None, Sampling::OneIn(count)) if rand::random_ratio(1, count) => (rand::random(), 0),
-        (Some(_), _) | (None, Sampling::OneIn(_) | Sampling::Never) => return None,
+        let trace_id = parent.trace_id().to_bytes();
+        let span_id = u64::from_be_bytes(parent.span_id().to_bytes());
+        return Some(child_span(SpanIds { trace_id, span_id, parent_id: 0 }));
+    }
+
+    let is_sampled = match sampling {
+        Sampling::Always => true,
+        Sampling::OneIn(count) => rand::random_ratio(1, count),
+        Sampling::Never => false,
     };
-    Some(child_span(SpanIds { trace_id, span_id, parent_id: 0 }))
+    // The span ID 0 stands for no span, so its child is the root of a new trace.
+    is_sampled.then(|| child_span(SpanIds { trace_id: rand::random(), span_id: 0, parent_id: 0 }))
 }
 
 pub(crate) fn child_span(parent: SpanIds) -> SpanIds {
@@ -103,8 +113,13 @@ impl TraceExporter {
             .with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
             .with_attribute(KeyValue::new("service.instance.id", instance));
         exporter.set_resource(&resource.build());
-        let (queue, pending, has_batch) = Default::default();
-        let traces = Arc::new(Traces { queue, pending, has_batch, delivery });
+
+        let traces = Arc::new(Traces {
+            queue: Mutex::default(),
+            pending: AtomicUsize::new(0),
+            has_batch: Notify::new(),
+            delivery,
+        });
         actix_rt::spawn(Arc::clone(&traces).export(exporter, clock.clone()));
         traces
     }
@@ -112,6 +127,7 @@ impl TraceExporter {
 
 pub(crate) struct Traces {
     queue: Mutex<Vec<SpanData>>,
+    /// The number of spans that are queued or being sent.
     pending: AtomicUsize,
     has_batch: Notify,
     delivery: Delivery,
@@ -122,7 +138,8 @@ impl Traces {
         let Some(span) = to_span(event, scope) else { return };
         let mut queue = lock(&self.queue);
         if self.pending.load(Ordering::Relaxed) >= MAX_PENDING_SPANS {
-            return self.delivery.dropped.inc();
+            self.delivery.dropped.inc();
+            return;
         }
         self.pending.fetch_add(1, Ordering::Relaxed);
         queue.push(span);

@@ -98,17 +98,17 @@ impl Arguments {
         call: &Call,
         selection: &Selection,
     ) -> Result<Target, HttpProblem> {
-        let Some(read) = self.system(call)? else {
-            return match (self.session_id, self.method.is_none() && self.options.is_empty()) {
-                (Some(name), true) => Ok(Target::Existing(name)),
-                (Some(_), false) => {
-                    Err(invalid_arguments("an existing session keeps its `method` and `options`")
-                        .with_hint("omit them, or pass the system under a new `session_id`")
-                        .into())
-                }
-                (None, _) => Err(no_system(call).into()),
-            };
+        let Some(read) = self.take_system(call)? else {
+            let Some(name) = self.session_id else { return Err(no_system(call).into()) };
+            if self.method.is_some() || !self.options.is_empty() {
+                let problem =
+                    invalid_arguments("an existing session keeps its `method` and `options`")
+                        .with_hint("omit them, or pass the system under a new `session_id`");
+                return Err(problem.into());
+            }
+            return Ok(Target::Existing(name));
         };
+
         let options = self.request_options(call.access.defaults.options.clone())?;
         let selection = selection.clone();
         let mut memory = call.access.node.reservation(Purpose::Input);
@@ -120,11 +120,14 @@ impl Arguments {
         Ok(Target::New(Box::new(call.access.decoder.decode_in_background(prepare).await??)))
     }
 
-    fn system(&mut self, call: &Call) -> Result<Option<ReadSystem>, Problem> {
+    /// Removes the arguments that define a system, inline or as files. Returns the function that
+    /// reads it, or `None` if there are no such arguments.
+    fn take_system(&mut self, call: &Call) -> Result<Option<ReadSystem>, Problem> {
         let has_b_file = self.b_file.is_some();
         let inject = self.inject.take();
-        let [labels, edges, outputs] =
-            [&mut self.labels, &mut self.edges, &mut self.outputs].map(Option::take);
+        let labels = self.labels.take();
+        let edges = self.edges.take();
+        let outputs = self.outputs.take();
         let has_network = labels.is_some() || edges.is_some() || outputs.is_some();
         let ground = self.ground.take();
 
@@ -138,6 +141,7 @@ impl Arguments {
                 Err(invalid_arguments("a part of a system was given without `matrix` or `edges`")
                     .with_hint("to change `b` of an existing session, call `update_session`"))
             }
+
             (matrix, vector, None) if !has_b_file => Ok(Some(Box::new(|options, _| {
                 let system = request_object([
                     ("matrix", matrix),
@@ -150,6 +154,7 @@ impl Arguments {
                 let body = solve_body(system, inject)?;
                 SolveRequest::from_json_with_options(options, &body)?.assemble()
             }))),
+
             (None, None, Some(matrix)) if !has_network => {
                 let root = call.file_root()?;
                 let ground = lists::parse::<Name>(&ground.unwrap_or_default().into(), "/ground")?;
@@ -163,6 +168,7 @@ impl Arguments {
                 };
                 Ok(Some(Box::new(move |options, memory| root.read(files, options, memory))))
             }
+
             _ => Err(call.file_root().err().unwrap_or_else(|| {
                 invalid_arguments("the system is given partly inline and partly as files")
                     .with_hint("pass either `matrix` and `vector`, or `matrix_file` and `b_file`")
@@ -174,12 +180,16 @@ impl Arguments {
         let StreamOptions { real_time, verification_enabled, swarm_coordination } =
             self.stream_options;
         let mut options = self.options;
-        options.extend(self.method.map(|method| ("method".to_owned(), method)));
-        options.extend(self.session_id.map(|name| ("session_id".to_owned(), name.into())));
+        if let Some(method) = self.method {
+            options.insert("method".to_owned(), method);
+        }
+        if let Some(name) = self.session_id {
+            options.insert("session_id".to_owned(), name.into());
+        }
         options.insert("live".to_owned(), real_time.into());
-        options.extend(
-            verification_enabled.map(|enabled| ("verification_enabled".to_owned(), enabled.into())),
-        );
+        if let Some(enabled) = verification_enabled {
+            options.insert("verification_enabled".to_owned(), enabled.into());
+        }
         options.insert("swarm_enabled".to_owned(), swarm_coordination.into());
         defaults.with_json(Value::Object(options).to_string().as_bytes(), "options")
     }

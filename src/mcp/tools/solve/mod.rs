@@ -80,8 +80,11 @@ async fn run(mut call: Call) -> Outcome {
     if options.swarm_coordination && call.access.node.validators().is_empty() {
         let detail = "`swarm_coordination` needs validators, and this server has none";
         let problem = Problem::new(ProblemKind::InvalidRequest, detail);
-        return Err(problem.with_hint("omit `stream_options.swarm_coordination`, or connect to a cluster with `--validators`").into());
+        let hint = "omit `stream_options.swarm_coordination`, or connect to a cluster with \
+                    `--validators`";
+        return Err(problem.with_hint(hint).into());
     }
+
     let _permit = call.access.acquire_stream_permit()?;
     let target = arguments.target(&call, &selection).await?;
     let has_system = matches!(target, Target::New(_));
@@ -99,7 +102,7 @@ async fn run(mut call: Call) -> Outcome {
     let read = history.follow(&call, frames, read).await?;
     let mut summary = Summary::new(&read, &selection, &history.warnings).map_err(|problem| {
         let hint = "no session was created; correct the system or the options, and solve again";
-        if unfinished.0.is_some() { problem.with_hint(hint) } else { problem }
+        if unfinished.will_be_deleted() { problem.with_hint(hint) } else { problem }
     })?;
     summary.add_selected_outputs(&access.node, session, &selection).await?;
     summary.add_main_outputs(&access.node, session).await;
@@ -107,25 +110,32 @@ async fn run(mut call: Call) -> Outcome {
         summary.warnings.push(ALREADY_UPDATED.to_owned());
     }
 
-    let verification = options
-        .verification_enabled
-        .unwrap_or(access.defaults.options.stream.verification_enabled)
-        .then(|| verify(access, session));
-    let verification = futures_util::future::OptionFuture::from(verification).await.transpose()?;
+    let verifies_by_default = access.defaults.options.stream.verification_enabled;
+    let verification = if options.verification_enabled.unwrap_or(verifies_by_default) {
+        Some(verify(access, session).await?)
+    } else {
+        None
+    };
     let certificate = if options.swarm_coordination {
         Some(certificate(access, session, &summary).await?)
     } else {
         None
     };
+
     unfinished.keep();
     let solved = Solved { summary, reason: shorten(&history.reason), verification, certificate };
     Ok(Output::new(describe(&solved), &solved))
 }
 
 /// Deletes a session when it is dropped, so that a call that fails or is cancelled leaves nothing.
+/// It is empty if the session existed before the call.
 struct UnfinishedSession(Option<(Node, SessionId)>);
 
 impl UnfinishedSession {
+    fn will_be_deleted(&self) -> bool {
+        self.0.is_some()
+    }
+
     fn keep(mut self) {
         self.0 = None;
     }

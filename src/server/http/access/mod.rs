@@ -1,12 +1,18 @@
 //! Access control. A handler can reach the node only through an [`Access`], so the caller's
 //! permissions, tenant and limits apply to everything it does.
 
+mod auth_context;
 mod authenticator;
+mod config;
+mod credential;
 mod proxies;
+mod rate_limit_headers;
+mod rate_limits;
 mod request_context;
 mod rule;
 mod signatures;
 mod signed_link;
+mod token_cache;
 mod tokens;
 
 use std::future::pending;
@@ -15,16 +21,18 @@ use std::rc::Rc;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use actix_web::body::MessageBody;
-use actix_web::dev::{Payload, ServiceRequest, ServiceResponse};
-use actix_web::http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
-use actix_web::middleware::Next;
+use actix_web::dev::Payload;
+use actix_web::http::header::AUTHORIZATION;
 use actix_web::web::Data;
-use actix_web::{Error, FromRequest, HttpMessage, HttpRequest};
-pub use authenticator::{Authenticator, Credential, KeySource, KeySourceError, StreamPermit};
+use actix_web::{FromRequest, HttpMessage, HttpRequest};
+pub use authenticator::Authenticator;
+pub use config::{KeySource, KeySourceError};
+pub use credential::Credential;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 pub use proxies::TrustedProxy;
+pub(crate) use rate_limit_headers::add_rate_limit_headers;
+pub use rate_limits::StreamPermit;
 pub(crate) use request_context::REQUEST_ID;
 pub use request_context::{RequestContext, RoutedRequest};
 pub use rule::{AccessRule, AccessRules};
@@ -32,30 +40,23 @@ use weir_node::Node;
 use weir_policy::access::{Caller, Permission, Tenant};
 use weir_policy::ids::{SessionId, SessionName, SystemVersion};
 use weir_policy::names::NameError;
-use weir_policy::quota::{QuotaState, Subject};
 use weir_protocol::costs::CurrentValues;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::status::Health;
 use weir_protocol::stream::frame::{End, EndReason};
 use weir_runtime::event::Event;
 use weir_runtime::measurement::Measurement;
-use weir_runtime::moment::Moment;
 use weir_runtime::origin::Scope;
 use weir_session::error::NodeError;
 
-use crate::access::authenticator::Identity;
+use crate::access::auth_context::AuthContext;
 use crate::access::proxies::client_address;
+use crate::access::signed_link::IssuedLink;
 use crate::error::HttpProblem;
 use crate::request::decoder::RequestDecoder;
 use crate::request::params::query;
 use crate::state::AppState;
 use crate::transport::connection::Connection;
-
-/// Interval at which the credential of an open stream or a long request is revalidated.
-const REVALIDATION_INTERVAL: Duration = Duration::from_secs(5);
-
-/// How long a stream stays open while the issuer of its token is unavailable.
-const ISSUER_OUTAGE_GRACE_PERIOD: Duration = Duration::from_secs(300);
 
 /// The gate between HTTP handlers and the node: holds the node handle, the authenticator and the
 /// trusted proxies, so that handlers reach the node only through an [`Access`].
@@ -130,18 +131,9 @@ pub struct Access {
     pub decoder: Rc<RequestDecoder>,
     pub state: Data<AppState>,
     rule: AccessRule,
+    /// `None` if authentication is disabled.
     auth: Option<Rc<AuthContext>>,
     request: Rc<RequestContext>,
-}
-
-/// The credential, caller identity and client address of an authenticated request, saved so that a
-/// long request or stream can be revalidated and rate limited later.
-struct AuthContext {
-    authenticator: Arc<Authenticator>,
-    credential: Credential,
-    identity: Identity,
-    address: Option<Subject>,
-    authenticated_at: Moment,
 }
 
 impl Deref for Access {
@@ -197,11 +189,12 @@ impl Access {
     ) -> Result<SessionId, HttpProblem> {
         let permission = self.rule.permission.unwrap_or(Permission::Read);
         self.node.resolve(permission, name).await.map_err(|error| {
-            let caller = self.auth.as_ref().map(|auth| &auth.identity.caller);
-            let administrator = caller.filter(|caller| caller.can_access_all());
-            match administrator.filter(|_| error == NameError::Unknown(name).into()) {
-                Some(_) => not_in_tenant(name, self.node.tenant()).into(),
-                None => error.into(),
+            let is_administrator =
+                self.auth.as_ref().is_some_and(|auth| auth.identity.caller.can_access_all());
+            if is_administrator && error == NameError::Unknown(name).into() {
+                not_in_tenant(name, self.node.tenant()).into()
+            } else {
+                error.into()
             }
         })
     }
@@ -305,15 +298,7 @@ impl Access {
 
         let Some(authenticator) = &control.authenticator else {
             if request.headers().contains_key("x-forwarded-for") {
-                static PROXY_WARNING: Once = Once::new();
-                PROXY_WARNING.call_once(|| {
-                    tracing::warn!(
-                        event = "unprotected_proxy",
-                        "requests arrive through a proxy, but authentication is disabled, so \
-                         every client of the proxy has full access; start the server with \
-                         `--access`"
-                    );
-                });
+                warn_of_unprotected_proxy();
             }
             context.set_caller(&Caller::anonymous());
             let node = control.node.clone().with_origin(origin);
@@ -321,33 +306,12 @@ impl Access {
             return Ok(Self { node, decoder, state, rule, auth: None, request: context });
         };
 
-        let header = request.headers().get(AUTHORIZATION);
-        let credential = Credential::from_request_parts(header, request.query_string());
-        let address = client.map(Subject::from_address);
-        let presented = credential.as_ref().ok().and_then(Option::as_ref);
-        let (result, quota_states) =
-            authenticator.authenticate(presented, address.as_ref(), rule.is_rate_limited).await;
-        request.extensions_mut().insert(quota_states);
-        let (credential, identity) = match result {
-            // A malformed header counts as a failed attempt, so the rate limit takes precedence.
-            Err(problem) if problem.kind == ProblemKind::QuotaExceeded => return Err(problem),
-            result => (credential?, result?),
-        };
-
-        let authenticator = Arc::clone(authenticator);
-        context.set_caller(&identity.caller);
-        let node = control.node.for_caller(Arc::clone(&identity.caller)).with_origin(origin);
-        let authenticated_at = state.clock.now();
-        let credential = credential.expect("authentication fails without a credential");
-        let auth = Some(Rc::new(AuthContext {
-            authenticator,
-            credential,
-            identity,
-            address,
-            authenticated_at,
-        }));
+        let auth =
+            AuthContext::for_request(authenticator, request, rule, client, &state.clock).await?;
+        context.set_caller(&auth.identity.caller);
+        let node = control.node.for_caller(Arc::clone(&auth.identity.caller)).with_origin(origin);
         let decoder = decoder_for(&node, &state);
-        Ok(Self { node, decoder, state, rule, auth, request: context })
+        Ok(Self { node, decoder, state, rule, auth: Some(Rc::new(auth)), request: context })
     }
 
     /// Returns the same caller's access under a new token, which replaces one that is about to
@@ -357,41 +321,10 @@ impl Access {
     /// Fails if the token is invalid, belongs to another caller or has fewer permissions.
     pub(crate) async fn reauthenticate(&self, token: String) -> Result<Self, Problem> {
         let Some(auth) = &self.auth else { return Ok(self.clone()) };
-        let AuthContext { authenticator, identity: previous, address, .. } = &**auth;
-        let credential = Credential::Bearer(token);
-        let (result, _) =
-            authenticator.authenticate(Some(&credential), address.as_ref(), true).await;
-        let identity = result?;
-
-        let new_caller = &identity.caller;
-        let old_caller = &previous.caller;
-        let is_same = match old_caller.session_scope {
-            // A caller that connected with a link may switch to any credential that can access the
-            // session.
-            Some(session) => new_caller.can_access(session, &old_caller.tenant),
-            None => {
-                (&new_caller.tenant, &new_caller.name) == (&old_caller.tenant, &old_caller.name)
-            }
-        };
-        if !is_same || !new_caller.permissions.contains_all(old_caller.permissions) {
-            let detail = "the token belongs to another caller or has fewer permissions than the previous one";
-            return Err(Problem::new(ProblemKind::InvalidCredentials, detail)
-                .with_hint("open a new WebSocket for this token"));
-        }
-
-        let node = self.node.for_caller(Arc::clone(&identity.caller));
-        let authenticator = Arc::clone(authenticator);
-        let address = address.clone();
-        let authenticated_at = self.clock.now();
-        let auth = Some(Rc::new(AuthContext {
-            authenticator,
-            credential,
-            identity,
-            address,
-            authenticated_at,
-        }));
+        let auth = auth.with_token(token, &self.clock).await?;
+        let node = self.node.for_caller(Arc::clone(&auth.identity.caller));
         let decoder = decoder_for(&node, &self.state);
-        Ok(Self { node, decoder, auth, ..self.clone() })
+        Ok(Self { node, decoder, auth: Some(Rc::new(auth)), ..self.clone() })
     }
 
     /// Checks that the credential is still valid, unless the request was authenticated less than
@@ -403,11 +336,7 @@ impl Access {
     /// issuer is unavailable.
     pub async fn revalidate(&self) -> Result<(), Problem> {
         let Some(auth) = &self.auth else { return Ok(()) };
-        if self.clock.now().since(auth.authenticated_at) < REVALIDATION_INTERVAL {
-            return Ok(());
-        }
-        let found = auth.authenticator.identify(&auth.credential).await?;
-        if found.caller == auth.identity.caller { Ok(()) } else { Err(permissions_changed()) }
+        auth.revalidate(&self.clock).await
     }
 
     /// Charges one request to the caller's quotas. Used for messages on an open WebSocket.
@@ -416,7 +345,7 @@ impl Access {
     /// 429 if a quota is exhausted.
     pub fn check_rate_limit(&self) -> Result<(), Problem> {
         let Some(auth) = &self.auth else { return Ok(()) };
-        auth.authenticator.check_rate_limit(&auth.identity)
+        auth.authenticator.charge_request(&auth.identity)
     }
 
     /// Runs a `request` for the session `name` that is otherwise exempt from the rate limit, and
@@ -433,10 +362,14 @@ impl Access {
         if self.node.can_locate(name).await {
             return request.await;
         }
+
         // Charge in advance, or any number of concurrent requests would reach the store.
         self.check_rate_limit()?;
         let result = request.await;
-        if !result.as_ref().is_err_and(|problem| problem.0.kind == ProblemKind::UnknownSession) {
+        let is_unknown = result
+            .as_ref()
+            .is_err_and(|HttpProblem(problem)| problem.kind == ProblemKind::UnknownSession);
+        if !is_unknown {
             auth.authenticator.refund_request(&auth.identity);
         }
         result
@@ -456,37 +389,7 @@ impl Access {
     /// long. Checks every `REVALIDATION_INTERVAL`. Never resolves if authentication is disabled.
     pub async fn revoked(self) -> Problem {
         let Some(auth) = &self.auth else { return pending().await };
-        let AuthContext { authenticator, credential, identity, .. } = &**auth;
-        let mut expires_s = identity.expires_s;
-        let mut validated_at = self.clock.now();
-
-        loop {
-            let now = Duration::from_micros(self.clock.wall().unix_microseconds.unsigned_abs());
-            let remaining = expires_s.map(|at| Duration::from_secs(at).saturating_sub(now));
-            self.clock
-                .sleep(remaining.map_or(REVALIDATION_INTERVAL, |remaining| {
-                    remaining.min(REVALIDATION_INTERVAL)
-                }))
-                .await;
-
-            match authenticator.identify(credential).await {
-                Ok(found) if found.caller == identity.caller => {
-                    expires_s = found.expires_s;
-                    validated_at = self.clock.now();
-                }
-                Ok(_) => return permissions_changed(),
-                // Tolerate an issuer outage for the grace period, unless the token expires.
-                Err(unavailable) if unavailable.kind == ProblemKind::IssuerUnavailable => {
-                    let is_expired = remaining.is_some_and(|remaining| remaining.is_zero());
-                    if is_expired
-                        || self.clock.now().since(validated_at) > ISSUER_OUTAGE_GRACE_PERIOD
-                    {
-                        return unavailable;
-                    }
-                }
-                Err(problem) => return problem,
-            }
-        }
+        auth.revoked(&self.clock).await
     }
 
     /// Returns a future that yields the stream's `end` frame when the caller loses access, or
@@ -515,21 +418,34 @@ impl Access {
         Some(end_frame.boxed_local())
     }
 
-    /// Creates a signed link that grants read access to `session`, and returns it with its expiry
-    /// in Unix seconds. Returns `None` if authentication is disabled.
-    pub fn create_link(
+    /// Creates a signed link that grants read access to `session`. Returns `None` if authentication
+    /// is disabled.
+    pub(crate) fn create_link(
         &self,
         session: SessionId,
         tenant: &Tenant,
         lifetime: Duration,
-    ) -> Option<(String, u64)> {
-        let AuthContext { authenticator, identity, .. } = &**self.auth.as_ref()?;
-        Some(authenticator.create_link(session, tenant, lifetime, identity))
+    ) -> Option<IssuedLink> {
+        let auth = self.auth.as_ref()?;
+        Some(auth.authenticator.create_link(session, tenant, lifetime, &auth.identity))
     }
 }
 
 fn decoder_for(node: &Node, state: &AppState) -> Rc<RequestDecoder> {
     Rc::new(RequestDecoder::new(Arc::clone(&state.decoder_pools), node.clone()))
+}
+
+/// Logs once that a proxy forwards requests although authentication is disabled.
+fn warn_of_unprotected_proxy() {
+    static PROXY_WARNING: Once = Once::new();
+    PROXY_WARNING.call_once(|| {
+        tracing::warn!(
+            event = "unprotected_proxy",
+            "requests arrive through a proxy, but authentication is disabled, so \
+             every client of the proxy has full access; start the server with \
+             `--access`"
+        );
+    });
 }
 
 /// Returns the error for an administrator, who may have seen `name` among another tenant's sessions.
@@ -539,40 +455,4 @@ fn not_in_tenant(name: SessionName, tenant: &Tenant) -> Problem {
         "for another tenant's session, use its internal ID in place of the name; `weir status` and \
          `GET /api/v1/sessions` list it",
     )
-}
-
-fn permissions_changed() -> Problem {
-    let detail =
-        "the permissions of the API key or token have changed; send a new request or reconnect";
-    Problem::new(ProblemKind::InvalidCredentials, detail)
-}
-
-/// Middleware that adds the `RateLimit` and `RateLimit-Policy` headers (IETF draft
-/// `ratelimit-headers`, revision 12).
-pub(crate) async fn add_rate_limit_headers<B: MessageBody>(
-    request: ServiceRequest,
-    next: Next<B>,
-) -> Result<ServiceResponse<B>, Error> {
-    let mut response = next.call(request).await?;
-    let quota_states = response.request().extensions_mut().remove::<Vec<QuotaState>>();
-    write_rate_limit_headers(response.headers_mut(), &quota_states.unwrap_or_default());
-    Ok(response)
-}
-
-fn write_rate_limit_headers(headers: &mut HeaderMap, quota_states: &[QuotaState]) {
-    if quota_states.is_empty() {
-        return;
-    }
-    let list_header = |format_item: fn(&QuotaState) -> String| {
-        let text = quota_states.iter().map(format_item).collect::<Vec<_>>().join(", ");
-        HeaderValue::from_str(&text).expect("policy names and numbers are valid in a header")
-    };
-    let policies = list_header(|QuotaState { policy, quota, .. }| {
-        format!("\"{policy}\";q={};w={}", quota.requests, quota.window.as_secs())
-    });
-    let usage = list_header(|QuotaState { policy, remaining, full_after, .. }| {
-        format!("\"{policy}\";r={remaining};t={}", full_after.as_secs_f64().ceil())
-    });
-    headers.insert(HeaderName::from_static("ratelimit-policy"), policies);
-    headers.insert(HeaderName::from_static("ratelimit"), usage);
 }

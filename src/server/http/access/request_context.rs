@@ -28,6 +28,7 @@ const SAMPLING_INTERVAL: u32 = 100;
 pub struct RequestContext {
     routed: OnceCell<RoutedRequest>,
     caller: OnceCell<Arc<Caller>>,
+    /// The number of batches of updates so far, modulo `SAMPLING_INTERVAL`.
     update_batches: Cell<u32>,
     pub(super) lookups: LookupPermits,
 }
@@ -115,11 +116,14 @@ impl RequestContext {
     /// Returns the origin for the request's next batch of updates, unless it is the request's own.
     /// In a traced request, only the first batch and a sample of the others are traced.
     pub(super) fn next_batch_origin(&self) -> Option<Arc<Origin>> {
-        let number =
-            self.update_batches.replace((self.update_batches.get() + 1) % SAMPLING_INTERVAL);
+        let position = self.update_batches.get();
+        self.update_batches.set((position + 1) % SAMPLING_INTERVAL);
+
         let origin = &self.routed()?.origin;
-        let untraced = || Arc::new(Origin { span: None, ..Origin::clone(origin) });
-        (origin.span.is_some() && number > 0).then(untraced)
+        if origin.span.is_none() || position == 0 {
+            return None;
+        }
+        Some(Arc::new(Origin { span: None, ..Origin::clone(origin) }))
     }
 }
 

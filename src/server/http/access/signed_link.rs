@@ -2,11 +2,17 @@
 //! `EventSource` and `WebSocket` cannot send an `Authorization` header. A link can also be shared
 //! with a user who has no API key.
 
+use std::sync::Arc;
+
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
+use weir_policy::access::{Caller, Permission, Permissions, Tenant};
 use weir_policy::ids::SessionId;
-use weir_protocol::access_file::KeyHash;
+use weir_protocol::access_file::{AccessSettings, KeyHash};
+
+use crate::access::credential::Identity;
+use crate::access::tokens::AuthError;
 
 /// The key that signs links. Nodes that share a store use the same key, so they accept each other's
 /// links.
@@ -29,7 +35,74 @@ pub(crate) struct SignedLink {
     pub key: Option<KeyHash>,
 }
 
+/// A new link, as its creator receives it.
+pub(crate) struct IssuedLink {
+    /// The value for the query parameter `link`.
+    pub text: String,
+    /// Expiry in Unix seconds.
+    pub expires_s: u64,
+}
+
 impl SignedLink {
+    /// Creates a link that expires at `expires_s`, or with the creator's credential if that is
+    /// earlier.
+    pub(super) fn new(
+        session: SessionId,
+        tenant: &Tenant,
+        expires_s: u64,
+        creator: &Identity,
+    ) -> Self {
+        let expires_s = expires_s.min(creator.expires_s.unwrap_or(u64::MAX));
+
+        // A separate name keeps users of the link from consuming the creator's quota.
+        let is_created_with_link = creator.caller.session_scope.is_some();
+        let name = if is_created_with_link {
+            creator.caller.name.to_string()
+        } else {
+            format!("link of {}", creator.caller.name)
+        };
+        Self { session, expires_s, tenant: tenant.as_str().to_owned(), name, key: creator.key }
+    }
+
+    /// Returns the identity of the link's holder, who may only read its session. `now_s` is in Unix
+    /// seconds.
+    ///
+    /// # Errors
+    /// Fails if the link has expired, or the API key that created it can no longer read the session.
+    pub(super) fn into_identity(
+        self,
+        settings: &AccessSettings,
+        now_s: u64,
+    ) -> Result<Identity, AuthError> {
+        let Self { session, expires_s, tenant, name, key } = self;
+        if expires_s <= now_s {
+            return Err(AuthError::invalid("the link has expired; create a new link"));
+        }
+
+        let tenant = Tenant::new(&tenant);
+        let mut limit = settings.limits.user;
+        if let Some(key) = key {
+            let creator = settings.keys.get(&key).filter(|entry| {
+                entry.caller.has_permission(Permission::Read)
+                    && entry.caller.can_access(session, &tenant)
+            });
+            let Some(creator) = creator else {
+                return Err(AuthError::invalid(
+                    "the API key that created the link no longer has access; create a new link",
+                ));
+            };
+            limit = creator.limit;
+        }
+
+        let caller = Arc::new(Caller {
+            name: name.into(),
+            tenant,
+            permissions: Permissions::from_iter([Permission::Read]),
+            session_scope: Some(session),
+        });
+        Ok(Identity { caller, limit, expires_s: Some(expires_s), key })
+    }
+
     /// Returns the link with its MAC, encoded as URL-safe Base64.
     pub(crate) fn sign(&self, secret: &LinkSecret) -> String {
         let mut text = postcard::to_stdvec(self).expect("serializing to a Vec cannot fail");

@@ -61,7 +61,7 @@ pub(crate) enum AuthError {
 }
 
 impl AuthError {
-    fn invalid(reason: impl ToString) -> Self {
+    pub(super) fn invalid(reason: impl ToString) -> Self {
         Self::Invalid(reason.to_string())
     }
 
@@ -99,10 +99,25 @@ pub(crate) struct JwtValidator {
     url: String,
     /// The entries of the access file for this issuer, each with another audience.
     entries: Vec<Issuer>,
-    keys: RwLock<Option<(Moment, JwkSet)>>,
-    /// Serializes key set fetches. Holds the time before which a token must have arrived for the
-    /// last fetch to count as its own.
+    keys: RwLock<Option<FetchedKeys>>,
+    /// Serializes key set fetches. A token that arrived before the time in it does not start another
+    /// fetch. That time is the start of the last fetch, or the end of its backoff if it failed.
     fetch_lock: Arc<Mutex<Option<Moment>>>,
+}
+
+/// The result of the last successful fetch of an issuer's key set.
+#[derive(Debug)]
+struct FetchedKeys {
+    /// When the fetch started.
+    fetched_at: Moment,
+    set: JwkSet,
+}
+
+/// The cached keys that match the header of a token.
+struct CachedKeys {
+    matching: Vec<DecodingKey>,
+    /// Whether a key matches, and the key set is younger than `JWKS_CACHE_TTL`.
+    is_hit: bool,
 }
 
 /// An issuer's metadata (OpenID Connect Discovery 1.0 §3).
@@ -125,8 +140,12 @@ impl JwtValidator {
         for Issuer { url, .. } in entries {
             if validators.iter().all(|validator| validator.url != *url) {
                 let entries = entries.iter().filter(|entry| entry.url == *url).cloned().collect();
-                let (keys, fetch_lock) = Default::default();
-                validators.push(Arc::new(Self { url: url.clone(), entries, keys, fetch_lock }));
+                validators.push(Arc::new(Self {
+                    url: url.clone(),
+                    entries,
+                    keys: RwLock::default(),
+                    fetch_lock: Arc::default(),
+                }));
             }
         }
         validators
@@ -188,21 +207,22 @@ impl JwtValidator {
         header: &Header,
         clock: &Clock,
     ) -> Result<Vec<DecodingKey>, AuthError> {
-        if let Some((true, found)) = self.cached_keys(header, clock) {
-            return Ok(found);
+        if let Some(CachedKeys { matching, is_hit: true }) = self.cached_keys(header, clock) {
+            return Ok(matching);
         }
 
         // Only cache misses wait for the lock.
         let arrived = clock.now();
         let mut last_fetch = Arc::clone(&self.fetch_lock).lock_owned().await;
-        let is_cached = matches!(self.cached_keys(header, clock), Some((true, _)));
-        if !is_cached && last_fetch.is_none_or(|at| at <= arrived) {
+        let is_cached = self.cached_keys(header, clock).is_some_and(|cached| cached.is_hit);
+        if !is_cached && last_fetch.is_none_or(|fetched_at| fetched_at <= arrived) {
             let validator = Arc::clone(self);
             let clock = clock.clone();
             // In a task, so that a client that disconnects cannot cancel the fetch for all others.
             let fetch = actix_web::rt::spawn(async move {
-                if let Some(at) = *last_fetch {
-                    clock.sleep(at.after(JWKS_FETCH_INTERVAL).since(clock.now())).await;
+                if let Some(fetched_at) = *last_fetch {
+                    let next_fetch = fetched_at.after(JWKS_FETCH_INTERVAL);
+                    clock.sleep(next_fetch.since(clock.now())).await;
                 }
                 *last_fetch = Some(validator.refresh_keys(&clock).await);
             });
@@ -214,13 +234,13 @@ impl JwtValidator {
         let is_fresh = self
             .keys
             .read()
-            .is_ok_and(|keys| keys.as_ref().is_some_and(|(fetched_at, _)| *fetched_at >= arrived));
-        let found = self.cached_keys(header, clock).map(|(_, found)| found);
-        found.filter(|found| is_fresh || !found.is_empty()).ok_or_else(|| {
-            AuthError::Unavailable(
+            .is_ok_and(|keys| keys.as_ref().is_some_and(|keys| keys.fetched_at >= arrived));
+        match self.cached_keys(header, clock) {
+            Some(cached) if is_fresh || !cached.matching.is_empty() => Ok(cached.matching),
+            _ => Err(AuthError::Unavailable(
                 "cannot fetch the signing keys of the token's issuer; retry later".to_owned(),
-            )
-        })
+            )),
+        }
     }
 
     /// Fetches and caches the key set. Returns the time from which a token calls for another fetch.
@@ -228,7 +248,8 @@ impl JwtValidator {
         let started = clock.now();
         match self.fetch_jwks(clock).await {
             Ok(set) => {
-                *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Some((started, set));
+                let keys = FetchedKeys { fetched_at: started, set };
+                *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Some(keys);
                 started
             }
             Err(error) => {
@@ -243,15 +264,15 @@ impl JwtValidator {
         }
     }
 
-    /// Returns whether the cache can serve `header` (it is fresh and has a matching key), and the
-    /// matching keys. Returns `None` before the first successful fetch.
-    fn cached_keys(&self, header: &Header, clock: &Clock) -> Option<(bool, Vec<DecodingKey>)> {
+    /// Returns the cached keys for a token with `header`, or `None` before the first successful fetch.
+    fn cached_keys(&self, header: &Header, clock: &Clock) -> Option<CachedKeys> {
         // Ignoring poison is safe: no panic can leave the keys partially updated.
         let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
-        let (fetched_at, set) = keys.as_ref()?;
-        let found = matching_keys(set, header);
+        let FetchedKeys { fetched_at, set } = keys.as_ref()?;
+        let matching = matching_keys(set, header);
         let is_recent = clock.now().since(*fetched_at) < JWKS_CACHE_TTL;
-        Some((is_recent && !found.is_empty(), found))
+        let is_hit = is_recent && !matching.is_empty();
+        Some(CachedKeys { matching, is_hit })
     }
 
     async fn fetch_jwks(&self, clock: &Clock) -> Result<JwkSet, String> {
@@ -267,6 +288,7 @@ impl JwtValidator {
                  exactly"
             ));
         }
+
         let set: Value =
             receive_json(async || client().get(&jwks_uri).force_close().send().await, clock)
                 .await?;
@@ -292,11 +314,10 @@ fn matching_keys(set: &JwkSet, header: &Header) -> Vec<DecodingKey> {
     let is_match = |key: &&Jwk| {
         let id_matches = header.kid.is_none() || key.common.key_id == header.kid;
         let is_signing_key = !matches!(key.common.public_key_use, Some(PublicKeyUse::Encryption));
-        let algorithm = key.common.key_algorithm;
-        let algorithm = algorithm.map(|algorithm| algorithm.to_string().parse::<Algorithm>().ok());
-        id_matches
-            && is_signing_key
-            && algorithm.is_none_or(|algorithm| algorithm == Some(header.alg))
+        let algorithm_matches = key.common.key_algorithm.is_none_or(|algorithm| {
+            algorithm.to_string().parse::<Algorithm>().ok() == Some(header.alg)
+        });
+        id_matches && is_signing_key && algorithm_matches
     };
     let keys = set.keys.iter().filter(is_match).filter_map(|key| DecodingKey::from_jwk(key).ok());
     keys.filter(|key| key.family() == header.alg.family()).collect()
@@ -400,8 +421,8 @@ fn validate_claims(grant: &Grant, claims: &Value) -> Result<VerifiedToken, AuthE
 
     let seconds = |name: &str| match claims.get(name) {
         None | Some(Value::Null) => Ok(None),
-        Some(at) => match at.as_f64() {
-            Some(at) => Ok(Some(at as u64)),
+        Some(claim) => match claim.as_f64() {
+            Some(seconds) => Ok(Some(seconds as u64)),
             None => Err(AuthError::Invalid(format!(
                 "the token's `{name}` claim is invalid: expected a number of seconds since the \
                  Unix epoch; configure the issuer to send it as a JSON number"

@@ -102,10 +102,12 @@ async fn import(
     let (mut imported, _memory) =
         access.decoder.read_export(&request, payload, ImportedSession::from_export).await?;
     access.revalidate().await?;
+
     imported.tenant = tenant.map_or(imported.tenant, |name| Tenant::new(&name));
     let session = access.node.import(imported).await;
     let session = session.map_err(|error| explain_import_error(error.into()))?;
     let status = access.node.status(session).await?;
+
     // The name would be looked up in the caller's tenant, which may be another one.
     let location = format!("{}/api/v1/sessions/{session}", path_prefix(&request));
     Ok(HttpResponse::Created().insert_header((LOCATION, location)).json(status))

@@ -109,8 +109,9 @@ async fn solve_block(
         let unknowns = matrix.rows();
         let values = b.values.len();
         b.check_length(unknowns)?;
-        memory
-            .grow((BYTES_PER_VALUE * values + BYTES_PER_SOLUTION * (values / unknowns)) as u64)?;
+        let bytes = BYTES_PER_VALUE * values + BYTES_PER_SOLUTION * (values / unknowns);
+        memory.grow(bytes as u64)?;
+
         let cached = memory.cached::<Factorization>(session);
         let node = access.node.clone();
         let max_memory_bytes = access.decoder.reserve_solver(&mut memory, &matrix)?;
@@ -123,10 +124,8 @@ async fn solve_block(
                     node.measure(Measurement::QueryFactorized);
                     let options = Options { max_memory_bytes, ..Options::default() };
                     let matrix = Matrix::from(matrix);
-                    Arc::new(
-                        Factorization::new_with(matrix, &options, &cancel)
-                            .map_err(solver_problem)?,
-                    )
+                    let factorization = Factorization::new_with(matrix, &options, &cancel);
+                    Arc::new(factorization.map_err(solver_problem)?)
                 }
             };
 

@@ -59,14 +59,20 @@ async fn certificate(
     negotiate(&request, &["application/json"])?;
     let name = parse_session_name(&path)?;
     let CertificateParams { wait, include_solution } = params(&request)?;
-    let freshness =
-        Freshness::AtLeast(wait.at_least.or((!wait.settled).then(SystemVersion::default)));
+
+    let freshness = match wait.at_least {
+        Some(version) => Freshness::AtLeast(Some(version)),
+        None if wait.settled => Freshness::AtLeast(None),
+        None => Freshness::AtLeast(Some(SystemVersion::default())),
+    };
     let timeout = wait.timeout().unwrap_or(DEFAULT_WAIT);
     let query = CertificateRequest { freshness, include_solution, timeout };
+
     let access = access.at_least(wait.at_least);
     let session = access.authorize_session(name).await?;
     let mut outcome = certify(&access, session, query).await?;
     let mut certificate = outcome.certificate.take().ok_or_else(|| no_quorum_problem(&outcome))?;
+
     let x = certificate.x.take();
     let mut response = HttpResponse::Ok();
     response.insert_header(("cache-control", "no-store"));
@@ -92,8 +98,10 @@ pub async fn certify(
         None
     };
     access.revalidate().await?;
-    unsolvable_reason
-        .map_or(outcome, |unsolvable_reason| Err(unsolvable_problem(&unsolvable_reason).into()))
+    match unsolvable_reason {
+        Some(reason) => Err(unsolvable_problem(&reason).into()),
+        None => outcome,
+    }
 }
 
 /// Builds the error for an unsolvable system. It has no `Retry-After`, because waiting does not

@@ -84,6 +84,7 @@ async fn entries(
     let access = access.at_least(at_least_param(&request)?);
     let query = access.decoder.read_entries(&request, payload).await?;
     access.revalidate().await?;
+
     let document = match query {
         EntriesJob::Session(query) => query_session(&access, query).await?,
         EntriesJob::System(query) => {
@@ -98,6 +99,7 @@ async fn entries(
             access.decoder.run_entries_job(query, compute).await?
         }
     };
+
     let memory = access.node.reserve(Purpose::Response, document.len() as u64)?;
     Ok(reserved_response(&access, json_head(), document, memory, ()))
 }
@@ -113,26 +115,19 @@ async fn query_session(
     let options = selection.options;
     let ids = std::mem::take(&mut selection.entries);
 
-    let has_moved = |state: &EntriesResult| {
-        let label = |place: usize| state.labels.as_ref().map(|labels| &labels[place]);
-        ids.iter()
-            .enumerate()
-            .any(|(place, id)| matches!(id, Id::Name(name) if Some(name) != label(place)))
-    };
-
     // An update can move a label between its lookup and the query.
     let result = loop {
         let indices = access.node.indices(internal_id, &ids).await?;
         let entries = Vec::from_iter(indices.into_iter().map(|index| index as usize));
         selection.entries = entries.iter().copied().map(Id::Index).collect();
         let result = access.node.query(internal_id, EntriesQuery { entries, options }).await;
-        if !result.as_ref().is_ok_and(has_moved) {
+        if !result.as_ref().is_ok_and(|computed| has_label_moved(&ids, computed)) {
             break result;
         }
     };
 
-    let state = match result {
-        Ok(state) => state,
+    let computed = match result {
+        Ok(computed) => computed,
         Err(NodeError::OutOfRange { unknowns }) => {
             selection.check(unknowns)?;
             return Err(Problem::new(
@@ -141,7 +136,7 @@ async fn query_session(
             )
             .into());
         }
-        Err(unavailable) => return Err(Problem::from(unavailable).into()),
+        Err(error) => return Err(Problem::from(error).into()),
     };
 
     let EntriesResult {
@@ -154,7 +149,7 @@ async fn query_session(
         touched_entries,
         elapsed,
         labels: _,
-    } = state;
+    } = computed;
     Ok(to_json(&ComputedEntries {
         unknowns,
         nonzeros,
@@ -165,6 +160,14 @@ async fn query_session(
         elapsed,
         warnings: selection.warnings,
     }))
+}
+
+/// Returns whether a label among `ids` no longer names the entry that was computed for it.
+fn has_label_moved(ids: &[Id], computed: &EntriesResult) -> bool {
+    let label = |place: usize| computed.labels.as_ref().map(|labels| &labels[place]);
+    ids.iter()
+        .enumerate()
+        .any(|(place, id)| matches!(id, Id::Name(name) if Some(name) != label(place)))
 }
 
 fn compute_entries(

@@ -20,6 +20,7 @@ pub(super) mod picture;
 pub mod resource_metadata;
 pub mod sensitivities;
 pub(crate) mod sessions;
+mod snapshot_query;
 pub mod solution;
 pub(super) mod solve_document;
 pub mod solve_stream;

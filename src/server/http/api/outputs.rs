@@ -114,9 +114,8 @@ async fn get_outputs(
     let session = access.authorize_session(name).await?;
 
     if wait.timeout().is_some() {
-        check_not_expired(
-            &wait_for_solution(&access, session, &wait, Unknowns::NONE).await?.0.status,
-        )?;
+        let (result, _) = wait_for_solution(&access, session, &wait, Unknowns::NONE).await?;
+        check_not_expired(&result.status)?;
     }
 
     // The length of the URL limits a list. Other responses grow with the network.

@@ -14,7 +14,7 @@ use weir_protocol::queries::sensitivities::{SensitivitiesRequest, SensitivitiesR
 
 use crate::access::{Access, AccessRule};
 use crate::api::download::{json_head, reserved_response};
-use crate::api::what_if::{document_snapshot_query, query_snapshot};
+use crate::api::snapshot_query::{FactorizedSnapshot, document_snapshot_query, query_snapshot};
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
 use crate::openapi::Tag;
@@ -48,10 +48,12 @@ async fn sensitivities(
     let name = parse_session_name(&path)?;
     let access = access.at_least(at_least_param(&request)?);
     let session = access.authorize_session(name).await?;
+
     let estimate_bytes = decoded_bytes::<SensitivitiesRequest>;
     let parse = SensitivitiesRequest::from_json;
     let query = access.decoder.read_query(&request, payload, estimate_bytes, parse).await?;
     let queue_permit = access.decoder.query_queue_permit()?;
+
     let encode = |response, mut memory| Ok((to_reserved_vec(&response, &mut memory)?, memory));
     let (body, memory) = compute_sensitivities(&access, name, session, query, encode).await?;
     access.revalidate().await?;
@@ -70,7 +72,8 @@ pub async fn compute_sensitivities<T: Send + 'static>(
     request: SensitivitiesRequest,
     convert: fn(SensitivitiesResponse, Reservation) -> Result<T, Problem>,
 ) -> Result<T, Problem> {
-    query_snapshot(access, session, move |what_if, version, mut memory, cancel| {
+    query_snapshot(access, session, move |snapshot, cancel| {
+        let FactorizedSnapshot { what_if, version, mut memory } = snapshot;
         memory.grow(request.memory_bytes(what_if.network()))?;
         convert(request.evaluate(&what_if, name, version, cancel)?, memory)
     })

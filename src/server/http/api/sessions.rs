@@ -81,8 +81,8 @@ async fn create(
 ) -> Result<HttpResponse, HttpProblem> {
     let format = negotiate(&request, &["application/json", "text/plain"])?;
     let mut options = query(&request);
-    let own = options.split_off(&["wait_ms"]);
-    let wait = own.read(|CreateParams { wait_ms }, _| Some(wait_ms.map(Duration::from)))?;
+    let wait_query = options.split_off(&["wait_ms"]);
+    let wait = wait_query.read(|CreateParams { wait_ms }, _| Some(wait_ms.map(Duration::from)))?;
 
     access.authorize()?;
     let prepared = access.decoder.read_session(&request, payload, &options).await?;
@@ -267,11 +267,13 @@ async fn link(
     let expires_in_s = params::<LinkParams>(&request)?.expires_in_s.unwrap_or(DEFAULT_LINK_TTL_S);
     let session = access.authorize_session(parse_session_name(&path)?).await?;
     let status = access.node.status(session).await?;
+
     let link = access.create_link(session, &status.tenant, Duration::from_secs(expires_in_s));
-    let expires_at = link.as_ref().map(|(_, expires_s)| Timestamp {
-        unix_microseconds: i64::try_from(*expires_s).unwrap_or(0) * 1_000_000,
+    let expires_at = link.as_ref().map(|link| Timestamp {
+        unix_microseconds: i64::try_from(link.expires_s).unwrap_or(0) * 1_000_000,
     });
-    let link = link.map(|(link, _)| link);
+    let link = link.map(|link| link.text);
+
     // Browsers do not send the URL fragment, so the link appears in no server log.
     let mut url = format!("{}/#session={session}", base_url(&request));
     if let Some(link) = &link {

@@ -36,6 +36,8 @@ use crate::request::params::{WaitParams, decode_name, parse_session_name, query,
 /// Number of entries of `x` per chunk of a streamed solution response: 64 KiB in binary, about 150
 /// KiB in JSON.
 const ENTRIES_PER_CHUNK: usize = 8_192;
+/// Memory for the JSON text of one entry of `x`, with its comma.
+const JSON_BYTES_PER_ENTRY: usize = 25;
 /// Maximum number of entries of `x` that one solution request may select with `indices`.
 const MAX_INDICES: usize = 10_000;
 
@@ -100,6 +102,7 @@ async fn solution(
     let lists = query.split_off(&["indices", "labels"]);
     let (wait, ids) =
         query.read(|wait: WaitParams, findings| Some((wait, parse_ids(lists, findings))))?;
+
     let unknowns = Unknowns { ids, with_labels: format == "application/json" };
     let read = async {
         let session = access.authorize_session(name).await?;
@@ -107,9 +110,11 @@ async fn solution(
     };
     let (result, is_settled) = access.charge_if_unknown(name, pin!(read)).await?;
     access.revalidate().await?;
+
     check_not_expired(&result.status)?;
     let x = result.state.as_ref().map(|state| Arc::clone(&state.x));
     check_indices(result.indices.as_deref().unwrap_or_default(), result.status.unknowns)?;
+
     let response = response_with_headers(&result, is_settled);
     if format == "application/octet-stream" {
         return Ok(binary_response(&access, response, x)?);
@@ -254,20 +259,20 @@ fn binary_response(
     x: Option<Arc<Vec<f64>>>,
 ) -> Result<HttpResponse, MemoryError> {
     let x = x.unwrap_or_default();
-    let size = 8 * x.len() as u64;
+    let size = size_of_val(x.as_slice()) as u64;
     let memory = access.node.reserve(Purpose::Response, size)?;
     let chunks = chunk_ranges(x.len()).map(move |range| {
-        let mut chunk = Vec::with_capacity(8 * range.len());
+        let mut chunk = Vec::with_capacity(size_of::<f64>() * range.len());
         for value in &x[range] {
             chunk.extend_from_slice(&value.to_le_bytes());
         }
         chunk
     });
     response.content_type("application/octet-stream");
-    Ok(match size {
-        ..=UNCHARGED_BYTES => response.body(Vec::from_iter(chunks).concat()),
-        _ => response.body(SizedStream::new(size, reserved_stream(access, chunks, memory))),
-    })
+    if size <= UNCHARGED_BYTES {
+        return Ok(response.body(Vec::from_iter(chunks).concat()));
+    }
+    Ok(response.body(SizedStream::new(size, reserved_stream(access, chunks, memory))))
 }
 
 /// Builds the JSON response document without `x`, which `json_with_x` appends.
@@ -306,11 +311,13 @@ pub(crate) fn json_with_x(
 ) -> Result<HttpResponse, MemoryError> {
     let entries = x.as_ref().map_or(0, |x| x.len());
     // `x`, and the text of one chunk.
-    let bytes = 8 * entries + 25 * entries.min(ENTRIES_PER_CHUNK);
+    let bytes = size_of::<f64>() * entries + JSON_BYTES_PER_ENTRY * entries.min(ENTRIES_PER_CHUNK);
     let mut memory = access.node.reserve(Purpose::Response, bytes as u64)?;
     let mut head = to_reserved_vec(document, &mut memory)?;
     response.content_type("application/json");
     let Some(x) = x else { return Ok(reserved_response(access, response, head, memory, ())) };
+
+    // Remove the closing brace, so that `x` becomes a field of the document.
     head.pop();
     let values = chunk_ranges(entries).map(move |range| {
         let mut chunk = vec![];
@@ -323,10 +330,11 @@ pub(crate) fn json_with_x(
         chunk
     });
     let chunks = [head, br#","x":["#.to_vec()].into_iter().chain(values).chain([b"]}".to_vec()]);
-    Ok(match memory.bytes() {
-        ..=UNCHARGED_BYTES => response.body(Vec::from_iter(chunks).concat()),
-        _ => response.streaming(reserved_stream(access, chunks, memory)),
-    })
+
+    if memory.bytes() <= UNCHARGED_BYTES {
+        return Ok(response.body(Vec::from_iter(chunks).concat()));
+    }
+    Ok(response.streaming(reserved_stream(access, chunks, memory)))
 }
 
 /// Splits `0..entries` into the ranges of consecutive chunks.

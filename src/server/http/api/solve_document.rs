@@ -33,18 +33,20 @@ struct SolveSummary {
 /// single solve.
 pub(crate) fn disable_live(mut prepared: PreparedSession) -> PreparedSession {
     // The document has all of `x` or none of it.
-    if prepared.stream.follow.take().is_some_and(|follow| {
-        matches!(follow, Follow::Entries(_) | Follow::Labeled { .. } | Follow::Progress)
-    }) {
+    let follow = prepared.stream.follow.take();
+    if matches!(follow, Some(Follow::Entries(_) | Follow::Labeled { .. } | Follow::Progress)) {
         prepared.warnings.push(Warning {
             pointer: "/options/follow".to_owned(),
             detail: "ignored with `Accept: application/json`, which sends no frames".to_owned(),
         });
     }
+
     if std::mem::take(&mut prepared.stream.live) {
         let follows_feeds = !std::mem::take(&mut prepared.stream.feeds).is_empty();
         let is_persistent = std::mem::take(&mut prepared.stream.persistent);
-        let option = if std::mem::take(&mut prepared.stream.swarm_enabled) {
+        let is_swarm = std::mem::take(&mut prepared.stream.swarm_enabled);
+
+        let option = if is_swarm {
             "swarm_enabled"
         } else if is_persistent {
             "persistent"

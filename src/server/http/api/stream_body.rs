@@ -47,12 +47,14 @@ struct FrameChunks {
     shared_chunk: Option<Bytes>,
     gzip: Option<GzipEncoder>,
     bytes_since_yield: usize,
+    /// Whether no further frames will arrive.
     ended: bool,
     flush: Option<FlushTimer>,
     /// Sequence number and system version of the last frame written.
     last_position: (FrameSequence, SystemVersion),
     /// Yields the `end` frame when the subscriber loses access.
     access_revoked: Option<LocalBoxFuture<'static, End>>,
+    /// The `end` frame from `access_revoked`, until the frame in progress has been written.
     end: Option<End>,
     permit: Option<StreamPermit>,
     clock: Clock,
@@ -159,6 +161,7 @@ impl ChunkSource for FrameChunks {
                     self.take_chunk()
                 };
             }
+
             match self.frames.poll_next(context) {
                 Poll::Ready(Some(batch)) => self.queue.extend(batch.0),
                 Poll::Ready(None) => self.ended = true,
@@ -184,14 +187,17 @@ impl FrameChunks {
     /// Encodes the next group of published frames, or the next part of a large frame. Returns
     /// `false` if nothing is left to encode.
     fn encode_next(&mut self) -> bool {
-        if self.frame_encoder.is_none() {
-            let next = self.large_frames.pop_front().filter(|_| self.end.is_none());
-            self.last_position = next.as_ref().map_or(self.last_position, frame_position);
-            self.frame_encoder = next.map(|frame| FrameEncoder::new(frame, self.format));
+        if self.frame_encoder.is_none()
+            && let Some(frame) = self.large_frames.pop_front()
+            && self.end.is_none()
+        {
+            self.last_position = frame_position(&frame);
+            self.frame_encoder = Some(FrameEncoder::new(frame, self.format));
         }
 
-        if let Some(text) = &mut self.frame_encoder {
-            if text.append(&mut self.buffer, CHUNK_BYTES) {
+        if let Some(encoder) = &mut self.frame_encoder {
+            let is_finished = encoder.append(&mut self.buffer, CHUNK_BYTES);
+            if is_finished {
                 self.frame_encoder = None;
             }
             return true;

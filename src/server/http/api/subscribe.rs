@@ -127,23 +127,25 @@ async fn subscribe(
         format == StreamFormat::Sse && request.headers().contains_key("last-event-id");
     let options = parse_options(&request)?;
     match open_stream(request, name, format, options, access).await {
-        Err(problem)
-            if is_sse_reconnect
-                && problem.0.retry_after.is_some()
-                && matches!(
-                    problem.0.kind,
-                    ProblemKind::Draining
-                        | ProblemKind::OwnerUnreachable
-                        | ProblemKind::LeaseExpired
-                        | ProblemKind::StoreUnavailable
-                        | ProblemKind::InsufficientMemory
-                        | ProblemKind::TooManySessions
-                ) =>
-        {
+        Err(HttpProblem(ref problem)) if is_sse_reconnect && is_temporary_outage(problem) => {
             Ok(empty_event_stream())
         }
         result => result,
     }
+}
+
+/// Returns whether a browser that gets `problem` should keep trying to reconnect.
+fn is_temporary_outage(problem: &Problem) -> bool {
+    problem.retry_after.is_some()
+        && matches!(
+            problem.kind,
+            ProblemKind::Draining
+                | ProblemKind::OwnerUnreachable
+                | ProblemKind::LeaseExpired
+                | ProblemKind::StoreUnavailable
+                | ProblemKind::InsufficientMemory
+                | ProblemKind::TooManySessions
+        )
 }
 
 async fn subscribe_to_entries(
@@ -189,6 +191,7 @@ async fn open_stream(
 ) -> Result<HttpResponse, HttpProblem> {
     let access = access.at_least(options.at_least);
     let session = access.authorize_session(name).await?;
+
     // A browser reconnects with its original URL, so the header takes precedence.
     let from = last_event_id(&request, session).map(FrameSequence::next).or(options.from);
     if let Some(from) = from {
@@ -204,6 +207,7 @@ async fn open_stream(
             };
         }
     }
+
     let socket = ClientSocket::default();
     let permit = access.acquire_stream_permit()?;
     let SubscribeOptions { follow, watch, flush_interval, .. } = options;

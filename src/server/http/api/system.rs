@@ -208,6 +208,7 @@ impl PutRequest {
         let updates = vec![SourcedUpdate { source, ..update }];
         let reply = apply_with_retry(access.clone(), session, updates, BACKPRESSURE_TIMEOUT).await;
         drop(memory);
+
         let UpdateVerdicts { mut verdicts, persistence } = reply.map_err(Problem::from)?;
         let outcome =
             session_outcome(&receipt, verdicts.pop(), persistence, access.current_values());
@@ -215,6 +216,7 @@ impl PutRequest {
         if let CostOutcome::Rejected(problem) = outcome {
             return Err(HttpProblem(problem));
         }
+
         if let Some((wait, version)) = wait.zip(outcome.version()) {
             let settled = await_settled_version(&access, session, version, wait).await;
             receipt.settled = Some(settled >= Some(version));

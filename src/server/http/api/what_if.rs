@@ -4,33 +4,26 @@
 //! makes the copy. A compute slot is held for one chunk of cases at a time, and never while the
 //! response waits for its client.
 
-use std::sync::Arc;
-
 use actix_web::http::Method;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use futures_util::FutureExt;
 use weir_policy::access::Permission;
-use weir_policy::ids::{SessionId, SessionName, SystemVersion};
+use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::request_memory::{Purpose, Reservation};
 use weir_protocol::network::outputs::BYTES_PER_OUTPUT;
-use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::queries::system::SystemSnapshot;
-use weir_protocol::queries::what_if::{
-    Screening, WhatIfBody, WhatIfLine, WhatIfRequest, query_problem,
-};
-use weir_runtime::measurement::Measurement;
+use weir_protocol::problem::Problem;
+use weir_protocol::queries::what_if::{Screening, WhatIfBody, WhatIfLine, WhatIfRequest};
 use weir_runtime::tasks::race;
-use weir_solver::{CancelToken, Options, WhatIf};
 
 use crate::access::{Access, AccessRule};
 use crate::api::cancel::CancelOnDrop;
 use crate::api::download::Download;
+use crate::api::snapshot_query::{FactorizedSnapshot, document_snapshot_query, query_snapshot};
 use crate::endpoint::Endpoint;
 use crate::error::HttpProblem;
-use crate::openapi::{Operation, Tag};
+use crate::openapi::Tag;
 use crate::request::negotiation::negotiate;
-use crate::request::params::VersionParams;
 use crate::request::params::{at_least_param, parse_session_name};
 use crate::request::raw::estimate_what_if_bytes;
 
@@ -55,16 +48,6 @@ pub(crate) const WHAT_IF: Endpoint = Endpoint {
     },
 };
 
-/// Documents the parameter and the problems that follow from [`query_snapshot`].
-pub(super) fn document_snapshot_query(operation: Operation<'_>) -> Operation<'_> {
-    use ProblemKind::*;
-    operation
-        .query::<VersionParams>()
-        .problems(&[UnknownSession, SessionEnded, SolutionNotReady, TooManySessions, UnknownName])
-        .problems(&[InsufficientMemory, InvalidSystem, Singular, PrecisionLimit, MemoryBudget])
-        .problems(&[IterationLimit, Breakdown, Indefinite, Diverged, Stagnated])
-}
-
 async fn what_if(
     request: HttpRequest,
     path: Path<String>,
@@ -75,16 +58,20 @@ async fn what_if(
     let name = parse_session_name(&path)?;
     let access = access.at_least(at_least_param(&request)?);
     let session = access.authorize_session(name).await?;
+
     let parse = WhatIfRequest::from_json;
     let query = access.decoder.read_query(&request, payload, estimate_what_if_bytes, parse).await?;
     let queue_permit = access.decoder.query_queue_permit()?;
     let run = WhatIfRun::start(&access, name, session, query).await?;
     access.revalidate().await?;
+
     let (download, body) = Download::new(&access, queue_permit);
     actix_rt::spawn(async move {
+        // Sending stops as soon as the caller loses access or disconnects.
         let interrupted = race(access.clone().revoked().map(drop), download.closed());
         race(interrupted, send_lines(run, &access, &download).map(drop)).await;
     });
+
     Ok(HttpResponse::Ok()
         .content_type(NDJSON)
         .insert_header(("cache-control", "no-store"))
@@ -94,12 +81,14 @@ async fn what_if(
 
 /// Sends the response. Returns `None` if it is incomplete, which makes the body fail.
 async fn send_lines(mut run: WhatIfRun, access: &Access, download: &Download) -> Option<()> {
-    let mut text =
-        WhatIfLine::encode(&[WhatIfLine::WhatIfStarted(run.screening.started().clone())]);
+    let started = WhatIfLine::WhatIfStarted(run.screening.started().clone());
+    let mut text = WhatIfLine::encode(&[started]);
     while !run.screening.is_ended() {
         download.send_chunk(text).await?;
         (run, text) = run.next_chunk(access, |lines| WhatIfLine::encode(&lines)).await.ok()?;
     }
+
+    // Only the last chunk needs memory while it waits for the client.
     let WhatIfRun { screening, mut memory } = run;
     drop(screening);
     memory.shrink_to(text.len() as u64);
@@ -125,14 +114,18 @@ impl WhatIfRun {
         session: SessionId,
         request: WhatIfRequest,
     ) -> Result<Self, Problem> {
-        let queued = access.node.reserve(Purpose::Response, request.memory_bytes)?;
-        query_snapshot(access, session, move |what_if, version, mut memory, _| {
-            drop(queued);
+        // Covers the request while it waits for a compute slot.
+        let request_memory = access.node.reserve(Purpose::Response, request.memory_bytes)?;
+        query_snapshot(access, session, move |snapshot, _cancel| {
+            let FactorizedSnapshot { what_if, version, mut memory } = snapshot;
+            drop(request_memory);
+
             // The setup reads all outputs once.
             let network = what_if.network();
             let base_bytes =
                 network.memory_bytes() + BYTES_PER_OUTPUT * network.output_count() as u64;
             memory.resize(Screening::setup_bytes(&what_if, &request) + base_bytes)?;
+
             let screening = Screening::new(what_if, request, name, version, memory.limit_bytes())?;
             memory.resize(screening.memory_bytes())?;
             Ok(Self { screening, memory })
@@ -157,44 +150,4 @@ impl WhatIfRun {
         };
         access.decoder.run_query(async { Ok(evaluate) }).await
     }
-}
-
-/// Factorizes a snapshot of `session`, unless its factorization is cached, and passes it to `query`
-/// with its reservation, on the blocking pool. Dropping the future cancels both.
-pub(super) async fn query_snapshot<T: Send + 'static>(
-    access: &Access,
-    session: SessionId,
-    query: impl FnOnce(Arc<WhatIf>, SystemVersion, Reservation, &CancelToken) -> Result<T, Problem>
-    + Send
-    + 'static,
-) -> Result<T, Problem> {
-    let cancel_guard = CancelOnDrop::default();
-    let cancel = cancel_guard.token();
-
-    // The snapshot is taken only when its turn has come, so that queued requests hold none.
-    let prepare = async {
-        let (SystemSnapshot { system_version, matrix, b, network }, mut memory) =
-            access.node.reserved_system(session).await?;
-        let cached = memory.cached::<WhatIf>(session);
-        let node = access.node.clone();
-        let max_memory_bytes = access.decoder.reserve_solver(&mut memory, &matrix)?;
-
-        Ok(move || {
-            let options = Options { max_memory_bytes, ..Options::default() };
-            let what_if =
-                WhatIf::with_previous(cached.as_deref(), (matrix, b), network, &options, &cancel);
-            let what_if = Arc::new(what_if.map_err(|error| query_problem(&error, ""))?);
-            if !cached.is_some_and(|cached| cached.shares_factorization(&what_if)) {
-                node.measure(Measurement::QueryFactorized);
-            }
-            memory.resize(what_if.memory_bytes())?;
-
-            // Without a factor there is nothing to reuse, and the next request may have room for one.
-            if !what_if.is_iterative() {
-                memory.cache(session, Arc::clone(&what_if), what_if.memory_bytes());
-            }
-            query(what_if, system_version, memory, &cancel)
-        })
-    };
-    access.decoder.run_query(prepare).await
 }

@@ -60,9 +60,14 @@ pub struct BodyMeter {
     node: Node,
     bytes_read: usize,
     permit: Option<BodyPermit>,
-    /// Time spent waiting for a request body and bytes received since its minimum data rate was
-    /// last checked.
-    rate_window: (Duration, usize),
+    rate_window: RateWindow,
+}
+
+/// The time spent waiting for a body, and the bytes received, since its data rate was last checked.
+#[derive(Debug, Default)]
+struct RateWindow {
+    waited: Duration,
+    bytes: usize,
 }
 
 /// Counts a large body as an upload, and holds its part of the memory budget.
@@ -145,13 +150,12 @@ impl BodyMeter {
     /// Creates a meter for a message of unknown length, such as an NDJSON line or a WebSocket
     /// message.
     pub(crate) fn for_message(limits: &BodyLimits, node: &Node) -> Self {
-        let rate_window = (Duration::ZERO, 0);
         Self {
             limits: limits.clone(),
             node: node.clone(),
             bytes_read: 0,
             permit: None,
-            rate_window,
+            rate_window: RateWindow::default(),
         }
     }
 
@@ -194,14 +198,14 @@ impl BodyMeter {
         bytes: usize,
         waited: Duration,
     ) -> Result<(), Problem> {
-        let (window_elapsed, window_bytes) = &mut self.rate_window;
-        *window_elapsed += waited;
-        *window_bytes += bytes;
-        if *window_elapsed <= self.limits.idle_timeout {
+        self.rate_window.waited += waited;
+        self.rate_window.bytes += bytes;
+        if self.rate_window.waited <= self.limits.idle_timeout {
             return Ok(());
         }
-        let is_slow = (*window_bytes as f64) < MIN_BYTES_PER_SECOND * window_elapsed.as_secs_f64();
-        self.rate_window = (Duration::ZERO, 0);
+
+        let window = std::mem::take(&mut self.rate_window);
+        let is_slow = (window.bytes as f64) < MIN_BYTES_PER_SECOND * window.waited.as_secs_f64();
         if is_slow {
             let detail = format!(
                 "the upload is slower than {} KiB/s; retry over a faster connection",
@@ -367,6 +371,7 @@ pub fn inflate(
     let mut rest = body;
 
     for _ in 0..max_members {
+        // One byte more than fits shows that the body is too large.
         let limit = (max_bytes - inflated.len()) as u64 + 1;
         let mut member = flate2::bufread::GzDecoder::new(rest).take(limit);
         let invalid = |error| {
@@ -375,9 +380,12 @@ pub fn inflate(
                  uncompressed and without `Content-Encoding`"
             ))
         };
-        while let count @ 1.. =
-            member.by_ref().take(UNCHARGED_BYTES).read_to_end(&mut inflated).map_err(invalid)?
-        {
+        loop {
+            let mut step = member.by_ref().take(UNCHARGED_BYTES);
+            let count = step.read_to_end(&mut inflated).map_err(invalid)?;
+            if count == 0 {
+                break;
+            }
             memory.grow(count as u64)?;
         }
 

@@ -72,14 +72,15 @@ pub(crate) fn preferred(accept: Option<&str>, offers: &[&'static str]) -> Option
 /// Returns the quality value of the most specific range in `accept` that matches `offer`, or 0 if
 /// none matches.
 fn quality_value(accept: &str, offer: &str) -> f64 {
-    let kind = offer.split('/').next().unwrap_or(offer);
-    let mut found = (0, 0.0);
+    let offered_type = offer.split('/').next().unwrap_or(offer);
+    let mut best_specificity = 0;
+    let mut best_quality = 0.0;
     for range in accept.split(',') {
         let mut parts = range.split(';').map(str::trim);
         let name = parts.next().unwrap_or_default().to_ascii_lowercase();
         let specificity = match name.split_once('/') {
             _ if name == offer => 3,
-            Some((main, "*")) if main == kind => 2,
+            Some((main, "*")) if main == offered_type => 2,
             Some(("*", "*")) => 1,
             None if name == "*" => 1,
             _ => continue,
@@ -87,11 +88,12 @@ fn quality_value(accept: &str, offer: &str) -> f64 {
         let quality = parts
             .find_map(|parameter| parameter.strip_prefix("q=")?.trim().parse::<f64>().ok())
             .unwrap_or(1.0);
-        if specificity > found.0 {
-            found = (specificity, quality);
+        if specificity > best_specificity {
+            best_specificity = specificity;
+            best_quality = quality;
         }
     }
-    found.1
+    best_quality
 }
 
 #[cfg(test)]

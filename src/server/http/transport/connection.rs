@@ -25,13 +25,16 @@ use crate::transport::request_timer::{RequestTimer, Timeouts};
 /// Maximum number of open requests per connection.
 const MAX_OPEN_REQUESTS: usize = 1_000;
 
-/// Maximum number of 16 KiB reads to drain a connection on shutdown. The total exceeds the socket
+/// Maximum number of reads to drain a connection on shutdown. The total exceeds the socket
 /// buffers.
 const MAX_DRAIN_READS: usize = 1_024;
+const DRAIN_READ_BYTES: usize = 16 << 10;
 
 /// A shared handle to a client connection, which counts its open requests and streams.
 #[derive(Clone)]
-pub struct Connection(Rc<ConnectionInner>);
+pub struct Connection {
+    inner: Rc<ConnectionInner>,
+}
 
 struct ConnectionInner {
     socket: TcpStream,
@@ -52,48 +55,54 @@ struct Supervision {
 }
 
 /// The handle through which actix's HTTP dispatcher reads from and writes to a connection.
-pub struct ConnectionIo(Rc<ConnectionInner>);
+pub struct ConnectionIo {
+    inner: Rc<ConnectionInner>,
+}
 
 /// Counts an HTTP request as open until the guard is dropped.
-pub(crate) struct RequestGuard(Connection);
+pub(crate) struct RequestGuard {
+    connection: Connection,
+}
 
 /// Marks a connection as in use by a streaming request or WebSocket until the guard is dropped, so
 /// that it is not shut down as unused.
-pub(crate) struct StreamGuard(Connection);
+pub(crate) struct StreamGuard {
+    connection: Connection,
+}
 
 impl Connection {
     /// Returns the socket. Only one writer may use it at a time (see [`flushed`](Self::flushed)),
     /// and only the dispatcher may write to an encrypted connection.
     pub fn socket(&self) -> &TcpStream {
-        &self.0.socket
+        &self.inner.socket
     }
 
     pub fn is_encrypted(&self) -> bool {
-        self.0.is_encrypted.get()
+        self.inner.is_encrypted.get()
     }
 
     /// Marks the connection as carrying TLS, so that responses are never written to the socket
     /// directly.
     pub(crate) fn mark_encrypted(&self) {
-        self.0.is_encrypted.set(true);
+        self.inner.is_encrypted.set(true);
     }
 
     /// Shuts down the connection when `slot` is evicted, or when the next request is overdue.
     pub fn supervise(&self, slot: ConnectionSlot, timeouts: Timeouts, clock: &Clock) {
-        let watchdog = watch(Rc::downgrade(&self.0), slot.evicted(), clock.clone());
+        let watchdog = watch(Rc::downgrade(&self.inner), slot.evicted(), clock.clone());
         let timer = RequestTimer::new(clock.clone(), timeouts);
         let watchdog = actix_web::rt::spawn(watchdog);
-        self.0.supervision.replace(Some(Supervision { slot, timer, watchdog }));
+        self.inner.supervision.replace(Some(Supervision { slot, timer, watchdog }));
     }
 
     /// Exempts the connection from the limits and timeouts of HTTP clients.
     pub(crate) fn end_supervision(&self) {
-        self.0.supervision.take();
+        self.inner.supervision.take();
     }
 
     /// Protects the connection from eviction while it has a request in progress.
     pub(crate) fn mark_authenticated(&self) {
-        if let Some(supervision) = &mut *self.0.supervision.borrow_mut() {
+        if let Some(supervision) = &mut *self.inner.supervision.borrow_mut() {
             supervision.slot.mark_authenticated();
         }
     }
@@ -102,7 +111,7 @@ impl Connection {
     /// The dispatcher then writes nothing until the response body yields a chunk.
     pub(crate) fn flushed(&self) -> oneshot::Receiver<()> {
         let (sender, flushed) = oneshot::channel();
-        self.0.flushed.set(Some(sender));
+        self.inner.flushed.set(Some(sender));
         flushed
     }
 
@@ -110,36 +119,42 @@ impl Connection {
     /// open, since HTTP/2 sets no limit of its own.
     pub(crate) fn track_request(&self, version: Version) -> RequestGuard {
         if version >= Version::HTTP_2 {
-            self.0.with_timer(RequestTimer::mark_multiplexed);
+            self.inner.with_timer(RequestTimer::mark_multiplexed);
         }
-        if self.0.count_requests(RequestTimer::begin_request) > Some(MAX_OPEN_REQUESTS) {
+        let open_requests = self.inner.count_requests(RequestTimer::begin_request);
+        if open_requests.is_some_and(|count| count > MAX_OPEN_REQUESTS) {
             self.shut_down();
         }
-        RequestGuard(self.clone())
+        RequestGuard { connection: self.clone() }
     }
 
     /// Marks the connection as in use by a streaming request or WebSocket until the guard is
     /// dropped, so that it is not shut down as unused.
     pub(crate) fn track_stream(&self) -> StreamGuard {
-        self.0.streams.set(self.0.streams.get() + 1);
-        StreamGuard(self.clone())
+        self.inner.streams.set(self.inner.streams.get() + 1);
+        StreamGuard { connection: self.clone() }
     }
 
     /// Shuts down the connection in both directions. Queued data is lost.
     pub fn shut_down(&self) {
         // Drain the receive buffer, so that a peer blocked in a write resumes and sees the
         // shutdown.
-        let mut unread = [0; 1 << 14];
-        let mut read = || recv(&self.0.socket, &mut unread[..], RecvFlags::DONTWAIT);
-        let _ = (0..MAX_DRAIN_READS).find(|_| !read().is_ok_and(|(len, _)| len > 0));
+        let mut unread = [0; DRAIN_READ_BYTES];
+        for _ in 0..MAX_DRAIN_READS {
+            let received = recv(&self.inner.socket, &mut unread[..], RecvFlags::DONTWAIT);
+            if !received.is_ok_and(|(len, _)| len > 0) {
+                break;
+            }
+        }
+
         // Fails only if the peer has already closed the connection.
-        let _ = shutdown(&self.0.socket, Shutdown::Both);
+        let _ = shutdown(&self.inner.socket, Shutdown::Both);
     }
 
     /// Shuts down the connection in both directions, unless a stream still uses it. Queued data is
     /// lost.
     pub(crate) fn shut_down_if_unused(&self) {
-        if self.0.streams.get() == 0 {
+        if self.inner.streams.get() == 0 {
             self.shut_down();
         }
     }
@@ -169,8 +184,9 @@ async fn watch(connection: Weak<ConnectionInner>, evicted: impl Future<Output = 
         }
     };
     select(pin!(evicted), pin!(timed_out)).await;
-    if let Some(connection) = connection.upgrade() {
-        Connection(connection).shut_down();
+    if let Some(inner) = connection.upgrade() {
+        let connection = Connection { inner };
+        connection.shut_down();
     }
 }
 
@@ -184,7 +200,7 @@ impl StreamGuard {
     /// Shuts down the read side, which closes the connection once the queued output is sent.
     pub(crate) fn stop_reading(&self) {
         // Fails only if the peer has already closed the connection.
-        let _ = shutdown(self.0.socket(), Shutdown::Read);
+        let _ = shutdown(self.connection.socket(), Shutdown::Read);
     }
 }
 
@@ -211,25 +227,31 @@ impl MessageBody for CountedBody {
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {
-        self.0.0.count_requests(RequestTimer::end_request);
+        self.connection.inner.count_requests(RequestTimer::end_request);
     }
 }
 
 impl Drop for StreamGuard {
     fn drop(&mut self) {
-        let streams = &self.0.0.streams;
+        let streams = &self.connection.inner.streams;
         streams.set(streams.get() - 1);
     }
 }
 
 impl ConnectionIo {
     pub fn new(socket: TcpStream) -> Self {
-        let (is_encrypted, streams, supervision, flushed) = Default::default();
-        Self(Rc::new(ConnectionInner { socket, is_encrypted, streams, supervision, flushed }))
+        let inner = Rc::new(ConnectionInner {
+            socket,
+            is_encrypted: Cell::new(false),
+            streams: Cell::new(0),
+            supervision: RefCell::new(None),
+            flushed: Cell::new(None),
+        });
+        Self { inner }
     }
 
     pub fn connection(&self) -> Connection {
-        Connection(Rc::clone(&self.0))
+        Connection { inner: Rc::clone(&self.inner) }
     }
 
     /// Calls `write` when the socket is writable, and retries on `WouldBlock`.
@@ -239,11 +261,11 @@ impl ConnectionIo {
         write: impl Fn(&TcpStream) -> io::Result<usize>,
     ) -> Poll<io::Result<usize>> {
         loop {
-            ready!(self.0.socket.poll_write_ready(context))?;
-            match write(&self.0.socket) {
+            ready!(self.inner.socket.poll_write_ready(context))?;
+            match write(&self.inner.socket) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 written => {
-                    self.0.with_timer(RequestTimer::record_write);
+                    self.inner.with_timer(RequestTimer::record_write);
                     return Poll::Ready(written);
                 }
             }
@@ -258,19 +280,19 @@ impl AsyncRead for ConnectionIo {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         loop {
-            ready!(self.0.socket.poll_read_ready(context))?;
+            ready!(self.inner.socket.poll_read_ready(context))?;
             let mut read = Err(io::ErrorKind::WouldBlock.into());
             // A short read has drained the socket. Clearing the readiness, as `TcpStream::poll_read`
             // does, saves the system call that would find that out.
-            let _ = self.0.socket.try_io(Interest::READABLE, || {
-                read = self.0.socket.try_read_buf(buffer);
+            let _ = self.inner.socket.try_io(Interest::READABLE, || {
+                read = self.inner.socket.try_read_buf(buffer);
                 let is_short = matches!(read, Ok(1..)) && buffer.remaining() > 0;
                 if is_short { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
             });
             match read {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 read => {
-                    self.0.with_timer(RequestTimer::record_read);
+                    self.inner.with_timer(RequestTimer::record_read);
                     return Poll::Ready(read.map(drop));
                 }
             }
@@ -300,7 +322,7 @@ impl AsyncWrite for ConnectionIo {
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if let Some(flushed) = self.0.flushed.take() {
+        if let Some(flushed) = self.inner.flushed.take() {
             // The stream may already have ended.
             let _ = flushed.send(());
         }
@@ -308,7 +330,7 @@ impl AsyncWrite for ConnectionIo {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(shutdown(&self.0.socket, Shutdown::Write).map_err(io::Error::from))
+        Poll::Ready(shutdown(&self.inner.socket, Shutdown::Write).map_err(io::Error::from))
     }
 }
 

@@ -80,14 +80,7 @@ impl ConnectionLimits {
         if let Some(ids) = address.as_ref().and_then(|address| table.by_address.get(address))
             && ids.len() >= self.max_per_address
         {
-            let waiting =
-                || ids.iter().copied().filter(|id| table.unauthenticated.contains_key(id));
-            // If there are only a few, they are probably new and about to send their requests.
-            let has_few = waiting().nth(self.max_per_address / 4).is_none();
-            let oldest = has_few
-                .then(|| table.first_idle(ids.iter()))
-                .flatten()
-                .or_else(|| waiting().next());
+            let victim = table.choose_victim(ids, self.max_per_address);
             self.warn(&mut table, || {
                 format!(
                     "{peer} has reached the limit of {} connections; if it is a proxy, pass it to \
@@ -95,7 +88,8 @@ impl ConnectionLimits {
                     self.max_per_address
                 )
             });
-            table.evict(oldest?);
+            let victim = victim?;
+            table.evict(victim);
         }
 
         while table.authenticated.len() > self.capacity / 2
@@ -147,6 +141,19 @@ impl Table {
         }
         self.unauthenticated.insert(id, entry);
         id
+    }
+
+    /// Chooses which of `ids`, the connections of an address at its limit, gives way to a new one.
+    fn choose_victim(&self, ids: &BTreeSet<u64>, max_per_address: usize) -> Option<u64> {
+        let unauthenticated =
+            || ids.iter().copied().filter(|id| self.unauthenticated.contains_key(id));
+
+        // If there are only a few, they are probably new and about to send their requests.
+        let are_few = unauthenticated().nth(max_per_address / 4).is_none();
+        if are_few && let Some(idle) = self.first_idle(ids.iter()) {
+            return Some(idle);
+        }
+        unauthenticated().next()
     }
 
     /// Returns the first of `ids` that is authenticated and idle.

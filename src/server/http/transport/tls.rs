@@ -93,8 +93,9 @@ impl TlsAcceptor {
         &self,
         handshake: StartHandshake<ConnectionIo>,
     ) -> io::Result<(Transport, Protocol)> {
-        let encrypted = handshake.into_stream(self.config()).await?;
-        let protocol = match encrypted.get_ref().1.alpn_protocol() {
+        let encrypted = handshake.into_stream(self.reload_if_changed()).await?;
+        let (_, tls) = encrypted.get_ref();
+        let protocol = match tls.alpn_protocol() {
             Some(b"h2") => Protocol::Http2,
             _ => Protocol::Http1,
         };
@@ -103,12 +104,12 @@ impl TlsAcceptor {
 
     /// Returns the end of the current certificate's validity, reloading the files if they have changed.
     pub fn expires_at(&self) -> Timestamp {
-        self.config();
+        self.reload_if_changed();
         self.state.lock().unwrap_or_else(PoisonError::into_inner).leaf.expires_at
     }
 
-    /// Returns the current TLS configuration, reloading the files if they have changed.
-    fn config(&self) -> Arc<ServerConfig> {
+    /// Reloads the files if they have changed, and returns the TLS configuration in force.
+    fn reload_if_changed(&self) -> Arc<ServerConfig> {
         // Ignoring poison is safe: no panic can leave the state partially updated.
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let version = |file: &Path| FileVersion::read(file, &self.clock);

@@ -126,15 +126,11 @@ impl MessageDecoder {
     /// arrived.
     fn check_frame_size(&mut self, header: FrameHeader) -> Result<(), CloseReason> {
         if header.is_control {
-            return if header.payload_bytes > MAX_CONTROL_FRAME_BYTES {
-                Err((
-                    CloseCode::Protocol,
-                    "control frame too long; expected a payload of at most 125 bytes",
-                )
-                    .into())
-            } else {
-                Ok(())
-            };
+            if header.payload_bytes > MAX_CONTROL_FRAME_BYTES {
+                let detail = "control frame too long; expected a payload of at most 125 bytes";
+                return Err((CloseCode::Protocol, detail).into());
+            }
+            return Ok(());
         }
 
         let max_bytes = self.decoder.max_bytes();
@@ -183,16 +179,25 @@ struct FrameHeader {
 }
 
 impl FrameHeader {
+    /// The bit of the first byte that is set in the opcodes of control frames.
+    const CONTROL_BIT: u8 = 0x08;
+    /// The bits of the second byte that hold the payload length, or one of the two markers below.
+    const LENGTH_BITS: u8 = 0x7F;
+    const LENGTH_FOLLOWS_AS_U16: u8 = 126;
+    const LENGTH_FOLLOWS_AS_U64: u8 = 127;
+
     /// Parses the header at the start of `bytes`. Returns `None` if the length field is incomplete.
     fn parse(bytes: &[u8]) -> Option<Self> {
         let first = *bytes.first()?;
         let second = *bytes.get(1)?;
-        let payload_bytes = match second & 0x7F {
-            126 => u64::from(u16::from_be_bytes(bytes.get(2..4)?.try_into().ok()?)),
-            127 => u64::from_be_bytes(bytes.get(2..10)?.try_into().ok()?),
+        let payload_bytes = match second & Self::LENGTH_BITS {
+            Self::LENGTH_FOLLOWS_AS_U16 => {
+                u64::from(u16::from_be_bytes(bytes.get(2..4)?.try_into().ok()?))
+            }
+            Self::LENGTH_FOLLOWS_AS_U64 => u64::from_be_bytes(bytes.get(2..10)?.try_into().ok()?),
             short => u64::from(short),
         };
-        Some(Self { is_control: first & 0x08 != 0, payload_bytes })
+        Some(Self { is_control: first & Self::CONTROL_BIT != 0, payload_bytes })
     }
 }
 

@@ -1,12 +1,14 @@
 //! `GET /ws/solver` and the WebSocket upgrade of `/api/v1/solve-stream`: one socket for many
-//! sessions and requests. This module performs the handshake; `reader` handles input and `outbound`
-//! handles output.
+//! sessions and requests. This module performs the handshake; `inbound` decodes messages, `reader`
+//! dispatches them to `updates` and `context`, and `outbound` encodes replies and frames.
 
+mod context;
 pub(crate) mod in_memory;
 mod inbound;
 mod outbound;
 mod reader;
 mod subscriptions;
+mod updates;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -35,8 +37,9 @@ use crate::transport::abortable_body::AbortableBody;
 use crate::transport::connection::Connection;
 use crate::transport::flush::FlushTimer;
 use crate::transport::socket_writer::Framing;
+use crate::websocket::context::SocketContext;
 use crate::websocket::outbound::{ControlFrames, MessageEncoder};
-use crate::websocket::reader::{SocketContext, SocketReader};
+use crate::websocket::reader::SocketReader;
 use crate::websocket::subscriptions::Subscriptions;
 
 /// Capacity of a socket's queue of outgoing replies.

@@ -38,6 +38,11 @@ const MAX_BATCHES_ON_CLOSE: usize = 8;
 /// Maximum length of the reason in a close frame (RFC 6455 §5.5).
 const MAX_CLOSE_REASON_BYTES: usize = 123;
 
+/// The FIN bit of a frame that ends its message.
+const IS_FINAL: bool = true;
+/// A server never masks its frames (RFC 6455 §5.1).
+const IS_MASKED: bool = false;
+
 /// An item in a WebSocket's output queue: a reply to send, a new subscription whose frames to
 /// forward, or an instruction to close.
 #[derive(Debug)]
@@ -82,12 +87,17 @@ pub(crate) struct MessageEncoder {
     _reader: AbortOnDrop<()>,
     outgoing: mpsc::Receiver<Outgoing>,
     streams: SubscriptionStreams,
+    /// The batch that is being written.
     batch: Option<Batch>,
+    /// The encoder of the large frame of `batch` that is being written.
     frame_encoder: Option<FrameEncoder>,
     /// The unsent part of an [`Outgoing::LargeMessage`].
     large_message: Option<(Bytes, Reservation)>,
+    /// Whether a message has been started, and its last fragment has not been written.
     is_fragmented: bool,
-    text: Vec<u8>,
+    /// The payload of the next fragment.
+    fragment: Vec<u8>,
+    /// Encoded WebSocket frames that have not been returned as a chunk yet.
     buffer: BytesMut,
     /// An encoded chunk that is shared with other subscribers. Set only while `buffer` is empty.
     shared_chunk: Option<Bytes>,
@@ -128,7 +138,7 @@ impl MessageEncoder {
             frame_encoder: None,
             large_message: None,
             is_fragmented: false,
-            text: Vec::new(),
+            fragment: Vec::new(),
             buffer: BytesMut::new(),
             shared_chunk: None,
             bytes_since_yield: 0,
@@ -138,20 +148,25 @@ impl MessageEncoder {
 
     /// Encodes pending pings, pongs, replies and session frames as WebSocket frames until there is
     /// enough for a chunk. Returns `Ready` once the socket is closed and the reader has exited.
+    ///
+    /// Control frames come first, then the rest of the message or batch in progress, then the output
+    /// queue, and last the next batch of a subscription.
     fn fill_buffer(&mut self, context: &mut Context<'_>) -> Poll<()> {
         self.control_frames.waker.register(context.waker());
         while self.buffer.len() < CHUNK_BYTES && self.shared_chunk.is_none() {
             self.write_control_frames();
-            if let Some((mut text, memory)) = self.large_message.take() {
-                self.text = text.split_to(text.len().min(CHUNK_BYTES)).to_vec();
-                self.write_fragment(text.is_empty());
-                self.large_message = self.is_fragmented.then_some((text, memory));
+            if self.write_large_message() {
                 continue;
             }
-            let written = catch_unwind(AssertUnwindSafe(|| self.write_frame()));
-            if written.unwrap_or_else(|_| self.drop_subscription()) {
+
+            let has_written = match catch_unwind(AssertUnwindSafe(|| self.write_frame())) {
+                Ok(has_written) => has_written,
+                Err(_) => self.drop_subscription(),
+            };
+            if has_written {
                 continue;
             }
+
             match self.outgoing.poll_recv(context) {
                 Poll::Ready(Some(outgoing)) => {
                     self.handle_outgoing(outgoing);
@@ -162,9 +177,8 @@ impl MessageEncoder {
                     CloseState::Closed => return Poll::Ready(()),
                     CloseState::Draining { .. } => {}
                     CloseState::Open => {
-                        self.close(Some(
-                            (CloseCode::Error, "internal server error; reconnect").into(),
-                        ));
+                        let reason = (CloseCode::Error, "internal server error; reconnect");
+                        self.close(Some(reason.into()));
                     }
                 },
                 Poll::Pending => {
@@ -173,6 +187,7 @@ impl MessageEncoder {
                     }
                 }
             }
+
             let can_take_batch = match &mut self.close_state {
                 CloseState::Draining { batches_left, .. } => {
                     let left = *batches_left;
@@ -193,12 +208,26 @@ impl MessageEncoder {
         Poll::Pending
     }
 
+    /// Writes the next fragment of the large reply in progress. Returns `false` if there is none.
+    fn write_large_message(&mut self) -> bool {
+        let Some((mut unsent, memory)) = self.large_message.take() else { return false };
+        self.fragment = unsent.split_to(unsent.len().min(CHUNK_BYTES)).to_vec();
+        let is_last = unsent.is_empty();
+        self.write_fragment(is_last);
+        if !is_last {
+            self.large_message = Some((unsent, memory));
+        }
+        true
+    }
+
     fn handle_outgoing(&mut self, outgoing: Outgoing) {
+        // No message may follow a close frame.
+        if let CloseState::Closed = self.close_state {
+            return;
+        }
         match outgoing {
-            // No message may follow a close frame.
-            _ if matches!(self.close_state, CloseState::Closed) => {}
             Outgoing::Message(text) => {
-                Parser::write_message(&mut self.buffer, text, OpCode::Text, true, false);
+                Parser::write_message(&mut self.buffer, text, OpCode::Text, IS_FINAL, IS_MASKED);
             }
             Outgoing::LargeMessage(text, memory) => self.large_message = Some((text, memory)),
             Outgoing::Subscription(stream) => self.streams.push(stream),
@@ -220,7 +249,7 @@ impl MessageEncoder {
             code,
             description: description.map(truncate_reason),
         });
-        Parser::write_close(&mut self.buffer, reason, false);
+        Parser::write_close(&mut self.buffer, reason, IS_MASKED);
         self.streams.clear();
         self.close_state = CloseState::Closed;
         true
@@ -231,10 +260,10 @@ impl MessageEncoder {
             return;
         }
         if let Some(payload) = self.control_frames.pong.take() {
-            Parser::write_message(&mut self.buffer, payload, OpCode::Pong, true, false);
+            Parser::write_message(&mut self.buffer, payload, OpCode::Pong, IS_FINAL, IS_MASKED);
         }
         if self.control_frames.ping.take() {
-            Parser::write_message(&mut self.buffer, b"", OpCode::Ping, true, false);
+            Parser::write_message(&mut self.buffer, b"", OpCode::Ping, IS_FINAL, IS_MASKED);
         }
     }
 
@@ -251,6 +280,7 @@ impl MessageEncoder {
             }
             #[cfg(test)]
             tests::panic_if_broken(batch.session);
+
             if batch.large_frames.is_empty() {
                 let Some(next) = batch.published.pop_front() else {
                     self.batch = None;
@@ -269,13 +299,14 @@ impl MessageEncoder {
                 }
                 batch.large_frames.extend(next.frames().iter().cloned());
             }
+
             let next = batch.large_frames.pop_front();
             self.frame_encoder = next.map(|next| FrameEncoder::new(next, StreamFormat::Messages));
         }
 
         let Some(frame_encoder) = &mut self.frame_encoder else { return false };
-        self.text.clear();
-        let is_last = frame_encoder.append(&mut self.text, CHUNK_BYTES);
+        self.fragment.clear();
+        let is_last = frame_encoder.append(&mut self.fragment, CHUNK_BYTES);
         self.write_fragment(is_last);
         if is_last {
             self.frame_encoder = None;
@@ -283,10 +314,10 @@ impl MessageEncoder {
         true
     }
 
-    /// Writes `text` as the next fragment of a message.
+    /// Writes `fragment` as the next fragment of a message.
     fn write_fragment(&mut self, is_last: bool) {
         let opcode = if self.is_fragmented { OpCode::Continue } else { OpCode::Text };
-        Parser::write_message(&mut self.buffer, &self.text, opcode, is_last, false);
+        Parser::write_message(&mut self.buffer, &self.fragment, opcode, is_last, IS_MASKED);
         self.is_fragmented = !is_last;
     }
 
@@ -296,7 +327,7 @@ impl MessageEncoder {
     fn drop_subscription(&mut self) -> bool {
         self.frame_encoder = None;
         if std::mem::take(&mut self.is_fragmented) {
-            Parser::write_message(&mut self.buffer, b"", OpCode::Continue, true, false);
+            Parser::write_message(&mut self.buffer, b"", OpCode::Continue, IS_FINAL, IS_MASKED);
         }
         let Some(batch) = self.batch.take() else { return false };
         drop(batch.receiver.take());
@@ -306,7 +337,7 @@ impl MessageEncoder {
             .with_hint("subscribe to the session again, or fetch its solution over HTTP");
         let text =
             Reply::Error { problem: Box::new(problem) }.to_json(&RequestEnvelope::default(), &[]);
-        Parser::write_message(&mut self.buffer, text, OpCode::Text, true, false);
+        Parser::write_message(&mut self.buffer, text, OpCode::Text, IS_FINAL, IS_MASKED);
         true
     }
 
@@ -326,7 +357,7 @@ fn encode_messages(frames: &[Arc<Frame>]) -> Bytes {
         text.clear();
         let mut frame_encoder = FrameEncoder::new(Arc::clone(frame), StreamFormat::Messages);
         frame_encoder.append(&mut text, usize::MAX);
-        Parser::write_message(&mut messages, &text, OpCode::Text, true, false);
+        Parser::write_message(&mut messages, &text, OpCode::Text, IS_FINAL, IS_MASKED);
     }
     messages.freeze()
 }

@@ -8,8 +8,6 @@
 //! Solves and verifications are separate tasks too. As futures polled by the reader, they could
 //! deadlock it by holding permits that it was waiting for.
 
-use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
@@ -19,53 +17,29 @@ use std::time::Duration;
 
 use actix_http::ws::{CloseCode, CloseReason};
 use actix_web::error::PayloadError;
-use actix_web::web::{Bytes, Data, Payload};
-use futures_util::future::{Either, LocalBoxFuture, select};
+use actix_web::web::{Bytes, Payload};
+use futures_util::future::{LocalBoxFuture, select};
 use futures_util::{FutureExt, StreamExt};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
-use weir_node::OpenedSession;
-use weir_policy::access::Permission;
-use weir_policy::ids::{SessionId, SessionName};
-use weir_policy::request_memory::{Purpose, Reservation};
-use weir_protocol::costs::CostOutcome;
-use weir_protocol::costs::{read_message, write_acknowledgement};
-use weir_protocol::json::to_reserved_vec;
-use weir_protocol::problem::warning::Warning;
 use weir_protocol::problem::{Problem, ProblemKind};
-use weir_protocol::socket::{
-    MessageKind, PartialJson, Reply, RequestEnvelope, SubscribeRequest, append_envelope,
-    drop_envelope_warnings, read_session, read_token, subscription_problem,
-};
-use weir_protocol::verification::VerifyRequest;
+use weir_protocol::socket::{MessageKind, PartialJson, Reply, RequestEnvelope, read_token};
 use weir_runtime::clock::Sleep;
 use weir_runtime::moment::Moment;
-use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
 
-use crate::access::{Access, StreamPermit};
-use crate::api::costs::{CompletedUpdate, PendingUpdates, count_outcomes, deliver};
-use crate::api::solve_stream;
-use crate::api::verify;
-use crate::error::HttpProblem;
+use crate::access::StreamPermit;
 use crate::request::body::BodyPermit;
 use crate::request::decoder::MAX_INLINE_DECODE_BYTES;
-use crate::request::raw::estimate_update_bytes;
 use crate::state::AppState;
-use crate::transport::connection::Connection;
+use crate::websocket::context::{Disconnected, SocketContext};
 use crate::websocket::inbound::{Incoming, MessageDecoder, TextMessage};
-use crate::websocket::outbound::{ControlFrames, Outgoing};
-use crate::websocket::subscriptions::Subscriptions;
+use crate::websocket::outbound::Outgoing;
+use crate::websocket::updates::SocketUpdates;
 
 /// Maximum number of concurrent solves and verifications per socket.
 const MAX_CONCURRENT_TASKS: usize = 8;
 /// Approximate number of bytes to read before the buffered messages are handled.
 const READ_BATCH_BYTES: usize = 32 << 10;
-/// Maximum time to wait for the client to read replies before it is disconnected.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long updates wait for capacity in their session's queue.
-const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum time to wait for a new subscription's first frames before it is confirmed.
-const FIRST_FRAMES_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum time between the messages of a JSON text that is split over several messages.
 const PARTIAL_JSON_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum size of a JSON text that is split over several messages.
@@ -75,23 +49,6 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The close code for a client that has lost access (IANA WebSocket Close Code Number Registry).
 const UNAUTHORIZED: u16 = 3000;
-
-/// What all requests on one WebSocket share: the caller's access, the active subscriptions and the
-/// queue of outgoing messages.
-pub(crate) struct SocketContext {
-    pub state: Data<AppState>,
-    /// The caller's permissions and node handle under the credential most recently presented on
-    /// this WebSocket. An `authorize` message replaces them.
-    pub access: RefCell<Access>,
-    pub socket: ClientSocket,
-    pub control_frames: Rc<ControlFrames>,
-    pub subscriptions: Subscriptions,
-    pub outgoing: mpsc::Sender<Outgoing>,
-    pub connection: Option<Connection>,
-}
-
-/// The error that ends a WebSocket whose client has disconnected or stopped reading its replies.
-struct Disconnected;
 
 /// Why the server stopped reading a WebSocket: the client sent a close frame, the server is closing
 /// it, or the client disconnected.
@@ -131,13 +88,10 @@ pub(crate) struct SocketReader {
     ctx: Rc<SocketContext>,
     payload: Payload,
     inbound: MessageDecoder,
-    costs: PendingUpdates,
-    /// Covers `costs` until their replies are queued.
-    cost_memory: Reservation,
-    /// The WebSocket message fields, such as the request ID, that are needed to reply to each
-    /// update queued in `costs`, in the same order.
-    cost_envelopes: VecDeque<RequestEnvelope>,
+    updates: SocketUpdates,
+    /// The start of a JSON text that is split over several messages.
     partial_json: PartialJson,
+    /// Runs while `partial_json` waits for its next part.
     partial_json_timer: Option<Pin<Box<Sleep>>>,
     /// Running solves and verifications. As tasks, they make progress while the reader waits for a
     /// permit that they hold.
@@ -158,9 +112,7 @@ impl SocketReader {
         let AppState { clock, draining, ping_interval, .. } = &**ctx.state;
         Self {
             inbound: MessageDecoder::new(ctx.access().decoder),
-            costs: PendingUpdates::default(),
-            cost_memory: ctx.access().node.reservation(Purpose::Input),
-            cost_envelopes: VecDeque::new(),
+            updates: SocketUpdates::new(&ctx.access()),
             partial_json: PartialJson::default(),
             partial_json_timer: None,
             tasks: JoinSet::new(),
@@ -178,8 +130,12 @@ impl SocketReader {
     /// output queue is dropped.
     pub(crate) async fn run(mut self) {
         let exit = self.read_loop().await;
+
         // The updates that were read are applied, even if their sender is gone.
-        let exit = self.finish_costs().await.map_or_else(Exit::from, |()| exit);
+        if self.updates.finish(&self.ctx).await.is_err() {
+            return;
+        }
+
         match exit {
             Exit::Disconnected => {}
             Exit::ClientClosed(reason) => {
@@ -226,23 +182,22 @@ impl SocketReader {
             if let Err(exit) = self.handle_messages().await {
                 return exit;
             }
+
             let started = self.ctx.state.clock.now();
             let event = self.next_event().await;
             self.inbound.record_wait(self.ctx.state.clock.now().since(started));
+
             let handled = match event {
                 Event::Chunk(chunk) => self.read_chunks(chunk),
                 Event::BatchCompleted => Ok(()),
                 Event::TaskDone(result) => result.map_err(Exit::from),
                 Event::PingDue => self.check_keepalive(),
-                Event::Draining => Err(Exit::ServerClosed(
-                    (
-                        CloseCode::Away,
-                        "the server is shutting down; reconnect later or to another node",
-                    )
-                        .into(),
-                )),
+                Event::Draining => {
+                    let detail = "the server is shutting down; reconnect later or to another node";
+                    Err(Exit::ServerClosed((CloseCode::Away, detail).into()))
+                }
                 Event::AccessRevoked(problem) => Err(self.revoke(*problem).await),
-                Event::PartialJsonTimeout => self.reject_partial_json().await,
+                Event::PartialJsonTimeout => self.reject_partial_json().await.map_err(Exit::from),
             };
             if let Err(exit) = handled {
                 return exit;
@@ -254,14 +209,14 @@ impl SocketReader {
     /// gets only a short time to read the replies to its updates.
     async fn revoke(&mut self, problem: Problem) -> Exit {
         let timeout = self.ctx.state.clock.sleep(CLOSE_TIMEOUT);
-        select(pin!(self.finish_costs()), pin!(timeout)).await;
+        select(pin!(self.updates.finish(&self.ctx)), pin!(timeout)).await;
         let code = CloseCode::Other(UNAUTHORIZED);
         Exit::ServerClosed(CloseReason { code, description: Some(problem.detail) })
     }
 
     async fn next_event(&mut self) -> Event {
         let Self { payload, tasks, draining, ping, partial_json_timer, access_revoked, .. } = self;
-        let mut completed = pin!(self.costs.wait_for_batch());
+        let mut completed = pin!(self.updates.wait_for_batch());
         let mut drained = pin!(draining.wait_for(|draining| *draining));
 
         poll_fn(|context| {
@@ -282,8 +237,9 @@ impl SocketReader {
             if drained.as_mut().poll(context).is_ready() {
                 return Poll::Ready(Event::Draining);
             }
-            let timeout = partial_json_timer.as_mut().map(|timeout| timeout.as_mut().poll(context));
-            if timeout.is_some_and(|timeout| timeout.is_ready()) {
+            if let Some(timer) = partial_json_timer.as_mut()
+                && timer.as_mut().poll(context).is_ready()
+            {
                 return Poll::Ready(Event::PartialJsonTimeout);
             }
             ping.as_mut().poll(context).map(|()| Event::PingDue)
@@ -334,36 +290,40 @@ impl SocketReader {
                 Some(Incoming::Close(reason)) => return Err(Exit::ClientClosed(reason)),
             }
         }
-        Ok(self.flush_costs().await?)
+        Ok(self.updates.flush(&self.ctx).await?)
     }
 
-    async fn handle_text(
-        &mut self,
-        TextMessage { text, memory_permit }: TextMessage,
-    ) -> Result<(), Disconnected> {
+    /// Dispatches a text message, or rejects it, or buffers it as a part of a longer JSON text.
+    async fn handle_text(&mut self, message: TextMessage) -> Result<(), Disconnected> {
+        let TextMessage { text, memory_permit } = message;
         let (parsed, text) = match self.ctx.parse_envelope(text).await {
             Ok(parsed) => parsed,
             Err(problem) => return self.reject(&RequestEnvelope::default(), problem).await,
         };
 
-        let error = match parsed {
+        match parsed {
             Ok((kind, envelope)) => {
                 if !self.partial_json.is_empty() {
                     self.reject_partial_json().await?;
                 }
-                return self.dispatch(kind, envelope, text, memory_permit).await;
+                self.dispatch(kind, envelope, text, memory_permit).await
             }
-            Err(error) => error,
-        };
-
-        let is_partial =
-            error.1.kind == ProblemKind::MalformedBody || !self.partial_json.is_empty();
-        if !is_partial || self.partial_json.len() + text.len() > MAX_PARTIAL_JSON_BYTES {
-            let (envelope, problem) = error;
-            return self.reject(&envelope, *problem).await;
+            Err((envelope, problem)) => {
+                let may_be_part =
+                    problem.kind == ProblemKind::MalformedBody || !self.partial_json.is_empty();
+                if may_be_part && self.partial_json.len() + text.len() <= MAX_PARTIAL_JSON_BYTES {
+                    self.append_partial_json(&text).await
+                } else {
+                    self.reject(&envelope, *problem).await
+                }
+            }
         }
+    }
 
-        if self.partial_json.push(&text) {
+    /// Adds `part` to the buffered JSON text, and handles that as a request once it is complete.
+    async fn append_partial_json(&mut self, part: &str) -> Result<(), Disconnected> {
+        let is_incomplete = self.partial_json.push(part);
+        if is_incomplete {
             let timeout = self.ctx.state.clock.sleep(PARTIAL_JSON_TIMEOUT);
             self.partial_json_timer = Some(Box::pin(timeout));
             return Ok(());
@@ -383,12 +343,12 @@ impl SocketReader {
         envelope: &RequestEnvelope,
         problem: Problem,
     ) -> Result<(), Disconnected> {
-        self.finish_costs().await?;
+        self.updates.finish(&self.ctx).await?;
         self.ctx.reject(envelope, problem).await
     }
 
     /// Rejects the buffered, incomplete JSON text with its parse error.
-    async fn reject_partial_json<E: From<Disconnected>>(&mut self) -> Result<(), E> {
+    async fn reject_partial_json(&mut self) -> Result<(), Disconnected> {
         self.partial_json_timer = None;
         let text = self.partial_json.take();
         if let Err((envelope, problem)) = RequestEnvelope::read(&text) {
@@ -407,24 +367,22 @@ impl SocketReader {
         memory_permit: Option<BodyPermit>,
     ) -> Result<(), Disconnected> {
         if matches!(kind, MessageKind::CostUpdate | MessageKind::CostReport) {
-            return self.queue_update(envelope, text, memory_permit).await;
+            return self.updates.queue(&self.ctx, envelope, text, memory_permit).await;
         }
 
         // Apply queued updates first, to preserve the order of requests.
-        self.finish_costs().await?;
+        self.updates.finish(&self.ctx).await?;
         let ctx = Rc::clone(&self.ctx);
         match kind {
             MessageKind::SolveRequest => {
                 let envelope_copy = envelope.clone();
-                self.spawn_task(envelope_copy, async move {
-                    ctx.solve(envelope, text, memory_permit).await
-                })
-                .await?;
+                let solve = async move { ctx.solve(envelope, text, memory_permit).await };
+                self.spawn_task(envelope_copy, solve).await?;
             }
             MessageKind::Verify => {
                 let envelope_copy = envelope.clone();
-                self.spawn_task(envelope_copy, async move { ctx.verify(envelope, text).await })
-                    .await?;
+                let verify = async move { ctx.verify(envelope, text).await };
+                self.spawn_task(envelope_copy, verify).await?;
             }
             MessageKind::Subscribe => ctx.subscribe(envelope, &text).await?,
             MessageKind::Unsubscribe => ctx.unsubscribe(envelope, &text).await?,
@@ -437,6 +395,7 @@ impl SocketReader {
             }
             MessageKind::Authorize => self.authorize(envelope, &text).await?,
             MessageKind::Ping => ctx.reply(&envelope, &Reply::Pong, &[]).await?,
+            // Queued above.
             MessageKind::CostUpdate | MessageKind::CostReport => {}
         }
         Ok(())
@@ -471,6 +430,7 @@ impl SocketReader {
         {
             result.unwrap_or(Err(Disconnected))?;
         }
+
         let ctx = Rc::clone(&self.ctx);
         self.tasks.spawn_local(async move {
             let Ok(result) = AssertUnwindSafe(task).catch_unwind().await else {
@@ -483,327 +443,5 @@ impl SocketReader {
             result
         });
         Ok(())
-    }
-
-    async fn queue_update(
-        &mut self,
-        envelope: RequestEnvelope,
-        text: String,
-        memory_permit: Option<BodyPermit>,
-    ) -> Result<(), Disconnected> {
-        let parsed = if text.len() <= MAX_INLINE_DECODE_BYTES {
-            read_message(text.as_bytes())
-        } else {
-            let decode = move |text: &[u8]| {
-                let _permit = memory_permit;
-                read_message(text)
-            };
-            let decoder = self.ctx.access().decoder;
-            match decoder.decode_message(text.into_bytes(), estimate_update_bytes, decode).await {
-                Ok(parsed) => parsed,
-                Err(problem) => return self.reject(&envelope, problem).await,
-            }
-        };
-        // All pending updates share one `at_least` precondition.
-        if self.cost_envelopes.back().is_some_and(|last| last.at_least != envelope.at_least) {
-            self.finish_costs().await?;
-        }
-        self.costs.push(None, parsed);
-        self.cost_envelopes.push_back(envelope);
-
-        while !self.costs.reserve(&mut self.cost_memory) && !self.costs.is_empty() {
-            self.send_costs();
-            self.costs.wait_for_outcome().await;
-            self.flush_costs().await?;
-        }
-        Ok(())
-    }
-
-    /// Returns the access with which the pending updates are applied.
-    fn cost_access(&self) -> Access {
-        self.ctx.access().at_least(self.cost_envelopes.front().and_then(|first| first.at_least))
-    }
-
-    /// Sends the queued updates of each session or feed that has replied to its last batch.
-    fn send_costs(&mut self) {
-        let access = self.cost_access();
-        self.costs
-            .send(|target, updates| deliver(access.clone(), target, updates, BACKPRESSURE_TIMEOUT));
-    }
-
-    /// Sends the queued updates, and replies to those that are complete. Waits for no session.
-    async fn flush_costs(&mut self) -> Result<(), Disconnected> {
-        while !self.costs.is_empty() {
-            self.send_costs();
-            let completed = self.costs.take_completed();
-            if completed.is_empty() {
-                break;
-            }
-            count_outcomes(&self.ctx.access(), completed.iter().map(|(_, _, outcome)| outcome));
-            self.reply_to_costs(completed).await?;
-        }
-        Ok(())
-    }
-
-    /// Applies all pending updates, and replies to them.
-    async fn finish_costs(&mut self) -> Result<(), Disconnected> {
-        if self.costs.is_empty() {
-            return Ok(());
-        }
-        let access = self.cost_access();
-        let costs = std::mem::take(&mut self.costs);
-        self.reply_to_costs(costs.apply_all(&access, BACKPRESSURE_TIMEOUT).await).await
-    }
-
-    /// Replies to the oldest pending updates, which have the outcomes in `completed`.
-    async fn reply_to_costs(
-        &mut self,
-        completed: Vec<CompletedUpdate>,
-    ) -> Result<(), Disconnected> {
-        let access = self.ctx.access();
-        let envelopes = self.cost_envelopes.drain(..completed.len());
-        for (envelope, (_, receipt, outcome)) in envelopes.zip(completed) {
-            if let CostOutcome::Rejected(problem) = &outcome {
-                access.record_denial(problem.kind);
-            }
-            let mut text = Vec::with_capacity(160);
-            write_acknowledgement(&mut text, None, &receipt, &outcome);
-            append_envelope(&mut text, &envelope);
-            self.costs.poll_during(self.ctx.send(Outgoing::Message(text))).await?;
-        }
-        self.costs.reserve(&mut self.cost_memory);
-        Ok(())
-    }
-}
-
-type ParsedEnvelope = Result<(MessageKind, RequestEnvelope), (RequestEnvelope, Box<Problem>)>;
-
-impl SocketContext {
-    pub(crate) fn access(&self) -> Access {
-        self.access.borrow().clone()
-    }
-
-    /// Parses the type of a WebSocket message and the fields common to all requests, such as the
-    /// request ID. Large messages are parsed on the blocking pool.
-    async fn parse_envelope(&self, text: String) -> Result<(ParsedEnvelope, String), Problem> {
-        if text.len() <= MAX_INLINE_DECODE_BYTES {
-            return Ok((RequestEnvelope::read(&text), text));
-        }
-        self.access()
-            .decoder
-            .decode_in_background(move || (RequestEnvelope::read(&text), text))
-            .await
-    }
-
-    async fn solve(
-        &self,
-        envelope: RequestEnvelope,
-        text: String,
-        memory_permit: Option<BodyPermit>,
-    ) -> Result<(), Disconnected> {
-        if let Err(problem) = self.check_subscription_limit() {
-            return self.reject(&envelope, problem).await;
-        }
-
-        let access = self.access();
-        let admitted = access.node.require(Permission::Solve).map_err(Problem::from);
-        if let Err(error) = admitted.and_then(|()| access.check_rate_limit()) {
-            return self.reject(&envelope, error).await;
-        }
-
-        let mut prepared = match access.decoder.prepare_from_json(text, memory_permit).await {
-            Ok(prepared) => prepared,
-            Err(problem) => return self.reject(&envelope, problem).await,
-        };
-
-        let mut warnings = vec![];
-        if prepared.stream.flush_interval.is_some() {
-            warnings.push(Warning {
-                pointer: "/options/flush_interval_ms".to_owned(),
-                detail:
-                    "ignored on a WebSocket, whose sessions share one flush interval; set it in \
-                     the socket's URL"
-                        .to_owned(),
-            });
-        }
-        prepared.warnings = drop_envelope_warnings(prepared.warnings);
-
-        let name = prepared.stream.name;
-        let subscriber = Some(self.socket.clone());
-        match solve_stream::open_session(&access, prepared, subscriber).await {
-            Ok((OpenedSession { session, frames: Some(frames) }, _)) => {
-                let name = name.unwrap_or_else(|| session.into());
-                self.start_subscription(&envelope, (name, session), frames, &warnings).await
-            }
-            Ok((OpenedSession { frames: None, .. }, _)) => Ok(()),
-            Err(HttpProblem(problem)) => self.reject(&envelope, *problem).await,
-        }
-    }
-
-    async fn verify(&self, envelope: RequestEnvelope, text: String) -> Result<(), Disconnected> {
-        let is_small = text.len() <= MAX_INLINE_DECODE_BYTES;
-        let decode = move || VerifyRequest::from_json(text.as_bytes());
-        let result = async {
-            self.access().check_rate_limit()?;
-            let mut request = if is_small {
-                decode()?
-            } else {
-                self.access().decoder.decode_in_background(decode).await??
-            };
-            request.warnings = drop_envelope_warnings(request.warnings);
-            let access = self.access().at_least(envelope.at_least);
-            let response = verify::run_verification(&access, request).await?;
-            let mut memory = access.node.reservation(Purpose::Response);
-            Ok((to_reserved_vec(&response, &mut memory)?, memory))
-        };
-        match result.await {
-            Ok((mut document, memory)) => {
-                append_envelope(&mut document, &envelope);
-                self.send(Outgoing::LargeMessage(document.into(), memory)).await
-            }
-            Err(problem) => self.reject(&envelope, problem).await,
-        }
-    }
-
-    async fn subscribe(&self, envelope: RequestEnvelope, text: &str) -> Result<(), Disconnected> {
-        let access = self.access().at_least(envelope.at_least);
-        let subscribed = async {
-            self.check_subscription_limit()?;
-            let SubscribeRequest { session: name, from_sequence, follow, watch, warnings } =
-                SubscribeRequest::read(text)?;
-            let subscribe = async {
-                let node = &access.node;
-                let socket = &self.socket;
-                let session = node.resolve(Permission::Read, name).await?;
-                let frames =
-                    node.subscribe_with_watch(session, follow, watch, from_sequence, socket);
-                let frames = frames.await?;
-                Ok(((name, session), frames, warnings))
-            };
-            access.charge_if_unknown(name, subscribe).await
-        };
-        match subscribed.await {
-            Ok((ids, frames, warnings)) => {
-                self.start_subscription(&envelope, ids, frames, &warnings).await
-            }
-            Err(HttpProblem(problem)) => self.reject(&envelope, *problem).await,
-        }
-    }
-
-    /// Confirms a subscription and starts forwarding its frames. Waits up to `FIRST_FRAMES_TIMEOUT`
-    /// for the first frames, so that they precede the replies to later requests.
-    async fn start_subscription(
-        &self,
-        envelope: &RequestEnvelope,
-        (name, session): (SessionName, SessionId),
-        mut frames: FrameReceiver,
-        warnings: &[Warning],
-    ) -> Result<(), Disconnected> {
-        let timeout = pin!(self.state.clock.sleep(FIRST_FRAMES_TIMEOUT));
-        let first = match select(pin!(frames.next()), timeout).await {
-            Either::Left((first, _)) => first,
-            Either::Right(_) => None,
-        };
-
-        if self.subscriptions.contains(session) {
-            let problem =
-                subscription_problem("a session that this socket is not subscribed to", name);
-            return self
-                .reject(
-                    envelope,
-                    problem.with_hint("to restart the subscription, unsubscribe first"),
-                )
-                .await;
-        }
-
-        // The first subscription uses the socket's own stream permit.
-        let permit = match self.subscriptions.len() {
-            0 => None,
-            _ => match self.access().acquire_stream_permit() {
-                Ok(permit) => permit,
-                Err(problem) => return self.reject(envelope, problem).await,
-            },
-        };
-
-        self.reply(envelope, &Reply::Subscribed { session_id: name }, warnings).await?;
-        let stream = self.subscriptions.add(session, frames, first, permit);
-        self.send(Outgoing::Subscription(stream)).await
-    }
-
-    fn check_subscription_limit(&self) -> Result<(), Problem> {
-        let max_subscriptions = self.state.max_subscriptions;
-        if self.subscriptions.len() < max_subscriptions {
-            return Ok(());
-        }
-        let detail = format!(
-            "this socket has reached its subscription limit ({max_subscriptions}); unsubscribe \
-             from a session, or open another socket"
-        );
-        Err(Problem::new(ProblemKind::TooManySubscriptions, detail))
-    }
-
-    async fn unsubscribe(&self, envelope: RequestEnvelope, text: &str) -> Result<(), Disconnected> {
-        let (session, warnings) = match read_session(text) {
-            Ok(request) => request,
-            Err(problem) => return self.reject(&envelope, problem).await,
-        };
-        let access = self.access();
-        let resolve = async { Ok(access.node.resolve(Permission::Read, session).await?) };
-        let internal_id = access.charge_if_unknown(session, resolve).await;
-        if internal_id.is_ok_and(|internal_id| self.subscriptions.remove(internal_id)) {
-            self.reply(&envelope, &Reply::Unsubscribed { session_id: session }, &warnings).await
-        } else {
-            let problem =
-                subscription_problem("a session that this socket is subscribed to", session);
-            self.reject(&envelope, problem).await
-        }
-    }
-
-    async fn cancel(&self, envelope: RequestEnvelope, text: &str) -> Result<(), Disconnected> {
-        let (session, warnings) = match read_session(text) {
-            Ok(request) => request,
-            Err(problem) => return self.reject(&envelope, problem).await,
-        };
-        let access = self.access();
-        let delete = async { Ok(access.node.delete_named(session).await?) };
-        match access.charge_if_unknown(session, delete).await {
-            Ok(()) => {
-                self.reply(&envelope, &Reply::Cancelled { session_id: session }, &warnings).await
-            }
-            Err(HttpProblem(problem)) => self.reject(&envelope, *problem).await,
-        }
-    }
-
-    async fn reject(
-        &self,
-        envelope: &RequestEnvelope,
-        problem: Problem,
-    ) -> Result<(), Disconnected> {
-        self.access().record_denial(problem.kind);
-        self.reply(envelope, &Reply::Error { problem: Box::new(problem) }, &[]).await
-    }
-
-    async fn reply(
-        &self,
-        envelope: &RequestEnvelope,
-        reply: &Reply,
-        warnings: &[Warning],
-    ) -> Result<(), Disconnected> {
-        self.send(Outgoing::Message(reply.to_json(envelope, warnings))).await
-    }
-
-    /// Queues `outgoing`, and disconnects the client if the queue stays full for `STALL_TIMEOUT`.
-    async fn send(&self, outgoing: Outgoing) -> Result<(), Disconnected> {
-        let stalled = pin!(self.state.clock.sleep(STALL_TIMEOUT));
-        let sending = pin!(self.outgoing.send(outgoing));
-        match select(sending, stalled).await {
-            Either::Left((sent, _)) => sent.map_err(|_| Disconnected),
-            Either::Right(_) => {
-                if let Some(connection) = &self.connection {
-                    connection.shut_down();
-                }
-                Err(Disconnected)
-            }
-        }
     }
 }

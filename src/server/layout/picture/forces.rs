@@ -20,6 +20,9 @@ const BARNES_HUT_THETA: f64 = 1.0;
 const MAX_CELL_NODES: usize = 8;
 /// Maximum depth of the quadtree, which bounds the recursion for coincident nodes.
 const MAX_DEPTH: usize = 40;
+/// Lower bounds on two divisors, for a node without a net force and for coincident nodes.
+const MIN_FORCE: f64 = 1e-300;
+const MIN_DISTANCE_SQUARED: f64 = 1e-12;
 
 /// Moves the nodes along their net forces for `rounds` iterations, with a decreasing step limit.
 /// O(n log n + edges) per iteration.
@@ -35,11 +38,12 @@ pub(super) fn apply_forces(graph: &Graph, positions: &mut [Point], rounds: usize
                 *force = [force[0] + length * dx, force[1] + length * dy];
             }
         }
+
         let max_step = 1.0 - round as f64 / rounds as f64;
         for (node, (position, force)) in positions.iter_mut().zip(&forces).enumerate() {
             // High-degree nodes are stiff and would oscillate with a long step.
             let step = 0.5 / (1 + graph.neighbors(node).len()) as f64;
-            let step = step.min(max_step / length(*force).max(1e-300));
+            let step = step.min(max_step / length(*force).max(MIN_FORCE));
             *position = [0, 1].map(|axis| position[axis] + step * force[axis]);
         }
     }
@@ -60,11 +64,19 @@ struct Quadtree {
     order: Vec<u32>,
 }
 
+/// The region of a cell. `corner` has its smallest coordinates.
+#[derive(Clone, Copy)]
+struct Square {
+    corner: Point,
+    side: f64,
+}
+
 struct Cell {
+    /// The mean position of the cell's nodes.
     center: Point,
     side: f64,
     /// Offset of the cell's first node in `order`.
-    first: u32,
+    offset: u32,
     count: u32,
     /// Index of the first cell after this cell's subtree.
     next: u32,
@@ -81,16 +93,18 @@ impl Quadtree {
         let side = (max[0] - min[0]).max(max[1] - min[1]);
         let mut order: Vec<u32> = (0..positions.len() as u32).collect();
         let mut tree = Self { cells: vec![], order: vec![] };
-        tree.subdivide(positions, &mut order, 0, (min, side), 0);
+        tree.subdivide(positions, &mut order, 0, Square { corner: min, side }, 0);
         Self { order, ..tree }
     }
 
+    /// Appends the cell for `nodes` and its subtree, and sorts `nodes` by quadrant. `nodes` is the
+    /// part of `order` that starts at `offset`.
     fn subdivide(
         &mut self,
         positions: &[Point],
         nodes: &mut [u32],
-        first: usize,
-        (corner, side): (Point, f64),
+        offset: usize,
+        Square { corner, side }: Square,
         depth: usize,
     ) {
         let sum = nodes.iter().fold([0.0; 2], |sum, &node| {
@@ -99,7 +113,7 @@ impl Quadtree {
         let index = self.cells.len();
         let center = sum.map(|sum| sum / nodes.len() as f64);
         let count = nodes.len() as u32;
-        self.cells.push(Cell { center, side, first: first as u32, count, next: 0 });
+        self.cells.push(Cell { center, side, offset: offset as u32, count, next: 0 });
 
         if nodes.len() > MAX_CELL_NODES && depth < MAX_DEPTH {
             let half = side / 2.0;
@@ -110,14 +124,14 @@ impl Quadtree {
                 (is_upper_half(0), is_upper_half(1))
             };
             nodes.sort_by_key(|&node| quadrant_of(node));
-            let mut first = first;
+            let mut child_offset = offset;
             for members in nodes.chunk_by_mut(|&one, &other| quadrant_of(one) == quadrant_of(other))
             {
-                let quadrant = quadrant_of(members[0]);
-                let corner =
-                    [corner[0] + half * quadrant.0 as f64, corner[1] + half * quadrant.1 as f64];
-                self.subdivide(positions, members, first, (corner, half), depth + 1);
-                first += members.len();
+                let (column, row) = quadrant_of(members[0]);
+                let corner = [corner[0] + half * column as f64, corner[1] + half * row as f64];
+                let quadrant = Square { corner, side: half };
+                self.subdivide(positions, members, child_offset, quadrant, depth + 1);
+                child_offset += members.len();
             }
         }
 
@@ -129,7 +143,8 @@ impl Quadtree {
         let mut force = [0.0; 2];
         let mut add = |from: Point, count: u32| {
             let offset = displacement(positions[node], from);
-            let distance_squared = (offset[0] * offset[0] + offset[1] * offset[1]).max(1e-12);
+            let distance_squared =
+                (offset[0] * offset[0] + offset[1] * offset[1]).max(MIN_DISTANCE_SQUARED);
             let repulsion =
                 REPULSION * f64::from(count) / (distance_squared * distance_squared.sqrt());
             force = [force[0] + repulsion * offset[0], force[1] + repulsion * offset[1]];
@@ -148,7 +163,7 @@ impl Quadtree {
                 continue;
             }
             if is_leaf {
-                let members = cell.first as usize..(cell.first + cell.count) as usize;
+                let members = cell.offset as usize..(cell.offset + cell.count) as usize;
                 let others = self.order[members].iter().map(|&other| other as usize);
                 for other in others.filter(|&other| other != node) {
                     add(positions[other], 1);

@@ -31,6 +31,8 @@ impl Graph {
         nodes: usize,
         pairs: impl Iterator<Item = (usize, usize)> + Clone,
     ) -> Self {
+        // This is a counting sort. `ends` first holds the degree of each node, then the start of its
+        // list, and after the lists have been filled, its end.
         let mut ends = vec![0u32; nodes + 1];
         for (one, other) in pairs.clone() {
             ends[one] += 1;
@@ -39,7 +41,9 @@ impl Graph {
 
         let mut total = 0;
         for end in &mut ends {
-            total += std::mem::replace(end, total);
+            let degree = *end;
+            *end = total;
+            total += degree;
         }
 
         let mut neighbors = vec![0u32; total as usize];
@@ -52,19 +56,19 @@ impl Graph {
 
         // Sort and deduplicate each adjacency list in place.
         let mut starts = vec![0u32];
-        let mut from = 0;
+        let mut read_start = 0;
         let mut len = 0;
         for &end in &ends[..nodes] {
-            neighbors[from..end as usize].sort_unstable();
-            let first = len;
-            for index in from..end as usize {
-                if len == first || neighbors[len - 1] != neighbors[index] {
+            neighbors[read_start..end as usize].sort_unstable();
+            let write_start = len;
+            for index in read_start..end as usize {
+                if len == write_start || neighbors[len - 1] != neighbors[index] {
                     neighbors[len] = neighbors[index];
                     len += 1;
                 }
             }
             starts.push(len as u32);
-            from = end as usize;
+            read_start = end as usize;
         }
 
         neighbors.truncate(len);
@@ -132,6 +136,8 @@ impl Graph {
     /// Estimates the diameter of a connected graph with two breadth-first searches.
     pub(crate) fn diameter(&self) -> usize {
         let (visited, _) = self.bfs(0);
-        self.bfs(visited[visited.len() - 1] as usize).1
+        let farthest = visited[visited.len() - 1] as usize;
+        let (_, distance) = self.bfs(farthest);
+        distance
     }
 }

@@ -15,6 +15,9 @@ use super::graph::Graph;
 /// determine the overall shape and get the most; large ones only refine details.
 const ROUNDS: [(usize, usize); 3] = [(500, 300), (5_000, 80), (usize::MAX, 40)];
 
+/// Side of the square in which the nodes of one coarse node are scattered, in edge lengths.
+const JITTER: f64 = 0.4;
+
 /// Gap between connected components, in edge lengths.
 const MARGIN: f64 = 1.5;
 
@@ -80,10 +83,14 @@ fn connected_components(graph: &Graph) -> Vec<Vec<u32>> {
     let mut visited = vec![false; graph.node_count()];
     let mut components = vec![];
     let mut stack = vec![];
-    for node in 0..graph.node_count() {
+    for root in 0..graph.node_count() {
+        if visited[root] {
+            continue;
+        }
+        visited[root] = true;
+        stack.push(root as u32);
+
         let mut component = vec![];
-        stack.extend((!visited[node]).then_some(node as u32));
-        visited[node] = true;
         while let Some(node) = stack.pop() {
             component.push(node);
             for &other in graph.neighbors(node as usize) {
@@ -92,7 +99,7 @@ fn connected_components(graph: &Graph) -> Vec<Vec<u32>> {
                 }
             }
         }
-        components.extend((!component.is_empty()).then_some(component));
+        components.push(component);
     }
     components
 }
@@ -119,16 +126,18 @@ fn multilevel_layout(graph: &Graph, sizes: &[u32]) -> Vec<Point> {
     if nodes <= 2 {
         return (0..nodes).map(|node| [node as f64, 0.0]).collect();
     }
+
     let coarse = CoarseGraph::new(graph, sizes);
-    let positions = multilevel_layout(&coarse.graph, &coarse.sizes);
+    let coarse_positions = multilevel_layout(&coarse.graph, &coarse.sizes);
     let scale = graph.diameter() as f64 / coarse.graph.diameter().max(1) as f64;
     let mut positions: Vec<Point> = (0..nodes)
         .map(|node| {
-            let [x, y] = positions[coarse.fine_to_coarse[node] as usize];
+            let [x, y] = coarse_positions[coarse.fine_to_coarse[node] as usize];
             let [dx, dy] = jitter(node);
-            [scale * x + 0.4 * dx, scale * y + 0.4 * dy]
+            [scale * x + JITTER * dx, scale * y + JITTER * dy]
         })
         .collect();
+
     let rounds =
         ROUNDS.iter().find(|(max_nodes, _)| nodes <= *max_nodes).map_or(0, |(_, rounds)| *rounds);
     apply_forces(graph, &mut positions, rounds);
@@ -151,6 +160,7 @@ fn align_principal_axis(positions: &mut [Point]) {
         .fold([0.0; 2], |sum, position| [sum[0] + position[0], sum[1] + position[1]]);
     let center = sum.map(|sum| sum / positions.len() as f64);
 
+    // The sums of products of the coordinates, relative to the center.
     let mut xx = 0.0;
     let mut yy = 0.0;
     let mut xy = 0.0;
@@ -196,17 +206,18 @@ fn pack_shelves(sizes: &[Point]) -> Vec<Point> {
     let sizes: Vec<Point> = sizes.iter().map(|size| size.map(|side| side + MARGIN)).collect();
     let area: f64 = sizes.iter().map(|size| size[0] * size[1]).sum();
     let width = sizes.iter().fold((ASPECT_RATIO * area).sqrt(), |width, size| width.max(size[0]));
+
+    let mut corners = Vec::with_capacity(sizes.len());
     let mut corner = [0.0, 0.0];
-    let mut height = 0.0_f64;
-    let pack = |size: &Point| {
-        if corner[0] + size[0] > width * (1.0 + 1e-9) {
-            corner = [0.0, corner[1] + height];
-            height = 0.0;
+    let mut shelf_height = 0.0_f64;
+    for &[box_width, box_height] in &sizes {
+        if corner[0] + box_width > width * (1.0 + 1e-9) {
+            corner = [0.0, corner[1] + shelf_height];
+            shelf_height = 0.0;
         }
-        let origin = corner;
-        corner[0] += size[0];
-        height = height.max(size[1]);
-        origin
-    };
-    sizes.iter().map(pack).collect()
+        corners.push(corner);
+        corner[0] += box_width;
+        shelf_height = shelf_height.max(box_height);
+    }
+    corners
 }

@@ -100,8 +100,9 @@ impl Lease {
 
     /// Ends the lease for good, so that other nodes can take over without waiting for its expiry.
     pub(crate) fn release(&self) {
-        let own = self.health.membership().and_then(|membership| membership.own.contact());
-        if let Some((mut store, Contact { address, key })) = self.connection().store.take().zip(own)
+        let contact = self.health.membership().and_then(|membership| membership.own.contact());
+        if let Some((mut store, Contact { address, key })) =
+            self.connection().store.take().zip(contact)
         {
             let release = || Some((Role::Node, Role::Store, Label::new("ReleaseLease")));
             self.environment.recorder.trace(None, release);

@@ -41,7 +41,8 @@ pub(crate) struct SolverWorker {
 impl SolverWorker {
     pub(crate) fn new(
         worker: WorkerId,
-        (lane, queue_length): (Lane, QueueLength),
+        lane: Lane,
+        queue_length: QueueLength,
         environment: Environment,
         queue: Recipient<WorkerReady>,
     ) -> Self {
@@ -56,7 +57,8 @@ impl SolverWorker {
 
     fn deliver_setup(
         &self,
-        (session, scope): (SessionId, &Scope),
+        session: SessionId,
+        scope: &Scope,
         strategy: Strategy,
         reply_to: &Recipient<SetupDone>,
         finished: Option<FinishedSetup>,
@@ -145,19 +147,17 @@ impl Handler<RunSetup> for SolverWorker {
             }
             Err(failure) => {
                 let elapsed = stopwatch.lap(Work::default());
-
                 FinishedSetup { result: Err(failure), elapsed }
             }
         });
         self.after_simulated_time(&stopwatch, ctx, move |worker, ctx| {
-            worker.deliver_setup((session, &scope), strategy, &reply_to, finished, ctx);
+            worker.deliver_setup(session, &scope, strategy, &reply_to, finished, ctx);
         });
     }
 }
 
 #[cfg(test)]
 mod tests {
-
     use tokio::sync::mpsc;
     use weir_policy::ids::NodeId;
     use weir_runtime::clock::Clock;
@@ -210,13 +210,8 @@ mod tests {
             let (sender, mut receiver) = mpsc::unbounded_channel();
             let environment = environment(Clock::system());
             let queue = WeakQueue(sender).start().recipient();
-            SolverWorker::new(
-                WorkerId(0),
-                (Lane::Short, QueueLength::default()),
-                environment,
-                queue,
-            )
-            .start();
+            SolverWorker::new(WorkerId(0), Lane::Short, QueueLength::default(), environment, queue)
+                .start();
             let worker =
                 receiver.recv().await.expect("a worker reports that it is ready at startup");
             // Let the worker's context be polled again, which would stop an actor with no address.

@@ -1,9 +1,6 @@
 //! Opening a new session on this node, or on a peer if this node is full.
 
-use std::sync::Arc;
-
 use weir_policy::access::Permission;
-use weir_policy::admission::Overload;
 use weir_policy::ids::SessionId;
 use weir_policy::request_memory::{Purpose, Reservation};
 use weir_protocol::problem::warning::Warning;
@@ -75,10 +72,8 @@ impl Node {
             // The checkpoint copies the whole system, so build it on the blocking pool.
             let mut solver = solver;
             let copied = self.inner.environment.spawn_blocking(move || {
-                let ImportedState { accepted, reports } = *imported.clone().unwrap_or_default();
-                let checkpoint =
-                    Checkpoint { accepted, reports, ..Checkpoint::from_solver(&mut solver) };
-                (solver, imported, Some(Box::new(checkpoint)))
+                let checkpoint = initial_checkpoint(&mut solver, imported.clone());
+                (solver, imported, Some(checkpoint))
             });
             copied.await.map_err(|_| NodeError::Stopped)?
         } else {
@@ -86,17 +81,14 @@ impl Node {
         };
 
         let is_import = imported.is_some();
-        let restored = None;
-        let tenant = self.caller.tenant.clone();
-        let origin = self.origin.clone();
         let open = OpenSession {
-            tenant,
-            origin,
+            tenant: self.caller.tenant.clone(),
+            origin: self.origin.clone(),
             solver,
             stream,
             warnings,
             subscriber,
-            restored,
+            restored: None,
             checkpoint,
             imported,
         };
@@ -107,12 +99,8 @@ impl Node {
             Ok(session) => session,
             Err(failure) => {
                 let opened = Box::pin(self.open_on_peer(failure)).await;
-                let reason = opened.as_ref().err().and_then(NodeError::rejection_reason);
-                if let (Some(reason), 0) = (reason, self.hops) {
-                    self.inner
-                        .environment
-                        .recorder
-                        .measure(Measurement::SessionRejected { reason });
+                if let Err(error) = &opened {
+                    self.measure_rejection(error);
                 }
                 return Ok(OpenedSession { session: opened?, frames });
             }
@@ -120,15 +108,22 @@ impl Node {
 
         if is_import {
             Box::pin(self.persist_import(session)).await?;
-        } else if let Some(store) = self
-            .inner
-            .store
-            .as_ref()
-            .filter(|store| is_durable && (store.is_sync() || is_persistent))
+        } else if let Some(store) = &self.inner.store
+            && is_durable
+            && (store.is_sync() || is_persistent)
         {
             Box::pin(self.persist_new(store, session)).await?;
         }
         Ok(OpenedSession { session, frames })
+    }
+
+    /// Counts a rejected session, on the node that its client is connected to.
+    fn measure_rejection(&self, error: &NodeError) {
+        if let Some(reason) = error.rejection_reason()
+            && self.hops == 0
+        {
+            self.inner.environment.recorder.measure(Measurement::SessionRejected { reason });
+        }
     }
 
     /// Writes the first checkpoint of a new session, and deletes the session if a shared store fails.
@@ -163,9 +158,16 @@ impl Node {
         if socket.is_remote() {
             return Ok((sender, receiver));
         }
-        let permit = Arc::clone(&self.inner.stream_permits)
-            .try_acquire_owned()
-            .map_err(|_| Overload::Streams { limit: self.inner.max_streams })?;
+        let permit = self.inner.stream_limit.try_acquire()?;
         Ok((sender, receiver.with_permit(permit)))
     }
+}
+
+/// Copies the system of a new session, with the idempotency keys and reports of an import.
+fn initial_checkpoint(
+    solver: &mut Solver,
+    imported: Option<Box<ImportedState>>,
+) -> Box<Checkpoint> {
+    let ImportedState { accepted, reports } = *imported.unwrap_or_default();
+    Box::new(Checkpoint { accepted, reports, ..Checkpoint::from_solver(solver) })
 }

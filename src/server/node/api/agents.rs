@@ -40,12 +40,17 @@ const ROSTER_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(crate) struct Agents {
     static_roster: Option<Arc<Roster>>,
-    /// Each tenant's roster (its registered agents and their public keys) as last read, with the
-    /// time at which it must be read again.
-    cache: Mutex<BTreeMap<Tenant, (Arc<Roster>, Moment)>>,
+    cache: Mutex<BTreeMap<Tenant, CachedRoster>>,
     /// Serializes roster requests to the store, so that reports from unknown agents cannot starve
     /// its commits.
     store_lock: tokio::sync::Mutex<()>,
+}
+
+/// A tenant's roster as last read, with the time at which it must be read again.
+#[derive(Debug, Default)]
+struct CachedRoster {
+    roster: Arc<Roster>,
+    expires_at: Moment,
 }
 
 /// The reason why an agent could not be registered or removed.
@@ -62,7 +67,7 @@ impl Agents {
         Self { static_roster, ..Self::default() }
     }
 
-    fn cache(&self) -> MutexGuard<'_, BTreeMap<Tenant, (Arc<Roster>, Moment)>> {
+    fn cache(&self) -> MutexGuard<'_, BTreeMap<Tenant, CachedRoster>> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -70,7 +75,7 @@ impl Agents {
     /// refresh it. An expired entry is extended, so that only one caller does so.
     fn cached_roster(&self, tenant: &Tenant, now: Moment) -> (Arc<Roster>, bool) {
         let mut cache = self.cache();
-        let (roster, expires_at) = cache.entry(tenant.clone()).or_default();
+        let CachedRoster { roster, expires_at } = cache.entry(tenant.clone()).or_default();
         let is_stale = *expires_at <= now;
         if is_stale {
             *expires_at = now.after(ROSTER_CACHE_TTL);
@@ -170,28 +175,24 @@ impl Node {
         } else {
             Default::default()
         };
-        let now = self.inner.environment.clock.wall();
+
+        let authenticator = Authenticator {
+            session,
+            roster,
+            unknown_author,
+            signature_required,
+            is_administrator,
+            now: self.inner.environment.clock.wall(),
+        };
         let identify = move || {
             for update in &mut updates {
-                let UpdateContent::Report(report) = &mut update.content else { continue };
-                let clock_skew = report.sent_at.map_or(Duration::ZERO, |unix_microseconds| {
-                    Timestamp { unix_microseconds }.duration_since(now)
-                });
-                let is_join = report.action == Action::Join;
-                report.author = match (roster.0.get(&report.agent), report.signature) {
-                    _ if clock_skew > MAX_CLOCK_SKEW => Author::ClockSkew(clock_skew),
-                    _ if report.action == Action::Remove => Author::Administrator,
-                    (None, _) if is_join && signature_required => unknown_author,
-                    _ if is_join && is_administrator => Author::Administrator,
-                    _ if is_join && signature_required => Author::Listed,
-                    (_, None) if !signature_required => Author::Unsigned,
-                    (None, _) => unknown_author,
-                    (Some(&key), _) if is_signed_by(key, session, report) => Author::Agent(key),
-                    (Some(_), _) => Author::BadSignature,
-                };
+                if let UpdateContent::Report(report) = &mut update.content {
+                    report.author = authenticator.author(report);
+                }
             }
             updates
         };
+
         if has_signatures {
             self.inner.environment.spawn_blocking(identify).await.map_err(|_| NodeError::Stopped)
         } else {
@@ -252,8 +253,59 @@ impl Node {
                 roster
             }
         };
-        agents.cache().insert(tenant.clone(), (Arc::clone(&roster), now.after(ROSTER_CACHE_TTL)));
+        let cached =
+            CachedRoster { roster: Arc::clone(&roster), expires_at: now.after(ROSTER_CACHE_TTL) };
+        agents.cache().insert(tenant.clone(), cached);
         Ok(roster)
+    }
+}
+
+/// Determines the authors of the reports in one request.
+struct Authenticator {
+    session: SessionId,
+    roster: Arc<Roster>,
+    /// The result for an agent that must be in `roster`, but is not.
+    unknown_author: Author,
+    signature_required: bool,
+    /// Whether the caller has the `admin` permission.
+    is_administrator: bool,
+    now: Timestamp,
+}
+
+impl Authenticator {
+    fn author(&self, report: &CostReport) -> Author {
+        let clock_skew = report.sent_at.map_or(Duration::ZERO, |unix_microseconds| {
+            Timestamp { unix_microseconds }.duration_since(self.now)
+        });
+        if clock_skew > MAX_CLOCK_SKEW {
+            return Author::ClockSkew(clock_skew);
+        }
+        // `authenticate_reports` has checked the permission.
+        if report.action == Action::Remove {
+            return Author::Administrator;
+        }
+
+        let key = self.roster.0.get(&report.agent).copied();
+        if report.action == Action::Join {
+            if self.signature_required && key.is_none() {
+                return self.unknown_author;
+            }
+            if self.is_administrator {
+                return Author::Administrator;
+            }
+            if self.signature_required {
+                return Author::Listed;
+            }
+        }
+
+        if report.signature.is_none() && !self.signature_required {
+            return Author::Unsigned;
+        }
+        match key {
+            None => self.unknown_author,
+            Some(key) if is_signed_by(key, self.session, report) => Author::Agent(key),
+            Some(_) => Author::BadSignature,
+        }
     }
 }
 

@@ -77,9 +77,11 @@ impl Node {
     /// # Errors
     /// Any error of [`create`](Self::create).
     pub async fn open(&self, request: NewSession) -> Result<OpenedSession, NodeError> {
-        Ok(self.create(request).await?.0)
+        let (opened, _) = self.create(request).await?;
+        Ok(opened)
     }
 
+    /// Creates a named or persistent session, or joins the one that an equal request has created.
     async fn create_bound(
         &self,
         mut request: NewSession,
@@ -160,7 +162,8 @@ impl Node {
                 Box::pin(self.query_binding(session, SessionRequest::BindName)).await?
             };
             let Some(bound) = bound else {
-                if !std::mem::replace(&mut has_released_stale_names, true) {
+                if !has_released_stale_names {
+                    has_released_stale_names = true;
                     self.release_stale_names().await?;
                     continue;
                 }
@@ -204,7 +207,11 @@ impl Node {
             Ok(Some(_)) => self.delete(bound.session).await,
             Err(error) => Err(error),
         };
-        removed.or_else(|error| if error.is_gone() { Ok(()) } else { Err(error) })?;
+        if let Err(error) = removed
+            && !error.is_gone()
+        {
+            return Err(error);
+        }
         self.inner.names.apply(key, Some(NameChange::Release(bound.session))).await?;
         Ok(None)
     }

@@ -62,31 +62,29 @@ impl Node {
                     if let Some(claim) = claim {
                         self.spawn_restore(session, claim.accept());
                     }
-                    match done.await {
-                        // The notification carries no handle, so repeat the lookup.
-                        Ok(Ok(())) | Err(_) => {}
-                        Ok(Err(RestoreError::Expired | RestoreError::Missing)) => {
-                            return Err(NodeError::UnknownSession(session));
-                        }
-                        Ok(Err(RestoreError::OwnedElsewhere(owner))) => {
-                            return Err(NodeError::OwnedElsewhere { session, owner });
-                        }
-                        Ok(Err(RestoreError::NoCapacity(CapacityShortfall {
-                            tenant,
-                            overload,
-                            ..
-                        }))) => {
-                            self.check_visible(session, &tenant)?;
-                            return Err(overload.into());
-                        }
-                        Ok(Err(RestoreError::Rejected(error))) => return Err(error),
-                        Ok(Err(RestoreError::Store(error))) => return Err(error.into()),
-                        Ok(Err(RestoreError::Unreadable(error))) => {
-                            return Err(NodeError::RestoreFailed { session, error });
-                        }
+                    // A success carries no handle, so the lookup is repeated.
+                    if let Ok(Err(error)) = done.await {
+                        return Err(self.restore_error(session, error));
                     }
                 }
             }
+        }
+    }
+
+    /// Returns the error that the caller receives if `session` cannot be restored.
+    fn restore_error(&self, session: SessionId, error: RestoreError) -> NodeError {
+        match error {
+            RestoreError::Expired | RestoreError::Missing => NodeError::UnknownSession(session),
+            RestoreError::OwnedElsewhere(owner) => NodeError::OwnedElsewhere { session, owner },
+            RestoreError::NoCapacity(CapacityShortfall { tenant, overload, .. }) => {
+                match self.check_visible(session, &tenant) {
+                    Ok(()) => overload.into(),
+                    Err(unknown) => unknown,
+                }
+            }
+            RestoreError::Rejected(error) => error,
+            RestoreError::Store(error) => error.into(),
+            RestoreError::Unreadable(error) => NodeError::RestoreFailed { session, error },
         }
     }
 }

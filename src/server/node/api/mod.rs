@@ -12,5 +12,6 @@ pub(crate) mod names;
 pub(crate) mod queries;
 pub(crate) mod reservations;
 pub(crate) mod slots;
+pub(crate) mod stream_limit;
 pub(crate) mod uploads;
 pub(crate) mod watch;

@@ -49,7 +49,8 @@ impl Node {
                 });
 
                 let has_lease = health.outdated_for(now).is_none();
-                if std::mem::replace(&mut had_lease, has_lease) != has_lease {
+                if has_lease != had_lease {
+                    had_lease = has_lease;
                     recorder.record(if has_lease {
                         Event::LeaseRegained
                     } else {
@@ -86,7 +87,7 @@ impl Node {
         let validators = self.validators();
         let gauges = Gauges {
             max_sessions: status.max_running_sessions,
-            max_subscribers: self.inner.max_streams,
+            max_subscribers: self.inner.stream_limit.max_streams(),
             is_draining: status.draining,
             has_lease_expired: self.outdated_ms().is_some(),
             peers: self.membership().map_or(0, |membership| membership.others.len()),
@@ -128,6 +129,7 @@ impl Node {
                 report,
             });
         }
+        // This node stays first.
         nodes[1..].sort_by(|a, b| a.name.cmp(&b.name));
 
         let validators = self.validators();
@@ -145,13 +147,13 @@ impl Node {
         let Some(store) = &self.inner.store else { return vec![] };
         let departed = store.health.departed();
         let now = self.inner.environment.clock.now();
-        let recent = departed.iter().filter(|(_, at)| now.since(*at) < HISTORY_RETENTION);
+        let recent = departed.iter().filter(|(_, left_at)| now.since(*left_at) < HISTORY_RETENTION);
         recent
-            .map(|(peer, at)| DepartedNode {
+            .map(|(peer, left_at)| DepartedNode {
                 name: peer.name.clone(),
                 address: peer.address.to_string(),
                 host: peer.host.clone(),
-                ago_ms: now.since(*at).as_millis() as u64,
+                ago_ms: now.since(*left_at).as_millis() as u64,
             })
             .collect()
     }
@@ -183,7 +185,7 @@ impl Node {
                 evicted: status.evicted_sessions,
                 ended: status.ended_sessions,
             },
-            subscribers: inner.max_streams - inner.stream_permits.available_permits(),
+            subscribers: inner.stream_limit.open_streams(),
             memory_bytes: bytes(status.memory_usage_mb),
             memory_limit_bytes: bytes(status.memory_limit_mb),
             staleness_ms: staleness.as_secs_f64() * 1e3,

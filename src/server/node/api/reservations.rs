@@ -15,6 +15,9 @@ use weir_swarm::message::SessionRequest;
 
 use crate::Node;
 
+/// Estimated size of an output in a copy of a system, without its name.
+const COPY_BYTES_PER_OUTPUT: u64 = 64;
+
 impl Node {
     /// Returns an empty reservation.
     pub fn reservation(&self, purpose: Purpose) -> Reservation {
@@ -127,7 +130,8 @@ impl Node {
 
 /// Estimates a local copy of a system, which shares its names with the session.
 fn copy_bytes(status: &SessionStatus) -> u64 {
-    checkpoint_bytes(status.unknowns, status.nonzeros) + 64 * status.output_count() as u64
+    checkpoint_bytes(status.unknowns, status.nonzeros)
+        + COPY_BYTES_PER_OUTPUT * status.output_count() as u64
 }
 
 fn outputs_bytes(status: &SessionStatus) -> u64 {

@@ -10,7 +10,7 @@ use weir_policy::ids::SessionId;
 use weir_runtime::feed_log::FeedId;
 use weir_runtime::tasks::race;
 use weir_session::error::NodeError;
-use weir_session::messages::{ApplyFeed, FeedProgress, FeedStep, SessionSeed};
+use weir_session::messages::{ApplyFeed, FeedProgress, FeedProgressEntry, FeedStep, SessionSeed};
 
 use crate::feeds::hub::{FeedHub, SLOW_INTERVAL, TailReader};
 use crate::messages::GetMemoryAllowance;
@@ -35,11 +35,12 @@ impl Follower {
         if seed.stream.feeds.is_empty() {
             return None;
         }
-        let positions = seed.stream.feeds.iter().map(|cursor| {
-            (FeedId { tenant: seed.tenant.clone(), name: cursor.feed.clone() }, cursor.position)
+        let feeds = seed.stream.feeds.iter().map(|cursor| FeedProgressEntry {
+            feed: FeedId { tenant: seed.tenant.clone(), name: cursor.feed.clone() },
+            position: cursor.position,
         });
         let (progress, receiver) =
-            watch::channel(FeedProgress { positions: positions.collect(), stopped: None });
+            watch::channel(FeedProgress { feeds: feeds.collect(), stopped: None });
         Some((Self { session: seed.session, hub: Arc::clone(hub), directory, progress }, receiver))
     }
 
@@ -54,9 +55,9 @@ impl Follower {
     }
 
     async fn follow(&self, session: &Recipient<ApplyFeed>) -> NodeError {
-        let positions = self.progress.borrow().positions.clone();
+        let feeds = self.progress.borrow().feeds.clone();
         let mut tails: Vec<_> =
-            positions.iter().map(|(feed, position)| self.hub.follow(feed, *position)).collect();
+            feeds.iter().map(|entry| self.hub.follow(&entry.feed, entry.position)).collect();
         loop {
             let mut is_idle = true;
             for (cursor, tail) in tails.iter_mut().enumerate() {
@@ -83,7 +84,7 @@ impl Follower {
         TailReader { tail, .. }: &mut TailReader,
         session: &Recipient<ApplyFeed>,
     ) -> Result<bool, NodeError> {
-        let (feed, position) = self.progress.borrow().positions[cursor].clone();
+        let FeedProgressEntry { feed, position } = self.progress.borrow().feeds[cursor].clone();
         let cached = tail.borrow_and_update().after(position);
         let mut steps = match cached {
             Some(steps) => steps,
@@ -92,6 +93,7 @@ impl Follower {
             }
         };
         let Some(end) = steps.last().map(|step| step.position) else { return Ok(true) };
+
         self.allow_growth(&mut steps).await?;
         let (reply, response) = oneshot::channel();
         session.do_send(ApplyFeed { cursor, steps, reply_to: reply });
@@ -101,7 +103,7 @@ impl Follower {
             Ok(_) | Err(NodeError::InDoubt) => {}
             Err(error) => return Err(error),
         }
-        self.progress.send_modify(|progress| progress.positions[cursor].1 = end);
+        self.progress.send_modify(|progress| progress.feeds[cursor].position = end);
         Ok(false)
     }
 

@@ -65,8 +65,11 @@ struct Log {
 }
 
 struct FollowedFeed {
+    /// The cache. Each follower holds a receiver.
     tail: watch::Sender<Tail>,
+    /// Wakes the followers when the cache has new entries.
     grown: Arc<Notify>,
+    /// Wakes the task that fills the cache when the log may have new entries.
     appended: Notify,
 }
 
@@ -113,7 +116,8 @@ impl FeedHub {
         let entries = durable_log
             .unwrap_or_else(|| Box::new(LocalFeeds::new(clock.clone(), time_to_live, None)));
         let log = Log { entries, key_rng: environment.entropy.stream("names in feeds") };
-        let interval = storage.and_then(Storage::lease).map_or(SLOW_INTERVAL, |_| POLL_INTERVAL);
+        let is_shared = storage.and_then(Storage::lease).is_some();
+        let interval = if is_shared { POLL_INTERVAL } else { SLOW_INTERVAL };
         Self {
             environment,
             log: Arc::new(log.into()),
@@ -182,7 +186,8 @@ impl FeedHub {
     /// updates for as long as a receiver exists.
     pub(crate) fn follow(self: &Arc<Self>, feed: &FeedId, start: FeedPosition) -> TailReader {
         let mut state = self.followed();
-        if !std::mem::replace(&mut state.is_polling, true) {
+        if !state.is_polling {
+            state.is_polling = true;
             actix_rt::spawn(Arc::clone(self).poll_heads());
         }
         let followed = state.feeds.entry(feed.clone()).or_insert_with(|| {
@@ -236,7 +241,8 @@ impl FeedHub {
 
             let end = followed.tail.borrow().end();
             let read = self.read(&feed, end).await;
-            let is_first_failure = !std::mem::replace(&mut was_failing, read.is_err());
+            let is_first_failure = !was_failing;
+            was_failing = read.is_err();
             match read {
                 Ok(steps) if steps.is_empty() => {
                     let due = KEEP_ALIVE_INTERVAL.saturating_sub(clock.now().since(kept_alive_at));
@@ -314,6 +320,8 @@ impl Log {
             }
         });
         let mut appended = self.entries.append(feed, entries.collect(), max_bytes)?;
+
+        // An unkeyed update got a random key, so its duplicate comes from a retried store command.
         for (verdict, update) in appended.outcomes.iter_mut().zip(updates) {
             if let (AppendOutcome::Duplicate(position), None) = (*verdict, &update.source) {
                 *verdict = AppendOutcome::Accepted(position);

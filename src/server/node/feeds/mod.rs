@@ -15,7 +15,7 @@ use weir_protocol::status::SessionStatus;
 use weir_runtime::feed_log::{AppendOutcome, AppendResult, FeedId, MAX_FEED_BYTES, MAX_FEEDS};
 use weir_session::error::NodeError;
 use weir_session::handle::SessionHandle;
-use weir_session::messages::FeedProgress;
+use weir_session::messages::{FeedProgress, FeedProgressEntry};
 use weir_session::query::GetStatus;
 use weir_session::solve::SourcedUpdate;
 
@@ -115,11 +115,11 @@ impl Node {
     /// Returns the reason if the task that delivers those updates has stopped.
     async fn await_follower(&self, handle: &SessionHandle) -> Result<Option<NodeError>, NodeError> {
         let Some(mut progress) = handle.feeds.clone() else { return Ok(None) };
-        let positions = progress.borrow().positions.clone();
-        for (index, (feed, position)) in positions.into_iter().enumerate() {
+        let feeds = progress.borrow().feeds.clone();
+        for (index, FeedProgressEntry { feed, position }) in feeds.into_iter().enumerate() {
             let head = self.inner.feeds.head(&feed, position).await?;
             let is_done = |progress: &FeedProgress| {
-                progress.stopped.is_some() || progress.positions[index].1 >= head
+                progress.stopped.is_some() || progress.feeds[index].position >= head
             };
             progress.wait_for(is_done).await.map_err(|_| NodeError::Stopped)?;
         }

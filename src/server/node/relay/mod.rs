@@ -1,6 +1,7 @@
 //! Request routing in a cluster. Any node can serve any session by relaying the request to the
 //! session's owner.
 //!
+//! - `requests` sends a request to the owner, and `listing` sends one to every node.
 //! - `owner_lookup` finds the owner and decides whether to retry after a failure.
 //! - `updates` decides which updates are safe to resend.
 //! - `streams` delivers frames to this node's subscribers, across changes of owner.
@@ -9,7 +10,9 @@
 //! - `server` handles requests from other nodes. It never relays: a request for a session that is
 //!   not here is rejected, and the requester retries.
 
+mod listing;
 mod owner_lookup;
+mod requests;
 mod server;
 mod spillover;
 mod streams;
@@ -22,30 +25,26 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::Addr;
-use futures_util::future::{join, join_all};
-use owner_lookup::{Owner, OwnerLookup, Route};
+use futures_util::future::join_all;
+pub use listing::SessionList;
+use owner_lookup::Route;
 use spillover::TransitBudget;
 use tokio::sync::watch;
-use weir_policy::access::Permission;
 use weir_policy::ids::SessionId;
-use weir_protocol::status::cluster::NodeReport;
-use weir_protocol::status::{
-    ListPosition, ListedSession, RejectedLinks, SessionPage, SessionStatus,
-};
+use weir_policy::ownership::renewal_interval;
+use weir_protocol::status::RejectedLinks;
 use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::environment::Environment;
-use weir_runtime::storage::{Contact, NodeAddress, Peer};
+use weir_runtime::storage::{Contact, Peer};
 use weir_runtime::tasks::{Spawner, TaskHost, race};
 use weir_runtime::watched::Watched;
 use weir_session::error::NodeError;
 use weir_swarm::connection::{LinkContext, LinkError};
-use weir_swarm::message::{Operation, Reply, Request, Response, SessionRequest};
-use weir_swarm::peers::{Call, Peers};
-use weir_telemetry::LatencyCounts;
+use weir_swarm::peers::Peers;
 
 use crate::actors::lease::LeaseRenewer;
-use crate::messages::{RefreshPeers, RevokeLease};
+use crate::messages::RefreshPeers;
 use crate::{Node, Placement, StoreHandle};
 
 /// A cluster node's connections, route cache and other state for reaching its peers.
@@ -100,14 +99,6 @@ impl ShutdownPhase {
     }
 }
 
-/// The statuses of the sessions on all nodes of a cluster, and the nodes that did not respond.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct SessionList {
-    pub sessions: Vec<SessionStatus>,
-    /// Nodes that did not respond, and whose sessions are therefore missing from the list.
-    pub unreachable_nodes: Vec<NodeAddress>,
-}
-
 /// Why one attempt to route a request to another node failed: it was rejected here, rejected there,
 /// could not be sent, or got no response.
 #[derive(Debug)]
@@ -145,12 +136,12 @@ impl Relay {
             Box::new(move |key| health.find_peer(|peer| peer.key == Some(key)).is_some());
         let peers = Peers::new(Arc::clone(&link_context), links, spawner.clone(), has_lease);
 
-        let (routes, draining, closing) = Default::default();
+        let renewer = store.renewer.clone()?;
         let relay = Arc::new(Self {
             link_context,
             peers,
             spawner,
-            renewer: store.renewer.clone()?,
+            renewer,
             store,
             config: config.clone(),
             transit_budget: TransitBudget::default(),
@@ -159,9 +150,9 @@ impl Relay {
                 environment,
                 placement,
             ),
-            routes,
-            draining,
-            closing,
+            routes: Mutex::default(),
+            draining: ShutdownPhase::default(),
+            closing: ShutdownPhase::default(),
         });
 
         let task_relay = Arc::clone(&relay);
@@ -189,7 +180,7 @@ impl Relay {
                 self.identify_peer(peer).await;
             };
             join_all(self.other_nodes().iter().filter_map(Peer::contact).map(greet)).await;
-            self.clock().sleep(self.link_context.lease / 3).await;
+            self.clock().sleep(renewal_interval(self.link_context.lease)).await;
         }
     }
 
@@ -234,7 +225,7 @@ impl Relay {
     pub(crate) async fn refresh_peers(&self) {
         let refreshed = self.renewer.send(RefreshPeers { since: self.clock().now() });
         // If the store does not respond, continue with the last known peers.
-        self.clock().timeout(self.link_context.lease / 3, refreshed).await;
+        self.clock().timeout(renewal_interval(self.link_context.lease), refreshed).await;
     }
 }
 
@@ -242,207 +233,5 @@ impl Node {
     /// Returns the counts of rejected peer connections, or `None` if the node is not in a cluster.
     pub fn rejected_links(&self) -> Option<RejectedLinks> {
         self.inner.relay.as_ref().map(|relay| relay.link_context.rejected())
-    }
-
-    /// Lists the first `limit` sessions that the nodes of the cluster hold, by [`ListPosition`].
-    ///
-    /// # Errors
-    /// [`NodeError::Forbidden`].
-    pub async fn list(&self, limit: usize) -> Result<SessionList, NodeError> {
-        self.list_after(None, limit).await
-    }
-
-    /// Returns the `limit` sessions that follow the position `after`, including the persistent ones
-    /// that no node holds at the moment.
-    ///
-    /// # Errors
-    /// [`NodeError::Forbidden`].
-    pub async fn list_page(
-        &self,
-        after: Option<ListPosition>,
-        limit: usize,
-    ) -> Result<SessionPage, NodeError> {
-        self.require(Permission::Read)?;
-        // One more than the limit shows whether there is another page.
-        let (bound, loaded) = join(self.list_bound(), self.list_after(after, limit + 1)).await;
-        let SessionList { sessions, unreachable_nodes } = loaded?;
-        let store_unavailable = bound.is_err();
-
-        // An ended session still has its name, but is listed further down.
-        let mut held = self.ended_sessions().await?;
-        held.extend(sessions.iter().map(|status| status.internal_id));
-        let stored = bound.unwrap_or_default().into_iter();
-        let stored = stored.filter(|status| !held.contains(&status.internal_id));
-
-        let stored = stored.map(ListedSession::Stored);
-        let loaded = sessions.into_iter().map(|status| ListedSession::Loaded(Box::new(status)));
-        let by_position: BTreeMap<_, _> =
-            stored.chain(loaded).map(|listed| (listed.position(), listed)).collect();
-        let mut rest = by_position.into_values().filter(|listed| Some(listed.position()) > after);
-        let sessions: Vec<_> = rest.by_ref().take(limit).collect();
-        let next = rest.next().and(sessions.last()).map(ListedSession::position);
-        Ok(SessionPage {
-            sessions,
-            next: next.map(|position| position.to_string()),
-            unreachable_nodes: unreachable_nodes.iter().map(ToString::to_string).collect(),
-            store_unavailable,
-        })
-    }
-
-    pub(crate) async fn list_after(
-        &self,
-        after: Option<ListPosition>,
-        limit: usize,
-    ) -> Result<SessionList, NodeError> {
-        let mut listing = SessionList {
-            sessions: self.list_local(after, limit).await?,
-            unreachable_nodes: vec![],
-        };
-        let Some(relay) = &self.inner.relay else { return Ok(listing) };
-        relay.refresh_peers().await;
-        let other_nodes = relay.other_nodes();
-        let requests = other_nodes.iter().map(async |peer| {
-            self.request_peer(relay, peer.contact()?, Operation::List { after, limit }).await.ok()
-        });
-        for (peer, response) in other_nodes.iter().zip(join_all(requests).await) {
-            match response {
-                Some(Response::Sessions(sessions)) => listing.sessions.extend(sessions),
-                _ if self.caller.session_scope.is_some() => {}
-                _ => listing.unreachable_nodes.push(peer.address),
-            }
-        }
-        listing.sessions.sort_by_key(SessionStatus::position);
-        listing.sessions.truncate(limit);
-        Ok(listing)
-    }
-
-    /// Returns each other node with its report, unless it does not respond within `REPORT_TIMEOUT`.
-    pub(crate) async fn peer_reports(&self) -> Vec<(Peer, Option<(NodeReport, LatencyCounts)>)> {
-        const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-        let Some(relay) = &self.inner.relay else { return vec![] };
-        let request = async |peer: &Peer| {
-            let response = self.request_peer(relay, peer.contact()?, Operation::Report);
-            match relay.clock().timeout(REPORT_TIMEOUT, response).await? {
-                Ok(Response::Report(report)) => Some(*report),
-                _ => None,
-            }
-        };
-        let peers = relay.other_nodes();
-        let reports = join_all(peers.iter().map(request)).await;
-        peers.into_iter().zip(reports).collect()
-    }
-
-    /// Executes a request on the session's owner, which may be this node.
-    pub(crate) async fn request(&self, session: SessionId, request: SessionRequest) -> Reply {
-        self.require(request.required_permission())?;
-        // The relay futures are boxed, so that a standalone server does not pay for their size.
-        let reply = match (&self.inner.relay, request) {
-            (None, request) => self.request_local(session, request).await,
-            (Some(relay), SessionRequest::Update(updates)) => {
-                Box::pin(self.relay_updates(relay, session, updates)).await.map(Response::Verdicts)
-            }
-            (Some(relay), request) => Box::pin(self.relay_request(relay, session, request)).await,
-        };
-        reply.map_err(|error| self.redact(error))
-    }
-
-    /// Routes an idempotent request to the session's owner, retrying after failures.
-    async fn relay_request(
-        &self,
-        relay: &Relay,
-        session: SessionId,
-        request: SessionRequest,
-    ) -> Reply {
-        let mut lookup = OwnerLookup::new(self, relay, session);
-        let is_delete = request == SessionRequest::Delete;
-
-        let error = loop {
-            let result = match lookup.owner().await {
-                Ok(owner) => self.request_owner(relay, owner, session, request.clone()).await,
-                // Delete anyway: an ended or unreadable session may still be in the store, and
-                // deleting needs no capacity.
-                Err(RelayError::Local(
-                    NodeError::UnknownSession(_)
-                    | NodeError::Overloaded(_)
-                    | NodeError::RestoreFailed { .. },
-                )) if is_delete => {
-                    self.request_owner(relay, Owner::ThisNode, session, SessionRequest::Delete)
-                        .await
-                }
-                // An export reads the stored records instead.
-                Err(RelayError::Local(NodeError::Overloaded(_)))
-                    if request == SessionRequest::Export =>
-                {
-                    self.request_owner(relay, Owner::ThisNode, session, SessionRequest::Export)
-                        .await
-                }
-                Err(failure) => Err(failure),
-            };
-            match result {
-                Ok(response) => return Ok(response),
-                Err(failure) => {
-                    if let Err(error) = lookup.retry_after(failure).await {
-                        break error;
-                    }
-                }
-            }
-        };
-
-        match error {
-            NodeError::UnknownSession(_) if is_delete && lookup.has_lost_response() => {
-                Ok(Response::Deleted)
-            }
-            error => Err(error),
-        }
-    }
-
-    async fn request_owner(
-        &self,
-        relay: &Relay,
-        owner: Owner,
-        session: SessionId,
-        request: SessionRequest,
-    ) -> Result<Response, RelayError> {
-        let Owner::Peer(peer) = owner else {
-            return self.request_local(session, request).await.map_err(RelayError::Local);
-        };
-        let is_read_only = request.required_permission() == Permission::Read;
-        let response = self.request_peer(relay, peer, Operation::Session(session, request));
-        // A read can wait for minutes, so it must not delay a drain.
-        if is_read_only { relay.unless_draining(response).await } else { response.await }
-    }
-
-    async fn request_peer(
-        &self,
-        relay: &Relay,
-        peer: Contact,
-        operation: Operation,
-    ) -> Result<Response, RelayError> {
-        Ok(self.call(relay, peer, operation).await?.0)
-    }
-
-    /// Sends `operation` to another node on behalf of the current client. Returns the first
-    /// response, and the open call on which stream frames may follow.
-    async fn call(
-        &self,
-        relay: &Relay,
-        peer: Contact,
-        operation: Operation,
-    ) -> Result<(Response, Call), RelayError> {
-        let request = Request {
-            caller: Arc::clone(&self.caller),
-            hops: self.hops.saturating_add(1),
-            at_least: self.at_least,
-            origin: self.origin.clone(),
-            operation,
-        };
-        let mut call = relay.peers.call(peer, request).await.map_err(|error| {
-            if error == LinkError::ConnectionRefused {
-                relay.renewer.do_send(RevokeLease(peer));
-            }
-            RelayError::NotSent(peer, error)
-        })?;
-        let reply = call.reply().await.map_err(|_| RelayError::NoResponse(peer))?;
-        Ok((reply.map_err(|error| RelayError::Remote(peer, error))?, call))
     }
 }

@@ -98,17 +98,15 @@ impl Relay {
 
 impl<'a> OwnerLookup<'a> {
     pub(crate) fn new(node: &'a Node, relay: &'a Relay, session: SessionId) -> Self {
-        let (failing_since, reached, backoff, retried_unknown_session, has_lost_response) =
-            Default::default();
         Self {
             node,
             relay,
             session,
-            failing_since,
-            reached,
-            backoff,
-            retried_unknown_session,
-            has_lost_response,
+            failing_since: None,
+            reached: BTreeSet::new(),
+            backoff: Duration::ZERO,
+            retried_unknown_session: false,
+            has_lost_response: false,
         }
     }
 
@@ -260,7 +258,8 @@ impl<'a> OwnerLookup<'a> {
         relay.invalidate_route(session);
         let now = relay.clock().now();
         let lease = relay.link_context.lease;
-        if now.since(*self.failing_since.get_or_insert(now)) >= lease + lease / 10 {
+        let failing_since = *self.failing_since.get_or_insert(now);
+        if now.since(failing_since) >= lease + lease / 10 {
             return Err(error);
         }
 

@@ -86,6 +86,7 @@ impl Node {
 
     async fn serve_call(&self, relay: &Relay, operation: Operation, responder: Responder) {
         let mut stream = None;
+        // Resolves only if no frames follow the reply. A stream stays open until the peer closes it.
         let serve = async {
             let name = operation.client_request_name();
             let started = relay.clock().now();
@@ -99,9 +100,12 @@ impl Node {
                 );
             }
             responder.reply(reply).await;
-            send_frames(stream.as_mut()?, &responder).await;
+
+            let frames = stream.as_mut()?;
+            send_frames(frames, &responder).await;
             pending().await
         };
+
         let reason = race(async { Some(responder.closed().await) }, serve).await;
         if let (Some(CloseReason::Disconnected), Some(frames)) = (reason, stream) {
             frames.interrupt();
@@ -121,6 +125,7 @@ impl Node {
         if relay.is_draining() {
             return Err(NodeError::Draining);
         }
+
         match operation {
             Operation::Session(session, request) => {
                 self.serve_request(relay, session, request, memory).await

@@ -24,6 +24,7 @@ use weir_solver::advanced::analysis::Analysis;
 use weir_solver::advanced::{LinearSystem, SolverExt};
 use weir_stream::frame_channel::ClientSocket;
 use weir_swarm::message::{Operation, Response, Subscription};
+use weir_swarm::peers::Call;
 
 use crate::messages::{CapacityShortfall, OpenFailure, OpenSession, ReleaseSession, RestoreError};
 use crate::relay::streams::FrameSource;
@@ -61,13 +62,12 @@ impl Node {
     /// Returns the quota that rejected the session on a peer, or else the original rejection, if no
     /// peer admits the session or the [`TransitBudget`] is exhausted.
     pub(crate) async fn open_on_peer(&self, failure: OpenFailure) -> Result<SessionId, NodeError> {
-        let OpenFailure { mut error, request } = failure;
-        let request = request.filter(|_| !error.is_quota());
-        let (Some(relay), &NodeError::Overloaded(overload), Some(request), 0) =
-            (&self.inner.relay, &error, request, self.hops)
-        else {
+        let OpenFailure { error, request } = failure;
+        if error.is_quota() || self.hops > 0 {
             return Err(error);
-        };
+        }
+        let (Some(request), Some(relay)) = (request, &self.inner.relay) else { return Err(error) };
+        let NodeError::Overloaded(overload) = error else { return Err(error) };
 
         let memory_bytes = request.memory_bytes();
         let is_import = request.imported.is_some();
@@ -87,7 +87,7 @@ impl Node {
         let opened_at = relay.clock().wall();
         let follow = stream.follow();
         let encode = move || {
-            let session = SessionId::from_bits(0);
+            let session = placeholder_session();
             let options = solver.options().clone();
             let epochs = EpochHistory::default();
             let checkpoint = original_checkpoint(*solver, *imported.unwrap_or_default());
@@ -108,36 +108,48 @@ impl Node {
             self.inner.environment.spawn_blocking(encode).await.map_err(|_| NodeError::Stopped)?;
         let record = Arc::new(ByteBuf::from(record));
 
+        let open = || Operation::Open {
+            record: Arc::clone(&record),
+            warnings: warnings.clone(),
+            is_import,
+        };
+        let (session, call) = self.open_on_first(relay, peers, open, error).await?;
+        if let Some(subscriber) = subscriber {
+            let subscription = Subscription { session, follow, from: None };
+            self.attach(FrameSource::Peer(call), subscription, subscriber).await?;
+        }
+        Ok(session)
+    }
+
+    /// Sends `open` to each of `peers` in turn, until one admits the session. Returns the session
+    /// and the call that carries its frames. If none does, the error is the last quota that
+    /// rejected the session, or else `rejection`.
+    async fn open_on_first(
+        &self,
+        relay: &Relay,
+        peers: Vec<Contact>,
+        open: impl Fn() -> Operation,
+        mut rejection: NodeError,
+    ) -> Result<(SessionId, Call), NodeError> {
         for peer in peers {
-            let operation = Operation::Open {
-                record: Arc::clone(&record),
-                warnings: warnings.clone(),
-                is_import,
-            };
-            match self.call(relay, peer, operation).await {
+            match self.call(relay, peer, open()).await {
                 Ok((Response::Session(session), call)) => {
                     relay.cache_route(session, peer);
-                    if let Some(subscriber) = subscriber {
-                        let subscription = Subscription { session, follow, from: None };
-                        self.attach(FrameSource::Peer(call), subscription, subscriber).await?;
-                    }
-                    return Ok(session);
+                    return Ok((session, call));
                 }
                 // The session may have been opened there. Trying another peer could create a
                 // duplicate without the client's knowledge.
                 Ok(_) | Err(RelayError::NoResponse(_)) => {
                     return Err(NodeError::Unreachable { owner: peer.address });
                 }
-                Err(RelayError::Remote(_, quota)) if quota.is_quota() => {
-                    error = quota;
-                }
+                Err(RelayError::Remote(_, quota)) if quota.is_quota() => rejection = quota,
                 Err(RelayError::Remote(_, error @ NodeError::ImportFailed(_))) => {
                     return Err(error);
                 }
                 Err(RelayError::Local(_) | RelayError::Remote(..) | RelayError::NotSent(..)) => {}
             }
         }
-        Err(error)
+        Err(rejection)
     }
 
     /// Opens a session that a peer had no capacity for.
@@ -147,11 +159,8 @@ impl Node {
         warnings: Vec<Warning>,
         is_import: bool,
     ) -> Result<OpenedSession, NodeError> {
-        let prepared = self
-            .inner
-            .environment
-            .spawn_blocking(move || prepare(&record, warnings, is_import))
-            .await;
+        let decode = move || prepare(&record, warnings, is_import);
+        let prepared = self.inner.environment.spawn_blocking(decode).await;
         let (request, imported) = prepared.ok().flatten().ok_or(NodeError::RelayFailed)?;
         self.admit(request, imported).await
     }
@@ -181,6 +190,7 @@ impl Node {
         let peers =
             self.peers_with_capacity(relay, shortfall.overload, shortfall.needed_bytes).await;
         let best = peers.first()?.address;
+
         relay.store.address.send(ReleaseSession(session)).await.ok()?.ok()?;
         for peer in peers {
             let request = self.request_peer(relay, peer, Operation::TakeOver(session));
@@ -214,6 +224,7 @@ impl Node {
             };
         let requests: FuturesUnordered<_> =
             relay.other_nodes().iter().filter_map(Peer::contact).map(get_capacity).collect();
+
         let mut candidates = requests.filter_map(std::future::ready);
         let Some(first) = candidates.next().await else { return vec![] };
         // Once one peer has capacity, wait only briefly for the others.
@@ -222,11 +233,17 @@ impl Node {
             .collect()
             .await;
         candidates.push(first);
+
         candidates.sort_by_key(|(capacity, peer)| {
             (Reverse(capacity.rank(overload)), peer.address.socket)
         });
         candidates.into_iter().map(|(_, peer)| peer).collect()
     }
+}
+
+/// Returns the ID in the record of a session in transit. The peer that admits it assigns the real one.
+fn placeholder_session() -> SessionId {
+    SessionId::from_bits(0)
 }
 
 /// Returns the system and initial guess as the client submitted them, without copying the matrix.
@@ -248,11 +265,12 @@ fn prepare(
     warnings: Vec<Warning>,
     is_import: bool,
 ) -> Option<(NewSession, Option<Box<ImportedState>>)> {
-    let record = SessionRecord::from_bytes(SessionId::from_bits(0), record).ok()?;
+    let record = SessionRecord::from_bytes(placeholder_session(), record).ok()?;
     if is_import {
         let (PreparedSession { solver, stream, .. }, imported) = restore::import(record).ok()?;
         return Some((NewSession { solver, stream, warnings, subscriber: None }, Some(imported)));
     }
+
     let SessionRecord { is_attached, options, stream, checkpoint, .. } = record;
     let system = LinearSystem::new(checkpoint.matrix, checkpoint.b).ok()?;
     let guess = Some(checkpoint.x).filter(|x| x.iter().any(|value| *value != 0.0));

@@ -172,7 +172,10 @@ impl Node {
             let reason = loop {
                 match self.find_source(&subscription).await {
                     // If attaching fails, the sender is dropped, which triggers another resume.
-                    Ok(source) => return drop(self.attach(source, subscription, subscriber).await),
+                    Ok(source) => {
+                        let _ = self.attach(source, subscription, subscriber).await;
+                        return;
+                    }
                     Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. }) => {
                         break EndReason::Lost;
                     }
@@ -202,12 +205,12 @@ impl Relay {
         let environment = &self.link_context.environment;
         let watch = subscriber.monitor();
         let forwarding = async {
-            let forwarding = async {
+            let segment = async {
                 self.forward_frames(session, &mut call, subscriber).await;
                 Ok(())
             };
             // On a drain, the subscriber learns of the shutdown when it requests the next segment.
-            let _ = self.unless_draining(forwarding).await;
+            let _ = self.unless_draining(segment).await;
             call.detach();
             pending().await
         };
@@ -231,10 +234,15 @@ impl Relay {
                 }
                 // Back off, because the next segment would fail at the same frame.
                 Ok(_) | Err(LinkError::Malformed(_)) => {
-                    return self.clock().sleep(self.link_context.lease).await;
+                    self.clock().sleep(self.link_context.lease).await;
+                    return;
                 }
-                Err(_) => return self.invalidate_route(session),
+                Err(_) => {
+                    self.invalidate_route(session);
+                    return;
+                }
             };
+            // An active stream keeps its route from expiring.
             self.use_route(session);
             let is_last = batch.is_last();
             if !environment.has_seeded_bug(SeededBug::PropagatesDrain) {

@@ -15,34 +15,52 @@ use crate::Node;
 use crate::relay::owner_lookup::{Owner, OwnerLookup};
 use crate::relay::{Relay, RelayError};
 
-/// A client's updates on their way to the node that owns the session. An update that must not be
-/// sent or resent is paired with the verdict to report for it.
-struct Batch(Vec<(SourcedUpdate, Option<UpdateVerdict>)>);
+/// A client's updates on their way to the node that owns the session.
+struct Batch {
+    entries: Vec<BatchEntry>,
+}
+
+struct BatchEntry {
+    update: SourcedUpdate,
+    /// The verdict to report, if the update must not be sent or resent.
+    verdict: Option<UpdateVerdict>,
+}
 
 impl Batch {
-    fn undecided(&self) -> Vec<SourcedUpdate> {
-        self.0
-            .iter()
-            .filter(|(_, verdict)| verdict.is_none())
-            .map(|(update, _)| update.clone())
-            .collect()
+    fn new(updates: Vec<SourcedUpdate>) -> Self {
+        let entries = updates.into_iter().map(|update| BatchEntry { update, verdict: None });
+        Self { entries: entries.collect() }
+    }
+
+    /// Returns the request that sends the undecided updates to `owner`. An update that must not
+    /// leave this node is redirected instead, if the owner is a peer.
+    fn request_for(&mut self, owner: Owner, session: SessionId) -> SessionRequest {
+        if let Owner::Peer(peer) = owner {
+            let redirect = UpdateVerdict::OwnedElsewhere(session, peer.address);
+            self.decide(&redirect, |update| update.propagation == Propagation::LocalOnly);
+        }
+
+        let undecided = self.entries.iter().filter(|entry| entry.verdict.is_none());
+        SessionRequest::Update(undecided.map(|entry| entry.update.clone()).collect())
     }
 
     /// Assigns `verdict` to the updates that have none yet and match `predicate`, so that they are
     /// not forwarded to the session's owner. Returns whether there are updates and all now have a
     /// verdict.
     fn decide(&mut self, verdict: &UpdateVerdict, predicate: fn(&SourcedUpdate) -> bool) -> bool {
-        for (_, slot) in self.0.iter_mut().filter(|(update, _)| predicate(update)) {
-            slot.get_or_insert_with(|| verdict.clone());
+        for entry in &mut self.entries {
+            if entry.verdict.is_none() && predicate(&entry.update) {
+                entry.verdict = Some(verdict.clone());
+            }
         }
-        !self.0.is_empty() && self.0.iter().all(|(_, verdict)| verdict.is_some())
+        !self.entries.is_empty() && self.entries.iter().all(|entry| entry.verdict.is_some())
     }
 
     /// Clears the `OwnedElsewhere` verdicts of updates before forwarding is retried, because a
     /// different node may turn out to own the session.
     fn clear_redirects(&mut self) {
-        for (_, verdict) in &mut self.0 {
-            verdict.take_if(|verdict| matches!(verdict, UpdateVerdict::OwnedElsewhere(..)));
+        for entry in &mut self.entries {
+            entry.verdict.take_if(|verdict| matches!(verdict, UpdateVerdict::OwnedElsewhere(..)));
         }
     }
 
@@ -51,8 +69,8 @@ impl Batch {
     fn into_verdicts(self, from_owner: Option<UpdateVerdicts>) -> UpdateVerdicts {
         let persistence = from_owner.as_ref().and_then(|reply| reply.persistence);
         let mut owner_verdicts = from_owner.into_iter().flat_map(|reply| reply.verdicts);
-        let verdicts = self.0.into_iter().map(|(_, slot)| {
-            slot.or_else(|| owner_verdicts.next()).unwrap_or(UpdateVerdict::OutcomeUnknown)
+        let verdicts = self.entries.into_iter().map(|entry| {
+            entry.verdict.or_else(|| owner_verdicts.next()).unwrap_or(UpdateVerdict::OutcomeUnknown)
         });
         UpdateVerdicts { verdicts: verdicts.collect(), persistence }
     }
@@ -65,30 +83,21 @@ impl Node {
         session: SessionId,
         updates: Vec<SourcedUpdate>,
     ) -> Result<UpdateVerdicts, NodeError> {
-        let mut batch = Batch(updates.into_iter().map(|update| (update, None)).collect());
+        let mut batch = Batch::new(updates);
         let mut lookup = OwnerLookup::new(self, relay, session);
+
         loop {
             batch.clear_redirects();
             let result = match lookup.owner().await {
                 Ok(owner) => {
-                    if let Owner::Peer(peer) = owner {
-                        // Query the owner even if no updates remain, because the session may not be
-                        // visible to this caller.
-                        batch.decide(
-                            &UpdateVerdict::OwnedElsewhere(session, peer.address),
-                            |update| update.propagation == Propagation::LocalOnly,
-                        );
-                    }
-                    self.request_owner(
-                        relay,
-                        owner,
-                        session,
-                        SessionRequest::Update(batch.undecided()),
-                    )
-                    .await
+                    // Query the owner even if no updates remain, because the session may not be
+                    // visible to this caller.
+                    self.request_owner(relay, owner, session, batch.request_for(owner, session))
+                        .await
                 }
                 Err(failure) => Err(failure),
             };
+
             let failure = match result {
                 Ok(Response::Verdicts(verdicts)) => return Ok(batch.into_verdicts(Some(verdicts))),
                 Ok(_) => return Ok(batch.into_verdicts(None)),
@@ -99,12 +108,14 @@ impl Node {
                 }
                 Err(failure) => failure,
             };
+
             if matches!(failure, RelayError::NoResponse(_))
                 && !self.inner.environment.has_seeded_bug(SeededBug::RetriesUnkeyedUpdates)
                 && batch.decide(&UpdateVerdict::OutcomeUnknown, |update| update.source.is_none())
             {
                 return Ok(batch.into_verdicts(None));
             }
+
             match lookup.retry_after(failure).await {
                 Ok(()) => {}
                 // Returning an error would imply that no update was applied.

@@ -146,9 +146,8 @@ impl Relay {
         let mut identities = registry.identities();
         identities.retain(|key, _| others.iter().any(|other| other.key == Some(*key)));
         let is_impostor = claims_validator && verified.is_none();
-        if identities.insert(peer.key, verified.map(|signed| signed.validator)).is_none()
-            && is_impostor
-        {
+        let previous = identities.insert(peer.key, verified.map(|signed| signed.validator));
+        if previous.is_none() && is_impostor {
             self.link_context
                 .environment
                 .recorder
@@ -181,10 +180,8 @@ impl Relay {
             };
         }
 
-        match self
-            .request(self.discover_validator(name).await?, Operation::Validator(session, request))
-            .await?
-        {
+        let peer = self.discover_validator(name).await?;
+        match self.request(peer, Operation::Validator(session, request)).await? {
             Response::Validator(reply) => Some(reply),
             _ => None,
         }
@@ -198,7 +195,11 @@ impl Relay {
             .filter_map(Peer::contact)
             .map(|peer| self.identify_peer(peer))
             .collect();
-        while self.validator_contact(name).is_none() && requests.next().await.is_some() {}
+        while self.validator_contact(name).is_none() {
+            if requests.next().await.is_none() {
+                break;
+            }
+        }
         self.validator_contact(name)
     }
 
@@ -219,7 +220,9 @@ impl Relay {
             origin: None,
             operation,
         };
-        self.peers.call(peer, request).await.ok()?.reply().await.ok()?.ok()
+        let mut call = self.peers.call(peer, request).await.ok()?;
+        let reply = call.reply().await.ok()?;
+        reply.ok()
     }
 }
 

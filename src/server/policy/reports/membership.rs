@@ -210,7 +210,8 @@ impl Membership {
 
         // Anyone can read a public key, so presenting one must not keep a silent agent alive.
         let is_unproven = report.author == Author::Listed && previous == Some(AgentState::Active);
-        if is_unproven || previous.is_none() && next != AgentState::Active {
+        let departs_without_joining = previous.is_none() && next != AgentState::Active;
+        if is_unproven || departs_without_joining {
             return;
         }
 

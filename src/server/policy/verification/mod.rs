@@ -74,6 +74,27 @@ pub struct Coverage {
     rows: usize,
 }
 
+/// A row and the index of a probe that contains it, packed into one integer that sorts by row.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Sample(u64);
+
+impl Sample {
+    #[inline]
+    fn new(row: u32, probe: usize) -> Self {
+        Self((u64::from(row) << 32) | probe as u64)
+    }
+
+    #[inline]
+    fn row(self) -> usize {
+        (self.0 >> 32) as usize
+    }
+
+    #[inline]
+    fn probe(self) -> usize {
+        self.0 as u32 as usize
+    }
+}
+
 impl Verdict {
     /// Verifies a state from `probes`, each a list of row indices.
     ///
@@ -84,16 +105,18 @@ impl Verdict {
         probes: &[Vec<u32>],
         probe_row: impl Fn(usize) -> RowProbe,
     ) -> Self {
-        let samples = probes.iter().enumerate().flat_map(|(probe, rows)| {
-            rows.iter().map(move |row| (u64::from(*row) << 32) | probe as u64)
-        });
-        let mut samples: Vec<u64> = samples.collect();
+        let samples = probes
+            .iter()
+            .enumerate()
+            .flat_map(|(probe, rows)| rows.iter().map(move |&row| Sample::new(row, probe)));
+        let mut samples: Vec<Sample> = samples.collect();
         samples.sort_unstable();
+
         let mut components = vec![0.0; probes.len()];
-        let rows = samples.chunk_by(|one, next| one >> 32 == next >> 32).map(|row_samples| {
-            let probed = probe_row((row_samples[0] >> 32) as usize);
+        let rows = samples.chunk_by(|one, next| one.row() == next.row()).map(|row_samples| {
+            let probed = probe_row(row_samples[0].row());
             for sample in row_samples {
-                let component = &mut components[*sample as u32 as usize];
+                let component = &mut components[sample.probe()];
                 *component = max_abs(*component, probed.residual);
             }
             probed
@@ -109,35 +132,35 @@ impl Verdict {
         let mut count = 0;
         let mut valid = 0;
         // Scale the sum of squares by the largest residual to avoid overflow and harmful underflow.
-        let mut squares = 0.0;
+        let mut scaled_squares = 0.0;
         let mut max = 0.0_f64;
-        let mut rounding = 0.0;
+        let mut rounding_squares = 0.0;
 
         for probed in rows {
             count += 1;
-            rounding += probed.rounding_bound().powi(2);
+            rounding_squares += probed.rounding_bound().powi(2);
             valid += usize::from(faults.check_row(claim, &probed));
-            let before = max;
+            let previous_max = max;
             max = max_abs(max, probed.residual);
-            if max > before {
-                squares *= (before / max).powi(2);
+            if max > previous_max {
+                scaled_squares *= (previous_max / max).powi(2);
             }
             if max > 0.0 {
-                squares += (probed.residual / max).powi(2);
+                scaled_squares += (probed.residual / max).powi(2);
             }
         }
 
-        let sampled_norm = squares.sqrt() * max;
-        let is_within = claim.allows_norm(sampled_norm, rounding.sqrt());
-        let scale = claim.order as f64 / count.max(1) as f64;
+        let sampled_norm = scaled_squares.sqrt() * max;
+        let is_within = claim.allows_norm(sampled_norm, rounding_squares.sqrt());
+        let rows_per_sample = claim.order as f64 / count.max(1) as f64;
         Self {
             verified: claim.is_settled && is_within && valid == count,
             score: if count == 0 { 1.0 } else { valid as f64 / count as f64 },
             rows: count,
             components: vec![max],
             residual_norm_sampled: sampled_norm,
-            residual_norm_estimated: sampled_norm * scale.sqrt(),
-            rounding_estimated: (rounding * scale).sqrt(),
+            residual_norm_estimated: sampled_norm * rows_per_sample.sqrt(),
+            rounding_estimated: (rounding_squares * rows_per_sample).sqrt(),
             faults,
             coverage: Coverage::new(claim.order, count),
         }

@@ -104,8 +104,11 @@ pub fn read_body(body: &[u8], session: Option<SessionName>) -> Result<CostBody, 
 struct BatchReader {
     updates: Vec<ParsedUpdate>,
     edits: usize,
+    /// Number of invalid items in `updates`.
     invalid: usize,
+    /// Number of valid items in `updates` that had warnings.
     with_warnings: usize,
+    /// Number of items that were not parsed, because a limit had been reached.
     excess: usize,
 }
 

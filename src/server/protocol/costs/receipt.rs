@@ -173,23 +173,26 @@ impl Receipt {
     /// an item of `b_updates` or `matrix_updates`, or empty for the whole edit.
     pub(super) fn locate_edit(&self, field: UpdateField, index: usize, part: &str) -> String {
         let EditCounts { delta_costs, b_updates, delta_matrix, matrix_updates } = self.counts;
-        let (names, additions, items) = match field {
-            UpdateField::B => (["delta_costs", "b_updates", "set_costs"], delta_costs, b_updates),
-            UpdateField::Entries => {
-                (["delta_matrix", "matrix_updates", "set_matrix"], delta_matrix, matrix_updates)
-            }
+        let (additions_field, items_field, assignments_field) = match field {
+            UpdateField::B => ("delta_costs", "b_updates", "set_costs"),
+            UpdateField::Entries => ("delta_matrix", "matrix_updates", "set_matrix"),
         };
-        let (name, index) = match index.checked_sub(additions) {
-            None => (names[0], index),
-            Some(item) if item >= items => (names[2], item - items),
-            Some(item) if part.is_empty() => return format!("/{}/{item}", names[1]),
-            Some(item) => return format!("/{}/{item}/{part}", names[1]),
+        let (additions, items) = match field {
+            UpdateField::B => (delta_costs, b_updates),
+            UpdateField::Entries => (delta_matrix, matrix_updates),
         };
-        match part {
-            "" => format!("/{name}"),
-            "index" => format!("/{name}/indices/{index}"),
-            "row" | "col" => format!("/{name}/{part}s/{index}"),
-            _ => format!("/{name}/values/{index}"),
+
+        // An update has the edits of these three fields in this order.
+        if index < additions {
+            return locate_in_arrays(additions_field, index, part);
+        }
+        let item = index - additions;
+        if item >= items {
+            locate_in_arrays(assignments_field, item - items, part)
+        } else if part.is_empty() {
+            format!("/{items_field}/{item}")
+        } else {
+            format!("/{items_field}/{item}/{part}")
         }
     }
 
@@ -245,6 +248,16 @@ impl Receipt {
             ),
         };
         FieldError { pointer: format!("{}{pointer}", self.pointer), expected, found }
+    }
+}
+
+/// Works like [`Receipt::locate_edit`] within a `field` that has one array for each `part`.
+fn locate_in_arrays(field: &str, index: usize, part: &str) -> String {
+    match part {
+        "" => format!("/{field}"),
+        "index" => format!("/{field}/indices/{index}"),
+        "row" | "col" => format!("/{field}/{part}s/{index}"),
+        _ => format!("/{field}/values/{index}"),
     }
 }
 

@@ -118,15 +118,17 @@ impl ReportBody {
             }
         }
 
-        match self.local_costs.map(|costs| (costs.check("local_costs", findings), costs)) {
-            Some((count, _)) if count > MAX_EDITS => {
+        if let Some(costs) = self.local_costs {
+            let count = costs.check("local_costs", findings);
+            if count > MAX_EDITS {
                 findings.reject("", format!("at most {MAX_EDITS} costs"), count.to_string());
+            } else {
+                for (id, value) in costs.indices.into_ids().zip(costs.values.0) {
+                    report.push(id, value);
+                }
             }
-            Some((_, SparseVector { indices, values })) => {
-                indices.into_ids().zip(values.0).for_each(|(id, value)| report.push(id, value));
-            }
-            None if report.withdraws => {}
-            None => findings.reject("/local_costs", "`local_costs` or `withdraw`", "nothing"),
+        } else if !report.withdraws {
+            findings.reject("/local_costs", "`local_costs` or `withdraw`", "nothing");
         }
         report
     }
@@ -153,7 +155,9 @@ impl Receipt {
     /// that are controlled by agents' reports.
     pub fn report_problem(&self, error: ReportError) -> Problem {
         let field_problem = |kind, field: &str, expected: &str, found: String| {
-            self.problem(kind, [(format!("/{field}"), expected.to_owned(), found)])
+            let error =
+                FieldError { pointer: format!("/{field}"), expected: expected.to_owned(), found };
+            self.problem(kind, [error])
         };
         match error {
             ReportError::Unchecked => {
@@ -252,38 +256,31 @@ impl Receipt {
     fn reported_entry_error(
         &self,
         ReportedEntry { edit, row, agents }: ReportedEntry,
-    ) -> RelativeFieldError {
-        let field = self.locate_edit(UpdateField::B, edit, "index");
-        (
-            field,
-            "an entry that no agent reports".to_owned(),
-            format!("entry {row}, reported by {}", quote_names(&agents)),
-        )
+    ) -> FieldError {
+        FieldError {
+            pointer: self.locate_edit(UpdateField::B, edit, "index"),
+            expected: "an entry that no agent reports".to_owned(),
+            found: format!("entry {row}, reported by {}", quote_names(&agents)),
+        }
     }
 
+    /// Returns the problem for errors whose pointers are relative to the report or update.
     fn problem(
         &self,
         kind: ProblemKind,
-        fields: impl IntoIterator<Item = RelativeFieldError>,
+        relative_errors: impl IntoIterator<Item = FieldError>,
     ) -> Problem {
         let mut errors = FieldErrors::default();
-        for (field, expected, found) in fields {
-            errors.push(FieldError {
-                pointer: format!("{}{field}", self.pointer),
-                expected,
-                found,
-            });
+        for error in relative_errors {
+            let pointer = format!("{}{}", self.pointer, error.pointer);
+            errors.push(FieldError { pointer, ..error });
         }
         Problem::from_field_errors(kind, &errors)
     }
 }
 
-/// A field error as `(pointer, expected, found)`, with the pointer relative to the report or
-/// update.
-type RelativeFieldError = (String, String, String);
-
-fn cost_error((index, error): (usize, CostError)) -> RelativeFieldError {
-    let (list, expected, found) = match error {
+fn cost_error((index, error): (usize, CostError)) -> FieldError {
+    let (array, expected, found) = match error {
         CostError::OutOfRange { row, order } => {
             ("indices", format!("a row index less than {order}"), row.to_string())
         }
@@ -296,7 +293,7 @@ fn cost_error((index, error): (usize, CostError)) -> RelativeFieldError {
             format!("{value:e}"),
         ),
     };
-    (format!("/local_costs/{list}/{index}"), expected, found)
+    FieldError { pointer: format!("/local_costs/{array}/{index}"), expected, found }
 }
 
 fn quote_names(agents: &[String]) -> String {

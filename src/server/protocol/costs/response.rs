@@ -38,6 +38,24 @@ impl CostOutcome {
             Self::Published(..) | Self::AlreadyPublished(..) | Self::Rejected(_) => None,
         }
     }
+
+    /// Returns the position of the update in its feed, if it was appended to one.
+    fn position(&self) -> Option<FeedPosition> {
+        match self {
+            Self::Published(position, _) | Self::AlreadyPublished(position, _) => Some(*position),
+            Self::Accepted(..) | Self::Duplicate(..) | Self::Rejected(_) => None,
+        }
+    }
+
+    fn persistence(&self) -> Option<Persistence> {
+        match self {
+            Self::Accepted(_, persistence)
+            | Self::Duplicate(_, persistence)
+            | Self::Published(_, persistence)
+            | Self::AlreadyPublished(_, persistence) => *persistence,
+            Self::Rejected(_) => None,
+        }
+    }
 }
 
 /// How many of the updates in a client's array or stream were accepted, were duplicates, or were
@@ -105,16 +123,14 @@ impl<'a> CostAcknowledgement<'a> {
             None => (None, None),
         };
 
-        let (status, position, persistence, problem) = match outcome {
-            CostOutcome::Accepted(_, persistence) => ("accepted", None, *persistence, None),
-            CostOutcome::Duplicate(_, persistence) => ("duplicate", None, *persistence, None),
-            CostOutcome::Published(at, persistence) => ("accepted", Some(*at), *persistence, None),
-            CostOutcome::AlreadyPublished(at, persistence) => {
-                ("duplicate", Some(*at), *persistence, None)
-            }
-            CostOutcome::Rejected(problem) => ("rejected", None, None, Some(&**problem)),
+        let status = match outcome {
+            CostOutcome::Accepted(..) | CostOutcome::Published(..) => "accepted",
+            CostOutcome::Duplicate(..) | CostOutcome::AlreadyPublished(..) => "duplicate",
+            CostOutcome::Rejected(_) => "rejected",
         };
-        let (durability, delay) = match persistence {
+        let problem =
+            if let CostOutcome::Rejected(problem) = outcome { Some(&**problem) } else { None };
+        let (durability, delay) = match outcome.persistence() {
             Some(Persistence::Durable) => (Some("durable"), None),
             Some(Persistence::DurableWithin(delay)) => (Some("pending"), Some(delay)),
             Some(Persistence::NotDurable) => (Some("not_durable"), None),
@@ -130,7 +146,7 @@ impl<'a> CostAcknowledgement<'a> {
             update_id,
             status,
             system_version: outcome.version(),
-            position,
+            position: outcome.position(),
             durability,
             durable_within_ms: delay.map(|delay| delay.as_millis().try_into().unwrap_or(u64::MAX)),
             problem,
@@ -161,18 +177,40 @@ impl<'a> CostAcknowledgement<'a> {
 
         let mut object = JsonObject::open(out);
         object.plain_text("type", r#type.as_bytes());
-        line.map(|line| object.integer("line", line));
-        session_id.map(|id| object.plain_text("session_id", id.as_str().as_bytes()));
-        feed.map(|feed| object.text("feed", feed.as_str()));
-        sequence.map(|sequence| object.integer("sequence", sequence));
-        update_id.map(|id| object.text("update_id", id));
+        if let Some(line) = line {
+            object.integer("line", line);
+        }
+        if let Some(id) = session_id {
+            object.plain_text("session_id", id.as_str().as_bytes());
+        }
+        if let Some(feed) = feed {
+            object.text("feed", feed.as_str());
+        }
+        if let Some(sequence) = sequence {
+            object.integer("sequence", sequence);
+        }
+        if let Some(id) = update_id {
+            object.text("update_id", id);
+        }
         object.plain_text("status", status.as_bytes());
-        system_version.map(|version| object.integer("system_version", version.0));
-        position.map(|position| object.integer("position", position.0));
-        durability.map(|durability| object.plain_text("durability", durability.as_bytes()));
-        durable_within_ms.map(|delay| object.integer("durable_within_ms", delay));
-        problem.map(|problem| object.value("problem", problem));
-        settled.map(|settled| object.boolean("settled", settled));
+        if let Some(version) = system_version {
+            object.integer("system_version", version.0);
+        }
+        if let Some(position) = position {
+            object.integer("position", position.0);
+        }
+        if let Some(durability) = durability {
+            object.plain_text("durability", durability.as_bytes());
+        }
+        if let Some(delay) = durable_within_ms {
+            object.integer("durable_within_ms", delay);
+        }
+        if let Some(problem) = problem {
+            object.value("problem", problem);
+        }
+        if let Some(settled) = settled {
+            object.boolean("settled", settled);
+        }
         if !warnings.is_empty() {
             object.value("warnings", &warnings);
         }

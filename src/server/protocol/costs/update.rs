@@ -116,6 +116,7 @@ impl UpdateBody {
         let max_edits = if self.0.header.feed.is_some() { MAX_FEED_EDITS } else { MAX_EDITS };
         let (header, delta, counts) = self.0.validate(max_edits, findings);
         findings.warn_if_present("/computation_confidence", &header.computation_confidence);
+
         let propagation = match header.propagation_depth {
             Some(0) => Propagation::LocalOnly,
             _ => Propagation::ToOwner,
@@ -123,6 +124,7 @@ impl UpdateBody {
         let target = header.target(url_session, findings);
         let source = header.into_source(findings);
         let target = target?;
+
         let mut receipt = Receipt {
             key: source.as_ref().map(|source| source.key.clone()),
             warnings: findings.take_warnings(),
@@ -199,17 +201,24 @@ pub(super) fn target_session(
     url_session: Option<SessionName>,
     findings: &mut Findings,
 ) -> Option<SessionName> {
-    let expected = match (field.map(SessionName::new), url_session) {
-        (None, Some(session)) | (Some(Some(session)), None) => return Some(session),
-        (Some(Some(session)), Some(in_url)) if session == in_url => return Some(session),
-        (Some(Some(_)), Some(in_url)) => {
-            format!("{in_url} (the session in the URL) or no `session_id`")
+    let Some(text) = field else {
+        if url_session.is_none() {
+            findings.reject("/session_id", "a session ID, in the body or in the URL", "nothing");
         }
-        (Some(None), _) => SessionName::EXPECTED.to_owned(),
-        (None, None) => "a session ID, in the body or in the URL".to_owned(),
+        return url_session;
     };
-    findings.reject("/session_id", expected, field.map_or("nothing".to_owned(), describe_string));
-    None
+    let Some(session) = SessionName::new(text) else {
+        findings.reject("/session_id", SessionName::EXPECTED, describe_string(text));
+        return None;
+    };
+    if let Some(in_url) = url_session
+        && in_url != session
+    {
+        let expected = format!("{in_url} (the session in the URL) or no `session_id`");
+        findings.reject("/session_id", expected, describe_string(text));
+        return None;
+    }
+    Some(session)
 }
 
 /// Parses an RFC 3339 timestamp into microseconds since the Unix epoch. Assumes UTC if there is no

@@ -84,21 +84,30 @@ impl Components {
 
 /// Removes `null` from the values that a schema allows.
 pub fn non_null(schema: &mut Schema) {
-    let null = [json!("null"), Value::Null, json!({ "type": "null" })];
-    for (keyword, null) in ["type", "enum", "anyOf"].into_iter().zip(null) {
-        let Some(Value::Array(choices)) = schema.get_mut(keyword) else { continue };
+    if let Some(Value::Array(types)) = schema.get_mut("type") {
+        types.retain(|name| name.as_str() != Some("null"));
+        if let [only] = types.as_slice() {
+            let only = only.clone();
+            schema.insert("type".into(), only);
+        }
+    }
+
+    if let Some(Value::Array(values)) = schema.get_mut("enum") {
+        values.retain(|value| !value.is_null());
+    }
+
+    if let Some(Value::Array(choices)) = schema.get_mut("anyOf") {
+        let null = json!({ "type": "null" });
         choices.retain(|choice| *choice != null);
-        match (keyword, &choices.clone()[..]) {
-            ("type", [only]) => drop(schema.insert(keyword.into(), only.clone())),
-            ("anyOf", [Value::Object(only)]) => {
-                schema.remove(keyword);
-                merge(schema.ensure_object(), only);
-            }
-            _ => {}
+        if let [Value::Object(only)] = choices.as_slice() {
+            let only = only.clone();
+            schema.remove("anyOf");
+            merge(schema.ensure_object(), &only);
         }
     }
 }
 
+/// Returns the schemas that `generator` has collected, with their unions split and normalized.
 fn definitions(mut generator: SchemaGenerator, normalize: fn(&mut Schema)) -> Object {
     let derived = generator.take_definitions(false);
     let mut all = derived.clone();
@@ -129,6 +138,7 @@ fn split_union(union: &Value, suffix: &str, derived: &Object, all: &mut Object) 
         for example in examples.into_iter().flatten() {
             example["type"] = tag.as_str().into();
         }
+
         let capitalized = |word: &str| word[..1].to_ascii_uppercase() + &word[1..];
         let name = tag.split('_').map(capitalized).collect::<String>() + suffix;
         mapping.insert(tag, format!("{PATH}{name}").into());
@@ -156,6 +166,7 @@ fn variants(schema: &Value, derived: &Object) -> Vec<Object> {
     } else {
         return vec![shared];
     };
+
     let with_shared = |part: Object| {
         let mut variant = shared.clone();
         merge(&mut variant, &part);
@@ -259,6 +270,7 @@ fn referenced_name(schema: &Value) -> Option<&str> {
     schema["$ref"].as_str()?.strip_prefix(PATH)
 }
 
+/// Adds to `used` the names in `all` that `value` refers to, directly or indirectly.
 fn collect_references(value: &Value, all: &Object, used: &mut BTreeSet<String>) {
     if let Some(name) = referenced_name(value)
         && used.insert(name.to_owned())

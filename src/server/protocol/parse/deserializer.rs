@@ -2,6 +2,10 @@
 //!
 //! `serde_json` cannot continue after an invalid value, describes types by their names in Rust,
 //! accepts an array in place of an object, and quotes strings of any length in its errors.
+//!
+//! [`Reader`] owns the tokenizer and the findings. For each value, it gives serde a [`Value`], which
+//! hands the contents of an array to [`Items`] and those of an object to [`Fields`]. A value that is
+//! only out of range is recorded, and parsing continues. Any other error unwinds as a [`Stop`].
 
 use std::fmt;
 
@@ -126,6 +130,7 @@ impl<'de> Reader<'de> {
         start: usize,
         earlier_errors: u64,
     ) -> Stop {
+        // A syntax error within the value takes precedence.
         if let Err(error) = Jiter::new(&self.json.text[start..]).next_skip() {
             return JiterError { index: start + error.index, ..error }.into();
         }
@@ -148,7 +153,8 @@ impl<'de> Reader<'de> {
     #[cold]
     fn record(&mut self, path: &Path<'_>, describe: impl FnOnce() -> (String, String)) {
         if self.findings.errors.count() >= MAX_ERRORS as u64 {
-            return self.findings.errors.omit();
+            self.findings.errors.omit();
+            return;
         }
         let (expected, found) = describe();
         self.findings.reject(&path.to_string(), expected, found);
@@ -163,10 +169,13 @@ impl<'de> Reader<'de> {
             Ok(NumberInt::Int(value)) => u64::try_from(value).ok(),
             _ => parse_integer(self.tokens.known_number_bytes(first)?),
         };
-        Ok(value.filter(|value| rules.accepts(*value as f64)).unwrap_or_else(|| {
-            self.reject(path, start, || rules.describe());
-            rules.least_integer()
-        }))
+        if let Some(value) = value
+            && rules.accepts(value as f64)
+        {
+            return Ok(value);
+        }
+        self.reject(path, start, || rules.describe());
+        Ok(rules.least_integer())
     }
 
     #[inline]
@@ -199,6 +208,7 @@ impl Value<'_, '_> {
         if is_known && bytes.contains(&text.len()) {
             return visit(text);
         }
+
         let found = if is_known { format!("{} bytes", text.len()) } else { describe_string(text) };
         let text = truncate(text);
         reader.record(path, || (rules.suggest(&text), found));
@@ -377,6 +387,7 @@ impl<'de> SeqAccess<'de> for Items<'_, 'de> {
     /// matrix, returns an upper bound on the numbers in all of them.
     fn size_hint(&self) -> Option<usize> {
         let rest = &self.reader.json.text[self.reader.tokens.current_index()..];
+        // A number and its comma take at least two bytes.
         match self.next? {
             Peek::Array if *self.rules.length.end() == usize::MAX => Some(rest.len() / 2),
             first if first.is_num() => {
@@ -396,7 +407,9 @@ struct Fields<'a, 'de> {
     path: &'a Path<'a>,
     /// The position in the rules of the latest known field.
     current: Option<usize>,
+    /// The known fields that have occurred, as a bit mask of their positions in the rules.
     seen: u64,
+    /// Those among them whose value is not `null`.
     non_null: u64,
     /// Whether an unknown field has been recorded as an error.
     has_unknown_field: bool,
@@ -409,19 +422,24 @@ impl Fields<'_, '_> {
         loop {
             let tokens = &mut self.reader.tokens;
             let name = if is_first { tokens.known_object()? } else { tokens.next_key()? };
-            let Some(name) = name else { return self.check_required().map(|()| None) };
-            match self.rules.position(name) {
-                Some(position) if self.seen & 1 << position == 0 => {
-                    self.seen |= 1 << position;
-                    self.current = Some(position);
-                    return Ok(Some(&self.rules.fields[position].0));
-                }
-                _ if self.rules.unknown_fields == UnknownFields::Ignore
-                    && self.rules.position(name).is_none() => {}
-                _ => {
-                    let name = truncate(name);
-                    self.report_unexpected(&name);
-                }
+            let Some(name) = name else {
+                self.check_required()?;
+                return Ok(None);
+            };
+
+            let position = self.rules.position(name);
+            if let Some(position) = position
+                && self.seen & (1 << position) == 0
+            {
+                self.seen |= 1 << position;
+                self.current = Some(position);
+                return Ok(Some(&self.rules.fields[position].0));
+            }
+
+            let is_duplicate = position.is_some();
+            if is_duplicate || self.rules.unknown_fields != UnknownFields::Ignore {
+                let name = truncate(name);
+                self.report_unexpected(&name);
             }
             self.reader.tokens.next_skip()?;
             is_first = false;
@@ -457,10 +475,10 @@ impl Fields<'_, '_> {
         if missing == 0 && !lacks_alternative {
             return Ok(());
         }
+
         // A misspelled alternative is one error, not two.
         let is_unexplained = lacks_alternative && !self.has_unknown_field;
-        if let Some((name, _)) = rules.select(rules.alternatives).next().filter(|_| is_unexplained)
-        {
+        if is_unexplained && let Some((name, _)) = rules.select(rules.alternatives).next() {
             let describe = || (rules.list(rules.alternatives, "or"), "nothing".into());
             reader.record(&Path::Field(path, name), describe);
         }
@@ -491,6 +509,7 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de> {
     }
 }
 
+/// Parses a number that the tokenizer did not accept as an integer, such as `2.0` or `1e3`.
 #[cold]
 fn parse_integer(token: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(token).ok()?;

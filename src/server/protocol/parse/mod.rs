@@ -96,8 +96,12 @@ impl<'a> Json<'a> {
 
     /// Returns the top-level field `name` of an otherwise invalid request, if it is a valid `T`.
     pub fn field<T: Request>(self, name: &str) -> Option<T> {
-        let mut found = None;
-        self.for_each_field(|field, value| found = found.or((field == name).then_some(value)));
+        let mut found: Option<&'a [u8]> = None;
+        self.for_each_field(|field, value| {
+            if found.is_none() && field == name {
+                found = Some(value);
+            }
+        });
         Json::new(found?).read(|value, _| Some(value)).ok()
     }
 
@@ -199,11 +203,13 @@ impl Findings {
     }
 
     fn finish<Valid>(self, valid: Option<Valid>) -> Result<Valid, Problem> {
-        let valid = valid.filter(|_| self.errors.is_empty());
-        valid.ok_or_else(|| {
-            let problem = Problem::from_field_errors(ProblemKind::InvalidRequest, &self.errors);
-            self.hint.into_iter().fold(problem, Problem::with_hint)
-        })
+        if let Some(valid) = valid
+            && self.errors.is_empty()
+        {
+            return Ok(valid);
+        }
+        let problem = Problem::from_field_errors(ProblemKind::InvalidRequest, &self.errors);
+        Err(Problem { hint: self.hint, ..problem })
     }
 }
 

@@ -225,7 +225,7 @@ impl ObjectRules {
 
     /// Iterates over the fields in `set`.
     pub(crate) fn select(&self, set: u64) -> impl Iterator<Item = &(String, Rules)> {
-        let is_selected = move |(position, _): &(usize, _)| set & 1 << position != 0;
+        let is_selected = move |(position, _): &(usize, _)| set & (1 << position) != 0;
         self.fields.iter().enumerate().filter(is_selected).map(|(_, field)| field)
     }
 

@@ -13,7 +13,7 @@ use crate::feeds::MAX_FEEDS_PER_SESSION;
 use crate::json::schema::non_null;
 use crate::network::edges::{Edges, GroundedNode, name_after_position};
 use crate::network::outputs::{Output, validate_outputs};
-use crate::parse::Findings;
+use crate::parse::{Findings, Numbers};
 use crate::problem::{Problem, ProblemKind};
 use crate::solve::matrix::{Matrix, MatrixRequest, Vector};
 use crate::solve::options::{Options, RequestOptions};
@@ -94,13 +94,14 @@ impl SolveBody {
             findings.reject("/edges", "either `matrix` or `edges`", "both");
         }
         let edges = self.edges.map(|edges| edges.validate("/edges", name_after_position, findings));
+        let Vector(Numbers(b)) = self.vector;
         let definition = NetworkDefinition {
-            order: self.vector.0.0.len(),
+            order: b.len(),
             labels: self.labels,
             edges,
             ground: self.ground.into_iter().flatten().map(Into::into).collect(),
             outputs: validate_outputs(self.outputs.unwrap_or_default(), findings),
-            b: self.vector.0.0,
+            b,
         };
 
         let matrix = match self.matrix {
@@ -109,7 +110,7 @@ impl SolveBody {
         };
 
         options.warnings.extend(findings.take_warnings());
-        let initial_guess = self.initial_guess.map(|Vector(guess)| guess.0);
+        let initial_guess = self.initial_guess.map(|Vector(Numbers(guess))| guess);
         Some(ParsedSystem { matrix, definition, initial_guess, options })
     }
 }

@@ -196,15 +196,15 @@ impl Options {
         set(&mut stream.include_solution, self.include_solution);
         set(&mut stream.update_every, self.update_every.map(UpdateEvery::from));
         set(&mut stream.feeds, self.feeds.map(initial_cursors));
+
         set(&mut stream.cost_aggregation, self.cost_aggregation);
-        set(
-            &mut stream.agent_time_to_live,
-            self.agent_time_to_live_ms.map(Duration::from).map(Some),
-        );
+        let agent_time_to_live = self.agent_time_to_live_ms.map(Duration::from);
+        set(&mut stream.agent_time_to_live, agent_time_to_live.map(Some));
         set(&mut stream.swarm_enabled, self.swarm_enabled);
         set(&mut stream.swarm_agreement, self.swarm_agreement.map(Some));
         set(&mut stream.verification_enabled, self.verification_enabled);
         set(&mut stream.verification_interval, self.verification_interval.map(NonZeroU64::new));
+
         if let Some(follow) = self.follow {
             stream.follow = follow.validate(&format!("{pointer}/follow"), findings);
         }
@@ -216,6 +216,7 @@ impl Options {
             }
             None => {}
         }
+
         let needs_live = stream.persistent || stream.swarm_enabled || !stream.feeds.is_empty();
         stream.live |= needs_live || self.live == Some(true);
     }

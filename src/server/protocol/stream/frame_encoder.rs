@@ -73,11 +73,12 @@ impl FrameEncoder {
     /// are written whole.
     pub fn append(&mut self, out: &mut Vec<u8>, max_bytes: usize) -> bool {
         let Self { frame, format, stage } = self;
-        if (*stage, *format) == (Stage::default(), StreamFormat::Sse) {
+        let is_first_chunk = *stage == Stage::default();
+        if is_first_chunk && *format == StreamFormat::Sse {
             sse::write_event_head(out, frame);
         }
 
-        let mut chunk = Chunk { out, max_bytes, stage, next_array: 0 };
+        let mut chunk = Chunk { out, max_bytes, stage, visited_arrays: 0 };
         let is_done = match &frame.body {
             FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
                 chunk.solution(frame, solution).is_some()
@@ -116,18 +117,24 @@ impl FrameEncoder {
 }
 
 /// Writes the next part of a large frame. Its methods return `None` when the chunk is full.
+///
+/// Each chunk goes through the frame's arrays from the start, and skips what `stage` records as
+/// written.
 struct Chunk<'a> {
     out: &'a mut Vec<u8>,
     max_bytes: usize,
     stage: &'a mut Stage,
-    next_array: usize,
+    /// Number of arrays that this chunk has skipped or started.
+    visited_arrays: usize,
 }
 
 impl Chunk<'_> {
     fn solution(&mut self, frame: &Frame, solution: &Solution) -> Option<()> {
         let head = |out: &mut _| ndjson::write_solution_head(out, frame, solution);
         self.array(head, &solution.x, |out, value| write_f64(out, *value))?;
-        solution.labels.iter().try_for_each(|labels| self.labels(labels))?;
+        if let Some(labels) = &solution.labels {
+            self.labels(labels.as_slice())?;
+        }
         self.out.extend(b"]}\n");
         Some(())
     }
@@ -170,23 +177,27 @@ impl Chunk<'_> {
         items: &[T],
         write: impl Fn(&mut Vec<u8>, &T),
     ) -> Option<()> {
-        self.next_array += 1;
-        if self.next_array <= self.stage.arrays {
+        self.visited_arrays += 1;
+        if self.visited_arrays <= self.stage.arrays {
             return Some(());
         }
-        let first = self.stage.items;
-        if first == 0 {
+
+        let resume_at = self.stage.items;
+        if resume_at == 0 {
             head(self.out);
         }
-        for (index, item) in items.iter().enumerate().skip(first) {
-            if index > first && self.out.len() >= self.max_bytes {
+        for (index, item) in items.iter().enumerate().skip(resume_at) {
+            // At least one item is written, so that every chunk makes progress.
+            if index > resume_at && self.out.len() >= self.max_bytes {
                 self.stage.items = index;
                 return None;
             }
-            self.out.extend((index > 0).then_some(b','));
+            if index > 0 {
+                self.out.push(b',');
+            }
             write(self.out, item);
         }
-        *self.stage = Stage { arrays: self.next_array, items: 0 };
+        *self.stage = Stage { arrays: self.visited_arrays, items: 0 };
         Some(())
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The envelope, iteration updates and the entries of a solution are written by hand, because they
 //! make up nearly all bytes of a stream and are written in chunks. Everything else is derived from
-//! the types in `frame.rs`.
+//! the types in `frame`.
 
 use std::sync::Arc;
 
@@ -37,10 +37,10 @@ pub fn write_frame(out: &mut Vec<u8>, frame: &Frame) {
         FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
             write_solution_fields(&mut object, solution);
             object.array("x", solution.x.iter(), |out, &value| write_f64(out, value));
-            solution
-                .labels
-                .iter()
-                .fold(&mut object, |object, labels| object.value("labels", labels))
+            if let Some(labels) = &solution.labels {
+                object.value("labels", labels);
+            }
+            &mut object
         }
         FrameBody::Outputs(watched) => object.fields(watched),
         FrameBody::Estimates(estimates) => object.fields(estimates),
@@ -64,6 +64,7 @@ pub(crate) fn write_solution_head(out: &mut Vec<u8>, frame: &Frame, solution: &S
 
 /// Writes all fields of a solution except `x` and `labels`.
 fn write_solution_fields(object: &mut JsonObject<'_>, solution: &Solution) {
+    // The derived serializer writes a copy without the arrays, and the empty `x` is removed again.
     let indices = solution.indices.clone();
     object.fields(&Solution {
         indices,
@@ -115,11 +116,8 @@ fn write_update<'o, 'a>(
 ) -> &'o mut JsonObject<'a> {
     let XPartial { indices, values, labels, .. } = &update.x_partial;
     object.integer("iteration", update.iteration).object("x_partial", |object| {
-        object.array("indices", indices, |out, &index| write_u64(out, u64::from(index))).array(
-            "values",
-            values,
-            |out, &value| write_f64(out, value),
-        );
+        object.array("indices", indices, |out, &index| write_u64(out, u64::from(index)));
+        object.array("values", values, |out, &value| write_f64(out, value));
         if !labels.is_empty() {
             object.value("labels", labels);
         }

@@ -100,7 +100,7 @@ impl StreamOptions {
 
     /// Returns whether the session is exempt from the maximum lifetime.
     pub fn is_long_lived(&self) -> bool {
-        self.persistent || self.live && self.name.is_some()
+        self.persistent || (self.live && self.name.is_some())
     }
 
     /// Returns whether a feed has had a gap since the system was created or last replaced.

@@ -24,7 +24,9 @@ pub struct PublishedFrames {
     frames: Vec<Arc<Frame>>,
     /// Number of frames that may be conflated for a slow subscriber.
     conflatable: usize,
+    /// Number of entries of `x` in the iteration updates.
     entries: usize,
+    /// Number of entries of `x` in the solutions and snapshots.
     solution_entries: usize,
     cache: RenderCache,
 }
@@ -119,10 +121,10 @@ impl PublishedFrames {
 
     fn conflate(&self) -> Option<Frame> {
         let [first, .., latest] = self.frames.as_slice() else { return None };
-        let update =
-            self.frames[1..].iter().try_fold(first.update()?.clone(), |merged, next| {
-                Some(merged.followed_by(next.update()?))
-            })?;
+        let mut update = first.update()?.clone();
+        for next in &self.frames[1..] {
+            update = update.followed_by(next.update()?);
+        }
         Some(Frame { body: FrameBody::IterationUpdate(Box::new(update)), ..**latest })
     }
 

@@ -159,6 +159,7 @@ impl Statement {
             VoteKind::Confirmed => "weir confirmed 1\n",
             VoteKind::Refuted => "weir refuted 1\n",
         };
+
         [
             domain_tag.as_bytes(),
             &validators_digest.0,
@@ -203,9 +204,10 @@ impl Vote {
         let version = |vote: &Self| (vote.statement.session_id, vote.statement.system_version);
         let claim = |vote: &Self| Statement { nonce: String::new(), ..vote.statement.clone() };
         let refutes = |vote: &Self| vote.stance == VoteKind::Refuted;
-        version(self) == version(other)
-            && self.statement.system_digests() != other.statement.system_digests()
-            || refutes(self) != refutes(other) && claim(self) == claim(other)
+
+        let has_other_system = version(self) == version(other)
+            && self.statement.system_digests() != other.statement.system_digests();
+        has_other_system || (refutes(self) != refutes(other) && claim(self) == claim(other))
     }
 }
 

@@ -83,14 +83,19 @@ impl LocalFeeds {
         self.clock.wall().unix_microseconds.unsigned_abs()
     }
 
-    fn load(&mut self) -> Result<(), FeedError> {
-        let Some(journal) = self.journal.as_mut().filter(|_| !self.is_loaded) else {
+    /// Reads the feeds from the journal, unless that has been done.
+    fn ensure_loaded(&mut self) -> Result<(), FeedError> {
+        if self.is_loaded {
             return Ok(());
-        };
+        }
+        let Some(journal) = &mut self.journal else { return Ok(()) };
+
         for key in journal.sessions()? {
             let Some(stored) = journal.acquire(key, false)?.acquired() else { continue };
             match Feed::restore(&stored) {
-                Ok((id, feed)) => drop(self.feeds.insert(id, feed)),
+                Ok((id, feed)) => {
+                    self.feeds.insert(id, feed);
+                }
                 Err(error @ RecordError::UnsupportedFormat { .. }) => {
                     return Err(StorageError::new(format!("feed file {key}: {error}")).into());
                 }
@@ -119,10 +124,12 @@ impl LocalFeeds {
     /// Drops the tombstone of `tenant` that would expire first, if it has too many.
     fn limit_tombstones(&mut self, tenant: &Tenant) -> Result<(), FeedError> {
         let tombstones = || self.feeds_of(tenant, Status::Deleted);
-        let oldest = tombstones().min_by_key(|(_, feed)| feed.written_at).map(|(id, _)| id.clone());
-        let Some(id) = oldest.filter(|_| tombstones().count() > MAX_TOMBSTONES) else {
+        if tombstones().count() <= MAX_TOMBSTONES {
             return Ok(());
-        };
+        }
+        let oldest = tombstones().min_by_key(|(_, feed)| feed.written_at).map(|(id, _)| id.clone());
+        let Some(id) = oldest else { return Ok(()) };
+
         if let Some(journal) = &mut self.journal {
             commit(&mut **journal, StorageWrite::Delete(journal_key(&id)))?;
         }
@@ -148,36 +155,30 @@ impl LocalFeeds {
             let is_live = status == Status::Live;
             let journaled =
                 feed.journaled.take().filter(|bytes| is_live && *bytes < MAX_FEED_BYTES);
+
             let (journaled, write) = match journaled {
                 Some(before) => {
                     let record = journal_to_bytes(&batch);
-                    (
-                        before + record.len(),
-                        StorageWrite::Updates {
-                            session,
-                            number: before as u64,
-                            version: None,
-                            record,
-                        },
-                    )
+                    let journaled = before + record.len();
+                    let number = before as u64;
+                    (journaled, StorageWrite::Updates { session, number, version: None, record })
                 }
                 None => {
                     let retained = feed.entries.iter().filter(|_| is_live);
                     let entries = retained.chain(&batch.entries).cloned().collect();
                     let record =
                         journal_to_bytes(&JournalRecord { entries, feed: id.clone(), ..batch });
-                    (
-                        0,
-                        StorageWrite::Checkpoint {
-                            session,
-                            epoch: 0,
-                            version: SystemVersion(0),
-                            is_persistent: false,
-                            record,
-                        },
-                    )
+                    let checkpoint = StorageWrite::Checkpoint {
+                        session,
+                        epoch: 0,
+                        version: SystemVersion(0),
+                        is_persistent: false,
+                        record,
+                    };
+                    (0, checkpoint)
                 }
             };
+
             commit(&mut **journal, write)?;
             feed.journaled = Some(journaled);
         }
@@ -194,7 +195,7 @@ impl FeedLog for LocalFeeds {
         entries: Vec<NewEntry>,
         max_bytes: u64,
     ) -> Result<AppendResult, FeedError> {
-        self.load()?;
+        self.ensure_loaded()?;
         self.remove_expired()?;
 
         let feed = self.feeds.get(id);
@@ -238,18 +239,19 @@ impl FeedLog for LocalFeeds {
     }
 
     fn read(&mut self, id: &FeedId, after: FeedPosition) -> Result<Page, FeedError> {
-        self.load()?;
+        self.ensure_loaded()?;
         let Some(feed) = self.feeds.get(id).filter(|feed| feed.head >= after) else {
+            // The feed has lost entries. Moving its head past `after` shows all readers the gap.
             let head = next_position(after, self.now());
             let status = self.feeds.get(id).map_or(Status::Live, |feed| feed.status);
             self.append_batch(id, head, status, vec![])?;
             return Ok(Page { head, entries: vec![] });
         };
+
+        let start = feed.entries.partition_point(|stored| stored.position <= after);
         let mut entries = vec![];
         let mut bytes = 0;
-        for stored in
-            feed.entries.range(feed.entries.partition_point(|stored| stored.position <= after)..)
-        {
+        for stored in feed.entries.range(start..) {
             let record = stored.entry.record.clone();
             entries.push(Entry { previous: stored.previous, position: stored.position, record });
             bytes += stored.bytes();
@@ -261,18 +263,18 @@ impl FeedLog for LocalFeeds {
     }
 
     fn heads(&mut self, feeds: &[FeedId]) -> Result<Vec<Option<FeedPosition>>, FeedError> {
-        self.load()?;
+        self.ensure_loaded()?;
         Ok(feeds.iter().map(|id| self.feeds.get(id).map(|feed| feed.head)).collect())
     }
 
     fn keep_alive(&mut self, id: &FeedId) -> Result<(), FeedError> {
-        self.load()?;
+        self.ensure_loaded()?;
         let Some(&Feed { head, status, .. }) = self.feeds.get(id) else { return Ok(()) };
         self.append_batch(id, head, status, vec![])
     }
 
     fn list(&mut self, tenant: &Tenant) -> Result<Vec<FeedSummary>, FeedError> {
-        self.load()?;
+        self.ensure_loaded()?;
         self.remove_expired()?;
         let summaries = self.feeds_of(tenant, Status::Live).map(|(id, feed)| FeedSummary {
             feed: id.name.clone(),
@@ -283,7 +285,7 @@ impl FeedLog for LocalFeeds {
     }
 
     fn delete(&mut self, id: &FeedId) -> Result<(), FeedError> {
-        self.load()?;
+        self.ensure_loaded()?;
         if let Some(&Feed { head, status: Status::Live, .. }) = self.feeds.get(id) {
             self.append_batch(id, head, Status::Deleted, vec![])?;
         }
@@ -333,12 +335,17 @@ fn next_position(position: FeedPosition, now: u64) -> FeedPosition {
     FeedPosition(now.max(position.0.saturating_add(1)))
 }
 
+/// Returns the session ID under which the journal stores a feed.
 fn journal_key(id: &FeedId) -> SessionId {
     let digest = blake3::hash(format!("{} {}", id.name, id.tenant.as_str()).as_bytes());
     SessionId::from_bits(u128::from_le_bytes(std::array::from_fn(|index| digest.as_bytes()[index])))
 }
 
 fn commit(journal: &mut dyn Storage, write: StorageWrite) -> Result<(), FeedError> {
-    let mut failures = journal.commit(&[write]).err().unwrap_or_default();
-    failures.pop_first().map_or(Ok(()), |(_, error)| Err(error.into()))
+    if let Err(mut failures) = journal.commit(&[write])
+        && let Some((_, error)) = failures.pop_first()
+    {
+        return Err(error.into());
+    }
+    Ok(())
 }

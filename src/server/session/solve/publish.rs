@@ -115,45 +115,27 @@ impl Solve {
         let measured = progress.filter(|progress| progress.is_true_residual);
         let full_work = self.publish_work(progress);
         let bounds = self.bounds_to_publish(full_work);
-        let solver = &mut self.solver;
         let known_norm = measured
             .map(|progress| progress.residual_norm)
             .or(bounds.map(|bounds| bounds.residual_norm));
-        let residual_norm = known_norm.unwrap_or_else(|| solver.residual_norm());
-        let live = solver.state().is_live.then(|| {
-            let error_bound =
-                bounds.map_or_else(|| solver.error_bound(), |bounds| bounds.error_bound);
-            solver.activity().has_run_ended = false;
-            let is_settled = solver.is_settled();
-            let settlement = solver.state().settlement;
-            LiveReport {
-                work_stats: std::mem::take(&mut solver.activity().work),
-                error_bound,
-                is_settled,
-                settlement,
-            }
-        });
+        let residual_norm = known_norm.unwrap_or_else(|| self.solver.residual_norm());
+        let is_live = self.solver.state().is_live;
+        let live = is_live.then(|| self.take_live_report(bounds));
 
-        let changes = solver.take_changes(&mut self.changes);
+        let changes = self.solver.take_changes(&mut self.changes);
         let work =
             bounds.map_or(full_work, |_| Work { nonzeros: changes.examined as u64, flops: 0 });
         self.notify_observer();
         self.flops += work.flops;
         stopwatch.lap(work);
 
-        // One step of a live solve can take many iterations or sweeps.
-        let earlier =
-            self.last_published.filter(|_| live.is_some()).map(|published| published.iteration);
-        let counted = earlier.map(|earlier| self.solver.iterations().saturating_sub(earlier));
-        let iterations = counted.unwrap_or(self.since_publish.iterations);
-        let iterations = u32::try_from(iterations).unwrap_or(u32::MAX).max(1);
-        let elapsed = live.map_or(self.time_since_publish, |live| live.work_stats.elapsed);
+        let iteration_time = self.iteration_time(live);
         reports.push(Report::State(StateReport {
             iteration: self.solver.iterations(),
             residual_norm,
             residual_is_bound: bounds.is_some(),
             changes: x_partial(changes, self.solver.network()),
-            iteration_time: elapsed / iterations,
+            iteration_time,
             flops: self.flops,
             live,
         }));
@@ -163,6 +145,29 @@ impl Solve {
         self.since_publish = SincePublished::default();
         self.time_since_publish = Duration::ZERO;
         self.has_unpublished_state = false;
+    }
+
+    /// Returns the accuracy of a live solve, and its work since the previous state.
+    fn take_live_report(&mut self, bounds: Option<TrackedBounds>) -> LiveReport {
+        let solver = &mut self.solver;
+        let error_bound = bounds.map_or_else(|| solver.error_bound(), |bounds| bounds.error_bound);
+        solver.activity().has_run_ended = false;
+        let is_settled = solver.is_settled();
+        let settlement = solver.state().settlement;
+        let work_stats = std::mem::take(&mut solver.activity().work);
+        LiveReport { work_stats, error_bound, is_settled, settlement }
+    }
+
+    /// Returns the mean time per iteration since the last published state.
+    fn iteration_time(&self, live: Option<LiveReport>) -> Duration {
+        // One step of a live solve can take many iterations or sweeps.
+        let earlier =
+            self.last_published.filter(|_| live.is_some()).map(|published| published.iteration);
+        let counted = earlier.map(|earlier| self.solver.iterations().saturating_sub(earlier));
+        let iterations = counted.unwrap_or(self.since_publish.iterations);
+        let iterations = u32::try_from(iterations).unwrap_or(u32::MAX).max(1);
+        let elapsed = live.map_or(self.time_since_publish, |live| live.work_stats.elapsed);
+        elapsed / iterations
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rand::SeedableRng;
 use rand::seq::index;
 use rand_chacha::ChaCha8Rng;
-use weir_policy::scheduling::{Lane, QuantumBudget};
+use weir_policy::scheduling::QuantumBudget;
 use weir_policy::verification::{PROBE_ROWS, Verdict};
 use weir_protocol::queries::system::SystemSnapshot;
 use weir_protocol::status::AgentStatus;
@@ -25,7 +25,7 @@ use crate::query::{
     RowSample,
 };
 use crate::solve::replacement::ANALYSIS_PASSES;
-use crate::solve::{AgentRules, QuantumReport, Solve};
+use crate::solve::{AgentRules, Lanes, QuantumReport, Solve};
 
 /// Number of matrix and factor entries after which a query for entries of `x` yields: about 10 ms.
 /// Each slice has its own budget for pushes, so a limit in time would make results irreproducible.
@@ -38,18 +38,23 @@ const MIN_FACTOR_BYTES: u64 = 8 << 20;
 pub(super) struct QueryBatch {
     remaining: VecDeque<Query>,
     agents: AgentRules,
-    /// The deadline and the results so far of an interrupted query for entries.
-    entries: Option<(Moment, EntriesResult)>,
-    /// The lane of the solve before the updates, and that of the worker.
-    pub lanes: (Lane, Lane),
+    /// Present if a query for entries was interrupted.
+    entries: Option<PartialEntries>,
+    pub lanes: Lanes,
     pub report: QuantumReport,
 }
 
+/// The progress of a query for entries of `x`.
+struct PartialEntries {
+    deadline: Moment,
+    result: EntriesResult,
+}
+
 impl QueryBatch {
-    pub(crate) fn new(
+    pub(super) fn new(
         queries: Vec<Query>,
         agents: AgentRules,
-        lanes: (Lane, Lane),
+        lanes: Lanes,
         report: QuantumReport,
     ) -> Self {
         Self { remaining: queries.into(), agents, entries: None, lanes, report }
@@ -66,11 +71,11 @@ impl Solve {
         let entries: usize = entries.sum();
         let reads = queries.iter().map(|query| match query {
             Query::Entries(_) => 0,
-            Query::Probes(RowSample::All) => probe_work(self.size().0, self.size()),
+            Query::Probes(RowSample::All) => self.probe_work(self.solver.order()),
             Query::Probes(RowSample::Random { probes, .. }) => {
-                probe_work(probes * PROBE_ROWS.min(self.size().0), self.size())
+                self.probe_work(probes * PROBE_ROWS.min(self.solver.order()))
             }
-            Query::Probes(RowSample::Rows(rows)) => probe_work(rows.len(), self.size()),
+            Query::Probes(RowSample::Rows(rows)) => self.probe_work(rows.len()),
             // The outputs of a system that is not solved may need a factorization.
             Query::Outputs(_) if !self.solver.is_settled() => ANALYSIS_PASSES * self.copy_work(),
             Query::Agents(_) => self.agent_list_work(),
@@ -108,7 +113,7 @@ impl Solve {
         &mut self,
         query: &Query,
         agents: AgentRules,
-        entries: &mut Option<(Moment, EntriesResult)>,
+        entries: &mut Option<PartialEntries>,
         stopwatch: &mut Stopwatch,
         cancel: &CancelToken,
     ) -> Option<QueryReply> {
@@ -118,15 +123,13 @@ impl Solve {
             }
             Query::Entries(query) => {
                 let progress = entries.get_or_insert_with(|| {
-                    (
-                        stopwatch.now().after(query.options.time_budget),
-                        self.begin_entries(&query.entries),
-                    )
+                    let deadline = stopwatch.now().after(query.options.time_budget);
+                    PartialEntries { deadline, result: self.begin_entries(&query.entries) }
                 });
                 self.query_entries(query, progress, stopwatch, cancel);
-                let (_, result) =
-                    entries.take_if(|(_, partial)| partial.entries.len() == query.entries.len())?;
-                Ok(QueryResult::Entries(Box::new(result)))
+                let complete = entries
+                    .take_if(|partial| partial.result.entries.len() == query.entries.len())?;
+                Ok(QueryResult::Entries(Box::new(complete.result)))
             }
             Query::Probes(sample) => {
                 Ok(QueryResult::Probes(Box::new(self.probe(sample, stopwatch))))
@@ -158,11 +161,14 @@ impl Solve {
         (ENTRIES_PER_VALUE * (self.reports.value_count() + agents)) as u64
     }
 
-    /// Returns n and the number of stored entries of `A`.
-    fn size(&self) -> (usize, usize) {
-        (self.solver.order(), self.solver.nonzeros())
+    /// Estimates the number of matrix entries read to probe `rows` rows. Each entry is read twice: for
+    /// the product and for the digest.
+    fn probe_work(&self, rows: usize) -> u64 {
+        let entries_per_row = 1 + self.solver.nonzeros() / self.solver.order().max(1);
+        2 * (rows * entries_per_row) as u64
     }
 
+    /// Predicts the work of copying the system, in entries.
     pub(super) fn copy_work(&self) -> u64 {
         let outputs = self.solver.network().map_or(0, Network::output_count);
         (self.solver.order() + self.solver.nonzeros() + outputs) as u64
@@ -198,7 +204,7 @@ impl Solve {
         let iteration = self.solver.iterations();
         let (claim, probe) = self.solver.probe();
         let verdict = evaluate_sample(&claim, sample, probe);
-        let nonzeros = probe_work(verdict.rows, self.size());
+        let nonzeros = self.probe_work(verdict.rows);
         stopwatch.lap(Work { nonzeros, flops: 2 * nonzeros });
         let elapsed = stopwatch.elapsed().saturating_sub(started);
         let is_being_corrected = false;
@@ -208,7 +214,8 @@ impl Solve {
     /// Switches a cold solve to live mode, like an update, and returns a result without entries.
     fn begin_entries(&mut self, rows: &[usize]) -> EntriesResult {
         self.go_live();
-        let (unknowns, nonzeros) = self.size();
+        let unknowns = self.solver.order();
+        let nonzeros = self.solver.nonzeros();
         let labels = self.solver.network().and_then(Network::labels);
         EntriesResult {
             system_version: self.system_version(),
@@ -227,7 +234,7 @@ impl Solve {
     fn query_entries(
         &mut self,
         EntriesQuery { entries, options }: &EntriesQuery,
-        (deadline, result): &mut (Moment, EntriesResult),
+        PartialEntries { deadline, result }: &mut PartialEntries,
         stopwatch: &mut Stopwatch,
         cancel: &CancelToken,
     ) {
@@ -238,16 +245,19 @@ impl Solve {
             .solver
             .entry_solver(options, Deadline(&should_continue))
             .expect("the solver is live");
-        let mut lap = stopwatch.now();
+
+        let mut started_at = stopwatch.now();
         for (index, &entry) in entries.iter().enumerate().skip(result.entries.len()) {
             let found = entry_solver.solve(entry, entries.len() - index);
             let found = found.expect("the session has checked the range");
             let now = stopwatch.now();
-            result.entries.push((found, now.since(std::mem::replace(&mut lap, now))));
+            result.entries.push((found, now.since(started_at)));
+            started_at = now;
             if entry_solver.touched_entries() >= MAX_SLICE_ENTRIES {
                 break;
             }
         }
+
         let nonzeros = entry_solver.touched_entries();
         result.touched_entries += nonzeros;
         result.elapsed += stopwatch.lap(Work { nonzeros, flops: 2 * nonzeros });
@@ -279,12 +289,6 @@ fn sample_probes(probes: usize, order: usize, seed: u64) -> Vec<Vec<u32>> {
         rows
     };
     (0..probes).map(probe).collect()
-}
-
-/// Estimates the number of matrix entries read to probe `rows` rows. Each entry is read twice: for
-/// the product and for the digest.
-fn probe_work(rows: usize, (order, nonzeros): (usize, usize)) -> u64 {
-    2 * (rows * (1 + nonzeros / order.max(1))) as u64
 }
 
 #[cfg(test)]

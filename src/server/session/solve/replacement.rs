@@ -95,15 +95,19 @@ impl Solve {
         allowance: MemoryAllowance,
         now: Moment,
     ) -> Result<SystemVersion, UpdateVerdict> {
-        let content = (&*replacement.system, replacement.network.as_deref());
+        let system = &*replacement.system;
+        let network = replacement.network.as_deref();
+        let content = (system, network);
         self.check_key(&content, source.as_ref(), now)?;
-        self.reserve_for_system(content.0, content.1)?;
+        self.reserve_for_system(system, network)?;
+
         let version = SystemVersion(self.solver.version() + 1);
         let key = source.map(|source| (source, AppliedUpdate::new(&content, version)));
         self.solver = self.build_solver(replacement, allowance)?;
         if let Some((source, applied)) = key {
             self.accepted.insert(source, applied);
         }
+
         // The reported values were for the old `b`, whose rows may now mean something else.
         self.reports.clear_values();
         self.initial_size = InitialSize::of(&self.solver);
@@ -117,11 +121,12 @@ impl Solve {
         allowance: MemoryAllowance,
     ) -> Result<Solver, ReplacementError> {
         let Replacement { system, network, copy_bytes } = replacement;
-        let vector_bytes = SESSION_VECTORS * 8 * system.order() as u64;
+        let vector_bytes = SESSION_VECTORS * size_of::<f64>() as u64 * system.order() as u64;
         let other_bytes = copy_bytes + vector_bytes + self.accepted.memory_bytes();
         let spare = |bytes: u64| {
             allowance.remaining_after(bytes + other_bytes).map_err(ReplacementError::Memory)
         };
+
         // The method is selected for the memory that remains, so the limit is set twice.
         let mut options = self.requested_options.clone();
         let system_bytes = system.memory_bytes() + network_bytes(network.as_deref());
@@ -131,6 +136,7 @@ impl Solve {
             solver.set_network(Arc::unwrap_or_clone(network))?;
         }
         solver.enable_verification();
+
         // As in a new session, what is free now limits factorizations, but not later entries.
         solver.raise_memory_limit(self.requested_options.max_memory_bytes);
         solver.limit_memory(spare(solver.memory_bytes())?);

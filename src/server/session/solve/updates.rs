@@ -9,7 +9,7 @@ use weir_policy::idempotency::{AppliedUpdate, Content, KeyStatus};
 use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::reports::CostReport;
 use weir_policy::reports::membership::AgentState;
-use weir_policy::scheduling::{Lane, QuantumBudget};
+use weir_policy::scheduling::QuantumBudget;
 use weir_protocol::storage::record::UpdateRecord;
 use weir_protocol::stream::frame::AgentChanged;
 use weir_runtime::moment::Moment;
@@ -20,7 +20,7 @@ use weir_solver::{Id, NetworkError, NetworkField, Update};
 use crate::solve::replacement::ANALYSIS_PASSES;
 use crate::solve::sourced_update::grows_network;
 use crate::solve::{
-    AgentRules, QuantumInput, Report, Solve, SourcedUpdate, UpdateContent, UpdateVerdict,
+    AgentRules, Lanes, QuantumInput, Report, Solve, SourcedUpdate, UpdateContent, UpdateVerdict,
 };
 
 /// The progress of a quantum's updates. If they take longer than its time slice, the solve returns to
@@ -29,8 +29,7 @@ use crate::solve::{
 pub(super) struct UpdateBatch {
     remaining: std::vec::IntoIter<SourcedUpdate>,
     pub input: QuantumInput,
-    /// The lane of the solve before the updates, and that of the worker.
-    pub lanes: (Lane, Lane),
+    pub lanes: Lanes,
     pub reports: Vec<Report>,
     pub verdicts: Vec<UpdateVerdict>,
     /// The accepted updates, if requested. A replacement is persisted as a checkpoint instead.
@@ -41,26 +40,26 @@ pub(super) struct UpdateBatch {
     /// The positions that have gained or lost their node.
     pub nodes: Vec<u32>,
     pub has_grown: bool,
+    /// Whether an update had an unknown name. The errors of later ones suggest no similar names.
     has_suggested: bool,
 }
 
 impl UpdateBatch {
-    pub(crate) fn new(mut input: QuantumInput, lanes: (Lane, Lane)) -> Self {
+    pub(super) fn new(mut input: QuantumInput, lanes: Lanes) -> Self {
         let remaining = std::mem::take(&mut input.updates).into_iter();
-        let (reports, verdicts, records, accepted, is_replaced, has_suggested) = Default::default();
         Self {
             remaining,
             input,
             lanes,
-            reports,
-            verdicts,
-            records,
-            accepted,
-            is_replaced,
+            reports: vec![],
+            verdicts: vec![],
+            records: vec![],
+            accepted: UpdateStats::default(),
             agent_reports: 0,
+            is_replaced: false,
             nodes: vec![],
             has_grown: false,
-            has_suggested,
+            has_suggested: false,
         }
     }
 }
@@ -81,10 +80,10 @@ impl Solve {
 
             batch.has_suggested |=
                 matches!(&result, Err(UpdateVerdict::Network(error)) if error.is_unknown_name);
-            batch.verdicts.push(result.map_or_else(
-                |verdict| verdict,
-                |system_version| UpdateVerdict::Accepted { system_version },
-            ));
+            batch.verdicts.push(match result {
+                Ok(system_version) => UpdateVerdict::Accepted { system_version },
+                Err(verdict) => verdict,
+            });
 
             stopwatch.lap(work);
             if batch.remaining.len() > 0 && budget.is_exhausted(stopwatch.elapsed(), false) {
@@ -142,7 +141,9 @@ impl Solve {
 
         let version = record.version;
         self.observe(&record);
-        batch.records.extend(recording.updates.then_some(record));
+        if recording.updates {
+            batch.records.push(record);
+        }
         Ok(version)
     }
 

@@ -36,13 +36,19 @@ pub(crate) struct CertificationState {
     coordinator_has_state: bool,
     last_vote: Option<ClosedVote>,
     certified_version: Option<SystemVersion>,
-    /// The version and the `converged` field of the last convergence signal.
-    signaled: (Option<SystemVersion>, bool),
+    last_signal: SignalRank,
     /// The validators' voting result as last sent to subscribers in an `iteration_update` frame.
     published: SwarmConsensus,
     /// Counts the clients that are waiting for a certificate: the coordinator holds one clone of
     /// this `Arc` for each.
     waiters: Arc<()>,
+}
+
+/// Orders convergence signals by their version, and within a version puts a converged one last.
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct SignalRank {
+    version: Option<SystemVersion>,
+    converged: bool,
 }
 
 impl CertificationState {
@@ -100,11 +106,13 @@ impl CertificationState {
         let mut signal = self.last_vote.as_ref()?.signal;
         let version = signal.settled_version?;
         self.add_agreement(&mut signal, version);
-        let verdict = (Some(version), signal.converged);
-        (verdict > self.signaled).then(|| {
-            self.signaled = verdict;
-            signal
-        })
+
+        let rank = SignalRank { version: Some(version), converged: signal.converged };
+        if rank <= self.last_signal {
+            return None;
+        }
+        self.last_signal = rank;
+        Some(signal)
     }
 
     /// Returns whether any client is waiting for a certificate.
@@ -234,15 +242,18 @@ impl State {
     }
 
     pub(super) fn end_certification(&mut self) {
-        let error = self.certification.as_ref().and(self.update_rejection());
-        self.effects.extend(error.map(|error| Effect::Certify(ToCoordinator::Ended(error))));
+        if self.certification.is_some()
+            && let Some(error) = self.update_rejection()
+        {
+            self.effects.push(Effect::Certify(ToCoordinator::Ended(error)));
+        }
     }
 
     /// Estimates the coordinator's memory between ballots: a replica of the system and the
     /// certified `x`.
     pub(super) fn coordinator_bytes(&self, unknowns: usize, nonzeros: usize) -> u64 {
-        self.certification
-            .as_ref()
-            .map_or(0, |_| Replica::estimate_bytes(unknowns, nonzeros) + 8 * unknowns as u64)
+        self.certification.as_ref().map_or(0, |_| {
+            Replica::estimate_bytes(unknowns, nonzeros) + (size_of::<f64>() * unknowns) as u64
+        })
     }
 }

@@ -17,6 +17,9 @@ use crate::effect::{Effect, Timer};
 use crate::messages::EvictedSession;
 use crate::state::State;
 
+/// Keeps the idle check from spinning while a busy session is past its idle timeout.
+const MIN_IDLE_CHECK_DELAY: Duration = Duration::from_millis(1);
+
 /// A session's idle tracking and eviction progress.
 pub(crate) struct EvictionState {
     evictable_after: Duration,
@@ -86,19 +89,22 @@ impl State {
         }
         let idle = self.idle_time();
         let EvictionState { evictable_after, max_idle, .. } = self.eviction;
-        let next = if idle < evictable_after { evictable_after - idle } else { evictable_after };
+        let mut delay =
+            if idle < evictable_after { evictable_after - idle } else { evictable_after };
         // A persistent session outlives its idle timeout.
         let is_overdue = self.stream.persistent && idle >= max_idle;
-        let next = if is_overdue { next } else { next.min(max_idle.saturating_sub(idle)) };
-        let next = next.max(Duration::from_millis(1));
-        self.effects.push(Effect::SetTimer(Timer::IdleCheck, next));
+        if !is_overdue {
+            delay = delay.min(max_idle.saturating_sub(idle));
+        }
+        self.effects.push(Effect::SetTimer(Timer::IdleCheck, delay.max(MIN_IDLE_CHECK_DELAY)));
     }
 
     /// Returns the time since the last activity, or zero while there are subscribers or readers.
     fn idle_time(&self) -> Duration {
-        match self.subscribers.count() {
-            0 if !self.has_readers() => self.now.since(self.eviction.last_activity),
-            _ => Duration::ZERO,
+        if self.subscribers.is_empty() && !self.has_readers() {
+            self.now.since(self.eviction.last_activity)
+        } else {
+            Duration::ZERO
         }
     }
 
@@ -109,8 +115,10 @@ impl State {
         let idle = self.idle_time();
         let has_timed_out = idle >= self.eviction.max_idle;
         if has_timed_out && !self.stream.persistent && self.is_quiescent() {
-            return self.end(EndReason::Idle);
+            self.end(EndReason::Idle);
+            return;
         }
+
         if idle >= self.eviction.evictable_after
             && self.eviction.stage == EvictionStage::Active
             && self.is_evictable()
@@ -118,6 +126,7 @@ impl State {
             self.eviction.stage = EvictionStage::Idle;
             self.effects.push(Effect::IdleChanged { is_idle: true });
         }
+
         // An evicted session does not read its feeds, and would miss the updates that they drop.
         let wants_eviction =
             has_timed_out && self.stream.persistent && self.stream.feeds.is_empty();
@@ -169,7 +178,8 @@ impl State {
             self.expires_after()
         } else {
             // After a forced eviction, a session may have to wait for longer than its idle timeout.
-            self.remaining_lifetime().or(Some(self.duration_limit().0.max(self.eviction.max_idle)))
+            let longest_wait = self.duration_limit().duration.max(self.eviction.max_idle);
+            Some(self.remaining_lifetime().unwrap_or(longest_wait))
         };
         let sequence = self.published.sequence.next();
         let expires_at = self.wall_time_after(expires_after);
@@ -179,9 +189,10 @@ impl State {
 
     /// Returns the time after which the running session ends unless it is used.
     pub(super) fn expires_after(&self) -> Option<Duration> {
-        let idle = self.eviction.max_idle.saturating_sub(self.idle_time());
-        let idle = Some(idle).filter(|_| self.stream.live && !self.stream.persistent);
-        idle.into_iter().chain(self.remaining_lifetime()).min()
+        let has_idle_timeout = self.stream.live && !self.stream.persistent;
+        let until_idle_timeout =
+            has_idle_timeout.then(|| self.eviction.max_idle.saturating_sub(self.idle_time()));
+        until_idle_timeout.into_iter().chain(self.remaining_lifetime()).min()
     }
 
     pub(super) fn wall_time_after(&self, delay: Option<Duration>) -> Option<Timestamp> {

@@ -28,6 +28,7 @@ struct Batch {
     /// Position of this batch of feed updates among all batches that the session has received,
     /// counted from 1. Used to find its verdicts.
     number: u64,
+    /// The index of its feed among those that the session follows.
     cursor: usize,
     end: FeedPosition,
     /// For each update in the batch, its position in the feed that it was read from, for reporting
@@ -54,6 +55,8 @@ impl State {
             }
             end = position;
         }
+
+        // The log counts the batch only if it accepts it.
         let number = self.log.batches_received() + 1;
         self.on_updates(updates, None, reply_to);
         if self.log.batches_received() == number {
@@ -66,16 +69,18 @@ impl State {
     pub(super) fn advance_cursor(&mut self, verdicts: &[UpdateVerdict]) -> Vec<FeedCursor> {
         let Some(batch) = &self.feed.batch else { return vec![] };
         let Some(verdicts) = self.log.batch_verdicts(batch.number, verdicts) else { return vec![] };
+
         let cursor = &mut self.stream.feeds[batch.cursor];
         cursor.position = batch.end;
-        let count = batch.gaps.len() as u64;
-        cursor.gaps += count;
-        if count > 0 {
+        if let Some(&first_gap) = batch.gaps.first() {
+            let count = batch.gaps.len() as u64;
+            cursor.gaps += count;
             let session = self.id;
             let feed = cursor.feed.clone();
             self.effects.push(Effect::Record(Event::FeedGap { session, feed, count }));
+            self.feed.errors.push(gap_frame(&cursor.feed, first_gap));
         }
-        self.feed.errors.extend(batch.gaps.first().map(|after| gap_frame(&cursor.feed, *after)));
+
         let decided = batch.positions.iter().zip(verdicts);
         let mut rejected =
             decided.filter_map(|(position, verdict)| Some((position, rejection_reason(verdict)?)));
@@ -85,6 +90,7 @@ impl State {
             cursor.rejected += count;
             self.feed.errors.push(rejection_frame(&cursor.feed, count, *position, &reason));
         }
+
         self.feed.batch = None;
         self.stream.feeds.clone()
     }

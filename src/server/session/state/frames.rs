@@ -30,6 +30,7 @@ impl State {
         let mut bodies =
             vec![FrameBody::Solution(to_solution(&state, &self.summary.labels, &self.stream))];
         if self.certification.is_none() {
+            // This marks the version as signaled, so that no iteration update signals it again.
             self.convergence.should_signal(state.system_version);
             let signal = self.signal(state.residual_norm, Some(state.system_version));
             bodies.push(FrameBody::ConvergenceSignal(signal));

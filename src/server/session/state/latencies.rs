@@ -72,13 +72,13 @@ impl State {
         mut updates: u64,
         reports: &[Report],
     ) {
-        let mut each = None;
+        let mut iteration_time = None;
         for report in reports {
             match report {
                 Report::State(state) => {
                     self.latencies.strategy = state.live.and_then(|live| live.work_stats.strategy);
                     if !state.iteration_time.is_zero() {
-                        each = Some(state.iteration_time);
+                        iteration_time = Some(state.iteration_time);
                         self.check_iteration_time(state.iteration_time);
                     }
                 }
@@ -98,8 +98,12 @@ impl State {
         }
 
         let method = self.summary.method;
-        if iterations > 0 || each.is_some() {
-            self.measure(Measurement::Iterations { method, count: iterations, each });
+        if iterations > 0 || iteration_time.is_some() {
+            self.measure(Measurement::Iterations {
+                method,
+                count: iterations,
+                each: iteration_time,
+            });
         }
         if self.has_solved {
             self.measure_solve("converged");
@@ -130,6 +134,7 @@ impl State {
         }
     }
 
+    /// Starts to wait for `count` updates that the last quantum has applied to be settled.
     fn track_applied(&mut self, count: u64) {
         let version = self.published.system_version;
         let dispatched = self.log.batches_dispatched();
@@ -137,21 +142,27 @@ impl State {
         for batch in traced.iter_mut().filter(|batch| batch.number <= dispatched) {
             batch.version.get_or_insert(version);
         }
-        let is_full = unsettled.len() == MAX_GROUPS;
-        match unsettled.back_mut() {
-            _ if count == 0 => {}
-            Some(last) if is_full => (last.version, last.count) = (version, last.count + count),
-            _ => {
-                let first_arrival = self.log.in_flight_since();
-                unsettled.push_back(UpdateGroup { version, count, first_arrival });
-            }
+        if count == 0 {
+            return;
+        }
+
+        if unsettled.len() == MAX_GROUPS
+            && let Some(last) = unsettled.back_mut()
+        {
+            last.version = version;
+            last.count += count;
+        } else {
+            let first_arrival = self.log.in_flight_since();
+            unsettled.push_back(UpdateGroup { version, count, first_arrival });
         }
     }
 
+    /// Reports the latency of the updates that the settled version includes.
     fn measure_settled(&mut self) {
         let settled = self.progress.settled_version;
         let now = self.now;
         let is_settled = |version| Some(version) <= settled;
+
         let mut has_settled = false;
         while let Some(group) =
             self.latencies.unsettled.pop_front_if(|group| is_settled(group.version))
@@ -164,6 +175,7 @@ impl State {
             let strategy = self.latencies.strategy;
             self.measure(Measurement::IncrementalSolve { strategy, is_solved: true });
         }
+
         while self.latencies.traced.first().and_then(|batch| batch.version).is_some_and(is_settled)
         {
             let TracedBatch { parent, arrival, .. } = self.latencies.traced.remove(0);

@@ -60,8 +60,8 @@ use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::event::Event;
 use weir_runtime::moment::Moment;
-use weir_solver::CancelToken;
 use weir_solver::advanced::SolverExt;
+use weir_solver::{CancelToken, Solver};
 use weir_stream::publisher::{Audience, NumberedBody};
 
 use crate::effect::{Effect, Input, Timer};
@@ -72,59 +72,84 @@ pub use crate::state::queries::MAX_PENDING_QUERIES;
 pub use crate::state::reads::MAX_WAITING_READERS;
 use crate::update_log::UpdateLog;
 
+/// Capacity of the list of effects that a session retains between inputs.
+const MAX_REUSED_EFFECTS: usize = 16;
+
 /// All logic and data of one session, as a state machine without I/O: it turns requests, worker
 /// results and timers into actions for its actor to perform.
 pub struct State {
+    // What the session was opened with.
     id: SessionId,
     tenant: Tenant,
     epochs: EpochHistory,
     limits: Limits,
     stream: StreamOptions,
-    /// The time of the event that the session is handling. It is passed in, because the state
-    /// machine reads no clock.
+    /// Whether the session was opened for a subscriber, in which case it ends when the last one
+    /// leaves.
+    is_attached: bool,
+    /// Present if this node has taken the session over from another.
+    takeover: Option<SessionTakeover>,
+    /// Present until [`Input::Started`].
+    init: Option<Box<InitialState>>,
+
+    // Time, and the input that is being handled.
+    /// The time of that input. It is passed in, because the state machine reads no clock.
     now: Moment,
+    /// The effects of that input so far.
+    effects: Vec<Effect>,
     clock: SessionClock,
     /// Time at which a client last used the session.
     last_activity: Timestamp,
+
+    // The solve, and the work that waits for it.
     lifecycle: Lifecycle,
-    effects: Vec<Effect>,
-    published: StreamState,
-    subscribers: Subscribers,
+    setup: PendingSetup,
+    log: UpdateLog,
+    feed: PendingFeed,
+    queries: PendingQueries,
+    readers: Vec<PendingRead>,
+    run_costs: RunCostEstimator,
+    /// Whether the last quantum is in a lane in which it can move ahead, and has not done so yet.
+    can_expedite: bool,
+    /// Cancels in-flight work when the session ends.
+    cancel: CancelToken,
+
+    // What the session knows about the solve while a worker holds it.
     summary: Summary,
     progress: Progress,
     convergence: ConvergenceTracker,
     /// The last published reason why the current system cannot be solved.
     stuck_reason: Option<StreamError>,
-    /// Present if this node has taken the session over from another.
-    takeover: Option<SessionTakeover>,
     /// Whether the system has been solved since the session was opened or restored.
     has_solved: bool,
-    /// Whether the node is out of memory, so the session must be evicted when its solve returns
-    /// from the worker.
-    must_evict: bool,
-    run_costs: RunCostEstimator,
-    can_expedite: bool,
-    setup: PendingSetup,
-    log: UpdateLog,
-    feed: PendingFeed,
-    queries: PendingQueries,
+    x_cache: XCache,
+    memory: MemoryUsage,
+
+    // The stream.
+    published: StreamState,
+    subscribers: Subscribers,
+
+    // Checks and measurements.
     verification: VerificationState,
     certification: Option<CertificationState>,
     corrections: Corrections,
     latencies: Latencies,
-    eviction: EvictionState,
     /// Present while an agent has a time to live.
     expiry_check: Option<ExpiryCheck>,
-    readers: Vec<PendingRead>,
-    x_cache: XCache,
+
+    // Leaving memory.
+    eviction: EvictionState,
+    /// Whether the node is out of memory, so the session must be evicted when its solve returns
+    /// from the worker.
+    must_evict: bool,
+    /// Notified once the session has ended and has no subscribers.
     stop_waiters: Vec<oneshot::Sender<()>>,
-    /// Whether the session was opened for a subscriber, in which case it ends when the last one
-    /// leaves.
-    is_attached: bool,
-    memory: MemoryUsage,
-    /// Cancels in-flight work when the session ends.
-    cancel: CancelToken,
-    init: Option<Box<InitialState>>,
+}
+
+/// The time after which a session ends, and the reason that it then reports.
+struct DurationLimit {
+    duration: Duration,
+    reason: EndReason,
 }
 
 struct Limits {
@@ -136,6 +161,19 @@ struct Limits {
     /// leaves. After a restore or a broken connection, it waits at least `restart_linger`.
     linger: Duration,
     restart_linger: Duration,
+}
+
+impl Limits {
+    fn new(config: &NodeConfig, stream: &StreamOptions) -> Self {
+        Self {
+            heartbeat_interval: config.heartbeat_interval,
+            quantum: config.quantum,
+            max_duration: config.max_session_duration,
+            max_agents: config.max_agents,
+            linger: stream.linger.unwrap_or_default(),
+            restart_linger: config.linger,
+        }
+    }
 }
 
 /// The session's position in its stream.
@@ -169,6 +207,40 @@ struct InitialState {
     restored: Option<RestoredState>,
 }
 
+/// How a session was opened and used before it started on this node.
+struct SessionHistory {
+    opened_at: Timestamp,
+    age: Duration,
+    last_activity: Timestamp,
+    is_attached: bool,
+    takeover: Option<SessionTakeover>,
+}
+
+impl SessionHistory {
+    fn of_new(now: Timestamp, is_attached: bool) -> Self {
+        Self {
+            opened_at: now,
+            age: Duration::ZERO,
+            last_activity: now,
+            is_attached,
+            takeover: None,
+        }
+    }
+
+    fn of_restored(restored: &RestoredState, now: Timestamp) -> Self {
+        let takeover = restored
+            .is_takeover
+            .then(|| SessionTakeover { from: restored.previous_owner.clone(), timestamp: now });
+        Self {
+            opened_at: restored.opened_at,
+            age: restored.age,
+            last_activity: restored.last_activity,
+            is_attached: restored.is_attached,
+            takeover,
+        }
+    }
+}
+
 /// The time, configuration and randomness that a session receives from its node when it opens.
 pub struct SessionContext<'a> {
     pub now: Moment,
@@ -190,16 +262,7 @@ pub struct SessionContext<'a> {
 
 impl State {
     pub fn new(seed: SessionSeed, context: SessionContext<'_>) -> Self {
-        let SessionContext {
-            now,
-            wall,
-            config,
-            durability,
-            store_activity,
-            validators,
-            rng,
-            was_live,
-        } = context;
+        let SessionContext { now, wall, config, .. } = context;
         let epochs = seed.epochs();
         let SessionSeed {
             session,
@@ -215,12 +278,15 @@ impl State {
             max_solver_bytes,
             stored,
         } = seed;
+        let mut restored = restored.map(|restored| *restored);
 
-        let durability = durability.filter(|_| stream.live);
-        let log = UpdateLog::new(durability, store_activity, solver.options().clone());
-        let log = if restored.is_some() { log.restored() } else { log };
+        let durability = context.durability.filter(|_| stream.live);
+        let mut log = UpdateLog::new(durability, context.store_activity, solver.options().clone());
+        if restored.is_some() {
+            log = log.restored();
+        }
 
-        let mut solve = Solve::new(*solver, stream.max_x_partial_entries, stream.update_every);
+        let mut solve = new_solve(*solver, &stream, context.was_live);
         // The log and the solve have already copied the options, so this limit applies neither to
         // the next owner nor to a replacement.
         solve.solver_mut().limit_memory(max_solver_bytes);
@@ -228,36 +294,23 @@ impl State {
         let mut summary = Summary::new(solve.solver());
         let cancel = CancelToken::new();
         solve.solver_mut().set_cancel_token(cancel.clone());
-        let solve = if stream.persistent || was_live { solve.outliving_failures() } else { solve };
-        let mut solve = if stream.verification_enabled { solve.with_verification() } else { solve };
-
-        let (age, is_attached, opened_at) = match &restored {
-            Some(restored) => (restored.age, restored.is_attached, restored.opened_at),
-            None => (Duration::ZERO, subscriber.is_some() && stream.ends_with_subscriber(), wall),
-        };
-        let last_activity = restored.as_ref().map_or(wall, |restored| restored.last_activity);
 
         let mut published = StreamState { published_at: now, ..StreamState::default() };
         if let Some(imported) = imported {
             solve.start_at_version(SystemVersion(0), imported.accepted, imported.reports);
         }
-        let takeover = restored.as_ref().filter(|restored| restored.is_takeover).map(|restored| {
-            SessionTakeover { from: restored.previous_owner.clone(), timestamp: wall }
-        });
-        let restored = restored.map(|mut restored| {
-            let first = durability::epoch_start(restored.epoch);
+        if let Some(restored) = &mut restored {
             published.sequence = restored.initial_sequence;
-            published.system_version = SystemVersion(first);
-            let accepted = std::mem::take(&mut restored.accepted);
-            solve.start_at_version(
-                SystemVersion(first),
-                accepted,
-                std::mem::take(&mut restored.reports),
-            );
-            *restored
-        });
+            published.system_version = resume_solve(&mut solve, restored);
+        }
         summary.count_agents(solve.members());
 
+        let history = match &restored {
+            Some(restored) => SessionHistory::of_restored(restored, wall),
+            None => {
+                SessionHistory::of_new(wall, subscriber.is_some() && stream.ends_with_subscriber())
+            }
+        };
         let subscriber = subscriber.map(|subscriber| Subscribe {
             subscriber,
             audience: Audience::Tenant,
@@ -271,17 +324,10 @@ impl State {
             id: session,
             tenant,
             epochs,
-            limits: Limits {
-                heartbeat_interval: config.heartbeat_interval,
-                quantum: config.quantum,
-                max_duration: config.max_session_duration,
-                max_agents: config.max_agents,
-                linger: stream.linger.unwrap_or_default(),
-                restart_linger: config.linger,
-            },
+            limits: Limits::new(config, &stream),
             now,
-            clock: SessionClock::start(now, opened_at, age),
-            last_activity,
+            clock: SessionClock::start(now, history.opened_at, history.age),
+            last_activity: history.last_activity,
             effects: vec![],
             published,
             subscribers: Subscribers::default(),
@@ -289,7 +335,7 @@ impl State {
             summary,
             progress: Progress::default(),
             stuck_reason: None,
-            takeover,
+            takeover: history.takeover,
             has_solved: false,
             must_evict: false,
             run_costs: RunCostEstimator::default(),
@@ -298,8 +344,9 @@ impl State {
             log,
             feed: PendingFeed::default(),
             queries: PendingQueries::default(),
-            verification: VerificationState::new(&stream, rng),
-            certification: validators
+            verification: VerificationState::new(&stream, context.rng),
+            certification: context
+                .validators
                 .map(|names| CertificationState::new(names, stream.swarm_agreement)),
             corrections: Corrections::default(),
             latencies: Latencies::default(),
@@ -308,7 +355,7 @@ impl State {
             readers: vec![],
             x_cache: XCache::default(),
             stop_waiters: vec![],
-            is_attached,
+            is_attached: history.is_attached,
             memory: MemoryUsage::reported(solve.memory_bytes()),
             lifecycle: Lifecycle::Local(Box::new(solve)),
             cancel,
@@ -347,7 +394,7 @@ impl State {
             Input::Coordinator(message) => self.on_coordinator_message(message),
             Input::Outdated(outdated_ms) => self.mark_outdated(outdated_ms),
             Input::Evict => self.on_evict(),
-            Input::TimerFired(Timer::Deadline) => self.request_end(self.duration_limit().1),
+            Input::TimerFired(Timer::Deadline) => self.request_end(self.duration_limit().reason),
             Input::TimerFired(Timer::Heartbeat) => self.on_heartbeat_timer(),
             Input::TimerFired(Timer::IdleCheck) => self.on_idle_check(),
             Input::TimerFired(Timer::Linger) => self.request_end(EndReason::SubscriberDisconnected),
@@ -361,7 +408,7 @@ impl State {
     /// Takes back the emptied result of [`handle`](Self::handle), for the next call.
     pub fn reuse(&mut self, effects: Vec<Effect>) {
         self.effects = effects;
-        self.effects.shrink_to(16);
+        self.effects.shrink_to(MAX_REUSED_EFFECTS);
     }
 
     fn start(&mut self) {
@@ -410,23 +457,20 @@ impl State {
         self.clock.wall_time_until_end(self.now)
     }
 
-    /// Returns the session's maximum duration and the end reason that applies when it is reached.
-    fn duration_limit(&self) -> (Duration, EndReason) {
+    /// Returns the session's time budget if the node allows it, and otherwise the node's limit.
+    fn duration_limit(&self) -> DurationLimit {
         let max_duration = self.limits.max_duration;
-        match self
-            .stream
-            .time_budget
-            .filter(|&budget| budget <= max_duration || self.stream.is_long_lived())
-        {
-            Some(budget) => (budget, EndReason::TimeBudget),
-            None => (max_duration, EndReason::Expired),
+        let is_allowed = |budget: &Duration| *budget <= max_duration || self.stream.is_long_lived();
+        match self.stream.time_budget.filter(is_allowed) {
+            Some(budget) => DurationLimit { duration: budget, reason: EndReason::TimeBudget },
+            None => DurationLimit { duration: max_duration, reason: EndReason::Expired },
         }
     }
 
     /// Returns the time after which the session ends even if it is in use.
     fn remaining_lifetime(&self) -> Option<Duration> {
         let is_limited = !self.stream.is_long_lived() || self.stream.time_budget.is_some();
-        is_limited.then(|| self.duration_limit().0.saturating_sub(self.uptime()))
+        is_limited.then(|| self.duration_limit().duration.saturating_sub(self.uptime()))
     }
 
     /// Numbers frames, and sends them to the subscribers. Estimates have no number of their own.
@@ -451,6 +495,27 @@ impl State {
     fn record(&mut self, event: Event) {
         self.effects.push(Effect::Record(event));
     }
+}
+
+fn new_solve(solver: Solver, stream: &StreamOptions, was_live: bool) -> Solve {
+    let mut solve = Solve::new(solver, stream.max_x_partial_entries, stream.update_every);
+    if stream.persistent || was_live {
+        solve = solve.outliving_failures();
+    }
+    if stream.verification_enabled {
+        solve = solve.with_verification();
+    }
+    solve
+}
+
+/// Moves the idempotency keys and the agents' reports of a restored session into its solve. Returns
+/// the first version of the new epoch, at which the solve starts.
+fn resume_solve(solve: &mut Solve, restored: &mut RestoredState) -> SystemVersion {
+    let version = SystemVersion(durability::epoch_start(restored.epoch));
+    let accepted = std::mem::take(&mut restored.accepted);
+    let reports = std::mem::take(&mut restored.reports);
+    solve.start_at_version(version, accepted, reports);
+    version
 }
 
 #[cfg(test)]

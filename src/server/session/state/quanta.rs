@@ -101,16 +101,8 @@ impl State {
             solve.request_publish();
         }
 
-        self.summary.refresh(&solve);
-        self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
-        self.published.system_version = solve.system_version();
         let iterations = solve.solver().iterations().saturating_sub(self.progress.iteration);
-        self.progress.iteration = solve.solver().iterations();
-        self.progress.settled_version = solve.settled_version();
-        self.run_costs.record(solve.flops() - self.progress.flops, solve.solver().is_settled());
-        self.progress.flops = solve.flops();
-        // An early update can make the solver live before its cold solve has finished.
-        self.has_solved |= solve.solver().is_settled();
+        self.record_progress(&solve);
         let growth_means_divergence = solve.solver().state().growth_means_divergence;
         self.lifecycle = Lifecycle::Local(solve);
 
@@ -121,9 +113,29 @@ impl State {
         self.complete_queries(&mut report, is_ending);
         self.measure_quantum(iterations, report.accepted.updates, &report.reports);
         self.measure_agents(&report);
+        self.publish_quantum(report);
+    }
 
+    /// Copies from the solve what the session must know while a worker holds it.
+    fn record_progress(&mut self, solve: &Solve) {
+        self.summary.refresh(solve);
+        self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
+        self.published.system_version = solve.system_version();
+
+        let is_settled = solve.solver().is_settled();
+        self.run_costs.record(solve.flops() - self.progress.flops, is_settled);
+        self.progress.iteration = solve.solver().iterations();
+        self.progress.settled_version = solve.settled_version();
+        self.progress.flops = solve.flops();
+        // An early update can make the solver live before its cold solve has finished.
+        self.has_solved |= is_settled;
+    }
+
+    /// Completes the updates of a quantum, and publishes its frames.
+    fn publish_quantum(&mut self, mut report: QuantumReport) {
         let mut bodies: Vec<FrameBody> = self.complete_updates(&mut report).into_iter().collect();
         bodies.append(&mut self.feed.errors);
+
         for report in report.reports {
             let signal = self.convergence_signal(&report);
             let correction = match &report {
@@ -136,6 +148,7 @@ impl State {
             bodies.extend(correction);
             bodies.extend(signal);
         }
+
         self.verification.count_corrections(&bodies);
         self.publish(bodies);
     }
@@ -151,29 +164,14 @@ impl State {
             self.report_memory(solve.memory_bytes() + step_bytes + self.auxiliary_bytes());
         }
 
-        // Queries that arrived before a replacement must see the old system.
-        let must_wait =
-            self.log.is_replacement_next() && self.queries.has_ready(self.log.batches_dispatched());
-        let mut updates = if must_wait { vec![] } else { self.log.dispatch() };
+        let mut updates = self.dispatch_updates();
         let growth = solve.growth_work(&updates);
-        let mut lane = solve.lane().max(growth.map_or(Lane::Short, scheduling::lane_for_step));
-        for SourcedUpdate { content, allowance, .. } in &mut updates {
-            let UpdateContent::Replacement(replacement) = content else { continue };
-            self.budget_replacement(replacement, allowance);
-            lane = lane.max(scheduling::lane_for_step(replacement.work()));
-        }
+        let lane = solve.lane().max(growth.map_or(Lane::Short, scheduling::lane_for_step));
+        let lane = self.budget_replacements(&mut updates, lane);
 
         // The indices of later queries can be checked only once the new n is known.
         let may_resize = growth.is_some() || updates.iter().any(SourcedUpdate::is_replacement);
-        let queries = if may_resize {
-            vec![]
-        } else {
-            self.queries.take(
-                self.log.batches_dispatched(),
-                self.summary.unknowns,
-                &mut self.effects,
-            )
-        };
+        let queries = if may_resize { vec![] } else { self.take_queries() };
         let correction = self.corrections.take(&solve, self.uptime());
         let lane = lane.max(scheduling::lane_for_step(solve.query_work(&queries)));
 
@@ -186,12 +184,7 @@ impl State {
         } else {
             Workload::Other
         };
-        let (lane, task) = match (self.run_costs.lane(lane, workload), solve.stage()) {
-            (Lane::Heavy, Stage::Setup) if solve.lane() == Lane::Heavy => {
-                (Lane::Setup, WorkerTask::Setup)
-            }
-            (lane, _) => (lane, WorkerTask::Iterations),
-        };
+        let (lane, task) = self.choose_lane(&solve, lane, workload);
 
         self.lifecycle.mark_on_worker(task);
         let is_awaited = workload != Workload::Other || !queries.is_empty();
@@ -201,6 +194,40 @@ impl State {
         self.run_quantum(solve, input, lane, workload);
         if is_awaited {
             self.expedite();
+        }
+    }
+
+    /// Takes the updates for the next quantum.
+    fn dispatch_updates(&mut self) -> Vec<SourcedUpdate> {
+        // Queries that arrived before a replacement must see the old system.
+        let must_wait =
+            self.log.is_replacement_next() && self.queries.has_ready(self.log.batches_dispatched());
+        if must_wait { vec![] } else { self.log.dispatch() }
+    }
+
+    /// Sets the memory budget of each replacement among `updates`. Returns `lane`, or a heavier one
+    /// if a replacement needs it.
+    fn budget_replacements(&self, updates: &mut [SourcedUpdate], mut lane: Lane) -> Lane {
+        for SourcedUpdate { content, allowance, .. } in updates {
+            let UpdateContent::Replacement(replacement) = content else { continue };
+            self.budget_replacement(replacement, allowance);
+            lane = lane.max(scheduling::lane_for_step(replacement.work()));
+        }
+        lane
+    }
+
+    /// Takes the queries for the next quantum.
+    fn take_queries(&mut self) -> Vec<Query> {
+        self.queries.take(self.log.batches_dispatched(), self.summary.unknowns, &mut self.effects)
+    }
+
+    /// Returns the lane and the task of a quantum whose predicted work belongs in `lane`.
+    fn choose_lane(&mut self, solve: &Solve, lane: Lane, workload: Workload) -> (Lane, WorkerTask) {
+        match (self.run_costs.lane(lane, workload), solve.stage()) {
+            (Lane::Heavy, Stage::Setup) if solve.lane() == Lane::Heavy => {
+                (Lane::Setup, WorkerTask::Setup)
+            }
+            (lane, _) => (lane, WorkerTask::Iterations),
         }
     }
 
@@ -258,6 +285,7 @@ fn request_workload(solve: &Solve, updates: &[SourcedUpdate], queries: &[Query])
     if solve.has_work() || !has_only_probes || updates.iter().any(withdraws) {
         return Workload::Other;
     }
+
     let order = solve.solver().order();
     let nonzeros = solve.solver().nonzeros();
     let edits: usize = updates.iter().map(|update| update.edits().max(1)).sum();

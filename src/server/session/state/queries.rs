@@ -137,7 +137,8 @@ impl State {
                 if let Some(lane) = solve.unfinished_lane() {
                     return self.run_quantum(solve, QuantumInput::default(), lane, Workload::Other);
                 }
-                self.complete_queries(&mut report, true);
+                let is_ending = true;
+                self.complete_queries(&mut report, is_ending);
                 self.set_ended_solve(EndedSolve::Retired(solve));
                 if !self.queries.is_empty() {
                     self.request_quantum();

@@ -128,8 +128,8 @@ impl State {
             (Lifecycle::OnWorker(WorkerTask::Setup) | Lifecycle::Lost, Some(_)) => false,
             (Lifecycle::Local(_), Some(version)) => {
                 self.settled_version() >= Some(version)
-                    || self.published.system_version >= version
-                        && self.unsolvable_reason().is_some()
+                    || (self.published.system_version >= version
+                        && self.unsolvable_reason().is_some())
             }
         }
     }
@@ -151,12 +151,12 @@ impl State {
 
     /// Returns the result of a read, without its state.
     fn locate(&self, Unknowns { ids, with_labels }: &Unknowns) -> Result<ReadResult, NodeError> {
-        let all = &self.summary.labels;
-        let indices = ids.as_ref().map(|ids| all.positions(ids)).transpose()?;
-        let labels = match &indices {
-            _ if !with_labels => None,
-            Some(indices) => all.select(indices).map(Arc::new),
-            None => all.all(),
+        let known = &self.summary.labels;
+        let indices = ids.as_ref().map(|ids| known.positions(ids)).transpose()?;
+        let labels = match (*with_labels, &indices) {
+            (false, _) => None,
+            (true, Some(indices)) => known.select(indices).map(Arc::new),
+            (true, None) => known.all(),
         };
         Ok(ReadResult { status: self.status(), state: None, indices, labels })
     }
@@ -224,6 +224,7 @@ impl State {
             let result = self.read(&request.unknowns);
             return self.reply_to_read(reply_to, result);
         }
+
         if self.readers.len() >= MAX_WAITING_READERS {
             self.readers.retain(|reader| !reader.reply_to.is_closed());
         }
@@ -251,7 +252,7 @@ impl State {
     pub(crate) fn update_gauges(&self, gauges: &SessionGauges) {
         let active_agents = if self.has_ended() { 0 } else { self.summary.active_agents };
         gauges.active_agents.store(active_agents, Ordering::Relaxed);
-        let has_ended = self.has_ended() && self.session_state().0 == SessionState::Ended;
+        let has_ended = self.has_ended() && !self.is_evicted();
         gauges.has_ended.store(has_ended, Ordering::Relaxed);
     }
 
@@ -300,9 +301,10 @@ impl State {
             durability: self.log.durability().filter(|_| state != SessionState::Ended),
             sequence: self.published.sequence,
             opened_at: self.clock.opened_at(),
-            last_activity: match self.subscribers.count() {
-                0 => self.last_activity,
-                _ => self.wall_time(),
+            last_activity: if self.subscribers.is_empty() {
+                self.last_activity
+            } else {
+                self.wall_time()
             },
             expires_at: self.wall_time_after(self.expires_after().filter(|_| !self.has_ended())),
             elapsed_ms: milliseconds(self.uptime()),

@@ -55,22 +55,26 @@ impl State {
         self.effects.push(Effect::SetTimer(Timer::Linger, linger));
     }
 
+    /// Publishes a heartbeat if the stream has been quiet for a whole interval, and sets the timer
+    /// for the next time that can be the case.
     pub(super) fn on_heartbeat_timer(&mut self) {
         if self.has_ended() {
             return;
         }
+        let interval = self.limits.heartbeat_interval;
         let silence = self.now.since(self.published.published_at);
-        let mut next = self.limits.heartbeat_interval.saturating_sub(silence);
-        if next.is_zero() && self.eviction.is_closing() {
-            next = self.limits.heartbeat_interval;
+        if silence < interval {
+            self.effects.push(Effect::SetTimer(Timer::Heartbeat, interval - silence));
+            return;
         }
-        if next.is_zero() {
+
+        // After the close marker of an eviction, only the `end` frame may be published.
+        if !self.eviction.is_closing() {
             self.publish_heartbeat();
             self.record(Event::HeartbeatSent { session: self.id });
             self.verify_while_idle();
-            next = self.limits.heartbeat_interval;
         }
-        self.effects.push(Effect::SetTimer(Timer::Heartbeat, next));
+        self.effects.push(Effect::SetTimer(Timer::Heartbeat, interval));
     }
 
     /// Sends subscribers an immediate heartbeat to report that another node may have owned the
@@ -96,15 +100,23 @@ impl State {
 
         if self.subscribers.is_empty() {
             self.record_activity();
-            match self.limits.linger {
-                _ if !self.is_attached => {}
-                linger if self.subscribers.awaits_reconnect && !self.has_ended() => {
-                    self.start_linger(linger.max(self.limits.restart_linger))
-                }
-                Duration::ZERO => self.request_end(EndReason::SubscriberDisconnected),
-                linger => self.start_linger(linger),
+            if self.is_attached {
+                self.linger_or_end();
             }
             self.notify_stop_waiters();
+        }
+    }
+
+    /// Ends a session whose last subscriber has left, at once or unless another one joins in time.
+    /// After a broken connection, it waits at least `restart_linger`.
+    fn linger_or_end(&mut self) {
+        let linger = self.limits.linger;
+        if self.subscribers.awaits_reconnect && !self.has_ended() {
+            self.start_linger(linger.max(self.limits.restart_linger));
+        } else if linger.is_zero() {
+            self.request_end(EndReason::SubscriberDisconnected);
+        } else {
+            self.start_linger(linger);
         }
     }
 }

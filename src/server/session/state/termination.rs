@@ -61,11 +61,13 @@ impl State {
                         },
                     }]);
                 }
+
                 if self.stream.persistent && self.log.is_stored() {
                     // The solve may be corrupted, so the session resumes from what is stored.
                     self.lifecycle = Lifecycle::Lost;
                     return self.evict_now();
                 }
+
                 // Without a hint, the error's own message says what to check.
                 let detail = error.hint().map_or_else(|| error.to_string(), |_| stop.to_string());
                 self.end_with_detail(end_reason(&stop), detail);
@@ -133,22 +135,10 @@ impl State {
         let solution = self.final_state(reason);
         let residual_norm =
             solution.as_ref().map(|state| state.residual_norm).or(self.convergence.residual_norm());
+
         let mut bodies = Vec::new();
-        // A session that will resume sends no final signal, which could report it as unsolved
-        // mid-stream. After an eviction, the persisted close marker also requires `end` to be the
-        // next frame.
-        let will_resume = self.stream.live
-            && matches!(reason, EndReason::Evicted | EndReason::Moved | EndReason::Draining);
-        // A deleted session has no final state either.
-        let is_signaled = !(will_resume || self.stream.live && reason == EndReason::Deleted);
-        if let Some(residual_norm) = residual_norm.filter(|_| is_signaled) {
-            let settled = solution.as_ref().filter(|state| self.stream.live && state.converged);
-            let mut signal = self.signal(residual_norm, settled.map(|state| state.system_version));
-            signal.converged = reason == EndReason::Converged || settled.is_some();
-            if let Some(certification) = &self.certification {
-                certification.add_agreement(&mut signal, self.published.system_version);
-            }
-            bodies.push(FrameBody::ConvergenceSignal(signal));
+        if let Some(residual_norm) = residual_norm.filter(|_| self.has_final_signal(reason)) {
+            bodies.push(self.final_signal(reason, residual_norm, solution.as_ref()));
         }
         if let Some(state) = &solution {
             if let Some(solve) = self.lifecycle.solve_mut().filter(|_| self.stream.live) {
@@ -156,10 +146,8 @@ impl State {
             }
             // The subscribers of a live session must have `x` when a frame says that it is settled.
             let position = if self.stream.live { 0 } else { bodies.len() };
-            bodies.insert(
-                position,
-                FrameBody::Solution(to_solution(state, &self.summary.labels, &self.stream)),
-            );
+            let body = FrameBody::Solution(to_solution(state, &self.summary.labels, &self.stream));
+            bodies.insert(position, body);
         }
         bodies.push(FrameBody::End(End {
             reason,
@@ -171,6 +159,7 @@ impl State {
             elapsed_ms: milliseconds(self.uptime()),
             flops: self.progress.flops,
         }));
+
         if reason == EndReason::Draining {
             self.persist_final_checkpoint();
         }
@@ -178,12 +167,41 @@ impl State {
         // The store must get the close marker before the directory is notified of the end.
         self.log.close(reason, last_frame, self.now, &mut self.effects);
         self.close(reason, residual_norm, solution);
+
         // Publish last, so that a client that sees `end` and queries the node finds the session
         // ended.
         self.publish(bodies);
         self.effects.push(Effect::CancelAllTimers);
     }
 
+    /// Returns whether a `convergence_signal` precedes the `end` frame.
+    fn has_final_signal(&self, reason: EndReason) -> bool {
+        // A session that will resume sends no final signal, which could report it as unsolved
+        // mid-stream. After an eviction, the persisted close marker also requires `end` to be the
+        // next frame.
+        let will_resume =
+            matches!(reason, EndReason::Evicted | EndReason::Moved | EndReason::Draining);
+        // A deleted session has no final state either.
+        let is_deleted = reason == EndReason::Deleted;
+        !(self.stream.live && (will_resume || is_deleted))
+    }
+
+    fn final_signal(
+        &self,
+        reason: EndReason,
+        residual_norm: f64,
+        solution: Option<&SolutionState>,
+    ) -> FrameBody {
+        let settled = solution.filter(|state| self.stream.live && state.converged);
+        let mut signal = self.signal(residual_norm, settled.map(|state| state.system_version));
+        signal.converged = reason == EndReason::Converged || settled.is_some();
+        if let Some(certification) = &self.certification {
+            certification.add_agreement(&mut signal, self.published.system_version);
+        }
+        FrameBody::ConvergenceSignal(signal)
+    }
+
+    /// Stops the remaining work, answers the pending requests, and notifies the directory of the end.
     fn close(
         &mut self,
         reason: EndReason,
@@ -203,15 +221,7 @@ impl State {
 
         let is_on_worker = self.lifecycle.is_on_worker();
         if !is_on_worker {
-            let will_resume = reason == EndReason::Draining && self.log.survives_restart();
-            let error = if will_resume {
-                NodeError::Draining
-            } else if reason == EndReason::Moved {
-                // The caller retries at the new owner.
-                NodeError::Evicted
-            } else {
-                NodeError::Ended
-            };
+            let error = self.error_for_pending(reason);
             self.reject_pending(error);
         }
 
@@ -247,12 +257,22 @@ impl State {
         self.notify_stop_waiters();
     }
 
+    /// Returns the error for the requests that are pending when the session ends.
+    fn error_for_pending(&self, reason: EndReason) -> NodeError {
+        match reason {
+            EndReason::Draining if self.log.survives_restart() => NodeError::Draining,
+            // The caller retries at the new owner.
+            EndReason::Moved => NodeError::Evicted,
+            _ => NodeError::Ended,
+        }
+    }
+
     /// Returns the memory that an ended session retains: its solution, and the system for verifying
     /// it.
     pub(super) fn retained_bytes(&self) -> u64 {
         let Lifecycle::Ended { solution, .. } = &self.lifecycle else { return 0 };
         let solve = self.lifecycle.solve().map_or(0, Solve::memory_bytes);
-        solve + solution.as_ref().map_or(0, |state| 8 * state.x.len() as u64)
+        solve + solution.as_ref().map_or(0, |state| size_of_val(state.x.as_slice()) as u64)
     }
 
     /// Returns the solution to retain after the session ends.

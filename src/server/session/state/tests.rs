@@ -1,3 +1,5 @@
+//! Tests of the session state machine, driven without actors.
+
 use std::collections::{BTreeMap, VecDeque};
 
 use rand::{RngExt, SeedableRng};
@@ -19,11 +21,17 @@ use crate::messages::{SessionEnded, StoreWrite};
 use crate::prepared::PreparedSession;
 use crate::query::{Query, QueryResult, RowSample};
 use crate::restore::{self, RestoredSession};
-use crate::solve::{FinishedSetup, UpdateVerdict};
-use crate::solve::{Quantum, SourcedUpdate, WorkerFailure};
+use crate::solve::{FinishedSetup, Quantum, SourcedUpdate, UpdateVerdict, WorkerFailure};
 
 /// The solver memory limit of the test node.
 const MAX_SOLVER_BYTES: u64 = 1 << 30;
+
+/// What becomes of a quantum or a setup.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Worker {
+    Succeeds,
+    Panics,
+}
 
 /// A persisted live session driven without a runtime. Quanta run synchronously; setups wait until
 /// the test finishes them.
@@ -34,7 +42,8 @@ struct TestSession {
     ended: Option<SessionEnded>,
     memory_reports: Vec<u64>,
     stored: Option<StoredSession>,
-    worker_panics: bool,
+    /// The worker that runs the quanta.
+    worker: Worker,
 }
 
 fn id() -> SessionId {
@@ -42,20 +51,20 @@ fn id() -> SessionId {
 }
 
 impl TestSession {
-    fn with_system(system: LinearSystem, worker_panics: bool) -> Self {
+    fn with_system(system: LinearSystem, worker: Worker) -> Self {
         let analysis = Analysis::new(&system);
         let options = Options::default();
         let stream = StreamOptions { live: true, ..StreamOptions::default() };
         let mut prepared = PreparedSession::new(system, analysis, None, options, stream).unwrap();
         let checkpoint = Box::new(Checkpoint::from_solver(&mut prepared.solver));
-        Self::open(prepared, checkpoint, None, worker_panics)
+        Self::open(prepared, checkpoint, None, worker)
     }
 
     fn open(
         prepared: PreparedSession,
         checkpoint: Box<Checkpoint>,
         restored: Option<Box<RestoredState>>,
-        worker_panics: bool,
+        worker: Worker,
     ) -> Self {
         let PreparedSession { solver, stream, warnings } = prepared;
         let session = id();
@@ -95,7 +104,7 @@ impl TestSession {
             ended: None,
             memory_reports: vec![],
             stored: None,
-            worker_panics,
+            worker,
         };
         session.dispatch([Input::Started]);
         session
@@ -107,16 +116,16 @@ impl TestSession {
         stored.epoch += 1;
         let restored_session = restore::restore(id(), &stored, Timestamp::default()).unwrap();
         let RestoredSession { prepared, restored, checkpoint } = restored_session;
-        Self::open(prepared, checkpoint, Some(restored), self.worker_panics)
+        Self::open(prepared, checkpoint, Some(restored), self.worker)
     }
 
     /// Lets the session go idle, evicts it and restores it.
     fn evict(mut self) -> Self {
         while !self.is_solved() {
-            self.finish_setup(false);
+            self.finish_setup(Worker::Succeeds);
         }
         while !self.setups.is_empty() {
-            self.finish_setup(false);
+            self.finish_setup(Worker::Succeeds);
         }
         self.now = self.now.after(Duration::from_secs(11));
         self.dispatch([Input::TimerFired(Timer::IdleCheck), Input::Evict]);
@@ -150,7 +159,7 @@ impl TestSession {
     }
 
     fn run(&self, quantum: Quantum) -> Input {
-        if self.worker_panics {
+        if self.worker == Worker::Panics {
             return Input::QuantumDone(Err(WorkerFailure {
                 message: "lost".to_owned(),
                 backtrace: String::new(),
@@ -187,10 +196,10 @@ impl TestSession {
         }
     }
 
-    /// Runs the pending setup, or simulates a worker panic if `is_lost` is set.
-    fn finish_setup(&mut self, is_lost: bool) {
+    /// Runs the pending setup on `worker`.
+    fn finish_setup(&mut self, worker: Worker) {
         let job = self.setups.pop_front().expect("a setup is pending");
-        let result = if is_lost {
+        let result = if worker == Worker::Panics {
             Err(WorkerFailure { message: "lost".to_owned(), backtrace: String::new() })
         } else {
             Ok(Box::new(job.run()))
@@ -260,7 +269,7 @@ fn grid_without_proof() -> LinearSystem {
 
 #[test]
 fn worker_panic_releases_session_memory() {
-    let session = TestSession::with_system(grid(4), true);
+    let session = TestSession::with_system(grid(4), Worker::Panics);
     let ended = session.ended.as_ref().expect("the session has ended");
     assert_eq!((ended.memory_bytes, ended.is_released), (0, true));
     assert_eq!(session.state.status().end_reason, Some(EndReason::InternalError));
@@ -268,7 +277,7 @@ fn worker_panic_releases_session_memory() {
 
 #[test]
 fn updates_from_disconnected_sender_are_skipped() {
-    let mut session = TestSession::with_system(grid(30), false);
+    let mut session = TestSession::with_system(grid(30), Worker::Succeeds);
     let (reply_to, _) = oneshot::channel();
     session.dispatch([Input::Updates { updates: vec![cost_update(0)], span: None, reply_to }]);
     session.add_to(1);
@@ -277,7 +286,7 @@ fn updates_from_disconnected_sender_are_skipped() {
 
 #[test]
 fn empty_batch_does_not_wait_for_a_running_quantum() {
-    let mut session = TestSession::with_system(grid(4), false);
+    let mut session = TestSession::with_system(grid(4), Worker::Succeeds);
     let (reply_to, _reply) = oneshot::channel();
     let update = Input::Updates { updates: vec![cost_update(0)], span: None, reply_to };
     // These effects are not executed, so the quantum never finishes.
@@ -288,12 +297,12 @@ fn empty_batch_does_not_wait_for_a_running_quantum() {
 
 #[test]
 fn updates_apply_during_and_after_failed_background_setup() {
-    let mut session = TestSession::with_system(grid_without_proof(), false);
+    let mut session = TestSession::with_system(grid_without_proof(), Worker::Succeeds);
     assert_eq!(session.setups.len(), 1, "the search for a scaling vector runs in the background");
     for row in 0..6 {
         session.add_to(row);
         if row == 2 {
-            session.finish_setup(true);
+            session.finish_setup(Worker::Panics);
         }
     }
     assert_eq!((session.version(), session.state.status().end_reason), (6, None));
@@ -302,7 +311,7 @@ fn updates_apply_during_and_after_failed_background_setup() {
 
 #[test]
 fn updates_are_accepted_during_cold_solve_setup() {
-    let mut session = TestSession::with_system(grid(120), false);
+    let mut session = TestSession::with_system(grid(120), Worker::Succeeds);
     assert_eq!(session.setups.len(), 1, "the first setup runs in the background");
     for row in 0..3 {
         session.add_to(row);
@@ -310,30 +319,30 @@ fn updates_are_accepted_during_cold_solve_setup() {
     assert_eq!(session.version(), 3);
     assert!(!session.is_solved());
     while !session.is_solved() {
-        session.finish_setup(false);
+        session.finish_setup(Worker::Succeeds);
     }
 }
 
 #[test]
 fn cold_solve_continues_after_setup_completes_or_fails() {
-    for is_lost in [false, true] {
-        let mut session = TestSession::with_system(grid(70), false);
-        session.finish_setup(is_lost);
+    for worker in [Worker::Succeeds, Worker::Panics] {
+        let mut session = TestSession::with_system(grid(70), Worker::Succeeds);
+        session.finish_setup(worker);
         while !session.is_solved() {
-            session.finish_setup(false);
+            session.finish_setup(Worker::Succeeds);
         }
     }
 }
 
 #[test]
 fn ended_session_accounts_for_setup_memory_until_it_completes() {
-    let mut session = TestSession::with_system(grid_without_proof(), false);
+    let mut session = TestSession::with_system(grid_without_proof(), Worker::Succeeds);
     let (reply_to, _stopped) = oneshot::channel();
     session.dispatch([Input::Stop { reason: EndReason::Deleted, reply_to }]);
     let ended = session.ended.take().expect("the session has ended");
     assert!(ended.memory_bytes > 12 * 900 && !ended.is_released, "{ended:?}");
     session.memory_reports.clear();
-    session.finish_setup(false);
+    session.finish_setup(Worker::Succeeds);
     assert_eq!(session.memory_reports, [0]);
 }
 
@@ -350,18 +359,18 @@ fn replacement(system: LinearSystem, sequence: Option<u64>) -> SourcedUpdate {
 
 #[test]
 fn replacement_discards_the_background_setup_of_the_old_system() {
-    let mut session = TestSession::with_system(grid(70), false);
+    let mut session = TestSession::with_system(grid(70), Worker::Succeeds);
     session.apply(&[vec![replacement(grid(80), None)]]);
     assert_eq!(session.setups.len(), 1, "the new setup waits until the old one has returned");
     while !session.is_solved() {
-        session.finish_setup(false);
+        session.finish_setup(Worker::Succeeds);
     }
     assert_eq!(session.state.status().unknowns, 6_400);
 }
 
 #[test]
 fn queries_see_the_system_that_was_current_when_they_arrived() {
-    let mut session = TestSession::with_system(grid(3), false);
+    let mut session = TestSession::with_system(grid(3), Worker::Succeeds);
     let mut inputs = vec![];
     let mut replies = vec![];
     let mut acknowledgements = vec![];
@@ -384,7 +393,7 @@ fn queries_see_the_system_that_was_current_when_they_arrived() {
 
 #[test]
 fn replacement_and_its_idempotency_key_survive_eviction() {
-    let mut session = TestSession::with_system(grid(3), false);
+    let mut session = TestSession::with_system(grid(3), Worker::Succeeds);
     session.apply(&[vec![replacement(grid(5), Some(1))], vec![cost_update(24)]]);
     let mut session = session.evict();
     let retry = session.apply(&[vec![replacement(grid(5), Some(1))]]).remove(0).unwrap();
@@ -429,18 +438,21 @@ fn same_update_log_gives_bitwise_identical_system() {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let log: Vec<_> = (0..60).map(|_| random_updates(&mut rng)).collect();
         let system = || gallery::diagonally_dominant(UNKNOWNS, 50, seed).unwrap();
-        let mut sequential = TestSession::with_system(system(), false);
-        let mut batched = TestSession::with_system(system(), false);
+        let mut sequential = TestSession::with_system(system(), Worker::Succeeds);
+        let mut batched = TestSession::with_system(system(), Worker::Succeeds);
+
         let mut rest = &log[..];
         while !rest.is_empty() {
             let (next, later) = rest.split_at(rng.random_range(1..=rest.len().min(9)));
             rest = later;
+
             // One session gets the batches one at a time, the other all at once.
             let sequential_replies: Vec<_> = next
                 .iter()
                 .flat_map(|updates| sequential.apply(std::slice::from_ref(updates)))
                 .collect();
             let batched_replies = batched.apply(next);
+
             let kinds = |replies: Vec<UpdateReply>| {
                 let verdicts = replies.into_iter().flat_map(|reply| reply.unwrap().verdicts);
                 let kinds = verdicts.map(|verdict| std::mem::discriminant(&verdict));
@@ -448,6 +460,7 @@ fn same_update_log_gives_bitwise_identical_system() {
             };
             assert_eq!(kinds(sequential_replies), kinds(batched_replies), "seed {seed}");
             assert_eq!(sequential.system(), batched.system(), "seed {seed}");
+
             batched = match rng.random_range(0..4) {
                 0 => batched.restart(),
                 1 => batched.evict(),
@@ -455,6 +468,7 @@ fn same_update_log_gives_bitwise_identical_system() {
             };
             assert_eq!(sequential.system(), batched.system(), "seed {seed}, after a restore");
         }
+
         assert!(
             sequential.version() > 40,
             "seed {seed}: too few updates were applied ({})",
@@ -465,8 +479,9 @@ fn same_update_log_gives_bitwise_identical_system() {
 
 #[test]
 fn node_memory_limit_is_not_persisted() {
-    let stored =
-        TestSession::with_system(gallery::poisson_2d(3, 0).unwrap(), false).stored.unwrap();
+    let stored = TestSession::with_system(gallery::poisson_2d(3, 0).unwrap(), Worker::Succeeds)
+        .stored
+        .unwrap();
     let RestoredSession { prepared, .. } =
         restore::restore(id(), &stored, Timestamp::default()).unwrap();
     let requested = Options::default().max_memory_bytes;

@@ -14,7 +14,7 @@ use crate::messages::UpdateVerdicts;
 use crate::solve::{QuantumReport, SourcedUpdate, UpdateVerdict};
 use crate::state::State;
 use crate::state::lifecycle::Lifecycle;
-use crate::update_log::StoreEvent;
+use crate::update_log::{FailureResponse, StoreEvent};
 
 impl State {
     pub(super) fn on_updates(
@@ -52,8 +52,10 @@ impl State {
 
     /// Returns the error with which the session currently rejects updates, if any.
     pub(crate) fn update_rejection(&self) -> Option<NodeError> {
+        if !self.stream.live {
+            return Some(NodeError::NotLive);
+        }
         match &self.lifecycle {
-            _ if !self.stream.live => Some(NodeError::NotLive),
             Lifecycle::Ended { reason: EndReason::Evicted | EndReason::Moved, .. } => {
                 Some(NodeError::Evicted)
             }
@@ -169,8 +171,8 @@ impl State {
     }
 
     fn report_store_failure(&mut self, error: &StorageError) {
-        let (is_new, retry) = self.log.record_failure(error);
-        if is_new {
+        let FailureResponse { is_first, retry_after } = self.log.record_failure(error);
+        if is_first {
             self.record(Event::DurabilityLost { session: self.id, error: error.to_string() });
             let detail = Some(format!(
                 "writing to the store failed and will be retried: {error}; be ready to resend your \
@@ -179,7 +181,9 @@ impl State {
             let changed = DurabilityChanged { durable: false, detail };
             self.publish(vec![FrameBody::Durability(changed)]);
         }
-        self.effects.extend(retry.map(|after| Effect::SetTimer(Timer::StoreRetry, after)));
+        if let Some(delay) = retry_after {
+            self.effects.push(Effect::SetTimer(Timer::StoreRetry, delay));
+        }
     }
 
     pub(super) fn retry_store(&mut self) {

@@ -26,6 +26,9 @@ use crate::query::ProbeResult;
 use crate::state::State;
 use crate::state::certification::CertificationState;
 
+/// The factor that leaves an explicit interval as it is.
+const NO_JITTER: f64 = 1.0;
+
 /// Decides when a session next checks its solution against sampled rows, and holds the time budget
 /// for such checks and the last result.
 pub(crate) struct VerificationState {
@@ -51,7 +54,7 @@ impl VerificationState {
     pub(crate) fn new(stream: &StreamOptions, mut rng: impl Rng) -> Self {
         let jitter = rng.random_range(JITTER_RANGE);
         let (schedule, budget) = match stream.verification_interval {
-            Some(interval) => (Schedule::every(interval, 1.0), None),
+            Some(interval) => (Schedule::every(interval, NO_JITTER), None),
             None => (Schedule::every(DEFAULT_INTERVAL, jitter), Some(CheckBudget::default())),
         };
         Self {
@@ -114,8 +117,8 @@ impl VerificationState {
     }
 
     fn is_due(&self, iteration: u64) -> bool {
-        let at = iteration + self.states;
-        let is_due = self.schedule.is_some_and(|schedule| schedule.is_due(at));
+        let counted_iteration = iteration + self.states;
+        let is_due = self.schedule.is_some_and(|schedule| schedule.is_due(counted_iteration));
         is_due && !self.is_in_flight && self.budget.is_none_or(|budget| budget.allows_check())
     }
 

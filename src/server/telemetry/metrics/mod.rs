@@ -266,7 +266,8 @@ fn time(histogram: &Histogram, elapsed: Duration) {
 
 fn time_many(histogram: &Histogram, elapsed: Duration, count: u64) {
     if count == 1 {
-        return time(histogram, elapsed);
+        time(histogram, elapsed);
+        return;
     }
     // A local histogram allocates, but uses atomic operations only when it is dropped.
     let local = histogram.local();

@@ -1,6 +1,7 @@
 //! `POST /api/v1/swarm/costs` and `POST /api/v1/sessions/{id}/costs`: updates of live sessions,
 //! sent singly, as an array or as an NDJSON stream.
 
+mod delivery;
 mod feeds;
 mod params;
 mod pending_updates;
@@ -29,12 +30,10 @@ use weir_runtime::measurement::Measurement;
 use weir_session::query::Unknowns;
 
 use crate::access::{Access, AccessRule};
+pub use crate::api::costs::delivery::{apply_single, count_outcomes};
+pub(crate) use crate::api::costs::delivery::{apply_with_retry, deliver, session_outcome};
 use crate::api::costs::params::{CostParams, SessionParams, SwarmParams};
-pub(crate) use crate::api::costs::pending_updates::{CompletedUpdate, deliver};
-pub(crate) use crate::api::costs::pending_updates::{
-    PendingUpdates, apply_with_retry, session_outcome,
-};
-pub use crate::api::costs::pending_updates::{apply_single, count_outcomes};
+pub(crate) use crate::api::costs::pending_updates::{CompletedUpdate, PendingUpdates};
 use crate::api::costs::stream::handle_ndjson;
 pub(crate) use crate::api::costs::stream::serve_in_memory;
 use crate::api::download::{json_head, reserved_response};
@@ -48,6 +47,9 @@ use crate::request::raw::{BYTES_PER_ERROR, estimate_npz_update_bytes, estimate_u
 
 /// Memory for the outcome of one update and its text, apart from its errors and warnings.
 const BYTES_PER_OUTCOME: u64 = 1_024;
+
+/// Initial capacity for the text of each acknowledgement of an array.
+const ACKNOWLEDGEMENT_CAPACITY: usize = 128;
 
 /// How long each batch of an update array waits for capacity in its session's queue.
 const ARRAY_BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -161,22 +163,8 @@ async fn handle_updates(
         return Err(Problem::new(ProblemKind::InvalidQuery, detail).into());
     }
 
-    let misplaced_header = || {
-        let detail =
-            "the header `Idempotency-Key` applies only to a single update without a key of its own";
-        Problem::new(ProblemKind::InvalidRequest, detail)
-            .with_hint("remove it, and give each update a `source_node` and an `update_id`")
-    };
-
     if kind == BodyKind::Ndjson {
-        if params.write.source.is_some() {
-            return Err(misplaced_header().into());
-        }
-        if params.write.wait.is_some() {
-            let detail = "`wait_ms` is not supported with NDJSON; remove it, or send a single update or an \
-                 array as `application/json`";
-            return Err(Problem::new(ProblemKind::InvalidRequest, detail).into());
-        }
+        check_stream_params(&params)?;
         negotiate(&request, &["application/x-ndjson"])?;
         if let Some(session) = session {
             check_accepts_updates(&access, session).await?;
@@ -204,6 +192,26 @@ async fn handle_updates(
         CostBody::One(update) => handle_single(&access, update, params).await,
         CostBody::Array(updates) => handle_array(&access, updates, params, memory).await,
     }
+}
+
+/// Rejects the parameters that do not apply to a stream of updates.
+fn check_stream_params(params: &CostParams) -> Result<(), Problem> {
+    if params.write.source.is_some() {
+        return Err(misplaced_header());
+    }
+    if params.write.wait.is_some() {
+        let detail = "`wait_ms` is not supported with NDJSON; remove it, or send a single update \
+                      or an array as `application/json`";
+        return Err(Problem::new(ProblemKind::InvalidRequest, detail));
+    }
+    Ok(())
+}
+
+fn misplaced_header() -> Problem {
+    let detail =
+        "the header `Idempotency-Key` applies only to a single update without a key of its own";
+    Problem::new(ProblemKind::InvalidRequest, detail)
+        .with_hint("remove it, and give each update a `source_node` and an `update_id`")
 }
 
 /// Handles one update sent as a NumPy `.npz` archive.
@@ -260,12 +268,6 @@ async fn handle_single(
     Ok(json_response(body))
 }
 
-fn strip_line_numbers(
-    completed: Vec<CompletedUpdate>,
-) -> impl Iterator<Item = (Receipt, CostOutcome)> {
-    completed.into_iter().map(|(_, receipt, outcome)| (receipt, outcome))
-}
-
 /// If `wait_ms` is set, waits at most that long for the accepted updates to be solved, and records
 /// in each receipt's `settled` whether its update was. Feed updates get a warning instead.
 async fn wait_until_settled(
@@ -275,32 +277,37 @@ async fn wait_until_settled(
 ) {
     let Some(wait) = params.write.wait else { return };
 
-    let accepted = |(receipt, outcome): &(Receipt, CostOutcome)| {
+    let accepted_version = |receipt: &Receipt, outcome: &CostOutcome| {
         Some((receipt.session.or(params.session)?, outcome.version()?))
     };
-    // Group by epoch: a solved version in a later epoch does not prove that an earlier update
-    // survived.
-    let key = |session, version: SystemVersion| (session, epoch_of(version.0));
-    let mut latest = BTreeMap::<(SessionName, u64), SystemVersion>::new();
-    for (session, version) in outcomes.iter().filter_map(accepted) {
-        let max_version = latest.entry(key(session, version)).or_insert(version);
-        *max_version = version.max(*max_version);
+
+    // Wait for the latest version of each session and epoch: a solved version in a later epoch does
+    // not prove that an earlier update survived.
+    let group_of = |session: SessionName, version: SystemVersion| (session, epoch_of(version.0));
+    let mut latest_versions = BTreeMap::<(SessionName, u64), SystemVersion>::new();
+    for (receipt, outcome) in outcomes.iter() {
+        if let Some((session, version)) = accepted_version(receipt, outcome) {
+            let latest = latest_versions.entry(group_of(session, version)).or_insert(version);
+            *latest = version.max(*latest);
+        }
     }
 
-    let settled = latest.into_iter().map(|(key @ (session, _), version)| async move {
-        (key, await_settled_version(access, session, version, wait).await)
+    let waits = latest_versions.into_iter().map(|((session, epoch), version)| async move {
+        ((session, epoch), await_settled_version(access, session, version, wait).await)
     });
-    let settled: BTreeMap<_, _> = join_all(settled).await.into_iter().collect();
+    let settled_versions: BTreeMap<_, _> = join_all(waits).await.into_iter().collect();
 
-    for outcome in outcomes {
-        if outcome.0.feed.is_some() {
+    for (receipt, outcome) in outcomes {
+        if receipt.feed.is_some() {
             let detail =
                 "ignored for feed updates; to wait, read the session's solution with `settled=1`"
                     .to_owned();
-            outcome.0.warnings.push(Warning { pointer: "?wait_ms".to_owned(), detail });
+            receipt.warnings.push(Warning { pointer: "?wait_ms".to_owned(), detail });
         }
-        let Some((session, version)) = accepted(outcome) else { continue };
-        outcome.0.settled = Some(settled[&key(session, version)] >= Some(version));
+        if let Some((session, version)) = accepted_version(receipt, outcome) {
+            let settled_version = settled_versions[&group_of(session, version)];
+            receipt.settled = Some(settled_version >= Some(version));
+        }
     }
 }
 
@@ -343,6 +350,7 @@ async fn handle_array(
     // The request must not fail once an update is applied, so assume that every edit is rejected.
     let outcome_bytes: u64 = updates.iter().map(max_outcome_bytes).sum();
     memory.grow(outcome_bytes + PendingUpdates::batch_bytes(&updates))?;
+
     let mut outcomes = Vec::with_capacity(updates.len());
     let mut updates = updates.into_iter().peekable();
     while updates.peek().is_some() {
@@ -352,12 +360,12 @@ async fn handle_array(
         {
             pending.push(None, update);
         }
-        outcomes.extend(strip_line_numbers(
-            pending.apply_all(access, ARRAY_BACKPRESSURE_TIMEOUT).await,
-        ));
+        let completed = pending.apply_all(access, ARRAY_BACKPRESSURE_TIMEOUT).await;
+        outcomes.extend(completed.into_iter().map(|update| (update.receipt, update.outcome)));
     }
+
     wait_until_settled(access, &params, &mut outcomes).await;
-    let mut body = Vec::with_capacity(128 * outcomes.len());
+    let mut body = Vec::with_capacity(ACKNOWLEDGEMENT_CAPACITY * outcomes.len());
     write_acknowledgements(&mut body, &outcomes);
     Ok(reserved_response(access, json_head(), body, memory, ()))
 }

@@ -11,29 +11,25 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use weir_node::FeedReceipt;
-use weir_policy::access::Permission;
-use weir_policy::durability::Persistence;
-use weir_policy::ids::SessionName;
 use weir_policy::request_memory::{Reservation, UNCHARGED_BYTES};
 use weir_protocol::costs::{
-    CostOutcome, CostUpdate, CurrentValues, InvalidUpdate, ParsedUpdate, Receipt, Target,
+    CostOutcome, CurrentValues, InvalidUpdate, ParsedUpdate, Receipt, Target,
 };
-use weir_protocol::problem::{Problem, ProblemKind};
-use weir_runtime::measurement::Measurement;
-use weir_runtime::seeded_bug::SeededBug;
+use weir_protocol::problem::Problem;
 use weir_session::error::NodeError;
 use weir_session::messages::UpdateVerdicts;
-use weir_session::solve::{SourcedUpdate, UpdateContent, UpdateVerdict};
+use weir_session::solve::SourcedUpdate;
 
 use crate::access::Access;
+use crate::api::costs::delivery::{
+    BatchResult, Verdicts, count_outcomes, deliver, session_outcome, split_update,
+};
 use crate::api::costs::{feeds, max_outcome_bytes, outcome_bytes};
 
 /// Maximum number of unacknowledged updates before backpressure applies.
@@ -50,28 +46,16 @@ const BYTES_PER_EDIT: u64 = 64;
 const ERROR_WEIGHT: usize = 8;
 /// Memory for the queue of one session or feed, and for its batch in flight.
 const BYTES_PER_TARGET: u64 = 8 << 10;
-/// Delay before a batch is resent to a session whose queue is full: a few solver time slices.
-const RETRY_INTERVAL: Duration = Duration::from_millis(5);
-
-/// A session's reply to a batch of updates: whether each was accepted, a duplicate or rejected, or
-/// an error for the whole batch.
-type Verdicts = Result<UpdateVerdicts, NodeError>;
-
-/// The reply to a batch of updates to `A` or `b`: a session's verdict on each update, or a feed's
-/// receipt for publishing them.
-pub(crate) enum BatchResult {
-    Session(Verdicts, CurrentValues),
-    Feed(Result<FeedReceipt, NodeError>),
-}
 
 /// Updates that have not been acknowledged yet. Sends them in batches per session or feed, and
 /// returns their outcomes in arrival order.
 #[derive(Default)]
 pub(crate) struct PendingUpdates {
+    /// One slot for each update, oldest first.
     slots: VecDeque<Slot>,
-    /// Zero-based arrival index of the oldest unacknowledged update, which equals the number of
-    /// updates removed from the queue so far.
+    /// The number of the update in the first slot. Updates are numbered from 0 as they arrive.
     first_number: u64,
+    /// The total weight of the slots, which `MAX_PENDING_WEIGHT` limits.
     weight: usize,
     /// Memory for the updates and their outcomes.
     bytes: u64,
@@ -79,16 +63,26 @@ pub(crate) struct PendingUpdates {
     /// The sessions and feeds whose queued updates can be sent now, because no earlier batch to
     /// them awaits a reply. Longest waiting first.
     ready: VecDeque<Target>,
-    /// The batches that await a reply, each with its target and the arrival indices of its updates.
-    in_flight: FuturesUnordered<LocalBoxFuture<'static, (Target, Vec<u64>, BatchResult)>>,
+    /// The batches that await a reply.
+    in_flight: FuturesUnordered<LocalBoxFuture<'static, BatchReply>>,
     fatal_error: Option<Problem>,
 }
 
+/// The reply to one batch.
+struct BatchReply {
+    target: Target,
+    /// The numbers of the batch's updates.
+    numbers: Vec<u64>,
+    result: BatchResult,
+}
+
+/// One unacknowledged update, with its share of the total weight and bytes.
 struct Slot {
     line: Option<u64>,
     receipt: Receipt,
     weight: usize,
     bytes: u64,
+    /// `None` until the session or feed has replied.
     outcome: Option<CostOutcome>,
 }
 
@@ -97,14 +91,18 @@ struct Slot {
 #[derive(Default)]
 struct TargetQueue {
     updates: Vec<SourcedUpdate>,
-    /// The position of each queued update in the client's overall sending order, used to match it
-    /// with its outcome in `PendingUpdates`.
+    /// The number of each of `updates`.
     numbers: Vec<u64>,
     is_in_flight: bool,
 }
 
-/// The line number (in an NDJSON stream), receipt and outcome of an update.
-pub(crate) type CompletedUpdate = (Option<u64>, Receipt, CostOutcome);
+/// An update that is ready to be acknowledged.
+pub(crate) struct CompletedUpdate {
+    /// The line number, in an NDJSON stream.
+    pub line: Option<u64>,
+    pub receipt: Receipt,
+    pub outcome: CostOutcome,
+}
 
 impl PendingUpdates {
     pub(crate) fn is_empty(&self) -> bool {
@@ -118,12 +116,15 @@ impl PendingUpdates {
     /// Resizes `memory` to cover these updates, and returns whether a stream may read another one.
     /// A lack of memory thus slows a stream down, but does not end it.
     pub(crate) fn reserve(&self, memory: &mut Reservation) -> bool {
-        let is_within_window =
-            self.slots.len() < MAX_STREAMED_UPDATES && self.weight < MAX_PENDING_WEIGHT;
         let bytes = self.bytes + BYTES_PER_TARGET * self.queues.len() as u64;
         // With rounding, few updates need the budget's lock.
-        memory.resize(bytes.next_multiple_of(UNCHARGED_BYTES)).is_ok()
-            && (self.has_capacity() || is_within_window && memory.is_half_free())
+        if memory.resize(bytes.next_multiple_of(UNCHARGED_BYTES)).is_err() {
+            return false;
+        }
+
+        let is_within_stream_limit =
+            self.slots.len() < MAX_STREAMED_UPDATES && self.weight < MAX_PENDING_WEIGHT;
+        self.has_capacity() || (is_within_stream_limit && memory.is_half_free())
     }
 
     /// Returns the memory for the batches of `updates`, if they are pushed while there
@@ -181,11 +182,12 @@ impl PendingUpdates {
             let numbers = std::mem::take(&mut queue.numbers);
             let verdicts = deliver(target.clone(), updates);
             debug_assert!(size_of_val(&*verdicts) as u64 <= BYTES_PER_TARGET * 3 / 4);
-            self.in_flight.push(verdicts.map(|result| (target, numbers, result)).boxed_local());
+            let reply = verdicts.map(|result| BatchReply { target, numbers, result });
+            self.in_flight.push(reply.boxed_local());
         }
     }
 
-    /// Causes [`SeededBug::ForgetsQueuedUpdates`].
+    /// Causes the seeded bug `ForgetsQueuedUpdates`.
     pub(super) fn forget_ready(&mut self) {
         self.ready.clear();
     }
@@ -195,10 +197,8 @@ impl PendingUpdates {
     pub(crate) async fn wait_for_batch(&mut self) {
         poll_fn(|context| {
             let mut progress = Poll::Pending;
-            while let Poll::Ready(Some((target, numbers, result))) =
-                self.in_flight.poll_next_unpin(context)
-            {
-                self.complete_batch(target, &numbers, result);
+            while let Poll::Ready(Some(reply)) = self.in_flight.poll_next_unpin(context) {
+                self.complete_batch(reply);
                 progress = Poll::Ready(());
             }
             progress
@@ -226,7 +226,14 @@ impl PendingUpdates {
         }
     }
 
-    fn complete_batch(&mut self, target: Target, numbers: &[u64], result: BatchResult) {
+    /// Returns the index in `slots` of the update that has `number`.
+    fn slot_index(&self, number: u64) -> usize {
+        (number - self.first_number) as usize
+    }
+
+    /// Records the outcomes of a batch, and lets its target receive the next one.
+    fn complete_batch(&mut self, reply: BatchReply) {
+        let BatchReply { target, numbers, result } = reply;
         if let Some(queue) = self.queues.get_mut(&target) {
             queue.is_in_flight = false;
             if queue.updates.is_empty() {
@@ -235,18 +242,22 @@ impl PendingUpdates {
                 self.ready.push_back(target);
             }
         }
+
         match result {
             BatchResult::Session(verdicts, values) => {
-                self.record_verdicts(numbers, verdicts, values)
+                self.record_verdicts(&numbers, verdicts, values)
             }
             BatchResult::Feed(published) => {
-                for (index, number) in numbers.iter().enumerate() {
-                    let slot = &mut self.slots[(number - self.first_number) as usize];
-                    slot.outcome = Some(feeds::feed_outcome(&slot.receipt, index, &published));
+                for (index_in_batch, &number) in numbers.iter().enumerate() {
+                    let index = self.slot_index(number);
+                    let slot = &mut self.slots[index];
+                    slot.outcome =
+                        Some(feeds::feed_outcome(&slot.receipt, index_in_batch, &published));
                 }
             }
         }
-        for &number in numbers {
+
+        for number in numbers {
             self.release_edits(number);
         }
     }
@@ -254,32 +265,37 @@ impl PendingUpdates {
     /// Frees the share of the window that the edits of an update had, unless it was rejected. Its
     /// acknowledgement may still have to wait for that of an earlier update to a slow session.
     fn release_edits(&mut self, number: u64) {
-        let slot = &mut self.slots[(number - self.first_number) as usize];
+        let index = self.slot_index(number);
+        let slot = &mut self.slots[index];
         if matches!(slot.outcome, Some(CostOutcome::Rejected(_))) {
             return;
         }
 
         let bytes = outcome_bytes(slot.receipt.warnings.len());
-        self.weight -= std::mem::take(&mut slot.weight);
-        self.bytes -= std::mem::replace(&mut slot.bytes, bytes) - bytes;
+        self.weight -= slot.weight;
+        self.bytes -= slot.bytes - bytes;
+        slot.weight = 0;
+        slot.bytes = bytes;
     }
 
     fn record_verdicts(&mut self, numbers: &[u64], verdicts: Verdicts, values: CurrentValues) {
-        let unavailable = verdicts.as_ref().err().cloned().map(Problem::from);
+        let batch_problem = verdicts.as_ref().err().cloned().map(Problem::from);
         if let Err(error) = &verdicts
             && ends_stream(error)
         {
             self.fatal_error.get_or_insert_with(|| error.clone().into());
         }
+
         let (verdicts, persistence) = match verdicts {
             Ok(UpdateVerdicts { verdicts, persistence }) => (verdicts, persistence),
             Err(_) => (vec![], None),
         };
         let mut verdicts = verdicts.into_iter();
-        for number in numbers {
-            let slot = &mut self.slots[(number - self.first_number) as usize];
-            slot.outcome = Some(match &unavailable {
-                Some(unavailable) => CostOutcome::Rejected(Box::new(unavailable.clone())),
+        for &number in numbers {
+            let index = self.slot_index(number);
+            let slot = &mut self.slots[index];
+            slot.outcome = Some(match &batch_problem {
+                Some(problem) => CostOutcome::Rejected(Box::new(problem.clone())),
                 None => session_outcome(&slot.receipt, verdicts.next(), persistence, values),
             });
         }
@@ -294,7 +310,7 @@ impl PendingUpdates {
             self.first_number += 1;
             self.weight -= weight;
             self.bytes -= bytes;
-            completed.extend(outcome.map(|outcome| (line, receipt, outcome)));
+            completed.extend(outcome.map(|outcome| CompletedUpdate { line, receipt, outcome }));
         }
         completed
     }
@@ -315,110 +331,12 @@ impl PendingUpdates {
             self.send(|target, updates| deliver(access.clone(), target, updates, timeout));
             if self.in_flight.is_empty() {
                 let completed = self.take_completed();
-                count_outcomes(access, completed.iter().map(|(_, _, outcome)| outcome));
+                count_outcomes(access, completed.iter().map(|update| &update.outcome));
                 return completed;
             }
             self.wait_for_batch().await;
         }
     }
-}
-
-/// Applies one update without queuing it, and returns its outcome. While its session's queue is
-/// full, it is retried until `timeout`.
-pub async fn apply_single(
-    access: &Access,
-    update: CostUpdate,
-    timeout: Duration,
-) -> (Receipt, CostOutcome) {
-    let (target, update, receipt) = split_update(update);
-    let outcome = match deliver(access.clone(), target, vec![update], timeout).await {
-        BatchResult::Session(Ok(UpdateVerdicts { verdicts, persistence }), values) => {
-            session_outcome(&receipt, verdicts.into_iter().next(), persistence, values)
-        }
-        BatchResult::Session(Err(error), _) => CostOutcome::Rejected(Box::new(error.into())),
-        BatchResult::Feed(published) => feeds::feed_outcome(&receipt, 0, &published),
-    };
-    count_outcomes(access, [&outcome]);
-    (receipt, outcome)
-}
-
-/// Splits a client's update into its target, what is sent there, and what its acknowledgement needs.
-fn split_update(update: CostUpdate) -> (Target, SourcedUpdate, Receipt) {
-    let CostUpdate { target, delta, report, source, propagation, receipt } = update;
-    let content = match report {
-        Some(report) => UpdateContent::Report(report),
-        None => UpdateContent::Edits(Arc::new(delta)),
-    };
-    let update = SourcedUpdate { propagation, ..SourcedUpdate::from_content(content, source) };
-    (target, update, receipt)
-}
-
-/// Adds the outcomes that a client is about to receive to the metrics.
-pub fn count_outcomes<'o>(access: &Access, outcomes: impl IntoIterator<Item = &'o CostOutcome>) {
-    let mut accepted = 0;
-    let mut duplicate = 0;
-    for outcome in outcomes {
-        match outcome {
-            CostOutcome::Accepted(..) | CostOutcome::Published(..) => accepted += 1,
-            CostOutcome::Duplicate(..) | CostOutcome::AlreadyPublished(..) => duplicate += 1,
-            CostOutcome::Rejected(problem) => {
-                access.measure(Measurement::UpdateRejected(problem.kind))
-            }
-        }
-    }
-    access.measure(Measurement::UpdatesAcknowledged { accepted, duplicate });
-}
-
-/// Sends a batch of updates to its session or feed. While a session's queue is full, the batch is
-/// retried until `timeout`.
-pub(crate) fn deliver(
-    access: Access,
-    target: Target,
-    updates: Vec<SourcedUpdate>,
-    timeout: Duration,
-) -> LocalBoxFuture<'static, BatchResult> {
-    match target {
-        Target::Session(session) => {
-            let values = access.current_values();
-            apply_with_retry(access.for_update_batch(), session, updates, timeout)
-                .map(move |verdicts| BatchResult::Session(verdicts, values))
-                .boxed_local()
-        }
-        Target::Feed(feed) => async move {
-            let _permit = access.lookup_permit().await;
-            BatchResult::Feed(access.node.publish(feed, updates).await)
-        }
-        .boxed_local(),
-    }
-}
-
-/// Applies `updates` to `session`, retrying until `timeout` while the session's queue is full.
-pub(crate) async fn apply_with_retry(
-    access: Access,
-    session: SessionName,
-    updates: Vec<SourcedUpdate>,
-    timeout: Duration,
-) -> Verdicts {
-    let node = &access.node;
-    let clock = &access.clock;
-    let _permit =
-        if node.has_route_to(session) { None } else { Some(access.lookup_permit().await) };
-    let session = node.resolve(Permission::Change, session).await?;
-    let started = clock.now();
-    while clock.now().since(started) < timeout {
-        match node.apply_updates(session, updates.clone()).await {
-            Err(NodeError::TooManyPending { .. } | NodeError::ReplacementPending) => {
-                clock.sleep(RETRY_INTERVAL).await;
-            }
-            // The session was evicted while the batch was in flight. The retry restores it.
-            Err(NodeError::Evicted) => {}
-            Err(NodeError::InDoubt) if node.has_seeded_bug(SeededBug::RejectsUpdateInDoubt) => {
-                return Err(NodeError::StoreUnavailable);
-            }
-            verdicts => return verdicts,
-        }
-    }
-    node.apply_updates(session, updates).await
 }
 
 /// Returns whether the later updates of a stream would fail with `error` as well.
@@ -437,56 +355,14 @@ fn ends_stream(error: &NodeError) -> bool {
     )
 }
 
-/// Converts a session's verdict on an update to the outcome that its sender receives.
-pub(crate) fn session_outcome(
-    receipt: &Receipt,
-    verdict: Option<UpdateVerdict>,
-    persistence: Option<Persistence>,
-    values: CurrentValues,
-) -> CostOutcome {
-    let reject = |problem| CostOutcome::Rejected(Box::new(problem));
-    match verdict {
-        Some(UpdateVerdict::Accepted { system_version }) => {
-            CostOutcome::Accepted(system_version, persistence)
-        }
-        Some(UpdateVerdict::Duplicate { system_version }) => {
-            CostOutcome::Duplicate(system_version, persistence)
-        }
-        Some(UpdateVerdict::Rejected(errors)) => reject(receipt.edit_problem(&errors, values)),
-        Some(UpdateVerdict::Network(error)) => reject(receipt.network_problem(&error, values)),
-        Some(UpdateVerdict::KeyConflict { system_version }) => {
-            reject(receipt.key_conflict(system_version))
-        }
-        Some(UpdateVerdict::TooOld(forgotten)) => reject(receipt.too_old(forgotten)),
-        Some(UpdateVerdict::TooManyIds) => reject(receipt.too_many_ids()),
-        Some(UpdateVerdict::OverQuota(error)) => reject(error.into()),
-        Some(UpdateVerdict::Report(error)) => reject(receipt.report_problem(error)),
-        Some(UpdateVerdict::Replacement(error)) => reject(error.into()),
-        Some(UpdateVerdict::OutcomeUnknown) => reject(Problem {
-            detail:
-                "the reply from the session's node was lost, so the update may or may not have \
-                 been applied"
-                    .to_owned(),
-            ..NodeError::InDoubt.into()
-        }),
-        Some(UpdateVerdict::OwnedElsewhere(session, owner)) => {
-            reject(NodeError::OwnedElsewhere { session, owner }.into())
-        }
-        None => reject(Problem::new(
-            ProblemKind::Internal,
-            "the session returned no result for this update; please report this bug",
-        )),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-
     use tokio::sync::oneshot;
     use weir_policy::access::Caller;
-    use weir_policy::ids::SystemVersion;
+    use weir_policy::ids::{SessionName, SystemVersion};
     use weir_policy::request_memory::{Purpose, RequestMemory};
     use weir_protocol::costs::read_line;
+    use weir_session::solve::UpdateVerdict;
 
     use super::*;
 
@@ -541,7 +417,7 @@ mod tests {
     }
 
     fn lines(completed: &[CompletedUpdate]) -> Vec<u64> {
-        completed.iter().filter_map(|(line, ..)| *line).collect()
+        completed.iter().filter_map(|update| update.line).collect()
     }
 
     #[test]

@@ -26,10 +26,9 @@ use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
 
 use crate::access::{Access, StreamPermit};
+use crate::api::costs::delivery::{count_outcomes, deliver};
 use crate::api::costs::params::{AckMode, CostParams};
-use crate::api::costs::pending_updates::{
-    CompletedUpdate, PendingUpdates, count_outcomes, deliver,
-};
+use crate::api::costs::pending_updates::{CompletedUpdate, PendingUpdates};
 use crate::middleware::unread_body::{LINGER, discard_body};
 use crate::request::body::BodyMeter;
 use crate::request::decoder::MAX_INLINE_DECODE_BYTES;
@@ -48,6 +47,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const BACKPRESSURE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of distinct warnings per stream. Each is sent only once.
 const MAX_WARNINGS: usize = 64;
+/// Initial capacity for the text of each acknowledgement.
+const ACKNOWLEDGEMENT_CAPACITY: usize = 96;
 
 /// Spawns a task that applies the request's lines, and returns the response that streams their
 /// acknowledgements.
@@ -212,12 +213,14 @@ impl CostStream {
             if self.is_body_finished && self.pending.is_empty() {
                 return Ok(None);
             }
+
             let started = self.access.clock.now();
-            let can_read = self.can_read();
+            let can_read = self.reserve_next_line();
             let event = self.next_event(started, can_read).await;
             if can_read {
                 self.waited += self.access.clock.now().since(started);
             }
+
             match event {
                 Event::BatchCompleted => {
                     if self.access.node.has_seeded_bug(SeededBug::ForgetsQueuedUpdates) {
@@ -256,7 +259,7 @@ impl CostStream {
     /// permanently rejects updates, if any.
     async fn flush_pending(&mut self) -> Result<Option<Problem>, Disconnected> {
         let completed = self.pending.take_completed();
-        count_outcomes(&self.access, completed.iter().map(|(_, _, outcome)| outcome));
+        count_outcomes(&self.access, completed.iter().map(|update| &update.outcome));
         self.acknowledge(completed).await?;
         let access = &self.access;
         self.pending
@@ -264,7 +267,8 @@ impl CostStream {
         Ok(self.pending.take_fatal_error())
     }
 
-    fn can_read(&mut self) -> bool {
+    /// Resizes the reservation to the pending updates, and returns whether another line may be read.
+    fn reserve_next_line(&mut self) -> bool {
         let has_room = self.pending.reserve(&mut self.memory)
             || self.access.node.has_seeded_bug(SeededBug::IgnoresWindow);
         has_room && !self.is_body_finished
@@ -319,19 +323,25 @@ impl CostStream {
                 return self.read_line_part(None).await;
             };
             let mut chunk = chunk.map_err(|error| {
-                Problem::new(ProblemKind::MalformedBody, format!("the request body was interrupted: {error}; resend the unacknowledged updates"))
+                let detail = format!(
+                    "the request body was interrupted: {error}; resend the unacknowledged updates"
+                );
+                Problem::new(ProblemKind::MalformedBody, detail)
             })?;
             bytes_read += chunk.len();
 
             // One line at a time, because the error for a line can be 500 times as large.
-            while !chunk.is_empty() && self.can_read() {
+            while !chunk.is_empty() && self.reserve_next_line() {
                 let end = memchr::memchr(b'\n', &chunk).map_or(chunk.len(), |newline| newline + 1);
                 self.read_line_part(Some(&chunk.split_to(end))).await?;
                 tokio::task::coop::consume_budget().await;
             }
             self.unread = chunk;
 
-            if bytes_read >= READ_BATCH_BYTES || !self.unread.is_empty() || !self.can_read() {
+            if bytes_read >= READ_BATCH_BYTES
+                || !self.unread.is_empty()
+                || !self.reserve_next_line()
+            {
                 tokio::task::yield_now().await;
                 break;
             }
@@ -378,6 +388,11 @@ impl CostStream {
             self.pending.push(Some(number), parsed);
         }
 
+        self.meter_incomplete_line(chunk.map_or(0, <[u8]>::len))
+    }
+
+    /// Enforces the memory budget and the minimum data rate if the incomplete line is long.
+    fn meter_incomplete_line(&mut self, bytes_received: usize) -> Result<(), Problem> {
         let buffered = self.buffer.buffered_bytes();
         let waited = std::mem::take(&mut self.waited);
         if buffered <= READ_BATCH_BYTES {
@@ -385,7 +400,7 @@ impl CostStream {
         } else {
             // Waiting time from before the long line started does not count against its data rate.
             if let Some(meter) = &mut self.meter {
-                meter.record_progress(chunk.map_or(0, <[u8]>::len), waited)?;
+                meter.record_progress(bytes_received, waited)?;
             }
             let meter = self.meter.get_or_insert_with(|| self.access.decoder.new_meter());
             meter.reserve(buffered)?;
@@ -394,8 +409,9 @@ impl CostStream {
     }
 
     async fn acknowledge(&mut self, completed: Vec<CompletedUpdate>) -> Result<(), Disconnected> {
-        let mut text = Vec::with_capacity(CHUNK_BYTES.min(96 * completed.len()));
-        for (line, mut receipt, outcome) in completed {
+        let mut text =
+            Vec::with_capacity(CHUNK_BYTES.min(ACKNOWLEDGEMENT_CAPACITY * completed.len()));
+        for CompletedUpdate { line, mut receipt, outcome } in completed {
             self.counts.record(&outcome);
             let is_rejected = matches!(outcome, CostOutcome::Rejected(_));
             if self.params.acknowledge == AckMode::Rejected && !is_rejected {

@@ -57,6 +57,7 @@ impl RequestDecoder {
                 if encoding == BodyEncoding::Plain && bytes.len() <= MAX_INLINE_DECODE_BYTES {
                     return self.decode_entries_inline(&bytes);
                 }
+
                 let queue_permit = self.query_queue_permit()?;
                 let unpack =
                     move |memory: &mut Reservation| decompress(bytes, encoding, max_bytes, memory);
@@ -74,16 +75,14 @@ impl RequestDecoder {
             BodyKind::Form => {
                 let form = Form::read(request, payload, &mut meter, &self.pools.limits).await?;
                 let queue_permit = self.query_queue_permit()?;
+
                 let estimate_bytes = |inflated_form: &InflatedForm| {
                     estimate_file_bytes(&inflated_form.matrix, inflated_form.vector.as_deref())
                 };
                 let prepare = |InflatedForm { matrix, vector, options }: InflatedForm| {
-                    SystemEntriesRequest::from_files(
-                        &matrix,
-                        vector.as_deref(),
-                        options.as_deref(),
-                    )?
-                    .prepare()
+                    let vector = vector.as_deref();
+                    let options = options.as_deref();
+                    SystemEntriesRequest::from_files(&matrix, vector, options)?.prepare()
                 };
                 let unpack = move |memory: &mut Reservation| form.inflate(max_bytes, memory);
                 (self.decode_with(meter, unpack, estimate_bytes, prepare).await?, queue_permit)

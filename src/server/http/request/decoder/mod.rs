@@ -1,6 +1,9 @@
 //! Decodes request bodies into sessions that are ready to open. Bodies are read on the HTTP
 //! threads. Parsing, matrix assembly and analysis run on the blocking pool, with bounded
 //! concurrency and memory.
+//!
+//! Decoding has three steps: *unpack* decompresses the body, *estimate* predicts the memory for its
+//! parsed form, and *prepare* parses it once that memory is reserved.
 
 mod block;
 mod entries;
@@ -41,9 +44,13 @@ const MAX_PENDING_QUERIES: usize = 16;
 #[derive(Debug)]
 pub struct DecoderPools {
     limits: BodyLimits,
+    /// Held while a body is decoded on the blocking pool.
     decode_slots: FairSemaphore,
+    /// Held while a body waits for a decode slot, and while it has one.
     queue_slots: FairSemaphore,
+    /// Held by each query in progress.
     query_queue_slots: FairSemaphore,
+    /// Held while a query computes.
     query_compute_slots: FairSemaphore,
     max_factor_bytes: usize,
     /// The options of a request that sets none.
@@ -102,7 +109,9 @@ impl RequestDecoder {
     ) -> Result<PreparedSession, Problem> {
         let format = body::content_format(request, &BodyKind::FOR_SYSTEMS)?;
         let options = self.pools.default_options.clone().with_query(query)?;
-        Ok(self.read_system(request, payload, format, options, self.session_preparer()).await?.0)
+        let prepare = self.session_preparer();
+        let (session, _) = self.read_system(request, payload, format, options, prepare).await?;
+        Ok(session)
     }
 
     /// Reads the request body as a system that replaces a session's. Hold the reservation until the
@@ -191,6 +200,7 @@ impl RequestDecoder {
     ) -> Result<(T, Reservation), Problem> {
         let mut meter = self.body_meter(request)?;
         let max_bytes = self.pools.limits.max_bytes;
+
         match kind {
             // Only JSON can occur here: `content_format` has rejected the others.
             BodyKind::Json | BodyKind::Ndjson | BodyKind::Export => {
@@ -203,11 +213,8 @@ impl RequestDecoder {
             BodyKind::MatrixMarket | BodyKind::Numpy => {
                 let bytes = body::read_to_end(request, payload, &mut meter).await?;
                 self.decode_system(meter, prepare, move |memory| {
-                    let matrix = inflate_if_gzip(
-                        decompress(bytes, encoding, max_bytes, memory)?,
-                        max_bytes,
-                        memory,
-                    )?;
+                    let body = decompress(bytes, encoding, max_bytes, memory)?;
+                    let matrix = inflate_if_gzip(body, max_bytes, memory)?;
                     Ok(RawRequest::Files { matrix, vector: None, initial_guess: None, options })
                 })
                 .await
@@ -286,7 +293,9 @@ impl RequestDecoder {
         decode: impl FnOnce(&[u8]) -> T + Send + 'static,
     ) -> Result<T, Problem> {
         let prepare = move |text: Vec<u8>| Ok(decode(&text));
-        Ok(self.decode_with((), |_| Ok(text), move |text| estimate_bytes(text), prepare).await?.0)
+        let (decoded, _) =
+            self.decode_with((), |_| Ok(text), move |text| estimate_bytes(text), prepare).await?;
+        Ok(decoded)
     }
 
     /// Runs `decode` on the blocking pool, for a message that is too large to decode inline.
@@ -297,7 +306,7 @@ impl RequestDecoder {
         &self,
         decode: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Problem> {
-        let slot = self.slot().await?;
+        let slot = self.acquire_decode_slot().await?;
         run_blocking(move || {
             let _guards = slot;
             Ok(decode())
@@ -316,7 +325,8 @@ impl RequestDecoder {
     ) -> Result<PreparedSession, Problem> {
         let options = self.pools.default_options.clone();
         let unpack = move |_: &mut Reservation| Ok(RawRequest::Json(text.into_bytes(), options));
-        Ok(self.decode_system(permit, self.session_preparer(), unpack).await?.0)
+        let (session, _) = self.decode_system(permit, self.session_preparer(), unpack).await?;
+        Ok(session)
     }
 
     /// Returns the maximum size of one body or message, in bytes.
@@ -336,7 +346,7 @@ impl RequestDecoder {
 
     /// Waits until fewer than the maximum number of request bodies are being decoded, and returns
     /// the permits to decode one. Fails with 503 if too many are already waiting.
-    async fn slot(&self) -> Result<(FairPermit, FairPermit), Problem> {
+    async fn acquire_decode_slot(&self) -> Result<(FairPermit, FairPermit), Problem> {
         let share = self.node.share();
         let queue_permit = self.pools.queue_slots.try_acquire(&share, 1).ok_or_else(|| {
             Problem::new(
@@ -370,7 +380,7 @@ impl RequestDecoder {
 
     /// Runs `unpack` and then `prepare` on the blocking pool, and reserves `estimate_bytes` of
     /// memory in between. Returns the result with that reservation. `unpack` reserves what it
-    /// decompresses.
+    /// decompresses. `guard` is held until both are done.
     async fn decode_with<H: Send + 'static, U: Send + 'static, T: Send + 'static>(
         &self,
         guard: H,
@@ -378,7 +388,7 @@ impl RequestDecoder {
         estimate_bytes: impl FnOnce(&U) -> u64 + Send + 'static,
         prepare: impl FnOnce(U) -> Result<T, Problem> + Send + 'static,
     ) -> Result<(T, Reservation), Problem> {
-        let guards = (self.slot().await?, guard);
+        let guards = (self.acquire_decode_slot().await?, guard);
         let mut memory = self.node.reservation(Purpose::Input);
         // The job owns its guards, because it keeps running even if the client disconnects.
         run_blocking(move || {

@@ -115,6 +115,7 @@ impl SessionDirectory {
 
     fn open(&mut self, open: OpenSession, stored: Option<Arc<StoredBytes>>) -> SessionId {
         let memory_bytes = open.memory_bytes();
+        let max_solver_bytes = self.max_solver_bytes(&open, memory_bytes);
         let OpenSession {
             tenant,
             origin,
@@ -126,26 +127,6 @@ impl SessionDirectory {
             imported,
             checkpoint,
         } = open;
-
-        let vector_bytes = SESSION_VECTORS * 8 * solver.order() as u64;
-        // `hybrid` adapts to the free memory. An explicit method cannot, but a persisted session
-        // can wait for capacity.
-        let can_adapt = solver.options().method == MethodName::Hybrid;
-        let can_wait = checkpoint.is_some() && !can_adapt;
-        let free_bytes_in = |pool: &Pool| {
-            let other_sessions_bytes =
-                if can_wait { 0 } else { self.load(pool).unreclaimable_bytes() };
-            let used_bytes = other_sessions_bytes.saturating_add(memory_bytes + vector_bytes);
-            self.capacity_of(pool).max_memory_bytes.saturating_sub(used_bytes)
-        };
-        // An explicit method is stopped when it outgrows a quota, so that the error can name it.
-        let quota = self.tenant_pool(&tenant).filter(|_| can_adapt);
-        // With less room than this, `hybrid` would settle for a method that may never converge, and
-        // keep it. It is better to stop the session if the memory is still in use when it grows.
-        let alone_bytes =
-            self.capacity.max_memory_bytes.saturating_sub(memory_bytes + vector_bytes);
-        let node_bytes = free_bytes_in(&Pool::Node).max(alone_bytes.min(2 * memory_bytes));
-        let max_solver_bytes = node_bytes.min(quota.as_ref().map_or(u64::MAX, free_bytes_in));
 
         let session = match &restored {
             Some(restored) => restored.session,
@@ -174,7 +155,7 @@ impl SessionDirectory {
             open_order: self.opened_total,
             memory_bytes,
             stored,
-            ended: None,
+            ended_at: None,
             is_released: false,
             stopped_at_bytes: None,
             is_deleted: false,
@@ -183,11 +164,35 @@ impl SessionDirectory {
         };
         self.sessions.insert(session, entry);
         self.update_index(session);
-        self.running += 1;
+        self.running_sessions += 1;
         self.memory_bytes += memory_bytes;
         // Dropping the entry wakes the restore waiters, whose next lookup finds the session.
         self.evicted.remove(&session);
         session
+    }
+
+    /// Returns the memory limit for the solver of a session that is admitted with `memory_bytes`.
+    fn max_solver_bytes(&self, open: &OpenSession, memory_bytes: u64) -> u64 {
+        let vector_bytes = SESSION_VECTORS * size_of::<f64>() as u64 * open.solver.order() as u64;
+        // `hybrid` adapts to the free memory. An explicit method cannot, but a persisted session
+        // can wait for capacity.
+        let can_adapt = open.solver.options().method == MethodName::Hybrid;
+        let can_wait = open.checkpoint.is_some() && !can_adapt;
+        let free_bytes_in = |pool: &Pool| {
+            let other_sessions_bytes =
+                if can_wait { 0 } else { self.load(pool).unreclaimable_bytes() };
+            let used_bytes = other_sessions_bytes.saturating_add(memory_bytes + vector_bytes);
+            self.capacity_of(pool).max_memory_bytes.saturating_sub(used_bytes)
+        };
+
+        // An explicit method is stopped when it outgrows a quota, so that the error can name it.
+        let quota = self.tenant_pool(&open.tenant).filter(|_| can_adapt);
+        // With less room than this, `hybrid` would settle for a method that may never converge, and
+        // keep it. It is better to stop the session if the memory is still in use when it grows.
+        let alone_bytes =
+            self.capacity.max_memory_bytes.saturating_sub(memory_bytes + vector_bytes);
+        let node_bytes = free_bytes_in(&Pool::Node).max(alone_bytes.min(2 * memory_bytes));
+        node_bytes.min(quota.as_ref().map_or(u64::MAX, free_bytes_in))
     }
 
     /// Admits queued sessions in order, as far as capacity allows.

@@ -28,6 +28,7 @@ use crate::messages::{
 
 /// What a node remembers about a session that exists only in the store: its last status, its expiry
 /// time and the requests waiting for it to be restored.
+#[derive(Default)]
 pub(crate) struct EvictedEntry {
     /// The session's status when it was evicted to the store; `None` if it has not been in memory
     /// since the node started.
@@ -167,25 +168,18 @@ impl SessionDirectory {
         }
     }
 
+    /// Looks up a session that is not in memory. The first request for it gets the claim to restore it.
     pub(super) fn find_evicted(
         &mut self,
         session: SessionId,
         ctx: &mut Context<Self>,
     ) -> SessionLookup {
-        if self.release_all.is_some() && !self.is_draining && !self.unreadable.contains(&session) {
+        if self.has_shared_store() && !self.is_draining && !self.unreadable.contains(&session) {
             // A shared store may hold a session that this node has never seen.
-            let unknown = || EvictedEntry {
-                is_reported_lost: false,
-                status: None,
-                expires: None,
-                restore_waiters: None,
-                shortfall: None,
-                _stored: None,
-            };
-            self.evicted.entry(session).or_insert_with(unknown);
+            self.evicted.entry(session).or_default();
         }
 
-        let may_be_elsewhere = self.release_all.is_some() && self.is_draining;
+        let may_be_elsewhere = self.has_shared_store() && self.is_draining;
         let Some(evicted) = self.evicted.get_mut(&session) else {
             return if may_be_elsewhere {
                 SessionLookup::Draining
@@ -194,8 +188,8 @@ impl SessionDirectory {
             };
         };
 
-        let is_new = evicted.restore_waiters.is_none();
-        let claim = is_new.then(|| {
+        let is_first_request = evicted.restore_waiters.is_none();
+        let claim = is_first_request.then(|| {
             RestoreClaim::new(session, evicted.shortfall.take(), ctx.address().recipient())
         });
         let done = evicted.restore_waiters.get_or_insert_default().add();
@@ -230,6 +224,7 @@ impl SessionDirectory {
     }
 
     pub(super) fn remove_expired_evicted(&mut self, now: Moment) {
+        // Drop the placeholders that no request waits for.
         self.evicted
             .retain(|_, evicted| evicted.restore_waiters.is_some() || evicted.expires.is_some());
         let is_expired = |evicted: &EvictedEntry| {
@@ -272,7 +267,8 @@ impl Handler<EvictionRequested> for SessionDirectory {
     type Result = ();
 
     fn handle(&mut self, message: EvictionRequested, _: &mut Self::Context) {
-        self.evict(message.0);
+        let EvictionRequested(session) = message;
+        self.evict(session);
     }
 }
 
@@ -291,7 +287,8 @@ impl Handler<StoredSessionChanged> for SessionDirectory {
                 self.evicted.remove(&session);
                 self.names.disown(session);
             }
-            StorageError::DataLost if !std::mem::replace(&mut evicted.is_reported_lost, true) => {
+            StorageError::DataLost if !evicted.is_reported_lost => {
+                evicted.is_reported_lost = true;
                 self.environment
                     .recorder
                     .record_in(&evicted.scope(), Event::SessionLost { session, discarded: None });
@@ -305,7 +302,8 @@ impl Handler<GetEvictedStatus> for SessionDirectory {
     type Result = MessageResult<GetEvictedStatus>;
 
     fn handle(&mut self, message: GetEvictedStatus, _: &mut Self::Context) -> Self::Result {
-        MessageResult(self.evicted.get(&message.0).and_then(|evicted| evicted.status.clone()))
+        let GetEvictedStatus(session) = message;
+        MessageResult(self.evicted.get(&session).and_then(|evicted| evicted.status.clone()))
     }
 }
 
@@ -323,15 +321,10 @@ impl Handler<RegisterEvicted> for SessionDirectory {
     fn handle(&mut self, message: RegisterEvicted, _: &mut Self::Context) {
         let RegisterEvicted { session, expires_after, stored } = message;
         let expires = self.environment.clock.now().after(expires_after);
-        let evicted = EvictedEntry {
-            is_reported_lost: false,
-            status: None,
-            expires: Some(expires),
-            restore_waiters: None,
-            shortfall: None,
-            _stored: stored
-                .map(|(tenant, bytes)| Arc::new(self.stored_totals.charge(&tenant, bytes))),
-        };
+        let charge =
+            stored.map(|(tenant, bytes)| Arc::new(self.stored_totals.charge(&tenant, bytes)));
+        let evicted =
+            EvictedEntry { expires: Some(expires), _stored: charge, ..EvictedEntry::default() };
         self.evicted.insert(session, evicted);
     }
 }
@@ -362,7 +355,7 @@ impl Handler<RestoreFailed> for SessionDirectory {
             // Leave the stored records untouched.
             RestoreError::Unreadable(_) => {
                 self.evicted.remove(&session);
-                if self.release_all.is_some() {
+                if self.has_shared_store() {
                     self.unreadable.insert(session);
                     self.names.disown(session);
                 }

@@ -7,18 +7,30 @@ use weir_runtime::storage::{StorageError, StoredSession};
 use super::SessionStore;
 use crate::messages::{ConfirmStored, DeleteLost, ReadStored};
 
+impl SessionStore {
+    /// Fails unless this node owns `session`, and all of its staged writes have succeeded.
+    fn check_stored(&self, session: SessionId) -> Result<(), StorageError> {
+        if let Some(error) = self.sticky_errors.get(&session) {
+            return Err(error.clone());
+        }
+        if self.owned.contains_key(&session) && !self.pending.awaits_ack(session) {
+            Ok(())
+        } else {
+            Err(StorageError::new("the session has ended, or this node lost its lease"))
+        }
+    }
+}
+
 impl Handler<ReadStored> for SessionStore {
     type Result = Result<Option<StoredSession>, StorageError>;
 
     fn handle(&mut self, ReadStored(session): ReadStored, ctx: &mut Self::Context) -> Self::Result {
         self.commit(ctx);
-        if self.is_deleted(session) {
+        if self.deleted.contains(session) {
             return Ok(None);
         }
-        match self.failed.get(&session).filter(|_| self.unwritten.is_waiting(session)) {
-            Some(error) => Err(error.clone()),
-            None => self.storage.read(session),
-        }
+        self.check_last_checkpoint(session)?;
+        self.storage.read(session)
     }
 }
 
@@ -46,18 +58,5 @@ impl Handler<ConfirmStored> for SessionStore {
             }
             result
         })
-    }
-}
-
-impl SessionStore {
-    fn check_stored(&self, session: SessionId) -> Result<(), StorageError> {
-        if let Some(error) = self.failed.get(&session) {
-            return Err(error.clone());
-        }
-        if self.owned.contains_key(&session) && !self.pending_acks.contains_key(&session) {
-            Ok(())
-        } else {
-            Err(StorageError::new("the session has ended, or this node lost its lease"))
-        }
     }
 }

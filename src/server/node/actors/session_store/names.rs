@@ -19,7 +19,7 @@ impl SessionStore {
         let resets = self.health.resets();
 
         let is_taken_over = |session| {
-            changed.get(&session) == Some(&StorageError::Fenced) || self.fenced.contains(&session)
+            changed.get(&session) == Some(&StorageError::Fenced) || self.fenced.contains(session)
         };
         let mut changes = names.to_changes();
         changes.retain(|(_, change)| {
@@ -67,12 +67,13 @@ impl Handler<SyncName> for SessionStore {
         let SyncName { key, change } = message;
         let names =
             self.names.upgrade().ok_or_else(|| StorageError::new("the node has stopped"))?;
-        let before = self.complete_period();
+        let period_before = self.complete_period();
 
         // No other session can have an internal ID as its name.
         let is_unique = key.name.as_internal_id().is_some();
         // A node that has handed its sessions over would undo the binding of their new owner.
-        let has_lease = || before.is_some() && !self.lease.as_ref().is_some_and(Lease::is_released);
+        let has_lease =
+            || period_before.is_some() && !self.lease.as_ref().is_some_and(Lease::is_released);
         let mut change = change.filter(|change| match change {
             // The name of a session that has left must not be bound after its release.
             NameChange::Bind { binding, .. } => {
@@ -87,17 +88,17 @@ impl Handler<SyncName> for SessionStore {
         // failover changes the connection. A former primary that is cut off makes the renewals fail.
         let is_found = binding.is_some() && !matches!(change, Some(NameChange::Bind { .. }));
         let is_renewing = self.health.renewal_error().is_none();
-        let is_final = match () {
-            () if is_unique => true,
-            () if is_found && is_renewing && !self.note_new_connection() => {
-                before.is_some() && self.complete_period() == before
-            }
-            () => self.has_been_complete(before, ctx),
+        let is_final = if is_unique {
+            true
+        } else if is_found && is_renewing && !self.poll_new_connection() {
+            period_before.is_some() && self.complete_period() == period_before
+        } else {
+            self.confirm_complete_since(period_before, ctx)
         };
 
         // The name may have been free only because the store has just lost it.
-        if let Some(NameChange::Bind { binding: new, .. }) = change.filter(|_| !is_final) {
-            change = Some(NameChange::Release(new.session));
+        if !is_final && let Some(NameChange::Bind { binding: requested, .. }) = change {
+            change = Some(NameChange::Release(requested.session));
             binding = self.apply_name(&key, change)?;
         }
 
@@ -112,6 +113,6 @@ impl Handler<MaintainNames> for SessionStore {
 
     fn handle(&mut self, message: MaintainNames, _: &mut Self::Context) {
         self.names = message.names;
-        self.verification_interval = message.interval;
+        self.verification.interval = message.interval;
     }
 }

@@ -4,20 +4,38 @@
 use std::time::Duration;
 
 use actix::{Context, Handler};
+use weir_policy::ids::SessionId;
 use weir_policy::ownership::{LeaseState, Ownership};
 use weir_runtime::event::Event;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::storage::{StorageError, StorageWrite, WriteFailures};
+use weir_session::messages::PersistDone;
 use weir_session::timer::run_later;
 
 use super::SessionStore;
 use super::tombstone::Tombstone;
 use crate::actors::lease::Lease;
-use crate::messages::{CheckStore, IsStoreComplete};
+use crate::messages::{CheckStore, IsStoreComplete, StoredSessionChanged};
 
 /// Identifies a period during which the store is complete, by the number of resets before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct CompletePeriod(u64);
+
+/// When the owned sessions are next verified against the storage, which is what a repair does.
+pub(super) struct VerificationSchedule {
+    /// Whether that must happen before the next write is acknowledged as durable.
+    pub is_due: bool,
+    /// Longest time between two verifications, which also postpone the expiry of stored names. It is
+    /// unlimited until `MaintainNames` sets it.
+    pub interval: Duration,
+    finished_at: Duration,
+}
+
+impl Default for VerificationSchedule {
+    fn default() -> Self {
+        Self { is_due: false, interval: Duration::MAX, finished_at: Duration::ZERO }
+    }
+}
 
 impl SessionStore {
     /// Claims this node's sessions, and repeats its deletions and the bindings of its names. The
@@ -42,16 +60,17 @@ impl SessionStore {
         self.report_changes(changed);
         repeated.map_err(|error| self.classify_error(error))?;
 
-        self.is_verify_due = false;
-        self.verified_at = self.now();
+        self.verification.is_due = false;
+        self.verification.finished_at = self.now();
         if is_confirmed {
             self.health.with_lease(LeaseState::confirm_ownership);
         }
 
-        let is_news = run.and_then(|run| self.health.with_lease(|state| state.record_repair(run)));
+        let is_first_repair_of_run =
+            run.and_then(|run| self.health.with_lease(|state| state.record_repair(run)));
         // The other nodes are waiting for this renewal.
-        if is_news == Some(true) && self.lease.as_ref().is_some_and(Lease::renew) {
-            self.check_verification_due();
+        if is_first_repair_of_run == Some(true) && self.lease.as_ref().is_some_and(Lease::renew) {
+            self.poll_verification_due();
         }
         Ok(())
     }
@@ -74,24 +93,40 @@ impl SessionStore {
             }
             // A session must learn of a takeover before the node serves requests again.
             if error == StorageError::Fenced {
-                self.pending_acks.remove(&session);
+                self.pending.acks.remove(&session);
             }
             if self.notify_session(session, &error) {
-                self.failed.insert(session, error);
+                self.sticky_errors.insert(session, error);
             }
         }
     }
 
+    /// Reports a storage error to a session and returns whether the session is resident. A session
+    /// with a pending write is notified through its acknowledgment instead.
+    fn notify_session(&self, session: SessionId, error: &StorageError) -> bool {
+        if self.pending.awaits_ack(session) {
+            return true;
+        }
+        if let Some(owned) = self.owned.get(&session)
+            && let Some(mailbox) = owned.mailbox.upgrade()
+        {
+            mailbox.do_send(PersistDone { ticket: owned.last_ticket, result: Err(error.clone()) });
+            return true;
+        }
+        self.directory.do_send(StoredSessionChanged { session, error: error.clone() });
+        false
+    }
+
     /// Repeats the recent deletions that are not waiting for their first commit.
     fn repeat_deletions(&mut self) -> Result<(), StorageError> {
-        self.pending.retain(|write| !matches!(write, StorageWrite::DeleteAgain { .. }));
+        self.pending.writes.retain(|write| !matches!(write, StorageWrite::DeleteAgain { .. }));
         let committed = self
             .deleted
             .iter()
-            .filter(|tombstone| !self.pending.contains(&StorageWrite::Delete(tombstone.session)));
-        let deletions = committed.map(Tombstone::repetition);
-        let mut errors = self.write(deletions.collect(), self.ownership()).into_values();
-        errors.find(|error| *error != StorageError::Fenced).map_or(Ok(()), Err)
+            .filter(|tombstone| !self.pending.has_first_deletion(tombstone.session));
+        let deletions: Vec<StorageWrite> = committed.map(Tombstone::repetition).collect();
+        let failures = self.write_batch(deletions, self.ownership());
+        failures.into_values().find(|error| *error != StorageError::Fenced).map_or(Ok(()), Err)
     }
 
     /// Confirms the deletions that were committed in doubt, which no takeover has fenced. The store
@@ -102,19 +137,20 @@ impl SessionStore {
         }
 
         let mut has_changed = false;
-        for tombstone in &mut self.deleted {
-            if !self.pending.contains(&StorageWrite::Delete(tombstone.session)) {
-                has_changed |= !std::mem::replace(&mut tombstone.is_confirmed, true);
+        for tombstone in self.deleted.iter_mut() {
+            if !tombstone.is_confirmed && !self.pending.has_first_deletion(tombstone.session) {
+                tombstone.is_confirmed = true;
+                has_changed = true;
             }
         }
         if has_changed { self.repeat_deletions() } else { Ok(()) }
     }
 
-    /// Returns whether the owned sessions must be verified.
-    pub(super) fn check_verification_due(&mut self) -> bool {
+    /// Takes the lease's request for a verification, if any, and returns whether one is due.
+    pub(super) fn poll_verification_due(&mut self) -> bool {
         let is_due = self.health.with_lease(|state| state.take_verification_due(self.now()));
-        self.is_verify_due |= is_due == Some(true);
-        self.is_verify_due
+        self.verification.is_due |= is_due == Some(true);
+        self.verification.is_due
     }
 
     /// Returns whether this node knows that no other node serves its sessions.
@@ -139,9 +175,10 @@ impl SessionStore {
     pub(super) fn set_quarantine_timer(&mut self, ctx: &mut Context<Self>) {
         let remaining = self.health.with_lease(|state| state.quarantine_remaining(self.now()));
         let Some(remaining) = remaining.filter(|remaining| !remaining.is_zero()) else { return };
-        if !std::mem::replace(&mut self.is_quarantine_timer_set, true) {
+        if !self.timers.is_quarantine_set {
+            self.timers.is_quarantine_set = true;
             run_later(ctx, &self.environment.clock, remaining, |store, ctx| {
-                store.is_quarantine_timer_set = false;
+                store.timers.is_quarantine_set = false;
                 store.commit(ctx);
             });
         }
@@ -149,13 +186,15 @@ impl SessionStore {
 
     /// Has the sessions that could not reach the store write again, and repairs it if that is due.
     fn check_store(&mut self, ctx: &mut Context<Self>) {
-        self.collect_writes();
-        let partitioned = self.failed.iter().filter(|(_, error)| error.is_partitioned());
+        self.stage_queued_writes();
+        let partitioned = self.sticky_errors.iter().filter(|(_, error)| error.is_partitioned());
         for (&session, _) in partitioned {
             self.notify_session(session, &StorageError::DataLost);
         }
-        self.is_verify_due |= self.now() - self.verified_at > self.verification_interval;
-        if self.check_verification_due() {
+
+        let unverified_for = self.now() - self.verification.finished_at;
+        self.verification.is_due |= unverified_for > self.verification.interval;
+        if self.poll_verification_due() {
             self.commit(ctx);
         }
         self.retry_unwritten(ctx);
@@ -164,7 +203,7 @@ impl SessionStore {
     /// Renews the lease, which detects whether the store has just lost data. Returns whether that
     /// succeeded.
     pub(super) fn renew_lease(&mut self, ctx: &mut Context<Self>) -> bool {
-        self.note_new_connection();
+        self.poll_new_connection();
         let is_renewed = self.lease.as_ref().is_some_and(Lease::renew);
         if is_renewed {
             self.is_connection_new = false;
@@ -173,23 +212,24 @@ impl SessionStore {
         is_renewed
     }
 
-    /// Returns whether the data connection has changed since the last renewal by this actor.
-    pub(super) fn note_new_connection(&mut self) -> bool {
+    /// Asks the storage whether it has reconnected, and returns whether the data connection has
+    /// changed since the last renewal by this actor.
+    pub(super) fn poll_new_connection(&mut self) -> bool {
         self.is_connection_new |= self.storage.has_reconnected();
         self.is_connection_new
     }
 
     /// Renews the lease and evaluates `check` on it. Always `true` if the storage is not shared.
-    pub(super) fn lease_permits(
+    pub(super) fn renew_and_check(
         &mut self,
         check: fn(&LeaseState, Duration) -> bool,
         ctx: &mut Context<Self>,
     ) -> bool {
-        self.ignores_leases() || self.renew_lease(ctx) && self.lease_satisfies(check)
+        self.ignores_leases() || (self.renew_lease(ctx) && self.lease_satisfies(check))
     }
 
     fn lease_satisfies(&mut self, check: fn(&LeaseState, Duration) -> bool) -> bool {
-        !self.note_new_connection()
+        !self.poll_new_connection()
             && self.health.with_lease(|state| check(state, self.now())) == Some(true)
     }
 
@@ -200,18 +240,20 @@ impl SessionStore {
     /// Returns the current period if the store is complete, as of the last renewal.
     pub(super) fn complete_period(&mut self) -> Option<CompletePeriod> {
         let period = CompletePeriod(self.health.resets());
-        (self.ignores_leases() || self.lease_satisfies(LeaseState::is_store_complete))
-            .then_some(period)
+        let is_complete =
+            self.ignores_leases() || self.lease_satisfies(LeaseState::is_store_complete);
+        is_complete.then_some(period)
     }
 
-    /// Renews the lease, and returns whether the store has been complete since the period was `before`.
-    /// Only then is what a call in between has not found really missing.
-    pub(super) fn has_been_complete(
+    /// Renews the lease, and returns whether the store has been complete ever since
+    /// `complete_period` returned `before`. Only then is anything really missing that a storage call
+    /// in between did not find.
+    pub(super) fn confirm_complete_since(
         &mut self,
         before: Option<CompletePeriod>,
         ctx: &mut Context<Self>,
     ) -> bool {
-        self.lease_permits(LeaseState::is_store_complete, ctx)
+        self.renew_and_check(LeaseState::is_store_complete, ctx)
             && self.complete_period() == before
             && before.is_some()
     }
@@ -229,6 +271,6 @@ impl Handler<IsStoreComplete> for SessionStore {
     type Result = bool;
 
     fn handle(&mut self, _: IsStoreComplete, ctx: &mut Self::Context) -> bool {
-        self.lease_permits(LeaseState::is_store_complete, ctx)
+        self.renew_and_check(LeaseState::is_store_complete, ctx)
     }
 }

@@ -17,7 +17,7 @@ use weir_swarm::message::SessionRequest;
 use crate::Node;
 use crate::actors::session_store::SessionStore;
 use crate::messages::{GetEvictedStatus, IsStoreComplete, ListPersistent, NameLookup};
-use crate::name_registry::{MaintainNames, NameState, OwnedName, lock};
+use crate::name_registry::{MaintainNames, NameState, OwnedName};
 use crate::restore::{POLL_INTERVAL, TAKEOVER_TIMEOUT};
 
 /// Minimum number of lease periods for which an unused route or name stays cached.
@@ -91,8 +91,9 @@ impl Node {
                 if node.outdated_ms().is_none() {
                     relay.expire_routes();
                     let names = &node.inner.names;
-                    let is_used = |session| names.is_owned(session) || relay.has_route(session);
-                    lock(&names.table).0.retain(|_, binding| is_used(binding.session));
+                    names.retain_cached(|session| {
+                        names.is_owned(session) || relay.has_route(session)
+                    });
                 }
             }
         });
@@ -109,15 +110,17 @@ impl Node {
         let is_draining = self.inner.relay.as_ref().is_some_and(|relay| relay.is_draining());
         let cached = names.cached(key).filter(|_| !is_draining);
         let resident = cached.filter(|binding| self.inner.index.get(binding.session).is_some());
-        let own = || resident.and_then(|binding| self.confirm_local(binding.session, key.name));
-        if let Some(binding) = own().filter(|_| names.is_verified_after(store.health.resets())) {
+        let confirmed = resident.and_then(|binding| self.confirm_local(binding.session, key.name));
+        if let Some(binding) = confirmed
+            && names.is_verified_after(store.health.resets())
+        {
             return Ok(Some(binding));
         }
 
         let timeout = if cached.is_some() { STORE_TIMEOUT } else { TAKEOVER_TIMEOUT };
         match Box::pin(self.within(timeout, self.read_binding(key))).await {
             Ok(None) => {
-                lock(&names.table).0.remove(key);
+                names.forget_cached(key);
                 Ok(None)
             }
             // Other nodes may have given up on this node's session, and created the name again.
@@ -137,15 +140,19 @@ impl Node {
     async fn read_binding(&self, key: &NameKey) -> Result<Option<Binding>, NodeError> {
         loop {
             let NameLookup { binding, is_final } = self.inner.names.apply(key, None).await?;
-            match binding {
-                _ if is_final => return Ok(binding),
-                Some(found) if self.is_confirmed(key, found).await => return Ok(binding),
-                Some(_) | None => self.inner.environment.clock.sleep(POLL_INTERVAL).await,
+            if is_final {
+                return Ok(binding);
             }
+            if let Some(found) = binding
+                && self.is_confirmed(key, found).await
+            {
+                return Ok(binding);
+            }
+            self.inner.environment.clock.sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Returns whether the owner of the session in `binding` vouches for it.
+    /// Asks the owner of the session in `binding` whether the session still has the name in `key`.
     async fn is_confirmed(&self, key: &NameKey, binding: Binding) -> bool {
         // The caller need not have the permission to read.
         let node = self.for_caller(Caller::anonymous()).at_least(None);
@@ -211,11 +218,7 @@ impl Node {
                 let listed = async { Ok(store.send(ListPersistent(tenant.clone())).await??) };
                 self.within(STORE_TIMEOUT, listed).await?
             }
-            None => {
-                let table = lock(&names.table);
-                let own = table.0.iter().filter(|(key, _)| key.tenant == *tenant);
-                own.map(|(key, binding)| (key.name, *binding)).collect()
-            }
+            None => names.cached_of_tenant(tenant),
         };
         bound.retain(|(_, binding)| self.caller.can_access(binding.session, tenant));
         let statuses = bound.into_iter().map(|(session_id, binding)| StoredSessionStatus {

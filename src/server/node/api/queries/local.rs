@@ -9,36 +9,33 @@ use tokio::sync::oneshot;
 use weir_layout::picture::{self, Picture};
 use weir_policy::access::{Permission, Tenant};
 use weir_policy::ids::SessionId;
-use weir_policy::names::NameChange;
 use weir_policy::request_memory::Purpose;
 use weir_protocol::queries::system::SystemSnapshot;
 use weir_protocol::status::{ListPosition, SessionNode, SessionStatus};
-use weir_protocol::storage::record::SessionRecord;
 use weir_protocol::verification::certification::{CertificateRequest, Certification, Freshness};
-use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::{AcquireOutcome, StorageError};
 use weir_runtime::traced_message::{Label, Role};
 use weir_session::error::NodeError;
 use weir_session::handle::SessionHandle;
 use weir_session::labels::Labeled;
-use weir_session::messages::{GetResiduals, RequestCertificate, Verify};
+use weir_session::messages::{GetResiduals, RequestCertificate, UpdateVerdicts, Verify};
 use weir_session::query::{
     GetRecord, GetStatus, GetSystem, Query, QueryReply, QueryResult, SessionPicture, TypedQuery,
 };
 use weir_session::solve::SourcedUpdate;
 use weir_swarm::message::{Reply, Response, SessionRequest};
 
-use crate::messages::{
-    AcquireSession, DeleteLost, DeleteOutcome, DeleteSession, FlushStore, GetEvictedStatus,
-    GetMemoryAllowance, ListSessions,
-};
-use crate::{Node, StoreHandle};
+use crate::Node;
+use crate::messages::{GetEvictedStatus, GetMemoryAllowance, ListSessions};
 
 /// Timeout for obtaining a copy of a session's system. A node makes few copies at a time, so this
 /// limits how long one session can block the requests for others.
 const COPY_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Memory per entry of the copy of a matrix: a value and an index.
+const COPY_BYTES_PER_ENTRY: u64 = 12;
+
 impl Node {
+    /// Executes a request for one of this node's sessions. It is never relayed.
     pub(crate) async fn request_local(&self, session: SessionId, request: SessionRequest) -> Reply {
         self.require(request.required_permission())?;
         let _slot = self.link_slot(session, &request)?;
@@ -58,73 +55,90 @@ impl Node {
                 let handle = self.find_consistent(Permission::Read, session).await?;
                 Response::Residuals(handle.residuals.send(GetResiduals(session)).await?)
             }
-            SessionRequest::Update(mut updates) => {
-                if updates.iter().any(|update| update.content.as_report().is_some()) {
-                    updates = Box::pin(self.authenticate_reports(session, updates)).await?;
-                }
-                let handle = self.find_consistent(Permission::Change, session).await?;
-                if handle.is_persisted && !updates.is_empty() {
-                    self.check_writable(Some(session))?;
-                }
-                if updates.iter().any(SourcedUpdate::needs_allowance) {
-                    let allowance = self.inner.directory.send(GetMemoryAllowance(session)).await?;
-                    for update in &mut updates {
-                        update.allowance = allowance;
-                    }
-                }
-                let span = self
-                    .origin
-                    .as_ref()
-                    .and_then(|origin| origin.span)
-                    .filter(|_| !updates.is_empty());
-                Response::Verdicts(handle.apply_updates(updates, span).await?)
+            SessionRequest::Update(updates) => {
+                Response::Verdicts(self.update_local(session, updates).await?)
             }
             SessionRequest::Verify(challenge) => {
                 let recorder = &self.inner.environment.recorder;
                 recorder
                     .trace(session, || Some((Role::Node, Role::Verifier, Label::new("Verify"))));
+
                 let send = |handle: Arc<SessionHandle>| {
                     let session = handle.address.clone().recipient();
                     let verify = Verify { session, challenge: challenge.clone() };
                     async { self.inner.verifier.send(verify).await? }
                 };
                 let result = self.call_session(session, send).await;
+
                 recorder.trace(session, || Some((Role::Verifier, Role::Node, result.label())));
                 Response::Verification(Box::new(result?))
             }
-            SessionRequest::Certificate(request) => Response::Certification(Box::new(
-                Box::pin(self.certify_local(session, request)).await?,
-            )),
+            SessionRequest::Certificate(request) => {
+                let certification = Box::pin(self.certify_local(session, request)).await?;
+                Response::Certification(Box::new(certification))
+            }
             SessionRequest::Picture => {
-                Response::Picture(Box::new(Box::pin(self.picture_local(session)).await?))
+                let picture = Box::pin(self.picture_local(session)).await?;
+                Response::Picture(Box::new(picture))
             }
             SessionRequest::Export => {
                 Response::Export(Box::pin(self.export_local(session)).await?.into())
             }
             SessionRequest::Delete => {
-                self.delete_local(session).await.map(|()| Response::Deleted)?
+                self.delete_local(session).await?;
+                Response::Deleted
             }
-            SessionRequest::BindName => {
-                Box::pin(self.status_local(session)).await?;
-                let bound = Box::pin(self.bind_local(session)).await;
-                if bound.is_err() {
-                    // The store may have the binding, so a client could join before `Abandon` arrives.
-                    let _ = Box::pin(self.abandon_local(session)).await;
-                }
-                Response::Binding(bound?)
-            }
+            SessionRequest::BindName => self.bind_or_abandon(session).await?,
             SessionRequest::Abandon => {
                 Box::pin(self.status_local(session)).await?;
-                Box::pin(self.abandon_local(session)).await.map(|()| Response::Deleted)?
+                Box::pin(self.abandon_local(session)).await?;
+                Response::Deleted
             }
             SessionRequest::DescribeToAgent => {
-                Response::Joined(Box::new(Box::pin(self.describe_to_agent(session)).await?))
+                let joined = Box::pin(self.describe_to_agent(session)).await?;
+                Response::Joined(Box::new(joined))
             }
             SessionRequest::ConfirmName(name) => {
                 Box::pin(self.status_local(session)).await?;
                 Response::Binding(self.confirm_local(session, name))
             }
         })
+    }
+
+    async fn update_local(
+        &self,
+        session: SessionId,
+        mut updates: Vec<SourcedUpdate>,
+    ) -> Result<UpdateVerdicts, NodeError> {
+        if updates.iter().any(|update| update.content.as_report().is_some()) {
+            updates = Box::pin(self.authenticate_reports(session, updates)).await?;
+        }
+
+        let handle = self.find_consistent(Permission::Change, session).await?;
+        if handle.is_persisted && !updates.is_empty() {
+            self.check_writable(Some(session))?;
+        }
+        if updates.iter().any(SourcedUpdate::needs_allowance) {
+            let allowance = self.inner.directory.send(GetMemoryAllowance(session)).await?;
+            for update in &mut updates {
+                update.allowance = allowance;
+            }
+        }
+
+        let span =
+            self.origin.as_ref().and_then(|origin| origin.span).filter(|_| !updates.is_empty());
+        handle.apply_updates(updates, span).await
+    }
+
+    /// Binds the name of a new session, and abandons the session if that fails.
+    async fn bind_or_abandon(&self, session: SessionId) -> Reply {
+        Box::pin(self.status_local(session)).await?;
+        let bound = Box::pin(self.bind_local(session)).await;
+        if bound.is_err() {
+            // The store may have the binding, so a client could join before `Abandon` arrives.
+            let _ = Box::pin(self.abandon_local(session)).await;
+        }
+        Ok(Response::Binding(bound?))
     }
 
     async fn query_local(&self, session: SessionId, query: Query) -> QueryReply {
@@ -137,7 +151,7 @@ impl Node {
             }
             // These wait for a version or have a time budget.
             Query::Solution(_) | Query::Entries(_) => self.ask(session, query).await?,
-            query => Box::pin(self.unless_in_setup(self.ask(session, query))).await?,
+            query => Box::pin(self.within_copy_timeout(self.ask(session, query))).await?,
         };
         if let QueryResult::Solution(read) = &mut result {
             self.add_node_status(&mut read.status);
@@ -172,8 +186,8 @@ impl Node {
         }
     }
 
-    /// Waits for `copy` for at most [`COPY_TIMEOUT`].
-    async fn unless_in_setup<T>(
+    /// Waits for `copy` for at most [`COPY_TIMEOUT`], and then presumes that a setup blocks it.
+    async fn within_copy_timeout<T>(
         &self,
         copy: impl Future<Output = Result<T, NodeError>>,
     ) -> Result<T, NodeError> {
@@ -194,6 +208,7 @@ impl Node {
             status.takeover = None;
             return;
         }
+
         let owner = self.inner.store.as_ref().and_then(|store| store.health.own_peer());
         status.owner = owner.as_ref().map(|owner| owner.address.to_string());
         for node in &mut status.swarm_nodes {
@@ -256,7 +271,9 @@ impl Node {
                 Some((position, handle.query(GetStatus).await.ok()?))
             });
             for (position, status) in join_all(requests).await.into_iter().flatten() {
-                missing -= usize::from(status.position() == position);
+                if status.position() == position {
+                    missing -= 1;
+                }
                 statuses.push(status);
             }
         }
@@ -307,7 +324,7 @@ impl Node {
             self.catch_up_local(session).await?;
             self.ask(session, GetRecord).await
         };
-        let record = self.unless_in_setup(copy).await?;
+        let record = self.within_copy_timeout(copy).await?;
         let (export, _memory) = self.encode_export(record).await?;
         Ok(export)
     }
@@ -318,166 +335,21 @@ impl Node {
         if nonzeros > picture::MAX_ENTRIES {
             return Ok(SessionPicture { system_version, unknowns, picture: None });
         }
+
         let environment = &self.inner.environment;
         let _permit = self.inner.picture_permit.acquire().await.map_err(|_| NodeError::Stopped)?;
-        let bytes = (picture::BYTES_PER_ENTRY + 12) * (nonzeros + unknowns) as u64;
+        let bytes =
+            (picture::BYTES_PER_ENTRY + COPY_BYTES_PER_ENTRY) * (nonzeros + unknowns) as u64;
         let memory = self.reserve(Purpose::Response, bytes)?;
         let SystemSnapshot { system_version, matrix, .. } =
-            self.unless_in_setup(self.ask(session, GetSystem)).await?;
+            self.within_copy_timeout(self.ask(session, GetSystem)).await?;
         let unknowns = matrix.rows();
+
         let draw = move || {
             let _memory = memory;
             Picture::from_matrix(&matrix)
         };
-        let picture = environment.spawn_blocking(draw).await;
-        Ok(SessionPicture {
-            system_version,
-            unknowns,
-            picture: picture.map_err(|_| NodeError::Stopped)?,
-        })
-    }
-
-    /// Deletes a session if it is still being created. One that has its name, or that got it in a
-    /// takeover, may have clients.
-    async fn abandon_local(&self, session: SessionId) -> Result<(), NodeError> {
-        if self.inner.names.is_new(session) { self.delete_local(session).await } else { Ok(()) }
-    }
-
-    async fn delete_local(&self, session: SessionId) -> Result<(), NodeError> {
-        if !self.caller.can_access_all() {
-            self.find_to_delete(session).await?;
-        }
-        // Another node may own the session, and an acknowledged deletion must be final. No client
-        // knows a session that is still being created.
-        let is_persisted = self.inner.index.get(session).is_none_or(|handle| handle.is_persisted);
-        let needs_lease = is_persisted && !self.inner.names.is_new(session);
-        let check_lease = || {
-            if needs_lease && self.outdated_ms().is_some() {
-                Err(NodeError::LeaseExpired)
-            } else {
-                Ok(())
-            }
-        };
-        check_lease()?;
-
-        // A restart must not revive a session that has a name or is persistent.
-        let is_named = self.inner.names.is_owned(session);
-        let store = self.inner.store.as_ref().filter(|store| is_named || store.flushes_deletes());
-
-        loop {
-            let is_unreadable = |store: &&StoreHandle| store.unreadable().contains(&session);
-            let unreadable = self.inner.store.as_ref().filter(is_unreadable);
-            match self.inner.directory.send(DeleteSession(session)).await? {
-                // Its tenant is unknown, so only an administrator may delete it.
-                DeleteOutcome::NotFound
-                    if let Some(store) = unreadable.filter(|_| self.caller.can_access_all()) =>
-                {
-                    if Box::pin(self.delete_unreadable(store, session)).await? {
-                        return Ok(());
-                    }
-                }
-                DeleteOutcome::Deleted => {
-                    // Delete the records now, because the session may take a while to do so itself.
-                    let deletes = !self.inner.environment.has_seeded_bug(SeededBug::LeaksRecords);
-                    // If another node has taken over the session in the meantime, loop to find the
-                    // new owner.
-                    if self.flush_deletion(store, FlushStore { session, deletes }).await? {
-                        // The lease may have expired while the deletion waited for the store.
-                        return check_lease();
-                    }
-                }
-                // With a shared store, the session may be owned by another node or orphaned.
-                DeleteOutcome::NotFound
-                    if self.inner.store.as_ref().is_some_and(|store| store.is_shared) =>
-                {
-                    self.flush_deletion(store, FlushStore { session, deletes: false }).await?;
-                    match self.find_to_delete(session).await {
-                        Err(NodeError::UnknownSession(_)) if self.delete_lost(session).await? => {
-                            return Ok(());
-                        }
-                        found => found?,
-                    }
-                }
-                DeleteOutcome::NotFound => {
-                    self.flush_deletion(store, FlushStore { session, deletes: false }).await?;
-                    return Err(NodeError::UnknownSession(session));
-                }
-                // Retry regardless of how the eviction or restore ends.
-                DeleteOutcome::InTransit(done) => drop(done.await),
-            }
-        }
-    }
-
-    /// Checks that the caller can access the session and that this node owns it. Succeeds even if
-    /// there is no capacity to restore it, and for an administrator also if it is unreadable.
-    async fn find_to_delete(&self, session: SessionId) -> Result<(), NodeError> {
-        match self.find(Permission::Solve, session).await {
-            Ok(_) | Err(NodeError::Overloaded(_)) => Ok(()),
-            Err(NodeError::RestoreFailed { .. }) if self.caller.can_access_all() => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Deletes a session whose log the store has lost, so that backups succeed again. Returns
-    /// `false` for any other session, and unless the caller is an administrator.
-    async fn delete_lost(&self, session: SessionId) -> Result<bool, NodeError> {
-        match self.inner.store.as_ref().filter(|_| self.caller.can_access_all()) {
-            Some(store) => Ok(store.address.send(DeleteLost(session)).await??),
-            None => Ok(false),
-        }
-    }
-
-    /// Deletes the records of a session that this node has failed to restore. Returns `false` if
-    /// another node has acquired it in the meantime.
-    async fn delete_unreadable(
-        &self,
-        store: &StoreHandle,
-        session: SessionId,
-    ) -> Result<bool, NodeError> {
-        let key = match store.address.send(AcquireSession(session)).await?? {
-            AcquireOutcome::Acquired(stored) => {
-                SessionRecord::peek_name(session, &stored.checkpoint)
-            }
-            AcquireOutcome::Missing => {
-                store.unreadable().remove(&session);
-                return Err(NodeError::UnknownSession(session));
-            }
-            AcquireOutcome::OwnedBy(owner) => {
-                return Err(NodeError::OwnedElsewhere { session, owner });
-            }
-            AcquireOutcome::RetryLater => {
-                return Err(StorageError::new("the session cannot be taken over yet").into());
-            }
-        };
-
-        if !self.flush_deletion(Some(store), FlushStore { session, deletes: true }).await? {
-            return Ok(false);
-        }
-        store.unreadable().remove(&session);
-        if let Some(key) = key {
-            // If this fails, the next client that creates or deletes the name frees it.
-            let _ = self.inner.names.apply(&key, Some(NameChange::Release(session))).await;
-        }
-        Ok(true)
-    }
-
-    /// Makes `store`, if any, commit a session's deletion now, and then frees its name. Returns
-    /// `false` if another node owns the session.
-    async fn flush_deletion(
-        &self,
-        store: Option<&StoreHandle>,
-        flush: FlushStore,
-    ) -> Result<bool, NodeError> {
-        let session = flush.session;
-        let flushed = match store {
-            Some(store) => store.address.send(flush).await?,
-            None => Ok(()),
-        };
-        match &flushed {
-            Ok(()) => self.inner.names.release(session),
-            Err(StorageError::Fenced) => self.inner.names.disown(session),
-            Err(error) => return Err(NodeError::DeleteFailed { session, error: error.clone() }),
-        }
-        Ok(flushed.is_ok())
+        let picture = environment.spawn_blocking(draw).await.map_err(|_| NodeError::Stopped)?;
+        Ok(SessionPicture { system_version, unknowns, picture })
     }
 }

@@ -2,6 +2,7 @@
 //! (`relay`) and executed there (`local`). Besides the errors listed, any method can fail with
 //! [`NodeError::Unreachable`].
 
+mod deletion;
 mod local;
 
 use std::time::Duration;

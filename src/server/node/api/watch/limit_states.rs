@@ -50,14 +50,16 @@ impl LimitStates {
         shared: &SharedOutputs,
         finality: Finality,
     ) -> Result<Option<WatchedOutputs>, MemoryError> {
-        let values = shared.0.values.iter();
+        let values = shared.result.values.iter();
         let new_alerts = values.filter(|output| {
             output.state != LimitState::Within && !self.alerts.contains(&output.name)
         });
         let alert_bytes = bytes(new_alerts.map(|output| &output.name).chain(self.alerts.names()));
-        let frame_bytes = if self.reports_only_changes { alert_bytes } else { shared.1.bytes() };
+        let frame_bytes =
+            if self.reports_only_changes { alert_bytes } else { shared.memory.bytes() };
         let mut memory = node.reserve(Purpose::Response, frame_bytes)?;
         self.alerts_memory.resize(alert_bytes)?;
+
         let outputs = self.update(shared, finality);
         self.alerts_memory.shrink_to(bytes(self.alerts.names()));
         Ok(outputs.map(|outputs| {
@@ -67,7 +69,7 @@ impl LimitStates {
     }
 
     fn update(&mut self, shared: &SharedOutputs, finality: Finality) -> Option<Vec<OutputValue>> {
-        let result = &shared.0;
+        let result = &shared.result;
         let previous = self.previous.replace(Arc::clone(shared));
         let rules = WatchRules {
             reports_only_changes: self.reports_only_changes,
@@ -79,7 +81,8 @@ impl LimitStates {
         };
         let Observation { outputs, has_changed } = self.alerts.observe(&result.values, rules);
 
-        let is_repeated = previous.as_deref().is_some_and(|(earlier, _)| {
+        let is_repeated = previous.as_deref().is_some_and(|previous| {
+            let earlier = &previous.result;
             earlier.system_version == result.system_version
                 && (earlier.converged || earlier == result)
         });

@@ -35,8 +35,12 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The same if memory was short. It is longer, because such a read is large.
 const MEMORY_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The version of one read, and the frame for it, if it needs one.
-type Report = (SystemVersion, Option<WatchedOutputs>);
+/// What one read of the outputs has found.
+struct Report {
+    version: SystemVersion,
+    /// The body of the `outputs` frame, if the read needs one.
+    outputs: Option<WatchedOutputs>,
+}
 
 impl Node {
     /// Subscribes like [`subscribe`](Self::subscribe), and adds `outputs` frames to the stream if
@@ -58,12 +62,16 @@ impl Node {
 
         let name = Box::pin(self.status(session)).await?.session_id;
         let reader = self.inner.output_readers.get(self, session, &watch.outputs)?;
-        let first = reader.read(self).await?;
+        let first_read = reader.read(self).await?;
         let mut states = LimitStates::new(&watch, self.reservation(Purpose::Response));
-        let version = first.0.system_version;
-        let converged = first.0.converged;
-        let first = (version, states.advance(self, &first, Finality::Final)?);
+        let version = first_read.result.system_version;
+        let converged = first_read.result.converged;
+        let outputs = states.advance(self, &first_read, Finality::Final)?;
+        let first_report = Report { version, outputs };
 
+        // A stream that resumes has already delivered the frame before `from`.
+        let last_sequence =
+            FrameSequence(from.map_or(0, |FrameSequence(next)| next.saturating_sub(1)));
         let (sender, watched) = frame_channel(socket);
         let watcher = Watcher {
             // Within a stream, the `restored` frame reports lost updates.
@@ -72,12 +80,12 @@ impl Node {
             name,
             reader,
             sender,
-            sequence: Cell::new(FrameSequence(from.map_or(0, |from| from.0.saturating_sub(1)))),
-            settled: Cell::new(converged.then_some(version)),
+            last_sequence: Cell::new(last_sequence),
+            reported_settled: Cell::new(converged.then_some(version)),
             is_unsolvable: Cell::new(!converged),
-            due: Notify::new(),
+            read_due: Notify::new(),
         };
-        actix_rt::spawn(watcher.run(frames, states, first, from));
+        actix_rt::spawn(watcher.run(frames, states, first_report, from));
         Ok(watched)
     }
 }
@@ -90,13 +98,13 @@ struct Watcher {
     reader: Arc<SharedReader>,
     sender: FrameSender,
     /// Sequence number of the last forwarded frame.
-    sequence: Cell<FrameSequence>,
-    /// The version of the last values, if it was settled.
-    settled: Cell<Option<SystemVersion>>,
+    last_sequence: Cell<FrameSequence>,
+    /// The version of the last read, if it was settled.
+    reported_settled: Cell<Option<SystemVersion>>,
     /// Whether the session may have given up on its current system.
     is_unsolvable: Cell<bool>,
     /// Signals that the outputs may have changed since the last read began.
-    due: Notify,
+    read_due: Notify,
 }
 
 impl Watcher {
@@ -104,15 +112,16 @@ impl Watcher {
         self,
         mut frames: FrameReceiver,
         states: LimitStates,
-        first: Report,
+        first_report: Report,
         from: Option<FrameSequence>,
     ) {
         let monitor = self.sender.monitor();
         let streaming = async {
-            // A new stream starts with `session_opened`.
-            if from.is_some() || self.forward_batch(&mut frames).await {
+            // A new stream starts with `session_opened`, which must precede the first report.
+            let has_ended = from.is_none() && !self.forward_batch(&mut frames).await;
+            if !has_ended {
                 let forwarding = async { while self.forward_batch(&mut frames).await {} };
-                race(self.report(states, first), forwarding).await;
+                race(self.report(states, first_report), forwarding).await;
             }
             drop(self);
             // A draining node waits for the subscription until the socket has written its end.
@@ -137,21 +146,20 @@ impl Watcher {
 
     /// Schedules a read if `frame` announces a state that the last one may not have seen.
     fn observe(&self, frame: &Frame) {
-        self.sequence.set(frame.sequence);
-        let announce = |version: Option<SystemVersion>| {
-            if version == Some(frame.system_version) {
-                self.is_unsolvable.set(false);
-            }
-            version > self.settled.get()
-        };
+        self.last_sequence.set(frame.sequence);
         let environment = &self.node.inner.environment;
 
         let is_due = match &frame.body {
             FrameBody::IterationUpdate(update) => {
-                announce(update.live.and_then(|live| live.settled).map(|settled| settled.version))
-                    || self.is_unsolvable.get()
+                let settled = update.live.and_then(|live| live.settled);
+                let settled_version = settled.map(|settled| settled.version);
+                self.clear_unsolvable_if_solved(frame, settled_version);
+                settled_version > self.reported_settled.get() || self.is_unsolvable.get()
             }
-            FrameBody::ConvergenceSignal(signal) => announce(signal.settled_version),
+            FrameBody::ConvergenceSignal(signal) => {
+                self.clear_unsolvable_if_solved(frame, signal.settled_version);
+                signal.settled_version > self.reported_settled.get()
+            }
             FrameBody::Error { problem } if problem.kind.category() != ProblemCategory::Feed => {
                 let is_due = !environment.has_seeded_bug(SeededBug::WatchIgnoresErrors);
                 self.is_unsolvable.set(is_due);
@@ -164,47 +172,54 @@ impl Watcher {
         };
 
         if is_due {
-            self.due.notify_one();
+            self.read_due.notify_one();
+        }
+    }
+
+    /// Clears `is_unsolvable` if the version that `frame` reports as settled is the current one.
+    fn clear_unsolvable_if_solved(&self, frame: &Frame, settled_version: Option<SystemVersion>) {
+        if settled_version == Some(frame.system_version) {
+            self.is_unsolvable.set(false);
         }
     }
 
     /// Reports the outputs whenever they are due and the socket is ready. Never returns.
-    async fn report(&self, mut states: LimitStates, first: Report) {
-        let (mut version, mut outputs) = first;
+    async fn report(&self, mut states: LimitStates, first_report: Report) {
+        let mut report = first_report;
         loop {
+            let Report { version, outputs } = report;
             if let Some(outputs) = outputs {
                 self.send(version, FrameBody::Outputs(outputs));
             }
-            (version, outputs) = self.next_report(&mut states, version).await;
+            report = self.next_report(&mut states, version).await;
         }
     }
 
     async fn read(&self, states: &mut LimitStates) -> Result<Report, NodeError> {
-        let result = self.reader.read(&self.node).await?;
-        let version = result.0.system_version;
-        let converged = result.0.converged;
+        let shared = self.reader.read(&self.node).await?;
+        let version = shared.result.system_version;
+        let converged = shared.result.converged;
         let finality = if converged || self.is_unsolvable.get() {
             Finality::Final
         } else {
             Finality::Provisional
         };
-        let outputs = states.advance(&self.node, &result, finality)?;
-        self.settled.set(converged.then_some(version));
-        Ok((version, outputs))
+        let outputs = states.advance(&self.node, &shared, finality)?;
+        self.reported_settled.set(converged.then_some(version));
+        Ok(Report { version, outputs })
     }
 
     /// Waits until a read is due and succeeds. An error that can last is sent once, with the
     /// `version` of the last values.
     async fn next_report(&self, states: &mut LimitStates, version: SystemVersion) -> Report {
-        let mut is_reported = false;
+        let mut has_sent_error = false;
         loop {
-            self.due.notified().await;
+            self.read_due.notified().await;
             self.sender.drained().await;
             let (kind, detail) = match self.read(states).await {
                 Ok(report) => return report,
                 Err(NodeError::Memory(error)) => {
-                    self.node.inner.environment.clock.sleep(MEMORY_RETRY_DELAY).await;
-                    self.due.notify_one();
+                    self.retry_after(MEMORY_RETRY_DELAY).await;
                     (ProblemKind::InsufficientMemory, error.to_string())
                 }
                 Err(NodeError::Selection(error)) => (ProblemKind::UnknownName, error.to_string()),
@@ -212,12 +227,13 @@ impl Watcher {
                 Err(error @ NodeError::RelayFailed) => (ProblemKind::Internal, error.to_string()),
                 // The session is moving or busy. If it is gone, the stream ends.
                 Err(_) => {
-                    self.node.inner.environment.clock.sleep(RETRY_DELAY).await;
-                    self.due.notify_one();
+                    self.retry_after(RETRY_DELAY).await;
                     continue;
                 }
             };
-            if !std::mem::replace(&mut is_reported, true) {
+
+            if !has_sent_error {
+                has_sent_error = true;
                 let hint = Some("no `outputs` frames are sent until this is fixed".to_owned());
                 self.send(
                     version,
@@ -227,13 +243,19 @@ impl Watcher {
         }
     }
 
+    /// Waits for `delay`, and then makes another read due.
+    async fn retry_after(&self, delay: Duration) {
+        self.node.inner.environment.clock.sleep(delay).await;
+        self.read_due.notify_one();
+    }
+
     /// Sends a frame that repeats the previous sequence number, so that resuming skips nothing.
     fn send(&self, system_version: SystemVersion, body: FrameBody) {
         let environment = &self.node.inner.environment;
         let frame = Frame {
             session_id: self.session,
             name: Some(self.name),
-            sequence: self.sequence.get(),
+            sequence: self.last_sequence.get(),
             timestamp: environment.clock.wall(),
             system_version,
             body,

@@ -20,7 +20,13 @@ use crate::Node;
 const MIN_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The values of one read, with their reservation.
-pub(crate) type SharedOutputs = Arc<(OutputsResult, Reservation)>;
+#[derive(Debug)]
+pub(crate) struct ReservedOutputs {
+    pub result: OutputsResult,
+    pub memory: Reservation,
+}
+
+pub(crate) type SharedOutputs = Arc<ReservedOutputs>;
 
 /// The readers of a node's watches. There is at most one per open stream.
 #[derive(Debug, Default)]
@@ -64,6 +70,7 @@ impl SharedReaders {
         let share = node.share();
         let mut readers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         readers.retain(|reader| reader.strong_count() > 0);
+
         let mut query_slot = Arc::default();
         for reader in
             readers.iter().filter_map(Weak::upgrade).filter(|reader| reader.session == session)
@@ -73,6 +80,7 @@ impl SharedReaders {
             }
             query_slot = Arc::clone(&reader.query_slot);
         }
+
         let reader = Arc::new(SharedReader {
             session,
             _memory: node.reserve(Purpose::Response, selection_bytes(outputs))?,
@@ -112,13 +120,16 @@ impl SharedReader {
             }
             clock.sleep(reading.finished_at.after(MIN_INTERVAL).since(clock.now())).await;
         }
+
         let _slot = self.query_slot.lock().await;
         let number = self.queries.fetch_add(1, Ordering::SeqCst);
         let node = node.at_least(None);
         let previous_bytes =
-            latest.as_ref().and_then(|reading| Some(reading.result.as_ref().ok()?.1.bytes()));
+            latest.as_ref().and_then(|reading| Some(reading.result.as_ref().ok()?.memory.bytes()));
         let read = node.reserved_outputs(self.session, self.outputs.clone(), previous_bytes);
-        let result = Box::pin(read).await.map(Arc::new);
+        let result = Box::pin(read)
+            .await
+            .map(|(result, memory)| Arc::new(ReservedOutputs { result, memory }));
         latest.insert(Reading { number, finished_at: clock.now(), result }).result.clone()
     }
 }

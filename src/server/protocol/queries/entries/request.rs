@@ -13,7 +13,7 @@ use weir_solver::advanced::entries::{AccuracyTarget, EntryOptions};
 
 use crate::json::schema::non_null;
 use crate::json::{FieldError, FieldErrors};
-use crate::parse::{Findings, Json};
+use crate::parse::{Findings, Json, Numbers};
 use crate::problem::warning::Warning;
 use crate::problem::{Problem, ProblemKind};
 use crate::solve::SolveRequest;
@@ -203,13 +203,15 @@ impl EntriesBody {
                 (Some(_), false) | (None, true) => {}
             }
         }
+
         let matrix = self.matrix.and_then(|matrix| matrix.validate(findings));
         let objects = [("/options", self.options.unwrap_or_default()), ("", self.top_level)];
         let selection = EntrySelection::new(objects, findings)?;
         if let Some(session) = self.session_id {
             return Some(EntriesRequest::Session(SessionEntriesRequest { session, selection }));
         }
-        let system = SolveRequest::new(matrix?, self.vector?.0.0, RequestOptions::default());
+        let Vector(Numbers(b)) = self.vector?;
+        let system = SolveRequest::new(matrix?, b, RequestOptions::default());
         Some(EntriesRequest::System(Box::new(SystemEntriesRequest { system, selection })))
     }
 }

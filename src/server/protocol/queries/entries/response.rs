@@ -119,10 +119,10 @@ pub fn to_json(result: &ComputedEntries) -> Vec<u8> {
             system_version,
             converged,
             missed_feed_updates,
-        } => (
-            Some(SessionState { session_id, system_version, converged, missed_feed_updates }),
-            None,
-        ),
+        } => {
+            let state = SessionState { session_id, system_version, converged, missed_feed_updates };
+            (Some(state), None)
+        }
         EntriesSource::System { ref setup, setup_elapsed } => {
             let setup = EntriesSetup {
                 summary: &setup.description,
@@ -132,17 +132,15 @@ pub fn to_json(result: &ComputedEntries) -> Vec<u8> {
             (None, Some(setup))
         }
     };
+
+    let entries = result.entries.iter().map(|(entry, elapsed)| to_solution_entry(entry, *elapsed));
     to_vec(&EntriesResponse {
         session,
         unknowns: result.unknowns,
         nonzeros: result.nonzeros,
         accuracy: result.options.accuracy,
         setup,
-        entries: result
-            .entries
-            .iter()
-            .map(|(entry, elapsed)| to_solution_entry(entry, *elapsed))
-            .collect(),
+        entries: entries.collect(),
         touched_entries: result.touched_entries,
         elapsed_ms: milliseconds(result.elapsed),
         warnings: &result.warnings,
@@ -178,11 +176,12 @@ fn to_solution_entry(result: &EntryResult, elapsed: Duration) -> SolutionEntry<'
 /// magnitude is at least `|value| − bound`. Returns `None` if that is not positive, unless `bound`
 /// is 0.
 fn relative_bound(value: f64, bound: f64) -> Option<f64> {
-    let lower_bound = value.abs() - bound;
-    let relative_bound = if bound == 0.0 { 0.0 } else { (bound / lower_bound).next_up() };
-    (bound == 0.0 || lower_bound > 0.0)
-        .then_some(relative_bound)
-        .filter(|relative_bound| relative_bound.is_finite())
+    if bound == 0.0 {
+        return Some(0.0);
+    }
+    let min_magnitude = value.abs() - bound;
+    let relative = (bound / min_magnitude).next_up();
+    (min_magnitude > 0.0 && relative.is_finite()).then_some(relative)
 }
 
 fn milliseconds(duration: Duration) -> f64 {

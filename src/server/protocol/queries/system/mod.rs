@@ -85,6 +85,8 @@ impl SystemSnapshot {
         memory.grow(3 * network.memory_bytes())?;
         let mut text = to_reserved_vec(&NetworkResponse::from(network), memory)?;
         memory.shrink_to(before + text.len() as u64);
+
+        // Turn `{…}` into `,…`, so that the fields continue the enclosing object.
         text[0] = b',';
         text.pop();
         Ok(if text.len() > 1 { text } else { vec![] })
@@ -102,6 +104,7 @@ impl SystemSnapshot {
         let injection = self.network.as_ref().and_then(Network::b);
         let text = |text: &str| std::iter::once(text.as_bytes().to_vec());
         let write_index = |out: &mut Vec<u8>, index: u32| write_u64(out, index.into());
+
         let matrix = std::iter::once(dimensions.into_bytes())
             .chain(text(r#""format":"csr","data":{"row_pointers":["#))
             .chain(item_chunks(rows.pointers(), write_index))
@@ -110,8 +113,11 @@ impl SystemSnapshot {
             .chain(text(r#"],"values":["#))
             .chain(item_chunks(rows.values(), write_f64))
             .chain(text("]}}"));
+        // A system with edges has them and its injections in place of `A` and `b`.
+        let matrix = injection.is_none().then_some(matrix);
+
         std::iter::once(head.into_bytes())
-            .chain(injection.is_none().then_some(matrix).into_iter().flatten())
+            .chain(matrix.into_iter().flatten())
             .chain([network_fields])
             .chain(text(r#","vector":["#))
             .chain(item_chunks(injection.unwrap_or(&self.b), write_f64))
@@ -213,7 +219,9 @@ fn ignored_options(pointer: &str) -> Warning {
 
 /// Returns the square matrix with these CSR arrays, or `None` if they are invalid.
 fn checked_matrix(pointers: Vec<u32>, indices: Vec<u32>, values: Vec<f64>) -> Option<CsrMatrix> {
-    pointers.first().filter(|first| **first == 0)?;
+    if pointers.first() != Some(&0) {
+        return None;
+    }
     let order = pointers.len() - 1;
     CsrMatrix::try_new((order, order), pointers, indices, values).ok()
 }

@@ -42,6 +42,13 @@ pub struct Screening {
     line_bytes: u64,
 }
 
+/// A case of the current chunk. Its update is with the solver, unless it has a `parse_error`.
+struct PendingCase {
+    name: Option<String>,
+    parse_error: Option<Box<Problem>>,
+    edit_counts: EditCounts,
+}
+
 impl Screening {
     /// Checks `request` against the system, which is version `system_version` of `session_id`.
     /// A chunk takes at most a quarter of `limit_bytes`, unless one case needs more.
@@ -144,7 +151,14 @@ impl Screening {
         let mut updates = vec![];
         let mut cases = vec![];
         for Case { name, update, counts } in self.cases.by_ref().take(self.chunk_cases) {
-            cases.push((name, update.map(|update| updates.push(update)), counts));
+            let parse_error = match update {
+                Ok(update) => {
+                    updates.push(update);
+                    None
+                }
+                Err(problem) => Some(problem),
+            };
+            cases.push(PendingCase { name, parse_error, edit_counts: counts });
         }
 
         let results = self.what_if.evaluate(&updates, &self.report, cancel);
@@ -152,30 +166,36 @@ impl Screening {
 
         let counts = &mut self.counts;
         let mut lines = Vec::with_capacity(cases.len() + 1);
-        for (name, parsed, edit_counts) in cases {
+        for PendingCase { name, parse_error, edit_counts } in cases {
             let index = counts.cases;
-            let result = parsed.map_err(|problem| *problem).and_then(|()| {
-                let result = results.next().expect("the solver returns one result per case");
-                result.map_err(|error| case_problem(&error, index, edit_counts))
-            });
+            let result = match parse_error {
+                Some(problem) => Err(*problem),
+                None => {
+                    let result = results.next().expect("the solver returns one result per case");
+                    result.map_err(|error| case_problem(&error, index, edit_counts))
+                }
+            };
+
             counts.cases += 1;
-            lines.push(match result {
+            match result {
                 Ok(result) => {
                     if let Some(count) = &mut counts.with_violations {
                         *count += usize::from(result.violations > 0);
                     }
                     counts.with_islands += usize::from(result.island_count > 0);
-                    WhatIfLine::Case(CaseLine { index, name, result })
+                    lines.push(WhatIfLine::Case(CaseLine { index, name, result }));
                 }
                 Err(problem) => {
                     counts.failed += 1;
-                    WhatIfLine::CaseError(CaseError { index, name, problem })
+                    lines.push(WhatIfLine::CaseError(CaseError { index, name, problem }));
                 }
-            });
+            }
         }
 
         self.is_ended = self.cases.len() == 0;
-        lines.extend(self.is_ended.then_some(WhatIfLine::WhatIfEnded(self.counts)));
+        if self.is_ended {
+            lines.push(WhatIfLine::WhatIfEnded(self.counts));
+        }
         Ok(lines)
     }
 }
@@ -215,6 +235,7 @@ fn case_bytes(what_if: &WhatIf, values: usize, name_bytes: fn(&String) -> u64) -
         + island_unknowns as u64 * (32 + label_bytes)
 }
 
+/// Returns the number of cases per chunk, if the memory suffices for `by_memory` of them.
 fn chunk_cases(what_if: &WhatIf, by_memory: u64) -> usize {
     let by_time = if what_if.is_iterative() {
         1

@@ -142,15 +142,12 @@ impl Matrix {
 
 impl MatrixObject {
     fn validate(self, findings: &mut Findings) -> Option<MatrixRequest> {
-        let (values, pointer, indices) = match self.data {
-            ArrayOr::Array(values) => (values, "/matrix/data", Default::default()),
-            ArrayOr::Object(data) => {
-                let indices =
-                    [data.row_indices, data.col_indices, data.row_pointers, data.col_pointers];
-                (data.values, "/matrix/data/values", indices)
+        let mut matrix = match self.data {
+            ArrayOr::Array(values) => {
+                DataArrays::without_indices(values).infer_format("/matrix/data", findings)?
             }
+            ArrayOr::Object(data) => data.infer_format("/matrix/data/values", findings)?,
         };
-        let mut matrix = infer_format(values, pointer, indices, findings)?;
 
         let is_nested = matrix.pointers.nested_cols.is_some();
         let dimensions = [
@@ -179,45 +176,74 @@ impl MatrixObject {
     }
 }
 
-/// Returns the matrix with the `values` at `pointer` and these index arrays. Only dense rows
-/// determine its dimensions.
-fn infer_format(
-    values: Values,
-    pointer: &'static str,
-    indices: [Option<Numbers<u32>>; 4],
-    findings: &mut Findings,
-) -> Option<MatrixRequest> {
-    let names = ["`row_indices`", "`col_indices`", "`row_pointers`", "`col_pointers`"];
-    let given = names.into_iter().zip(&indices).filter(|(_, array)| array.is_some());
-    let mut given = Vec::from_iter(given.map(|(name, _)| name));
+impl DataArrays {
+    fn without_indices(values: Values) -> Self {
+        Self {
+            values,
+            row_indices: None,
+            col_indices: None,
+            row_pointers: None,
+            col_pointers: None,
+        }
+    }
 
-    let arrays = match (values, indices.map(|array| array.map(|Numbers(array)| array))) {
-        (Values::Rows(rows), [None, None, None, None]) => {
-            return Some(from_rows(rows, pointer, findings));
-        }
-        (Values::Flat(values), [None, None, None, None]) => MatrixArrays::Dense { values },
-        (Values::Flat(values), [Some(row_indices), None, None, Some(col_pointers)]) => {
-            MatrixArrays::CompressedColumns { col_pointers, row_indices, values }
-        }
-        (Values::Flat(values), [None, Some(col_indices), Some(row_pointers), None]) => {
-            MatrixArrays::CompressedRows { row_pointers, col_indices, values }
-        }
-        (Values::Flat(values), [Some(row_indices), Some(col_indices), None, None]) => {
-            MatrixArrays::Coordinates { row_indices, col_indices, values }
-        }
-        (values, _) => {
-            given.extend(matches!(values, Values::Rows(_)).then_some("dense rows"));
-            findings.reject("/matrix/data", EXPECTED_ARRAYS, given.join(" and "));
-            return None;
-        }
-    };
+    /// Returns the matrix with these arrays. `pointer` locates `values`. Its dimensions are 0,
+    /// unless dense rows determine them.
+    fn infer_format(self, pointer: &'static str, findings: &mut Findings) -> Option<MatrixRequest> {
+        let given = self.describe_given();
+        let arrays = match self {
+            Self {
+                values,
+                row_indices: None,
+                col_indices: None,
+                row_pointers: None,
+                col_pointers: None,
+            } => match values {
+                Values::Rows(rows) => return Some(from_rows(rows, pointer, findings)),
+                Values::Flat(values) => MatrixArrays::Dense { values },
+            },
+            Self {
+                values: Values::Flat(values),
+                row_indices: Some(Numbers(row_indices)),
+                col_indices: None,
+                row_pointers: None,
+                col_pointers: Some(Numbers(col_pointers)),
+            } => MatrixArrays::CompressedColumns { col_pointers, row_indices, values },
+            Self {
+                values: Values::Flat(values),
+                row_indices: None,
+                col_indices: Some(Numbers(col_indices)),
+                row_pointers: Some(Numbers(row_pointers)),
+                col_pointers: None,
+            } => MatrixArrays::CompressedRows { row_pointers, col_indices, values },
+            Self {
+                values: Values::Flat(values),
+                row_indices: Some(Numbers(row_indices)),
+                col_indices: Some(Numbers(col_indices)),
+                row_pointers: None,
+                col_pointers: None,
+            } => MatrixArrays::Coordinates { row_indices, col_indices, values },
+            _ => {
+                findings.reject("/matrix/data", EXPECTED_ARRAYS, given.join(" and "));
+                return None;
+            }
+        };
 
-    Some(MatrixRequest {
-        rows: 0,
-        cols: 0,
-        arrays,
-        pointers: MatrixPointers::for_json(pointer, None),
-    })
+        let pointers = MatrixPointers::for_json(pointer, None);
+        Some(MatrixRequest { rows: 0, cols: 0, arrays, pointers })
+    }
+
+    /// Names the parts that are present and determine the format, for an error message.
+    fn describe_given(&self) -> Vec<&'static str> {
+        let parts = [
+            ("`row_indices`", self.row_indices.is_some()),
+            ("`col_indices`", self.col_indices.is_some()),
+            ("`row_pointers`", self.row_pointers.is_some()),
+            ("`col_pointers`", self.col_pointers.is_some()),
+            ("dense rows", matches!(self.values, Values::Rows(_))),
+        ];
+        parts.into_iter().filter(|(_, is_given)| *is_given).map(|(name, _)| name).collect()
+    }
 }
 
 fn from_rows(dense: DenseRows, pointer: &'static str, findings: &mut Findings) -> MatrixRequest {

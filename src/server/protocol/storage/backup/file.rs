@@ -33,12 +33,12 @@ impl BackupHeader {
     fn parse(line: &[u8]) -> Result<Self, BackupError> {
         let header = serde_json::from_slice::<Self>(line).ok();
         let header = header.filter(|header| header.format == FORMAT_NAME);
-        match header.ok_or(BackupError::NotBackup)? {
-            header @ Self { version: BACKUP_VERSION, .. } => Ok(header),
-            Self { version: found, .. } => {
-                Err(BackupError::UnsupportedVersion { expected: BACKUP_VERSION, found })
-            }
+        let header = header.ok_or(BackupError::NotBackup)?;
+        if header.version != BACKUP_VERSION {
+            let found = header.version;
+            return Err(BackupError::UnsupportedVersion { expected: BACKUP_VERSION, found });
         }
+        Ok(header)
     }
 }
 

@@ -142,6 +142,7 @@ fn to_applied(Hex(digest): Hex<8>) -> AppliedUpdate {
 
 impl BackupReports {
     pub(crate) fn new(Reports { rows, slots, latest, members: _ }: &Reports) -> Self {
+        // The indices of the slots may have gaps, so a value refers to its agent's place in `agents`.
         let places: BTreeMap<u16, u16> = slots.values().map(|slot| slot.index).zip(0..).collect();
         let mut values = vec![];
         for (&row, stored) in rows {
@@ -152,6 +153,7 @@ impl BackupReports {
                 confidence,
             }));
         }
+
         let agents = slots.iter().map(|(name, slot)| BackupAgent {
             name: name.clone(),
             public_key: slot.key.map(|key| Hex(key.0)),
@@ -169,14 +171,18 @@ impl BackupReports {
         if self.agents.len() > MAX_AGENTS {
             return Err(BackupError::invalid(format!("more than {MAX_AGENTS} agents")));
         }
+
         let mut reports = Reports::default();
-        let mut counts = vec![0; self.agents.len()];
+        let mut counts = vec![0_usize; self.agents.len()];
         for BackupValue { row, agent, value, confidence } in self.values {
-            let count = counts.get_mut(usize::from(agent));
-            *count.ok_or_else(|| BackupError::invalid("`reports` is out of range"))? += 1;
+            let Some(count) = counts.get_mut(usize::from(agent)) else {
+                return Err(BackupError::invalid("`reports` is out of range"));
+            };
+            *count += 1;
             let stored = reports.rows.entry(row).or_insert_with(|| Vec::with_capacity(1));
             stored.push(StoredValue(agent, value, confidence));
         }
+
         for (BackupAgent { name, public_key }, index) in self.agents.into_iter().zip(0..) {
             let key = public_key.map(|Hex(key)| PublicKey(key));
             reports.slots.insert(name, AgentSlot { index, key, values: counts[index as usize] });

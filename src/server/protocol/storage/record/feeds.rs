@@ -8,12 +8,12 @@ use serde_bytes::Bytes;
 use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_solver::Update;
 
-use super::{EncodedUpdate, RecordError, UpdateRecord, decode_record, encode_record};
+use super::envelope::{
+    KIND_FEED_UPDATE, KIND_JOURNAL, KIND_OFFSET, KIND_WITH_CURSORS, decode_record, encode_record,
+};
+use super::updates::EncodedUpdate;
+use super::{RecordError, UpdateRecord};
 use crate::feeds::FeedCursor;
-
-const KIND_FEED_UPDATE: u8 = b'f';
-const KIND_WITH_CURSORS: u8 = b'p';
-const KIND_JOURNAL: u8 = b'j';
 
 /// Encodes a batch of a standalone server's feed journal.
 pub fn journal_to_bytes(batch: &impl Serialize) -> Vec<u8> {
@@ -61,7 +61,7 @@ pub fn with_cursors(updates: &[u8], cursors: &[FeedCursor]) -> Vec<u8> {
 /// # Errors
 /// See [`RecordError`].
 pub fn split_cursors(record: &[u8]) -> Result<(&[u8], Option<Vec<FeedCursor>>), RecordError> {
-    if record.get(1) != Some(&KIND_WITH_CURSORS) {
+    if record.get(KIND_OFFSET) != Some(&KIND_WITH_CURSORS) {
         return Ok((record, None));
     }
     decode_record(KIND_WITH_CURSORS, record).map(|(updates, cursors)| (updates, Some(cursors)))

@@ -104,25 +104,35 @@ impl SealedJournal {
         files: &SessionFiles,
         superseded: &BTreeSet<SessionId>,
     ) -> io::Result<()> {
-        for (session, change) in self.journal.sessions().skip(self.moved.load(Ordering::Relaxed)) {
-            let read_entries = |bytes: &mut Vec<u8>| self.journal.read(session, bytes);
-            let moved = match change {
-                _ if superseded.contains(&session) => Ok(()),
-                Change::Checkpoint { .. } => files.replace(session, read_entries),
-                Change::Updates { .. } | Change::Acquisition { .. } => {
-                    files.append(session, read_entries)
-                }
-                Change::Deletion => files.remove(session),
-            };
-
-            moved.map_err(|error| {
-                io::Error::other(format!(
-                    "cannot move the journal to the file `{session}`: {error}"
-                ))
-            })?;
+        let already_moved = self.moved.load(Ordering::Relaxed);
+        for (session, change) in self.journal.sessions().skip(already_moved) {
+            if !superseded.contains(&session) {
+                self.move_session(files, session, change).map_err(|error| {
+                    io::Error::other(format!(
+                        "cannot move the journal to the file `{session}`: {error}"
+                    ))
+                })?;
+            }
             self.moved.fetch_add(1, Ordering::Relaxed);
         }
 
         self.journal.retire(disk)
+    }
+
+    /// Applies the entries of `session`, which begin with `first_change`, to its file.
+    fn move_session(
+        &self,
+        files: &SessionFiles,
+        session: SessionId,
+        first_change: Change,
+    ) -> io::Result<()> {
+        let read_entries = |bytes: &mut Vec<u8>| self.journal.read(session, bytes);
+        match first_change {
+            Change::Checkpoint { .. } => files.replace(session, read_entries),
+            Change::Updates { .. } | Change::Acquisition { .. } => {
+                files.append(session, read_entries)
+            }
+            Change::Deletion => files.remove(session),
+        }
     }
 }

@@ -35,6 +35,8 @@ pub(super) struct Header {
 }
 
 impl Header {
+    /// The size of the session ID, the kind of change, its epoch or number, the length of the record,
+    /// and the checksums of the record and of the header.
     pub(super) const BYTES: usize = 16 + 1 + 8 + 8 + 2 * CHECKSUM_BYTES;
 
     /// Returns the size of the whole entry in bytes.
@@ -133,7 +135,8 @@ impl Replay {
     pub(super) fn apply(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             let Some((header, record, rest)) = split_entry(bytes) else {
-                return self.mark_damaged();
+                self.mark_damaged();
+                return;
             };
             self.is_damaged |= !header.matches(record);
             bytes = rest;
@@ -143,7 +146,9 @@ impl Replay {
                     self.epoch = epoch;
                     self.checkpoint = record.to_vec();
                 }
-                Change::Updates { number } => drop(self.updates.insert(number, record.to_vec())),
+                Change::Updates { number } => {
+                    self.updates.insert(number, record.to_vec());
+                }
                 Change::Acquisition { epoch } => self.epoch = epoch,
                 Change::Deletion => {}
             }
@@ -161,7 +166,9 @@ impl Replay {
     /// Returns the session's records. If it is damaged, an empty one follows, which no reader accepts.
     pub(super) fn into_session(self) -> StoredSession {
         let mut updates = Vec::from_iter(self.updates.into_values());
-        updates.extend(self.is_damaged.then(Vec::new));
+        if self.is_damaged {
+            updates.push(vec![]);
+        }
 
         StoredSession {
             epoch: self.epoch,

@@ -22,6 +22,9 @@ use crate::storage::{Storage, StorageWrite, StoredSession};
 
 const SECTOR_BYTES: usize = 512;
 
+/// The argument `allow_takeover` of `Storage::acquire`, which a folder ignores.
+const NO_TAKEOVER: bool = false;
+
 /// The contents of each file of a folder.
 type Image = BTreeMap<String, Vec<u8>>;
 
@@ -179,7 +182,7 @@ impl Action {
     fn run(&self, storage: &mut FolderStorage) -> bool {
         let has_succeeded = match self {
             Self::Commit(writes) => storage.commit(writes).is_ok(),
-            Self::Acquire(session) => storage.acquire(*session, false).is_ok(),
+            Self::Acquire(session) => storage.acquire(*session, NO_TAKEOVER).is_ok(),
             Self::Compact => compact(storage).is_ok(),
             Self::Restart => {
                 storage.close();
@@ -592,7 +595,7 @@ fn kill_while_a_journal_is_created_leaves_emergency_space() {
         Ok(())
     });
 
-    assert!(storage.acquire(id(1), false).is_ok());
+    assert!(storage.acquire(id(1), NO_TAKEOVER).is_ok());
 }
 
 #[test]
@@ -606,7 +609,7 @@ fn opening_allocates_the_space_to_acquire_every_session() {
     let journal_bytes = || fs::metadata(folder.path().join("journal-1")).unwrap().len();
     let before = journal_bytes();
     for session in sessions {
-        storage.acquire(session, false).unwrap();
+        storage.acquire(session, NO_TAKEOVER).unwrap();
     }
 
     assert_eq!(journal_bytes(), before);
@@ -664,7 +667,7 @@ fn interrupted_write_is_reported_once_and_its_successors_never_reappear() {
         }
         _ => Ok(()),
     });
-    let mut acquire = || storage.acquire(id(1), false).unwrap().acquired().unwrap();
+    let mut acquire = || storage.acquire(id(1), NO_TAKEOVER).unwrap().acquired().unwrap();
     assert!(acquire().is_truncated);
     assert!(!acquire().is_truncated);
 

@@ -53,7 +53,7 @@ impl Journal {
         name.strip_prefix("journal-")?.strip_suffix(".retired")?.parse().ok()
     }
 
-    /// Durably creates an empty journal.
+    /// Durably creates an empty journal, with its emergency space.
     pub(super) fn create(disk: &Disk, number: u64) -> io::Result<Self> {
         let mut journal = Self::open(disk, number)?;
         if let Err(error) = journal.reserve(disk, 0, 0).and_then(|()| disk.sync_folder()) {
@@ -71,6 +71,7 @@ impl Journal {
         let mut journal = Self::open(disk, number)?;
         journal.has_tail = true;
 
+        // These entries were durable. A header that is damaged in the index is read from the entries.
         for copy in journal.read_index()? {
             let header = match copy {
                 Some(header) => header,
@@ -81,6 +82,7 @@ impl Journal {
             journal.accept(header);
         }
 
+        // Any further entries count only up to the first incomplete one.
         while let Some(header) = journal.read_next_header()? {
             if !journal.is_next_entry_complete(header)? {
                 journal.interrupted = Some(header.session);

@@ -44,6 +44,7 @@ use crate::storage::{
     WriteFailures, check_format, fail_all,
 };
 
+// The names of the files in the folder that hold no sessions.
 const FORMAT: &str = "format";
 const LOCK: &str = "lock";
 const SECRET: &str = "secret";
@@ -52,7 +53,7 @@ const SECRET: &str = "secret";
 pub struct FolderStorage {
     disk: Disk,
     /// Whether the folder states its format version. That of the feeds, inside a store, does not.
-    is_marked: bool,
+    has_format_file: bool,
     /// `None` while the store is closed. The next call reopens it. It is dropped before `lock`.
     sessions: Option<Sessions>,
     lock: Option<LockedFile>,
@@ -86,12 +87,13 @@ impl FolderStorage {
     }
 
     fn closed(disk: Disk) -> Self {
-        Self { disk, is_marked: true, sessions: None, lock: None }
+        Self { disk, has_format_file: true, sessions: None, lock: None }
     }
 
     /// Opens the store if it is closed, or if its folder or its journal has been replaced.
     fn ensure_open(&mut self) -> Result<&mut Sessions, StorageError> {
-        if !self.lock.as_ref().is_some_and(|lock| self.disk.is_named(&lock.0, LOCK)) {
+        let is_locked = self.lock.as_ref().is_some_and(|lock| self.disk.is_named(&lock.0, LOCK));
+        if !is_locked {
             self.lock = Some(self.lock_folder()?);
         }
 
@@ -127,7 +129,7 @@ impl FolderStorage {
             .create(folder)
             .and_then(|()| File::open(folder.join(".."))?.sync_all())
             .map_err(StorageError::new)?;
-        if self.is_marked {
+        if self.has_format_file {
             self.check_format()?;
         }
 
@@ -140,7 +142,7 @@ impl FolderStorage {
         })?;
         let lock = LockedFile(file);
 
-        if self.is_marked && !self.disk.path(FORMAT).exists() {
+        if self.has_format_file && !self.disk.path(FORMAT).exists() {
             let version = format!("{FORMAT_VERSION}\n");
             self.disk.replace(FORMAT, version.as_bytes()).map_err(StorageError::new)?;
         }
@@ -196,6 +198,7 @@ impl Storage for FolderStorage {
         // Hash the tenant name, which may not be a valid file name.
         let name = format!("agents-{}", blake3::hash(tenant.as_str().as_bytes()));
         self.ensure_open()?;
+
         let unreadable = |error| {
             if let RecordError::UnsupportedFormat { .. } = error {
                 return StorageError::new(format!("agent list `{name}`: {error}"));
@@ -210,6 +213,7 @@ impl Storage for FolderStorage {
             Err(error) if error.kind() == ErrorKind::NotFound => Roster::default(),
             Err(error) => return Err(StorageError::new(error)),
         };
+
         if let Some(change) = change {
             roster.apply(change);
             self.disk.replace(&name, &roster_to_bytes(&roster)).map_err(StorageError::new)?;
@@ -220,7 +224,9 @@ impl Storage for FolderStorage {
     fn get_or_init_secret(&mut self, candidate: [u8; 32]) -> Result<SharedSecret, StorageError> {
         self.ensure_open()?;
         // A truncated secret is treated as missing.
-        if let Ok(Ok(stored)) = std::fs::read(self.disk.path(SECRET)).map(<[u8; 32]>::try_from) {
+        if let Ok(bytes) = std::fs::read(self.disk.path(SECRET))
+            && let Ok(stored) = <[u8; 32]>::try_from(bytes)
+        {
             return Ok(stored.into());
         }
         self.disk.replace(SECRET, &candidate).map_err(StorageError::new)?;
@@ -229,7 +235,7 @@ impl Storage for FolderStorage {
 
     fn feeds(&self, clock: &Clock, time_to_live: Duration) -> Option<Box<dyn FeedLog>> {
         let disk = Disk::new(self.disk.path("feeds"));
-        let journal = Self { is_marked: false, ..Self::closed(disk) };
+        let journal = Self { has_format_file: false, ..Self::closed(disk) };
         Some(Box::new(LocalFeeds::new(clock.clone(), time_to_live, Some(Box::new(journal)))))
     }
 

@@ -1,4 +1,8 @@
 //! The sessions of an open folder. The state of one is its file, followed by its entries in the journals.
+//!
+//! Commits append to the *active* journal. When that has grown, it is *sealed* and compacted into the
+//! files, and a new one becomes active. A checkpoint or a deletion *supersedes* all earlier entries of
+//! its session, including its file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -32,7 +36,7 @@ pub(super) struct Sessions {
 }
 
 /// The entries of a commit for which the active journal has space.
-struct Group<'r> {
+struct CommitBatch<'r> {
     entries: Vec<Entry<'r>>,
     bytes: u64,
     /// The free space of the disk that the compaction of earlier commits does not need, in bytes.
@@ -56,7 +60,10 @@ impl Sessions {
             empty.remove_empty(&disk)?;
         }
 
-        let active = journals.pop().map_or_else(|| Journal::create(&disk, 0), Ok)?;
+        let active = match journals.pop() {
+            Some(last) => last,
+            None => Journal::create(&disk, 0)?,
+        };
         let mut compaction = Compaction::new(disk.clone(), files.clone());
         for journal in journals {
             compaction.add(journal);
@@ -84,9 +91,9 @@ impl Sessions {
         drop(self.compaction.wait());
         let mut reopened = Self::open(self.disk.clone(), self.files.clone())?;
         reopened.lost.append(&mut self.lost);
-        reopened
-            .lost
-            .extend(self.journals().flat_map(Journal::sessions).map(|(session, _)| session));
+        for (session, _) in self.journals().flat_map(Journal::sessions) {
+            reopened.lost.insert(session);
+        }
         *self = reopened;
         Ok(())
     }
@@ -95,24 +102,26 @@ impl Sessions {
     pub(super) fn list(&self) -> io::Result<Vec<SessionId>> {
         let mut sessions = BTreeSet::from_iter(self.files.list()?);
         for (session, change) in self.journals().flat_map(Journal::sessions) {
-            match change {
-                Change::Deletion => sessions.remove(&session),
-                Change::Checkpoint { .. } | Change::Updates { .. } | Change::Acquisition { .. } => {
-                    sessions.insert(session)
-                }
-            };
+            if change == Change::Deletion {
+                sessions.remove(&session);
+            } else {
+                sessions.insert(session);
+            }
         }
         Ok(sessions.into_iter().collect())
     }
 
     /// Replays the entries of `session`. Returns `None` if it is missing.
     pub(super) fn read(&self, session: SessionId) -> io::Result<Option<Replay>> {
-        let (replay, first_journal) = match self.last_superseding(session) {
-            Some((Change::Deletion, _)) => (None, 0),
-            Some((_, number)) => (Some(Replay::default()), number),
-            None => (self.read_file(session)?, 0),
+        // The replay starts at the last checkpoint in the journals, or else at the file.
+        let (mut replay, first_journal) = match self.last_superseding(session) {
+            Some((Change::Deletion, _)) => return Ok(None),
+            Some((_, journal_number)) => (Replay::default(), journal_number),
+            None => {
+                let Some(replay) = self.read_file(session)? else { return Ok(None) };
+                (replay, 0)
+            }
         };
-        let Some(mut replay) = replay else { return Ok(None) };
         if self.lost.contains(&session) {
             replay.mark_damaged();
         }
@@ -144,21 +153,23 @@ impl Sessions {
     /// Appends `writes` to the journal with one sync, and returns the sessions that failed.
     pub(super) fn commit(&mut self, writes: &[StorageWrite]) -> WriteFailures {
         let mut failures = WriteFailures::new();
-        let mut group = Group { entries: vec![], bytes: 0, spare_bytes: self.make_room() };
+        let spare_bytes = self.make_room();
+        let mut batch = CommitBatch { entries: vec![], bytes: 0, spare_bytes };
         for (session, entries) in entries_by_session(writes) {
-            if let Err(error) = self.admit(entries, &mut group) {
+            if let Err(error) = self.admit(entries, &mut batch) {
                 failures.insert(session, error);
             }
         }
 
-        if let Err(error) = self.write(&group.entries) {
+        if let Err(error) = self.write(&batch.entries) {
             let error = StorageError::new(error);
-            failures
-                .extend(group.entries.iter().map(|entry| (entry.header.session, error.clone())));
+            for entry in &batch.entries {
+                failures.insert(entry.header.session, error.clone());
+            }
         }
 
         // A small disk needs small journals. A compaction may also remove the cause of a failure.
-        let limit = COMPACTION_BYTES.min(group.spare_bytes.unwrap_or(0) / 4);
+        let limit = COMPACTION_BYTES.min(batch.spare_bytes.unwrap_or(0) / 4);
         let is_due = self.active.bytes() > limit || !failures.is_empty();
         if is_due && !self.compaction.is_pending() {
             // `make_room` reports the failure once the journal is too large.
@@ -206,11 +217,11 @@ impl Sessions {
         Ok(self.disk.available_bytes()?.saturating_sub(journaled))
     }
 
-    /// Adds the `entries` of one session to `group`, if they can be stored.
+    /// Adds the `entries` of one session to `batch`, if they can be stored.
     fn admit<'r>(
         &mut self,
         entries: Vec<Entry<'r>>,
-        group: &mut Group<'r>,
+        batch: &mut CommitBatch<'r>,
     ) -> Result<(), StorageError> {
         let first = entries[0].header;
         if !first.change.supersedes() && !self.can_extend(first.session) {
@@ -220,43 +231,49 @@ impl Sessions {
             ));
         }
 
-        let bytes =
-            group.bytes + entries.iter().map(|entry| entry.header.entry_bytes()).sum::<u64>();
+        let added_bytes: u64 = entries.iter().map(|entry| entry.header.entry_bytes()).sum();
+        let bytes = batch.bytes + added_bytes;
+
         // A deletion may use the journal's emergency space.
         if first.change != Change::Deletion {
+            let spare_bytes = *batch.spare_bytes.as_ref().map_err(StorageError::new)?;
             // The entries are stored twice while they are compacted.
-            if 2 * bytes > *group.spare_bytes.as_ref().map_err(StorageError::new)? {
+            if 2 * bytes > spare_bytes {
                 return Err(StorageError::new(
                     "the disk of the store folder is full; free some space, or delete sessions",
                 ));
             }
-            let count = group.entries.len() + entries.len();
+            let count = batch.entries.len() + entries.len();
             self.active.reserve(&self.disk, count, bytes).map_err(StorageError::new)?;
         }
 
-        group.entries.extend(entries);
-        group.bytes = bytes;
+        batch.entries.extend(entries);
+        batch.bytes = bytes;
         Ok(())
     }
 
     /// Returns whether the store has the earlier entries of `session`, so that updates can follow.
     fn can_extend(&self, session: SessionId) -> bool {
+        if self.lost.contains(&session) {
+            return false;
+        }
         match self.last_superseding(session) {
-            _ if self.lost.contains(&session) => false,
             Some((change, _)) => change != Change::Deletion,
             None => self.files.is_complete(session),
         }
     }
 
+    /// Appends `entries` to the active journal, and removes the files of deleted sessions.
     fn write(&mut self, entries: &[Entry]) -> io::Result<()> {
         if entries.is_empty() {
             return Ok(());
         }
         self.active.append(&self.disk, entries)?;
 
-        for Entry { header, .. } in entries.iter().filter(|entry| entry.header.change.supersedes())
-        {
-            self.lost.remove(&header.session);
+        for Entry { header, .. } in entries {
+            if header.change.supersedes() {
+                self.lost.remove(&header.session);
+            }
             // The next compaction may need the file's space. It repeats the removal, and reports a failure.
             if header.change == Change::Deletion {
                 drop(self.files.remove(header.session));

@@ -39,13 +39,21 @@ pub(crate) struct RedisConnection {
     link: Option<Link>,
     /// Timeout for a small request. A write waits half as long for the replicas.
     timeout: Duration,
+    /// Time after a timeout during which queries fail immediately.
     cooldown: Duration,
+    /// Whether the last request failed as a whole, so that `link` must be replaced.
     has_failed: bool,
     /// The number of links opened so far.
     pub connects: u64,
     clock: Clock,
-    /// The time of the last timeout, and the endpoint's generation then.
-    timed_out: Option<(Moment, u64)>,
+    last_timeout: Option<Timeout>,
+}
+
+/// When a request timed out, and the endpoint's generation then.
+#[derive(Clone, Copy)]
+struct Timeout {
+    time: Moment,
+    generation: u64,
 }
 
 /// The replicas for which a request waits.
@@ -76,7 +84,7 @@ impl RedisConnection {
         if endpoint.is_cluster && endpoint.url.replicas.is_none() {
             return Err(missing_replicas("Redis Cluster"));
         }
-        let connection = Self::to(endpoint);
+        let connection = Self::new(endpoint);
 
         // Managed services disable `CONFIG`.
         let policy = connection.duplicate().query(cmd("CONFIG").arg("GET").arg("appendfsync"));
@@ -90,7 +98,7 @@ impl RedisConnection {
         Ok((connection, settings))
     }
 
-    fn to(endpoint: Arc<Endpoint>) -> Self {
+    fn new(endpoint: Arc<Endpoint>) -> Self {
         Self {
             endpoint,
             link: None,
@@ -99,13 +107,13 @@ impl RedisConnection {
             has_failed: false,
             connects: 0,
             clock: Clock::system(),
-            timed_out: None,
+            last_timeout: None,
         }
     }
 
     /// Returns a separate connection to the same Redis. It connects on first use.
     pub(crate) fn duplicate(&self) -> Self {
-        Self::to(Arc::clone(&self.endpoint))
+        Self::new(Arc::clone(&self.endpoint))
     }
 
     /// Returns a separate connection whose requests time out after `timeout`, and can be retried at once.
@@ -150,7 +158,7 @@ impl RedisConnection {
         timeout: Duration,
         commands: Vec<Cmd>,
     ) -> Result<Vec<Value>, StorageError> {
-        let link = self.link().map_err(to_storage_error)?;
+        let link = self.ensure_link().map_err(to_storage_error)?;
         let replies = block_on(within(timeout, send(link, commands, None)));
         // A cluster link learns that a silent node was replaced only by starting again.
         self.has_failed = replies.is_err();
@@ -180,15 +188,11 @@ impl RedisConnection {
                 "Redis timed out less than a second ago; check that it is running and reachable";
             return Err(StorageError::Partitioned(reason.to_owned()));
         }
+
         let mut replies = vec![];
         while !commands.is_empty() {
-            let mut bytes = 0;
-            let fits = |command: &&Cmd| {
-                bytes += command_bytes(command);
-                bytes <= ROUND_TRIP_BYTES
-            };
-            let batch;
-            (batch, commands) = commands.split_at(commands.iter().take_while(fits).count().max(1));
+            let (batch, rest) = commands.split_at(batch_len(commands));
+            commands = rest;
 
             let results = self.round_trip_with_retry(batch, replicas).map_err(to_storage_error)?;
             replies.extend(results.into_iter().map(|result| result.map_err(to_storage_error)));
@@ -200,8 +204,8 @@ impl RedisConnection {
     }
 
     fn is_cooling_down(&self) -> bool {
-        self.timed_out.is_some_and(|(at, generation)| {
-            self.clock.now().since(at) < self.cooldown && generation == self.endpoint.generation()
+        self.last_timeout.is_some_and(|Timeout { time, generation }| {
+            self.clock.now().since(time) < self.cooldown && generation == self.endpoint.generation()
         })
     }
 
@@ -217,7 +221,8 @@ impl RedisConnection {
         }
 
         if result.as_ref().is_err_and(RedisError::is_timeout) {
-            self.timed_out = Some((self.clock.now(), self.endpoint.generation()));
+            let time = self.clock.now();
+            self.last_timeout = Some(Timeout { time, generation: self.endpoint.generation() });
         }
         result
     }
@@ -227,12 +232,15 @@ impl RedisConnection {
         self.link.clone().filter(|link| !self.has_failed && is_current(link))
     }
 
-    fn link(&mut self) -> RedisResult<Link> {
-        self.usable_link().map_or_else(|| self.reconnect(), Ok)
+    fn ensure_link(&mut self) -> RedisResult<Link> {
+        match self.usable_link() {
+            Some(link) => Ok(link),
+            None => self.reconnect(),
+        }
     }
 
     fn round_trip(&mut self, batch: &[Cmd], replicas: u32) -> RoundTrip {
-        let link = self.link()?;
+        let link = self.ensure_link()?;
         let bytes: usize = batch.iter().map(command_bytes).sum();
         let timeout = self.timeout * (1 + bytes / (2 * ROUND_TRIP_BYTES)) as u32;
         let wait = (replicas > 0).then_some(Wait { replicas, timeout: self.timeout / 2 });
@@ -283,7 +291,9 @@ async fn send(link: Link, commands: Vec<Cmd>, wait: Option<Wait>) -> RoundTrip {
                 pipeline.cmd("EVAL").arg(MARK).arg(1).arg("weir:wait");
                 pipeline.add_command(wait.command());
             }
+
             let mut replies = connection.send_packed_commands(&pipeline, 0, pipeline.len()).await?;
+            // Drop the reply to the no-op, if there was one.
             replies.drain(count..replies.len().min(count + 1));
             replies.into_iter().map(Value::extract_error).collect()
         }
@@ -297,12 +307,10 @@ async fn send(link: Link, commands: Vec<Cmd>, wait: Option<Wait>) -> RoundTrip {
                 pipeline.query_async::<(Value, u32)>(&mut connection.clone()).await
             };
             let results = join_all(commands.into_iter().map(query)).await;
-            let fewest = results
-                .iter()
-                .flatten()
-                .map(|(_, replicas)| *replicas)
-                .min()
-                .unwrap_or(wait.replicas);
+
+            // As on a single primary, the last reply is the number of replicas that have all writes.
+            let acknowledged = results.iter().flatten().map(|(_, replicas)| *replicas);
+            let fewest = acknowledged.min().unwrap_or(wait.replicas);
             let replies = results.into_iter().map(|result| result.map(|(reply, _)| reply));
             replies.chain([Ok(Value::Int(fewest.into()))]).collect()
         }
@@ -311,6 +319,7 @@ async fn send(link: Link, commands: Vec<Cmd>, wait: Option<Wait>) -> RoundTrip {
             join_all(commands.into_iter().map(query)).await
         }
     };
+
     let is_link_error = |error: &&RedisError| {
         error.is_io_error() || error.is_unrecoverable_error() || has_code(error, "READONLY")
     };
@@ -320,6 +329,7 @@ async fn send(link: Link, commands: Vec<Cmd>, wait: Option<Wait>) -> RoundTrip {
     }
 }
 
+/// A write without lasting effect, which gives `WAIT` something to wait for.
 const MARK: &str = "redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[1], '', 'PX', 1000)";
 
 /// Returns a key for [`MARK`] in the hash slot of the first key of `command`.
@@ -327,19 +337,35 @@ fn mark_key(command: &Cmd) -> Vec<u8> {
     let argument = |index| {
         if let Some(Arg::Simple(bytes)) = command.args_iter().nth(index) { bytes } else { &[] }
     };
+    // The keys of `EVAL` follow the script and their number.
     let key = argument(if argument(0) == b"EVAL" { 3 } else { 1 });
-    let mut parts = key.split(|byte| b"{}".contains(byte));
-    [b"weir:wait:{", parts.nth(1).unwrap_or(key), b"}"].concat()
+
+    // The slot depends only on the part in braces, if the key has one.
+    let hash_tag = key.split(|byte| b"{}".contains(byte)).nth(1).unwrap_or(key);
+    [b"weir:wait:{", hash_tag, b"}"].concat()
 }
 
 fn check_replicas(reply: Reply, replicas: u32) -> Result<(), StorageError> {
-    match parse_reply::<u32>(reply?)? {
-        found if found < replicas => Err(StorageError::Partitioned(format!(
+    let found = parse_reply::<u32>(reply?)?;
+    if found < replicas {
+        return Err(StorageError::Partitioned(format!(
             "only {found} of {replicas} Redis replicas acknowledged the write; check the replicas, \
              or lower `replicas` in the `--store` URL"
-        ))),
-        _ => Ok(()),
+        )));
     }
+    Ok(())
+}
+
+/// Returns how many of `commands` fit into one round trip, but at least one.
+fn batch_len(commands: &[Cmd]) -> usize {
+    let mut bytes = 0;
+    for (index, command) in commands.iter().enumerate() {
+        bytes += command_bytes(command);
+        if bytes > ROUND_TRIP_BYTES {
+            return index.max(1);
+        }
+    }
+    commands.len()
 }
 
 fn command_bytes(command: &Cmd) -> usize {

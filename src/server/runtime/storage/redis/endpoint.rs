@@ -3,6 +3,9 @@
 //! The client library follows a cluster's topology. This module makes all
 //! connections of a node agree on one primary, because a lease in one server proves nothing about
 //! the data in another.
+//!
+//! A *link* is an open connection. Each belongs to the *generation* in which it was opened. When the
+//! primary is found to be replaced, the generation advances, which abandons all earlier links.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -41,10 +44,16 @@ pub(crate) struct Endpoint {
     learned: Mutex<Vec<ConnectionInfo>>,
     /// The last reply of each Sentinel, or `None` if it has failed.
     named: Mutex<Vec<Option<NamedPrimary>>>,
-    /// The address and run ID of the primary that the latest connection reached.
-    primary: Mutex<Option<(ConnectionAddr, String)>>,
+    /// The primary that the latest connection reached.
+    primary: Mutex<Option<KnownPrimary>>,
     /// The number of times that a primary was found to be replaced.
     generation: watch::Sender<u64>,
+}
+
+struct KnownPrimary {
+    address: ConnectionAddr,
+    /// Changes when the server restarts.
+    run_id: String,
 }
 
 /// An open connection. Clones share its socket.
@@ -73,7 +82,9 @@ impl Endpoint {
         if replies.iter().all(Result::is_err) {
             // A Sentinel that responds with an error explains more than one that is down.
             let errors = replies.iter().filter_map(|reply| reply.as_ref().err());
-            errors.min_by_key(|error| error.is_io_error()).cloned().map_or(Ok(()), Err)?;
+            if let Some(error) = errors.min_by_key(|error| error.is_io_error()) {
+                return Err(error.clone());
+            }
         }
 
         let mut endpoint = Self {
@@ -84,7 +95,7 @@ impl Endpoint {
             primary: Mutex::default(),
             generation: watch::Sender::default(),
         };
-        let (_, _, info) = endpoint.find_primary(CONNECT_TIMEOUT).await?;
+        let info = endpoint.find_primary(CONNECT_TIMEOUT).await?.info;
         endpoint.is_cluster = info.is_cluster();
 
         let endpoint = Arc::new(endpoint);
@@ -105,14 +116,15 @@ impl Endpoint {
             return Ok(Link { transport: Transport::Cluster(connection), generation });
         }
 
-        let (connection, address, info) = self.find_primary(timeout.min(CONNECT_TIMEOUT)).await?;
+        let Connected { connection, address, info } =
+            self.find_primary(timeout.min(CONNECT_TIMEOUT)).await?;
         if self.url.sentinel.is_none() {
             self.learn(vec![address.clone()]);
         }
 
         let mut primary = self.primary();
-        let previous = primary.replace((address, info.run_id().to_owned()));
-        if previous.is_some_and(|(_, run_id)| run_id != info.run_id()) {
+        let previous = primary.replace(KnownPrimary { address, run_id: info.run_id().to_owned() });
+        if previous.is_some_and(|previous| previous.run_id != info.run_id()) {
             self.abandon_links();
         }
         Ok(Link { transport: Transport::Primary(connection), generation: self.generation() })
@@ -125,12 +137,12 @@ impl Endpoint {
             let primary = self.named_primary(service).ok_or_else(|| {
                 io::Error::new(io::ErrorKind::NotConnected, "no Sentinel is reachable")
             })?;
-            let (connection, address, info) = open(primary, timeout).await?;
-            if info.primary().is_some() {
+            let connected = open(primary, timeout).await?;
+            if connected.info.primary().is_some() {
                 let reason = "the server that the Sentinels name is a replica";
                 return Err(io::Error::new(io::ErrorKind::NotConnected, reason).into());
             }
-            return Ok((connection, address, info));
+            return Ok(connected);
         }
 
         let hosts = self.hosts();
@@ -146,12 +158,13 @@ impl Endpoint {
     /// Returns the hosts to try, beginning with the latest primary.
     fn hosts(&self) -> Vec<ConnectionInfo> {
         let mut hosts = [self.url.hosts.clone(), self.learned().clone()].concat();
-        if let Some((latest, _)) = &*self.primary() {
-            hosts.sort_by_key(|host| host.addr() != latest);
+        if let Some(latest) = &*self.primary() {
+            hosts.sort_by_key(|host| *host.addr() != latest.address);
         }
         hosts
     }
 
+    /// Returns the primary according to the Sentinel that knows of the latest failover.
     fn named_primary(&self, service: &SentinelService) -> Option<ConnectionInfo> {
         let latest = self.named().iter().flatten().max()?.address.clone();
         let address = relocate(service.template.addr().clone(), latest);
@@ -173,6 +186,7 @@ impl Endpoint {
         self.generation.send_modify(|generation| *generation += 1);
     }
 
+    /// Replaces the learned servers with those of `addresses` that the URL does not list.
     fn learn(&self, addresses: Vec<ConnectionAddr>) {
         let hosts = &self.url.hosts;
         let unlisted =
@@ -188,20 +202,28 @@ impl Endpoint {
         self.named.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn primary(&self) -> MutexGuard<'_, Option<(ConnectionAddr, String)>> {
+    fn primary(&self) -> MutexGuard<'_, Option<KnownPrimary>> {
         self.primary.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-type Connected = (MultiplexedConnection, ConnectionAddr, ServerInfo);
+/// A new connection to one server.
+struct Connected {
+    connection: MultiplexedConnection,
+    address: ConnectionAddr,
+    info: ServerInfo,
+}
 
 /// Connects to `host` or, if a failover has made it a replica, to its primary.
 async fn follow_replica(host: &ConnectionInfo, timeout: Duration) -> RedisResult<Connected> {
-    let (connection, address, info) = open(host.clone(), timeout).await?;
-    let Some(primary) = info.primary().filter(|_| !info.is_cluster()) else {
-        return Ok((connection, address, info));
-    };
-    open(host.clone().set_addr(relocate(address, primary)), timeout).await
+    let connected = open(host.clone(), timeout).await?;
+    if !connected.info.is_cluster()
+        && let Some(primary) = connected.info.primary()
+    {
+        let address = relocate(connected.address.clone(), primary);
+        return open(host.clone().set_addr(address), timeout).await;
+    }
+    Ok(connected)
 }
 
 /// Returns `address` with another host and port, and the same TLS settings.
@@ -241,7 +263,7 @@ async fn open(host: ConnectionInfo, timeout: Duration) -> RedisResult<Connected>
     within(timeout, async {
         let mut connection = open_connection(host).await?;
         let info = ServerInfo(cmd("INFO").query_async(&mut connection).await?);
-        Ok((connection, address, info))
+        Ok(Connected { connection, address, info })
     })
     .await
 }
@@ -265,7 +287,8 @@ async fn watch_sentinel(endpoint: Weak<Endpoint>, index: usize, mut sentinel: Se
 
         endpoint.named()[index] = reply.ok();
         let Some(named) = endpoint.named_primary(service) else { continue };
-        if endpoint.primary().take_if(|(address, _)| address != named.addr()).is_some() {
+        let replaced = endpoint.primary().take_if(|primary| primary.address != *named.addr());
+        if replaced.is_some() {
             endpoint.abandon_links();
         }
     }

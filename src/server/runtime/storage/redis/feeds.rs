@@ -51,7 +51,8 @@ end
 ";
 
 /// Lua code that follows [`TENANT_PRELUDE`] in the scripts for one feed. `store` writes the feed's
-/// state and extends its time to live.
+/// state and extends its time to live. `RedisFeeds::script` supplies the keys and the first three
+/// arguments, so those of each script begin at `ARGV[4]`.
 const FEED_PRELUDE: &str = "
 local log, index = KEYS[2], KEYS[3]
 local name, time_to_live_ms, entry_bytes = ARGV[1], ARGV[2], tonumber(ARGV[3])
@@ -73,6 +74,10 @@ end
 
 /// Appends entries, and drops the oldest ones beyond the size limit. Duplicates are identified
 /// before the first write, so that a retry is recognized even if no limit leaves room for it.
+///
+/// Takes three limits, and then the key, digest and record of each entry. Returns a status, the head,
+/// and for each entry its position, whether its key was known, and whether its digest was the same.
+/// A value in the index is the 8 bytes of the digest, followed by the position.
 const APPEND: &str = "
 local max_feeds, max_feed_bytes, max_bytes = tonumber(ARGV[4]), tonumber(ARGV[5]), tonumber(ARGV[6])
 local all, is_new = load_all(), not feed or feed.status == 'deleted'
@@ -119,6 +124,8 @@ store()
 return {'appended', text(head), found}
 ";
 
+/// Returns the head, and the previous position, position and record of the entries after a position,
+/// until a budget of bytes is used. A feed that ends before that position has its head moved past it.
 const READ: &str = "
 local after, budget, found = tonumber(ARGV[4]), tonumber(ARGV[5]), {}
 if not feed or feed.head < after then
@@ -137,8 +144,10 @@ end
 return {text(feed.head), found}
 ";
 
+/// Extends the time to live of a feed or its tombstone.
 const KEEP_ALIVE: &str = "if feed then store_even_if_full() end";
 
+/// Replaces a feed with a tombstone, and drops the tombstones beyond a limit that expire first.
 const DELETE: &str = "
 if not feed or feed.status == 'deleted' then return end
 redis.call('DEL', log, index)
@@ -149,6 +158,7 @@ feed.bytes, feed.status = 0, 'deleted'
 store()
 ";
 
+/// Returns the name, head and size of each live feed.
 const LIST: &str = "
 local found = {}
 for _, feed in ipairs(load_all().live) do
@@ -189,6 +199,7 @@ impl FeedLog for RedisFeeds {
         for NewEntry { key, content_digest, record } in entries {
             script.arg(&key.to_le_bytes()[..]).arg(&content_digest.to_le_bytes()[..]).arg(record);
         }
+
         let (status, head, found): (String, u64, Vec<(u64, bool, bool)>) =
             parse_reply(self.connection.write(&script)?)?;
         match status.as_str() {
@@ -196,6 +207,7 @@ impl FeedLog for RedisFeeds {
             "over_quota" => return Err(FeedError::OverQuota { max_bytes }),
             _ => {}
         }
+
         let outcomes =
             found.into_iter().map(|(position, was_known, is_same)| match (was_known, is_same) {
                 (false, _) => AppendOutcome::Accepted(FeedPosition(position)),
@@ -225,6 +237,7 @@ impl FeedLog for RedisFeeds {
             command.arg(Vec::from_iter(feeds.iter().map(|feed| feed.name.as_str())));
             command
         });
+
         let mut states: Vec<Option<String>> = vec![];
         for reply in self.connection.query_all(&Vec::from_iter(commands))? {
             states.extend(parse_reply::<Vec<Option<String>>>(reply?)?);

@@ -30,6 +30,9 @@ const NODES_KEY: &str = "weir:{nodes}";
 const MIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Applies an action to one node's lease. Returns the time, the earlier lease and the whole hash.
+///
+/// The actions are `renew`, `end` (if the lease still has the key), `forget` (if it has expired) and
+/// `read`, which changes nothing.
 /// A script that has deleted something may write although Redis is out of memory.
 const NODES: &str = "
 local nodes, action, address, key, duration, lease = KEYS[1], unpack(ARGV)
@@ -65,16 +68,44 @@ return {created, secret}
 #[derive(Default)]
 pub(crate) struct Published {
     pub sessions: AtomicUsize,
-    /// The secret for signed links and the time of its creation, if the node uses one.
-    pub secret: OnceLock<(SharedSecret, u64)>,
+    /// The secret for signed links, if the node uses one.
+    pub secret: OnceLock<DatedSecret>,
+}
+
+pub(crate) struct DatedSecret {
+    pub secret: SharedSecret,
+    /// The time of its creation, in microseconds on the clock of Redis.
+    pub created: u64,
 }
 
 /// The leases of all nodes at one moment.
 pub(crate) struct Nodes {
-    /// Each node's lease and the time until it expires, which is zero if it has.
-    pub leases: BTreeMap<SocketAddr, (Lease, Duration)>,
+    /// Includes those that have expired.
+    pub leases: BTreeMap<SocketAddr, NodeLease>,
     /// The lease that the command addressed, as it was before.
-    previous: Option<(Lease, Duration)>,
+    previous: Option<NodeLease>,
+}
+
+/// A lease as it was read from Redis.
+pub(crate) struct NodeLease {
+    pub lease: Lease,
+    /// The time until it expires, which is zero if it has.
+    pub remaining: Duration,
+}
+
+impl NodeLease {
+    /// Parses `EXPIRY KEY JSON`.
+    fn parse(text: &str, now_ms: u64) -> Option<Self> {
+        let (expiry_ms, rest) = text.split_once(' ')?;
+        let (_key, json) = rest.split_once(' ')?;
+        let remaining_ms = expiry_ms.parse::<u64>().ok()?.saturating_sub(now_ms);
+        let lease = serde_json::from_str(json).ok()?;
+        Some(Self { lease, remaining: Duration::from_millis(remaining_ms) })
+    }
+
+    fn is_valid(&self) -> bool {
+        !self.remaining.is_zero()
+    }
 }
 
 impl Nodes {
@@ -90,20 +121,26 @@ impl Nodes {
     }
 
     pub(crate) fn parse(reply: Reply) -> Result<Self, StorageError> {
-        let (now, previous, fields): (u64, String, BTreeMap<String, String>) = parse_reply(reply?)?;
-        let lease = |text: &str| {
-            let (expiry, rest) = text.split_once(' ')?;
-            let remaining = Duration::from_millis(expiry.parse::<u64>().ok()?.saturating_sub(now));
-            Some((serde_json::from_str(rest.split_once(' ')?.1).ok()?, remaining))
-        };
-        let leases =
-            fields.iter().filter_map(|(node, text)| Some((node.parse().ok()?, lease(text)?)));
-        Ok(Self { leases: leases.collect(), previous: lease(&previous) })
+        let (now_ms, previous, fields): (u64, String, BTreeMap<String, String>) =
+            parse_reply(reply?)?;
+        let leases = fields.iter().filter_map(|(address, text)| {
+            Some((address.parse().ok()?, NodeLease::parse(text, now_ms)?))
+        });
+        Ok(Self { leases: leases.collect(), previous: NodeLease::parse(&previous, now_ms) })
     }
 
-    /// Returns the lease of `address` and its remaining time, unless it has expired.
-    pub(crate) fn valid(&self, address: SocketAddr) -> Option<&(Lease, Duration)> {
-        self.leases.get(&address).filter(|(_, remaining)| !remaining.is_zero())
+    /// Returns the lease of `address`, unless it has expired.
+    pub(crate) fn valid(&self, address: SocketAddr) -> Option<&NodeLease> {
+        self.leases.get(&address).filter(|node| node.is_valid())
+    }
+
+    /// Returns the nodes that have a valid lease, except for the one at `local`.
+    fn peers_of(&self, local: SocketAddr) -> Vec<Peer> {
+        self.leases
+            .iter()
+            .filter(|(address, node)| **address != local && node.is_valid())
+            .map(|(address, node)| node.lease.to_peer(*address, node.remaining))
+            .collect()
     }
 }
 
@@ -121,6 +158,7 @@ pub(crate) struct RedisLeases {
     /// Whether the lease must not be renewed before the primaries are identified, because it may state
     /// an earlier run, for which the other nodes would wait forever.
     is_identification_due: bool,
+    /// Whether the previous renewal failed.
     has_failed: bool,
 }
 
@@ -164,58 +202,68 @@ impl RedisLeases {
         let mut renew = action("renew", self.identity.address);
         renew.arg(key_text(lease.key)).arg(lease.lease_ms).arg(json);
 
-        let secret = self.published.secret.get();
-        let restore = secret.map(|(secret, created)| secret_command(secret.get(), *created));
-        let commands: Vec<Cmd> = [renew].into_iter().chain(restore).collect();
+        let published = self.published.secret.get();
+        let mut commands = vec![renew];
+        if let Some(DatedSecret { secret, created }) = published {
+            commands.push(secret_command(secret.get(), *created));
+        }
         let mut replies = self.connection.write_all(&commands)?;
 
         let nodes = Nodes::parse(replies.remove(0))?;
-        if let Some(((secret, _), reply)) = secret.zip(replies.pop()) {
-            secret.set(parse_secret(reply)?.0);
+        if let Some(published) = published
+            && let Some(reply) = replies.pop()
+        {
+            let (secret_in_force, _) = parse_secret(reply)?;
+            published.secret.set(secret_in_force);
         }
         Ok(nodes)
     }
 
+    /// Renews the lease, and compares the primaries with those of the previous renewal.
     fn try_renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError> {
-        let NodeIdentity { address, lease: duration, run: process, .. } = self.identity;
-        let before = self.is_identification_due.then(|| self.identify()).transpose()?;
+        let identified_first =
+            if self.is_identification_due { Some(self.identify()?) } else { None };
         let sessions = self.published.sessions.load(Ordering::Relaxed);
-        let own = self.identity.to_lease(sessions, repaired_run);
-        let nodes = self.store_lease(&own)?;
+        let lease = self.identity.to_lease(sessions, repaired_run);
+        let nodes = self.store_lease(&lease)?;
 
-        // In a Redis Cluster, a primary that does not respond must not cost the lease.
         let identified = match self.identify() {
-            Err(_) if self.connection.is_cluster() => before,
-            latest => Some(latest?),
+            Ok(primaries) => Some(primaries),
+            // In a Redis Cluster, a primary that does not respond must not cost the lease.
+            Err(_) if self.connection.is_cluster() => identified_first,
+            Err(error) => return Err(error),
         };
         let is_identified = identified.is_some();
-        let earlier = identified.map(|latest| std::mem::replace(&mut self.primaries, latest));
 
-        let connects = std::mem::replace(&mut self.connects, self.connection.connects);
-        let has_reconnected = connects != self.connects;
-        let may_have_lost_writes = match &earlier {
-            Some(earlier) => self.primaries.may_have_lost_writes_since(earlier, self.settings),
-            None => has_reconnected && !self.settings.survives_failover(),
-        };
+        let has_reconnected = self.connects != self.connection.connects;
+        self.connects = self.connection.connects;
+
+        // Without an identification, a reconnection is the only sign of a failover.
+        let mut may_have_lost_writes = has_reconnected && !self.settings.survives_failover();
+        let mut was_erased = false;
+        if let Some(primaries) = identified {
+            may_have_lost_writes =
+                primaries.may_have_lost_writes_since(&self.primaries, self.settings);
+            was_erased = primaries.was_erased_since(&self.primaries);
+            self.primaries = primaries;
+        }
 
         let run = self.primaries.run();
-        let peers =
-            nodes.leases.iter().filter(|(node, (_, left))| **node != address && !left.is_zero());
-        let peers: Vec<Peer> =
-            peers.map(|(node, (lease, left))| lease.to_peer(*node, *left)).collect();
+        let peers = nodes.peers_of(self.identity.address);
         let disagrees = |peer: &Peer| peer.repaired_run.is_some_and(|stated| stated != run);
         self.is_identification_due = !is_identified && peers.iter().any(disagrees);
 
-        let was_held =
-            nodes.previous.is_some_and(|(lease, left)| lease.run == process && !left.is_zero());
+        let was_held = nodes
+            .previous
+            .is_some_and(|previous| previous.lease.run == self.identity.run && previous.is_valid());
         Ok(LeaseRenewal {
-            local: own.to_peer(address, duration),
+            local: lease.to_peer(self.identity.address, self.identity.lease),
             peers,
             run,
             has_reconnected,
             was_held,
             may_have_lost_writes,
-            was_erased: earlier.is_some_and(|earlier| self.primaries.was_erased_since(&earlier)),
+            was_erased,
             is_full: self.primaries.infos().any(ServerInfo::is_full),
             warnings: self.warnings(),
         })
@@ -230,14 +278,15 @@ fn timeout(identity: &NodeIdentity) -> Duration {
 
 impl LeaseStore for RedisLeases {
     fn renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError> {
-        let previous_run = self.primaries.infos().next().map(|_| self.primaries.run());
+        let were_identified = self.primaries.infos().next().is_some();
+        let previous_run = were_identified.then(|| self.primaries.run());
         let renewal = self.try_renew(repaired_run);
         let had_failed = std::mem::replace(&mut self.has_failed, renewal.is_err());
         let renewal = renewal?;
 
         // Outside a cluster, the first connection that reaches a new primary has reset the others.
         let has_new_primary = previous_run.is_some_and(|previous| previous != renewal.run);
-        if had_failed || has_new_primary && self.connection.is_cluster() {
+        if had_failed || (has_new_primary && self.connection.is_cluster()) {
             self.connection.reset_others();
         }
         Ok(renewal)

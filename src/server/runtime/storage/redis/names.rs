@@ -69,6 +69,7 @@ impl RedisStorage {
         } else {
             self.connection.query_all(&commands)?
         };
+
         let bindings = replies.into_iter().zip(changes).map(|(reply, (key, _))| {
             let parse = |(value, is_persistent): (String, bool)| {
                 parse_binding(&value, is_persistent)
@@ -86,15 +87,18 @@ impl RedisStorage {
         match change {
             None => script.arg("read"),
             Some(NameChange::Release(session)) => script.arg("release").arg(session.to_string()),
-            Some(NameChange::Rebind(binding)) => script.arg("rebind").arg(self.arguments(binding)),
+            Some(NameChange::Rebind(binding)) => {
+                script.arg("rebind").arg(self.binding_arguments(binding))
+            }
             Some(NameChange::Bind { binding, max_persistent }) => {
-                script.arg("bind").arg(self.arguments(binding)).arg(max_persistent)
+                script.arg("bind").arg(self.binding_arguments(binding)).arg(max_persistent)
             }
         };
         script
     }
 
-    fn arguments(&self, binding: Binding) -> Vec<String> {
+    /// Returns the arguments `session`, `token`, `digest` and `time_to_live` of [`APPLY`].
+    fn binding_arguments(&self, binding: Binding) -> Vec<String> {
         let Binding { session, request_digest, is_persistent, token } = binding;
         let time_to_live =
             if is_persistent { String::new() } else { self.time_to_live.as_millis().to_string() };

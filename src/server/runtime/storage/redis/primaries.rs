@@ -91,14 +91,16 @@ impl MarkerKeys {
         if !connection.is_cluster() {
             return Ok(vec![marker_key(0)]);
         }
+
         let replies =
             connection.query_within(timeout, vec![cmd("CLUSTER").arg("SLOTS").clone()])?;
         let malformed = || StorageError::new("unexpected reply to `CLUSTER SLOTS`");
-        let mut first_slots = BTreeMap::new();
+        let ranges: Vec<Vec<Value>> =
+            parse_reply(replies.into_iter().next().ok_or_else(malformed)?)?;
+
         // Each range is its first and last slot, followed by its nodes as host, port and more.
-        for range in
-            parse_reply::<Vec<Vec<Value>>>(replies.into_iter().next().ok_or_else(malformed)?)?
-        {
+        let mut first_slots = BTreeMap::new();
+        for range in ranges {
             let slot: u16 = parse_reply(range.first().ok_or_else(malformed)?.clone())?;
             let primary = range.get(2).and_then(|node| node.as_sequence()?.get(..2));
             let primary = Value::Array(primary.ok_or_else(malformed)?.to_vec());

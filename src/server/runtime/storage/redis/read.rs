@@ -3,6 +3,7 @@
 use weir_policy::ids::SessionId;
 
 use super::RedisStorage;
+use super::acquire::Holder;
 use super::connection::{ROUND_TRIP_BYTES, parse_reply, script};
 use super::leases::Nodes;
 use super::records::{StoredState, split_log, state_key};
@@ -28,20 +29,22 @@ impl RedisStorage {
     ) -> Result<Option<StoredSession>, StorageError> {
         let state = StoredState::parse(self.connection.query(&StoredState::command(session)))?;
         let nodes = Nodes::parse(self.connection.query(&Nodes::read_command()))?;
-        let state = state.filter(|state| self.check_owner(session, state, &nodes, true).is_none());
         let Some(state) = state else { return Ok(None) };
-        let epoch = state.epoch;
+        match self.holder(session, &state, &nodes) {
+            Holder::OtherNode(_) | Holder::LateNode => return Ok(None),
+            Holder::ThisNode | Holder::Unknown => {}
+        }
+
         let log = if state.is_lost() { Some(vec![]) } else { self.read_unchanged_log(session)? };
-        Ok(log.map(|log| {
-            let (checkpoint, updates) = split_log(&log);
-            StoredSession {
-                epoch,
-                checkpoint,
-                updates,
-                is_truncated: false,
-                is_takeover: false,
-                previous_owner: None,
-            }
+        let Some(log) = log else { return Ok(None) };
+        let (checkpoint, updates) = split_log(&log);
+        Ok(Some(StoredSession {
+            epoch: state.epoch,
+            checkpoint,
+            updates,
+            is_truncated: false,
+            is_takeover: false,
+            previous_owner: None,
         }))
     }
 
@@ -59,6 +62,7 @@ impl RedisStorage {
             if *first_write.get_or_insert_with(|| write.clone()) != write {
                 return Ok(None);
             }
+
             count += parts.len();
             for part in &parts {
                 log.extend_from_slice(part);

@@ -21,9 +21,21 @@ use super::connection::{ROUND_TRIP_BYTES, Reply, parse_reply, script};
 use super::identity::Owner;
 use crate::storage::{Deletion, StorageError};
 
+/// Maximum size of one part of a log, slightly less than what one round trip carries.
 const PART_BYTES: usize = ROUND_TRIP_BYTES - 2_048;
 
-/// `is_ancestor` is the equivalent of `History::extends`.
+/// Lua code that starts every script but [`STAGE`]. The first three arguments are the [`Caller`].
+///
+/// | variable | meaning |
+/// |---|---|
+/// | `epoch`, `owner`, `history` | those of the caller |
+/// | `found` | the stored epoch, owner, sequence number, number of parts and history |
+/// | `stored` | the stored epoch, or −1 if the session is missing |
+/// | `term`, `write`, `version` | the first three fields of the stored history |
+/// | `is_ancestor` | whether the caller's history extends the stored one, as in `History::extends` |
+/// | `is_own` | whether the caller is the stored owner, in the stored epoch |
+/// | `is_fenced` | whether the caller must not write |
+/// | `is_complete` | whether the log has all its parts |
 const PRELUDE: &str = "
 local state, log, epoch, owner, history = KEYS[1], KEYS[2], tonumber(ARGV[1]), ARGV[2], ARGV[3]
 local found = redis.call('HMGET', state, 'epoch', 'owner', 'sequence', 'parts', 'history')
@@ -41,6 +53,7 @@ end
 local is_complete = redis.call('LLEN', log) == tonumber(found[4])
 ";
 
+/// Returns the fields of a [`StoredState`], or nil if the session is missing.
 const STATE: &str =
     "return stored >= 0 and {stored, found[2], stored_history, is_complete and 1 or 0}";
 
@@ -103,6 +116,7 @@ end
 return {found[4], page}
 ";
 
+/// Starts an epoch without an owner, if the caller owns the session.
 const RELEASE: &str = "
 if not is_own then return end
 epoch = epoch + 1
@@ -139,7 +153,8 @@ pub(crate) struct StoredState {
 
 impl StoredState {
     pub(crate) fn command(session: SessionId) -> Cmd {
-        session_script(STATE, session, None, (0, String::new(), None))
+        let caller = Caller { epoch: 0, owner: String::new(), history: None };
+        session_script(STATE, session, None, caller)
     }
 
     pub(crate) fn parse(reply: Reply) -> Result<Option<Self>, StorageError> {
@@ -192,10 +207,10 @@ impl Outcome {
 /// How a write relates to the stored log.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum WriteKind {
-    /// Replaces the log, which expires after this time unless it is `None`.
-    Replace(Option<Duration>),
-    /// Follows the write with this sequence number.
-    Append(u64),
+    /// Replaces the log, which expires after `time_to_live` unless that is `None`.
+    Replace { time_to_live: Option<Duration> },
+    /// Follows the write whose sequence number is `previous`.
+    Append { previous: u64 },
 }
 
 /// The records that one commit writes for a session.
@@ -211,31 +226,36 @@ impl Write<'_> {
     /// completes the write.
     pub(crate) fn stage(&self, mut send: impl FnMut(&Cmd) -> Reply) -> Result<Cmd, StorageError> {
         let mut part = vec![];
-        let mut count = 0;
-        let lengths: Vec<[u8; 8]> =
-            self.records.iter().map(|record| (record.len() as u64).to_le_bytes()).collect();
-        for mut bytes in
-            lengths.iter().zip(&self.records).flat_map(|(length, record)| [length, *record])
-        {
-            while part.len() + bytes.len() > PART_BYTES {
-                let head;
-                (head, bytes) = bytes.split_at(PART_BYTES - part.len());
-                part.extend_from_slice(head);
-                send(
-                    script(STAGE, &[self.staging_key()]).arg(count).arg(std::mem::take(&mut part)),
-                )?;
-                count += 1;
+        let mut staged_parts = 0;
+        for &record in &self.records {
+            let length = (record.len() as u64).to_le_bytes();
+            for mut bytes in [length.as_slice(), record] {
+                while part.len() + bytes.len() > PART_BYTES {
+                    let (head, rest) = bytes.split_at(PART_BYTES - part.len());
+                    part.extend_from_slice(head);
+                    bytes = rest;
+
+                    let mut command = script(STAGE, &[self.staging_key()]);
+                    command.arg(staged_parts).arg(std::mem::take(&mut part));
+                    send(&command)?;
+                    staged_parts += 1;
+                }
+                part.extend_from_slice(bytes);
             }
-            part.extend_from_slice(bytes);
         }
 
-        let (previous, time_to_live) = match self.kind {
-            WriteKind::Replace(time) => (None, time.map(|time| time.as_millis() as u64)),
-            WriteKind::Append(previous) => (Some(previous), None),
+        let (previous, time_to_live_ms) = match self.kind {
+            WriteKind::Replace { time_to_live } => {
+                (None, time_to_live.map(|duration| duration.as_millis() as u64))
+            }
+            WriteKind::Append { previous } => (Some(previous), None),
         };
-        let text = |number: Option<u64>| number.map_or(String::new(), |number| number.to_string());
+        let or_empty =
+            |number: Option<u64>| number.map_or(String::new(), |number| number.to_string());
+
         let mut command = self.claim.script(COMMIT, Some(self.staging_key()));
-        command.arg(self.sequence).arg(text(previous)).arg(count).arg(text(time_to_live)).arg(part);
+        command.arg(self.sequence).arg(or_empty(previous)).arg(staged_parts);
+        command.arg(or_empty(time_to_live_ms)).arg(part);
         Ok(command)
     }
 
@@ -278,7 +298,11 @@ impl Claim {
     }
 
     fn script(&self, body: &str, staged: Option<String>) -> Cmd {
-        let caller = (self.epoch, self.owner.to_string(), Some(&self.history));
+        let caller = Caller {
+            epoch: self.epoch,
+            owner: self.owner.to_string(),
+            history: Some(&self.history),
+        };
         session_script(body, self.session, staged, caller)
     }
 }
@@ -290,7 +314,7 @@ pub(crate) fn delete_command(
     owner: Owner,
     time_to_live: Duration,
 ) -> Cmd {
-    let caller = (0, owner.to_string(), deletion.history.as_ref());
+    let caller = Caller { epoch: 0, owner: owner.to_string(), history: deletion.history.as_ref() };
     let marker = if deletion.is_final { "deleted" } else { "ended" };
     let mut command = session_script(DELETE, session, None, caller);
     command.arg(time_to_live.as_millis() as u64).arg(marker);
@@ -302,19 +326,29 @@ pub(crate) fn delete_command(
 pub(crate) fn split_log(mut log: &[u8]) -> (Vec<u8>, Vec<Vec<u8>>) {
     let mut records = std::iter::from_fn(|| {
         let (length, rest) = log.split_first_chunk()?;
-        let record;
-        (record, log) = rest.split_at(u64::from_le_bytes(*length).min(rest.len() as u64) as usize);
+        let length = u64::from_le_bytes(*length).min(rest.len() as u64);
+        let (record, rest) = rest.split_at(length as usize);
+        log = rest;
         Some(record.to_vec())
     });
     (records.next().unwrap_or_default(), records.collect())
 }
 
+/// The process that runs a script, as [`PRELUDE`] compares it with the stored owner.
+struct Caller<'h> {
+    epoch: u64,
+    owner: String,
+    history: Option<&'h History>,
+}
+
+/// Returns the command that runs `body` after [`PRELUDE`]. `staged` is the key of any staged parts.
 fn session_script(
     body: &str,
     session: SessionId,
     staged: Option<String>,
-    (epoch, owner, history): (u64, String, Option<&History>),
+    caller: Caller<'_>,
 ) -> Cmd {
+    let Caller { epoch, owner, history } = caller;
     let keys = [state_key(session), format!("{}:log", state_key(session))];
     let keys: Vec<String> = keys.into_iter().chain(staged).collect();
     let mut command = script(&[PRELUDE, body].concat(), &keys);

@@ -73,7 +73,8 @@ impl ServerInfo {
         let may_be_another_server = !is_same_process && (!has_restarted || earlier.replicas() > 0);
         let may_have_failed_over = was_promoted || may_be_another_server;
 
-        has_restarted && !survives_restart || may_have_failed_over && !settings.survives_failover()
+        (has_restarted && !survives_restart)
+            || (may_have_failed_over && !settings.survives_failover())
     }
 
     fn time_in_seconds(&self) -> u64 {
@@ -101,7 +102,8 @@ impl ServerInfo {
     pub(crate) fn is_full(&self) -> bool {
         let used =
             self.number("used_memory").saturating_sub(self.number("mem_not_counted_for_evict"));
-        self.eviction_policy().is_none() && (1..used).contains(&self.number("maxmemory"))
+        let limit = self.number("maxmemory");
+        self.eviction_policy().is_none() && limit > 0 && used > limit
     }
 
     fn eviction_policy(&self) -> Option<&str> {

@@ -2,13 +2,14 @@
 //!
 //! This module defines how long keys are remembered, and the watermarks that replace expired keys.
 
+mod content;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use content::Content;
 use serde::{Deserialize, Serialize};
-use weir_solver::advanced::{Edit, LinearSystem, UpdateParts};
-use weir_solver::{Change, Network, Update};
 
 use crate::ids::{SystemVersion, UpdateKey, UpdateSource};
 
@@ -40,7 +41,8 @@ pub struct IdempotencyTable {
     /// node's clock.
     newer_since: Option<Duration>,
     senders: BTreeMap<Arc<str>, SenderState>,
-    order: VecDeque<(Arc<str>, u64)>,
+    /// The sender and the number of each entry in the `sequences` of `senders`, oldest first.
+    sequence_order: VecDeque<(Arc<str>, u64)>,
     /// Number of senders with at least one expired idempotency key, for which only an upper bound
     /// (the watermark) is retained.
     senders_with_watermark: usize,
@@ -113,137 +115,6 @@ impl AppliedUpdate {
     }
 }
 
-/// What an idempotency key stands for: an update, or the system in a replacement.
-pub trait Content {
-    /// Returns a platform-independent digest of the content. Backups contain it, so it must not
-    /// change for existing content.
-    fn digest(&self) -> u64;
-}
-
-impl Content for Update {
-    fn digest(&self) -> u64 {
-        let UpdateParts { b, entries, network, assignments } = self.parts();
-        let assignments = assignments.unwrap_or_default();
-        let mut hasher = EditHasher::default();
-
-        for &Edit { position, change, old_value } in b.iter() {
-            hasher.add(b'b', &[position.row], change, old_value);
-        }
-        for &(row, value) in assignments.b() {
-            hasher.add(b'b', &[row as usize], Change::Set(value), None);
-        }
-        for &Edit { position, change, old_value } in entries.iter() {
-            hasher.add(b'A', &[position.row, position.col], change, old_value);
-        }
-        hasher.add_entries(assignments.entries());
-
-        let EditHasher { mut hasher, buffer } = hasher;
-        hasher.update(&buffer);
-        if let Some(edits) = network {
-            let mut bytes = encode(&edits);
-            if !edits.has_shifts() {
-                // The digests in earlier backups lack the last field, which is then one byte.
-                bytes.pop();
-            }
-            hasher.update(b"N").update(&bytes);
-        }
-        short_digest(&hasher)
-    }
-}
-
-impl Content for (&LinearSystem, Option<&Network>) {
-    fn digest(&self) -> u64 {
-        short_digest(blake3::Hasher::new().update(&encode(&(self.0.digest(), self.1))))
-    }
-}
-
-fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("writing to a Vec cannot fail")
-}
-
-impl Content for LinearSystem {
-    fn digest(&self) -> u64 {
-        let mut hasher = blake3::Hasher::new();
-        let rows = self.rows();
-        hasher.update(b"S").update(&(self.order() as u64).to_le_bytes());
-        for indices in rows.pointers().chunks(1_024).chain(rows.indices().chunks(1_024)) {
-            hasher.update(
-                Vec::from_iter(indices.iter().map(|index| index.to_le_bytes())).as_flattened(),
-            );
-        }
-        for values in rows.values().chunks(1_024).chain(self.b().chunks(1_024)) {
-            hasher.update(
-                Vec::from_iter(values.iter().map(|value| value.to_le_bytes())).as_flattened(),
-            );
-        }
-        short_digest(&hasher)
-    }
-}
-
-fn short_digest(hasher: &blake3::Hasher) -> u64 {
-    let mut digest = [0; 8];
-    hasher.finalize_xof().fill(&mut digest);
-    u64::from_le_bytes(digest)
-}
-
-/// Hashes edits in blocks, because BLAKE3 uses SIMD instructions only for long inputs.
-#[derive(Default)]
-struct EditHasher {
-    hasher: blake3::Hasher,
-    buffer: Vec<u8>,
-}
-
-impl EditHasher {
-    const BLOCK_BYTES: usize = 16 << 10;
-    const ENTRY_BYTES: usize = 26;
-
-    #[inline]
-    fn add(&mut self, target: u8, position: &[usize], change: Change, old_value: Option<f64>) {
-        let buffer = &mut self.buffer;
-        buffer.reserve(64);
-        buffer.push(target);
-        for &index in position {
-            buffer.extend((index as u64).to_le_bytes());
-        }
-        let (operator, operand) = match change {
-            Change::Set(value) => (b'=', value),
-            Change::Add(value) => (b'+', value),
-        };
-        buffer.push(operator);
-        buffer.extend(operand.to_le_bytes());
-        if let Some(old_value) = old_value {
-            buffer.push(b'?');
-            buffer.extend(old_value.to_le_bytes());
-        }
-        self.hash_block();
-    }
-
-    /// Works like [`add`](Self::add) for each assignment to `A`, whose records have one length.
-    fn add_entries(&mut self, entries: &[(u32, u32, f64)]) {
-        let record = |&(row, col, value): &(u32, u32, f64)| {
-            let mut bytes = [0; Self::ENTRY_BYTES];
-            bytes[0] = b'A';
-            bytes[1..5].copy_from_slice(&row.to_le_bytes());
-            bytes[9..13].copy_from_slice(&col.to_le_bytes());
-            bytes[17] = b'=';
-            bytes[18..].copy_from_slice(&value.to_le_bytes());
-            bytes
-        };
-        for chunk in entries.chunks(Self::BLOCK_BYTES / Self::ENTRY_BYTES) {
-            self.buffer.extend_from_slice(Vec::from_iter(chunk.iter().map(record)).as_flattened());
-            self.hash_block();
-        }
-    }
-
-    #[inline]
-    fn hash_block(&mut self) {
-        if self.buffer.len() >= Self::BLOCK_BYTES {
-            self.hasher.update(&self.buffer[..Self::BLOCK_BYTES]);
-            self.buffer.drain(..Self::BLOCK_BYTES);
-        }
-    }
-}
-
 impl RecentIds {
     fn get(&self, id: u128) -> Option<AppliedUpdate> {
         let Self { newer, older } = self;
@@ -276,6 +147,7 @@ impl IdempotencyTable {
             None => Watermark::default(),
         };
 
+        // A watermark of `None` is less than any key, so nothing is too old for it.
         let (applied, is_too_old) = match key {
             UpdateKey::Sequence(sequence) => (
                 sender.and_then(|sender| sender.sequences.get(sequence)).copied(),
@@ -310,12 +182,12 @@ impl IdempotencyTable {
         if self.ids.newer.applied.len() < MIN_IDS || matches!(source.key, UpdateKey::Sequence(_)) {
             return true;
         }
-        let is_old = now.saturating_sub(since) >= MIN_ID_RETENTION;
-        if is_old {
-            self.rotate_ids();
-            self.newer_since = Some(now);
+        if now.saturating_sub(since) < MIN_ID_RETENTION {
+            return false;
         }
-        is_old
+        self.rotate_ids();
+        self.newer_since = Some(now);
+        true
     }
 
     /// Remembers the idempotency key of an applied update, so that a retry is detected as a
@@ -342,9 +214,9 @@ impl IdempotencyTable {
         };
         let sender = self.senders.entry(Arc::clone(&sender_name)).or_default();
         sender.sequences.insert(sequence, applied);
-        self.order.push_back((sender_name, sequence));
-        if self.order.len() > MAX_SEQUENCES
-            && let Some((node, oldest)) = self.order.pop_front()
+        self.sequence_order.push_back((sender_name, sequence));
+        if self.sequence_order.len() > MAX_SEQUENCES
+            && let Some((node, oldest)) = self.sequence_order.pop_front()
         {
             if let Some(sender) = self.senders.get_mut(&node) {
                 sender.sequences.remove(&oldest);
@@ -368,9 +240,13 @@ impl IdempotencyTable {
 
     fn advance_watermark(&mut self, node: Arc<str>, watermark: Watermark) {
         let sender = self.senders.entry(Arc::clone(&node)).or_default();
-        self.senders_with_watermark += usize::from(sender.watermark == Watermark::default());
+        if sender.watermark == Watermark::default() {
+            self.senders_with_watermark += 1;
+        }
         sender.watermark.sequence = sender.watermark.sequence.max(watermark.sequence);
         sender.watermark.sent_at = sender.watermark.sent_at.max(watermark.sent_at);
+
+        // At the limit, `lookup` treats an unknown sender as if all of its keys had expired.
         if self.senders_with_watermark > MAX_SENDERS && sender.sequences.is_empty() {
             self.senders_with_watermark -= 1;
             self.senders.remove(&node);
@@ -390,7 +266,7 @@ impl IdempotencyTable {
     /// Returns the sender, sequence number and record of each remembered sequenced update, oldest
     /// first.
     pub fn sequences(&self) -> impl Iterator<Item = (&str, u64, AppliedUpdate)> {
-        self.order.iter().filter_map(|(node, sequence)| {
+        self.sequence_order.iter().filter_map(|(node, sequence)| {
             let applied = *self.senders.get(node)?.sequences.get(sequence)?;
             Some((&**node, *sequence, applied))
         })
@@ -407,11 +283,11 @@ impl IdempotencyTable {
     /// [`watermarks`](Self::watermarks) and [`ids`](Self::ids).
     pub fn from_parts<'a>(
         sequences: impl IntoIterator<Item = (&'a str, u64, AppliedUpdate)>,
-        watermark: impl IntoIterator<Item = (&'a str, Watermark)>,
+        watermarks: impl IntoIterator<Item = (&'a str, Watermark)>,
         ids: RecentIds,
     ) -> Self {
         let mut table = Self { ids, ..Self::default() };
-        for (node, watermark) in watermark {
+        for (node, watermark) in watermarks {
             // A sender without a watermark would not count toward the limits.
             if watermark != Watermark::default() {
                 table.advance_watermark(node.into(), watermark);
@@ -429,7 +305,7 @@ impl IdempotencyTable {
         const ID_BYTES: usize = 50;
         let senders =
             self.senders_with_watermark + self.ids.newer.latest.len() + self.ids.older.latest.len();
-        ((self.order.len() + senders) * SEQUENCE_BYTES + self.ids.len() * ID_BYTES) as u64
+        ((self.sequence_order.len() + senders) * SEQUENCE_BYTES + self.ids.len() * ID_BYTES) as u64
     }
 }
 
@@ -441,6 +317,8 @@ impl Watermark {
 
 #[cfg(test)]
 mod tests {
+    use weir_solver::{Change, Update};
+
     use super::*;
 
     fn with_sequence(sequence: u64) -> UpdateSource {

@@ -1,0 +1,95 @@
+//! Staging: the queued writes of sessions are encoded and become pending, or are answered at once.
+
+use weir_policy::durability;
+use weir_policy::ids::{FrameSequence, SessionId};
+use weir_protocol::feeds::FeedCursor;
+use weir_protocol::storage::record::{
+    SessionRecord, UpdateRecord, close_marker_to_bytes, with_cursors,
+};
+use weir_runtime::storage::{StorageError, StorageWrite};
+use weir_session::messages::{Persist, StoreWrite};
+
+use super::pending::PendingAck;
+use super::{OwnedSession, SessionStore};
+
+/// The record number of a close marker. Numbers must increase within a log, and no record follows
+/// the marker.
+const CLOSE_MARKER_NUMBER: u64 = u64::MAX;
+
+impl SessionStore {
+    pub(super) fn stage_queued_writes(&mut self) {
+        for write in self.queue.take() {
+            self.stage(write);
+        }
+    }
+
+    fn stage(&mut self, message: Persist) {
+        let Persist { session, record: contents, ticket, reply_to } = message;
+        let ack = PendingAck { ticket, reply_to };
+        if self.deleted.contains(session) {
+            ack.resolve(Ok(())).send();
+            return;
+        }
+        if self.fenced.contains(session) {
+            ack.resolve(Err(StorageError::Fenced)).send();
+            return;
+        }
+
+        let write = match contents {
+            StoreWrite::Checkpoint(record) => {
+                self.sticky_errors.remove(&session);
+                self.unwritten.expect(session);
+                encode_checkpoint(session, &record)
+            }
+            StoreWrite::Close(last_frame) => {
+                let marker = encode_close_marker(session, last_frame);
+                self.unwritten.close(&marker);
+                marker
+            }
+            StoreWrite::Updates(updates, cursors) => {
+                self.unwritten.forget(session);
+                encode_updates(session, ticket, &updates, &cursors)
+            }
+        };
+
+        if let Some(error) = self.sticky_errors.get(&session) {
+            ack.resolve(Err(error.clone())).send();
+            return;
+        }
+        self.pending.writes.push(write);
+        let mailbox = ack.reply_to.downgrade();
+        self.owned.insert(session, OwnedSession { last_ticket: ticket, mailbox });
+        self.pending.acks.insert(session, ack);
+    }
+}
+
+fn encode_checkpoint(session: SessionId, record: &SessionRecord) -> StorageWrite {
+    let version = record.checkpoint.version;
+    let is_persistent = record.stream.is_long_lived();
+    StorageWrite::Checkpoint {
+        session,
+        epoch: durability::epoch_of(version.0),
+        version,
+        is_persistent,
+        record: record.to_bytes(),
+    }
+}
+
+fn encode_close_marker(session: SessionId, last_frame: FrameSequence) -> StorageWrite {
+    let record = close_marker_to_bytes(session, last_frame);
+    StorageWrite::Updates { session, number: CLOSE_MARKER_NUMBER, version: None, record }
+}
+
+fn encode_updates(
+    session: SessionId,
+    ticket: u64,
+    updates: &[UpdateRecord],
+    cursors: &[FeedCursor],
+) -> StorageWrite {
+    let record = UpdateRecord::to_bytes(session, updates);
+    let record = if cursors.is_empty() { record } else { with_cursors(&record, cursors) };
+    // Number the record by ticket, not by version: a cursor also advances past updates that create
+    // no version.
+    let version = updates.last().map(|update| update.version);
+    StorageWrite::Updates { session, number: ticket, version, record }
+}

@@ -1,0 +1,165 @@
+//! The deletion of a session on its owner. The directory removes the session from memory, and the
+//! store commits the deletion of its records before the client is answered, if that is required.
+
+use weir_policy::access::Permission;
+use weir_policy::ids::SessionId;
+use weir_policy::names::NameChange;
+use weir_protocol::storage::record::SessionRecord;
+use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::storage::{AcquireOutcome, StorageError};
+use weir_session::error::NodeError;
+
+use crate::messages::{AcquireSession, DeleteLost, DeleteOutcome, DeleteSession, FlushStore};
+use crate::{Node, StoreHandle};
+
+impl Node {
+    /// Deletes a session if it is still being created. One that has its name, or that got it in a
+    /// takeover, may have clients.
+    pub(super) async fn abandon_local(&self, session: SessionId) -> Result<(), NodeError> {
+        if self.inner.names.is_new(session) { self.delete_local(session).await } else { Ok(()) }
+    }
+
+    /// Deletes a session. Starts over if the session is in transit, or has changed owners meanwhile.
+    pub(super) async fn delete_local(&self, session: SessionId) -> Result<(), NodeError> {
+        if !self.caller.can_access_all() {
+            self.find_to_delete(session).await?;
+        }
+
+        // Another node may own the session, and an acknowledged deletion must be final. No client
+        // knows a session that is still being created.
+        let is_persisted = self.inner.index.get(session).is_none_or(|handle| handle.is_persisted);
+        let needs_lease = is_persisted && !self.inner.names.is_new(session);
+        let check_lease = || {
+            if needs_lease && self.outdated_ms().is_some() {
+                Err(NodeError::LeaseExpired)
+            } else {
+                Ok(())
+            }
+        };
+        check_lease()?;
+
+        // A restart must not revive a session that has a name or is persistent.
+        let is_named = self.inner.names.is_owned(session);
+        let store_to_flush =
+            self.inner.store.as_ref().filter(|store| is_named || store.flushes_deletes());
+
+        loop {
+            let is_unreadable = |store: &&StoreHandle| store.unreadable().contains(&session);
+            let unreadable = self.inner.store.as_ref().filter(is_unreadable);
+
+            match self.inner.directory.send(DeleteSession(session)).await? {
+                // Its tenant is unknown, so only an administrator may delete it.
+                DeleteOutcome::NotFound
+                    if let Some(store) = unreadable.filter(|_| self.caller.can_access_all()) =>
+                {
+                    if Box::pin(self.delete_unreadable(store, session)).await? {
+                        return Ok(());
+                    }
+                }
+                DeleteOutcome::Deleted => {
+                    // Delete the records now, because the session may take a while to do so itself.
+                    let deletes = !self.inner.environment.has_seeded_bug(SeededBug::LeaksRecords);
+                    // If another node has taken over the session in the meantime, loop to find the
+                    // new owner.
+                    if self.flush_deletion(store_to_flush, FlushStore { session, deletes }).await? {
+                        // The lease may have expired while the deletion waited for the store.
+                        return check_lease();
+                    }
+                }
+                // With a shared store, the session may be owned by another node or orphaned.
+                DeleteOutcome::NotFound
+                    if self.inner.store.as_ref().is_some_and(|store| store.is_shared) =>
+                {
+                    self.flush_deletion(store_to_flush, FlushStore { session, deletes: false })
+                        .await?;
+                    match self.find_to_delete(session).await {
+                        Err(NodeError::UnknownSession(_)) if self.delete_lost(session).await? => {
+                            return Ok(());
+                        }
+                        found => found?,
+                    }
+                }
+                DeleteOutcome::NotFound => {
+                    self.flush_deletion(store_to_flush, FlushStore { session, deletes: false })
+                        .await?;
+                    return Err(NodeError::UnknownSession(session));
+                }
+                // Retry regardless of how the eviction or restore ends.
+                DeleteOutcome::InTransit(done) => drop(done.await),
+            }
+        }
+    }
+
+    /// Checks that the caller can access the session and that this node owns it. Succeeds even if
+    /// there is no capacity to restore it, and for an administrator also if it is unreadable.
+    async fn find_to_delete(&self, session: SessionId) -> Result<(), NodeError> {
+        match self.find(Permission::Solve, session).await {
+            Ok(_) | Err(NodeError::Overloaded(_)) => Ok(()),
+            Err(NodeError::RestoreFailed { .. }) if self.caller.can_access_all() => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Deletes a session whose log the store has lost, so that backups succeed again. Returns
+    /// `false` for any other session, and unless the caller is an administrator.
+    async fn delete_lost(&self, session: SessionId) -> Result<bool, NodeError> {
+        match self.inner.store.as_ref().filter(|_| self.caller.can_access_all()) {
+            Some(store) => Ok(store.address.send(DeleteLost(session)).await??),
+            None => Ok(false),
+        }
+    }
+
+    /// Deletes the records of a session that this node has failed to restore. Returns `false` if
+    /// another node has acquired it in the meantime.
+    async fn delete_unreadable(
+        &self,
+        store: &StoreHandle,
+        session: SessionId,
+    ) -> Result<bool, NodeError> {
+        let key = match store.address.send(AcquireSession(session)).await?? {
+            AcquireOutcome::Acquired(stored) => {
+                SessionRecord::peek_name(session, &stored.checkpoint)
+            }
+            AcquireOutcome::Missing => {
+                store.unreadable().remove(&session);
+                return Err(NodeError::UnknownSession(session));
+            }
+            AcquireOutcome::OwnedBy(owner) => {
+                return Err(NodeError::OwnedElsewhere { session, owner });
+            }
+            AcquireOutcome::RetryLater => {
+                return Err(StorageError::new("the session cannot be taken over yet").into());
+            }
+        };
+
+        if !self.flush_deletion(Some(store), FlushStore { session, deletes: true }).await? {
+            return Ok(false);
+        }
+        store.unreadable().remove(&session);
+        if let Some(key) = key {
+            // If this fails, the next client that creates or deletes the name frees it.
+            let _ = self.inner.names.apply(&key, Some(NameChange::Release(session))).await;
+        }
+        Ok(true)
+    }
+
+    /// Makes `store`, if any, commit a session's deletion now, and then frees its name. Returns
+    /// `false` if another node owns the session.
+    async fn flush_deletion(
+        &self,
+        store: Option<&StoreHandle>,
+        flush: FlushStore,
+    ) -> Result<bool, NodeError> {
+        let session = flush.session;
+        let flushed = match store {
+            Some(store) => store.address.send(flush).await?,
+            None => Ok(()),
+        };
+        match &flushed {
+            Ok(()) => self.inner.names.release(session),
+            Err(StorageError::Fenced) => self.inner.names.disown(session),
+            Err(error) => return Err(NodeError::DeleteFailed { session, error: error.clone() }),
+        }
+        Ok(flushed.is_ok())
+    }
+}

@@ -1,0 +1,159 @@
+//! Finds the sessions in the store: those of this node, those of dead nodes, or all of them.
+//!
+//! Each node has a set of the sessions that it has written, and the released sessions have one too.
+//! These sets are only hints, so their members are checked against the sessions' stored states.
+
+use std::net::SocketAddr;
+
+use ::redis::{Cmd, cmd};
+use weir_policy::ids::SessionId;
+
+use super::RedisStorage;
+use super::connection::{REPLY_TIMEOUT, parse_reply, script};
+use super::leases::Nodes;
+use super::primaries::MarkerKeys;
+use super::records::StoredState;
+use crate::storage::{Orphans, StorageError};
+
+/// Scans the primary that has the key. Returns the next cursor, and the IDs of a page of sessions.
+const SCAN: &str = "
+local page = redis.call('SCAN', ARGV[1], 'MATCH', 'weir:session:{*}', 'COUNT', 1000)
+for index, key in ipairs(page[2]) do page[2][index] = key:match('{(.*)}') end
+return page
+";
+
+impl RedisStorage {
+    /// Stops tracking sessions that this node no longer owns, and removes them from its set.
+    pub(super) fn disown(&mut self, sessions: &[SessionId]) {
+        for session in sessions {
+            self.owned.remove(session);
+        }
+        let commands: Vec<Cmd> =
+            sessions.iter().map(|session| unregister(self.identity.address, *session)).collect();
+        // After a failure, `prune_own` removes them.
+        let _ = self.connection.query_all(&commands);
+        self.publish_count();
+    }
+
+    /// Removes the sessions that have ended or have another owner from this node's set, and returns
+    /// the rest. Removals do not wait for replicas, so a failover can undo them.
+    pub(super) fn prune_own(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        let address = self.identity.address;
+        let listed = self.connection.query(cmd("SMEMBERS").arg(sessions_key(address)))?;
+        let (mut remaining, unclaimed): (Vec<_>, Vec<_>) = parse_sessions(listed)?
+            .into_iter()
+            .partition(|session| self.owned.contains_key(session));
+
+        let is_gone = |state: StoredState| {
+            state.has_ended || state.owner.is_some_and(|owner| owner.address != address)
+        };
+        let mut removals = vec![];
+        for (state, session) in self.read_states(&unclaimed)?.into_iter().zip(unclaimed) {
+            if state.is_some_and(is_gone) {
+                removals.push(unregister(address, session));
+            } else {
+                remaining.push(session);
+            }
+        }
+
+        self.connection.query_all(&removals)?;
+        Ok(remaining)
+    }
+
+    /// Removes expired sessions from the set of the released ones, which no node maintains.
+    pub(super) fn prune_released(&mut self) -> Result<(), StorageError> {
+        let listed = self.connection.query(cmd("SMEMBERS").arg(sessions_key(None)))?;
+        let listed = parse_sessions(listed)?;
+        for (state, session) in self.read_states(&listed)?.into_iter().zip(listed) {
+            if !state.is_some_and(|state| state.is_complete) {
+                self.connection.query(&unregister(None, session))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds up to `limit` sessions to `orphans` from the set of the node at `address`, which has no
+    /// lease. Only the sessions that can be taken over stay in that set. Once it is empty, the expired
+    /// lease is removed.
+    pub(super) fn find_orphans(
+        &mut self,
+        address: SocketAddr,
+        limit: usize,
+        orphans: &mut Orphans,
+    ) -> Result<(), StorageError> {
+        let sample =
+            self.connection.query(cmd("SRANDMEMBER").arg(sessions_key(address)).arg(limit))?;
+        let sample = parse_sessions(sample)?;
+
+        let mut cleanup = vec![];
+        if sample.is_empty() {
+            cleanup.push(Nodes::forget_command(address));
+        }
+
+        let is_orphaned =
+            |state: &StoredState| state.owner.is_some_and(|owner| owner.address == address);
+        for (state, session) in self.read_states(&sample)?.into_iter().zip(sample) {
+            match state {
+                Some(state) if !is_orphaned(&state) => cleanup.push(unregister(address, session)),
+                Some(state) if state.is_complete => orphans.stored.push(session),
+                Some(_) | None => {
+                    orphans.lost.push(session);
+                    cleanup.push(unregister(address, session));
+                }
+            }
+        }
+        self.connection.query_all(&cleanup).map(drop)
+    }
+
+    /// Returns all sessions that have not ended, in ascending order. Scans the keys of every primary,
+    /// because a Redis Cluster can lose the nodes' sets separately.
+    pub(super) fn scan_sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        let mut sessions = vec![];
+        for key in MarkerKeys::default().list(&mut self.connection, REPLY_TIMEOUT)? {
+            let mut cursor = 0;
+            loop {
+                let reply =
+                    self.connection.query(script(SCAN, std::slice::from_ref(&key)).arg(cursor));
+                let (next_cursor, page): (u64, ::redis::Value) = parse_reply(reply?)?;
+                let page = parse_sessions(page)?;
+                for (state, session) in self.read_states(&page)?.into_iter().zip(page) {
+                    if state.is_some_and(|state| !state.has_ended) {
+                        sessions.push(session);
+                    }
+                }
+
+                cursor = next_cursor;
+                if cursor == 0 {
+                    break;
+                }
+            }
+        }
+
+        sessions.sort_unstable();
+        sessions.dedup();
+        Ok(sessions)
+    }
+}
+
+/// Returns the key of a node's set of sessions, or with `None` that of the released sessions.
+fn sessions_key(address: impl Into<Option<SocketAddr>>) -> String {
+    address.into().map_or("weir:owned:none".to_owned(), |address| format!("weir:owned:{address}"))
+}
+
+/// Returns the command that adds `session` to a node's set, even if Redis is out of memory.
+pub(super) fn register(address: impl Into<Option<SocketAddr>>, session: SessionId) -> Cmd {
+    const REGISTER: &str = "redis.call('SREM', KEYS[1], '') redis.call('SADD', KEYS[1], ARGV[1])";
+    let mut command = script(REGISTER, &[sessions_key(address)]);
+    command.arg(session.to_string());
+    command
+}
+
+pub(super) fn unregister(address: impl Into<Option<SocketAddr>>, session: SessionId) -> Cmd {
+    let mut command = cmd("SREM");
+    command.arg(sessions_key(address)).arg(session.to_string());
+    command
+}
+
+fn parse_sessions(reply: ::redis::Value) -> Result<Vec<SessionId>, StorageError> {
+    Ok(parse_reply::<Vec<String>>(reply)?.iter().filter_map(|id| id.parse().ok()).collect())
+}

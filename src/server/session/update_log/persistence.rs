@@ -1,0 +1,513 @@
+//! A session's writes to the store, and what their results mean for the replies to updates.
+//!
+//! The session numbers its writes with *tickets*, from 1. The store's result for a ticket covers
+//! all earlier ones.
+//!
+//! After a failure the store has missed records, so it is sent a full checkpoint. If another node
+//! could take over the session in the meantime, acknowledgements wait for that checkpoint, for a few
+//! seconds at most.
+
+use std::collections::VecDeque;
+use std::mem;
+use std::time::Duration;
+
+use weir_policy::durability::{self, Durability, Persistence, StoreActivity};
+use weir_policy::ids::FrameSequence;
+use weir_policy::stored_bytes::{checkpoint_bytes, network_bytes, network_edit_bytes};
+use weir_protocol::feeds::FeedCursor;
+use weir_protocol::status::SessionDurability;
+use weir_protocol::storage::record::{Checkpoint, SessionRecord, UpdateRecord};
+use weir_protocol::stream::frame::EndReason;
+use weir_runtime::moment::Moment;
+use weir_runtime::storage::StorageError;
+use weir_solver::Options;
+
+use super::UpdateLog;
+use crate::effect::Effect;
+use crate::messages::StoreWrite;
+use crate::solve::{RecordOptions, UpdateVerdict};
+
+/// Maximum number of edits that may be acknowledged but not yet persisted under interval
+/// durability.
+const MAX_UNPERSISTED_EDITS: usize = 1 << 20;
+
+/// When a write to a shared store fails, senders that have waited this long get an error instead of
+/// waiting for another retry. Every sender thus gets a reply within ten seconds.
+const STORE_WAIT_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// While the store is full, the delay between retries grows for only this many failures.
+const MAX_FULL_BACKOFF_STEPS: u32 = 3;
+
+/// The progress of a session's writes to the store.
+pub(super) struct StoreState {
+    /// Whether updates are persisted before they are acknowledged or within an interval; `None` if
+    /// the session is not persisted.
+    durability: Option<Durability>,
+    store_activity: StoreActivity,
+    /// The solver options as the client requested them, without this node's memory limit.
+    options: Options,
+
+    // Tickets. None of them exceeds `sent_ticket`.
+    sent_ticket: u64,
+    acked_ticket: u64,
+    /// That of the last checkpoint sent; every later record has been sent too. `None` before the
+    /// first checkpoint and after a store failure.
+    checkpoint_ticket: Option<u64>,
+    /// That of the last write that includes feed cursors, which must be persisted even if no update
+    /// was accepted.
+    cursor_ticket: u64,
+
+    // Checkpoints.
+    wants_checkpoint: bool,
+    /// Whether any checkpoint has been persisted.
+    has_checkpoint: bool,
+    /// Estimated size of the last checkpoint.
+    checkpoint_bytes: u64,
+    /// Estimated size of the updates logged after it.
+    logged_bytes: u64,
+
+    // The writes after `acked_ticket`, and the sums of their `edits` and `checkpoint_bytes`.
+    in_flight: VecDeque<PendingWrite>,
+    unpersisted_edits: usize,
+    bytes_in_flight: u64,
+
+    // Failures.
+    /// Number of consecutive store failures.
+    failures: u32,
+    is_retry_scheduled: bool,
+    /// Whether acknowledgements wait for the next checkpoint, because a shared store failed or lost
+    /// the session.
+    defers_replies: bool,
+}
+
+struct PendingWrite {
+    ticket: u64,
+    edits: usize,
+    /// Estimated size of the checkpoint in this write; 0 for other writes.
+    checkpoint_bytes: u64,
+    since: Moment,
+}
+
+/// What the result of a store write means for the session: nothing new, the store failed or
+/// recovered, it lost the session, or another node took over.
+pub(crate) enum StoreEvent {
+    None,
+    /// The store has recovered from a failure and has the entire session again.
+    Recovered,
+    Failed(StorageError),
+    /// The store has lost the session and needs a checkpoint immediately.
+    DataLost,
+    /// Another node has taken over the session.
+    Fenced,
+}
+
+/// When the sender of a batch can be answered.
+pub(super) enum ReplyTime {
+    /// At once, with this persistence. It is `None` if there is nothing to persist.
+    Now(Option<Persistence>),
+    AfterWrite {
+        ticket: u64,
+    },
+}
+
+/// What a session must do about a failed write.
+pub(crate) struct FailureResponse {
+    /// Whether it is the first failure in a row.
+    pub is_first: bool,
+    /// The delay of the retry, unless one is already scheduled.
+    pub retry_after: Option<Duration>,
+}
+
+impl UpdateLog {
+    /// Marks the log as belonging to a restored session, which already has a stored checkpoint.
+    pub(crate) fn restored(mut self) -> Self {
+        self.store.has_checkpoint = true;
+        self
+    }
+
+    /// Returns which records the next quantum must produce for the store: accepted updates, a
+    /// checkpoint, or both.
+    pub(crate) fn recording(&self) -> RecordOptions {
+        let StoreState { checkpoint_ticket, wants_checkpoint, .. } = &self.store;
+        RecordOptions { updates: checkpoint_ticket.is_some(), checkpoint: *wants_checkpoint }
+    }
+
+    /// Returns whether a checkpoint of the session has been requested, so that the solver must go
+    /// to a worker to take it.
+    pub(crate) fn needs_checkpoint(&self) -> bool {
+        self.store.wants_checkpoint
+    }
+
+    /// Makes the worker copy the system and `x` for the store (a checkpoint) in the solver's next
+    /// time slice.
+    pub(crate) fn request_checkpoint(&mut self) {
+        self.store.wants_checkpoint = true;
+    }
+
+    /// Returns whether the store has acknowledged the session's entire state.
+    pub(crate) fn is_fully_persisted(&self) -> bool {
+        let StoreState { checkpoint_ticket, acked_ticket, sent_ticket, failures, .. } = &self.store;
+        checkpoint_ticket.is_some() && acked_ticket == sent_ticket && *failures == 0
+    }
+
+    /// Returns whether the session's state is durable, still being written, or not durable because
+    /// the store is failing. `None` if the session is not persisted.
+    pub(crate) fn durability(&self) -> Option<SessionDurability> {
+        self.store.durability?;
+        Some(match self.store.failures {
+            0 if self.is_fully_persisted() => SessionDurability::Durable,
+            0 => SessionDurability::Pending,
+            _ => SessionDurability::NotDurable,
+        })
+    }
+
+    /// Returns whether the store has, or is about to have, a checkpoint to restore from. Updates
+    /// applied since a store failure may be missing from it. A retry in flight counts too, because
+    /// its success acknowledges the waiting updates as durable.
+    pub(crate) fn is_stored(&self) -> bool {
+        self.store.has_checkpoint || self.store.checkpoint_ticket.is_some()
+    }
+
+    /// Returns whether the store has, or is about to have, a checkpoint and is not failing, so that
+    /// a restart would restore the session. Writes may still be in flight.
+    pub(crate) fn survives_restart(&self) -> bool {
+        self.is_stored() && self.store.failures == 0
+    }
+
+    /// Returns how long an update has been waiting for a worker, or a write has been overdue. It is
+    /// unlimited while the store fails.
+    pub(crate) fn acknowledgement_delay(&self, now: Moment) -> Duration {
+        if self.store.failures > 0 {
+            return Duration::MAX;
+        }
+
+        let planned = match self.store.durability {
+            Some(Durability::Interval(interval)) => interval,
+            Some(Durability::Sync) | None => Duration::ZERO,
+        };
+        let oldest_write = self.store.in_flight.front();
+        let in_store = oldest_write.map(|write| now.since(write.since).saturating_sub(planned));
+        let in_queue = self.oldest_arrival().map(|arrival| now.since(arrival));
+        in_store.max(in_queue).unwrap_or_default()
+    }
+
+    /// Returns the estimated size of the checkpoints in flight, in bytes.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.store.bytes_in_flight
+    }
+
+    /// Returns the solver options as the client requested them.
+    pub(crate) fn options(&self) -> &Options {
+        &self.store.options
+    }
+
+    /// Sends a checkpoint to the store, which replaces all earlier records.
+    pub(crate) fn persist_checkpoint(
+        &mut self,
+        record: SessionRecord,
+        now: Moment,
+        effects: &mut Vec<Effect>,
+    ) {
+        let store = &mut self.store;
+        let Checkpoint { matrix, b, network, reports, .. } = &record.checkpoint;
+        store.checkpoint_bytes = checkpoint_bytes(b.len(), matrix.nnz())
+            + network_bytes(network.as_ref())
+            + reports.memory_bytes();
+        store.logged_bytes = 0;
+        store.wants_checkpoint = false;
+
+        // A checkpoint that is queued behind another, as replacements can be, counts as edits. This
+        // defers the replies if the store falls behind.
+        let edits = if store.bytes_in_flight > 0 { matrix.nnz() + b.len() } else { 0 };
+        let ticket = store.next_ticket(edits, store.checkpoint_bytes, now);
+        store.checkpoint_ticket = Some(ticket);
+        if !record.stream.feeds.is_empty() {
+            store.cursor_ticket = ticket;
+        }
+        // In-flight writes are bounded: one periodic checkpoint at a time, and deferred replies
+        // apply backpressure to updates and replacements.
+        effects.push(Effect::Persist { ticket, record: StoreWrite::Checkpoint(Box::new(record)) });
+    }
+
+    /// Appends accepted updates and moved feed cursors to the stored log. Does nothing after a
+    /// failure, until the next checkpoint.
+    pub(crate) fn persist_updates(
+        &mut self,
+        updates: Vec<UpdateRecord>,
+        cursors: Vec<FeedCursor>,
+        now: Moment,
+        effects: &mut Vec<Effect>,
+    ) {
+        let store = &mut self.store;
+        let is_empty = updates.is_empty() && cursors.is_empty();
+        if is_empty || store.checkpoint_ticket.is_none() {
+            return;
+        }
+
+        let edits: usize = updates.iter().map(|update| update.delta.len().max(1)).sum();
+        store.logged_bytes += record_bytes(&updates, edits, &cursors);
+        let is_checkpoint_due =
+            durability::needs_checkpoint(store.logged_bytes, store.checkpoint_bytes);
+        // Wait until the previous checkpoint has been written.
+        store.wants_checkpoint |= is_checkpoint_due && store.bytes_in_flight == 0;
+
+        let ticket = store.next_ticket(edits, 0, now);
+        if !cursors.is_empty() {
+            store.cursor_ticket = ticket;
+        }
+        effects.push(Effect::Persist { ticket, record: StoreWrite::Updates(updates, cursors) });
+    }
+
+    /// Writes the close marker with the last frame's sequence number, so that subscribers can
+    /// resume without a gap after a restore. Does nothing after a store failure, until the next
+    /// checkpoint.
+    pub(crate) fn persist_close(
+        &mut self,
+        last: FrameSequence,
+        now: Moment,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self.store.checkpoint_ticket.is_some() {
+            let ticket = self.store.next_ticket(0, 0, now);
+            effects.push(Effect::Persist { ticket, record: StoreWrite::Close(last) });
+        }
+    }
+
+    /// Finalizes the log of an ended session. Its stored records are deleted unless it will resume
+    /// here or on another node.
+    pub(crate) fn close(
+        &mut self,
+        reason: EndReason,
+        last: FrameSequence,
+        now: Moment,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.store.wants_checkpoint = false;
+        self.fail_stranded(now, effects);
+        if self.store.durability.is_none() {
+            return;
+        }
+        match reason {
+            EndReason::Draining => self.persist_close(last, now, effects),
+            // Eviction has already written the close marker, and a moved session belongs to another
+            // node.
+            EndReason::Evicted | EndReason::Moved => {}
+            _ => effects.push(Effect::DeleteStored),
+        }
+    }
+
+    /// Fails the replies that are waiting for another checkpoint, which an ended session will never
+    /// write.
+    pub(crate) fn fail_stranded(&mut self, now: Moment, effects: &mut Vec<Effect>) {
+        if self.store.defers_replies && self.store.checkpoint_ticket.is_none() {
+            self.fail_in_doubt(Duration::ZERO, now, effects);
+        }
+    }
+
+    /// Handles the store's result for all writes up to and including `ticket`.
+    pub(crate) fn on_persist_done(
+        &mut self,
+        ticket: u64,
+        result: Result<(), StorageError>,
+        now: Moment,
+        effects: &mut Vec<Effect>,
+    ) -> StoreEvent {
+        let store = &mut self.store;
+        store.acked_ticket = store.acked_ticket.max(ticket);
+        while let Some(write) = store.in_flight.pop_front_if(|write| write.ticket <= ticket) {
+            store.unpersisted_edits -= write.edits;
+            store.bytes_in_flight -= write.checkpoint_bytes;
+        }
+
+        // A result for a ticket before the latest checkpoint concerns records that the checkpoint
+        // supersedes.
+        let is_current =
+            store.checkpoint_ticket.is_some_and(|checkpoint_ticket| checkpoint_ticket <= ticket);
+
+        match result {
+            Ok(()) => {
+                let had_failed = is_current && store.failures > 0;
+                if is_current {
+                    store.has_checkpoint = true;
+                    store.failures = 0;
+                    store.defers_replies = false;
+                }
+                self.reply_through(ticket, Persistence::Durable, effects);
+                if had_failed { StoreEvent::Recovered } else { StoreEvent::None }
+            }
+            Err(StorageError::Fenced) => {
+                self.fail_in_doubt(Duration::ZERO, now, effects);
+                StoreEvent::Fenced
+            }
+            Err(error) => self.on_persist_failed(ticket, error, is_current, now, effects),
+        }
+    }
+
+    /// Handles a failure of the writes up to `ticket`. Unless `is_current`, a later checkpoint
+    /// supersedes them.
+    fn on_persist_failed(
+        &mut self,
+        ticket: u64,
+        error: StorageError,
+        is_current: bool,
+        now: Moment,
+        effects: &mut Vec<Effect>,
+    ) -> StoreEvent {
+        let store = &mut self.store;
+        // After these errors, the replies wait for a checkpoint instead of reporting `NotDurable`.
+        let defers_replies = matches!(
+            error,
+            StorageError::Partitioned(_) | StorageError::DataLost | StorageError::Full
+        );
+
+        if store.checkpoint_ticket.is_none()
+            && store.defers_replies
+            && error == StorageError::DataLost
+        {
+            // The store is reachable again.
+            store.wants_checkpoint = true;
+            return StoreEvent::DataLost;
+        }
+        if !is_current {
+            if !defers_replies {
+                self.reply_through(ticket, Persistence::NotDurable, effects);
+            }
+            return StoreEvent::None;
+        }
+
+        store.checkpoint_ticket = None;
+        store.defers_replies = defers_replies;
+        if error == StorageError::DataLost {
+            store.wants_checkpoint = true;
+            return StoreEvent::DataLost;
+        }
+
+        if !defers_replies {
+            let sent_ticket = store.sent_ticket;
+            self.reply_through(sent_ticket, Persistence::NotDurable, effects);
+        } else if error == StorageError::Full {
+            self.fail_in_doubt(Duration::ZERO, now, effects);
+        } else {
+            self.fail_in_doubt(STORE_WAIT_TIMEOUT, now, effects);
+        }
+        StoreEvent::Failed(error)
+    }
+
+    /// Counts a store failure, and marks a retry as scheduled.
+    pub(crate) fn record_failure(&mut self, error: &StorageError) -> FailureResponse {
+        let store = &mut self.store;
+        let is_first = store.failures == 0;
+        store.failures = store.failures.saturating_add(1);
+        let was_scheduled = mem::replace(&mut store.is_retry_scheduled, true);
+
+        let backoff = if !store.defers_replies {
+            durability::retry_backoff(store.failures)
+        } else if *error == StorageError::Full {
+            // Updates are rejected meanwhile, and each attempt fills the store for a moment.
+            durability::retry_backoff(store.failures.min(MAX_FULL_BACKOFF_STEPS))
+        } else {
+            durability::RETRY_DELAY_WITH_WAITERS
+        };
+        FailureResponse { is_first, retry_after: (!was_scheduled).then_some(backoff) }
+    }
+
+    /// Retries the store after a failure by requesting a checkpoint.
+    pub(crate) fn retry_store(&mut self) {
+        self.store.is_retry_scheduled = false;
+        self.store.wants_checkpoint |= self.store.checkpoint_ticket.is_none();
+    }
+}
+
+impl StoreState {
+    pub(super) fn new(
+        durability: Option<Durability>,
+        store_activity: StoreActivity,
+        options: Options,
+    ) -> Self {
+        Self {
+            durability,
+            store_activity,
+            options,
+            wants_checkpoint: false,
+            checkpoint_ticket: None,
+            has_checkpoint: false,
+            sent_ticket: 0,
+            acked_ticket: 0,
+            cursor_ticket: 0,
+            checkpoint_bytes: 0,
+            logged_bytes: 0,
+            bytes_in_flight: 0,
+            in_flight: VecDeque::new(),
+            unpersisted_edits: 0,
+            failures: 0,
+            is_retry_scheduled: false,
+            defers_replies: false,
+        }
+    }
+
+    /// Decides when to reply to a batch with these `verdicts`, whose records were the last to be sent.
+    pub(super) fn reply_time(&self, verdicts: &[UpdateVerdict], now: Moment) -> ReplyTime {
+        let Some(durability) = self.durability else { return ReplyTime::Now(None) };
+        let is_accepted = |verdict: &UpdateVerdict| {
+            matches!(verdict, UpdateVerdict::Accepted { .. } | UpdateVerdict::Duplicate { .. })
+        };
+        if !verdicts.iter().any(is_accepted) && self.cursor_ticket <= self.acked_ticket {
+            return ReplyTime::Now(None);
+        }
+
+        if self.checkpoint_ticket.is_none() {
+            return if self.defers_replies {
+                // The next ticket will be the checkpoint's.
+                ReplyTime::AfterWrite { ticket: self.sent_ticket + 1 }
+            } else {
+                ReplyTime::Now(Some(Persistence::NotDurable))
+            };
+        }
+        if self.acked_ticket == self.sent_ticket {
+            return ReplyTime::Now(Some(Persistence::Durable));
+        }
+
+        if let Durability::Interval(within) = durability
+            && self.unpersisted_edits <= MAX_UNPERSISTED_EDITS
+            && self.is_keeping_up(within, now)
+        {
+            return ReplyTime::Now(Some(Persistence::DurableWithin(within)));
+        }
+        ReplyTime::AfterWrite { ticket: self.sent_ticket }
+    }
+
+    /// Returns whether the store is healthy and no write has taken longer than `within`.
+    fn is_keeping_up(&self, within: Duration, now: Moment) -> bool {
+        let is_slow = self.store_activity.exceeds(within, now.since(Moment::default()));
+        let is_overdue = |write: &PendingWrite| now.since(write.since) > within;
+        self.failures == 0 && !is_slow && !self.in_flight.front().is_some_and(is_overdue)
+    }
+
+    /// Records a write as in flight, and returns its ticket.
+    fn next_ticket(&mut self, edits: usize, checkpoint_bytes: u64, now: Moment) -> u64 {
+        self.sent_ticket += 1;
+        self.unpersisted_edits += edits;
+        self.bytes_in_flight += checkpoint_bytes;
+        self.in_flight.push_back(PendingWrite {
+            ticket: self.sent_ticket,
+            edits,
+            checkpoint_bytes,
+            since: now,
+        });
+        self.sent_ticket
+    }
+}
+
+/// Estimates the size of a record with `updates`, which have so many `edits`, and `cursors`.
+fn record_bytes(updates: &[UpdateRecord], edits: usize, cursors: &[FeedCursor]) -> u64 {
+    const EDIT_BYTES: usize = 24;
+    const REPORT_BYTES: usize = 256;
+    let mut bytes = (EDIT_BYTES * (edits + updates.len() + cursors.len())) as u64;
+    for update in updates {
+        bytes += network_edit_bytes(&update.delta) as u64;
+        if let Some(report) = &update.report {
+            bytes += (REPORT_BYTES + EDIT_BYTES * report.costs.len()) as u64;
+        }
+    }
+    bytes
+}
