@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use std::process::{Child, ChildStdout, Command, ExitCode, Stdio, id};
+use std::process::{Child, ChildStdout, Command, ExitCode, Stdio};
 use std::time::Duration;
 
 use clap::Args;
@@ -60,6 +60,12 @@ struct ChildProcess {
     _output: Option<BufReader<ChildStdout>>,
 }
 
+/// What the printed instructions say of a running node.
+struct StartedNode {
+    pid: u32,
+    url: String,
+}
+
 impl Drop for ChildProcess {
     fn drop(&mut self) {
         match self.child.stdin.take() {
@@ -101,7 +107,7 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<ChildProcess>, String> {
     };
 
     let weir = std::env::current_exe().map_err(|error| error.to_string())?;
-    let mut addresses = vec![];
+    let mut nodes = vec![];
     for number in 0..arguments.nodes {
         let port = match arguments.port {
             0 => 0,
@@ -109,7 +115,7 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<ChildProcess>, String> {
                 .checked_add(number)
                 .ok_or("the node ports would exceed 65535; choose a lower --port")?,
         };
-        let (node, address) = start_node(
+        let (process, url) = start_node(
             &weir,
             number,
             port,
@@ -117,21 +123,15 @@ fn start(arguments: &ClusterArguments) -> Result<Vec<ChildProcess>, String> {
             arguments.lease,
             keys.get(usize::from(number)),
         )?;
-        addresses.push((node.child.id(), address));
-        children.push(node);
+        nodes.push(StartedNode { pid: process.child.id(), url });
+        children.push(process);
     }
 
-    outln!("Started a cluster on a shared Redis store (nodes: {}):\n", addresses.len());
-    for (number, (pid, address)) in (0..).zip(&addresses) {
-        outln!("  {}   {address}   process {pid}", node_name(number));
-    }
-    if let Some((_, last)) = addresses.last() {
-        outln!("\nOpen {last}/status in a browser to watch the nodes and their sessions.");
-    }
+    print_nodes(&nodes);
     if arguments.validators {
-        print_certificate_example(&addresses)
+        print_certificate_example(&nodes)
     } else {
-        print_failover_example(&addresses)
+        print_failover_example(&nodes)
     }
     Ok(children)
 }
@@ -145,17 +145,19 @@ fn node_name(number: u16) -> String {
 ///
 /// An existing list is never replaced, because certificates may depend on it.
 fn ensure_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
-    let list = Path::new(VALIDATORS_FILE);
+    let list_path = Path::new(VALIDATORS_FILE);
     let dir = Path::new(KEY_DIR);
     let keys: Vec<_> =
         (0..nodes).map(|number| dir.join(format!("{}.key", node_name(number)))).collect();
     let validators =
         || keys.iter().map(|key| load_or_create_validator(key)).collect::<Result<Vec<_>, _>>();
-    if !list.exists() {
+
+    if !list_path.exists() {
         std::fs::create_dir_all(dir).map_err(io_error_at(dir))?;
-        write_validators(list, validators()?)?;
+        write_validators(list_path, validators()?)?;
     }
-    let listed = read_validators(list)?;
+
+    let listed = read_validators(list_path)?;
     if !keys.iter().all(|key| key.exists()) || listed.all() != validators()? {
         return Err(format!(
             "{VALIDATORS_FILE} does not match this cluster (validators listed: {}; --nodes: \
@@ -208,6 +210,7 @@ fn start_redis() -> Result<(ChildProcess, String), String> {
     }
 }
 
+/// Starts one node, and returns its process and its URL once it is listening.
 fn start_node(
     weir: &PathBuf,
     number: u16,
@@ -217,7 +220,13 @@ fn start_node(
     key: Option<&PathBuf>,
 ) -> Result<(ChildProcess, String), String> {
     let mut command = Command::new(weir);
-    command.args(["serve", "--port", &port.to_string(), "--parent", &id().to_string()]);
+    command.args([
+        "serve",
+        "--port",
+        &port.to_string(),
+        "--parent",
+        &std::process::id().to_string(),
+    ]);
     command.args([
         "--durability",
         "sync",
@@ -257,8 +266,18 @@ fn start_node(
     }
 }
 
-fn print_certificate_example(nodes: &[(u32, String)]) {
-    let [(_, first), ..] = nodes else { return };
+fn print_nodes(nodes: &[StartedNode]) {
+    outln!("Started a cluster on a shared Redis store (nodes: {}):\n", nodes.len());
+    for (number, StartedNode { pid, url }) in (0..).zip(nodes) {
+        outln!("  {}   {url}   process {pid}", node_name(number));
+    }
+    if let Some(StartedNode { url, .. }) = nodes.last() {
+        outln!("\nOpen {url}/status in a browser to watch the nodes and their sessions.");
+    }
+}
+
+fn print_certificate_example(nodes: &[StartedNode]) {
+    let [StartedNode { url: first, .. }, ..] = nodes else { return };
     outln!(
         "\nThe nodes are the validators in {VALIDATORS_FILE}. To solve a system, fetch its certificate and verify it:\n\n  \
          SESSION=$(curl -s '{first}/api/v1/sessions?swarm_enabled=true' -H 'accept: text/plain' \\\n       \
@@ -270,18 +289,18 @@ fn print_certificate_example(nodes: &[(u32, String)]) {
     );
 }
 
-fn print_failover_example(nodes: &[(u32, String)]) {
-    let [(pid, first), others @ ..] = nodes else { return };
+fn print_failover_example(nodes: &[StartedNode]) {
+    let [StartedNode { pid, url: first }, others @ ..] = nodes else { return };
     outln!(
         "\nTo try failover, open a live session on the first node, kill that node, and query the others:\n\n  \
          SESSION=$(curl -s '{first}/api/v1/sessions?live=true' -H 'accept: text/plain' \\\n       \
          -H 'content-type: application/json' -d '{{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}}')\n  \
          kill -9 {pid}"
     );
-    for (_, other) in others {
+    for StartedNode { url: other, .. } in others {
         outln!("  curl \"{other}/api/v1/sessions/${{SESSION##*/}}/solution?settled=1\"");
     }
-    let (_, last) = others.last().unwrap_or(&nodes[0]);
+    let last = &others.last().unwrap_or(&nodes[0]).url;
     outln!(
         "\nAnother node takes over the session, and any node can serve requests for it. \
          {last}/api/v1/swarm lists the nodes. Press Ctrl-C to stop the cluster."

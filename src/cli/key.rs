@@ -98,25 +98,18 @@ pub(crate) fn run(arguments: &KeyArguments) -> ExitCode {
     let key = generate_key();
     let permissions =
         permissions.iter().map(|permission| permission.as_str()).collect::<Vec<_>>().join(", ");
-
-    let limits = [("requests", requests), ("streams", streams)].into_iter();
-    let limits = limits.filter_map(|(name, limit)| Some(format!("{name}: {}", limit.as_ref()?)));
-    let limits = match Vec::from_iter(limits).join(", ") {
-        none if none.is_empty() => none,
-        limits => format!(", limits: {{{limits}}}"),
-    };
+    let limits = limits_field(requests.as_deref(), streams.as_deref());
     let line = entry(&key, name, tenant, &permissions, &limits);
+
     match add {
         Some(file) => {
             if let Err(error) = add_line(file, &line) {
-                return fail(
-                    OutputFormat::Text,
-                    &format!(
-                        "cannot add the key to {}: {error}; fix the file, or omit --add and add \
-                         the entry by hand",
-                        file.display()
-                    ),
+                let message = format!(
+                    "cannot add the key to {}: {error}; fix the file, or omit --add and add the \
+                     entry by hand",
+                    file.display()
                 );
+                return fail(OutputFormat::Text, &message);
             }
             errln!(
                 "Added the key to {}. Save it now, because it is shown only once:",
@@ -128,8 +121,22 @@ pub(crate) fn run(arguments: &KeyArguments) -> ExitCode {
              is shown only once:"
         ),
     }
+
     outln!("{key}");
     ExitCode::SUCCESS
+}
+
+/// Returns the `limits` field of a key's entry with its leading comma, or an empty string.
+fn limits_field(requests: Option<&str>, streams: Option<&str>) -> String {
+    let mut limits = Vec::new();
+    if let Some(requests) = requests {
+        limits.push(format!("requests: {requests}"));
+    }
+    if let Some(streams) = streams {
+        limits.push(format!("streams: {streams}"));
+    }
+
+    if limits.is_empty() { String::new() } else { format!(", limits: {{{}}}", limits.join(", ")) }
 }
 
 /// Returns a new API key, with 256 random bits.
@@ -197,15 +204,20 @@ fn insert_line(text: &str, line: &str) -> String {
         lines.push("keys:");
         lines.len() - 1
     });
-    let is_item = |line: &&str| line.starts_with([' ', '-']) && !line.trim().is_empty();
-    let ends_list = |line: &str| !line.is_empty() && !line.starts_with([' ', '-', '#']);
-    let items = &lines[header + 1..];
-    let items = &items[..items.iter().position(|line| ends_list(line)).unwrap_or(items.len())];
-    let indent = items.iter().find(|line| line.trim_start().starts_with("- "));
-    let indent = indent.map_or(2, |first| first.len() - first.trim_start().len());
-    let last = items.iter().rposition(is_item).map_or(0, |last| last + 1);
+
+    // The list extends to the next top-level key.
+    let rest = &lines[header + 1..];
+    let ends_list = |line: &&str| !line.is_empty() && !line.starts_with([' ', '-', '#']);
+    let list = &rest[..rest.iter().position(ends_list).unwrap_or(rest.len())];
+
+    let first_item = list.iter().find(|line| line.trim_start().starts_with("- "));
+    let indent = first_item.map_or(2, |item| item.len() - item.trim_start().len());
+    // Blank lines and unindented comments at its end stay after the new item.
+    let is_content = |line: &&str| line.starts_with([' ', '-']) && !line.trim().is_empty();
+    let content_length = list.iter().rposition(is_content).map_or(0, |last| last + 1);
+
     let line = format!("{}{line}", " ".repeat(indent));
-    lines.insert(header + 1 + last, &line);
+    lines.insert(header + 1 + content_length, &line);
     lines.join("\n") + "\n"
 }
 

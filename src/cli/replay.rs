@@ -78,7 +78,8 @@ enum Parties {
 
 pub(crate) fn run(arguments: &ReplayArguments) -> ExitCode {
     match replay(arguments) {
-        Ok(has_passed) => ExitCode::from(u8::from(!has_passed)),
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
         Err(message) => {
             errln!("error: {message}");
             ExitCode::from(2)
@@ -92,12 +93,11 @@ fn replay(arguments: &ReplayArguments) -> Result<bool, String> {
     let outcome = loaded.run(arguments.seed, Detail::Full)?;
     let defaults = loaded.scenario.replay;
 
-    let granularity =
-        if arguments.show.map_or(defaults.actors, |parties| parties == Parties::Actors) {
-            Granularity::Actors
-        } else {
-            Granularity::Nodes
-        };
+    let granularity = match arguments.show {
+        Some(Parties::Actors) => Granularity::Actors,
+        None if defaults.actors => Granularity::Actors,
+        Some(Parties::Nodes) | None => Granularity::Nodes,
+    };
     let to = arguments.to.or(defaults.to).map_or(Duration::MAX, |to| to.0);
     let range = arguments.from.unwrap_or(defaults.from).0..=to;
     let mut lines = protocol_trace::lines(&outcome.trace, granularity);

@@ -126,6 +126,10 @@ fn print(cluster: &ClusterStatus, page: &Page) {
     let minutes = cluster.latency_window_ms / 60_000;
     section(&format!("Latencies of the last {minutes} minutes"), latencies_table(cluster));
 
+    print_sessions(page);
+}
+
+fn print_sessions(page: &Page) {
     match page {
         Ok(page) if page["sessions"] == json!([]) => {
             outln!("\nSessions: none that this caller can see")
@@ -134,9 +138,9 @@ fn print(cluster: &ClusterStatus, page: &Page) {
         Ok(page) => section("Sessions (use --sessions to list more)", sessions_table(page)),
         Err(error) => outln!("\nSessions cannot be listed: {error}"),
     }
-    if page
-        .as_ref()
-        .is_ok_and(|page| page["unreachable_nodes"].is_array() || page["store_unavailable"] == true)
+
+    if let Ok(page) = page
+        && (page["unreachable_nodes"].is_array() || page["store_unavailable"] == true)
     {
         outln!("A part of the cluster did not respond, so the list may be incomplete.");
     }

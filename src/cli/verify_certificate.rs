@@ -118,6 +118,7 @@ impl VerifyArguments {
     /// Returns a message for each of `--tolerance` and `--nonce` that `statement` does not satisfy.
     fn unmet_requirements(&self, statement: &Statement) -> impl Iterator<Item = String> {
         let Statement { relative_residual_bound: bound, nonce, .. } = statement;
+        // A NaN is not contained in the range, so it fails the check.
         let too_loose = self.tolerance.filter(|tolerance| !(..=*tolerance).contains(bound));
         let too_loose = too_loose.map(|tolerance| {
             format!("the certified relative residual {bound:.2e} exceeds --tolerance {tolerance:e}")
@@ -137,22 +138,19 @@ impl Inputs {
             certificate.verify(validators).err().iter().map(ToString::to_string).collect();
 
         let fingerprint = |numbers: &Vec<f64>| (numbers.len(), vector_digest(numbers));
+        let embedded = certificate.x.as_deref().map(fingerprint);
+        let solution = solution.as_ref().map(fingerprint);
+        let matrix = matrix.as_ref().map(|matrix| (matrix.rows(), matrix_digest(matrix)));
+        let vector = vector.as_ref().map(fingerprint);
+
+        let unknowns = statement.unknowns;
+        let version = statement.system_version.0;
         for (label, found, expected) in [
-            (
-                "the solution embedded in the certificate",
-                certificate.x.as_deref().map(fingerprint),
-                statement.solution_digest,
-            ),
-            ("the solution", solution.as_ref().map(fingerprint), statement.solution_digest),
-            (
-                "the matrix",
-                matrix.as_ref().map(|matrix| (matrix.rows(), matrix_digest(matrix))),
-                statement.matrix_digest,
-            ),
-            ("the vector", vector.as_ref().map(fingerprint), statement.vector_digest),
+            ("the solution embedded in the certificate", embedded, statement.solution_digest),
+            ("the solution", solution, statement.solution_digest),
+            ("the matrix", matrix, statement.matrix_digest),
+            ("the vector", vector, statement.vector_digest),
         ] {
-            let unknowns = statement.unknowns;
-            let version = statement.system_version.0;
             match found {
                 Some((rows, _)) if rows as u64 != unknowns => {
                     mismatches.push(format!(
@@ -264,10 +262,13 @@ fn read_certificate(path: &Path) -> Result<Option<Certificate>, String> {
 
 fn read_matrix(path: &Path) -> Result<CsrMatrix, String> {
     if path.extension().is_none_or(|extension| extension != "json") {
-        return Ok(read_matrix_file(path).map_err(|error| error.to_string())?.into_parts().0);
+        let (matrix, _) = read_matrix_file(path).map_err(|error| error.to_string())?.into_parts();
+        return Ok(matrix);
     }
+
     let mut text = fs::read(path).map_err(io_error_at(path))?;
     if text.trim_ascii_start().starts_with(b"[") {
+        // Wrap an array of rows in a request.
         text = [br#"{"vector": [], "matrix": "#, &text[..], b"}"].concat();
     }
     let matrix = SolveRequest::from_json(&text).and_then(|request| {

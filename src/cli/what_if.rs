@@ -74,11 +74,9 @@ fn screen(arguments: &WhatIfArguments, format: OutputFormat) -> Result<ExitCode,
         return Err("the system has no edges to take out of service; pass --cases".to_owned());
     }
     if network.as_ref().is_some_and(lacks_ground) {
-        return Err(
-            "no edge leads to ground; pass --ground NODE with an edge table, or use null as \
-                    the end of an edge in JSON"
-                .to_owned(),
-        );
+        let message = "no edge leads to ground; pass --ground NODE with an edge table, or use null \
+                       as the end of an edge in JSON";
+        return Err(message.to_owned());
     }
 
     let clock = Clock::system();
@@ -95,16 +93,34 @@ fn screen(arguments: &WhatIfArguments, format: OutputFormat) -> Result<ExitCode,
     let mut screening =
         Screening::new(what_if.into(), request, name, SystemVersion::default(), u64::MAX)
             .map_err(describe)?;
-    let started = screening.started().clone();
+    let mut worst = WorstCases::new(arguments.worst);
+    evaluate_cases(&mut screening, &mut worst, format, &cancel)?;
 
+    if format == OutputFormat::Text {
+        let elapsed = format_duration(clock.now().since(start));
+        Summary { screening: &screening, cases: &worst, is_counted }.print(&elapsed);
+    }
+    for warning in &warnings {
+        errln!("warning: {warning}");
+    }
+    Ok(ExitCode::from(u8::from(screening.counts().failed > 0)))
+}
+
+/// Evaluates all cases. Prints their results as JSON, or collects the `worst` ones for text output.
+fn evaluate_cases(
+    screening: &mut Screening,
+    worst: &mut WorstCases,
+    format: OutputFormat,
+    cancel: &CancelToken,
+) -> Result<(), String> {
+    let started = screening.started().clone();
     // The bar hides itself unless standard error is a terminal.
     let bar = ProgressBar::new(started.cases as u64).with_style(progress::style());
     bar.set_message(plural(started.cases, "case"));
-    let mut worst = WorstCases::new(arguments.worst);
-    let mut lines = vec![];
-    lines.push(WhatIfLine::WhatIfStarted(started));
+
+    let mut lines = vec![WhatIfLine::WhatIfStarted(started)];
     while !screening.is_ended() {
-        lines.extend(screening.next_chunk(&cancel).map_err(describe)?);
+        lines.extend(screening.next_chunk(cancel).map_err(describe)?);
         let lines = std::mem::take(&mut lines);
         match format {
             OutputFormat::Text => worst.extend(lines),
@@ -118,25 +134,19 @@ fn screen(arguments: &WhatIfArguments, format: OutputFormat) -> Result<ExitCode,
         }
         bar.set_position(screening.counts().cases as u64);
     }
-    bar.finish_and_clear();
 
-    if format == OutputFormat::Text {
-        let elapsed = format_duration(clock.now().since(start));
-        Summary { screening: &screening, cases: &worst, is_counted }.print(&elapsed);
-    }
-    for warning in &warnings {
-        errln!("warning: {warning}");
-    }
-    Ok(ExitCode::from(u8::from(screening.counts().failed > 0)))
+    bar.finish_and_clear();
+    Ok(())
 }
 
+/// Returns whether the network has edges, but none of them leads to the ground.
 fn lacks_ground(network: &Network) -> bool {
     let edges = network.definition().edges;
     edges.is_some_and(|edges| edges.iter().all(|edge| edge.from.is_some() == edge.to.is_some()))
 }
 
 fn has_limit(output: &OutputValue) -> bool {
-    output.min.or(output.max).is_some()
+    output.min.is_some() || output.max.is_some()
 }
 
 /// Returns the reasons why the results can look safe although they show nothing.
@@ -173,6 +183,7 @@ impl WhatIfArguments {
         if self.b.is_some() && (is_json || is_csv(path)) {
             return Err("only a matrix file takes a right-hand side file; omit it".to_owned());
         }
+
         if is_json {
             let prepared = read_json(path, |body| SolveRequest::from_json(body)?.assemble())?;
             return Ok((prepared.system, prepared.network));

@@ -1,5 +1,5 @@
-//! Minimizes a failing run by removing faults, clients and updates, and by shrinking storms, for as long as the same
-//! invariant is violated.
+//! Minimizes a failing run by removing faults, clients and updates, and by shrinking storms, for as
+//! long as the same invariant is violated.
 //!
 //! The method is delta debugging (A. Zeller and R. Hildebrandt 2002, Simplifying and isolating
 //! failure-inducing input). It works only because the random choices for one session or fault are
@@ -68,19 +68,23 @@ impl MinimalCase {
 
 fn describe_fault(fault: &FaultPlan) -> String {
     let FaultPlan { at, kind, peer, duration, .. } = fault;
-    let kind = kind.as_str().replace('_', " ");
-    let kind = match (fault.storm(), fault.node()) {
-        (Some(storm), _) => format!("{kind} of {}", counted(storm.count(), "update", "updates")),
-        (None, _) if fault.kind.is_of_clients() => format!("{kind} of agent-{}", fault.agent()),
-        (None, 0) => kind,
-        (None, node) => format!("{kind} on node-{node}"),
-    };
-    let kind = kind + &peer.map_or(String::new(), |peer| format!(" toward node-{peer}"));
-    if duration.is_zero() {
-        format!("{kind} at {at}")
-    } else {
-        format!("{kind} at {at} for {duration}")
+    let mut text = kind.as_str().replace('_', " ");
+    if let Some(storm) = fault.storm() {
+        text += &format!(" of {}", counted(storm.count(), "update", "updates"));
+    } else if kind.is_of_clients() {
+        text += &format!(" of agent-{}", fault.agent());
+    } else if fault.node() != 0 {
+        text += &format!(" on node-{}", fault.node());
     }
+
+    if let Some(peer) = peer {
+        text += &format!(" toward node-{peer}");
+    }
+    text += &format!(" at {at}");
+    if !duration.is_zero() {
+        text += &format!(" for {duration}");
+    }
+    text
 }
 
 /// Shrinks a failing simulation of `scenario` with `seed` by removing faults, clients and updates
@@ -145,6 +149,7 @@ impl Minimizer {
         if self.runs >= MAX_RUNS || candidate == self.scenario || candidate.validate().is_err() {
             return Ok(false);
         }
+
         self.runs += 1;
         let violations = match self.invariant {
             Invariant::RunsAreDeterministic => runner::check(&candidate, self.seed, self.bug)?,
@@ -152,6 +157,7 @@ impl Minimizer {
         };
         let same = violations.into_iter().find(|found| found.invariant == self.invariant);
         let Some(violation) = same else { return Ok(false) };
+
         self.scenario = candidate;
         self.violation = violation;
         self.made_progress = true;
@@ -172,13 +178,15 @@ impl Minimizer {
         Ok(())
     }
 
-    /// Returns whether `limit` is long enough for the clients of a correct run, so that it is not
+    /// Returns whether `time_limit` is long enough for the clients of a correct run, so that it is not
     /// itself the cause of a violation.
     fn leaves_time(&self, time_limit: ScenarioDuration) -> Result<bool, RunError> {
         if !matches!(self.invariant, Invariant::ClientsAreServed | Invariant::ExpectationsAreMet) {
             return Ok(true);
         }
-        let faults = self.scenario.faults.iter().filter(|_| self.bug.is_some()).cloned().collect();
+
+        // A correct run has no seeded bug. If there is none to begin with, it has no faults.
+        let faults = if self.bug.is_some() { self.scenario.faults.clone() } else { vec![] };
         let correct = Scenario { time_limit, faults, ..self.scenario.clone() };
         let last_fault =
             self.scenario.faults.iter().map(|fault| fault.at.0 + fault.duration.0).max();
@@ -249,7 +257,10 @@ impl Minimizer {
             |storm| {
                 storm.senders = storm.senders.map(|senders| senders / 2).filter(|half| *half > 1)
             },
-            |storm| (storm.costs, storm.entries) = (None, None),
+            |storm| {
+                storm.costs = None;
+                storm.entries = None;
+            },
             |storm| storm.rate = storm.rate.map(|rate| rate / 2),
         ];
         for index in 0..self.scenario.faults.len() {
@@ -264,22 +275,26 @@ impl Minimizer {
         for index in 0..self.scenario.faults.len() {
             let duration = self.scenario.faults[index].duration.0;
             for shorter in [Duration::ZERO, duration / 2] {
-                // Whole tenths of a millisecond are easier to read.
-                let shorter = Duration::from_micros(shorter.as_micros() as u64 / 100 * 100);
-                if self.attempt(|scenario| {
-                    scenario.faults[index].duration = ScenarioDuration(shorter)
-                })? {
+                let shorter = round_down(shorter, 100);
+                if self.attempt(|scenario| scenario.faults[index].duration = shorter)? {
                     break;
                 }
             }
-            let start = self.scenario.faults[index].at.0.as_micros() as u64;
-            for granularity in [1_000, 100] {
-                let start = Duration::from_micros(start / granularity * granularity);
-                if self.attempt(|scenario| scenario.faults[index].at = ScenarioDuration(start))? {
+
+            let start = self.scenario.faults[index].at.0;
+            for unit_micros in [1_000, 100] {
+                let rounded = round_down(start, unit_micros);
+                if self.attempt(|scenario| scenario.faults[index].at = rounded)? {
                     break;
                 }
             }
         }
         Ok(())
     }
+}
+
+/// Rounds `time` down to a multiple of `unit_micros` microseconds, which is easier to read.
+fn round_down(time: Duration, unit_micros: u64) -> ScenarioDuration {
+    let micros = time.as_micros() as u64;
+    ScenarioDuration(Duration::from_micros(micros / unit_micros * unit_micros))
 }

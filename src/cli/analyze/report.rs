@@ -9,6 +9,7 @@ use weir_solver::advanced::analysis::{
 use crate::cli::text::format_count;
 
 const LABEL_WIDTH: usize = 14;
+const VERDICT_WIDTH: usize = 10;
 const LINE_WIDTH: usize = 100;
 
 /// Renders the text output of `weir analyze`: the properties of the matrix, then a verdict for each
@@ -24,10 +25,10 @@ pub(crate) fn render(matrix: &str, analysis: &Analysis) -> String {
         let label = format!(
             "{:<LABEL_WIDTH$}{} ",
             suitability.method.as_str(),
-            format!("{verdict:<10}").if_supports_color(Stream::Stdout, |word| word
+            format!("{verdict:<VERDICT_WIDTH$}").if_supports_color(Stream::Stdout, |word| word
                 .style(verdict_style(suitability.verdict)))
         );
-        text += &wrap_labeled(&label, LABEL_WIDTH + 11, &suitability.reason);
+        text += &wrap_labeled(&label, LABEL_WIDTH + VERDICT_WIDTH + 1, &suitability.reason);
     }
     text.trim_end().to_owned()
 }

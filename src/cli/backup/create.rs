@@ -50,9 +50,10 @@ pub(crate) async fn to_file(server: &Server, path: &Path) -> Result<ExitCode, Er
         return Err(io::Error::other("not a regular file (use - for a pipe)").into());
     }
     let sessions = server.sessions().await?;
-    if sessions.is_empty() && has_sessions(path).is_ok_and(|has_sessions| has_sessions) {
+    if sessions.is_empty() && has_sessions(path).unwrap_or(false) {
         return Err(Error::WouldBeEmptied);
     }
+
     let partial = path.with_added_extension("partial");
     let file = create_locked(&partial)?;
     let backup = Backup::write(server, sessions, &file).await?;
@@ -63,7 +64,9 @@ pub(crate) async fn to_file(server: &Server, path: &Path) -> Result<ExitCode, Er
         errln!("error: the backup is incomplete; {} has the other sessions", partial.display());
         return Ok(ExitCode::FAILURE);
     }
+
     fs::rename(partial, path)?;
+    // The rename is durable only once the directory is.
     File::open(path.with_file_name("."))?.sync_all()?;
     errln!("sessions backed up: {}", backup.names.len());
     Ok(ExitCode::SUCCESS)
@@ -91,6 +94,7 @@ impl<W: Write> Backup<W> {
         let writer = BackupWriter::new(output, &BackupHeader::new(Clock::system().wall()))?;
         let mut backup =
             Self { writer, attempted: BTreeSet::new(), names: BTreeSet::new(), failures: vec![] };
+
         let mut pending = sessions;
         let mut listed = vec![];
         for _ in 0..MAX_ROUNDS {
@@ -106,6 +110,8 @@ impl<W: Write> Backup<W> {
             listed = server.sessions().await?;
             pending = listed.iter().filter(|entry| backup.is_successor(entry)).cloned().collect();
         }
+
+        // A session that is no longer listed has ended, so it is not missing from the backup.
         let remaining = BTreeSet::from_iter(listed.iter().map(|entry| entry.internal_id));
         backup.failures.retain(|(entry, _)| remaining.contains(&entry.internal_id));
         backup.failures.extend(pending.into_iter().map(|entry| (entry, Error::AlwaysReplaced)));

@@ -94,7 +94,10 @@ impl Backup {
 
         // Without any name, only the number of sessions can be compared.
         if self.sessions.iter().all(|session| session.key.is_none()) {
-            return self.sessions.get(stored).map(differs).map_or(Ok(()), Err);
+            return match self.sessions.get(stored) {
+                Some(first_missing) => Err(differs(first_missing)),
+                None => Ok(()),
+            };
         }
 
         for session in &self.sessions {

@@ -19,6 +19,10 @@ const MAX_LINE_BYTES: u64 = 1 << 20;
 const MAX_LOG_BYTES: u64 = 256 << 20;
 const EXPECTED: &str = "expected a file from `weir serve --record` or from `--histograms`";
 
+/// The ways in which a histogram log can begin.
+const LOG_PREFIXES: [&str; 6] =
+    ["#[Latencies", "#[Histogram", "#[StartTime", "#[BaseTime", "\"StartTime", "Tag="];
+
 /// An opened file.
 pub(crate) struct Input<'p> {
     pub path: &'p Path,
@@ -38,6 +42,24 @@ pub(crate) struct Contents {
     pub end: Duration,
 }
 
+/// The state of reading one recording.
+struct Cursor {
+    lane: usize,
+    /// When the recording began, since the first one did.
+    offset: Duration,
+    /// The time of the latest event that was read.
+    last: Duration,
+    /// Number of events that the server could not write.
+    dropped: u64,
+}
+
+impl Cursor {
+    /// Converts a time in the recording to the time since the first recording began.
+    fn time(&self, nanoseconds: u64) -> Duration {
+        self.offset.saturating_add(Duration::from_nanos(nanoseconds))
+    }
+}
+
 impl<'p> Input<'p> {
     /// Opens a file, and checks that it is a recording or a histogram log.
     pub(crate) fn open(path: &'p Path) -> Result<Self, String> {
@@ -45,16 +67,15 @@ impl<'p> Input<'p> {
         let unreadable = |error: io::Error| invalid(&error.to_string());
         let reader = BufReader::new(File::open(path).map_err(unreadable)?);
         let mut input = Self { path, started: None, reader };
+
         let start = input.reader.fill_buf().map_err(unreadable)?;
         if start.is_empty() {
             return Err(invalid("the file is empty"));
         }
-        if ["#[Latencies", "#[Histogram", "#[StartTime", "#[BaseTime", "\"StartTime", "Tag="]
-            .iter()
-            .any(|prefix| start.starts_with(prefix.as_bytes()))
-        {
+        if LOG_PREFIXES.iter().any(|prefix| start.starts_with(prefix.as_bytes())) {
             return Ok(input);
         }
+
         match input.next_line().map_err(unreadable)? {
             Some(Ok(RecordedLine {
                 event: RecordedEvent::RecordingStarted { wall, .. }, ..
@@ -93,81 +114,110 @@ impl Contents {
     pub(crate) fn read_recording(&mut self, mut input: Input, name: String, offset: Duration) {
         let lane = self.timeline.add_lane(name);
         let earlier_requests = self.requests.len();
-        let time = |nanoseconds| offset.saturating_add(Duration::from_nanos(nanoseconds));
         self.latencies.clocks.insert(LatencyClock::Real);
 
-        let mut last = offset;
-        let mut dropped = 0_u64;
-        let mut numbers = 2_u64..;
-        let problem = loop {
-            let number = numbers.next().unwrap_or_default();
-            let unreadable = |reason: &str| {
-                Some(format!("line {number} {reason}, so the report ends before it"))
-            };
-            let RecordedLine { at_ns, event } = match input.next_line() {
-                Ok(Some(Ok(line))) => line,
-                Ok(Some(Err(error))) if error.is_eof() => break unreadable("is truncated"),
-                Ok(Some(Err(_))) => break unreadable("is not a recorded event"),
-                Err(error) => break unreadable(&format!("cannot be read ({error})")),
-                Ok(None) => {
-                    let causes =
-                        "the server is still running or was killed, or the file is truncated";
-                    break Some(format!("the recording has no end marker: {causes}"));
-                }
-            };
-            let at = time(at_ns);
-            if at > *self.range.end() {
-                last = *self.range.end();
-                break None;
-            }
-            match event {
-                RecordedEvent::Latencies { .. }
-                | RecordedEvent::Request { .. }
-                | RecordedEvent::Dropped { .. }
-                    if !self.range.contains(&at) => {}
-                RecordedEvent::Latencies { operation, histogram } => {
-                    if self.latencies.server.merge_encoded(operation, &histogram).is_err() {
-                        break unreadable("has a corrupt histogram");
-                    }
-                }
-                RecordedEvent::Request { ended_ns, .. } if ended_ns < at_ns => {
-                    break unreadable("has a request that ends before it is due");
-                }
-                RecordedEvent::Request { operation, session, accepted_ns, ended_ns, outcome } => {
-                    let accepted = accepted_ns.map(time);
-                    let ended = time(ended_ns);
-                    let request =
-                        ClientRequest { operation, session, due: at, accepted, ended, outcome };
-                    self.latencies.client.record(request.sample());
-                    self.requests.push(request);
-                }
-                RecordedEvent::Dropped { count } => dropped = dropped.saturating_add(count),
-                RecordedEvent::RecordingFull => {
-                    break Some("the recording stopped at its size limit".to_owned());
-                }
-                RecordedEvent::RecordingStopped => {
-                    last = last.max(at);
-                    let has_more = !matches!(input.next_line(), Ok(None));
-                    break has_more.then(|| {
-                        format!("what follows the end marker in line {number} is ignored")
-                    });
-                }
-                event => self.timeline.add(lane, at, &Activity::Event(event)),
-            }
-            last = last.max(at);
-        };
+        let mut cursor = Cursor { lane, offset, last: offset, dropped: 0 };
+        let result = self.read_events(&mut input, &mut cursor);
 
-        self.timeline.end_lane(lane, last, None);
+        self.timeline.end_lane(lane, cursor.last, None);
         if self.requests.len() > earlier_requests {
             self.timeline.remove_last_lane();
         }
-        self.end = self.end.max(last);
-        let dropped = (dropped > 0).then(|| {
-            let count = plural(dropped as usize, "event");
-            format!("the timeline lacks {count} that the server could not write in time")
-        });
-        let problems = problem.into_iter().chain(dropped);
-        self.warnings
-            .extend(problems.map(|problem| format!("{}: {problem}", input.path.display())));
+        self.end = self.end.max(cursor.last);
+
+        let path = input.path.display();
+        if let Err(problem) = result {
+            self.warnings.push(format!("{path}: {problem}"));
+        }
+        if cursor.dropped > 0 {
+            let count = plural(cursor.dropped as usize, "event");
+            self.warnings.push(format!(
+                "{path}: the timeline lacks {count} that the server could not write in time"
+            ));
+        }
+    }
+
+    /// Adds the events after a recording's header, up to its end marker or the end of the range.
+    ///
+    /// # Errors
+    /// Returns a warning if the recording does not end properly. The events before that are added.
+    fn read_events(&mut self, input: &mut Input, cursor: &mut Cursor) -> Result<(), String> {
+        let mut number = 1_u64;
+        loop {
+            number += 1;
+            let unreadable =
+                |reason: &str| format!("line {number} {reason}, so the report ends before it");
+            let RecordedLine { at_ns, event } = match input.next_line() {
+                Ok(Some(Ok(line))) => line,
+                Ok(Some(Err(error))) if error.is_eof() => return Err(unreadable("is truncated")),
+                Ok(Some(Err(_))) => return Err(unreadable("is not a recorded event")),
+                Err(error) => return Err(unreadable(&format!("cannot be read ({error})"))),
+                Ok(None) => {
+                    let causes =
+                        "the server is still running or was killed, or the file is truncated";
+                    return Err(format!("the recording has no end marker: {causes}"));
+                }
+            };
+
+            let at = cursor.time(at_ns);
+            if at > *self.range.end() {
+                cursor.last = *self.range.end();
+                return Ok(());
+            }
+
+            match event {
+                RecordedEvent::RecordingFull => {
+                    return Err("the recording stopped at its size limit".to_owned());
+                }
+                RecordedEvent::RecordingStopped => {
+                    cursor.last = cursor.last.max(at);
+                    return match input.next_line() {
+                        Ok(None) => Ok(()),
+                        _ => {
+                            Err(format!("what follows the end marker in line {number} is ignored"))
+                        }
+                    };
+                }
+                event => self.add_event(cursor, at_ns, event).map_err(unreadable)?,
+            }
+            cursor.last = cursor.last.max(at);
+        }
+    }
+
+    /// Adds one event of a recording, or returns what is wrong with its line.
+    fn add_event(
+        &mut self,
+        cursor: &mut Cursor,
+        at_ns: u64,
+        event: RecordedEvent,
+    ) -> Result<(), &'static str> {
+        let at = cursor.time(at_ns);
+        match event {
+            RecordedEvent::Latencies { .. }
+            | RecordedEvent::Request { .. }
+            | RecordedEvent::Dropped { .. }
+                if !self.range.contains(&at) => {}
+            RecordedEvent::Latencies { operation, histogram } => {
+                if self.latencies.server.merge_encoded(operation, &histogram).is_err() {
+                    return Err("has a corrupt histogram");
+                }
+            }
+            RecordedEvent::Request { ended_ns, .. } if ended_ns < at_ns => {
+                return Err("has a request that ends before it is due");
+            }
+            RecordedEvent::Request { operation, session, accepted_ns, ended_ns, outcome } => {
+                let accepted = accepted_ns.map(|nanoseconds| cursor.time(nanoseconds));
+                let ended = cursor.time(ended_ns);
+                let request =
+                    ClientRequest { operation, session, due: at, accepted, ended, outcome };
+                self.latencies.client.record(request.sample());
+                self.requests.push(request);
+            }
+            RecordedEvent::Dropped { count } => {
+                cursor.dropped = cursor.dropped.saturating_add(count);
+            }
+            event => self.timeline.add(cursor.lane, at, &Activity::Event(event)),
+        }
+        Ok(())
     }
 }

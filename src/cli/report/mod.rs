@@ -16,8 +16,9 @@ use clap::Args;
 use input::{Contents, Input};
 use latencies::Latencies;
 use page::Page;
-use timeline::microseconds;
+use timeline::{Timeline, microseconds};
 use traffic::Traffic;
+use weir_protocol::values::timestamp::Timestamp;
 use weir_simulation::scenario::duration::ScenarioDuration;
 
 use crate::cli::output::{check_distinct, write_file, write_output};
@@ -72,7 +73,8 @@ fn write_report(arguments: &ReportArguments) -> Result<(), String> {
     let ReportArguments { files, histograms, .. } = arguments;
     let output = arguments.output.clone().unwrap_or_else(|| files[0].with_extension("html"));
     check_distinct(files.iter().chain([&output]).chain(histograms))?;
-    let (contents, opening) = read(arguments)?;
+
+    let (contents, coverage) = read(arguments)?;
     let Contents { range, timeline, requests, latencies, warnings, end } = contents;
     if let Some(path) = histograms {
         write_file(path, latencies.to_bytes(end - *range.start()))?;
@@ -86,7 +88,7 @@ fn write_report(arguments: &ReportArguments) -> Result<(), String> {
     let names = Vec::from_iter(files.iter().map(|path| file_name(path)));
     let page = Page {
         title: names.join(", "),
-        summary: opening.into_iter().chain(account).chain(timeline.summary()).collect(),
+        summary: coverage.into_iter().chain(account).chain(timeline.summary()).collect(),
         warnings,
         from: microseconds(*range.start()),
         to: microseconds(end),
@@ -106,45 +108,58 @@ fn write_report(arguments: &ReportArguments) -> Result<(), String> {
 fn read(arguments: &ReportArguments) -> Result<(Contents, Vec<String>), String> {
     let ReportArguments { files, from, to, .. } = arguments;
     let inputs = files.iter().map(|path| Input::open(path)).collect::<Result<Vec<_>, _>>()?;
-    let first = inputs.iter().filter_map(|input| input.started).min();
-    let logs = inputs.iter().filter(|input| input.started.is_none()).count();
-    if logs > 0 && from.or(*to).is_some() {
+    let first_start = inputs.iter().filter_map(|input| input.started).min();
+    let log_count = inputs.iter().filter(|input| input.started.is_none()).count();
+    if log_count > 0 && (from.is_some() || to.is_some()) {
         return Err("--from and --to apply only to recordings, not to histogram logs".to_owned());
     }
+
     let from = from.unwrap_or_default().0;
     let to = to.map_or(Duration::MAX, |to| to.0);
     let mut contents = Contents::new(from..=to);
     for input in inputs {
-        let Some(offset) =
-            input.started.zip(first).map(|(started, first)| started.duration_since(first))
-        else {
+        if let Some((started, first_start)) = input.started.zip(first_start) {
+            let name = lane_name(input.path, files);
+            contents.read_recording(input, name, started.duration_since(first_start));
+        } else {
             contents.read_log(input)?;
-            continue;
-        };
-        let stem = input.path.file_stem();
-        let name = match files.iter().filter(|other| other.file_stem() == stem).count() {
-            1 => stem.unwrap_or_default().display().to_string(),
-            _ => input.path.display().to_string(),
-        };
-        contents.read_recording(input, name, offset);
+        }
     }
     let Some(duration) = contents.end.checked_sub(from) else {
         let end = format_duration(contents.end);
         return Err(format!("the range is empty, because it ends at {end}; choose a lower --from"));
     };
 
+    let mut coverage = vec![];
+    if let Some(began) = first_start {
+        coverage.push(describe_recordings(&contents.timeline, duration, began));
+    }
+    if log_count > 0 {
+        coverage.push(format!("The latencies include {}.", plural(log_count, "histogram log")));
+    }
+    Ok((contents, coverage))
+}
+
+/// Returns the stem of `path`, or the whole path if another of `files` has the same stem.
+fn lane_name(path: &Path, files: &[PathBuf]) -> String {
+    let stem = path.file_stem();
+    let is_unique = files.iter().filter(|other| other.file_stem() == stem).count() == 1;
+    if is_unique {
+        stem.unwrap_or_default().display().to_string()
+    } else {
+        path.display().to_string()
+    }
+}
+
+fn describe_recordings(timeline: &Timeline, duration: Duration, began: Timestamp) -> String {
     let duration = format_duration(duration);
-    let recorded = first.map(|first| match contents.timeline.lane_count() {
-        0 => format!("The clients were recorded for {duration}, from {first}."),
-        nodes => {
-            let nodes = plural(nodes, "node");
-            let sessions = plural(contents.timeline.sessions(), "session");
-            format!("The recordings of {nodes} show {sessions} in {duration}. Recording began at {first}.")
-        }
-    });
-    let logs =
-        (logs > 0).then(|| format!("The latencies include {}.", plural(logs, "histogram log")));
-    Ok((contents, recorded.into_iter().chain(logs).collect()))
+    if timeline.lane_count() == 0 {
+        return format!("The clients were recorded for {duration}, from {began}.");
+    }
+
+    let nodes = plural(timeline.lane_count(), "node");
+    let sessions = plural(timeline.sessions(), "session");
+    format!("The recordings of {nodes} show {sessions} in {duration}. Recording began at {began}.")
 }
 
 fn file_name(path: &Path) -> String {

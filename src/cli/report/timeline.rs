@@ -22,6 +22,8 @@ const MAX_ITEMS: usize = 2_000;
 const MAX_CURVES: usize = 6;
 /// Maximum number of faults or restores that the summary lists one by one.
 const MAX_LISTED: usize = 4;
+/// Number of leading characters by which a generated session ID is shown.
+const SHORT_ID_LENGTH: usize = 8;
 
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Timeline {
@@ -150,24 +152,21 @@ impl Timeline {
     }
 
     fn add_event(&mut self, lane: usize, at: Duration, event: &RecordedEvent) {
-        let (kind, text) = match event {
+        match event {
             RecordedEvent::Acquired { session, name, epoch, is_takeover } => {
-                // A restored session is first reported as opened, and this replaces that span.
-                // A generated ID is identified by its first digits.
-                let name = if *name == session.to_string() { &name[..8] } else { name };
-                let name = self.names.get(session).map_or(name, String::as_str).to_owned();
-                let epoch = *epoch;
-                let from = microseconds(at);
-                let span = Span { session: name.clone(), epoch, from, to: from, end: None };
-                self.lanes[lane].owned.insert(*session, span);
+                let name = self.begin_span(lane, at, *session, name, *epoch);
                 match (epoch, is_takeover) {
-                    (0, _) => return,
-                    (_, true) => (MarkKind::Takeover, format!("took over {name}")),
-                    (_, false) => (MarkKind::Restore, format!("restored {name}")),
+                    (0, _) => {}
+                    (_, true) => {
+                        self.mark(lane, MarkKind::Takeover, at, format!("took over {name}"))
+                    }
+                    (_, false) => {
+                        self.mark(lane, MarkKind::Restore, at, format!("restored {name}"))
+                    }
                 }
             }
             RecordedEvent::Released { session, reason } => {
-                return self.release(lane, *session, at, Some(reason));
+                self.release(lane, *session, at, Some(reason));
             }
             RecordedEvent::State { session, residual_norm } => {
                 let name = self.name(lane, *session);
@@ -176,28 +175,51 @@ impl Timeline {
                     let point = (microseconds(at), *residual_norm);
                     self.residuals.entry(name).or_default().push(point);
                 }
-                return;
             }
             RecordedEvent::Vote { session, version } => {
                 let name = self.name(lane, *session);
-                (MarkKind::Vote, format!("confirmed version {} of {name}", version.0))
+                let text = format!("confirmed version {} of {name}", version.0);
+                self.mark(lane, MarkKind::Vote, at, text);
             }
             RecordedEvent::Certificate { session, version } => {
                 let name = self.name(lane, *session);
-                (MarkKind::Certificate, format!("certified version {} of {name}", version.0))
+                let text = format!("certified version {} of {name}", version.0);
+                self.mark(lane, MarkKind::Certificate, at, text);
             }
-            RecordedEvent::Notice { session: None, text } => (MarkKind::Notice, text.clone()),
-            RecordedEvent::Notice { session: Some(session), text } => {
-                (MarkKind::Notice, format!("{text} ({})", self.name(lane, *session)))
+            RecordedEvent::Notice { session, text } => {
+                let text = match session {
+                    Some(session) => format!("{text} ({})", self.name(lane, *session)),
+                    None => text.clone(),
+                };
+                self.mark(lane, MarkKind::Notice, at, text);
             }
             RecordedEvent::RecordingStarted { .. }
             | RecordedEvent::Latencies { .. }
             | RecordedEvent::Request { .. }
             | RecordedEvent::Dropped { .. }
             | RecordedEvent::RecordingFull
-            | RecordedEvent::RecordingStopped => return,
-        };
-        self.mark(lane, kind, at, text);
+            | RecordedEvent::RecordingStopped => {}
+        }
+    }
+
+    /// Starts the lane's ownership of a session, and returns the name under which it is shown. A
+    /// restored session is first reported as opened, and this replaces that span.
+    fn begin_span(
+        &mut self,
+        lane: usize,
+        at: Duration,
+        session: SessionId,
+        name: &str,
+        epoch: u64,
+    ) -> String {
+        let is_generated = name == session.to_string();
+        let name = if is_generated { &name[..SHORT_ID_LENGTH] } else { name };
+        let name = self.names.get(&session).map_or(name, String::as_str).to_owned();
+
+        let from = microseconds(at);
+        let span = Span { session: name.clone(), epoch, from, to: from, end: None };
+        self.lanes[lane].owned.insert(session, span);
+        name
     }
 
     fn add_fault(&mut self, lane: usize, at: Duration, fault: &FaultPlan) {
@@ -257,7 +279,7 @@ impl Timeline {
     fn name(&self, lane: usize, session: SessionId) -> String {
         let owned = || self.lanes[lane].owned.get(&session).map(|span| &span.session);
         let name = self.names.get(&session).or_else(owned);
-        name.cloned().unwrap_or_else(|| session.to_string()[..8].to_owned())
+        name.cloned().unwrap_or_else(|| session.to_string()[..SHORT_ID_LENGTH].to_owned())
     }
 
     /// Returns the number of sessions that were opened.
@@ -302,7 +324,8 @@ impl Timeline {
         });
         let items = Vec::from_iter(items);
         let count = plural(items.len(), "fault");
-        Some(format!("The simulator injected {count}: {}.", list(items.len(), items)?))
+        let listed = list_earliest(items.len(), items)?;
+        Some(format!("The simulator injected {count}: {listed}."))
     }
 
     fn summarize_restores(&self) -> Option<String> {
@@ -310,10 +333,12 @@ impl Timeline {
         let items = self.lanes.iter().flat_map(|lane| {
             let marks = kinds.iter().filter_map(|kind| lane.marks.get(kind));
             marks
-                .flat_map(|list| &list.items)
+                .flat_map(|thinned| &thinned.items)
                 .map(|mark| (mark.at, format!("{} {}", lane.name, mark.text)))
         });
-        Some(list(kinds.map(|kind| self.count(kind)).iter().sum(), items.collect())? + ".")
+        let count: usize = kinds.iter().map(|kind| self.count(*kind)).sum();
+        let listed = list_earliest(count, items.collect())?;
+        Some(format!("{listed}."))
     }
 
     fn count(&self, kind: MarkKind) -> usize {
@@ -322,8 +347,8 @@ impl Timeline {
 }
 
 /// Lists the earliest of `count` items with their times. Returns `None` if there are none.
-fn list(count: usize, mut items: Vec<(f64, String)>) -> Option<String> {
-    items.sort_by(|one, other| one.0.total_cmp(&other.0));
+fn list_earliest(count: usize, mut items: Vec<(f64, String)>) -> Option<String> {
+    items.sort_by(|(one_at, _), (other_at, _)| one_at.total_cmp(other_at));
     let timed = items.iter().take(MAX_LISTED).map(|(at, text)| {
         format!("{text} at {}", format_duration(Duration::from_secs_f64(at / 1e6)))
     });

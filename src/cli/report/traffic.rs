@@ -135,6 +135,7 @@ fn intervals(updates: &[&ClientRequest], from: Duration, to: Duration) -> Vec<In
         return vec![];
     }
     let count = interval_count(updates, to - from);
+    // A time in units of intervals, from the start of the report.
     let position = |at: Duration| {
         at.saturating_sub(from).as_secs_f64() * count as f64 / (to - from).as_secs_f64()
     };
@@ -157,6 +158,7 @@ fn intervals(updates: &[&ClientRequest], from: Duration, to: Duration) -> Vec<In
             intervals[index].rejected += rate_of_one;
         }
 
+        // The update adds to the backlog of each interval the share of it for which it waited.
         let waiting = position(update.due)..position(update.ended);
         let overlapping = intervals.iter_mut().enumerate().take(waiting.end.ceil() as usize);
         for (index, interval) in overlapping.skip(waiting.start as usize) {

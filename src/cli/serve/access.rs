@@ -13,7 +13,7 @@ use weir_policy::quota::{Limit, Quota};
 use weir_protocol::access_file::{AccessDefaults, parse_request_limit, parse_stream_limit};
 use weir_runtime::clock::Clock;
 use weir_runtime::entropy::Entropy;
-use weir_runtime::storage::Storage;
+use weir_runtime::storage::{SharedSecret, Storage};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Authentication")]
@@ -110,33 +110,13 @@ impl AccessArguments {
             if bound.ip().is_loopback() {
                 return Ok(None);
             }
-            errln!(
-                "weir: authentication is required, because {bound} is reachable from other machines"
-            );
-            errln!(
-                "hint: set WEIR_KEY to a random key of at least {MIN_KEY_BYTES} characters, such as \
-                 the output of `openssl rand -hex 24`,"
-            );
-            errln!("      or generate an API key, and start the server with its access file:");
-            errln!("        weir key --name operator --permissions admin --add access.yaml");
-            errln!("        weir serve --bind {bound} --access access.yaml");
-            errln!("      or disable authentication with --no-auth");
+            report_missing_authentication(bound);
             return Err(ExitCode::from(2));
         }
 
-        let candidate: [u8; 32] = Entropy::system(NodeId::default()).stream("links").random();
-        let secret =
-            storage.map_or(Ok(candidate.into()), |storage| storage.get_or_init_secret(candidate));
-        let secret = secret.map_err(|error| {
-            errln!(
-                "weir: cannot read or write the link-signing secret in the store: {error}; check \
-                 that the store is reachable and writable"
-            );
-            ExitCode::from(2)
-        })?;
-
+        let secret = link_secret(storage)?;
         let authenticator = Authenticator::new(source, secret, Clock::system());
-        authenticator.map(|authenticator| Some(Arc::new(authenticator))).map_err(|error| {
+        let authenticator = authenticator.map_err(|error| {
             let file = self.access.as_deref().unwrap_or(Path::new("WEIR_KEY")).display();
             errln!("weir: cannot load the access settings from {file}: {error}");
             errln!(
@@ -144,6 +124,33 @@ impl AccessArguments {
                  --permissions admin --add access.yaml`"
             );
             ExitCode::from(2)
-        })
+        })?;
+        Ok(Some(Arc::new(authenticator)))
     }
+}
+
+fn report_missing_authentication(bound: SocketAddr) {
+    errln!("weir: authentication is required, because {bound} is reachable from other machines");
+    errln!(
+        "hint: set WEIR_KEY to a random key of at least {MIN_KEY_BYTES} characters, such as \
+         the output of `openssl rand -hex 24`,"
+    );
+    errln!("      or generate an API key, and start the server with its access file:");
+    errln!("        weir key --name operator --permissions admin --add access.yaml");
+    errln!("        weir serve --bind {bound} --access access.yaml");
+    errln!("      or disable authentication with --no-auth");
+}
+
+/// Returns the secret that signs session URLs: that of `storage`, or else a new one.
+fn link_secret(storage: Option<&mut (dyn Storage + 'static)>) -> Result<SharedSecret, ExitCode> {
+    let candidate: [u8; 32] = Entropy::system(NodeId::default()).stream("links").random();
+    let Some(storage) = storage else { return Ok(candidate.into()) };
+
+    storage.get_or_init_secret(candidate).map_err(|error| {
+        errln!(
+            "weir: cannot read or write the link-signing secret in the store: {error}; check \
+             that the store is reachable and writable"
+        );
+        ExitCode::from(2)
+    })
 }

@@ -1,50 +1,44 @@
 //! `weir serve`: runs a node and its HTTP server until SIGTERM or SIGINT.
+//!
+//! This file has the flags. `startup` turns them into a node, and `lifecycle` runs it.
 
 mod access;
 mod agents;
 mod defaults;
+mod lifecycle;
 mod monitoring;
 mod persistence;
+mod signals;
+mod startup;
 mod test_hooks;
 mod validator;
 mod workflow;
 
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::process::parent_id;
-use std::path::{Path, PathBuf};
-use std::pin::pin;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Command, FromArgMatches};
-use futures_util::future::{Either, select};
-use tokio::signal::unix::{Signal, SignalKind, signal};
-use weir_http::server::{HttpConfig, RunningServer, bind, listen, serve_on_socket};
-use weir_http::standby;
+use weir_http::server::HttpConfig;
 use weir_http::transport::tls::TlsAcceptor;
-use weir_node::{Node, NodeParts, RestoreSummary};
-use weir_policy::ids::NodeId;
 use weir_policy::reports::membership::{DEFAULT_MAX_AGENTS, MAX_AGENTS};
 use weir_protocol::values::byte_size::parse_bytes;
 use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
-use weir_runtime::links::tls::TlsLinks;
 use weir_runtime::recording::Recording;
-use weir_runtime::tasks::race;
-use weir_session::error::NodeError;
-use weir_solver::advanced::ByteSize;
 
 use crate::cli::address::{parse_address, parse_host};
-use crate::cli::backup::restore_at_startup;
 use crate::cli::duration::{parse_interval, parse_limit};
 use crate::cli::memory::{MemoryLimit, parse_memory_limit};
 use crate::cli::serve::access::AccessArguments;
-use crate::cli::serve::persistence::{OpenError, PersistenceArguments, wait_for_redis};
+use crate::cli::serve::persistence::PersistenceArguments;
+pub(crate) use crate::cli::serve::signals::next_signal;
+use crate::cli::serve::startup::Startup;
 use crate::cli::serve::workflow::Assignment;
 use crate::cli::workflow::Requirement;
-use crate::cli::{OutputFormat, fail, note_debug_build};
+use crate::cli::{OutputFormat, fail};
 
 const EXAMPLES: &str = "\
 Most flags can also be set through the environment variable shown in their help.
@@ -210,31 +204,21 @@ struct LimitArguments {
 }
 
 impl ServeArguments {
-    /// Builds the node and HTTP configurations for a machine with `cores` cores.
-    fn configs(&self, cores: usize, memory: MemoryLimit) -> (NodeConfig, HttpConfig) {
-        let Self {
-            access,
-            limits,
-            persistence,
-            http_threads,
-            workers,
-            cors_origin,
-            allow_host,
-            ..
-        } = self;
+    fn node_config(&self, cores: usize, memory: MemoryLimit) -> NodeConfig {
+        let Self { limits, persistence, http_threads, workers, .. } = self;
 
-        let replica_bytes = match limits.max_sessions {
-            0 => memory.systems(),
-            _ => memory.systems() / 3,
-        };
-        let session_bytes = if self.validator.is_validator() && limits.max_sessions > 0 {
+        // The replicas of a validator get a third of the memory for systems, or all of it if the
+        // node owns no sessions.
+        let owns_sessions = limits.max_sessions > 0;
+        let replica_bytes = if owns_sessions { memory.systems() / 3 } else { memory.systems() };
+        let session_bytes = if self.validator.is_validator() && owns_sessions {
             memory.systems() - replica_bytes
         } else {
             memory.systems()
         };
 
         let defaults = NodeConfig::for_cores(cores);
-        let node = NodeConfig {
+        NodeConfig {
             workers: workers.unwrap_or(defaults.workers),
             heavy_workers: workers.unwrap_or(defaults.heavy_workers),
             event_loops: http_threads.unwrap_or(defaults.event_loops),
@@ -257,15 +241,17 @@ impl ServeArguments {
             durability: persistence.durability(),
             linger: persistence.linger,
             ..defaults
-        };
+        }
+    }
+
+    fn http_config(&self, cores: usize, memory: MemoryLimit) -> HttpConfig {
+        let Self { access, limits, cors_origin, allow_host, .. } = self;
+        let to_usize = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+        let max_body_bytes = to_usize(limits.max_body.unwrap_or(memory.body()));
+        let max_total_body_bytes = to_usize(limits.max_body_memory.unwrap_or(memory.buffers()));
 
         let defaults = HttpConfig::new(self.address(), cores);
-        let max_body_bytes =
-            usize::try_from(limits.max_body.unwrap_or(memory.body())).unwrap_or(usize::MAX);
-        let max_total_body_bytes =
-            usize::try_from(limits.max_body_memory.unwrap_or(memory.buffers()))
-                .unwrap_or(usize::MAX);
-        let http = HttpConfig {
+        HttpConfig {
             extra_routes: weir_mcp::register,
             max_body_bytes,
             max_total_body_bytes: max_total_body_bytes.max(max_body_bytes),
@@ -278,13 +264,9 @@ impl ServeArguments {
             defaults: self.defaults.request_defaults(),
             aliases: self.monitoring.aliases(),
             ..defaults
-        };
-
-        (node, http)
+        }
     }
-}
 
-impl ServeArguments {
     fn address(&self) -> SocketAddr {
         self.port.map_or(self.bind, |port| (Ipv4Addr::LOCALHOST, port).into())
     }
@@ -329,11 +311,14 @@ fn apply_workflow(
     let matches = assignment.apply(command()).try_get_matches_from(std::env::args_os().skip(1));
     let parsed = matches.and_then(|matches| ServeArguments::from_arg_matches(&matches));
     let mut arguments = parsed.map_err(|error| error.to_string())?;
+
     if arguments.access.is_undecided() {
         // WEIR_NO_AUTH=false overrides the workflow too.
         let is_overridden = std::env::var_os("WEIR_NO_AUTH").is_some();
         arguments.access.no_auth = assignment.workflow.is_open && !is_overridden;
-        assignment.workflow.describe_unmet(Requirement::Credentials).map_or(Ok(()), Err)?;
+        if let Some(message) = assignment.workflow.describe_unmet(Requirement::Credentials) {
+            return Err(message);
+        }
     }
     Ok((arguments, Some(assignment)))
 }
@@ -351,287 +336,23 @@ pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
         Ok(applied) => applied,
         Err(error) => return fail(OutputFormat::Text, &error),
     };
-    let (mut telemetry, _log_guard) = match arguments.monitoring.start() {
+    let (telemetry, _log_guard) = match arguments.monitoring.start() {
         Ok(started) => started,
         Err(code) => return code,
     };
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let memory = MemoryLimit::detect(arguments.limits.memory_limit);
-    let (mut node, mut http) = arguments.configs(cores, memory);
-    memory.tune_allocator(cores.max(node.workers.into()));
-    match arguments.agents.as_deref().map(agents::read_roster).transpose() {
-        Ok(agents) => node.agents = agents,
+    let mut startup = match Startup::new(&arguments, assignment.as_ref()) {
+        Ok(startup) => startup,
         Err(code) => return code,
-    }
-    let address = http.bind;
-    match arguments.tls() {
-        Ok(tls) => http.tls = tls,
-        Err(code) => return code,
-    }
-    let keys = match arguments.validator.keyring() {
-        Ok(keys) => keys,
-        Err(error) => {
-            errln!("weir: {error}");
-            return ExitCode::from(2);
-        }
     };
-    let cannot_listen = |error: io::Error| {
-        errln!("weir: cannot listen on {address}: {error}");
-        errln!("hint: choose another address with --bind; --bind 127.0.0.1:0 picks a free port");
-        ExitCode::from(2)
-    };
-    let socket = match bind(http.bind) {
-        Ok(socket) => socket,
-        Err(error) => return cannot_listen(error),
-    };
+
     let system = actix::System::new();
-    let code = system.block_on(async {
-        // Install the handlers before printing the startup line, so that no signal is missed.
-        let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
-        let (Ok(mut terminate), Ok(mut interrupt)) = signals else {
-            errln!(
-                "weir: cannot install the SIGTERM and SIGINT handlers; check that the sandbox \
-                 allows signal handling"
-            );
-            return ExitCode::FAILURE;
-        };
-        // With SIGXFSZ handled, exceeding the file size limit fails the write instead of killing
-        // the process.
-        let _ = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()));
-        let bound = socket.local_addr().ok().and_then(|bound| bound.as_socket());
-        let port = http.bind.port();
-        let bound = bound.unwrap_or(http.bind);
-        let links = Arc::new(TlsLinks::generate());
-        let signer = keys.as_ref().and_then(|keys| keys.signer.as_ref());
-        let validator_name = signer.map(|signer| signer.name.clone());
-        let node_name = validator_name.or_else(|| arguments.persistence.node_name.clone());
-        let mut storage = loop {
-            let opened = arguments.persistence.open_storage(
-                node_name.as_deref(),
-                port,
-                bound,
-                http.tls.is_some(),
-                links.key(),
-                node.max_session_duration,
-            );
-            let waiting = match opened {
-                Ok(storage) => break storage,
-                Err(OpenError::Fatal) => return ExitCode::from(2),
-                Err(OpenError::Unavailable { url, reason }) => wait_for_redis(url, reason),
-            };
-
-            let standby = pin!(standby::respond_during(&socket, http.tls.clone(), waiting));
-            let signal = next_signal(&mut terminate, &mut interrupt);
-            match select(standby, pin!(race(signal, wait_for_parent_exit(arguments.parent)))).await
-            {
-                Either::Left((Ok(()), _)) => {}
-                Either::Left((Err(error), _)) => return cannot_listen(error),
-                Either::Right(_) => return ExitCode::SUCCESS,
-            }
-        };
-        if storage.as_ref().is_some_and(|storage| storage.lease().is_some()) {
-            // Listen now: other nodes consider a node dead if it holds a lease but refuses
-            // connections.
-            if let Err(error) = listen(&socket) {
-                return cannot_listen(error);
-            }
-            http.links = Some(links);
-        } else if keys.is_some() {
-            errln!("weir: --validators requires a shared Redis store; pass --store redis://HOST");
-            return ExitCode::from(2);
-        }
-        let authenticator = arguments.access.authenticator(bound, storage.as_deref_mut());
-        match authenticator {
-            Ok(authenticator) => http.authenticator = authenticator,
-            Err(code) => return code,
-        }
-        if let Some(authenticator) = &http.authenticator {
-            node.quotas = authenticator.quotas();
-        }
-        match arguments.recording() {
-            Ok(recording) => telemetry.recording = recording,
-            Err(code) => return code,
-        }
-        let advertised = storage.as_ref().and_then(|storage| storage.advertised_address());
-        telemetry.instance =
-            node_name.unwrap_or_else(|| monitoring::instance_name(advertised, bound));
-        telemetry.alert_interval = test_hooks::alert_interval().unwrap_or(telemetry.alert_interval);
-        let links = http.links.clone().map(|links| links as _);
-        let is_met = |requirement| match requirement {
-            Requirement::Redis => http.links.is_some(),
-            Requirement::Validators => keys.is_some(),
-            // Without them the server does not start, unless --no-auth overrides the workflow.
-            Requirement::Credentials => true,
-            Requirement::AccessFile => arguments.access.access.is_some(),
-            Requirement::IdentityProvider => {
-                !arguments.access.accept_tokens
-                    || http
-                        .authenticator
-                        .as_ref()
-                        .is_none_or(|authenticator| authenticator.has_identity_provider())
-            }
-            Requirement::TraceCollector => {
-                !arguments.monitoring.wants_traces() || telemetry.traces.is_some()
-            }
-        };
-        if let Some(assignment) = &assignment {
-            assignment.warn_of_unmet(is_met);
-        }
-        tracing::info!(
-            event = "limits",
-            "workers: {}, memory: {}, of which for sessions: {}, largest request body: {}",
-            node.workers,
-            ByteSize(memory.0),
-            ByteSize(node.max_memory_bytes),
-            ByteSize(http.max_body_bytes as u64)
-        );
-
-        let id = NodeId(bound.port());
-        let fault_injector = test_hooks::fault_injector();
-        let parts = NodeParts { id, storage, links, keys, telemetry, fault_injector };
-        let node = Node::launch_with(&node, parts);
-        // The server starts first, so that it can respond to probes in the meantime.
-        let backup = arguments.persistence.restore.as_deref();
-        let restoring = pin!(node.while_restoring(load_sessions(&node, backup)));
-        let server = match serve_on_socket(socket, &http, node.clone()) {
-            Ok(server) => server,
-            Err(error) => return cannot_listen(error),
-        };
-        let restored =
-            match select(restoring, pin!(next_signal(&mut terminate, &mut interrupt))).await {
-                Either::Left((restored, _)) => Some(restored),
-                Either::Right(_) => None,
-            };
-        if let Some(restored) = restored {
-            if let Err(code) = restored {
-                return code;
-            }
-            print_banner(&server, &http);
-            for warning in node.store_warnings() {
-                tracing::warn!(event = "configuration", "{warning}");
-            }
-            let signal = pin!(next_signal(&mut terminate, &mut interrupt));
-            if let Either::Right(_) =
-                select(signal, pin!(wait_for_parent_exit(arguments.parent))).await
-            {
-                // The parent was the only client, so there are no streams to drain.
-                return ExitCode::SUCCESS;
-            }
-        }
-        shut_down(server, terminate, interrupt).await
-    });
+    let result = system.block_on(lifecycle::serve(&mut startup, telemetry));
     // Dropping the system would start actors that have not run yet, at a point where there is no
     // clock.
     std::mem::forget(system);
-    code
-}
 
-/// Restores the sessions of the store, and then those of the `backup` file.
-async fn load_sessions(node: &Node, backup: Option<&Path>) -> Result<(), ExitCode> {
-    report_restore(node.restore_stored().await)?;
-
-    let Some(path) = backup else { return Ok(()) };
-    restore_at_startup(node, path).await.map_err(|error| {
-        errln!("weir: cannot restore {}: {error}", path.display());
-        ExitCode::from(2)
-    })
-}
-
-/// Logs the result of restoring the persisted sessions.
-fn report_restore(result: Result<RestoreSummary, NodeError>) -> Result<(), ExitCode> {
-    let RestoreSummary { restored, evicted, expired, failed, truncated } =
-        result.map_err(|error| {
-            errln!("weir: {error}");
-            ExitCode::FAILURE
-        })?;
-
-    let failed = failed.len();
-    if restored + evicted + expired + failed > 0 {
-        // The log has the reason for each failure.
-        tracing::info!(
-            event = "store_loaded",
-            "sessions restored: {restored}, expired: {expired}, unreadable (left in the \
-             store): {failed}"
-        );
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(code) => code,
     }
-    for session in truncated {
-        tracing::warn!(event = "write_discarded", %session, "the last write of the session was incomplete and has been discarded"
-        );
-    }
-    if evicted > 0 {
-        tracing::info!(
-            event = "store_loaded",
-            "sessions left in the store, to be restored on demand: {evicted}"
-        );
-    }
-    Ok(())
-}
-
-fn print_banner(server: &RunningServer, http: &HttpConfig) {
-    let address = server.address;
-    let scheme = if http.tls.is_some() { "https" } else { "http" };
-    outln!("weir is listening on {scheme}://{address}");
-    outln!("open that URL in a browser for the start page, or /status for the server's status");
-    if http.authenticator.is_none() {
-        outln!(
-            "try: curl -N {scheme}://{address}/api/v1/solve-stream -H 'content-type: application/json' \
-             -d '{{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}}'"
-        );
-    }
-    note_debug_build();
-    let is_plaintext = http.tls.is_none() && http.proxies.is_empty();
-    if http.authenticator.is_some() && is_plaintext && !address.ip().is_loopback() {
-        tracing::warn!(
-            event = "configuration",
-            "API keys and data are sent unencrypted; enable TLS with --tls-cert \
-             and --tls-key"
-        );
-    }
-}
-
-/// Shuts the server down gracefully. Another signal ends the shutdown immediately with a failure
-/// exit code.
-async fn shut_down(
-    server: RunningServer,
-    mut terminate: Signal,
-    mut interrupt: Signal,
-) -> ExitCode {
-    tracing::info!(event = "signal", "draining; send a second signal to exit immediately");
-    let drained = pin!(server.drain());
-    let second_signal = pin!(next_signal(&mut terminate, &mut interrupt));
-    match select(drained, second_signal).await {
-        Either::Left((Ok(0), _)) => ExitCode::SUCCESS,
-        Either::Left((Ok(not_durable), _)) => {
-            tracing::error!(
-                event = "shutdown_failed",
-                "the store failed during shutdown (sessions that lost their latest updates: \
-                 {not_durable}); repair the store, then resend those updates"
-            );
-            ExitCode::FAILURE
-        }
-        Either::Left((Err(error), _)) => {
-            tracing::error!(event = "shutdown_failed", "the server failed: {error}");
-            ExitCode::FAILURE
-        }
-        Either::Right(_) => ExitCode::FAILURE,
-    }
-}
-
-/// Completes once `parent` is no longer the parent of this process. Never completes for `None`.
-async fn wait_for_parent_exit(parent: Option<u32>) {
-    let Some(parent) = parent else { return std::future::pending().await };
-    let clock = Clock::system();
-    while parent_id() == parent {
-        clock.sleep(PARENT_CHECK_INTERVAL).await;
-    }
-}
-
-/// How often `--parent` is checked, which bounds how long the server outlives its parent.
-const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-
-/// Waits for the next SIGTERM or SIGINT.
-pub(crate) async fn next_signal(terminate: &mut Signal, interrupt: &mut Signal) {
-    let terminate = pin!(terminate.recv());
-    let interrupt = pin!(interrupt.recv());
-    select(terminate, interrupt).await;
 }

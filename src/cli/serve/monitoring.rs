@@ -55,21 +55,20 @@ impl MonitoringArguments {
     /// # Errors
     /// Prints the error and returns exit code 2 if a destination is invalid.
     pub(crate) fn start(&self) -> Result<(TelemetryConfig, WorkerGuard), ExitCode> {
-        if self
-            .metrics_path
-            .as_ref()
-            .zip(self.health_path.as_ref())
-            .is_some_and(|(one, other)| one.alias == other.alias)
+        if let (Some(metrics), Some(health)) = (&self.metrics_path, &self.health_path)
+            && metrics.alias == health.alias
         {
             errln!("weir: --metrics-path and --health-path are the same; change one of them");
             return Err(ExitCode::from(2));
         }
-        let destinations =
-            self.alertmanager().and_then(|alertmanager| Ok((alertmanager, self.traces()?)));
-        let (alertmanager, traces) = destinations.map_err(|error| {
+
+        let report = |error: String| {
             errln!("weir: {error}");
             ExitCode::from(2)
-        })?;
+        };
+        let alertmanager = self.alertmanager().map_err(report)?;
+        let traces = self.traces().map_err(report)?;
+
         let format = match self.log_format {
             Format::Text => LogFormat::Text,
             Format::Json => LogFormat::Json,
@@ -99,8 +98,11 @@ impl MonitoringArguments {
     /// Follows the OpenTelemetry specification of the `OTEL_*` variables.
     fn traces(&self) -> Result<Option<TraceExporter>, String> {
         const FULL_URL: &str = "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT";
+        if !self.tracing {
+            return Ok(None);
+        }
+
         let (source, parsed) = match (variable(FULL_URL), self.otlp_endpoint.as_deref()) {
-            _ if !self.tracing => return Ok(None),
             (Some(url), _) => (FULL_URL, Destination::parse(&url, "")),
             (None, None | Some("")) => return Ok(None),
             (None, Some(url)) => (
@@ -130,11 +132,11 @@ impl MonitoringArguments {
 /// Returns the default name of the server. Where it can, this is the
 /// address at which Prometheus would scrape it.
 pub(crate) fn instance_name(advertised: Option<SocketAddr>, bound: SocketAddr) -> String {
-    match advertised.unwrap_or(bound) {
-        any if any.ip().is_unspecified() => {
-            format!("{}:{}", uname().nodename().to_string_lossy(), any.port())
-        }
-        address => address.to_string(),
+    let address = advertised.unwrap_or(bound);
+    if address.ip().is_unspecified() {
+        format!("{}:{}", uname().nodename().to_string_lossy(), address.port())
+    } else {
+        address.to_string()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -127,17 +127,8 @@ impl PersistenceArguments {
                     lease: self.lease,
                     key,
                 };
-                let opened = RedisStorage::open(address, max_duration + REDIS_GRACE, identity);
-                return match opened {
-                    Ok(storage) => Ok(Some(Box::new(storage))),
-                    Err(StorageError::Partitioned(reason)) => {
-                        Err(OpenError::Unavailable { url: address.to_owned(), reason })
-                    }
-                    Err(error) => {
-                        errln!("weir: cannot open the store in Redis: {error}");
-                        Err(OpenError::Fatal)
-                    }
-                };
+
+                return open_redis(address, max_duration, identity).map(Some);
             }
             Some(text) if text.contains([':', '@']) && !text.starts_with(['/', '.']) => {
                 errln!("weir: --store looks like a malformed URL; expected redis://HOST:PORT");
@@ -147,17 +138,36 @@ impl PersistenceArguments {
             _ => {}
         }
 
-        let path = PathBuf::from(store);
-        let storage = FolderStorage::open(&path).map_err(|error| {
-            errln!("weir: cannot open the store in {}: {error}", path.display());
-            errln!(
-                "hint: choose another location with --store, or disable persistence with --store \
-                 none"
-            );
-            OpenError::Fatal
-        })?;
-        Ok(Some(Box::new(storage)))
+        open_folder(Path::new(store)).map(Some)
     }
+}
+
+fn open_redis(
+    url: &str,
+    max_duration: Duration,
+    identity: NodeIdentity,
+) -> Result<Box<dyn Storage>, OpenError> {
+    match RedisStorage::open(url, max_duration + REDIS_GRACE, identity) {
+        Ok(storage) => Ok(Box::new(storage)),
+        Err(StorageError::Partitioned(reason)) => {
+            Err(OpenError::Unavailable { url: url.to_owned(), reason })
+        }
+        Err(error) => {
+            errln!("weir: cannot open the store in Redis: {error}");
+            Err(OpenError::Fatal)
+        }
+    }
+}
+
+fn open_folder(path: &Path) -> Result<Box<dyn Storage>, OpenError> {
+    let storage = FolderStorage::open(path).map_err(|error| {
+        errln!("weir: cannot open the store in {}: {error}", path.display());
+        errln!(
+            "hint: choose another location with --store, or disable persistence with --store none"
+        );
+        OpenError::Fatal
+    })?;
+    Ok(Box::new(storage))
 }
 
 /// Why the store could not be opened.

@@ -96,11 +96,14 @@ pub(crate) struct SimulateArguments {
 /// Runs `weir simulate`: simulates a scenario with one seed or a range of seeds, or prints the
 /// scenario schema. Exits with code 0 if all checks pass, 1 if one fails, and 2 for invalid input.
 pub(crate) fn run(arguments: &SimulateArguments) -> ExitCode {
-    let result = match &arguments.scenario {
-        _ if arguments.ui => ui::serve(arguments).map(|()| true),
-        _ if arguments.ui_worker => ui::run_worker().map(|()| true),
-        None => write_output(&Scenario::schema(), None).map(|()| true),
-        Some(path) => simulate(arguments, path),
+    let result = if arguments.ui {
+        ui::serve(arguments).map(|()| true)
+    } else if arguments.ui_worker {
+        ui::run_worker().map(|()| true)
+    } else if let Some(path) = &arguments.scenario {
+        simulate(arguments, path)
+    } else {
+        write_output(&Scenario::schema(), None).map(|()| true)
     };
     match result {
         Ok(true) => ExitCode::SUCCESS,
@@ -151,6 +154,7 @@ fn simulate(arguments: &SimulateArguments, path: &PathBuf) -> Result<bool, Strin
     if let Some(seeds) = arguments.seeds {
         return sweep::run(&loaded, seeds, arguments);
     }
+
     let outcome = loaded.run(*seed, arguments.detail())?;
     if let Some(path) = report {
         let minimal =
@@ -166,6 +170,12 @@ fn simulate(arguments: &SimulateArguments, path: &PathBuf) -> Result<bool, Strin
     if histograms.is_some() {
         errln!("{}", Latencies::new(&latencies).to_text());
     }
+    print_results(&loaded, *seed, &outcome);
+    Ok(outcome.has_passed())
+}
+
+/// Prints to standard error what the clients of a run have seen, and what has failed.
+fn print_results(loaded: &LoadedScenario, seed: u64, outcome: &RunOutcome) {
     if let Some(account) = Account::new(&outcome.requests) {
         errln!("{}", account.to_text());
         if let Some(warning) = loaded.latency_warning() {
@@ -178,7 +188,8 @@ fn simulate(arguments: &SimulateArguments, path: &PathBuf) -> Result<bool, Strin
     if let Some(warning) = loaded.fault_warning(outcome.elapsed) {
         errln!("warning: {warning}");
     }
-    for failure in describe_failures(&outcome) {
+
+    for failure in describe_failures(outcome) {
         errln!("{failure}");
     }
     for excess in loaded.exceeded_tolerances(&outcome.findings) {
@@ -187,8 +198,7 @@ fn simulate(arguments: &SimulateArguments, path: &PathBuf) -> Result<bool, Strin
     for cause in &outcome.findings.losses {
         errln!("A client missed durable data: {}.", cause.description());
     }
-    errln!("{}", summary(&loaded.scenario, *seed, &outcome));
-    Ok(outcome.has_passed())
+    errln!("{}", summary(&loaded.scenario, seed, outcome));
 }
 
 impl SimulateArguments {

@@ -51,25 +51,14 @@ fn describe(
     findings: &Findings,
     minimal: Option<&MinimalCase>,
 ) -> Page {
-    let RunOutcome { elapsed, clients, clients_done, trace, .. } = outcome;
+    let RunOutcome { elapsed, trace, .. } = outcome;
     let details = trace.details();
     let first_violation = outcome.findings.violations.iter().min_by_key(|violation| violation.at);
     let violation = minimal.map(|case| &case.violation).or(first_violation);
     let last_event = details.activity.last().map(|(at, ..)| at.since(Moment::default()));
     let violated_at = violation.map(|violation| violation.at);
-    let end = *elapsed.max(&last_event.max(violated_at).unwrap_or_default());
+    let end = (*elapsed).max(last_event.unwrap_or_default()).max(violated_at.unwrap_or_default());
     let timeline = timeline(scenario, outcome, end);
-
-    let opening = format!(
-        "{} ran {} for {} of simulated time, and {clients_done} of {} finished.",
-        plural(scenario.nodes.into(), "node"),
-        plural(timeline.sessions(), "session"),
-        format_duration(*elapsed),
-        plural(*clients, "client"),
-    );
-    let losses = outcome.findings.losses.iter();
-    let losses =
-        losses.map(|loss| format!("A client missed durable data: {}.", loss.description()));
 
     let (messages, omitted_messages) = messages(outcome, violated_at);
     let simulation = Simulation {
@@ -86,19 +75,23 @@ fn describe(
     };
 
     let traffic = Traffic::new(&outcome.requests, Duration::ZERO, end);
-    let account = traffic.as_ref().map(|traffic| traffic.account.to_text());
-    let warning = loaded.latency_warning().filter(|_| traffic.is_some());
+    let mut summary = vec![describe_run(scenario, outcome, &timeline)];
+    if let Some(traffic) = &traffic {
+        summary.push(traffic.account.to_text());
+        summary.extend(loaded.latency_warning());
+    }
+    summary.extend(outcome.utilization.map(|shares| describe_utilization(scenario, shares)));
+    if minimal.is_none() {
+        summary.extend(loaded.fault_warning(*elapsed));
+    }
+    summary.extend(timeline.summary());
+    for loss in &outcome.findings.losses {
+        summary.push(format!("A client missed durable data: {}.", loss.description()));
+    }
+
     Page {
         title: format!("{}, seed {seed}", scenario.name),
-        summary: [opening]
-            .into_iter()
-            .chain(account)
-            .chain(warning)
-            .chain(outcome.utilization.map(|shares| describe_utilization(scenario, shares)))
-            .chain(loaded.fault_warning(*elapsed).filter(|_| minimal.is_none()))
-            .chain(timeline.summary())
-            .chain(losses)
-            .collect(),
+        summary,
         warnings: vec![],
         from: 0.0,
         to: microseconds(end),
@@ -107,6 +100,18 @@ fn describe(
         latencies: Latencies::new(&latency_log(outcome)),
         simulation: Some(simulation),
     }
+}
+
+/// Returns the first sentence of a report's summary.
+fn describe_run(scenario: &Scenario, outcome: &RunOutcome, timeline: &Timeline) -> String {
+    format!(
+        "{} ran {} for {} of simulated time, and {} of {} finished.",
+        plural(scenario.nodes.into(), "node"),
+        plural(timeline.sessions(), "session"),
+        format_duration(outcome.elapsed),
+        outcome.clients_done,
+        plural(outcome.clients, "client"),
+    )
 }
 
 fn timeline(scenario: &Scenario, outcome: &RunOutcome, end: Duration) -> Timeline {

@@ -103,6 +103,57 @@ impl SweepSummary {
         self.latencies.merge(&other.latencies);
         self
     }
+
+    fn print_totals(&self, scenario_name: &str, elapsed: Duration) {
+        outln!(
+            "{scenario_name}: {}, {} of simulated time in {}",
+            plural(self.runs, "run"),
+            format_duration(self.simulated),
+            format_duration(elapsed)
+        );
+        outln!(
+            "{}\n{}",
+            coverage::fault_table(&self.faults),
+            coverage::invariant_table(&self.checks)
+        );
+    }
+
+    /// Writes the latency histograms to `path`, and prints their percentiles.
+    fn write_histograms(&self, loaded: &LoadedScenario, path: &Path) -> Result<(), String> {
+        write_file(path, self.latencies.to_bytes(self.simulated))?;
+        outln!("{}", Latencies::new(&self.latencies).to_text());
+        if let Some(warning) = loaded.latency_warning() {
+            outln!("{warning}");
+        }
+        Ok(())
+    }
+
+    /// Returns the names of the scenario's fault kinds that no run has injected.
+    fn missing_faults(&self, loaded: &LoadedScenario) -> Vec<&'static str> {
+        let planned = loaded.scenario.fault_kinds().into_iter();
+        let missing = planned.filter(|kind| !self.faults.contains_key(kind));
+        missing.map(|kind| kind.as_str()).collect()
+    }
+
+    fn print_losses(&self) {
+        for (cause, seeds) in &self.losses {
+            let count = format_count(seeds.len());
+            let first = seeds.first().expect("a cause has a seed");
+            outln!(
+                "  runs that missed durable data because {}: {count} (seed {first})",
+                cause.description()
+            );
+        }
+    }
+
+    fn print_failures(&self, loaded: &LoadedScenario) {
+        if !self.failures.is_empty() {
+            outln!("  runs that failed: {}", format_count(self.failures.len()));
+        }
+        for (seed, violations) in self.failures.iter().take(MAX_REPORTED_SEEDS) {
+            outln!("\nseed {seed}: {}\n{violations}", loaded.command(*seed));
+        }
+    }
 }
 
 /// Simulates `scenario` with every seed in `seeds` and prints the combined results. Returns whether
@@ -116,92 +167,83 @@ pub(crate) fn run(
     seeds: SeedRange,
     arguments: &SimulateArguments,
 ) -> Result<bool, String> {
-    let scenario = &loaded.scenario;
-    let SeedRange { first, last } = seeds;
-    let bar = ProgressBar::new((last - first).saturating_add(1)).with_style(
-        ProgressStyle::with_template("{bar:40} {pos} of {len} runs, {per_sec}, {eta} left")
-            .expect("the template is valid"),
-    );
-
+    let bar = progress_bar(seeds);
     let clock = Clock::system();
     let started = clock.now();
-    let summary = (first..=last)
-        .into_par_iter()
-        .map(|seed| {
-            let mut outcome = loaded.run(seed, arguments.detail())?;
-            if (seed - first).is_multiple_of(DETERMINISM_CHECK_EVERY) {
-                outcome = outcome.check_determinism(&loaded.run(seed, Detail::None)?);
-            }
-            bar.inc(1);
-            Ok(SweepSummary::from_outcome(seed, &outcome))
-        })
-        .try_reduce(SweepSummary::default, |one, other| Ok::<_, String>(one.merge(other)))?;
+    let summary = run_seeds(loaded, seeds, arguments, &bar)?;
     bar.finish_and_clear();
     let elapsed = clock.now().since(started);
 
-    outln!(
-        "{}: {}, {} of simulated time in {}",
-        scenario.name,
-        plural(summary.runs, "run"),
-        format_duration(summary.simulated),
-        format_duration(elapsed)
-    );
-    outln!(
-        "{}\n{}",
-        coverage::fault_table(&summary.faults),
-        coverage::invariant_table(&summary.checks)
-    );
+    summary.print_totals(&loaded.scenario.name, elapsed);
     if let Some(path) = &arguments.histograms {
-        write_file(path, summary.latencies.to_bytes(summary.simulated))?;
-        outln!("{}", Latencies::new(&summary.latencies).to_text());
-        if let Some(warning) = loaded.latency_warning() {
-            outln!("{warning}");
-        }
+        summary.write_histograms(loaded, path)?;
     }
-
-    let missing: Vec<&str> = scenario
-        .fault_kinds()
-        .difference(&summary.faults.keys().copied().collect::<BTreeSet<_>>())
-        .map(|kind| kind.as_str())
-        .collect();
+    let missing = summary.missing_faults(loaded);
     if !missing.is_empty() {
         outln!(
             "  faults never injected: {}; run more seeds or adjust the scenario to test them",
             missing.join(", ")
         );
     }
-
-    for (cause, seeds) in &summary.losses {
-        let count = format_count(seeds.len());
-        let first = seeds.first().expect("a cause has a seed");
-        outln!(
-            "  runs that missed durable data because {}: {count} (seed {first})",
-            cause.description()
-        );
-    }
-    if !summary.failures.is_empty() {
-        outln!("  runs that failed: {}", format_count(summary.failures.len()));
-    }
-    for (seed, violations) in summary.failures.iter().take(MAX_REPORTED_SEEDS) {
-        outln!("\nseed {seed}: {}\n{violations}", loaded.command(*seed));
-    }
+    summary.print_losses();
+    summary.print_failures(loaded);
 
     let failing = summary.violating.first().or(summary.failures.keys().next()).copied();
-    let seed = failing.unwrap_or(first);
-    let minimal = failing.map(|seed| loaded.minimize(seed));
-    let minimal = minimal.transpose()?.flatten();
-    minimal.iter().try_for_each(|minimal| write_minimized(loaded, minimal, seed))?;
+    let seed = failing.unwrap_or(seeds.first);
+    let minimal = if failing.is_some() { loaded.minimize(seed)? } else { None };
+    if let Some(minimal) = &minimal {
+        write_minimized(loaded, minimal, seed)?;
+    }
     if let Some(path) = &arguments.report {
-        let rerun = || loaded.run(seed, Detail::None);
-        let findings = rerun()?.check_determinism(&rerun()?).findings;
-        report::page(loaded, seed, &findings, minimal.as_ref())?.write(path)?;
-        outln!("Report of seed {seed}: {}", path.display());
+        write_report(loaded, seed, minimal.as_ref(), path)?;
     }
 
     if summary.violating.is_empty() {
         outln!("All invariants held in {}.", plural(summary.runs, "run"));
     }
     Ok(summary.failures.is_empty() && missing.is_empty())
+}
+
+fn progress_bar(SeedRange { first, last }: SeedRange) -> ProgressBar {
+    let style = ProgressStyle::with_template("{bar:40} {pos} of {len} runs, {per_sec}, {eta} left")
+        .expect("the template is valid");
+    ProgressBar::new((last - first).saturating_add(1)).with_style(style)
+}
+
+/// Simulates the seeds in parallel, and combines their results.
+fn run_seeds(
+    loaded: &LoadedScenario,
+    SeedRange { first, last }: SeedRange,
+    arguments: &SimulateArguments,
+    bar: &ProgressBar,
+) -> Result<SweepSummary, String> {
+    let run_seed = |seed: u64| -> Result<SweepSummary, String> {
+        let mut outcome = loaded.run(seed, arguments.detail())?;
+        if (seed - first).is_multiple_of(DETERMINISM_CHECK_EVERY) {
+            outcome = outcome.check_determinism(&loaded.run(seed, Detail::None)?);
+        }
+        bar.inc(1);
+        Ok(SweepSummary::from_outcome(seed, &outcome))
+    };
+
+    let summaries = (first..=last).into_par_iter().map(run_seed);
+    summaries.try_reduce(SweepSummary::default, |one, other| Ok(one.merge(other)))
+}
+
+/// Simulates `seed` again, and writes its report to `path`.
+fn write_report(
+    loaded: &LoadedScenario,
+    seed: u64,
+    minimal: Option<&MinimalCase>,
+    path: &Path,
+) -> Result<(), String> {
+    let outcome = loaded.run(seed, Detail::None)?;
+    let rerun = loaded.run(seed, Detail::None)?;
+    let findings = outcome.check_determinism(&rerun).findings;
+
+    report::page(loaded, seed, &findings, minimal)?.write(path)?;
+    outln!("Report of seed {seed}: {}", path.display());
+    Ok(())
 }
 
 /// Writes a minimized scenario to the working directory.

@@ -90,12 +90,14 @@ pub(crate) fn drive(
             }
             other => unreachable!("a solver in `Mode::Once` does not report {other:?}"),
         }
-        let early_stop = match limits.time.filter(|budget| stopwatch.elapsed() >= *budget) {
-            Some(budget) => Some(EndReason::TimeBudget(budget)),
-            None => limits.interrupted.load(Ordering::Relaxed).then_some(EndReason::Interrupted),
-        };
-        if let Some(end_reason) = early_stop {
-            break resolve_early_stop(solver, end_reason);
+
+        if let Some(budget) = limits.time
+            && stopwatch.elapsed() >= budget
+        {
+            break resolve_early_stop(solver, EndReason::TimeBudget(budget));
+        }
+        if limits.interrupted.load(Ordering::Relaxed) {
+            break resolve_early_stop(solver, EndReason::Interrupted);
         }
     };
     outcome

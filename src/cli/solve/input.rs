@@ -56,6 +56,9 @@ pub(crate) struct Network {
 /// Maximum number of iterative refinement steps. A step is expected to gain at least five digits.
 const MAX_REFINEMENTS: usize = 4;
 
+/// Size of a correction, relative to `x`, at which the refinement stops.
+const NEGLIGIBLE_CORRECTION: f64 = 1e-14;
+
 impl SolveArguments {
     /// Returns whether the input is an edge table rather than a matrix.
     pub(crate) fn is_network(&self) -> bool {
@@ -71,12 +74,14 @@ impl SolveArguments {
             let (system, b) = read_system(&self.matrix, self.b.as_deref())?;
             return Ok(Input { system, b, network: None });
         }
+
         if self.b.is_some() {
             return Err(InputError::BWithNetwork);
         }
         if inject.is_empty() {
             return Err(InputError::NoInjection);
         }
+
         let table_error = |source| InputError::Network { path: self.matrix.clone(), source };
         let table = open_table(&self.matrix).map_err(table_error)?;
         let network = table.to_network(ground, inject).map_err(table_error)?;
@@ -127,10 +132,13 @@ impl Network {
     /// Summing conductances of very different magnitudes loses digits in the matrix, so the
     /// residual is computed from the edge currents instead.
     pub(crate) fn refine(&self, x: &mut [f64]) -> Option<f64> {
-        let mut last = None;
+        if !self.table.is_badly_scaled() {
+            return None;
+        }
+
+        let mut last_correction: Option<f64> = None;
         for _ in 0..MAX_REFINEMENTS {
-            if !self.table.is_badly_scaled() || last.is_some_and(|size| size <= 1e-14 * max_norm(x))
-            {
+            if last_correction.is_some_and(|size| size <= NEGLIGIBLE_CORRECTION * max_norm(x)) {
                 break;
             }
             let residual = self.residual(x);
@@ -138,9 +146,9 @@ impl Network {
             for (x, correction) in x.iter_mut().zip(&correction) {
                 *x += correction;
             }
-            last = Some(max_norm(&correction));
+            last_correction = Some(max_norm(&correction));
         }
-        last
+        last_correction
     }
 
     /// Returns the potential of each node, which is 0 for grounded nodes.

@@ -241,6 +241,23 @@ impl SolveArguments {
             _ => Err(InputError::StdinConflict),
         }
     }
+
+    /// Returns whether the solution goes to standard output.
+    fn writes_to_stdout(&self) -> bool {
+        self.output.as_deref() == Some(Path::new("-"))
+    }
+
+    /// Checks that the solution can be written where `--output` directs it.
+    fn check_output(&self) -> Result<(), InputError> {
+        if self.writes_to_stdout() {
+            if self.json {
+                return Err(InputError::StdoutConflict);
+            }
+        } else if let Some(path) = self.output.as_deref() {
+            check_writable(path)?;
+        }
+        Ok(())
+    }
 }
 
 /// Runs `weir solve`. Exits with code 0 if the solve converged, 1 if it did not, and 2 for invalid
@@ -262,13 +279,7 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
     if !errors.is_empty() {
         return Err(InputError::Options(errors));
     }
-    let to_stdout = arguments.output.as_deref() == Some(Path::new("-"));
-    if to_stdout && arguments.json {
-        return Err(InputError::StdoutConflict);
-    }
-    if let Some(path) = arguments.output.as_deref().filter(|_| !to_stdout) {
-        check_writable(path)?;
-    }
+    arguments.check_output()?;
     arguments.check_stdin()?;
 
     let clock = Clock::system();
@@ -281,6 +292,8 @@ fn solve(arguments: &SolveArguments) -> Result<Report, InputError> {
 
     let analysis = Analysis::new(&system);
     timing.analyze = timing.lap();
+
+    let to_stdout = arguments.writes_to_stdout();
     let mut report = Report::new(&arguments.matrix, &b, &system, &analysis, &options);
     match Solver::open(system, Some(analysis), guess, options, Mode::Once) {
         Ok(mut solver) => {

@@ -14,6 +14,10 @@ use crate::cli::text::format_count;
 
 /// Maximum side length, in pixels, of the square image of a matrix's sparsity pattern.
 const MAX_PIXELS: usize = 800;
+/// Maximum side length of one cell, in pixels.
+const MAX_CELL_PIXELS: usize = 96;
+/// Distance between two axis ticks, in pixels.
+const TICK_SPACING: usize = 90;
 
 const MARGIN_LEFT: usize = 120;
 const MARGIN_TOP: usize = 96;
@@ -48,7 +52,7 @@ impl<'a> SparsityPlot<'a> {
     /// Creates a sparsity plot with the title `name` from `grid`, which counts the nonzeros in each
     /// block of the matrix.
     pub(crate) fn new(grid: &'a DensityGrid, name: &'a str) -> Self {
-        Self { grid, name, scale: (MAX_PIXELS / grid.cells).clamp(1, 96) }
+        Self { grid, name, scale: (MAX_PIXELS / grid.cells).clamp(1, MAX_CELL_PIXELS) }
     }
 
     /// Returns the side length, in pixels, of the image of the sparsity pattern without its labels.
@@ -83,10 +87,10 @@ impl<'a> SparsityPlot<'a> {
     }
 
     /// Returns the matrix index and pixel offset of each axis tick. Ticks are round numbers, about
-    /// 90 pixels or more apart.
+    /// [`TICK_SPACING`] or more apart.
     fn ticks(&self) -> Vec<(usize, usize)> {
         let order = self.grid.order;
-        let max_ticks = (self.side() / 90).max(1);
+        let max_ticks = (self.side() / TICK_SPACING).max(1);
         let min_step = order.div_ceil(max_ticks).max(1);
         let decade = 10usize.pow(min_step.ilog10());
         let step =
@@ -132,13 +136,18 @@ impl<'a> SparsityPlot<'a> {
         // Writing into a String cannot fail.
         let _ = writeln!(
             svg,
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" viewBox=\"0 0 {width} {height}\" font-family=\"system-ui, sans-serif\" font-size=\"12\" fill=\"{}\">\n<rect width=\"100%\" height=\"100%\" fill=\"{}\"/>",
+            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
+             viewBox=\"0 0 {width} {height}\" font-family=\"system-ui, sans-serif\" \
+             font-size=\"12\" fill=\"{}\">\n\
+             <rect width=\"100%\" height=\"100%\" fill=\"{}\"/>",
             hex(FOREGROUND),
             hex(BACKGROUND)
         );
         let _ = writeln!(
             svg,
-            "<text x=\"{MARGIN_LEFT}\" y=\"34\" font-size=\"18\" font-weight=\"600\">{}</text>\n<text x=\"{MARGIN_LEFT}\" y=\"58\" font-size=\"15\" fill=\"{}\" xml:space=\"preserve\">{}</text>",
+            "<text x=\"{MARGIN_LEFT}\" y=\"34\" font-size=\"18\" font-weight=\"600\">{}</text>\n\
+             <text x=\"{MARGIN_LEFT}\" y=\"58\" font-size=\"15\" fill=\"{}\" \
+             xml:space=\"preserve\">{}</text>",
             escape_xml(self.name),
             hex(MUTED),
             self.caption()
@@ -146,18 +155,30 @@ impl<'a> SparsityPlot<'a> {
 
         let _ = writeln!(
             svg,
-            "<image x=\"{MARGIN_LEFT}\" y=\"{MARGIN_TOP}\" width=\"{side}\" height=\"{side}\" style=\"image-rendering:pixelated\" href=\"data:image/png;base64,{}\"/>\n<rect x=\"{MARGIN_LEFT}\" y=\"{MARGIN_TOP}\" width=\"{side}\" height=\"{side}\" fill=\"none\" stroke=\"{}\"/>",
+            "<image x=\"{MARGIN_LEFT}\" y=\"{MARGIN_TOP}\" width=\"{side}\" height=\"{side}\" \
+             style=\"image-rendering:pixelated\" href=\"data:image/png;base64,{}\"/>\n\
+             <rect x=\"{MARGIN_LEFT}\" y=\"{MARGIN_TOP}\" width=\"{side}\" height=\"{side}\" \
+             fill=\"none\" stroke=\"{}\"/>",
             BASE64_STANDARD.encode(self.to_png()),
             hex(MUTED)
         );
 
+        self.write_ticks(&mut svg);
+        self.write_legend(&mut svg);
+        svg += "</svg>\n";
+        svg
+    }
+
+    fn write_ticks(&self, svg: &mut String) {
         for (index, offset) in self.ticks() {
             let x = MARGIN_LEFT + offset;
             let y = MARGIN_TOP + offset;
             let label = format_count(index);
             let _ = writeln!(
                 svg,
-                "<path d=\"M{x} {}v-6M{} {y}h-6\" stroke=\"{}\"/><text x=\"{x}\" y=\"{}\" text-anchor=\"middle\">{label}</text><text x=\"{}\" y=\"{}\" text-anchor=\"end\">{label}</text>",
+                "<path d=\"M{x} {}v-6M{} {y}h-6\" stroke=\"{}\"/>\
+                 <text x=\"{x}\" y=\"{}\" text-anchor=\"middle\">{label}</text>\
+                 <text x=\"{}\" y=\"{}\" text-anchor=\"end\">{label}</text>",
                 MARGIN_TOP - 1,
                 MARGIN_LEFT - 1,
                 hex(MUTED),
@@ -166,12 +187,21 @@ impl<'a> SparsityPlot<'a> {
                 y + 4
             );
         }
+    }
 
-        let y = MARGIN_TOP + side + 30;
+    fn write_legend(&self, svg: &mut String) {
+        let y = MARGIN_TOP + self.side() + 30;
         if let Some((low, high)) = self.legend() {
             let _ = writeln!(
                 svg,
-                "<linearGradient id=\"shade\"><stop stop-color=\"{}\"/><stop offset=\"1\" stop-color=\"{}\"/></linearGradient>\n<g fill=\"{}\"><text x=\"{MARGIN_LEFT}\" y=\"{}\" font-size=\"14\">{low}</text><rect x=\"{}\" y=\"{y}\" width=\"{LEGEND_WIDTH}\" height=\"14\" fill=\"url(#shade)\"/><text x=\"{}\" y=\"{}\" font-size=\"14\">{high}</text></g>",
+                "<linearGradient id=\"shade\">\
+                 <stop stop-color=\"{}\"/>\
+                 <stop offset=\"1\" stop-color=\"{}\"/></linearGradient>\n\
+                 <g fill=\"{}\">\
+                 <text x=\"{MARGIN_LEFT}\" y=\"{}\" font-size=\"14\">{low}</text>\
+                 <rect x=\"{}\" y=\"{y}\" width=\"{LEGEND_WIDTH}\" height=\"14\" \
+                 fill=\"url(#shade)\"/>\
+                 <text x=\"{}\" y=\"{}\" font-size=\"14\">{high}</text></g>",
                 hex(LIGHT),
                 hex(DARK),
                 hex(MUTED),
@@ -181,9 +211,6 @@ impl<'a> SparsityPlot<'a> {
                 y + 12
             );
         }
-
-        svg += "</svg>\n";
-        svg
     }
 }
 

@@ -18,8 +18,7 @@ pub(crate) fn manifests(workflow: &Workflow, image: &str) -> Vec<Value> {
     objects.extend(redis(workflow));
     objects.extend(services(workflow));
     objects.extend(workflow.agents.iter().map(|agent| workload(workflow, agent, image)));
-    let budget = json!({"spec": {"maxUnavailable": 1, "selector": {"matchLabels": labels(workflow, "weir")}}});
-    objects.push(object(workflow, "PodDisruptionBudget", "", budget));
+    objects.push(disruption_budget(workflow));
     objects.extend(network_policies(workflow));
     objects
 }
@@ -67,16 +66,35 @@ fn services(workflow: &Workflow) -> [Value; 2] {
     [clients, object(workflow, "Service", "-nodes", json!({"spec": headless}))]
 }
 
+fn disruption_budget(workflow: &Workflow) -> Value {
+    let spec = json!({"maxUnavailable": 1, "selector": {"matchLabels": labels(workflow, "weir")}});
+    object(workflow, "PodDisruptionBudget", "", json!({"spec": spec}))
+}
+
+fn volumes(workflow: &Workflow) -> Vec<Value> {
+    let name = &workflow.name;
+    let secret_volume = |secret: &str| {
+        let secret_name = format!("{name}-{secret}");
+        json!({"name": secret, "secret": {"secretName": secret_name}})
+    };
+
+    let mut volumes =
+        vec![json!({"name": "workflow", "configMap": {"name": format!("{name}-workflow")}})];
+    if !workflow.is_open {
+        volumes.push(secret_volume("access"));
+    }
+    if workflow.is_byzantine {
+        volumes.push(secret_volume("validators"));
+    }
+    volumes
+}
+
+/// Returns the Deployment that runs the replicas of `agent`. Validators get a StatefulSet, because
+/// each has its own signing key and ledger.
 fn workload(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
     let name = &workflow.name;
     let nodes = labels(workflow, "weir");
-    let own = merge(nodes.clone(), json!({"app.kubernetes.io/component": agent.name}));
-    let mut volumes =
-        vec![json!({"name": "workflow", "configMap": {"name": format!("{name}-workflow")}})];
-    let secrets = [("access", !workflow.is_open), ("validators", workflow.is_byzantine)];
-    volumes.extend(secrets.iter().filter(|(_, is_used)| *is_used).map(
-        |(secret, _)| json!({"name": secret, "secret": {"secretName": format!("{name}-{secret}")}}),
-    ));
+    let pod_labels = merge(nodes.clone(), json!({"app.kubernetes.io/component": agent.name}));
     let pod = json!({
         // Enough for the preStop delay, --drain-timeout and the final writes to Redis.
         "terminationGracePeriodSeconds": 60,
@@ -87,15 +105,20 @@ fn workload(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
             "labelSelector": {"matchLabels": nodes},
         }],
         "containers": [container(workflow, agent, image)],
-        "volumes": volumes,
+        "volumes": volumes(workflow),
     });
 
     // Nodes read the workflow only at startup, so a change of it must replace the pods.
     let digest = blake3::hash(workflow.text.as_bytes()).to_hex()[..16].to_owned();
-    let metadata = json!({"labels": own, "annotations": {"weir/workflow-digest": digest}});
+    let metadata = json!({"labels": pod_labels, "annotations": {"weir/workflow-digest": digest}});
     let template = json!({"metadata": metadata, "spec": merge(restricted_pod(USER), pod)});
-    // A new node takes over no session during its first lease, so a rollout waits for that.
-    let spec = json!({"replicas": agent.replicas, "minReadySeconds": 10, "selector": {"matchLabels": own}, "template": template});
+    let spec = json!({
+        "replicas": agent.replicas,
+        // A new node takes over no session during its first lease, so a rollout waits for that.
+        "minReadySeconds": 10,
+        "selector": {"matchLabels": pod_labels},
+        "template": template,
+    });
 
     let (kind, more) = if workflow.is_byzantine {
         (
@@ -114,36 +137,21 @@ fn workload(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
 
 fn container(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
     let name = &workflow.name;
-    let mut arguments = vec![
-        "serve".to_owned(),
-        "--workflow=/etc/weir/workflow/workflow.yaml".to_owned(),
-        format!("--workflow-agent={}", agent.name),
-        "--durability=sync".to_owned(),
-        "--drain-timeout=30s".to_owned(),
-    ];
-    // Any node may receive a request, so all must accept the same ones.
-    let max_body = workflow.agents.iter().filter_map(|agent| Some(agent.memory?.body())).min();
-    arguments.extend(max_body.map(|bytes| format!("--max-body={}MiB", bytes >> 20)));
-
     let store = format!("redis://:$(REDIS_PASSWORD)@{name}-redis:{REDIS_PORT}");
     let mut variables = vec![
         redis_password(workflow, "REDIS_PASSWORD"),
         json!({"name": "WEIR_STORE", "value": store}),
     ];
 
-    let mount = |name: &str, path: &str| json!({"name": name, "mountPath": format!("/etc/weir/{path}"), "readOnly": true});
+    let mount = |name: &str, path: &str| {
+        let path = format!("/etc/weir/{path}");
+        json!({"name": name, "mountPath": path, "readOnly": true})
+    };
     let mut mounts = vec![mount("workflow", "workflow")];
     if !workflow.is_open {
-        arguments.push("--access=/etc/weir/access/access.yaml".to_owned());
         mounts.push(mount("access", "access"));
     }
     if workflow.is_byzantine {
-        let files = [
-            "--validators=/etc/weir/validators.json",
-            "--key=/etc/weir/signing.key",
-            "--ledger=/var/lib/weir/ledger",
-        ];
-        arguments.extend(files.map(str::to_owned));
         variables.push(
             json!({"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}),
         );
@@ -160,7 +168,7 @@ fn container(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
     json!({
         "name": "weir",
         "image": image,
-        "args": arguments,
+        "args": serve_arguments(workflow, agent),
         "env": variables,
         "envFrom": [{"configMapRef": {"name": format!("{name}-env"), "optional": true}}],
         "ports": [{"name": "http", "containerPort": PORT}],
@@ -178,8 +186,35 @@ fn container(workflow: &Workflow, agent: &Agent, image: &str) -> Value {
     })
 }
 
+/// Returns the command line of an agent's container.
+fn serve_arguments(workflow: &Workflow, agent: &Agent) -> Vec<String> {
+    let mut arguments = vec![
+        "serve".to_owned(),
+        "--workflow=/etc/weir/workflow/workflow.yaml".to_owned(),
+        format!("--workflow-agent={}", agent.name),
+        "--durability=sync".to_owned(),
+        "--drain-timeout=30s".to_owned(),
+    ];
+    // Any node may receive a request, so all must accept the same ones.
+    let max_body = workflow.agents.iter().filter_map(|agent| Some(agent.memory?.body())).min();
+    arguments.extend(max_body.map(|bytes| format!("--max-body={}MiB", bytes >> 20)));
+
+    if !workflow.is_open {
+        arguments.push("--access=/etc/weir/access/access.yaml".to_owned());
+    }
+    if workflow.is_byzantine {
+        let files = [
+            "--validators=/etc/weir/validators.json",
+            "--key=/etc/weir/signing.key",
+            "--ledger=/var/lib/weir/ledger",
+        ];
+        arguments.extend(files.map(str::to_owned));
+    }
+    arguments
+}
+
 fn redis(workflow: &Workflow) -> [Value; 2] {
-    let own = labels(workflow, "redis");
+    let pod_labels = labels(workflow, "redis");
     let container = json!({
         "name": "redis",
         "image": "redis:7.2-bookworm",
@@ -193,7 +228,11 @@ fn redis(workflow: &Workflow) -> [Value; 2] {
         "workingDir": "/data",
         "env": [redis_password(workflow, "REDISCLI_AUTH")],
         "ports": [{"name": "redis", "containerPort": REDIS_PORT}],
-        "readinessProbe": {"exec": {"command": ["redis-cli", "-e", "ping"]}, "periodSeconds": 2, "timeoutSeconds": 2},
+        "readinessProbe": {
+            "exec": {"command": ["redis-cli", "-e", "ping"]},
+            "periodSeconds": 2,
+            "timeoutSeconds": 2,
+        },
         "resources": {"requests": {"cpu": "250m", "memory": "2Gi"}},
         "securityContext": restricted_container(),
         "volumeMounts": [{"name": "data", "mountPath": "/data"}],
@@ -203,12 +242,15 @@ fn redis(workflow: &Workflow) -> [Value; 2] {
     let spec = json!({
         "replicas": 1,
         "serviceName": format!("{}-redis", workflow.name),
-        "selector": {"matchLabels": own},
-        "template": {"metadata": {"labels": own}, "spec": pod},
+        "selector": {"matchLabels": pod_labels},
+        "template": {"metadata": {"labels": pod_labels}, "spec": pod},
         "volumeClaimTemplates": [volume_claim("data", "10Gi")],
     });
 
-    let service = json!({"selector": own, "ports": [{"name": "redis", "port": REDIS_PORT, "targetPort": "redis"}]});
+    let service = json!({
+        "selector": pod_labels,
+        "ports": [{"name": "redis", "port": REDIS_PORT, "targetPort": "redis"}],
+    });
     [("StatefulSet", spec), ("Service", service)]
         .map(|(kind, spec)| object(workflow, kind, "-redis", json!({"spec": spec})))
 }
@@ -234,7 +276,11 @@ fn restricted_pod(user: u32) -> Value {
 }
 
 fn restricted_container() -> Value {
-    json!({"allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]}})
+    json!({
+        "allowPrivilegeEscalation": false,
+        "readOnlyRootFilesystem": true,
+        "capabilities": {"drop": ["ALL"]},
+    })
 }
 
 fn volume_claim(name: &str, size: &str) -> Value {
@@ -253,7 +299,10 @@ fn network_policies(workflow: &Workflow) -> [Value; 2] {
         });
         object(workflow, "NetworkPolicy", suffix, json!({"spec": spec}))
     };
-    let clients = json!([{"podSelector": {}}, {"namespaceSelector": {"matchLabels": {"weir/client": "true"}}}]);
+    let clients = json!([
+        {"podSelector": {}},
+        {"namespaceSelector": {"matchLabels": {"weir/client": "true"}}},
+    ]);
     let nodes = json!([{"podSelector": {"matchLabels": labels(workflow, "weir")}}]);
     [policy("", "weir", clients, PORT), policy("-redis", "redis", nodes, REDIS_PORT)]
 }

@@ -10,7 +10,7 @@ use weir_policy::quorum::quorum_size;
 use weir_protocol::verification::validators::MAX_VALIDATORS;
 use weir_runtime::config::NodeConfig;
 
-use super::document::{Document, Field};
+use super::document::{Document, Field, LineError};
 use super::fields::{FIXED_FIELDS, FLAG_FIELDS, REQUESTS, SESSIONS, TOKENS};
 use super::quantity::{parse_cores, parse_memory};
 use crate::cli::memory::MemoryLimit;
@@ -75,10 +75,12 @@ impl Workflow {
         let read =
             File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
         let file = path.display();
-        if read.map_err(|error| format!("cannot read {file}: {error}"))? as u64 == MAX_FILE_BYTES {
+        let length = read.map_err(|error| format!("cannot read {file}: {error}"))?;
+        if length as u64 == MAX_FILE_BYTES {
             return Err(format!("{file} is too large for a workflow; expected less than 64 KiB"));
         }
-        let locate = |(line, reason)| format!("{file}:{line}: {reason}");
+
+        let locate = |LineError { line, message }| format!("{file}:{line}: {message}");
         let document = Document::parse(&text).map_err(locate)?;
         let workflow = Self { path: path.to_owned(), text, ..Self::default() };
         let mut reader = Reader { document, workflow };
@@ -87,12 +89,11 @@ impl Workflow {
         reader.read_settings(serve);
         reader.read_consensus();
         reader.read_authentication();
+
         let Reader { document, mut workflow } = reader;
         workflow.effects.sort_by_key(|(field, _)| field.line);
-        match Vec::from_iter(document.into_errors().into_iter().map(locate)) {
-            errors if errors.is_empty() => Ok(workflow),
-            errors => Err(errors.join("\nerror: ")),
-        }
+        let errors = Vec::from_iter(document.into_errors().into_iter().map(locate));
+        if errors.is_empty() { Ok(workflow) } else { Err(errors.join("\nerror: ")) }
     }
 
     /// Returns the agent called `name`, or else the first that owns sessions.
@@ -169,6 +170,7 @@ impl Reader {
         })
     }
 
+    /// Records that the field at `path` needs `requirement`, unless an earlier field does.
     fn require(&mut self, requirement: Requirement, path: &str) {
         if self.workflow.describe_unmet(requirement).is_none() {
             let field = self.document.optional(path);
@@ -210,6 +212,7 @@ impl Reader {
         match self.workflow.replicas() {
             0 | 1 => {}
             2..=MAX_VALIDATORS => {
+                // Name the field that asks for a second node.
                 let first = self.workflow.agents.iter().position(|agent| agent.replicas > 1);
                 let path =
                     first.map_or("[1].name".to_owned(), |index| format!("[{index}].replicas"));
@@ -245,7 +248,9 @@ impl Reader {
         let types = [("solver", "owns sessions"), ("verifier", relays), ("coordinator", relays)];
         let kind = self.choose(&path("type"), &types);
         agent.owns_sessions = kind == Some("solver");
-        agent.flags.extend((!agent.owns_sessions).then(|| ("max-sessions", "0".to_owned())));
+        if !agent.owns_sessions {
+            agent.flags.push(("max-sessions", "0".to_owned()));
+        }
 
         let replicas = self.read(&path("replicas"), |text| {
             let count = text.parse().ok().filter(|count| (1..=MAX_VALIDATORS).contains(count));
@@ -342,7 +347,7 @@ impl Reader {
                 format!("{validators} validators tolerate {tolerated}, or {actual:.2}");
             if actual < fraction {
                 let more = tolerated + 1;
-                let needed = 3 * tolerated + 4;
+                let needed = 3 * more + 1;
                 effect = format!("note: {effect}; tolerating {more} takes {needed} replicas");
             }
             Ok(((), effect))

@@ -1,18 +1,24 @@
 //! A simulated client's own copy of a network, and the oracle for its outputs: a graph search for
 //! islands and a dense solve. It shares no code with the solver.
+//!
+//! Each bus has a potential `x` and an injection. The flow on an edge is
+//! `weight · (x[from] − x[to]) + offset`, and the flows out of a bus add up to its injection. An edge
+//! of weight 0 is out of service. An island is a group of connected buses with no path to the ground.
+//! The outputs are the flows, in the order of the edges, and then [`SPREAD`].
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use weir_solver::{Edge, EdgeChange, Id, Limits, Network, NetworkDefinition, Output, Update};
 
-use crate::checks::checker::solve_augmented;
+use crate::checks::dense_solve::solve_augmented;
 
 /// Name of the plain output `x[1] − x[0]`, which follows the edges.
 const SPREAD: &str = "spread";
 
 #[derive(Debug, Clone)]
 pub(crate) struct EdgeTable {
-    /// `injection.len()` stands for the ground. The first edge connects bus 0 to it.
+    /// The buses `(from, to)` of each edge. `injection.len()` stands for the ground. The first edge
+    /// connects bus 0 to it.
     pub ends: Vec<(usize, usize)>,
     pub weights: Vec<f64>,
     pub offsets: Vec<f64>,
@@ -22,7 +28,7 @@ pub(crate) struct EdgeTable {
     /// The number in the label of each bus. None is used twice.
     numbers: Vec<usize>,
     next_number: usize,
-    /// The buses that were added. They come last, and so do their edges, one for each.
+    /// Number of buses that were added. They come last, and so do their edges, one for each.
     added: usize,
 }
 
@@ -34,6 +40,22 @@ pub(crate) struct Flows {
     pub x: Vec<f64>,
     /// The buses of each island.
     pub islands: Vec<Vec<usize>>,
+}
+
+/// A kind of random change of a network.
+enum TableChange {
+    /// Returns this edge to service.
+    Reconnection(usize),
+    Outage,
+    Offset,
+    Limit,
+    /// Removes an edge, and adds it again.
+    ReplaceEdge,
+    /// Removes a bus, and adds it again under a new label.
+    ReplaceBus,
+    RemoveBus,
+    AddBus,
+    Injection,
 }
 
 impl EdgeTable {
@@ -113,40 +135,62 @@ impl EdgeTable {
         let mut update = Update::default();
         let edge = rng.random_range(1..self.ends.len());
         let step = magnitude * rng.random_range(-1.0..1.0);
-        let first_outage = self.weights.iter().position(|weight| *weight == 0.0);
 
-        match (rng.random_range(0..12), first_outage) {
-            (0..3, Some(edge)) => {
+        match self.draw_change(rng) {
+            TableChange::Reconnection(edge) => {
                 self.weights[edge] = rng.random_range(1.0..10.0);
                 update.set_edge(self.output_name(edge), self.weights[edge]);
             }
-            (0..4, _) => {
+            TableChange::Outage => {
                 self.weights[edge] = 0.0;
                 update.set_edge(self.output_name(edge), 0.0);
             }
-            (4, _) => {
+            TableChange::Offset => {
                 self.offsets[edge] += step;
                 let change =
                     EdgeChange { offset: Some(self.offsets[edge]), ..EdgeChange::default() };
                 update.edit_edge(self.output_name(edge), change);
             }
-            (5, _) => {
+            TableChange::Limit => {
                 self.limits[edge] *= rng.random_range(0.5..2.0);
                 update.set_limits(self.output_name(edge), Limits::symmetric(self.limits[edge]));
             }
-            (6, _) => _ = update.remove_edge(self.output_name(edge)).add_edge(self.edge(edge)),
-            (7, _) => self.replace_bus(rng.random_range(2..self.injection.len()), &mut update),
-            (8, _) if self.added > 0 => self.remove_bus(&mut update),
-            (8 | 9, _) => {
-                self.add_bus(rng.random_range(0..self.injection.len()), step, &mut update)
+            TableChange::ReplaceEdge => {
+                update.remove_edge(self.output_name(edge)).add_edge(self.edge(edge));
             }
-            _ => {
+            TableChange::ReplaceBus => {
+                let bus = rng.random_range(2..self.injection.len());
+                self.replace_bus(bus, &mut update);
+            }
+            TableChange::RemoveBus => self.remove_bus(&mut update),
+            TableChange::AddBus => {
+                let neighbor = rng.random_range(0..self.injection.len());
+                self.add_bus(neighbor, step, &mut update);
+            }
+            TableChange::Injection => {
                 let bus = rng.random_range(0..self.injection.len() - self.added - 1);
                 self.injection[bus] += step;
                 update.add_b(self.label(bus), step);
             }
         }
         update
+    }
+
+    /// Draws one of twelve equally likely lots. A change that is not possible passes its lots to the
+    /// next one.
+    fn draw_change(&self, rng: &mut ChaCha8Rng) -> TableChange {
+        let first_outage = self.weights.iter().position(|weight| *weight == 0.0);
+        match (rng.random_range(0..12), first_outage) {
+            (0..3, Some(edge)) => TableChange::Reconnection(edge),
+            (0..4, _) => TableChange::Outage,
+            (4, _) => TableChange::Offset,
+            (5, _) => TableChange::Limit,
+            (6, _) => TableChange::ReplaceEdge,
+            (7, _) => TableChange::ReplaceBus,
+            (8, _) if self.added > 0 => TableChange::RemoveBus,
+            (8 | 9, _) => TableChange::AddBus,
+            _ => TableChange::Injection,
+        }
     }
 
     /// Adds a bus with an `injection`, and an edge to `neighbor`.
@@ -158,7 +202,7 @@ impl EdgeTable {
         self.offsets.push(0.0);
         self.injection.push(injection);
         self.numbers.push(0);
-        self.ends[0].1 = bus + 1;
+        self.renumber_ground();
         self.added += 1;
         self.introduce(bus, update);
     }
@@ -167,10 +211,22 @@ impl EdgeTable {
     fn remove_bus(&mut self, update: &mut Update) {
         let bus = self.injection.len() - 1;
         update.remove_node(self.label(bus));
-        _ = (self.ends.pop(), self.weights.pop(), self.offsets.pop());
-        _ = (self.injection.pop(), self.numbers.pop(), self.limits.remove(self.ends.len()));
-        self.ends[0].1 = bus;
+
+        self.ends.pop();
+        self.weights.pop();
+        self.offsets.pop();
+        self.limits.remove(self.ends.len());
+
+        self.injection.pop();
+        self.numbers.pop();
+        self.renumber_ground();
         self.added -= 1;
+    }
+
+    /// Keeps the first edge connected to the ground, whose index is the number of buses.
+    fn renumber_ground(&mut self) {
+        let (_, ground) = &mut self.ends[0];
+        *ground = self.injection.len();
     }
 
     fn replace_bus(&mut self, bus: usize, update: &mut Update) {
@@ -183,41 +239,43 @@ impl EdgeTable {
         self.numbers[bus] = self.next_number;
         self.next_number += 1;
         update.add_node(self.label(bus)).set_b(self.label(bus), self.injection[bus]);
-        for (edge, _) in
-            self.ends.iter().enumerate().filter(|(_, ends)| ends.0 == bus || ends.1 == bus)
-        {
-            update.add_edge(self.edge(edge));
+        for (edge, &(from, to)) in self.ends.iter().enumerate() {
+            if from == bus || to == bus {
+                update.add_edge(self.edge(edge));
+            }
         }
     }
 
+    /// Solves the balance equations of all buses and the ground as one dense system.
     pub(crate) fn solve(&self) -> Flows {
         let ground = self.injection.len();
-        let parts = self.parts();
-        let mut rows = vec![vec![0.0; ground + 2]; ground + 1];
+        let components = self.components();
+        let rhs_column = ground + 1;
+        let mut rows = vec![vec![0.0; rhs_column + 1]; ground + 1];
         let mut imbalances = vec![0.0; ground + 1];
         for (bus, injection) in self.injection.iter().enumerate() {
-            rows[bus][ground + 1] = *injection;
-            imbalances[parts[bus]] += injection;
+            rows[bus][rhs_column] = *injection;
+            imbalances[components[bus]] += injection;
         }
         for (edge, (from, to)) in self.in_service() {
             for (bus, sign) in [(from, 1.0), (to, -1.0)] {
                 rows[bus][from] += sign * self.weights[edge];
                 rows[bus][to] -= sign * self.weights[edge];
-                rows[bus][ground + 1] -= sign * self.offsets[edge];
+                rows[bus][rhs_column] -= sign * self.offsets[edge];
             }
         }
 
-        // Fix the potential of one bus in each part at 0.
-        let roots = Vec::from_iter((0..=ground).filter(|bus| parts[*bus] == *bus));
+        // Fix the potential of one bus in each component at 0.
+        let roots = Vec::from_iter((0..=ground).filter(|bus| components[*bus] == *bus));
         for &root in &roots {
             rows[root].fill(0.0);
             rows[root][root] = 1.0;
         }
-        let x = solve_augmented(rows).expect("every part has a fixed potential");
+        let x = solve_augmented(rows).expect("every component has a fixed potential");
 
         let difference = |from: usize, to: usize| {
-            let is_balanced = parts[from] == ground || imbalances[parts[from]] == 0.0;
-            (is_balanced && parts[from] == parts[to]).then(|| x[from] - x[to])
+            let is_balanced = components[from] == ground || imbalances[components[from]] == 0.0;
+            (is_balanced && components[from] == components[to]).then(|| x[from] - x[to])
         };
         let mut values = vec![Some(0.0); self.ends.len()];
         for (edge, (from, to)) in self.in_service() {
@@ -226,7 +284,7 @@ impl EdgeTable {
         }
         values.push(difference(1, 0));
 
-        let buses = |root: &usize| (0..ground).filter(|bus| parts[*bus] == *root).collect();
+        let buses = |root: &usize| (0..ground).filter(|bus| components[*bus] == *root).collect();
         Flows {
             values,
             x,
@@ -234,20 +292,21 @@ impl EdgeTable {
         }
     }
 
+    /// Iterates over the index and the ends of each edge that is in service.
     fn in_service(&self) -> impl Iterator<Item = (usize, (usize, usize))> {
         self.ends.iter().copied().enumerate().filter(|(edge, _)| self.weights[*edge] != 0.0)
     }
 
     /// Returns for each bus, and for the ground, the highest one that it is connected to.
-    fn parts(&self) -> Vec<usize> {
-        let mut parts = Vec::from_iter(0..=self.injection.len());
+    fn components(&self) -> Vec<usize> {
+        let mut components = Vec::from_iter(0..=self.injection.len());
         for (_, (from, to)) in self.in_service() {
-            let low = parts[from].min(parts[to]);
-            let high = parts[from].max(parts[to]);
-            for part in parts.iter_mut().filter(|part| **part == low) {
-                *part = high;
+            let low = components[from].min(components[to]);
+            let high = components[from].max(components[to]);
+            for component in components.iter_mut().filter(|component| **component == low) {
+                *component = high;
             }
         }
-        parts
+        components
     }
 }

@@ -2,6 +2,8 @@
 //! nothing of the simulated cluster.
 
 pub(crate) mod checker;
+mod dense_solve;
 pub(crate) mod edge_table;
 pub mod findings;
+pub(crate) mod reference_model;
 pub(crate) mod subscriber_copy;

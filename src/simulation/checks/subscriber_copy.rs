@@ -69,6 +69,8 @@ impl SubscriberCopy {
             let number = frame.sequence.0;
             Err((Invariant::SubscribersAreExact, format!("at frame {number} ({kind}), {problem}")))
         };
+
+        // The earliest version at which the solver may have had this `x`, if it is settled.
         let earliest = match &frame.body {
             FrameBody::SessionOpened(opened) => {
                 self.x.resize(opened.analysis.order, f64::NAN);
@@ -98,46 +100,51 @@ impl SubscriberCopy {
             }
             FrameBody::ConvergenceSignal(signal) => signal.settled_version,
             _ => None,
-        }?;
-        Some(if has_published(self.selection.digest(&self.x), earliest..=frame.system_version) {
-            Ok(())
+        };
+        let versions = earliest?..=frame.system_version;
+
+        if has_published(self.selection.digest(&self.x), versions) {
+            Some(Ok(()))
         } else {
-            failure("the subscriber's x differs from the solver's")
-        })
+            Some(failure("the subscriber's x differs from the solver's"))
+        }
     }
 }
 
 /// The label and value that a subscriber has received for each position.
 #[derive(Debug, Default)]
-pub(crate) struct LabeledCopy(BTreeMap<u32, (String, f64)>);
+pub(crate) struct LabeledCopy {
+    entries: BTreeMap<u32, (String, f64)>,
+}
 
 impl LabeledCopy {
     /// Applies `frame`, and returns the copy if it is said to solve the frame's version.
     pub(crate) fn apply(&mut self, frame: &Frame) -> Option<Vec<(String, f64)>> {
         let is_solved = match &frame.body {
             FrameBody::SessionOpened(_) | FrameBody::SystemReplaced(_) => {
-                self.0.clear();
+                self.entries.clear();
                 false
             }
             FrameBody::Solution(solution) | FrameBody::Snapshot(solution) => {
                 let indices = (0..solution.x.len())
                     .map(|k| solution.indices.as_ref().map_or(k as u32, |indices| indices[k]));
                 let labels = solution.labels.as_deref().into_iter().flatten().cloned();
-                self.0 = indices.zip(labels.zip(solution.x.iter().copied())).collect();
+                self.entries = indices.zip(labels.zip(solution.x.iter().copied())).collect();
                 solution.converged
             }
             FrameBody::IterationUpdate(update) => {
                 let XPartial { indices, values, labels, .. } = &update.x_partial;
-                self.0.extend(
+                self.entries.extend(
                     labels.iter().map(|(index, label)| (*index, (label.clone(), f64::NAN))),
                 );
                 for (index, value) in indices.iter().zip(values) {
-                    self.0.entry(*index).or_default().1 = *value;
+                    let (_, known) = self.entries.entry(*index).or_default();
+                    *known = *value;
                 }
                 update.live.is_some_and(|live| live.converged)
             }
             _ => false,
         };
-        is_solved.then(|| self.0.values().cloned().collect())
+        is_solved.then(|| self.entries.values().cloned().collect())
     }
 }

@@ -63,6 +63,7 @@ struct ScriptedClient {
     label: String,
     /// The sequence number at which to resume.
     next_frame: Cell<Option<FrameSequence>>,
+    /// Number of updates that the client has sent.
     updates: Cell<u64>,
     /// The WebSocket, and the process that it is connected to.
     socket: RefCell<Option<(MessageSender, Process)>>,
@@ -83,6 +84,7 @@ impl Script {
     pub(crate) async fn run(self) -> bool {
         let script = Rc::new(self);
         let clients = RefCell::new(BTreeMap::new());
+        // Waits until a step is due and a node is running.
         let start = async |step: &ScriptStep| {
             let now = script.clock.now().since(Moment::default());
             script.clock.sleep(step.at.0.saturating_sub(now)).await;
@@ -109,12 +111,12 @@ impl Script {
 
         let steps = join_all(rest.iter().map(async |step| start(step).await.run(session).await));
         let stream = OptionFuture::from(frames.map(|frames| opening.read(frames)));
-        let is_complete = join(stream, steps).await.0.unwrap_or(true);
+        let (is_stream_complete, _) = join(stream, steps).await;
 
         let remaining =
             script.time_limit.saturating_sub(script.clock.now().since(Moment::default()));
         script.clock.sleep(SETTLING_TIME.min(remaining / 2)).await;
-        is_complete
+        is_stream_complete.unwrap_or(true)
     }
 }
 
@@ -154,7 +156,8 @@ impl Request {
             Action::Publish => {
                 let feed = script.plan.feed.as_deref().and_then(FeedName::new);
                 let feed = feed.expect("the scenario was validated");
-                let request = node.publish(feed.clone(), client.next_update(&script.plan.name).1);
+                let (_, updates) = client.next_update(&script.plan.name);
+                let request = node.publish(feed.clone(), updates);
                 machines.request(process, None, || label().detail(feed.as_str()), request).await;
             }
             Action::Read => {
@@ -227,6 +230,7 @@ impl Request {
         race(client.disconnect.notified().map(|()| true), reading).await
     }
 
+    /// Sends the step's message over the client's WebSocket, which it opens first if there is none.
     async fn send(self, session: SessionId) {
         let Self { script, step, machines, process, client } = &self;
         let mut receiver = None;
@@ -242,6 +246,7 @@ impl Request {
             *client.socket.borrow_mut() = Some((sender, process.clone()));
             receiver = Some(messages);
         }
+
         let message = step.message.clone().expect("the scenario was validated");
         if let Some((socket, process)) = &*client.socket.borrow() {
             machines.trace_sent(process, Some(session), || socket_label(&message));

@@ -131,12 +131,12 @@ impl PlannedInjector {
 
 impl FaultInjector for PlannedInjector {
     fn memory_faults(&self, session: SessionId, now: Moment) -> Vec<MemoryFault> {
-        let since = now.since(Moment::default());
+        let elapsed = now.since(Moment::default());
         let is_due = |(target_session, fault): &mut (SessionId, MemoryFaultPlan)| {
-            *target_session == session && fault.at.0 <= since
+            *target_session == session && fault.at.0 <= elapsed
         };
-        let due = self.pending().memory.extract_if(.., is_due).map(|(_, fault)| fault).collect();
-        let due: Vec<MemoryFaultPlan> = due;
+        let due: Vec<MemoryFaultPlan> =
+            self.pending().memory.extract_if(.., is_due).map(|(_, fault)| fault).collect();
         if !due.is_empty() {
             self.pending().corrupted_at.entry(session).or_insert(now);
         }
@@ -156,12 +156,15 @@ impl FaultInjector for PlannedInjector {
 
     fn should_fail_worker(&self, session: SessionId) -> bool {
         let worker_failures = &mut self.pending().worker_failures;
-        let should_fail = *worker_failures > 0;
-        *worker_failures -= u32::from(should_fail);
-        if let Some(store) = self.store.as_ref().filter(|_| should_fail) {
+        if *worker_failures == 0 {
+            return false;
+        }
+
+        *worker_failures -= 1;
+        if let Some(store) = &self.store {
             store.record_worker_failure(self.node, session);
         }
-        should_fail
+        true
     }
 
     fn should_fill_queues(&self, now: Moment) -> bool {

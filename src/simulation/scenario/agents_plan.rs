@@ -53,26 +53,20 @@ impl AgentsPlan {
     /// Describes, for an error message, the first requirement that a scenario's `agents` section
     /// does not meet: an honest agent and a round, values in range, and a known `aggregation`.
     pub(crate) fn unmet_requirement(&self) -> Option<&'static str> {
-        match () {
-            () if self.honest == 0 || self.rounds == 0 => {
-                Some("`honest` and `rounds` to be at least 1")
-            }
-            () if self.honest.checked_add(self.byzantine).is_none() => {
-                Some("`honest` and `byzantine` to add up to at most 255")
-            }
-            () if u32::from(self.count()) * u32::from(self.rounds) > MAX_REPORTS => {
-                Some("at most 1,000,000 reports; lower `rounds`")
-            }
-            () if !self.time_to_live().is_none_or(is_valid_time_to_live) => {
-                Some("`time_to_live` to be between 100 ms and one day")
-            }
-            () if !(0.0..1.0).contains(&self.silence) => {
-                Some("`silence` to be at least 0 and below 1")
-            }
-            () if self.aggregation().is_none() => {
-                Some("`aggregation` to be one of weighted_average, sum, median, trimmed_mean, last")
-            }
-            () => None,
+        if self.honest == 0 || self.rounds == 0 {
+            Some("`honest` and `rounds` to be at least 1")
+        } else if self.honest.checked_add(self.byzantine).is_none() {
+            Some("`honest` and `byzantine` to add up to at most 255")
+        } else if u32::from(self.count()) * u32::from(self.rounds) > MAX_REPORTS {
+            Some("at most 1,000,000 reports; lower `rounds`")
+        } else if !self.time_to_live().is_none_or(is_valid_time_to_live) {
+            Some("`time_to_live` to be between 100 ms and one day")
+        } else if !(0.0..1.0).contains(&self.silence) {
+            Some("`silence` to be at least 0 and below 1")
+        } else if self.aggregation().is_none() {
+            Some("`aggregation` to be one of weighted_average, sum, median, trimmed_mean, last")
+        } else {
+            None
         }
     }
 

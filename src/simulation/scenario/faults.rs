@@ -135,6 +135,8 @@ impl FaultPlan {
     /// Returns whether a field is set that this kind of fault ignores. `peer` is checked separately.
     pub(crate) fn has_foreign_fields(&self) -> bool {
         let Self { node, peer, duration, agent, .. } = *self;
+
+        // Compare with a fault that has only the fields of its kind.
         let plain = Self { peer, duration, ..Self::new(self.at, self.kind) };
         match self.kind {
             FaultKind::CostStorm => agent.is_some(),
@@ -473,6 +475,7 @@ impl RandomFaults {
                 let node = rng.random_range(0..nodes);
                 let has_one_peer = kind.has_peer() && rng.random();
                 let peer = has_one_peer.then(|| (node + rng.random_range(1..nodes)) % nodes);
+                // Omit `node-0` where it is the default.
                 let node = (node > 0 || kind.affects_all_nodes()).then_some(node);
                 FaultPlan { node, peer, duration, ..FaultPlan::new(at, kind) }
             })

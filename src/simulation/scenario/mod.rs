@@ -384,7 +384,8 @@ impl Scenario {
 
         let storms = self.storms();
         let is_prepared = |session: &SessionPlan| {
-            session.accepts_random_storms() && session.client.reconnects_after.is_some()
+            let reconnects = session.client.reconnects_after.is_some();
+            (session.accepts_random_storms() && reconnects)
                 || storms.iter().any(|storm| storm.targets(session))
         };
         let prepared = self.user_sessions().into_iter().filter(is_prepared);
@@ -397,8 +398,8 @@ impl Scenario {
     /// Describes each group, of validators or of agents, in which more members lie at some time than
     /// it can mask. A violation is then no bug.
     pub fn exceeded_tolerances(&self) -> Vec<String> {
-        let byzantine = self.faults.iter().filter(|fault| fault.kind.is_byzantine());
-        let byzantine = BTreeSet::from_iter(byzantine.map(FaultPlan::node)).len();
+        let lies = self.faults.iter().filter(|fault| fault.kind.is_byzantine());
+        let byzantine = BTreeSet::from_iter(lies.map(FaultPlan::node)).len();
         let validators = (3 * byzantine >= usize::from(self.nodes)).then(|| {
             let nodes = self.nodes;
             format!("{byzantine} of {nodes} validators lie, but fewer than a third may.")
@@ -474,8 +475,9 @@ sessions:
     client: { opens_at: 1 ms }
 ";
 
-    fn check(change: (&str, &str), expected: &str) {
-        let text = VALID.replace(change.0, change.1);
+    /// Checks that replacing `old` with `new` in the valid scenario gives the `expected` error.
+    fn check((old, new): (&str, &str), expected: &str) {
+        let text = VALID.replace(old, new);
         assert_ne!(text, VALID);
         let error = Scenario::from_yaml(&text).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");

@@ -44,6 +44,7 @@ impl FaultPlan {
     /// Returns the settings of a `cost_storm`, or `None` for any other fault.
     pub fn storm(&self) -> Option<StormPlan> {
         let rate = self.rate.unwrap_or(0);
+        let default_costs = if self.entries.is_some() { 0 } else { 1 };
         (self.kind == FaultKind::CostStorm).then(|| StormPlan {
             at: self.at.0,
             duration: self.duration.0,
@@ -53,7 +54,7 @@ impl FaultPlan {
             ramp_to: self.ramp_to.unwrap_or(rate),
             burst: self.burst.unwrap_or(1),
             senders: self.senders.unwrap_or(1),
-            costs: self.costs.unwrap_or(u32::from(self.entries.is_none())),
+            costs: self.costs.unwrap_or(default_costs),
             entries: self.entries.unwrap_or(0),
             verifications: self.verifications.unwrap_or(0),
             timeout: self.timeout.map_or(DEFAULT_TIMEOUT, |timeout| timeout.0),
@@ -81,6 +82,7 @@ impl StormPlan {
     /// Returns the time from the start of the storm until the update with this zero-based `number` is
     /// due.
     pub(crate) fn due_after(&self, number: u64) -> Duration {
+        // The number of updates in the bursts before this one.
         let earlier = (number - number % u64::from(self.burst)) as f64;
         if earlier == 0.0 {
             return Duration::ZERO;

@@ -1,7 +1,7 @@
 //! Formats frames for the trace.
 
 use weir_policy::ids::SystemVersion;
-use weir_protocol::stream::frame::{CorrectionApplied, Frame, FrameBody};
+use weir_protocol::stream::frame::{CorrectionApplied, Frame, FrameBody, IterationUpdate};
 
 /// Returns text such as `, settled version 3` for a frame's trace line if the latest solved system
 /// version is older than the frame's version, and an empty string otherwise.
@@ -22,21 +22,7 @@ pub(crate) fn describe(frame: &Frame) -> String {
             opened.method_requested, opened.method, opened.preconditioner
         ),
         FrameBody::Prepared(prepared) => prepared.description.clone(),
-        FrameBody::IterationUpdate(update) => {
-            let skipped = match update.skipped {
-                0 => String::new(),
-                count => format!(", {count} skipped"),
-            };
-            format!(
-                "iteration {} residual {:.2e}{skipped}{}",
-                update.iteration,
-                update.residual_norm,
-                settled_suffix(
-                    frame,
-                    update.live.and_then(|live| live.settled).map(|settled| settled.version)
-                ),
-            )
-        }
+        FrameBody::IterationUpdate(update) => describe_iteration(frame, update),
         FrameBody::CostsAccepted(accepted) => format!(
             "{} up to version {}: {}, {}",
             counted(accepted.updates, "update", "updates"),
@@ -103,6 +89,19 @@ pub(crate) fn describe(frame: &Frame) -> String {
         }
     };
     format!("#{sequence} {name}: {details}")
+}
+
+fn describe_iteration(frame: &Frame, update: &IterationUpdate) -> String {
+    let skipped = match update.skipped {
+        0 => String::new(),
+        count => format!(", {count} skipped"),
+    };
+    let settled = update.live.and_then(|live| live.settled).map(|settled| settled.version);
+    let settled = settled_suffix(frame, settled);
+    format!(
+        "iteration {} residual {:.2e}{skipped}{settled}",
+        update.iteration, update.residual_norm
+    )
 }
 
 fn describe_correction(

@@ -248,16 +248,15 @@ impl TraceLog {
     pub(crate) fn check_expectation(&self, expected: &Expectation) -> Option<String> {
         let Expectation { source, event, after, by, never } = expected;
         let is_match = |entry: &&TraceEntry| {
-            let since = entry.at().since(Moment::default());
-            (after.0..=by.0).contains(&since) && {
-                let (entry_source, message) = entry.source_and_message();
-                entry_source == *source
-                    && self
-                        .substitute_names(&message)
-                        .collect::<String>()
-                        .starts_with(event.as_str())
+            let elapsed = entry.at().since(Moment::default());
+            if !(after.0..=by.0).contains(&elapsed) {
+                return false;
             }
+            let (entry_source, message) = entry.source_and_message();
+            entry_source == *source
+                && String::from_iter(self.substitute_names(&message)).starts_with(event.as_str())
         };
+
         match (self.entries.iter().find(is_match).map(TraceEntry::at), never) {
             (None, false) => {
                 Some(format!("expected `{event}` between {after} and {by}, but it did not occur"))
@@ -270,6 +269,7 @@ impl TraceLog {
         }
     }
 
+    /// Returns the pieces of `message`, with the names of sessions in place of their IDs.
     fn substitute_names<'a>(&'a self, message: &'a str) -> impl Iterator<Item = &'a str> {
         message.split_inclusive(' ').flat_map(|word| {
             let (word, space) = word.strip_suffix(' ').map_or((word, ""), |word| (word, " "));

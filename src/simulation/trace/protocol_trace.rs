@@ -49,6 +49,7 @@ pub fn lines(log: &TraceLog, granularity: Granularity) -> Vec<Line> {
         let at = at.since(Moment::default());
         let from = name(from);
         let to = to.map(name);
+        // At this granularity, the message may stay within one party.
         (to.as_ref() != Some(&from)).then(|| Line { at, from, to, session, label: label.clone() })
     };
     log.details().steps.iter().filter_map(line).collect()
@@ -84,15 +85,17 @@ impl Line {
         }
     }
 
+    /// Returns the fields that are equal in the rounds of a loop.
     fn identity(&self) -> impl Eq {
         (&self.from, &self.to, &self.session, &self.label.kind, &self.label.detail)
     }
 }
 
 /// Splits `lines` into groups, each with the number of times that it occurs in a row.
-fn fold(mut lines: &[Line]) -> Vec<(&[Line], usize)> {
+fn find_loops(mut lines: &[Line]) -> Vec<(&[Line], usize)> {
     let mut groups = vec![];
     while !lines.is_empty() {
+        // How often the first `length` lines occur in a row. The shortest group that repeats wins.
         let repeats = |length| {
             let first = || lines[..length].iter().map(Line::identity);
             let is_same = |group: &&[Line]| first().eq(group.iter().map(Line::identity));
@@ -109,7 +112,7 @@ fn fold(mut lines: &[Line]) -> Vec<(&[Line], usize)> {
 /// Calls `write` for each line with its text, and marks the start and the end of each loop. The
 /// number of rounds of a loop depends on timing, so it is omitted unless the loop is one message.
 fn walk(lines: &[Line], out: &mut String, write: impl Fn(&mut String, &Line, &str)) {
-    for (group, count) in fold(lines) {
+    for (group, count) in find_loops(lines) {
         match (group, count) {
             ([line], 1) => write(out, line, &line.text()),
             ([line], _) => write(out, line, &format!("{} ({count} times)", line.text())),

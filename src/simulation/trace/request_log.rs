@@ -29,6 +29,7 @@ struct State {
 /// How far the updates of one session have reached its subscriber.
 #[derive(Default)]
 struct Propagation {
+    /// The latest version whose solution the subscriber has read.
     settled: SystemVersion,
     /// The accepted updates that no solution includes yet.
     waiting: BTreeSet<(SystemVersion, RequestId)>,

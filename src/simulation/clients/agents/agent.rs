@@ -16,10 +16,14 @@ use weir_session::solve::{SourcedUpdate, UpdateVerdict};
 use super::{Agents, AppliedReport, SentReport, Turn};
 use crate::clients::acknowledgement::Acknowledgement;
 use crate::clients::pool::MachinePool;
+use crate::cluster::machine::Process;
 use crate::trace::details::Reading;
 
 /// Delay before an agent resends a report that the session has neither applied nor rejected.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
+
+/// The confidence that an agent states in a true report.
+const HONEST_CONFIDENCE: f64 = 0.5;
 
 pub(super) struct Agent<'a> {
     pub group: &'a Agents,
@@ -45,10 +49,10 @@ impl Agent<'_> {
                 self.group.check_members(&self.machines).await;
             }
 
-            // That is one fresh certificate per round.
-            let is_on_duty =
+            // The agents take turns, so that one fresh certificate is requested per round.
+            let is_certifying =
                 turn.round % u16::from(self.group.plan.count()) == u16::from(self.index);
-            if let Some(certificates) = self.group.certificates.as_ref().filter(|_| is_on_duty) {
+            if let Some(certificates) = self.group.certificates.as_ref().filter(|_| is_certifying) {
                 certificates.request(&format!("round {}", turn.round));
             }
         }
@@ -75,7 +79,7 @@ impl Agent<'_> {
         let Agents { clock, trace, session_name, histories, .. } = self.group;
         let is_false = self.group.lies(self.index);
         let (center, confidence) =
-            if is_false { (turn.false_value, 1.0) } else { (turn.true_value, 0.5) };
+            if is_false { (turn.false_value, 1.0) } else { (turn.true_value, HONEST_CONFIDENCE) };
         let noise = &turn.noise[..self.group.rows()];
         let values = Vec::from_iter(noise.iter().map(|factor| center * factor));
 
@@ -98,25 +102,15 @@ impl Agent<'_> {
     async fn deliver(&self, mut report: CostReport) -> Option<Acknowledgement> {
         let secret = SigningKey::from_secret(blake3::hash(report.agent.as_bytes()).into());
         if report.action == Action::Report {
-            report.signature =
-                Some(secret.sign(&signed_bytes(self.group.session, &report)).0.into());
+            let signature = secret.sign(&signed_bytes(self.group.session, &report));
+            report.signature = Some(signature.0.into());
         }
 
         let sent_at = self.group.clock.now();
         loop {
             let process = self.machines.process().await;
-            let log = |message: &str| {
-                let message = format!("{message}{}", self.machines.location_suffix(&process));
-                self.group.trace.log(self.group.clock.now(), &report.agent, message);
-            };
-            let request = process.node.apply_updates(
-                self.group.session,
-                vec![SourcedUpdate::from_report(report.clone())],
-            );
-            let label = || describe(&report);
-            let request = self.machines.request(&process, Some(self.group.session), label, request);
-
-            let (verdict, persistence) = match request.await {
+            let log = |message: &str| self.log(&process, &report.agent, message);
+            let (verdict, persistence) = match self.send(&process, &report).await {
                 Some(Ok(UpdateVerdicts { mut verdicts, persistence })) => {
                     (verdicts.pop(), persistence)
                 }
@@ -141,12 +135,7 @@ impl Agent<'_> {
                     return Some(Acknowledgement { version: system_version, sent_at, is_durable });
                 }
                 Some(UpdateVerdict::Report(ReportError::UnknownAgent { .. })) => {
-                    let key = PublicKey(Hex::from(secret.verifying_key()).0);
-                    let joined = self
-                        .machines
-                        .call(&process, process.node.register_agent(&report.agent, key))
-                        .await;
-                    if joined == Some(Ok(())) {
+                    if self.register(&process, &report.agent, &secret).await {
                         log("joined");
                         continue;
                     }
@@ -160,10 +149,8 @@ impl Agent<'_> {
                     self.machines.rotate();
                 }
                 Some(rejection) => {
-                    let failure = (
-                        Invariant::ClientsAreServed,
-                        format!("a valid report was rejected: {rejection:?}"),
-                    );
+                    let detail = format!("a valid report was rejected: {rejection:?}");
+                    let failure = (Invariant::ClientsAreServed, detail);
                     self.group.findings.record(&[], &report.agent, Some(failure));
                     return None;
                 }
@@ -171,6 +158,30 @@ impl Agent<'_> {
 
             self.group.clock.sleep(RETRY_DELAY).await;
         }
+    }
+
+    /// Sends a report once. Returns `None` if the connection breaks.
+    async fn send(
+        &self,
+        process: &Process,
+        report: &CostReport,
+    ) -> Option<Result<UpdateVerdicts, NodeError>> {
+        let session = self.group.session;
+        let update = SourcedUpdate::from_report(report.clone());
+        let request = process.node.apply_updates(session, vec![update]);
+        self.machines.request(process, Some(session), || describe(report), request).await
+    }
+
+    /// Registers an agent's public key, and returns whether the node has accepted it.
+    async fn register(&self, process: &Process, agent: &str, secret: &SigningKey) -> bool {
+        let key = PublicKey(Hex::from(secret.verifying_key()).0);
+        let request = process.node.register_agent(agent, key);
+        self.machines.call(process, request).await == Some(Ok(()))
+    }
+
+    fn log(&self, process: &Process, agent: &str, message: &str) {
+        let message = format!("{message}{}", self.machines.location_suffix(process));
+        self.group.trace.log(self.group.clock.now(), agent, message);
     }
 }
 

@@ -21,8 +21,8 @@ use weir_runtime::traced_message::Label;
 use weir_solver::{Change, Update};
 
 use self::agent::Agent;
-use crate::checks::checker::ReferenceModel;
 use crate::checks::findings::SharedFindings;
+use crate::checks::reference_model::ReferenceModel;
 use crate::clients::acknowledgement::Acknowledgement;
 use crate::clients::certificate_client::CertificateClient;
 use crate::clients::pool::MachinePool;

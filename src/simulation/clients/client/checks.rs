@@ -12,8 +12,9 @@ use weir_solver::Accuracy;
 use weir_stream::outbound_queue::FrameBatch;
 
 use super::Client;
-use crate::checks::checker::{ReferenceModel, SequenceChecker, corruption_claim, is_warning};
+use crate::checks::checker::{SequenceChecker, corruption_claim, is_warning};
 use crate::checks::findings::CheckFailure;
+use crate::checks::reference_model::ReferenceModel;
 use crate::clients::memory_checks::check_memory;
 use crate::cluster::machine::Process;
 

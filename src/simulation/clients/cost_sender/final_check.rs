@@ -8,9 +8,9 @@ use weir_runtime::traced_message::Label;
 use weir_session::error::NodeError;
 use weir_session::query::SolutionState;
 
-use super::{CostSender, SendError};
-use crate::checks::checker::ReferenceModel;
+use super::{AttemptError, CostSender, Lineage, SendError};
 use crate::checks::findings::CheckFailure;
+use crate::checks::reference_model::ReferenceModel;
 use crate::cluster::machine::Process;
 
 /// Interval at which a simulated client, after its last update, reads the session's solution until
@@ -24,51 +24,65 @@ impl CostSender {
         loop {
             let process = self.machines.process().await;
             match self.resend_and_verify(&process).await {
-                Some(Ok(())) => return,
-                Some(Err(SendError::SessionGone)) => return self.on_session_gone(),
-                Some(Err(SendError::Rejected(reason))) => {
+                Ok(()) => return,
+                Err(AttemptError::GiveUp(SendError::SessionGone)) => return self.on_session_gone(),
+                Err(AttemptError::GiveUp(SendError::Rejected(reason))) => {
                     return self.record_check(&[], Some((Invariant::RequestsAreAnswered, reason)));
                 }
-                None => self.clock.sleep(self.reconnects_after.unwrap_or_default()).await,
+                Err(AttemptError::Retry) => {
+                    self.clock.sleep(self.reconnects_after.unwrap_or_default()).await;
+                }
             }
         }
     }
 
-    async fn resend_and_verify(&mut self, process: &Process) -> Option<Result<(), SendError>> {
-        let (epoch, _) = match self.epoch_and_version(process).await? {
-            Ok(current) => current,
-            Err(reason) => return Some(Err(reason)),
-        };
+    async fn resend_and_verify(&mut self, process: &Process) -> Result<(), AttemptError> {
+        let epoch = epoch_of(self.current_version(process).await?);
         let rollbacks = self.machines.rollbacks(self.session);
-        let history = Some((epoch, rollbacks.len()));
+        let lineage = Lineage { epoch, rollbacks: rollbacks.len() };
+
         let has_replacements = self.has_replacements();
         for index in 0..self.sent.len() {
             let is_safe = self.sent[index]
                 .durable()
                 .is_some_and(|acknowledgement| acknowledgement.excuse(&rollbacks).is_none());
-            if (has_replacements || !is_safe) && self.sent[index].confirmed_in != history {
-                match self.try_send(index, process).await? {
-                    Ok(()) => self.sent[index].confirmed_in = history,
-                    Err(reason) => return Some(Err(reason)),
-                }
+            let is_confirmed = self.sent[index].confirmed_in == Some(lineage);
+            if (has_replacements || !is_safe) && !is_confirmed {
+                self.try_send(index, process).await?;
+                self.sent[index].confirmed_in = Some(lineage);
             }
         }
-        self.confirm_storm_updates(process, epoch, &rollbacks).await?;
+        self.confirm_storm_updates(process, epoch, &rollbacks).await.ok_or(AttemptError::Retry)?;
 
-        let version = match self.epoch_and_version(process).await? {
-            // The epoch changed, so the confirmations above no longer hold.
-            Ok((current_epoch, _)) if current_epoch != epoch => return None,
-            Ok((_, version)) => version,
-            Err(reason) => return Some(Err(reason)),
-        };
+        let version = self.current_version(process).await?;
+        if epoch_of(version) != epoch {
+            // The confirmations above no longer hold.
+            return Err(AttemptError::Retry);
+        }
+        self.verify_solution(process, lineage, version).await
+    }
+
+    /// Reads the solution until it has converged, and checks it. No read may be older than `version`.
+    /// Asks for a retry if the connection breaks, or the session has left `lineage`.
+    async fn verify_solution(
+        &mut self,
+        process: &Process,
+        lineage: Lineage,
+        version: u64,
+    ) -> Result<(), AttemptError> {
+        let Lineage { epoch, rollbacks } = lineage;
         loop {
             let request = process.node.solution(self.session);
             let label = || Label::new("Read");
-            match self.machines.request(process, Some(self.session), label, request).await? {
-                Ok(_) if self.machines.rollbacks(self.session).len() > rollbacks.len() => {
-                    return None;
+            let response = self.machines.request(process, Some(self.session), label, request).await;
+
+            match response.ok_or(AttemptError::Retry)? {
+                Ok(_) if self.machines.rollbacks(self.session).len() > rollbacks => {
+                    return Err(AttemptError::Retry);
                 }
-                Ok(state) if epoch_of(state.system_version.0) != epoch => return None,
+                Ok(state) if epoch_of(state.system_version.0) != epoch => {
+                    return Err(AttemptError::Retry);
+                }
                 Ok(state) if state.system_version.0 < version => {
                     let state_version = state.system_version.0;
                     let detail = format!(
@@ -76,38 +90,49 @@ impl CostSender {
                     );
                     let failure = (Invariant::StatesAreNotStale, detail);
                     self.record_check(&[Invariant::StatesAreNotStale], Some(failure));
-                    return Some(Ok(()));
+                    return Ok(());
                 }
                 Ok(state) if state.converged => {
                     self.record_check(&[Invariant::StatesAreNotStale], None);
-                    let failure = if has_replacements {
-                        self.check_replaced_system(process, &state).await?
-                    } else if let Some(target) = self.storm_target.clone() {
-                        self.check_system_after_storms(&target, process, &state, epoch).await?
-                    } else {
-                        self.check_final_state(&state, epoch)
-                    };
-                    self.record_check(ReferenceModel::checked_invariants(&state), failure);
-                    return Some(Ok(()));
+                    return self.verify_converged(process, &state, epoch).await;
                 }
-                Err(NodeError::UnknownSession(_)) => return Some(Err(SendError::SessionGone)),
-                Err(NodeError::Unreachable { .. }) => return None,
+                Err(NodeError::UnknownSession(_)) => {
+                    return Err(AttemptError::GiveUp(SendError::SessionGone));
+                }
+                Err(NodeError::Unreachable { .. }) => return Err(AttemptError::Retry),
                 Ok(_) | Err(_) => self.clock.sleep(POLL_INTERVAL).await,
             }
         }
     }
 
-    /// Returns the session's current epoch and system version.
-    async fn epoch_and_version(&self, process: &Process) -> Option<Result<(u64, u64), SendError>> {
+    /// Records the check of a converged `state` that suits the kinds of updates that it has had.
+    async fn verify_converged(
+        &mut self,
+        process: &Process,
+        state: &SolutionState,
+        epoch: u64,
+    ) -> Result<(), AttemptError> {
+        let failure = if self.has_replacements() {
+            self.check_replaced_system(process, state).await?
+        } else if let Some(target) = self.storm_target.clone() {
+            self.check_system_after_storms(&target, process, state, epoch).await?
+        } else {
+            self.check_final_state(state, epoch)
+        };
+        self.record_check(ReferenceModel::checked_invariants(state), failure);
+        Ok(())
+    }
+
+    /// Reads the session's current system version.
+    async fn current_version(&self, process: &Process) -> Result<u64, AttemptError> {
         let label = || Label::new("Status");
         let request = process.node.status(self.session);
-        match self.machines.request(process, Some(self.session), label, request).await? {
-            Ok(status) => {
-                let version = status.system_version.0;
-                Some(Ok((epoch_of(version), version)))
+        match self.machines.request(process, Some(self.session), label, request).await {
+            Some(Ok(status)) => Ok(status.system_version.0),
+            Some(Err(NodeError::UnknownSession(_))) => {
+                Err(AttemptError::GiveUp(SendError::SessionGone))
             }
-            Err(NodeError::UnknownSession(_)) => Some(Err(SendError::SessionGone)),
-            Err(_) => None,
+            Some(Err(_)) | None => Err(AttemptError::Retry),
         }
     }
 
@@ -121,8 +146,9 @@ impl CostSender {
         let durable =
             self.unkeyed.acknowledgements().filter(|acknowledgement| acknowledgement.is_durable);
         for acknowledgement in durable {
-            _ = self.is_loss_excused(acknowledgement);
+            self.excuse_loss(acknowledgement);
         }
+
         let residual = self.model.residual_rows(&state.x);
         let rollbacks = self.machines.rollbacks(self.session);
         let unkeyed = match self.unkeyed.applied_sum(&residual, epoch, &rollbacks) {

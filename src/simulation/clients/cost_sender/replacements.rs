@@ -12,9 +12,9 @@ use weir_session::solve::SourcedUpdate;
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{Assignments, Update, gallery};
 
-use super::CostSender;
-use crate::checks::checker::ReferenceModel;
+use super::{AttemptError, CostSender};
 use crate::checks::findings::CheckFailure;
+use crate::checks::reference_model::ReferenceModel;
 use crate::cluster::machine::Process;
 
 impl CostSender {
@@ -49,14 +49,14 @@ impl CostSender {
     }
 
     /// Checks the session's system, bit for bit, and its solved `state` against a replay of the
-    /// accepted updates. Returns `None` if the system of that state could not be read.
+    /// accepted updates. Asks for a retry if the system of that state could not be read.
     pub(super) async fn check_replaced_system(
         &self,
         process: &Process,
         state: &SolutionState,
-    ) -> Option<Option<CheckFailure>> {
-        let found = self.read_system(process, state).await?;
-        Some(match (found, self.replay()) {
+    ) -> Result<Option<CheckFailure>, AttemptError> {
+        let found = self.read_system(process, state).await.ok_or(AttemptError::Retry)?;
+        Ok(match (found, self.replay()) {
             (Err(failure), _) | (_, Err(failure)) => Some(failure),
             (Ok(found), Ok(model)) if found.digests() == model.digests() => model.check(state),
             (Ok(_), Ok(_)) => {

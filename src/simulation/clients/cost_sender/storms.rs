@@ -4,7 +4,7 @@ use weir_session::query::SolutionState;
 use weir_session::solve::UpdateVerdict;
 use weir_solver::{Change, Update};
 
-use super::CostSender;
+use super::{AttemptError, CostSender};
 use crate::checks::findings::CheckFailure;
 use crate::clients::acknowledgement::Acknowledgement;
 use crate::clients::storm::{Status, StormTarget, find_miscounted_updates};
@@ -36,7 +36,7 @@ impl CostSender {
                     (UpdateVerdict::Duplicate { .. }, _) => target.first_sent_at(*index),
                     (_, Status::Accepted(lost)) if lost.is_durable => {
                         // Only updates with an excuse are sent again.
-                        self.is_loss_excused(&lost);
+                        self.excuse_loss(&lost);
                         sent_at
                     }
                     (_, _) => sent_at,
@@ -61,18 +61,18 @@ impl CostSender {
         Some(())
     }
 
-    /// Checks the system and the solved `state` of a session whose updates all commute. Returns `None` if
-    /// the system of that state could not be read.
+    /// Checks the system and the solved `state` of a session whose updates all commute. Asks for a
+    /// retry if the system of that state could not be read.
     pub(super) async fn check_system_after_storms(
         &mut self,
         target: &StormTarget,
         process: &Process,
         state: &SolutionState,
         epoch: u64,
-    ) -> Option<Option<CheckFailure>> {
-        let found = match self.read_system(process, state).await? {
+    ) -> Result<Option<CheckFailure>, AttemptError> {
+        let found = match self.read_system(process, state).await.ok_or(AttemptError::Retry)? {
             Ok(found) => found,
-            Err(failure) => return Some(Some(failure)),
+            Err(failure) => return Ok(Some(failure)),
         };
 
         // The agents check the costs that they report.
@@ -88,6 +88,6 @@ impl CostSender {
 
         // This also adds the unkeyed updates to the model.
         let failure = self.check_final_state(state, epoch);
-        Some(find_miscounted_updates(&found, &self.model).or(failure))
+        Ok(find_miscounted_updates(&found, &self.model).or(failure))
     }
 }

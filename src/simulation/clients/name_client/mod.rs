@@ -88,6 +88,9 @@ impl NameClient {
     /// Takes one random step. Returns `None` if the client has to start over.
     async fn step(&self, state: DurableState, rng: &mut ChaCha8Rng) -> Option<DurableState> {
         self.check_state(state).await?;
+
+        // Of six steps, two replace the session, one moves it through an export, one repeats its
+        // creation, and two update it.
         match rng.random_range(0..6) {
             0 | 1 => {
                 self.delete(state.session).await;
@@ -133,6 +136,7 @@ impl NameClient {
         update.edit_entry(0, 0, Change::Set(diagonal), None);
         let key = UpdateKey::Id(marker.to_string().into());
         let source = UpdateSource { node: self.label.clone(), key, sent_at: None };
+
         let sent_at = self.clock.now();
         let send = async |node: &Node| {
             let updates = vec![SourcedUpdate::new(update.clone(), Some(source.clone()))];
@@ -154,29 +158,38 @@ impl NameClient {
         let system = self.retry_on_session(session, read).await?;
         let rollbacks = self.machines.rollbacks(session);
         let cause = acknowledgement.excuse(&rollbacks).map(|rollback| rollback.cause);
-        let missed = (system.b[0] != marker).then(|| "the last update".to_owned());
-        self.record(Invariant::AcknowledgedUpdatesSurvive, missed.clone(), cause);
-        missed.is_none().then_some(())
+        let has_state = system.b[0] == marker;
+        let missed = (!has_state).then(|| "the last update".to_owned());
+        self.record(Invariant::AcknowledgedUpdatesSurvive, missed, cause);
+        has_state.then_some(())
     }
 
+    /// Replaces the session with an import of its export. Returns `None` if the client has to start
+    /// over.
     async fn export_and_import(&self, state: DurableState) -> Option<DurableState> {
         let export = async |node: &Node| node.export(state.session).await.ok();
         let (exported, _) = self.retry_on_session(state.session, export).await?;
         let decode = || ImportedSession::from_export(&exported).expect("an export is valid");
+
         // The store may have lost the name or the last update before the export.
-        decode().prepared.stream.name.filter(|name| *name == self.name)?;
+        if decode().prepared.stream.name != Some(self.name) {
+            return None;
+        }
         self.check_state(state).await?;
         self.delete(state.session).await;
+
         let sent_at = self.clock.now();
         let import = async |node: &Node| {
             match node.import(decode()).await {
                 Ok(session) => Some(Some(session)),
                 // An attempt whose response was lost has succeeded, or a lost session has returned.
-                Err(error) => (error == NameError::Taken(self.name).into()).then_some(None),
+                Err(error) if error == NameError::Taken(self.name).into() => Some(None),
+                Err(_) => None,
             }
         };
         let session = self.retry(import).await?;
         self.record_creation(session, "imported");
+
         let version = SystemVersion(0);
         let acknowledgement = Acknowledgement { version, sent_at, is_durable: true };
         Some(DurableState { session, acknowledgement, ..state })
@@ -189,10 +202,12 @@ impl NameClient {
         let delete = async |node: &Node| match node.delete_named(self.name).await {
             Ok(()) => Some(true),
             Err(NodeError::UnknownSession(_)) => Some(false),
-            Err(error) => (error == NameError::Unknown(self.name).into()).then_some(false),
+            Err(error) if error == NameError::Unknown(self.name).into() => Some(false),
+            Err(_) => None,
         };
         let is_deleted = self.retry(delete).await;
         self.log(if is_deleted { "deleted the session" } else { "found no session to delete" });
+
         let had_name = self.machines.excuse(session, ChangeKind::Binding, sent_at).is_none();
         if is_deleted && was_current && had_name {
             self.history.borrow_mut().deleted.push(session);

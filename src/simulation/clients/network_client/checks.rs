@@ -33,33 +33,38 @@ pub(crate) fn check_outputs(
     expected: Expectation,
 ) -> Comparison {
     let exact = table.solve().values;
-    outputs.iter().try_for_each(|output| {
+    for output in outputs {
         let index = (0..exact.len()).find(|index| table.output_name(*index) == output.name);
-        if index.is_none() && *output == OutputValue::cleared(output.name.clone()) {
-            return Ok(());
+        match index {
+            Some(index) => check_output(output, exact[index], table.limits[index], expected)?,
+            None if *output == OutputValue::cleared(output.name.clone()) => {}
+            None => return Err(format!("there is no output `{}`", output.name)),
         }
-        let index = index.ok_or_else(|| format!("there is no output `{}`", output.name))?;
-        let exact = exact[index];
-        let limit = table.limits[index];
-        let bound = error_bound(output);
-        let max_error = if expected.is_solved { bound.min(ACCURACY) } else { bound };
-        let is_true = match (output.value, exact) {
-            (Some(value), Some(exact)) => {
-                (value - exact).abs() <= max_error
-                    && is_possible(
-                        output.state,
-                        Some(exact.abs() - limit),
-                        bound,
-                        expected.dead_band,
-                    )
-            }
-            // The session may not have found the island yet, but then it must not claim a bound.
-            (Some(_), None) => !expected.is_solved && bound.is_infinite(),
-            (None, Some(_)) => false,
-            (None, None) => output.state == LimitState::Undetermined,
-        };
-        is_true.then_some(()).ok_or_else(|| format!("expected {exact:?}, found {output:?}"))
-    })
+    }
+    Ok(())
+}
+
+/// Compares one output with its `exact` value, which is `None` in an unbalanced island.
+fn check_output(
+    output: &OutputValue,
+    exact: Option<f64>,
+    limit: f64,
+    expected: Expectation,
+) -> Comparison {
+    let bound = error_bound(output);
+    let max_error = if expected.is_solved { bound.min(ACCURACY) } else { bound };
+    let is_true = match (output.value, exact) {
+        (Some(value), Some(exact)) => {
+            let excess = exact.abs() - limit;
+            (value - exact).abs() <= max_error
+                && is_possible(output.state, Some(excess), bound, expected.dead_band)
+        }
+        // The session may not have found the island yet, but then it must not claim a bound.
+        (Some(_), None) => !expected.is_solved && bound.is_infinite(),
+        (None, Some(_)) => false,
+        (None, None) => output.state == LimitState::Undetermined,
+    };
+    if is_true { Ok(()) } else { Err(format!("expected {exact:?}, found {output:?}")) }
 }
 
 fn error_bound(output: &OutputValue) -> f64 {
@@ -85,16 +90,18 @@ pub(crate) fn check_states(
     reported: &[OutputValue],
     dead_band: f64,
 ) -> Comparison {
-    table.solve().values.into_iter().enumerate().try_for_each(|(index, exact)| {
+    for (index, exact) in table.solve().values.into_iter().enumerate() {
         let name = table.output_name(index);
         let limit = table.limits[index];
         let latest = reported.iter().rfind(|output| output.name == name);
         let state = latest.map_or(LimitState::Within, |output| output.state);
         let excess = exact.map(|exact| exact.abs() - limit);
-        is_possible(state, excess, latest.map_or(0.0, error_bound), dead_band)
-            .then_some(())
-            .ok_or_else(|| format!("`{name}` is {exact:?} with limit {limit}, but is {state:?}"))
-    })
+        let bound = latest.map_or(0.0, error_bound);
+        if !is_possible(state, excess, bound, dead_band) {
+            return Err(format!("`{name}` is {exact:?} with limit {limit}, but is {state:?}"));
+        }
+    }
+    Ok(())
 }
 
 /// Checks a case that takes the edges `outages` out of service and reports all outputs.
@@ -106,8 +113,9 @@ pub(crate) fn check_case(table: &EdgeTable, outages: &[usize], case: &CaseResult
     let found = (case.values.len(), case.island_count);
     let before = table.solve().islands;
     let after = changed.solve().islands;
-    let expected =
-        (table.limits.len(), after.iter().filter(|island| !before.contains(island)).count());
+    let new_islands = after.iter().filter(|island| !before.contains(island)).count();
+    let expected = (table.limits.len(), new_islands);
+
     let comparison = if found == expected {
         check_outputs(&changed, &case.values, SOLVED)
     } else {
@@ -128,35 +136,52 @@ pub(crate) fn check_sensitivities(
         return Ok(());
     }
 
-    let inject: fn(&mut EdgeTable, usize, f64) = |table, bus, step| table.injection[bus] += step;
-    let scale: fn(&mut EdgeTable, usize, f64) = |table, edge, step| {
-        table.weights[edge] *= 1.0 + step;
-        table.offsets[edge] *= 1.0 + step;
-    };
-
     let by_bus = found.b.iter().map(|bus| (bus.unknown.to_string(), bus.derivative));
     let by_edge = found.edges.iter().map(|edge| (edge.edge.clone(), edge.derivative));
     let derivatives = BTreeMap::from_iter(by_bus.chain(by_edge));
 
-    let label: fn(&EdgeTable, usize) -> String = EdgeTable::label;
-    for (count, name, change) in
-        [(table.injection.len(), label, inject), (table.ends.len(), EdgeTable::output_name, scale)]
-    {
-        for index in 0..count {
-            let value = |step| {
-                let mut changed = table.clone();
-                change(&mut changed, index, step);
-                changed.solve().values[output].expect("the network has no islands")
-            };
-            let exact = (value(STEP) - value(-STEP)) / (2.0 * STEP);
-            let name = name(table, index);
-            let found = derivatives.get(&name).unwrap_or(&0.0);
-            if !(0.0..=ACCURACY).contains(&(found - exact).abs()) {
-                return Err(format!("the derivative for {name} is {exact}, found {found}"));
-            }
+    let compare = |name: String, exact: f64| -> Comparison {
+        let found = derivatives.get(&name).copied().unwrap_or(0.0);
+        if is_accurate(found, exact) {
+            Ok(())
+        } else {
+            Err(format!("the derivative for {name} is {exact}, found {found}"))
         }
+    };
+
+    for bus in 0..table.injection.len() {
+        let exact = central_difference(table, output, |changed, step| {
+            changed.injection[bus] += step;
+        });
+        compare(table.label(bus), exact)?;
+    }
+    for edge in 0..table.ends.len() {
+        let exact = central_difference(table, output, |changed, step| {
+            changed.weights[edge] *= 1.0 + step;
+            changed.offsets[edge] *= 1.0 + step;
+        });
+        compare(table.output_name(edge), exact)?;
     }
     Ok(())
+}
+
+/// Returns the derivative of `output` with respect to the step by which `change` changes the table.
+fn central_difference(
+    table: &EdgeTable,
+    output: usize,
+    change: impl Fn(&mut EdgeTable, f64),
+) -> f64 {
+    let value_after = |step: f64| {
+        let mut changed = table.clone();
+        change(&mut changed, step);
+        changed.solve().values[output].expect("the network has no islands")
+    };
+    (value_after(STEP) - value_after(-STEP)) / (2.0 * STEP)
+}
+
+/// Returns whether `found` is within [`ACCURACY`] of `exact`. NaN is not.
+fn is_accurate(found: f64, exact: f64) -> bool {
+    (found - exact).abs() <= ACCURACY
 }
 
 /// Checks a subscriber's labels and values of a solved state. It follows `listed`, or else all.
@@ -171,12 +196,17 @@ pub(crate) fn check_nodes(
     let mut expected =
         BTreeMap::from_iter((0..table.injection.len()).map(|bus| (table.label(bus), bus)));
     expected.retain(|label, _| is_followed(label));
+
     for (label, value) in found.iter().filter(|(label, _)| is_followed(label)) {
         let bus =
             expected.remove(label).ok_or_else(|| format!("`{label}` is stale or repeated"))?;
-        if exact.islands.is_empty() && !(0.0..=ACCURACY).contains(&(value - exact.x[bus]).abs()) {
+        if exact.islands.is_empty() && !is_accurate(*value, exact.x[bus]) {
             return Err(format!("x[{label}] is {}, found {value}", exact.x[bus]));
         }
     }
-    expected.keys().next().map_or(Ok(()), |label| Err(format!("`{label}` is missing")))
+
+    match expected.keys().next() {
+        Some(label) => Err(format!("`{label}` is missing")),
+        None => Ok(()),
+    }
 }

@@ -67,10 +67,16 @@ struct NetworkSession<'a> {
     /// The network after each number of updates that were sent.
     tables: RefCell<Vec<EdgeTable>>,
     /// The updates that were acknowledged as durable, in order.
-    durable: RefCell<Vec<(SourcedUpdate, Acknowledgement)>>,
+    durable: RefCell<Vec<DurableUpdate>>,
     /// Each result, with the number of updates that were acknowledged when it arrived.
     observations: RefCell<Vec<(Observation, usize)>>,
     is_gone: Cell<bool>,
+}
+
+#[derive(Clone)]
+struct DurableUpdate {
+    update: SourcedUpdate,
+    acknowledgement: Acknowledgement,
 }
 
 /// A result that is checked at the end, because it may name a version before its acknowledgement.
@@ -92,6 +98,7 @@ impl NetworkClient {
         let now = self.clock.now().since(Default::default());
         self.clock.sleep(self.costs.starts_at.0.saturating_sub(now)).await;
         self.machines = self.machines.load_balanced(ChaCha8Rng::from_rng(&mut rng));
+
         let mut remaining = self.costs.updates;
         loop {
             remaining -= self.run_session(session, remaining, &mut rng).await;
@@ -112,6 +119,7 @@ impl NetworkClient {
             observations: RefCell::default(),
             is_gone: Cell::new(false),
         };
+
         let remaining = || updates - session.durable.borrow().len() as u64;
         while remaining() > 0 && session.is_intact() {
             session.storm(remaining().min(self.costs.burst.into()), rng).await;
@@ -119,6 +127,7 @@ impl NetworkClient {
                 self.clock.sleep(self.costs.every.0).await;
             }
         }
+
         for (observation, acknowledged) in session.observations.take() {
             session.check(&observation, acknowledged);
         }
@@ -142,6 +151,8 @@ impl NetworkClient {
 }
 
 impl NetworkSession<'_> {
+    /// Sends a burst of `updates`, while two watches and the queries run. One watch follows the
+    /// limits, and the other the value of every second output.
     async fn storm(&self, updates: u64, rng: &mut ChaCha8Rng) {
         let table = &self.client.table;
         let listed =
@@ -183,10 +194,12 @@ impl NetworkSession<'_> {
             let response = self.send(number, &update).await;
             let acknowledgement =
                 response.and_then(|response| Acknowledgement::new(&response, sent_at));
-            if let Some(durable) = acknowledgement
-                .filter(|acknowledgement| acknowledgement.is_durable && self.is_intact())
+            if let Some(acknowledgement) = acknowledgement
+                && acknowledgement.is_durable
+                && self.is_intact()
             {
-                return self.durable.borrow_mut().push((update, durable));
+                self.durable.borrow_mut().push(DurableUpdate { update, acknowledgement });
+                return;
             }
             clock.sleep(POLL_INTERVAL).await;
         }
@@ -222,7 +235,7 @@ impl NetworkSession<'_> {
     async fn check_survivors(&self) {
         let NetworkClient { machines, clock, .. } = self.client;
         let durable = self.durable.borrow().clone();
-        for (index, (update, acknowledgement)) in durable.iter().enumerate().rev() {
+        for (index, DurableUpdate { update, acknowledgement }) in durable.iter().enumerate().rev() {
             let response = loop {
                 if self.is_gone.get() {
                     return;
@@ -265,10 +278,13 @@ impl NetworkSession<'_> {
             let values = values.borrow();
             let (states, values) = states.as_ref().zip(values.as_ref()).ok_or("it has no frame")?;
             check_states(&table, states, DEAD_BAND)?;
-            let last_frame =
-                &values[values.len().saturating_sub(self.client.table.limits.len().div_ceil(2))..];
+
+            // The watch of the values lists every second output.
+            let listed = self.client.table.limits.len().div_ceil(2);
+            let last_frame = &values[values.len().saturating_sub(listed)..];
             check_outputs(&table, last_frame, Expectation { is_solved: true, dead_band: 0.0 })
         };
+
         let started = clock.now();
         // The next update finds out whether a missing session returns.
         while self.is_intact() && machines.absence_cause(self.session).is_none() {
@@ -289,17 +305,21 @@ impl NetworkSession<'_> {
         // After a rollback, later acknowledgements may have lower versions than this result.
         let has_rollback = !self.client.machines.rollbacks(self.session).is_empty();
         let durable = if has_rollback { &durable[..acknowledged] } else { &durable[..] };
-        let updates =
-            durable.partition_point(|(_, acknowledgement)| acknowledgement.version <= *version);
-        let named = durable[..updates]
-            .last()
-            .map_or(SystemVersion(0), |(_, acknowledgement)| acknowledgement.version);
-        let in_flight = tables.get(updates + 1).filter(|_| named != *version);
+
+        // The number of durable updates that `version` includes, and the version of the last of them.
+        let updates = durable.partition_point(|sent| sent.acknowledgement.version <= *version);
+        let last_included = durable[..updates].last();
+        let last_version =
+            last_included.map_or(SystemVersion(0), |sent| sent.acknowledgement.version);
+        let in_flight = tables.get(updates + 1).filter(|_| last_version != *version);
+
         let comparison = if updates < *min_updates {
             Err(format!("it lacks update {min_updates}, which was acknowledged before"))
         } else {
-            compare(&tables[updates])
-                .or_else(|detail| in_flight.and_then(|table| compare(table).ok()).ok_or(detail))
+            match compare(&tables[updates]) {
+                Err(_) if in_flight.is_some_and(|table| compare(table).is_ok()) => Ok(()),
+                comparison => comparison,
+            }
         };
         self.record(
             *invariant,
@@ -315,7 +335,8 @@ impl NetworkSession<'_> {
     fn is_intact(&self) -> bool {
         let rollbacks = self.client.machines.rollbacks(self.session);
         let durable = self.durable.borrow();
-        !self.is_gone.get() && durable.iter().all(|(_, sent)| sent.excuse(&rollbacks).is_none())
+        !self.is_gone.get()
+            && durable.iter().all(|sent| sent.acknowledgement.excuse(&rollbacks).is_none())
     }
 
     fn observe(&self, observation: Observation) {

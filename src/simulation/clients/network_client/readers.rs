@@ -8,7 +8,7 @@ use rand_chacha::ChaCha8Rng;
 use weir_policy::invariants::Invariant;
 use weir_protocol::queries::system::SystemSnapshot;
 use weir_protocol::stream::follow::Follow;
-use weir_protocol::stream::frame::FrameBody;
+use weir_protocol::stream::frame::{Frame, FrameBody};
 use weir_protocol::stream::watch::Watch;
 use weir_session::query::GetSystem;
 use weir_solver::{CancelToken, Options, OutputSelection, OutputValue, Report, Update, WhatIf};
@@ -25,6 +25,8 @@ use crate::checks::subscriber_copy::LabeledCopy;
 const MAX_PAUSE: Duration = Duration::from_millis(80);
 /// Probability that a watch's connection drops after a batch of frames.
 const DROP_PROBABILITY: f64 = 0.03;
+/// Probability that a query reads the outputs, rather than evaluating what-if cases.
+const READ_PROBABILITY: f64 = 0.7;
 
 /// The outputs of all frames of a watch's current subscription, in order. `None` before the first.
 pub(crate) type Reported = RefCell<Option<Vec<OutputValue>>>;
@@ -45,9 +47,8 @@ impl NetworkSession<'_> {
             let socket = ClientSocket::default();
             if from.is_none() && watch.outputs != OutputSelection::Limited {
                 let table = self.latest_table();
-                listed = Some(Vec::from_iter(
-                    (0..table.injection.len()).step_by(2).map(|bus| table.label(bus)),
-                ));
+                let buses = (0..table.injection.len()).step_by(2);
+                listed = Some(Vec::from_iter(buses.map(|bus| table.label(bus))));
             }
             let ids = listed.clone().map(|labels| labels.into_iter().map(Into::into).collect());
             let follow = ids.map_or(Follow::All, Follow::listed);
@@ -67,33 +68,15 @@ impl NetworkSession<'_> {
                 for frame in batch.frames() {
                     machines.trace_frame(&process, frame);
                     checker.allow_restart(frame, machines.rollbacks(session).len());
-                    self.record(Invariant::FramesAreNumbered, {
-                        checker.check_frame(frame).map_or(Ok(()), |(_, detail)| Err(detail))
-                    });
+                    let numbering = match checker.check_frame(frame) {
+                        Some((_, detail)) => Err(detail),
+                        None => Ok(()),
+                    };
+                    self.record(Invariant::FramesAreNumbered, numbering);
                     from = Some(frame.sequence.next());
 
-                    if let Some(nodes) = copy.apply(frame) {
-                        let listed = listed.clone();
-                        self.observe(Observation {
-                            invariant: Invariant::SubscribersAreExact,
-                            version: frame.system_version,
-                            min_updates: 0,
-                            compare: Box::new(move |table| {
-                                check_nodes(table, listed.as_deref(), &nodes)
-                            }),
-                        });
-                    }
-
-                    let FrameBody::Outputs(watched) = &frame.body else { continue };
-                    let outputs = watched.outputs.clone();
-                    reported.borrow_mut().get_or_insert_default().extend(outputs.clone());
-                    let expected = Expectation { is_solved: false, dead_band: watch.dead_band };
-                    self.observe(Observation {
-                        invariant: Invariant::WatchesAreCurrent,
-                        version: frame.system_version,
-                        min_updates: 0,
-                        compare: Box::new(move |table| check_outputs(table, &outputs, expected)),
-                    });
+                    self.observe_nodes(frame, &mut copy, listed.as_deref());
+                    self.observe_outputs(frame, &watch, reported);
                 }
 
                 if rng.random_bool(DROP_PROBABILITY) {
@@ -104,6 +87,33 @@ impl NetworkSession<'_> {
         }
     }
 
+    /// Applies `frame` to the subscriber's `copy` of `x`, and has the copy checked if it is solved.
+    fn observe_nodes(&self, frame: &Frame, copy: &mut LabeledCopy, listed: Option<&[String]>) {
+        let Some(nodes) = copy.apply(frame) else { return };
+        let listed = listed.map(<[String]>::to_vec);
+        self.observe(Observation {
+            invariant: Invariant::SubscribersAreExact,
+            version: frame.system_version,
+            min_updates: 0,
+            compare: Box::new(move |table| check_nodes(table, listed.as_deref(), &nodes)),
+        });
+    }
+
+    /// Adds the outputs in `frame`, if any, to the `reported` ones, and has them checked.
+    fn observe_outputs(&self, frame: &Frame, watch: &Watch, reported: &Reported) {
+        let FrameBody::Outputs(watched) = &frame.body else { return };
+        let outputs = watched.outputs.clone();
+        reported.borrow_mut().get_or_insert_default().extend(outputs.clone());
+
+        let expected = Expectation { is_solved: false, dead_band: watch.dead_band };
+        self.observe(Observation {
+            invariant: Invariant::WatchesAreCurrent,
+            version: frame.system_version,
+            min_updates: 0,
+            compare: Box::new(move |table| check_outputs(table, &outputs, expected)),
+        });
+    }
+
     /// Reads the outputs, and runs what-if and sensitivity queries, until this future is dropped.
     pub(super) async fn query(&self, mut rng: ChaCha8Rng) {
         let machines = &self.client.machines;
@@ -112,7 +122,7 @@ impl NetworkSession<'_> {
             self.pause(&mut rng).await;
             let process = machines.process().await;
             let min_updates = self.durable.borrow().len();
-            if rng.random_bool(0.7) {
+            if rng.random_bool(READ_PROBABILITY) {
                 let request = process.node.query(session, OutputSelection::All);
                 let Some(Ok(result)) = machines.call(&process, request).await else { continue };
                 let outputs = result.values;
@@ -141,16 +151,19 @@ impl NetworkSession<'_> {
             Err(error) => return self.record(invariant, Err(error.to_string())),
         };
 
-        let edges = self.client.table.ends.len();
+        let edge_count = self.client.table.ends.len();
         let name = |edge| self.client.table.output_name(edge);
-        let mut edge = || rng.random_range(1..edges);
-        let outages = [vec![edge()], vec![edge()], vec![edge(), edge()]];
-        let output = edge();
+        let mut random_edge = || rng.random_range(1..edge_count);
+        let outages =
+            [vec![random_edge()], vec![random_edge()], vec![random_edge(), random_edge()]];
+        let output = random_edge();
+
         let cases = outages.each_ref().map(|edges| {
-            edges
-                .iter()
-                .fold(&mut Update::default(), |update, edge| update.set_edge(name(*edge), 0.0))
-                .clone()
+            let mut update = Update::default();
+            for edge in edges {
+                update.set_edge(name(*edge), 0.0);
+            }
+            update
         });
         let cases = what_if.evaluate(&cases, &Report::Outputs(OutputSelection::All), &cancel);
         let sensitivities = what_if.sensitivities(&name(output).into(), usize::MAX, &cancel);

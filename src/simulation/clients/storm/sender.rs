@@ -26,6 +26,7 @@ use crate::cluster::machine::Process;
 use crate::trace::request_log::RequestId;
 
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(10);
+/// Number of failures after which the delay stops growing.
 const MAX_DOUBLINGS: u32 = 5;
 
 /// The window of a stream as the manual states it, in updates and in edits.
@@ -214,7 +215,9 @@ impl<'s> Sender<'s> {
         }
 
         self.is_leaving |= matches!(problem, ProblemKind::Draining | ProblemKind::LeaseExpired);
-        if matches!(problem.status(), 429 | 503 | 507) {
+        // Too Many Requests, Service Unavailable and Insufficient Storage.
+        let is_temporary = matches!(problem.status(), 429 | 503 | 507);
+        if is_temporary {
             self.retry(attempt);
         } else {
             self.storm.requests.reject(attempt.request, self.response_time());

@@ -19,8 +19,8 @@ use weir_runtime::watched::Watched;
 use weir_session::solve::SourcedUpdate;
 use weir_solver::{Change, Update};
 
-use crate::checks::checker::ReferenceModel;
 use crate::checks::findings::CheckFailure;
+use crate::checks::reference_model::ReferenceModel;
 use crate::clients::acknowledgement::Acknowledgement;
 use crate::cluster::store::Rollback;
 use crate::scenario::storm_plan::StormPlan;
@@ -29,6 +29,10 @@ use crate::trace::request_log::RequestId;
 /// What each edit adds. The amounts of the other senders are no multiples of it.
 const STEP: f64 = 0.001_37;
 
+/// Largest distance from a whole number of steps at which a difference is attributed to a storm.
+const STEP_TOLERANCE: f64 = 1e-4;
+
+/// A session as the storms see it.
 pub(crate) struct StormTarget {
     name: String,
     /// The rows that storms may change.
@@ -53,11 +57,18 @@ struct StormUpdate {
     request: RequestId,
     /// The offset in `rows` of the first edit. The others follow it cyclically.
     offset: usize,
+    /// Number of edits of `b`.
     costs: usize,
+    /// Number of edits of the diagonal.
     entries: usize,
-    /// The session and the time of the first attempt.
-    first_attempt: Option<(SessionId, Moment)>,
+    first_attempt: Option<FirstAttempt>,
     status: Status,
+}
+
+#[derive(Clone, Copy)]
+struct FirstAttempt {
+    session: SessionId,
+    sent_at: Moment,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -164,19 +175,23 @@ impl StormTarget {
     }
 
     pub(crate) fn first_sent_at(&self, index: UpdateIndex) -> Moment {
-        self.updates.borrow()[index.0].first_attempt.expect("the update has been sent").1
+        self.updates.borrow()[index.0].first_attempt.expect("the update has been sent").sent_at
     }
 
     /// Puts an update in doubt, and returns its session and its line. A retry goes to the session of the
     /// first attempt. Returns `None` if there is none, and no session is open.
     pub(super) fn send(&self, index: UpdateIndex, now: Moment) -> Option<(SessionId, String)> {
         let earlier = self.updates.borrow()[index.0].first_attempt;
-        let (session, sent_at) = earlier.or(self.session().map(|current| (current, now)))?;
-        self.updates.borrow_mut()[index.0].first_attempt = Some((session, sent_at));
+        let first = match earlier {
+            Some(first) => first,
+            None => FirstAttempt { session: self.session()?, sent_at: now },
+        };
+        self.updates.borrow_mut()[index.0].first_attempt = Some(first);
         self.set_status(index, Status::InDoubt);
-        Some((session, self.line(index, session)))
+        Some((first.session, self.line(index, first.session)))
     }
 
+    /// Returns an update as a line of the NDJSON update stream.
     fn line(&self, index: UpdateIndex, session: SessionId) -> String {
         let update = &self.updates.borrow()[index.0];
         let mut line = json!({
@@ -204,7 +219,7 @@ impl StormTarget {
     fn sent_to(&self, session: SessionId) -> Vec<UpdateIndex> {
         let updates = self.updates.borrow();
         let is_sent = |index: &usize| {
-            updates[*index].first_attempt.is_some_and(|(target, _)| target == session)
+            updates[*index].first_attempt.is_some_and(|first| first.session == session)
         };
         (0..updates.len()).filter(is_sent).map(UpdateIndex).collect()
     }
@@ -249,8 +264,8 @@ impl StormTarget {
     /// Returns the update with the idempotency key `id`, if it was sent to `session`.
     pub(crate) fn find(&self, session: SessionId, id: &str) -> Option<Update> {
         let index: usize = id.parse().ok()?;
-        let (target, _) = self.updates.borrow().get(index)?.first_attempt?;
-        (target == session).then(|| self.edits(UpdateIndex(index)))
+        let first = self.updates.borrow().get(index)?.first_attempt?;
+        (first.session == session).then(|| self.edits(UpdateIndex(index)))
     }
 
     fn edits(&self, index: UpdateIndex) -> Update {
@@ -279,10 +294,11 @@ pub(crate) fn find_miscounted_updates(
     })
 }
 
+/// Describes `difference` as surplus or missing updates, if it is a nonzero multiple of [`STEP`].
 fn miscount(difference: f64, entry: impl Fn() -> String) -> Option<CheckFailure> {
     let steps = difference / STEP;
     let count = steps.round();
-    if count == 0.0 || (steps - count).abs() > 1e-4 {
+    if count == 0.0 || (steps - count).abs() > STEP_TOLERANCE {
         None
     } else if count > 0.0 {
         let detail = format!(

@@ -8,7 +8,7 @@ use weir_policy::ids::SystemVersion;
 use weir_session::solve::SourcedUpdate;
 use weir_solver::Update;
 
-use crate::checks::checker::ReferenceModel;
+use crate::checks::reference_model::ReferenceModel;
 
 #[derive(Debug)]
 pub(crate) struct SystemHistory {

@@ -28,8 +28,8 @@ use weir_runtime::recorder::Record;
 use weir_solver::advanced::LinearSystem;
 
 use self::history::SystemHistory;
-use crate::checks::checker::{ReferenceModel, vector_digest};
 use crate::checks::findings::{CheckFailure, Findings};
+use crate::checks::reference_model::{ReferenceModel, vector_digest};
 use crate::cluster::store::Store;
 use crate::trace::{TraceEntry, TraceLog};
 
@@ -45,16 +45,24 @@ type VersionKey = (SessionId, SystemVersion);
 struct AuditState {
     validators: ValidatorSet,
     byzantine: BTreeSet<String>,
-    /// For each session, its client's name in the trace, and the record of updates from which `A`
-    /// and `b` can be rebuilt at any version.
-    histories: BTreeMap<SessionId, (String, SystemHistory)>,
+    sessions: BTreeMap<SessionId, AuditedSession>,
     confirmed: BTreeMap<VersionKey, Vec<Confirmation>>,
+    /// Each `x` that was seen in a proposal or a certificate, by its digest.
     solutions: BTreeMap<Digest, Arc<Vec<f64>>>,
+    /// The systems that Byzantine owners have sent to validators in place of the true ones.
     forged: BTreeMap<VersionKey, ReferenceModel>,
     /// Versions that were proposed only to validators that had already signed in a later epoch.
     stale_epoch_versions: BTreeSet<VersionKey>,
     /// Time of the last Byzantine fault committed by a session's owner, keyed by session and epoch.
     last_owner_fault: BTreeMap<(SessionId, u64), Moment>,
+}
+
+#[derive(Debug)]
+struct AuditedSession {
+    /// The name of the session's client in the trace.
+    label: String,
+    /// The record of updates from which `A` and `b` can be rebuilt at any version.
+    history: SystemHistory,
 }
 
 /// A claim that an `x` solves one version of a session's system, and the honest validators that
@@ -65,19 +73,35 @@ struct Confirmation {
     signers: BTreeSet<String>,
 }
 
+/// The time, the client or node, and the version to which a check is attributed.
+struct Subject<'a> {
+    at: Moment,
+    label: &'a str,
+    version: Option<SystemVersion>,
+}
+
+impl Subject<'_> {
+    /// Counts a check of `invariant`, which has failed if there is a `detail`.
+    fn record(&self, findings: &mut Findings, invariant: Invariant, detail: Option<String>) {
+        let failure = detail.map(|detail| match self.version {
+            Some(version) => (invariant, format!("{detail} at version {}", version.0)),
+            None => (invariant, detail),
+        });
+        findings.record(self.at, &[invariant], self.label, failure);
+    }
+}
+
 impl Auditor {
     pub fn new(validators: ValidatorSet, byzantine: BTreeSet<String>) -> Self {
-        let (histories, confirmed, solutions, forged, stale_epoch_versions, last_owner_fault) =
-            Default::default();
         let state = AuditState {
             validators,
             byzantine,
-            histories,
-            confirmed,
-            solutions,
-            forged,
-            stale_epoch_versions,
-            last_owner_fault,
+            sessions: BTreeMap::new(),
+            confirmed: BTreeMap::new(),
+            solutions: BTreeMap::new(),
+            forged: BTreeMap::new(),
+            stale_epoch_versions: BTreeSet::new(),
+            last_owner_fault: BTreeMap::new(),
         };
         Self(Arc::new(Mutex::new(state)))
     }
@@ -88,24 +112,20 @@ impl Auditor {
         session: SessionId,
         initial: ReferenceModel,
     ) {
-        self.state().histories.insert(session, (label.to_owned(), SystemHistory::new(initial)));
+        let history = SystemHistory::new(initial);
+        self.state().sessions.insert(session, AuditedSession { label: label.to_owned(), history });
     }
 
     pub(crate) fn is_registered(&self, session: SessionId) -> bool {
-        self.state().histories.contains_key(&session)
+        self.state().sessions.contains_key(&session)
     }
 
     /// Calls `write` on the record of a registered session's sent and applied updates, from which
     /// its system is rebuilt when certificates are checked.
     pub(crate) fn with_history(&self, session: SessionId, write: impl FnOnce(&mut SystemHistory)) {
-        write(
-            &mut self
-                .state()
-                .histories
-                .get_mut(&session)
-                .expect("the session was registered when it was opened")
-                .1,
-        );
+        let mut state = self.state();
+        let audited = state.sessions.get_mut(&session);
+        write(&mut audited.expect("the session was registered when it was opened").history);
     }
 
     /// Records the votes of a certificate. Returns a failure if any signature is invalid or
@@ -117,13 +137,20 @@ impl Auditor {
         if let Some(x) = x {
             self.observe_solution(x);
         }
+
         let mut state = self.state();
-        let valid = signatures.iter().filter(|signed| state.record_confirmation(statement, signed));
-        let signers = valid.map(|signed| &signed.validator).collect::<BTreeSet<_>>().len();
+        let mut valid_signers = BTreeSet::new();
+        for signed in signatures {
+            if state.record_confirmation(statement, signed) {
+                valid_signers.insert(&signed.validator);
+            }
+        }
+
+        let signers = valid_signers.len();
         let signature_count = signatures.len();
         let validator_count = state.validators.all().len();
         (signers < signature_count || !state.is_quorum(signers)).then(|| {
-            let names = list(signatures.iter().map(|signed| &signed.validator));
+            let names = join_names(signatures.iter().map(|signed| &signed.validator));
             let detail = format!(
                 "the certificate of version {} has {signature_count} signatures ({names}), with \
                  valid ones from {signers} of {validator_count} validators",
@@ -162,12 +189,13 @@ impl Auditor {
     pub(crate) fn latest_votes(&self, node: NodeId) -> BTreeMap<SessionId, Statement> {
         let state = self.state();
         let name = node.to_string();
-        let own = state
+        let signed = state
             .confirmed
             .values()
             .flatten()
             .filter(|confirmation| confirmation.signers.contains(&name));
-        own.map(|confirmation| (confirmation.statement.session_id, confirmation.statement.clone()))
+        signed
+            .map(|confirmation| (confirmation.statement.session_id, confirmation.statement.clone()))
             .collect()
     }
 
@@ -186,103 +214,11 @@ impl Auditor {
     /// If `store` has lost a takeover and issued an epoch again, honest owners may have had two
     /// systems for one version. From that epoch on, only conflicting signatures are checked.
     pub fn check(&self, trace: &TraceLog, store: &Store, findings: &mut Findings) {
-        let is_ambiguous = |(session, version): VersionKey| {
-            store.first_reissued_epoch(session).is_some_and(|epoch| epoch <= epoch_of(version.0))
-        };
         let mut state = self.state();
         agreement::check(trace, state.validators.all().len(), &state.byzantine, findings);
-
-        let mut record = |at: Moment,
-                          invariant: Invariant,
-                          label: &str,
-                          version: Option<SystemVersion>,
-                          detail: Option<String>| {
-            let suffix =
-                version.map_or(String::new(), |version| format!(" at version {}", version.0));
-            findings.record(
-                at,
-                &[invariant],
-                label,
-                detail.map(|detail| (invariant, detail + &suffix)),
-            );
-        };
-
-        let mut last_votes = BTreeMap::new();
-        for entry in trace.entries() {
-            let TraceEntry::Event(Record { at, node, event }) = entry else { continue };
-            match event {
-                Event::SolutionConfirmed { session, version } => {
-                    last_votes.insert((*session, *version), *at);
-                }
-                Event::SessionRestored { session, durable_version, epoch, .. } => {
-                    state.histories.entry(*session).and_modify(|(_, history)| {
-                        history.record_restore(*epoch, *durable_version)
-                    });
-                }
-                Event::ReplicaMismatch { session, version }
-                    if is_ambiguous((*session, *version)) => {}
-                Event::ValidatorContradicted { session, .. }
-                    if store.first_reissued_epoch(*session).is_some() => {}
-                Event::ReplicaMismatch { session, version } => {
-                    let detail = (!state.has_forged((*session, *version)))
-                        .then(|| "the replica differs from the owner's system".to_owned());
-                    record(*at, ReplicasAreEqual, &node.to_string(), Some(*version), detail);
-                }
-                Event::ValidatorContradicted { validator, .. }
-                    if !state.byzantine.contains(&node.to_string()) =>
-                {
-                    let detail = (!state.byzantine.contains(validator))
-                        .then(|| format!("the honest validator {validator} was accused"));
-                    record(*at, NoFalseCertificates, &node.to_string(), None, detail);
-                }
-                _ => {}
-            }
-        }
-
-        for (version, confirmed) in &state.confirmed {
-            // A session has no history if its client never received the response to its open
-            // request.
-            let Some((label, history)) = state.histories.get(&version.0) else { continue };
-            let at = last_votes.get(version).copied().unwrap_or_default();
-            record(
-                at,
-                NoFalseCertificates,
-                label,
-                Some(version.1),
-                state.find_conflict(*version, confirmed),
-            );
-            if is_ambiguous(*version) {
-                continue;
-            }
-
-            let systems = history.systems_at(version.1);
-            let systems: BTreeMap<_, _> = systems
-                .iter()
-                .chain(state.forged.get(version))
-                .map(|system| (system.digests(), system))
-                .collect();
-            for Confirmation { statement, signers } in
-                confirmed.iter().filter(|confirmation| state.is_certified(confirmation))
-            {
-                let system = systems.get(&statement.system_digests());
-                let blame = |detail: String| {
-                    let signers = list(signers);
-                    let x = statement.solution_digest.to_string();
-                    format!("{detail}: the honest validators {signers} confirmed x {}", &x[..6])
-                };
-                let detail = system
-                    .is_none()
-                    .then(|| blame("a system that no client submitted was certified".to_owned()));
-                record(at, ReplicasAreEqual, label, Some(version.1), detail);
-                record(
-                    at,
-                    NoFalseCertificates,
-                    label,
-                    Some(version.1),
-                    system.and_then(|system| state.check_claim(statement, system)).map(blame),
-                );
-            }
-        }
+        state.record_restores(trace);
+        state.check_reports(trace, store, findings);
+        state.check_confirmations(trace, store, findings);
     }
 
     fn state(&self) -> MutexGuard<'_, AuditState> {
@@ -307,7 +243,9 @@ impl AuditState {
             let confirmations = self.confirmed.entry(version_key(statement)).or_default();
             match confirmations.iter_mut().find(|confirmation| confirmation.statement == *statement)
             {
-                Some(existing) => existing.signers.extend([validator.clone()]),
+                Some(existing) => {
+                    existing.signers.insert(validator.clone());
+                }
                 None => confirmations.push(Confirmation {
                     statement: statement.clone(),
                     signers: [validator.clone()].into(),
@@ -317,6 +255,105 @@ impl AuditState {
         is_valid
     }
 
+    fn record_restores(&mut self, trace: &TraceLog) {
+        for entry in trace.entries() {
+            let TraceEntry::Event(Record { event, .. }) = entry else { continue };
+            if let Event::SessionRestored { session, durable_version, epoch, .. } = event
+                && let Some(AuditedSession { history, .. }) = self.sessions.get_mut(session)
+            {
+                history.record_restore(*epoch, *durable_version);
+            }
+        }
+    }
+
+    /// Checks that a Byzantine node is the cause of each mismatch and accusation in `trace`.
+    fn check_reports(&self, trace: &TraceLog, store: &Store, findings: &mut Findings) {
+        for entry in trace.entries() {
+            let TraceEntry::Event(Record { at, node, event }) = entry else { continue };
+            match event {
+                Event::ReplicaMismatch { session, version } => {
+                    if is_ambiguous(store, (*session, *version)) {
+                        continue;
+                    }
+
+                    let detail = (!self.has_forged((*session, *version)))
+                        .then(|| "the replica differs from the owner's system".to_owned());
+                    let reporter = node.to_string();
+                    let subject = Subject { at: *at, label: &reporter, version: Some(*version) };
+                    subject.record(findings, ReplicasAreEqual, detail);
+                }
+                Event::ValidatorContradicted { session, validator, .. } => {
+                    let reporter = node.to_string();
+                    let has_reissued_epoch = store.first_reissued_epoch(*session).is_some();
+                    if has_reissued_epoch || self.byzantine.contains(&reporter) {
+                        continue;
+                    }
+
+                    let detail = (!self.byzantine.contains(validator))
+                        .then(|| format!("the honest validator {validator} was accused"));
+                    let subject = Subject { at: *at, label: &reporter, version: None };
+                    subject.record(findings, NoFalseCertificates, detail);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Checks the statements that honest validators have signed, version by version.
+    fn check_confirmations(&self, trace: &TraceLog, store: &Store, findings: &mut Findings) {
+        let last_votes = last_vote_times(trace);
+        for (&key, confirmed) in &self.confirmed {
+            let (session, version) = key;
+            // A session has no history if its client never received the response to its open
+            // request.
+            let Some(AuditedSession { label, history }) = self.sessions.get(&session) else {
+                continue;
+            };
+            let at = last_votes.get(&key).copied().unwrap_or_default();
+            let subject = Subject { at, label, version: Some(version) };
+
+            subject.record(findings, NoFalseCertificates, self.find_conflict(key, confirmed));
+            if is_ambiguous(store, key) {
+                continue;
+            }
+
+            let submitted = history.systems_at(version);
+            let candidates = submitted.iter().chain(self.forged.get(&key));
+            let systems: BTreeMap<_, _> =
+                candidates.map(|system| (system.digests(), system)).collect();
+            for confirmation in confirmed {
+                if self.is_certified(confirmation) {
+                    let system = systems.get(&confirmation.statement.system_digests()).copied();
+                    self.check_certified(confirmation, system, &subject, findings);
+                }
+            }
+        }
+    }
+
+    /// Checks that a certified statement is about a known `system`, and is true of it.
+    fn check_certified(
+        &self,
+        Confirmation { statement, signers }: &Confirmation,
+        system: Option<&ReferenceModel>,
+        subject: &Subject<'_>,
+        findings: &mut Findings,
+    ) {
+        let blame = |detail: String| {
+            let signers = join_names(signers);
+            let x = statement.solution_digest.to_string();
+            format!("{detail}: the honest validators {signers} confirmed x {}", &x[..6])
+        };
+
+        let unknown_system = system
+            .is_none()
+            .then(|| blame("a system that no client submitted was certified".to_owned()));
+        subject.record(findings, ReplicasAreEqual, unknown_system);
+
+        let false_claim = system.and_then(|system| self.check_claim(statement, system));
+        subject.record(findings, NoFalseCertificates, false_claim.map(blame));
+    }
+
+    /// Returns whether `signers` are more than two thirds of the validators.
     fn is_quorum(&self, signers: usize) -> bool {
         3 * signers > 2 * self.validators.all().len()
     }
@@ -341,26 +378,29 @@ impl AuditState {
             let signers = BTreeSet::from_iter(
                 confirmed.iter().flat_map(|confirmation| &confirmation.signers),
             );
-            return Some(format!("{} signed for a stale epoch", list(signers)));
+            return Some(format!("{} signed for a stale epoch", join_names(signers)));
         }
-        let pairs =
-            confirmed.iter().flat_map(|one| confirmed.iter().map(move |other| (one, other)));
-        pairs
-            .filter(|(one, other)| {
-                one.statement.system_digests() != other.statement.system_digests()
-            })
-            .find_map(|(one, other)| {
+
+        for one in confirmed {
+            for other in confirmed {
+                if one.statement.system_digests() == other.statement.system_digests() {
+                    continue;
+                }
                 if self.is_certified(one) && self.is_certified(other) {
-                    let [one, other] = [one, other].map(|confirmation| list(&confirmation.signers));
+                    let one = join_names(&one.signers);
+                    let other = join_names(&other.signers);
                     return Some(format!(
                         "two different systems were certified, one by {one} and one by {other}"
                     ));
                 }
-                one.signers
-                    .intersection(&other.signers)
-                    .next()
-                    .map(|name| format!("the honest validator {name} signed two different systems"))
-            })
+                if let Some(name) = one.signers.intersection(&other.signers).next() {
+                    return Some(format!(
+                        "the honest validator {name} signed two different systems"
+                    ));
+                }
+            }
+        }
+        None
     }
 
     /// Recomputes the residual of a certified `x` in `system`, and describes why `statement` is
@@ -379,7 +419,24 @@ impl AuditState {
     }
 }
 
-fn list<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
+/// Returns whether `store` has issued the epoch of a version, or an earlier one, more than once.
+fn is_ambiguous(store: &Store, (session, version): VersionKey) -> bool {
+    store.first_reissued_epoch(session).is_some_and(|epoch| epoch <= epoch_of(version.0))
+}
+
+/// Returns the time at which a validator last confirmed a solution of each version.
+fn last_vote_times(trace: &TraceLog) -> BTreeMap<VersionKey, Moment> {
+    let mut times = BTreeMap::new();
+    for entry in trace.entries() {
+        let TraceEntry::Event(Record { at, event, .. }) = entry else { continue };
+        if let Event::SolutionConfirmed { session, version } = event {
+            times.insert((*session, *version), *at);
+        }
+    }
+    times
+}
+
+fn join_names<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
     Vec::from_iter(names.into_iter().map(String::as_str)).join(", ")
 }
 

@@ -177,33 +177,36 @@ impl Interceptor {
     fn rewrite_outgoing(&mut self, message: Message) -> Vec<Message> {
         match message {
             Message::Reply(id, Ok(Response::Validator(validator_reply))) => {
-                let reply =
-                    |validator_reply| Message::Reply(id, Ok(Response::Validator(validator_reply)));
-                self.rewrite_reply(validator_reply).map(reply).into_iter().collect()
-            }
-            Message::Request(id, mut request) => {
-                let peer = self.peer.expect("requests are sent only on outgoing connections");
-                let mut operations = self.propose_stale_epochs(peer);
-                if let Operation::Validator(_, ValidatorRequest::Validate(proposal)) =
-                    request.operation.clone()
-                {
-                    operations.extend(self.rewrite_proposal(peer, proposal));
-                    request.operation = operations
-                        .pop()
-                        .expect("`rewrite_proposal` returns at least one operation");
+                match self.rewrite_reply(validator_reply) {
+                    Some(reply) => vec![Message::Reply(id, Ok(Response::Validator(reply)))],
+                    None => vec![],
                 }
-                let call = |operation| {
-                    self.last_call.0 -= 1;
-                    Message::Request(self.last_call, Request { operation, ..request.clone() })
-                };
-                operations
-                    .into_iter()
-                    .map(call)
-                    .chain([Message::Request(id, request.clone())])
-                    .collect()
             }
+            Message::Request(id, request) => self.rewrite_request(id, request),
             other => vec![other],
         }
+    }
+
+    /// Returns the forged requests that are due, followed by `request`, whose proposal may be replaced.
+    fn rewrite_request(&mut self, id: CallId, mut request: Request) -> Vec<Message> {
+        let peer = self.peer.expect("requests are sent only on outgoing connections");
+        let mut injected = self.propose_stale_epochs(peer);
+        if let Operation::Validator(_, ValidatorRequest::Validate(proposal)) =
+            request.operation.clone()
+        {
+            injected.extend(self.rewrite_proposal(peer, proposal));
+            request.operation =
+                injected.pop().expect("`rewrite_proposal` returns at least one operation");
+        }
+
+        let mut messages = vec![];
+        for operation in injected {
+            self.last_call.0 -= 1;
+            let forged = Request { operation, ..request.clone() };
+            messages.push(Message::Request(self.last_call, forged));
+        }
+        messages.push(Message::Request(id, request));
+        messages
     }
 
     /// Falsifies the vote in a Byzantine validator's reply according to the active fault, for
@@ -275,12 +278,14 @@ impl Interceptor {
             }
             // Over eight versions, every subset of three validators receives the forged system
             // once.
-            (Equivocation, _) if version.0 >> (peer.0 % 3) & 1 == 1 => {
+            (Equivocation, _) if (version.0 >> (peer.0 % 3)) & 1 == 1 => {
                 (statement, self.forge(statement).into())
             }
-            (DoubleProposal, Some(signed))
-                if self.attempted.insert((session, signed.system_version)) =>
-            {
+            (DoubleProposal, Some(signed)) => {
+                let is_first_attempt = self.attempted.insert((session, signed.system_version));
+                if !is_first_attempt {
+                    return vec![original];
+                }
                 (signed, self.forge(signed).into_iter().chain([original]).collect())
             }
             _ => return vec![original],
@@ -297,16 +302,19 @@ impl Interceptor {
         let Some(fault) = self.active_fault(&[FaultKind::StaleEpoch]) else { return vec![] };
         let mut operations = vec![];
         for (session, signed) in self.adversary.auditor.latest_votes(peer) {
-            let earlier =
-                epoch_start(epoch_of(signed.system_version.0)).checked_sub(1).map(SystemVersion);
-            if let Some(system_version) =
-                earlier.filter(|version| self.attempted.insert((session, *version)))
-            {
-                let statement = Statement { system_version, ..signed };
-                self.adversary.auditor.observe_stale_epoch(&statement);
-                self.record_fault(fault, &statement, &format!("to {peer}"));
-                operations.extend(self.forge(&statement));
+            let first_of_epoch = epoch_start(epoch_of(signed.system_version.0));
+            let Some(system_version) = first_of_epoch.checked_sub(1).map(SystemVersion) else {
+                continue;
+            };
+            let is_first_attempt = self.attempted.insert((session, system_version));
+            if !is_first_attempt {
+                continue;
             }
+
+            let statement = Statement { system_version, ..signed };
+            self.adversary.auditor.observe_stale_epoch(&statement);
+            self.record_fault(fault, &statement, &format!("to {peer}"));
+            operations.extend(self.forge(&statement));
         }
         operations
     }
@@ -355,8 +363,8 @@ impl Interceptor {
     fn active_fault(&self, kinds: &[FaultKind]) -> Option<FaultKind> {
         let now = self.adversary.clock.now().since(Moment::default());
         let is_active = |fault: &&FaultPlan| fault.is_active_at(now);
-        let own = self.adversary.faults.iter().filter(|fault| fault.node() == self.node.0);
-        own.filter(is_active).map(|fault| fault.kind).rfind(|kind| kinds.contains(kind))
+        let of_node = self.adversary.faults.iter().filter(|fault| fault.node() == self.node.0);
+        of_node.filter(is_active).map(|fault| fault.kind).rfind(|kind| kinds.contains(kind))
     }
 
     fn record_fault(&self, fault: FaultKind, target: &Statement, detail: &str) {

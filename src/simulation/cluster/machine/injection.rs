@@ -36,75 +36,106 @@ impl Machine {
     }
 
     async fn inject(&self, fault: FaultPlan) {
-        let FaultPlan { kind, peer, duration: planned, .. } = fault;
-        let peer = peer.map(NodeId);
+        let kind = fault.kind;
+        let peer = fault.peer.map(NodeId);
+        let duration = fault.duration.0;
+        let node = self.0.environment.node;
         let clock = self.clock().clone();
-        let duration = planned.0;
+        self.trace_fault(fault);
 
+        let Inner { link, network, injector, .. } = &*self.0;
+        let current_phases = self.current_phases();
+        self.mark_unhealthy_for(duration);
+
+        match kind {
+            FaultKind::Crash => self.crash(duration).await,
+            FaultKind::Restart => self.restart(duration).await,
+            FaultKind::Freeze => {
+                let until = Some(clock.now().after(duration));
+                self.0.frozen_until.set(until.max(self.0.frozen_until.get()));
+            }
+            FaultKind::SlowNode => injector.slow_down_for(clock.now(), duration),
+            FaultKind::WorkerPanic => injector.fail_worker(),
+            FaultKind::QueueFull => injector.fill_queues_for(clock.now(), duration),
+            FaultKind::ClockAhead => self.skew_clock(CLOCK_SKEW_MICROS, duration),
+            FaultKind::ClockBehind => self.skew_clock(-CLOCK_SKEW_MICROS, duration),
+
+            FaultKind::Partition => link.cut_for(duration),
+            FaultKind::OneWayPartition => link.drop_replies_for(duration),
+            FaultKind::SlowLink => link.slow_down_for(duration),
+            FaultKind::PowerLoss => {
+                network.cut(node, None, duration);
+                self.crash(duration).await;
+            }
+            FaultKind::Cut => network.cut(node, peer, duration),
+            FaultKind::OneWayCut => network.cut_one_way(node, peer, duration),
+            FaultKind::LostReplies => network.drop_replies(node, peer, duration),
+            FaultKind::SlowPeer => network.slow_down(node, duration),
+
+            _ if kind.needs_store() => {
+                let is_injected = self.inject_store_fault(kind, duration);
+                if !is_injected {
+                    return;
+                }
+            }
+            _ => unreachable!("the injector does not handle {}", kind.as_str()),
+        }
+
+        self.mark_unhealthy_for(duration);
+        self.count_fault(kind, current_phases);
+    }
+
+    /// Injects a fault of the store. Returns `false` if there is no store or no record to damage, or
+    /// if the store is partitioned already.
+    fn inject_store_fault(&self, kind: FaultKind, duration: Duration) -> bool {
+        let Some(store) = &self.0.store else { return false };
+        let node = self.0.environment.node;
+        match kind {
+            FaultKind::StoreDown => store.fail_for(node, duration),
+            FaultKind::StoreHangs => store.hang_for(node, duration),
+            FaultKind::LeaseDown => store.fail_leases_for(node, duration),
+            FaultKind::StoreSlow => store.slow_down_for(node, duration, SLOW_COMMIT_DELAY),
+            FaultKind::StoreFull => store.fill_for(duration),
+            FaultKind::ReplicasStall => store.stall_replicas(duration),
+            FaultKind::StoreLosesAll => store.lose_all(),
+            FaultKind::StoreFailsOver => {
+                if !store.fail_over() {
+                    return false;
+                }
+                store.disconnect_for(node, duration);
+            }
+            FaultKind::PrimaryFails => return store.fail_over(),
+            FaultKind::ZoneCut => return self.cut_zone(store, duration),
+            FaultKind::BitFlip => return store.damage(Damage::BitFlip),
+            FaultKind::TornRecord => return store.damage(Damage::Truncation),
+            _ => return false,
+        }
+        true
+    }
+
+    fn trace_fault(&self, fault: FaultPlan) {
+        let kind = fault.kind.as_str();
+        let duration = fault.duration.0;
         let node_suffix =
             if self.0.is_single_node { String::new() } else { format!(" on {}", self.name()) };
+        let peer_suffix = match fault.peer {
+            Some(peer) => format!(" toward {}", NodeId(peer)),
+            None => String::new(),
+        };
         let duration_suffix = if duration.is_zero() {
             String::new()
         } else {
             format!(" for {}", ScenarioDuration(duration))
         };
-        let peer_suffix = peer.map_or(String::new(), |peer| format!(" toward {peer}"));
-        let message = format!("{}{node_suffix}{peer_suffix}{duration_suffix}", kind.as_str());
-        self.0.trace.log(clock.now(), "fault", message);
-        let label = Label::new("fault").detail(format!("{}{peer_suffix}", kind.as_str()));
-        let node = self.0.environment.node;
+
+        let now = self.clock().now();
+        let message = format!("{kind}{node_suffix}{peer_suffix}{duration_suffix}");
+        self.0.trace.log(now, "fault", message);
+
+        let label = Label::new("fault").detail(format!("{kind}{peer_suffix}"));
         let label = label.values(duration_suffix.trim());
-        self.0.trace.log_activity(clock.now(), node, Activity::Fault(Box::new(fault)), label);
-
-        let Inner { link, network, injector, store, .. } = &*self.0;
-        let current_phases = self.current_phases();
-        self.mark_unhealthy_for(duration);
-        match (kind, store) {
-            (FaultKind::Crash, _) => self.crash(duration).await,
-            (FaultKind::Restart, _) => self.restart(duration).await,
-            (FaultKind::Freeze, _) => {
-                let until = Some(clock.now().after(duration));
-                self.0.frozen_until.set(until.max(self.0.frozen_until.get()));
-            }
-            (FaultKind::SlowNode, _) => injector.slow_down_for(clock.now(), duration),
-            (FaultKind::WorkerPanic, _) => injector.fail_worker(),
-            (FaultKind::QueueFull, _) => injector.fill_queues_for(clock.now(), duration),
-            (FaultKind::ClockAhead, _) => self.skew_clock(CLOCK_SKEW_MICROS, duration),
-            (FaultKind::ClockBehind, _) => self.skew_clock(-CLOCK_SKEW_MICROS, duration),
-            (FaultKind::Partition, _) => link.cut_for(duration),
-            (FaultKind::OneWayPartition, _) => link.drop_replies_for(duration),
-            (FaultKind::SlowLink, _) => link.slow_down_for(duration),
-            (FaultKind::PowerLoss, _) => {
-                network.cut(node, None, duration);
-                self.crash(duration).await;
-            }
-            (FaultKind::Cut, _) => network.cut(node, peer, duration),
-            (FaultKind::OneWayCut, _) => network.cut_one_way(node, peer, duration),
-            (FaultKind::LostReplies, _) => network.drop_replies(node, peer, duration),
-            (FaultKind::SlowPeer, _) => network.slow_down(node, duration),
-            (FaultKind::StoreDown, Some(store)) => store.fail_for(node, duration),
-            (FaultKind::StoreHangs, Some(store)) => store.hang_for(node, duration),
-            (FaultKind::LeaseDown, Some(store)) => store.fail_leases_for(node, duration),
-            (FaultKind::StoreFailsOver, Some(store)) if store.fail_over() => {
-                store.disconnect_for(node, duration)
-            }
-            (FaultKind::StoreSlow, Some(store)) => {
-                store.slow_down_for(node, duration, SLOW_COMMIT_DELAY)
-            }
-            (FaultKind::StoreFull, Some(store)) => store.fill_for(duration),
-            (FaultKind::PrimaryFails, Some(store)) if store.fail_over() => {}
-            (FaultKind::ReplicasStall, Some(store)) => store.stall_replicas(duration),
-            (FaultKind::ZoneCut, Some(store)) if self.cut_zone(store, duration) => {}
-            (FaultKind::StoreLosesAll, Some(store)) => store.lose_all(),
-            (FaultKind::BitFlip, Some(store)) if store.damage(Damage::BitFlip) => {}
-            (FaultKind::TornRecord, Some(store)) if store.damage(Damage::Truncation) => {}
-            // There is no store or no record to damage, or the store is partitioned already.
-            (kind, _) if kind.needs_store() => return,
-            (kind, _) => unreachable!("the injector does not handle {}", kind.as_str()),
-        }
-
-        self.mark_unhealthy_for(duration);
-        self.count_fault(kind, current_phases);
+        let node = self.0.environment.node;
+        self.0.trace.log_activity(now, node, Activity::Fault(Box::new(fault)), label);
     }
 
     /// Returns what the sessions of this machine are doing.

@@ -150,7 +150,8 @@ impl Process {
 
     /// Starts accepting connections from other nodes.
     fn listen(&self, machine: &Machine) {
-        let (Some(port), node) = (self.port.clone(), self.node.clone()) else { return };
+        let Some(port) = self.port.clone() else { return };
+        let node = self.node.clone();
         let validators = machine.0.validators.clone();
         let id = machine.0.environment.node;
         let listening = port.listen(move |mut stream, dialer| {
@@ -242,6 +243,8 @@ impl Machine {
         &self.0.environment.clock
     }
 
+    /// Starts a new process of the node, with its own tasks and its own connections to the store
+    /// and the network. It does not listen yet.
     fn boot(&self) -> Process {
         let Inner { config, environment, trace, store, boot_count, phases, .. } = &*self.0;
         let machine_index = usize::from(environment.node.0);

@@ -105,6 +105,7 @@ impl Pipe {
         let Some((_, packet)) = self.packets.front_mut() else { return };
         let length = packet.len().min(buffer.remaining()).min(max_bytes);
         buffer.put_slice(packet.drain(..length).as_slice());
+        // The empty packet that ends the stream stays, so that later reads see the end too.
         if length > 0 && packet.is_empty() {
             self.packets.pop_front();
         }

@@ -1,5 +1,9 @@
 //! The sessions that one process owns in the simulated store, and the writes that fencing permits.
 //!
+//! A write is fenced if the stored session is neither that of the writer's claim nor an ancestor of
+//! it. An ancestor remains when the store loses recent writes, which the owner then repairs with a
+//! checkpoint.
+//!
 //! A call changes the primary even if the replicas are unreachable. The process then gets an error
 //! instead of the outcome, so its claims stay as they were.
 
@@ -29,6 +33,7 @@ pub(super) struct Claims {
     owned: BTreeMap<SessionId, Claim>,
     /// The number of the last write or term of any session.
     sequence: u64,
+    /// The versions that this process had of fenced sessions, and that the store lacks.
     pub discarded: Vec<(SessionId, VersionRange)>,
 }
 
@@ -93,7 +98,9 @@ impl Claims {
             }
 
             let writes = entry.writes.filter(|_| self.is_intact(&entry, claim));
-            failures.extend(writes.is_none().then_some((session, StorageError::DataLost)));
+            if writes.is_none() {
+                failures.insert(session, StorageError::DataLost);
+            }
 
             let history = ownership.extend(claim.history.clone(), self.sequence);
             let stored_history = Some(history.clone().with_data_of(entry.history.as_ref()));
@@ -132,10 +139,13 @@ impl Claims {
         }
 
         self.sequence += 1;
-        let history = self.history(session).cloned();
-        let history = history.map(|history| ownership.extend(history, self.sequence));
-        let history =
-            history.map(|history| write.version().into_iter().fold(history, History::with_update));
+        let history = self.history(session).map(|claimed| {
+            let extended = ownership.extend(claimed.clone(), self.sequence);
+            match write.version() {
+                Some(version) => History::with_update(extended, version),
+                None => extended,
+            }
+        });
 
         let outcome = match write {
             StorageWrite::Checkpoint { .. } | StorageWrite::Updates { .. } => {
@@ -161,6 +171,7 @@ impl Claims {
         outcome
     }
 
+    /// Stores a checkpoint or an update record, after which the session has `history`.
     fn write_record(
         &mut self,
         store: &mut Contents,
@@ -192,7 +203,7 @@ impl Claims {
                 && (loss.session, loss.owner, loss.epoch) == (session, self.writer, claim.epoch)
         };
         if store.is_full() {
-            for loss in &mut store.losses {
+            for loss in &mut store.evidence.losses {
                 loss.was_rejected |= is_repaired(loss);
             }
             if is_checkpoint {
@@ -200,7 +211,7 @@ impl Claims {
             }
             return Err(StorageError::Full);
         }
-        repaired.extend(store.losses.extract_if(.., |loss| is_repaired(loss)));
+        repaired.extend(store.evidence.losses.extract_if(.., |loss| is_repaired(loss)));
 
         let version = write.version().map_or(entry.version, |version| version.0);
         let entry = SessionEntry { history, version, ..self.claimed(entry, &claim) };
@@ -208,6 +219,7 @@ impl Claims {
         Ok(())
     }
 
+    /// Replaces the records of a session with a marker that it has ended.
     fn delete(
         &self,
         store: &mut Contents,
@@ -226,12 +238,14 @@ impl Claims {
             (None, None) => return Ok(()),
         };
 
-        let is_ancestor = deletion.history.as_ref().is_some_and(|own| entry.is_ancestor_of(own));
+        let is_ancestor =
+            deletion.history.as_ref().is_some_and(|history| entry.is_ancestor_of(history));
         let is_owner = match deletion.history {
             Some(_) => entry.owner == self.writer,
             None => entry.owner.node == self.writer.node,
         };
-        if !entry.is_final && (deletion.is_final || is_ancestor || is_owner && !entry.has_ended) {
+        let may_delete = deletion.is_final || is_ancestor || (is_owner && !entry.has_ended);
+        if may_delete && !entry.is_final {
             entry.history = deletion.history.clone().or(entry.history.take());
             entry.is_final = deletion.is_final;
         } else if !entry.has_ended {
@@ -247,8 +261,8 @@ impl Claims {
 
     /// Forgets a fenced session, and notes the versions that the store lacks.
     fn give_up(&mut self, store: &mut Contents, session: SessionId) {
-        store.given_up.insert((self.writer, session));
-        store.diverged.remove(&(self.writer, session));
+        store.evidence.given_up.insert((self.writer, session));
+        store.evidence.diverged.remove(&(self.writer, session));
         let stored = store.sessions.get(&session).and_then(|entry| entry.history.as_ref());
         if let Some((claim, stored)) = self.owned.remove(&session).zip(stored) {
             let lost = claim.history.versions_missing_from(stored);
@@ -256,6 +270,8 @@ impl Claims {
         }
     }
 
+    /// Starts a term. Its ID is unique, because it combines the node, the process and the sequence
+    /// number.
     fn next_term(&mut self) -> TermId {
         self.sequence += 1;
         let Writer { node, process } = self.writer;
@@ -287,7 +303,7 @@ impl Claims {
 
     /// Returns whether `claim` is over, because the session was taken over or has ended.
     fn is_fenced(&self, entry: &SessionEntry, claim: &Claim) -> bool {
-        entry.is_final || !self.is_own(entry, claim) && !entry.is_ancestor_of(&claim.history)
+        entry.is_final || (!self.is_own(entry, claim) && !entry.is_ancestor_of(&claim.history))
     }
 
     /// Returns whether `entry` has all writes of `claim`.

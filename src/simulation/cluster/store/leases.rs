@@ -7,12 +7,15 @@ use weir_policy::ownership::StoreRun;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::storage::{LeaseRenewal, LeaseStore, Peer, StorageError};
 
-use super::{Connection, Lease, Store, Undo, Writer, node_address, socket_address};
+use super::connections::Connection;
+use super::replication::Undo;
+use super::{Lease, Store, Writer, node_address, socket_address};
 
 /// One node process's access to the leases in the simulated store.
 pub(super) struct MountedLeases {
     pub store: Store,
     pub writer: Writer,
+    /// The run of the store at the last renewal.
     pub run_seen: u64,
 }
 
@@ -23,6 +26,7 @@ impl LeaseStore for MountedLeases {
         let now = contents.clock.now();
         let length = contents.lease.unwrap_or_default();
         let Writer { node, process } = self.writer;
+
         if contents.bug == Some(SeededBug::RenewsLeaseBehindData)
             && contents
                 .commits
@@ -32,6 +36,7 @@ impl LeaseStore for MountedLeases {
             return Err(StorageError::new("the renewal timed out"));
         }
         contents.reject_if_full_with(SeededBug::FullStoreRejectsRenewals)?;
+
         let owned = contents
             .sessions
             .values()
@@ -42,10 +47,10 @@ impl LeaseStore for MountedLeases {
         contents.log(Undo::Lease(node, previous));
         contents.replicate_authority()?;
         contents.note_expired_lease(self.writer);
-        contents.renewed_at.insert(self.writer, now);
+        contents.evidence.renewed_at.insert(self.writer, now);
 
         let was_held = previous.is_some_and(|lease| lease.process == process && lease.until > now);
-        let previous_run = std::mem::replace(&mut self.run_seen, contents.run);
+        let previous_run = std::mem::replace(&mut self.run_seen, contents.runs.current);
         let peer = |(node, lease): (&NodeId, &Lease)| Peer {
             address: node_address(*node),
             name: node.to_string(),
@@ -62,11 +67,11 @@ impl LeaseStore for MountedLeases {
         Ok(LeaseRenewal {
             local,
             peers,
-            run: StoreRun(contents.run),
-            has_reconnected: previous_run != contents.run,
+            run: StoreRun(contents.runs.current),
+            has_reconnected: previous_run != contents.runs.current,
             was_held,
-            may_have_lost_writes: previous_run < contents.lossy_run,
-            was_erased: previous_run < contents.erased_run,
+            may_have_lost_writes: previous_run < contents.runs.last_lossy,
+            was_erased: previous_run < contents.runs.last_erased,
             is_full: contents.is_full(),
             warnings: vec![],
         })

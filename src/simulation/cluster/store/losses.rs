@@ -26,6 +26,7 @@ pub(super) struct Loss {
     pub epoch: u64,
     versions: RangeInclusive<u64>,
     at: Moment,
+    /// Whether the records ended with a close marker, so that the owner no longer has the session.
     was_closed: bool,
     /// Time of the store's first reply to the owner after the latest loss of data or failed call.
     first_reply_at: Option<Moment>,
@@ -68,19 +69,21 @@ impl fmt::Display for Rollback {
 impl Store {
     /// Records that a worker of `node` panics while it has the only copy of `session` in memory.
     pub(crate) fn record_worker_failure(&self, node: NodeId, session: SessionId) {
-        self.contents().dropped.insert((node, session));
+        self.contents().evidence.dropped.insert((node, session));
     }
 
     /// Returns the rollbacks of a session, oldest first.
     pub(crate) fn rollbacks(&self, session: SessionId) -> Vec<Rollback> {
-        self.contents().rollbacks.get(&session).cloned().unwrap_or_default()
+        self.contents().evidence.rollbacks.get(&session).cloned().unwrap_or_default()
     }
 
     /// Returns the first epoch of a session that the store has issued twice, after a rollback.
     pub(crate) fn first_reissued_epoch(&self, session: SessionId) -> Option<u64> {
         let contents = self.contents();
-        contents.rollbacks.get(&session)?.first()?;
-        let epochs = contents.issued_epochs.get(&session)?;
+        if contents.evidence.rollbacks.get(&session).is_none_or(Vec::is_empty) {
+            return None;
+        }
+        let epochs = contents.evidence.issued_epochs.get(&session)?;
         let repeated = epochs.windows(2).filter(|pair| pair[1] <= pair[0]);
         repeated.map(|pair| pair[1]).min()
     }
@@ -90,8 +93,9 @@ impl Store {
         let contents = self.contents();
         // The response may reach the client after the owner has rewritten the session.
         let is_recent = |at| Some(contents.clock.now().since(at)) < contents.lease;
-        let recent = contents.overlooked.get(&session).filter(|(at, _)| is_recent(*at));
-        let corrupted = contents.corrupted.contains(&session).then_some(LossCause::Corrupted);
+        let recent = contents.evidence.overlooked.get(&session).filter(|(at, _)| is_recent(*at));
+        let corrupted =
+            contents.evidence.corrupted.contains(&session).then_some(LossCause::Corrupted);
         corrupted.or(contents.erasure_cause(session)).or(recent.map(|(_, cause)| *cause))
     }
 }
@@ -99,8 +103,8 @@ impl Store {
 impl Contents {
     /// Records a failover or an erasure, after which every node must reconnect.
     pub(super) fn start_run(&mut self) {
-        self.run += 1;
-        for loss in &mut self.losses {
+        self.runs.current += 1;
+        for loss in &mut self.evidence.losses {
             loss.first_reply_at = None;
             loss.reachable_before = Duration::ZERO;
         }
@@ -125,10 +129,10 @@ impl Contents {
                 self.sessions.get(&session).filter(|survivor| !survivor.snapshot.is_empty());
             // An earlier loss may have removed the close marker.
             let was_closed = entry.is_closed()
-                || self.losses.iter().any(|loss| {
+                || self.evidence.losses.iter().any(|loss| {
                     loss.was_closed && loss.session == session && loss.epoch >= entry.epoch
                 });
-            self.losses.push(Loss {
+            self.evidence.losses.push(Loss {
                 session,
                 owner: entry.owner,
                 epoch: entry.epoch,
@@ -145,8 +149,8 @@ impl Contents {
     /// Records that the store has replied to a process whose connections both work.
     pub(super) fn record_reply(&mut self, writer: Writer) {
         let now = self.clock.now();
-        self.last_reply_at.insert(writer, now);
-        for loss in self.losses.iter_mut().filter(|loss| loss.owner == writer) {
+        self.evidence.last_reply_at.insert(writer, now);
+        for loss in self.evidence.losses.iter_mut().filter(|loss| loss.owner == writer) {
             loss.first_reply_at.get_or_insert(now);
         }
     }
@@ -154,8 +158,8 @@ impl Contents {
     /// Records that a call of a process has not reached the store. The time until the next reply does
     /// not count toward [`REWRITE_TIME`].
     pub(super) fn record_failed_call(&mut self, writer: Writer) {
-        let last_reply_at = self.last_reply_at.get(&writer).copied().unwrap_or_default();
-        for loss in self.losses.iter_mut().filter(|loss| loss.owner == writer) {
+        let last_reply_at = self.evidence.last_reply_at.get(&writer).copied().unwrap_or_default();
+        for loss in self.evidence.losses.iter_mut().filter(|loss| loss.owner == writer) {
             loss.reachable_before = loss.reachable_for(last_reply_at);
             loss.first_reply_at = None;
         }
@@ -164,19 +168,22 @@ impl Contents {
     /// Returns why the owner cannot be expected to repair `loss`.
     fn excuse(&self, loss: &Loss) -> Option<LossCause> {
         let Loss { session, owner, was_rejected, was_closed, .. } = *loss;
-        let last_reply_at = self.last_reply_at.get(&owner).copied().unwrap_or_default();
+        let last_reply_at = self.evidence.last_reply_at.get(&owner).copied().unwrap_or_default();
         let had_time = loss.reachable_for(last_reply_at) >= REWRITE_TIME;
-        if was_closed || self.dropped.contains(&(owner.node, session)) {
+        if was_closed || self.evidence.dropped.contains(&(owner.node, session)) {
             return Some(LossCause::NotInMemory);
         }
-        self.absence(owner, loss.at).filter(|_| was_rejected || !had_time)
+        if had_time && !was_rejected {
+            return None;
+        }
+        self.absence(owner, loss.at)
     }
 
     /// Returns why other nodes no longer wait for `writer` to repair what was lost at `lost_at`, unless
     /// it has shut down without a repair that it could have made.
     pub(super) fn absence(&self, writer: Writer, lost_at: Moment) -> Option<LossCause> {
         let has_exited = self.processes.get(&writer.node) != Some(&writer.process);
-        let shutdown = self.shutdowns.get(&writer);
+        let shutdown = self.evidence.shutdowns.get(&writer);
         match shutdown.filter(|shutdown| has_exited || shutdown.finished_at.is_some()) {
             Some(shutdown) if shutdown.was_hindered => Some(LossCause::UnavailableAtShutdown),
             Some(shutdown) => {
@@ -188,37 +195,43 @@ impl Contents {
     }
 
     pub(super) fn has_lease_expired(&self, writer: Writer) -> bool {
-        let renewed_at = self.renewed_at.get(&writer).copied().unwrap_or_default();
+        let renewed_at = self.evidence.renewed_at.get(&writer).copied().unwrap_or_default();
         self.clock.now() >= renewed_at.after(self.lease.unwrap_or_default())
     }
 
     /// Records that a node has looked for a session or its name in vain.
     pub(super) fn record_miss(&mut self, session: SessionId) {
-        let miss = self.erasure_cause(session).map(|cause| (session, (self.clock.now(), cause)));
-        self.overlooked.extend(miss);
+        if let Some(cause) = self.erasure_cause(session) {
+            self.evidence.overlooked.insert(session, (self.clock.now(), cause));
+        }
     }
 
     /// Returns why the store has no records of a session, if its last owner has an excuse.
     fn erasure_cause(&self, session: SessionId) -> Option<LossCause> {
         let is_erased = self.sessions.get(&session).is_none_or(|entry| entry.snapshot.is_empty());
+        if !is_erased {
+            return None;
+        }
+
         // After losing a takeover, the store names a former owner, which no longer has the session.
         let is_of_last_owner = |loss: &&Loss| {
-            loss.session == session && !self.given_up.contains(&(loss.owner, session))
+            loss.session == session && !self.evidence.given_up.contains(&(loss.owner, session))
         };
-        self.excuse(self.losses.iter().rfind(is_of_last_owner).filter(|_| is_erased)?)
+        let loss = self.evidence.losses.iter().rfind(is_of_last_owner)?;
+        self.excuse(loss)
     }
 
     /// Records that the store has accepted the history of `writer` for `session`. If that comes from a
     /// former primary, it now wins over the history that the new primary has lost.
     pub(super) fn record_accepted_history(&mut self, session: SessionId, writer: Writer) {
-        if !self.diverged.remove(&(writer, session)) {
+        if !self.evidence.diverged.remove(&(writer, session)) {
             return;
         }
 
         let is_overruled = |loss: &mut Loss| loss.session == session && loss.owner != writer;
-        for Loss { versions, at, .. } in self.losses.extract_if(.., is_overruled) {
+        for Loss { versions, at, .. } in self.evidence.losses.extract_if(.., is_overruled) {
             let rollback = Rollback { versions, at, cause: LossCause::TwoPrimaries };
-            self.rollbacks.entry(session).or_default().push(rollback);
+            self.evidence.rollbacks.entry(session).or_default().push(rollback);
         }
     }
 
@@ -228,11 +241,11 @@ impl Contents {
         let is_other = |loss: &mut Loss| {
             loss.session == session && (loss.owner, Some(loss.epoch)) != (writer, epoch)
         };
-        for loss in Vec::from_iter(self.losses.extract_if(.., is_other)) {
+        for loss in Vec::from_iter(self.evidence.losses.extract_if(.., is_other)) {
             let cause = self.excuse(&loss);
             let rollback =
                 cause.map(|cause| Rollback { versions: loss.versions, at: loss.at, cause });
-            self.rollbacks.entry(session).or_default().extend(rollback);
+            self.evidence.rollbacks.entry(session).or_default().extend(rollback);
         }
     }
 }

@@ -43,7 +43,7 @@ impl Store {
             let cause = absence.or(lost.was_cut_off.then_some(LossCause::OwnerCutOff))?;
             Some(Excuse { cause, repeated_at: lost.repeated_at })
         };
-        let changes = contents.lost_changes.iter();
+        let changes = contents.evidence.lost_changes.iter();
         changes
             .filter(|lost| (lost.session, lost.kind) == (session, kind))
             .filter_map(excuse)
@@ -53,14 +53,14 @@ impl Store {
 
 impl Contents {
     pub(super) fn record_change(&mut self, session: SessionId, kind: ChangeKind, author: Writer) {
-        self.authors.insert((session, kind), author);
+        self.evidence.authors.insert((session, kind), author);
     }
 
     /// Ends the excuses for `author`'s lost changes of a session, whether or not its attempt succeeds.
     pub(super) fn record_attempt(&mut self, session: SessionId, kind: ChangeKind, author: Writer) {
         self.note_expired_lease(author);
         let now = self.clock.now();
-        for lost in &mut self.lost_changes {
+        for lost in &mut self.evidence.lost_changes {
             if (lost.session, lost.kind, lost.author) == (session, kind, author) {
                 lost.repeated_at.get_or_insert(now);
             }
@@ -70,7 +70,7 @@ impl Contents {
     /// Marks the changes that `author` has yet to repeat, if its lease has expired.
     pub(super) fn note_expired_lease(&mut self, author: Writer) {
         let has_expired = self.has_lease_expired(author);
-        for lost in self.lost_changes.iter_mut().filter(|lost| lost.author == author) {
+        for lost in self.evidence.lost_changes.iter_mut().filter(|lost| lost.author == author) {
             lost.was_cut_off |= has_expired && lost.repeated_at.is_none();
         }
     }
@@ -92,10 +92,10 @@ impl Contents {
     }
 
     fn record_lost_change(&mut self, session: SessionId, kind: ChangeKind) {
-        self.lost_changes.push(LostChange {
+        self.evidence.lost_changes.push(LostChange {
             session,
             kind,
-            author: self.authors[&(session, kind)],
+            author: self.evidence.authors[&(session, kind)],
             at: self.clock.now(),
             was_cut_off: false,
             repeated_at: None,

@@ -137,8 +137,8 @@ impl Store {
         let since = contents.clock.now();
         contents.replication.partition = Some(Partition { node, since, former_primary: None });
 
-        let leases = contents.rng.random_range(0.1..1.5);
-        contents.lease.map(|lease| lease.mul_f64(leases))
+        let detection_in_leases = contents.rng.random_range(0.1..1.5);
+        contents.lease.map(|lease| lease.mul_f64(detection_in_leases))
     }
 
     /// Promotes a replica in place of the isolated primary, which keeps serving its node.
@@ -162,7 +162,10 @@ impl Store {
             && contents.plan.replicas == 0
         {
             let owners = former_primary.sessions.iter().map(|(id, entry)| (entry.owner, *id));
-            contents.diverged.extend(owners.filter(|(owner, _)| owner.node == partition.node));
+            contents
+                .evidence
+                .diverged
+                .extend(owners.filter(|(owner, _)| owner.node == partition.node));
         }
     }
 
@@ -175,7 +178,9 @@ impl Store {
 impl Contents {
     pub(super) fn route(&self, node: NodeId) -> Route {
         let Some(partition) = &self.replication.partition else { return Route::Primary };
-        match (partition.node == node, partition.former_primary.is_some()) {
+        let is_isolated = partition.node == node;
+        let is_primary_replaced = partition.former_primary.is_some();
+        match (is_isolated, is_primary_replaced) {
             (true, false) | (false, true) => Route::Primary,
             (true, true) => Route::FormerPrimary,
             (false, false) => Route::None,
@@ -270,7 +275,7 @@ impl Contents {
         let mut lost_entries = BTreeMap::new();
         for commit in commits.into_iter().rev() {
             if self.plan.replicas > 0 {
-                self.losses.extend(commit.repaired);
+                self.evidence.losses.extend(commit.repaired);
             }
             for (session, before) in commit.undo {
                 if let Some(entry) = self.sessions.get(&session) {
@@ -294,7 +299,7 @@ impl Contents {
         self.start_run();
         if self.plan.replicas == 0 {
             self.record_losses(lost_entries, lost_names);
-            self.lossy_run = self.run;
+            self.runs.last_lossy = self.runs.current;
         }
     }
 }

@@ -5,6 +5,9 @@ use weir_runtime::moment::Moment;
 
 use super::{Contents, SessionEntry, Store, Writer};
 
+/// The number of the update record with which a node closes a session.
+const CLOSE_MARKER_NUMBER: u64 = u64::MAX;
+
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Shutdown {
     /// Whether the store was unreachable or full for any call since the shutdown began.
@@ -19,7 +22,7 @@ impl Store {
     pub(crate) fn record_shutdown(&self, node: NodeId) {
         let mut contents = self.contents();
         let writer = Writer { node, process: contents.processes[&node] };
-        contents.shutdowns.insert(writer, Shutdown::default());
+        contents.evidence.shutdowns.insert(writer, Shutdown::default());
         for entry in contents.sessions.values_mut().filter(|entry| entry.owner == writer) {
             let is_open = entry.writes > Some(0) && !entry.is_closed();
             entry.is_checkpoint_due = entry.is_damaged && is_open;
@@ -36,12 +39,12 @@ impl Store {
 
 impl Contents {
     pub(super) fn hinder_shutdown(&mut self, writer: Writer) {
-        self.shutdowns.entry(writer).and_modify(|shutdown| shutdown.was_hindered = true);
+        self.evidence.shutdowns.entry(writer).and_modify(|shutdown| shutdown.was_hindered = true);
     }
 
     pub(super) fn finish_shutdown(&mut self, writer: Writer) {
         let now = self.clock.now();
-        if let Some(shutdown) = self.shutdowns.get_mut(&writer) {
+        if let Some(shutdown) = self.evidence.shutdowns.get_mut(&writer) {
             shutdown.finished_at.get_or_insert(now);
         }
     }
@@ -49,17 +52,17 @@ impl Contents {
     /// Returns whether the owner of a damaged `entry` has shut down without replacing it, although
     /// it could have.
     pub(super) fn has_omitted_checkpoint(&self, session: SessionId, entry: &SessionEntry) -> bool {
-        let shutdown = self.shutdowns.get(&entry.owner);
+        let shutdown = self.evidence.shutdowns.get(&entry.owner);
         entry.is_checkpoint_due
             && entry.is_closed()
             && shutdown.is_some_and(|shutdown| !shutdown.was_hindered)
-            && !self.dropped.contains(&(entry.owner.node, session))
+            && !self.evidence.dropped.contains(&(entry.owner.node, session))
     }
 }
 
 impl SessionEntry {
     /// Returns whether the records end with a close marker.
     pub(super) fn is_closed(&self) -> bool {
-        self.updates.contains_key(&u64::MAX)
+        self.updates.contains_key(&CLOSE_MARKER_NUMBER)
     }
 }

@@ -1,6 +1,7 @@
 //! A scenario's description of one session: its system, solver options, memory faults and client.
 
 mod script_validation;
+mod validation;
 
 use std::num::NonZeroU64;
 use std::time::Duration;
@@ -324,15 +325,6 @@ const LINGER: Duration = Duration::from_secs(600);
 /// final check.
 const STORM_RECONNECT_DELAY: ScenarioDuration = ScenarioDuration(Duration::from_millis(10));
 
-/// Maximum number of changes to `b` (`costs.costs`), and of changes to `A` (`costs.entries`), that
-/// a scenario may put in one update.
-const MAX_EDITS: u32 = 100_000;
-const MAX_UPDATES: u64 = 1_000_000;
-
-/// Maximum number of powers of ten over which a scenario may vary the size of its random changes
-/// (`costs.decades`). A wider range could overflow.
-const MAX_DECADES: f64 = 100.0;
-
 /// Returns whether `name` is the session `planned`, or that of one of its `users`.
 pub(crate) fn is_user_of(name: &str, planned: &str) -> bool {
     let user = name.strip_prefix(planned).and_then(|rest| rest.strip_prefix('-'));
@@ -377,125 +369,17 @@ impl SessionPlan {
         })
     }
 
-    pub(crate) fn validate_client(&self) -> Result<(), ScenarioError> {
-        let ClientPlan { subscriber_node, sender_node, load_balanced, reconnects_after, .. } =
-            self.client;
-        let changes_node = load_balanced || subscriber_node.or(sender_node).is_some();
-        let needs_final_check =
-            self.costs.is_some_and(|costs| costs.unkeyed_every > 0 || costs.overwrites());
-        if (changes_node || needs_final_check) && reconnects_after.is_none() {
-            Err(ScenarioError::NeedsReconnect { session: self.name.clone() })
-        } else {
-            Ok(())
-        }
-    }
-
     /// Returns whether the client can tell which update produced each version of the system.
     pub(crate) fn has_known_versions(&self) -> bool {
         let is_updated = self.costs.is_some() || self.agents.is_some();
         let has_keys = self.costs.is_none_or(|costs| costs.unkeyed_every == 0);
-        !is_updated
-            || has_keys && self.memory_faults.is_empty() && self.client.reconnects_after.is_some()
-    }
-
-    pub(crate) fn validate_agents(&self) -> Result<(), ScenarioError> {
-        let requirement =
-            self.agents.as_ref().and_then(|agents| match self.client.reconnects_after {
-                _ if self.costs.is_some() => Some("a session without `costs`; remove one of them"),
-                None => Some("a client that reconnects; set `client.reconnects_after`"),
-                Some(_) => agents.unmet_requirement(),
-            });
-        requirement.map_or(Ok(()), |requirement| {
-            Err(ScenarioError::Agents { session: self.name.clone(), requirement })
-        })
+        let is_tracked =
+            has_keys && self.memory_faults.is_empty() && self.client.reconnects_after.is_some();
+        !is_updated || is_tracked
     }
 
     pub(crate) fn is_network(&self) -> bool {
         matches!(self.system, SystemPlan::Network { .. })
-    }
-
-    /// Checks that a network's session has only the settings that its client follows.
-    /// `is_supported` is whether the scenario has synchronous durability and no validators.
-    pub(crate) fn validate_network(&self, is_supported: bool) -> Result<(), ScenarioError> {
-        let SystemPlan::Network { buses } = self.system else { return Ok(()) };
-        let is_plain = |plan: CostsPlan| {
-            let counts = [plan.costs, plan.entries, plan.hot_rows];
-            let periods =
-                [plan.stale_every, plan.unkeyed_every, plan.replace_every, plan.assign_every];
-            (counts, periods, plan.decades, plan.randomized) == Default::default()
-        };
-        let client = ClientPlan { opens_at: self.client.opens_at, ..ClientPlan::default() };
-        let requirement = match () {
-            () if !(6..=60).contains(&buses) => "6 to 60 `buses`",
-            () if !self.costs.is_some_and(is_plain) => {
-                "`costs` with only `starts_at`, `every`, `updates`, `burst` and `magnitude`"
-            }
-            () if self.client != client || !self.memory_faults.is_empty() => {
-                "a session without `client` and `memory_faults`"
-            }
-            () if !is_supported => {
-                "`node.store.durability: sync`, and a scenario without `validators`"
-            }
-            () => return Ok(()),
-        };
-        Err(ScenarioError::Network { session: self.name.clone(), requirement })
-    }
-
-    /// Checks that a session with `reuse` has only the settings that its client follows.
-    /// `is_supported` is as for a network.
-    pub(crate) fn validate_reuse(&self, is_supported: bool) -> Result<(), ScenarioError> {
-        let has_other_client = self.costs.is_some()
-            || self.agents.is_some()
-            || !self.script.is_empty()
-            || !self.memory_faults.is_empty()
-            || self.client != ClientPlan::default();
-        let requirement = match () {
-            () if self.reuse.is_none() => return Ok(()),
-            () if SessionName::new(&self.name).is_none() => SessionName::EXPECTED,
-            () if has_other_client => {
-                "a session without `client`, `costs`, `agents`, `script` and `memory_faults`"
-            }
-            () if !is_supported => {
-                "`node.store.durability: sync`, and a scenario without `validators`"
-            }
-            () => return Ok(()),
-        };
-        Err(ScenarioError::Reuse { session: self.name.clone(), requirement })
-    }
-
-    pub(crate) fn validate_costs(&self) -> Result<(), ScenarioError> {
-        let Some(costs) = self.costs else { return Ok(()) };
-        let invalid = |field, expected, found: String| {
-            Err(ScenarioError::Costs { session: self.name.clone(), field, expected, found })
-        };
-        match () {
-            () if !(1..=MAX_UPDATES).contains(&costs.updates) => {
-                invalid("updates", "1 to 1,000,000", costs.updates.to_string())
-            }
-            () if costs.costs > MAX_EDITS => {
-                invalid("costs", "at most 100,000", costs.costs.to_string())
-            }
-            () if costs.entries > MAX_EDITS => {
-                invalid("entries", "at most 100,000", costs.entries.to_string())
-            }
-            () if !costs.magnitude.is_finite() => {
-                invalid("magnitude", "a finite number", costs.magnitude.to_string())
-            }
-            () if !(0.0..=MAX_DECADES).contains(&costs.decades) => {
-                invalid("decades", "0 to 100", costs.decades.to_string())
-            }
-            () if costs.overwrites()
-                && (costs.unkeyed_every > 0 || !self.memory_faults.is_empty()) =>
-            {
-                let expected = "0 in a session with `unkeyed_every` or `memory_faults`";
-                match costs.replace_every {
-                    0 => invalid("assign_every", expected, costs.assign_every.to_string()),
-                    every => invalid("replace_every", expected, every.to_string()),
-                }
-            }
-            () if costs.burst == 0 => invalid("burst", "at least 1", costs.burst.to_string()),
-            () => Ok(()),
-        }
     }
 
     /// Returns the session's solver options.
@@ -537,21 +421,21 @@ impl SessionPlan {
     /// verification interval, the time budget and whether the session stays live.
     pub fn stream_options(&self) -> StreamOptions {
         let defaults = StreamOptions::default();
-        let interval = self.verification_interval.map(NonZeroU64::new);
         let is_opened = self.reuse.is_some()
             || self.script.first().is_some_and(|step| step.action == Action::Open);
+        let may_persist = is_opened || self.costs.is_some();
         let feed = self.feed.as_deref().and_then(FeedName::new);
         let cursor = |feed| FeedCursor { feed, position: FeedPosition(0), rejected: 0, gaps: 0 };
 
         StreamOptions {
-            verification_enabled: interval != Some(None),
-            verification_interval: interval.flatten(),
+            verification_enabled: self.verification_interval != Some(0),
+            verification_interval: self.verification_interval.and_then(NonZeroU64::new),
             time_budget: self.time_budget.map(|budget| budget.0),
             max_x_partial_entries: PartialXLimit::AtMost(4),
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
             live: self.costs.is_some() || self.agents.is_some() || is_opened,
             name: SessionName::new(&self.name).filter(|_| is_opened || self.named),
-            persistent: self.persistent && (is_opened || self.costs.is_some()) || self.is_network(),
+            persistent: (self.persistent && may_persist) || self.is_network(),
             feeds: feed.into_iter().filter(|_| is_opened).map(cursor).collect(),
             cost_aggregation: self
                 .agents

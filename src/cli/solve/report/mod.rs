@@ -1,22 +1,21 @@
 //! The final report of `weir solve`, as text or JSON.
 
-use std::fmt::Write;
+mod text;
+
 use std::path::Path;
 use std::time::Duration;
 
-use owo_colors::{AnsiColors, OwoColorize, Stream};
 use serde::Serialize;
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
 use weir_runtime::system_files::BSource;
-use weir_solver::advanced::Decimal;
 use weir_solver::advanced::analysis::{Analysis, Definiteness, DominanceKind};
 use weir_solver::advanced::{LinearSystem, MethodSwitch, SolverExt};
 use weir_solver::{BoundKind, Error, ErrorBound, Options, Solver, Undetermined};
 
 use crate::cli::solve::driver::{EndReason, RunOutcome};
 use crate::cli::solve::input::Network;
-use crate::cli::text::{format_count, format_duration, table};
+use crate::cli::text::{format_count, format_duration};
 
 /// A stopwatch with the time that `weir solve` spent on each phase: reading, analysis, setup and
 /// iteration.
@@ -63,14 +62,6 @@ struct Seconds {
     total: f64,
 }
 
-/// Maximum number of resistor network nodes whose potentials `weir solve` prints in its text
-/// report.
-const MAX_PRINTED_NODES: usize = 40;
-
-/// Maximum number of groups of unknowns, left undetermined by a singular matrix, that `weir solve`
-/// describes in its text report.
-const MAX_PRINTED_COMPONENTS: usize = 5;
-
 /// A bound on `‖x* − x‖∞`, where `x*` is the exact solution, in the same form as in the HTTP API.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 struct BoundReport {
@@ -88,13 +79,25 @@ impl BoundReport {
     }
 }
 
+/// Where `b` has come from.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum BOrigin {
+    Explicit,
+    /// A file next to the matrix.
+    Sibling,
+    /// The matrix file.
+    Embedded,
+    Injections,
+    Ones,
+}
+
 /// The report of one `weir solve` run. Its serialized form is the output of `--json`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(crate) struct Report {
     matrix: String,
-    /// The origin of `b`: `explicit`, `sibling` (a file next to the matrix), `embedded` (in the
-    /// matrix file), `injections` or `ones`.
-    b_source: &'static str,
+    b_source: BOrigin,
+    /// The file with `b`, if there is one.
     b: Option<String>,
     unknowns: usize,
     nonzeros: usize,
@@ -159,12 +162,13 @@ impl Report {
         options: &Options,
     ) -> Self {
         let (b_source, b) = match b {
-            BSource::Explicit(path) => ("explicit", Some(path.display().to_string())),
-            BSource::Sibling(path) => ("sibling", Some(path.display().to_string())),
-            BSource::Embedded => ("embedded", None),
-            BSource::Injections(_) => ("injections", None),
-            BSource::Ones => ("ones", None),
+            BSource::Explicit(path) => (BOrigin::Explicit, Some(path.display().to_string())),
+            BSource::Sibling(path) => (BOrigin::Sibling, Some(path.display().to_string())),
+            BSource::Embedded => (BOrigin::Embedded, None),
+            BSource::Injections(_) => (BOrigin::Injections, None),
+            BSource::Ones => (BOrigin::Ones, None),
         };
+
         Self {
             matrix: matrix.display().to_string(),
             b_source,
@@ -209,9 +213,11 @@ impl Report {
         self.preparations.clone_from(&outcome.preparations);
         self.changes = outcome.switches.iter().map(describe_switch).collect();
         self.iterations = solver.iterations();
+
         self.residual_norm = Some(residual_norm);
         self.relative_residual =
             Some(if b_norm > 0.0 { residual_norm / b_norm } else { residual_norm });
+
         let accuracy = solver.solution().accuracy;
         self.error_bound = Some(BoundReport::from_bound(accuracy.error_bound));
         self.accuracy_warning.clone_from(&accuracy.accuracy_warning);
@@ -220,6 +226,7 @@ impl Report {
             accuracy.undetermined.iter().map(|part| (part.to_string(), part.hint())).collect();
         self.undetermined = accuracy.undetermined;
         self.undetermined_omitted = accuracy.undetermined_omitted;
+
         self.memory_bytes = Some(solver.memory_bytes());
         self.record_end_reason(&outcome.end_reason);
     }
@@ -307,161 +314,6 @@ impl Report {
 
     pub(crate) fn to_json(&self) -> String {
         serde_json::to_string_pretty(self).expect("a report contains only numbers and strings")
-    }
-
-    /// Renders the text output of `weir solve`: the system, the method and why it was chosen, and
-    /// the result. Has no trailing newline.
-    pub(crate) fn to_text(&self) -> String {
-        let mut text = String::new();
-        let mut line = |label: &str, value: &str| {
-            writeln!(text, "{label:<17}{value}").expect("writing to a string cannot fail");
-        };
-
-        line("matrix", &self.matrix);
-        let size = format!(
-            "{} unknowns, {} nonzeros",
-            format_count(self.unknowns),
-            format_count(self.nonzeros)
-        );
-        line("", &format!("{size}, {}", self.properties.join(", ")));
-        line("right-hand side", &self.b_line());
-
-        line("method", &self.method_line());
-        for reason in &self.reasons {
-            line("", reason);
-        }
-        for preparation in &self.preparations {
-            line("setup", preparation);
-        }
-        for change in &self.changes {
-            line("switched", change);
-        }
-        line(&self.verdict(), &self.result_line());
-        if let Some(hint) = &self.hint {
-            line("hint", hint);
-        }
-
-        let described = self.undetermined.iter().zip(&self.undetermined_descriptions);
-        let balanced = described.filter(|(part, _)| part.is_balanced());
-        for (_, (part, hint)) in balanced.clone().take(MAX_PRINTED_COMPONENTS) {
-            line("not unique", part);
-            line("", &format!("for a unique solution, {hint}"));
-        }
-        match (balanced.count() + self.undetermined_omitted).saturating_sub(MAX_PRINTED_COMPONENTS)
-        {
-            0 => {}
-            remaining => line("", &format!("more undetermined components: {remaining}")),
-        }
-
-        if let Some(BoundReport { kind, absolute: Some(absolute), .. }) = &self.error_bound {
-            let bound = format!("at most {absolute:.2e} in every entry of x ({kind})");
-            line("error bound", &bound);
-        }
-        if let Some(accuracy_warning) = &self.accuracy_warning {
-            line("accuracy", accuracy_warning);
-        }
-        if let Some(seconds) = &self.seconds {
-            line("time", &seconds.to_line());
-        }
-        if let Some(output) = &self.output {
-            line("solution", output);
-        }
-        if !self.potentials.is_empty() {
-            text += &format!("\n{}\n", self.potentials_table());
-        }
-
-        text.truncate(text.trim_end().len());
-        text
-    }
-
-    fn potentials_table(&self) -> String {
-        let mut table = table(["node", "potential"]);
-        for Potential { node, potential } in self.potentials.iter().take(MAX_PRINTED_NODES) {
-            table.add_row([node.clone(), Decimal(*potential).to_string()]);
-        }
-        match self.potentials.len().saturating_sub(MAX_PRINTED_NODES) {
-            0 => table.to_string(),
-            remaining => {
-                format!(
-                    "{table}\nand {} more; use -o x.csv to write all nodes",
-                    format_count(remaining)
-                )
-            }
-        }
-    }
-
-    /// Returns a green `converged` or a red `NOT CONVERGED` label. It is padded first, because
-    /// color codes would count toward the width.
-    fn verdict(&self) -> String {
-        let (verdict, color) = if self.converged {
-            ("converged", AnsiColors::Green)
-        } else {
-            ("NOT CONVERGED", AnsiColors::Red)
-        };
-        let padded = format!("{verdict:<17}");
-        padded.if_supports_color(Stream::Stdout, |text| text.color(color)).to_string()
-    }
-
-    fn b_line(&self) -> String {
-        match (self.b_source, &self.b) {
-            ("sibling", Some(path)) => format!("{path} (found next to the matrix)"),
-            ("embedded", _) => "read from the matrix file".to_owned(),
-            ("injections", _) => "currents from --inject".to_owned(),
-            (_, Some(path)) => path.clone(),
-            (_, None) => {
-                "all ones (no right-hand side was given or found next to the matrix)".to_owned()
-            }
-        }
-    }
-
-    fn method_line(&self) -> String {
-        let preconditioner = match self.preconditioner {
-            None | Some("none") => String::new(),
-            Some(name) => format!(" with preconditioner {name}"),
-        };
-        let chosen = if self.method == self.method_requested {
-            String::new()
-        } else {
-            format!(" (chosen by {})", self.method_requested)
-        };
-        format!("{}{preconditioner}{chosen}", self.method)
-    }
-
-    fn result_line(&self) -> String {
-        let Some(relative_residual) = self.relative_residual else {
-            return self.detail.clone();
-        };
-        let iterations = match self.iterations {
-            1 => "1 iteration".to_owned(),
-            count => format!("{} iterations", format_count(count as usize)),
-        };
-        let state = format!(
-            "{iterations}, relative residual {relative_residual:.2e} (tolerance {:e})",
-            self.tolerance
-        );
-        if !self.converged {
-            format!("{}; {state}", self.detail)
-        } else if self.rounding_limited {
-            format!("{state}; this is the rounding floor of double precision")
-        } else {
-            state
-        }
-    }
-}
-
-impl Seconds {
-    fn to_line(&self) -> String {
-        let part = |name: &str, value: f64| {
-            format!("{name} {}", format_duration(Duration::from_secs_f64(value)))
-        };
-        [
-            part("read", self.read),
-            part("analyze", self.analyze),
-            part("setup", self.setup),
-            part("iterate", self.iterate),
-            part("total", self.total),
-        ]
-        .join(" · ")
     }
 }
 

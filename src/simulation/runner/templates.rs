@@ -1,0 +1,82 @@
+//! The linear systems of a scenario, which are built and validated before the run starts.
+
+use std::rc::Rc;
+
+use rand::RngExt;
+use weir_policy::ids::NodeId;
+use weir_protocol::stream::options::StreamOptions;
+use weir_runtime::entropy::Entropy;
+use weir_session::prepared::PreparedSession;
+use weir_solver::Options;
+use weir_solver::advanced::LinearSystem;
+use weir_solver::advanced::analysis::Analysis;
+
+use super::RunError;
+use crate::checks::edge_table::EdgeTable;
+use crate::clients::agents::REPORTED_ROWS;
+use crate::clients::storm::StormTarget;
+use crate::scenario::Scenario;
+use crate::scenario::session_plan::SessionPlan;
+
+/// The linear system, its analysis and the options from which a simulated client builds its session
+/// on each attempt to open it.
+pub(super) struct SessionTemplate {
+    pub plan: SessionPlan,
+    system: LinearSystem,
+    /// Present if the system is a network.
+    pub table: Option<EdgeTable>,
+    analysis: Analysis,
+    options: Options,
+    stream: StreamOptions,
+    /// Present if storms update the session.
+    pub storm_target: Option<Rc<StormTarget>>,
+}
+
+impl SessionTemplate {
+    pub(super) fn prepare(&self) -> Result<PreparedSession, weir_solver::Error> {
+        let Self { system, analysis, options, stream, .. } = self;
+        let system = system.clone();
+        let analysis = analysis.clone();
+        let options = options.clone();
+        let mut prepared = PreparedSession::new(system, analysis, None, options, stream.clone())?;
+        if let Some(table) = &self.table {
+            prepared.solver.set_network(table.network())?;
+        }
+        Ok(prepared)
+    }
+}
+
+pub(super) fn build_templates(
+    scenario: &Scenario,
+    seed: u64,
+) -> Result<Vec<SessionTemplate>, RunError> {
+    let entropy = Entropy::seeded(seed, NodeId::default());
+    let storms = scenario.storms();
+    let mut templates = Vec::new();
+    for plan in &scenario.sessions {
+        let session = || plan.name.clone();
+        // Each session has its own RNG stream, so its system is independent of the other sessions.
+        let mut rng = entropy.stream(&format!("system/{}", plan.name));
+        let system_seed = rng.random();
+        let system = plan
+            .system
+            .build(system_seed)
+            .map_err(|error| RunError::System { session: session(), error })?;
+        let analysis = Analysis::new(&system);
+        let options = plan.solve_options()?;
+        let mut stream = plan.stream_options();
+        stream.swarm_enabled = scenario.validators && stream.live;
+
+        let storm_target = storms.iter().any(|storm| storm.targets(plan)).then(|| {
+            let reserved_rows = if plan.agents.is_some() { REPORTED_ROWS } else { 0 };
+            Rc::new(StormTarget::new(&plan.name, system.order(), reserved_rows))
+        });
+        let plan = plan.clone();
+        let table = plan.system.edge_table(system_seed);
+        let template =
+            SessionTemplate { plan, system, table, analysis, options, stream, storm_target };
+        template.prepare().map_err(|error| RunError::Rejected { session: session(), error })?;
+        templates.push(template);
+    }
+    Ok(templates)
+}
