@@ -77,6 +77,7 @@ impl Pattern {
         if flags > ALL_FLAGS || flags & WEIR_LOWER != 0 && flags & WEIR_UPPER != 0 {
             return Err(invalid("flags", "known flags with at most one triangle", flags));
         }
+
         let n = length("n", matrix.n)?;
         let mut this = Self { n, pointers: vec![], indices: vec![], flags };
         // SAFETY: see above.
@@ -85,23 +86,18 @@ impl Pattern {
             this.indices =
                 this.read("indices", matrix.indices, length("nonzeros", matrix.nonzeros)?)?;
         }
+
         if this.pointers[0] != 0 {
             let expected =
                 format!("{} (check the flags WEIR_ONE_BASED and WEIR_INT64)", this.base());
-            return Err(invalid(
-                "pointers[0]",
-                &expected,
-                this.pointers[0].saturating_add(this.base()),
-            ));
+            let found = this.pointers[0].saturating_add(this.base());
+            return Err(invalid("pointers[0]", &expected, found));
         }
         if this.pointers[n] != matrix.nonzeros {
             let end = matrix.nonzeros + this.base();
             let expected = format!("{end} (check `nonzeros` and the flag WEIR_INT64)");
-            return Err(invalid(
-                "pointers[n]",
-                &expected,
-                this.pointers[n].saturating_add(this.base()),
-            ));
+            let found = this.pointers[n].saturating_add(this.base());
+            return Err(invalid("pointers[n]", &expected, found));
         }
         Ok(this)
     }

@@ -54,6 +54,7 @@ impl Solver {
         let b = arrays::vector(&b)?;
         let x0 = x0.as_ref().map(arrays::vector).transpose()?;
         let mode = if is_live { Mode::Live } else { Mode::Once };
+
         let solver = call::run(a.py(), |_| {
             let system = matrix.into_system(b).map_err(Diagnosis::System)?;
             weir_solver::Solver::open(system, None, x0, options, mode)
@@ -68,12 +69,13 @@ impl Solver {
         options: &Bound<'_, PyDict>,
     ) -> PyResult<Self> {
         let py = b.py();
+        let Json(definition) = definition;
         let b = arrays::vector(&b)?;
-        let size =
-            memory::Size { order: b.len(), entries: b.len() + 2 * definition.0.edge_count() };
+        let size = memory::Size { order: b.len(), entries: b.len() + 2 * definition.edge_count() };
         let options = options::from_dict(options, size, memory::Reserve::SYSTEM)?;
+
         let solver = call::run(py, |_| {
-            let network = Network::restore(definition.0.complete(b.len(), b))?;
+            let network = Network::restore(definition.complete(b.len(), b))?;
             weir_solver::Solver::from_network(network, options)
         })?;
         Ok(Self::wrap(solver))
@@ -112,10 +114,14 @@ impl Solver {
         py: Python<'_>,
         indices: Option<Vec<usize>>,
     ) -> PyResult<Option<Vec<String>>> {
-        Ok(self.checked(py)?.network().and_then(Network::labels).map(|labels| match indices {
+        let Some(labels) = self.checked(py)?.network().and_then(Network::labels) else {
+            return Ok(None);
+        };
+        let selected: Vec<String> = match indices {
             Some(indices) => indices.into_iter().map(|index| labels[index].clone()).collect(),
             None => labels.to_vec(),
-        }))
+        };
+        Ok(Some(selected))
     }
 
     /// Returns the position of a label, if it exists.
@@ -218,10 +224,9 @@ impl Solver {
     fn read<'py>(&mut self, py: Python<'py>) -> PyResult<Reading<'py>> {
         let (x, accuracy) = self.run(py, |this, _| {
             this.run_until_settled()?;
-            Ok((
-                this.solver.iterate(),
-                this.solver.accuracy().expect("a settled solver has an accuracy"),
-            ))
+            let x = this.solver.iterate();
+            let accuracy = this.solver.accuracy().expect("a settled solver has an accuracy");
+            Ok((x, accuracy))
         })?;
         Ok((
             PyArray1::from_vec(py, x),
@@ -235,7 +240,8 @@ impl Solver {
 
     /// Returns the current `x` without solving.
     fn iterate<'py>(&mut self, py: Python<'py>) -> PyResult<Vector<'py>> {
-        Ok(PyArray1::from_vec(py, self.run(py, |this, _| Ok(this.solver.iterate()))?))
+        let x = self.run(py, |this, _| Ok(this.solver.iterate()))?;
+        Ok(PyArray1::from_vec(py, x))
     }
 
     fn status(&mut self, py: Python<'_>) -> PyResult<Status> {
@@ -244,9 +250,8 @@ impl Solver {
 
     /// Returns the strategy that last worked on an update since the previous call.
     fn take_strategy(&mut self, py: Python<'_>) -> PyResult<Option<&'static str>> {
-        Ok(std::mem::take(&mut self.checked(py)?.activity().work)
-            .strategy
-            .map(|strategy| strategy.as_str()))
+        let work = std::mem::take(&mut self.checked(py)?.activity().work);
+        Ok(work.strategy.map(|strategy| strategy.as_str()))
     }
 
     fn b<'py>(&mut self, py: Python<'py>) -> PyResult<Vector<'py>> {
@@ -301,6 +306,7 @@ impl Solver {
         let indices = arrays::indices(&indices)?;
         let target = if is_absolute { AccuracyTarget::Absolute } else { AccuracyTarget::Relative };
         let failure_probability = confidence.map_or(0.0, |confidence| 1.0 - confidence);
+
         let found = self.run(py, |this, cancel| {
             // The idle work includes the proof, with which an entry is read in O(1).
             this.solver.settle()?;
@@ -338,6 +344,7 @@ impl Solver {
     ) -> PyResult<T> {
         self.checked(py)?;
         call::run(py, |cancel| {
+            // A panic in `work` leaves the flag set.
             self.is_poisoned = true;
             self.solver.set_cancel_token(cancel.clone());
             let result = work(self, cancel);
@@ -346,16 +353,12 @@ impl Solver {
         })
     }
 
+    /// Returns the solver, or raises an exception if it is poisoned.
     fn checked(&mut self, py: Python<'_>) -> PyResult<&mut weir_solver::Solver> {
         if self.is_poisoned {
             let message = "the system is unusable, because an earlier call panicked";
-            return Err(error::new(
-                py,
-                "WeirError",
-                message,
-                "internal_error",
-                Some("open it again"),
-            ));
+            let hint = Some("open it again");
+            return Err(error::new(py, "WeirError", message, "internal_error", hint));
         }
         Ok(&mut self.solver)
     }

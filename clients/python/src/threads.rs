@@ -43,8 +43,8 @@ impl<T: Default + Send> ProcessLocal<T> {
     pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
         if self.0.load(Acquire).is_null() {
             // If another thread is faster, this one leaks a few bytes.
-            let own = Box::into_raw(Box::default());
-            let _ = self.0.compare_exchange(ptr::null_mut(), own, Release, Relaxed);
+            let created = Box::into_raw(Box::default());
+            let _ = self.0.compare_exchange(ptr::null_mut(), created, Release, Relaxed);
         }
 
         // SAFETY: the pointer is set and never freed. Only `fork` clears it, in a process without this thread.
@@ -81,23 +81,29 @@ pub(crate) fn set_num_threads(count: usize) {
     IS_DEFAULT_STALE.store(true, Relaxed);
 }
 
-/// Returns the number of threads. It needs the GIL, so that Python does not change the environment meanwhile.
+/// Returns the number of threads.
 #[pyfunction]
-pub(crate) fn get_num_threads(_py: Python<'_>) -> usize {
+pub(crate) fn get_num_threads(py: Python<'_>) -> usize {
+    refresh_default_count(py);
+    count()
+}
+
+/// Determines the default number of threads if it is unknown or stale. It needs the GIL, so that Python does not
+/// change the environment meanwhile.
+fn refresh_default_count(_py: Python<'_>) {
     if IS_DEFAULT_STALE.swap(false, Relaxed) || DEFAULT_COUNT.load(Relaxed) == 0 {
         DEFAULT_COUNT.store(default_count(), Relaxed);
     }
-    count()
 }
 
 /// Runs `work` without the GIL and without floating-point traps, and its parallel parts on the pool.
 pub(crate) fn run<T: Send>(py: Python<'_>, work: impl FnOnce() -> T + Send) -> T {
-    get_num_threads(py);
+    refresh_default_count(py);
     py.detach(|| run_detached(work))
 }
 
 /// Works like [`run`] on a thread that does not hold the GIL. It uses one thread if Python has never called
-/// [`get_num_threads`] or [`set_num_threads`] in this process.
+/// [`run`], [`get_num_threads`] or [`set_num_threads`] in this process.
 pub(crate) fn run_detached<T>(work: impl FnOnce() -> T) -> T {
     advanced::with_masked_traps(|| advanced::with_thread_pool(pool, work))
 }
@@ -110,11 +116,21 @@ fn count() -> usize {
 }
 
 fn default_count() -> usize {
-    // OpenMP takes a list, with a number for each level of nesting.
-    let read = |name| env::var(name).ok()?.split(',').next()?.trim().parse::<NonZero<usize>>().ok();
+    if let Some(count) = VARIABLES.into_iter().find_map(count_in_variable) {
+        return count.get();
+    }
     // A forked process is typically one of many workers.
-    let cores = || thread::available_parallelism().ok().filter(|_| !IS_FORKED.load(Relaxed));
-    VARIABLES.into_iter().find_map(read).or_else(cores).map_or(1, NonZero::get)
+    if IS_FORKED.load(Relaxed) {
+        return 1;
+    }
+    thread::available_parallelism().map_or(1, NonZero::get)
+}
+
+fn count_in_variable(name: &str) -> Option<NonZero<usize>> {
+    let value = env::var(name).ok()?;
+    // OpenMP takes a list, with a number for each level of nesting.
+    let outermost = value.split(',').next()?;
+    outermost.trim().parse().ok()
 }
 
 fn pool() -> Option<Arc<ThreadPool>> {

@@ -17,6 +17,8 @@ use crate::{call, error, memory};
 
 /// Maximum number of cases times values per case, as on a server.
 const MAX_VALUES: usize = 1 << 24;
+/// The memory that is allowed for the name of each value.
+const NAME_BYTES: usize = 32;
 const CASES_PER_BATCH: usize = 256;
 
 /// A snapshot of a system. It is immutable, so it needs no lock.
@@ -63,8 +65,7 @@ impl WhatIf {
             let hint = Some("select fewer outputs, or split the cases into several calls");
             return Err(error::new(py, "InvalidOption", &message, "invalid_request", hint));
         }
-        // Each value also has a name.
-        memory::require(count * (size_of::<weir_solver::OutputValue>() + 32))?;
+        memory::require(count * (size_of::<weir_solver::OutputValue>() + NAME_BYTES))?;
 
         call::run(py, |cancel| {
             let mut results = Vec::with_capacity(cases.len());
@@ -90,16 +91,22 @@ impl WhatIf {
         let ranges =
             Vec::from_iter(thresholds.as_slice()?.iter().map(|&threshold| [-threshold, threshold]));
         let cases = Vec::from_iter(cases.0.into_iter().map(Update::from));
-        let results: Vec<_> = call::run(py, |cancel| {
+        let results: Vec<weir_solver::CaseFlows> = call::run(py, |cancel| {
             self.0.flows_outside(&cases, &ranges, cancel)?.into_iter().collect()
         })?;
-        let rows =
-            (0..).zip(&results).flat_map(|(case, result): (i64, &weir_solver::CaseFlows)| {
-                result.flows.iter().map(move |&(edge, flow)| (case, edge as i64, flow))
-            });
-        let (cases, edges, values): (Vec<_>, Vec<_>, Vec<_>) = rows.collect();
+
+        let mut case_indices: Vec<i64> = Vec::new();
+        let mut edges: Vec<i64> = Vec::new();
+        let mut flows: Vec<f64> = Vec::new();
+        for (case, result) in results.iter().enumerate() {
+            for &(edge, flow) in &result.flows {
+                case_indices.push(case as i64);
+                edges.push(edge as i64);
+                flows.push(flow);
+            }
+        }
         let islands = results.iter().map(|result| result.island_count).collect();
-        Ok((cases.into_pyarray(py), edges.into_pyarray(py), values.into_pyarray(py), islands))
+        Ok((case_indices.into_pyarray(py), edges.into_pyarray(py), flows.into_pyarray(py), islands))
     }
 
     fn edge_names(&self) -> Vec<&str> {
@@ -158,7 +165,8 @@ impl CaseResults {
             Ok(case) => Json(case).into_pyobject(py)?,
             Err(error) => [("error", error::exception(py, error))].into_py_dict(py)?.into_any(),
         };
-        case.set_item("name", &self.names[index]).map(|()| case)
+        case.set_item("name", &self.names[index])?;
+        Ok(case)
     }
 }
 

@@ -49,17 +49,21 @@ class ChangingGrid:
     def step(self) -> int:
         """Advance one step, and return the number of changed entries."""
         stored = np.argwhere(self.A)
-        before = self.A.copy(), self.b.copy()
+        old_A = self.A.copy()
+        old_b = self.b.copy()
+
+        # The values are limited so that the diagonal stays dominant.
         for row, col in self._rng.choice(stored, len(stored) // 100, replace=False):
-            # The values are limited so that the diagonal stays dominant.
-            self.A[row, col] = (
-                self.A[row, col] * self._rng.uniform(1, 1.02) if row == col else self._off_diagonal_value()
-            )
+            if row == col:
+                self.A[row, col] *= self._rng.uniform(1, 1.02)
+            else:
+                self.A[row, col] = self._off_diagonal_value()
         row, col = self._rng.choice(len(self.b), 2, replace=False)
         self.A[row, col] = self._off_diagonal_value()
+
         for index in self._rng.choice(len(self.b), max(len(self.b) // 100, 1), replace=False):
             self.b[index] = self._rng.standard_normal()
-        return int((before[0] != self.A).sum() + (before[1] != self.b).sum())
+        return int((old_A != self.A).sum() + (old_b != self.b).sum())
 
     def _off_diagonal_value(self) -> float:
         return float(self._rng.choice([0.0, self._rng.uniform(-1.0, 0.0)]))
@@ -119,8 +123,7 @@ class AcceptedEntries:
 
     def __init__(self, url: str) -> None:
         self._url = url
-        (session,) = get_json(url, "status")["sessions"]
-        self._session = session["session_id"]
+        self._session = only_session(url)
         self._frames = frames(url, self._session)
         next(self._frames)
 

@@ -59,12 +59,12 @@ def parse_result(outcome: str, detail: str, x: Any, document: dict[str, Any]) ->
     return Result(
         outcome,
         np.asarray(x, float),
-        math.inf if absolute is None else absolute,
-        bound["kind"],
-        document.get("accuracy_warning"),
-        not document.get("undetermined"),
-        document.get("rounding_limited", False),
-        detail,
+        bound=math.inf if absolute is None else absolute,
+        bound_kind=bound["kind"],
+        warning=document.get("accuracy_warning"),
+        is_unique=not document.get("undetermined"),
+        rounding_limited=document.get("rounding_limited", False),
+        detail=detail,
     )
 
 
@@ -148,15 +148,18 @@ def read(system: weir.Live) -> Result:
     """Read the solution of a live system. Fail if a session exceeds its work budget before it settles."""
     if not isinstance(system, weir.server.RemoteLive):
         return _capture(lambda: system)
+
     session = f"sessions/{system._session.name}"
-    first = None
+    initial = None
     while True:
         status = json.loads(request(session, url=system.server.url))
         if status["settled"] or "unsolvable_reason" in status:
             return _capture(lambda: system)
-        first = first or status
-        assert status["flops"] - first["flops"] <= 2 * MAX_PRODUCTS * status["nonzeros"], f"livelock: {status}"
-        assert status["sequence"] - first["sequence"] <= MAX_FRAMES, f"livelock: {status}"
+
+        if initial is None:
+            initial = status
+        assert status["flops"] - initial["flops"] <= 2 * MAX_PRODUCTS * status["nonzeros"], f"livelock: {status}"
+        assert status["sequence"] - initial["sequence"] <= MAX_FRAMES, f"livelock: {status}"
         request(f"{session}/solution?settled=1&wait_ms=200&indices=0", url=system.server.url)
 
 
@@ -169,6 +172,7 @@ def _capture(solve: Callable[[], Any]) -> Result:
             x = returned if isinstance(returned, np.ndarray) else returned.x
         except weir.errors.SolveError as error:
             return Result(error.reason, error.x, detail=str(error))
+
     messages = [str(warning.message) for warning in caught]
     accuracy = [message for message in messages if "not unique" not in message]
     result = Result("converged", x, warning=accuracy[0] if accuracy else None, is_unique=accuracy == messages)

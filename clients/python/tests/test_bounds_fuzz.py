@@ -1,6 +1,9 @@
 """Fuzzes update sequences of `weir.live`, `weir.network` and `weir.pagerank`, and checks their error bounds.
 
 A model applies each update to weir and to its own copy of the problem, which it solves in extended precision.
+It has three methods: `update` makes one random change, `read` returns weir's values with their bounds, and
+`reference` returns its own solution. A choice that is listed several times is drawn more often.
+
 To reproduce a failure, call `run_sequence` with the model and the seed.
 """
 
@@ -27,6 +30,8 @@ EXTENDED_ROUNDING = 1e-18
 
 
 class Reference(NamedTuple):
+    """A solution in extended precision, an estimate of its largest error, and the Skeel condition number."""
+
     x: np.ndarray
     uncertainty: float
     condition: float
@@ -43,6 +48,8 @@ class Reading(NamedTuple):
 
 
 class Check(NamedTuple):
+    """The `error_ratio` of one reading."""
+
     location: str
     quantity: str
     kind: str
@@ -59,6 +66,7 @@ def solve_reference(outer: Any, inner: Any, b: np.ndarray) -> Reference | None:
         lu = linalg.splu(A)
     except RuntimeError:
         return None
+
     signs = np.random.default_rng(0).choice([-1, 1], len(b))
 
     def amplified(sizes: np.ndarray) -> float:
@@ -68,6 +76,7 @@ def solve_reference(outer: Any, inner: Any, b: np.ndarray) -> Reference | None:
     skeel_condition = amplified(abs(A).sum(axis=1))
     if not skeel_condition < MAX_REFERENCE_CONDITION:
         return None
+
     x = np.zeros(len(b), np.longdouble)
     for _ in range(4):
         correction = lu.solve((b - outer @ (inner @ x)).astype(float))
@@ -119,7 +128,10 @@ class LiveModel:
         self.original = random_matrix(rng)
         self.n = self.original.shape[0]
         self.A = self.original.tolil()
-        self.b = rng.normal(size=self.n) if rng.random() < 0.6 else np.eye(1, self.n, rng.integers(self.n))[0]
+        if rng.random() < 0.6:
+            self.b = rng.normal(size=self.n)
+        else:
+            self.b = np.eye(1, self.n, rng.integers(self.n))[0]
         self.options = random_options(rng, ["direct", "gmres", "bicgstab"])
         self.system = weir.live(self.A.tocsr(), self.b.copy(), **self.options)
 
@@ -273,6 +285,7 @@ class NetworkModel:
             return []
         x = [by_label[node] for node in self.injections]
         readings = [Reading("x", self.system.error_bound_kind, x, self.system.error_bound, identity(len(x)))]
+
         flow_matrix = sparse.diags_array(self.weights()) @ self.incidence()
         flows = list(self.system.outputs[list(self.edges)].values())
         for kind in sorted({flow.error_bound_kind for flow in flows} - {"none"}):
@@ -337,10 +350,12 @@ class PageRankModel:
         """Solve for the ranks, followed by the total rank of the dangling nodes."""
         nodes = sorted(self.nodes)
         n = len(nodes)
+
         sources, targets = np.searchsorted(nodes, list(self.edges)).reshape(-1, 2).T
         links = sparse.csr_array((np.array(list(self.edges.values()), np.longdouble), (targets, sources)), (n, n))
         totals = links.sum(axis=0)
         transitions = links @ sparse.diags_array(1 / np.where(totals > 0, totals, 1))
+
         alpha = np.longdouble(self.options["alpha"])
         dangling = self.probabilities(self.options["dangling"] or self.options["personalization"])
         is_dangling = sparse.csr_array([totals == 0])
@@ -364,7 +379,8 @@ def run_sequence(model_type: Any, seed: int) -> list[Check]:
     for step in range(STEPS):
         location = f"seed {seed}, step {step}"
         try:
-            for _ in range(pick(rng, [1, 1, 1, 4]) if step else 0):
+            updates = pick(rng, [1, 1, 1, 4]) if step > 0 else 0
+            for _ in range(updates):
                 model.update()
             readings = model.read()
         except weir.errors.SolveError:
@@ -401,11 +417,15 @@ def test_bounds_hold_under_random_updates(model_type: Any, seeds: int, min_prove
     checks = [check for seed in range(seeds) for check in run_sequence(model_type, seed)]
     proven = [check for check in checks if check.kind == "proven"]
     estimated = [check for check in checks if check.kind == "estimated"]
+
+    # A proven bound always holds. An estimate may be up to 10 times too small, in 1% of the checks.
     violations = exceeding(proven, 1) + exceeding(estimated, 10)
     assert not violations, "\n".join(violations)
     for quantity in sorted({check.quantity for check in estimated}):
         estimates = [check for check in estimated if check.quantity == quantity]
         too_small = exceeding(estimates, 1)
         assert len(too_small) <= 0.01 * len(estimates), "\n".join(too_small)
+
+    # The sequences must have reached both kinds of bound often enough.
     assert sum(check.quantity == "x" for check in proven) >= min_proven
     assert sum(check.quantity == "x" for check in estimated) >= min_estimated

@@ -37,8 +37,8 @@ def methods(*matrices: Any, rhs: np.ndarray = b) -> list[str]:
     found: list[str] = []
     for matrix in matrices:
         with weir.patch_scipy() as patch:
-            own = rhs[: matrix.shape[0]]
-            assert_solves(matrix, own, linalg.spsolve(matrix, own))
+            truncated = rhs[: matrix.shape[0]]
+            assert_solves(matrix, truncated, linalg.spsolve(matrix, truncated))
         found += patch.sites[0].methods
     return found
 
@@ -60,7 +60,8 @@ def test_contents_decide_what_is_reused() -> None:
 
 
 def test_dropped_zeros_reuse_the_analysis() -> None:
-    assert set(methods(*(row * without_edge(A, row) for row in range(1, 12)))[2:]) == {"refactorized"}
+    found = methods(*(row * without_edge(A, row) for row in range(1, 12)))
+    assert set(found[2:]) == {"refactorized"}
 
 
 def test_alternating_systems_keep_their_factors() -> None:
@@ -104,12 +105,20 @@ def test_a_returned_factorization_never_changes() -> None:
 @pytest.mark.parametrize("seed", range(10))
 def test_random_sequences_match_dense_solves(seed: int) -> None:
     rng = np.random.default_rng(seed)
-    dense = A[:120, :120].toarray()[rng.permutation(120) if seed % 2 else slice(None)] * (1, 1, 1j)[seed % 3]
+    dense = A[:120, :120].toarray()
+    if seed % 2 == 1:
+        dense = dense[rng.permutation(120)]
+    if seed % 3 == 2:
+        dense = dense * 1j
+
     for _ in range(60):
-        rows, cols = rng.permutation(np.argwhere(dense))[: rng.choice([0, 1, 3, 200])].T
+        # Some values change for good, and one entry may be added for this step only.
+        positions = rng.permutation(np.argwhere(dense))
+        rows, cols = positions[: rng.choice([0, 1, 3, 200])].T
         dense[rows, cols] *= rng.choice([-1, 0.5, 2], len(rows))
         current = dense.copy()
         current[rng.integers(120), rng.integers(120)] += rng.integers(2)
+
         if (condition := np.linalg.cond(current)) < 1e10:
             lu = weir.splu(sparse.csc_array(current))
             expected = np.linalg.solve(current.T, b[:120])
@@ -176,6 +185,7 @@ def test_a_pipe_network_is_refactorized_with_its_pivots() -> None:
     order = rng.permutation(n - 1 + len(ends))
     incidence = nodes[ends] - nodes[(ends - rng.integers(1, 30, len(ends))).clip(0)]
     resistances = rng.lognormal(0, 1, len(ends))
+
     blocks = ([[None, incidence.T], [incidence, sparse.diags_array(k * resistances)]] for k in range(1, 6))
     found = methods(*(sparse.block_array(layout, format="csr")[order] for layout in blocks))
     assert found == ["factorized"] + ["refactorized"] * 4
@@ -210,7 +220,11 @@ def test_the_memory_limit_holds() -> None:
 
 
 def test_the_environment_turns_the_cache_off() -> None:
-    program = "import weir; weir.splu([[1]]); assert weir.config.cache_info() == (0, 0)"
+    program = """if True:
+        import weir
+        weir.splu([[1]])
+        assert weir.config.cache_info() == (0, 0)
+    """
     subprocess.run([sys.executable, "-c", program], env=os.environ | {"WEIR_CACHE": "0"}, check=True)
 
 

@@ -34,7 +34,8 @@ def test_textbook_matrix_is_the_product_of_its_factors(family, ordering):
         return
 
     factor = weir.cholesky(A, **arguments)
-    assert_array_equal(factor.perm, factor.perm if given is None else given)
+    if given is not None:
+        assert_array_equal(factor.perm, given)
     permuted = A[factor.perm][:, factor.perm]
     L = factor.L
     assert L.format == "csc"

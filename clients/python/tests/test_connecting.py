@@ -32,30 +32,31 @@ class Proxy(http.server.BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["content-length"] or 0))
 
         if self.headers["authorization"] != "Bearer valid-key":
-            content = b"rejected by the proxy"
-            status = 401
-            content_type = "text/plain"
-        else:
-            path = self.path.removeprefix("/weir/api/v1/")
-            body_args = ([body], self.headers["content-type"]) if body else ([], "")
-            content, response = self.target.retry(lambda: self.forward(path, *body_args))
-            status = response.status
-            content_type = response.headers.get("content-type", "")
+            self.reply(401, {"content-type": "text/plain"}, b"rejected by the proxy")
+            return
 
-        self.send_response(status)
-        for name, value in (response.headers if status != 401 else {}).items():
-            if name.startswith("weir-"):
-                self.send_header(name, value)
-        self.send_header("content-type", content_type)
-        self.send_header("content-length", str(len(content)))
-        self.end_headers()
-        self.wfile.write(content)
+        content, response = self.target.retry(lambda: self.forward(body))
+        headers = {name: value for name, value in response.headers.items() if name.startswith("weir-")}
+        headers["content-type"] = response.headers.get("content-type", "")
+        self.reply(response.status, headers, content)
 
     do_POST = do_DELETE = do_GET
 
-    def forward(self, path: str, body: list[bytes], content_type: str) -> Any:
-        response = self.target.request(self.command, path, body, content_type, self.headers["accept"])
+    def forward(self, body: bytes) -> Any:
+        """Send the request to the server. Return the content of its response, and the response."""
+        path = self.path.removeprefix("/weir/api/v1/")
+        chunks = [body] if body else []
+        content_type = self.headers["content-type"] if body else ""
+        response = self.target.request(self.command, path, chunks, content_type, self.headers["accept"])
         return response.read(), response
+
+    def reply(self, status: int, headers: dict[str, str], content: bytes) -> None:
+        self.send_response(status)
+        for name, value in headers.items():
+            self.send_header(name, value)
+        self.send_header("content-length", str(len(content)))
+        self.end_headers()
+        self.wfile.write(content)
 
     def log_message(self, *_: object) -> None:
         pass
@@ -113,6 +114,7 @@ def test_tls_requires_a_trusted_certificate(
     options = ["-keyout", "key.pem", "-out", "certificate.pem", "-days", "2", "-nodes", "-newkey", "rsa:2048", *names]
     subprocess.run([openssl, "req", "-x509", *options], cwd=tmp_path, check=True, capture_output=True)
     certificate.write_bytes((tmp_path / "key.pem").read_bytes() + (tmp_path / "certificate.pem").read_bytes())
+
     with proxied(server, certificate) as (url, _):
         with pytest.raises(weir.errors.ServerError, match=r"(?i)certificate"):
             weir.connect(url, "valid-key")

@@ -8,6 +8,7 @@ import warnings
 import zlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 import numpy as np
 import pytest
@@ -29,7 +30,10 @@ TOO_MUCH_FILL = ("laplacian-3d", "network-random", "network-clusters")
 """The oracle would need minutes to factorize these at the largest size."""
 
 SIDES = "in-process", "remote"
+SINGLE_SOLVES = {"in-process": ["python"], "remote": ["cli", "http", "remote python"]}
 TOLERANCES = (1e-6, 1e-8, 1e-10, 1e-12, 1e-15)
+BOUND_SLACK = {"proven": 1, "estimated": 10, "none": 1}
+"""The factor by which an error may exceed a bound of each kind."""
 
 
 @dataclass
@@ -49,7 +53,7 @@ class Tally:
         difference = result.x - exact
         error = np.abs(difference - (difference.mean() if singular else 0)).max()
         # The oracle itself is rounded to 64 bits.
-        allowed = {"proven": 1, "estimated": 10, "none": 1}[result.bound_kind] * result.bound + 2 * EPS * size
+        allowed = BOUND_SLACK[result.bound_kind] * result.bound + 2 * EPS * size
         if error > allowed:
             self.violations.append(f"{case}: error {error:.2g}, {result.bound_kind} bound {result.bound:.2g}")
         if error > 1e-2 * size and not result.warning:
@@ -61,9 +65,9 @@ class Tally:
                 self.false_alarms.append(f"{case}: relative error {error / size:.2g}, {result.warning}")
 
     def finish(self) -> None:
-        print(
-            *self.false_alarms, f"{len(self.false_alarms)} of {self.accurate} accurate results have a warning", sep="\n"
-        )
+        for false_alarm in self.false_alarms:
+            print(false_alarm)
+        print(f"{len(self.false_alarms)} of {self.accurate} accurate results have a warning")
         assert not self.violations, "\n".join(self.violations)
         assert len(self.false_alarms) < 0.01 * self.accurate
 
@@ -84,7 +88,8 @@ def updates(
         b = b.copy()
         source, sink = rng.choice(len(b), 2, replace=False)
         b[source] += size
-        b[sink] -= size * singular
+        if singular:
+            b[sink] -= size
         yield name, A, b
 
     b = b + rng.standard_normal(len(b))
@@ -103,9 +108,32 @@ def updates(
     yield "entry", sparse.csr_array(A + change), b
 
 
+class Update(NamedTuple):
+    """A system after an update, with its solution."""
+
+    name: str
+    A: sparse.csr_array
+    b: np.ndarray
+    exact: np.ndarray
+
+
+def check_drop_ins(tally: Tally, case: str, A: sparse.csr_array, b: np.ndarray, exact: np.ndarray) -> None:
+    for name, solve in interfaces.DROP_INS.items():
+        result = solve(A, b)
+        tally.check(f"{case} {name}", replace(result, bound=np.inf), exact, singular=False)
+        if (error := backward_error(A, b, result.x)) > 2e-14:
+            tally.violations.append(f"{case} {name}: backward error {error:.2g}")
+
+        result = solve(A, b, "extra")
+        # A drop-in reports no bound. Unless it warns, extended precision must give it twelve digits.
+        result.bound = np.inf if result.warning else 1e-12 * np.abs(exact).max()
+        tally.check(f"{case} {name}, extra", result, exact, singular=False)
+
+
 def run(
     tally: Tally, family: str, size: int, tolerances: Iterable[float], method: str = "hybrid", sides: tuple = SIDES
 ) -> None:
+    """Solve one system of a family, and then its `updates`, through every interface of the given `sides`."""
     rng = np.random.default_rng(zlib.crc32(f"{family} {size}".encode()))
     A = FAMILIES[family](size, rng)
     singular = textbook.is_singular(family)
@@ -114,32 +142,26 @@ def run(
 
     oracle = Oracle(A, singular)
     exact = oracle.solve(b)
-    changed = [
-        (name, matrix, rhs, (oracle if matrix is A else Oracle(matrix, singular)).solve(rhs))
-        for name, matrix, rhs in updates(A, b, singular, rng)
-    ]
+    changed = []
+    for name, matrix, rhs in updates(A, b, singular, rng):
+        matrix_oracle = oracle if matrix is A else Oracle(matrix, singular)
+        changed.append(Update(name, matrix, rhs, matrix_oracle.solve(rhs)))
 
     if method == "hybrid" and "in-process" in sides and not singular:  # The drop-ins diagnose no null space.
-        for name, solve in interfaces.DROP_INS.items():
-            result = solve(A, b)
-            tally.check(f"{family} {size} {name}", replace(result, bound=np.inf), exact, singular)
-            if (error := backward_error(A, b, result.x)) > 2e-14:
-                tally.violations.append(f"{family} {size} {name}: backward error {error:.2g}")
-            result = solve(A, b, "extra")
-            # A drop-in reports no bound. Unless it warns, extended precision must give it twelve digits.
-            result.bound = np.inf if result.warning else 1e-12 * np.abs(exact).max()
-            tally.check(f"{family} {size} {name}, extra", result, exact, singular)
+        check_drop_ins(tally, f"{family} {size}", A, b, exact)
 
     for tolerance, side in itertools.product(tolerances, sides):
         case = f"{family} {size} {method} {tolerance:g}"
         options = {"tolerance": tolerance, "method": method}
-        for name in ("python",) if side == "in-process" else ("cli", "http", "remote python"):
+        for name in SINGLE_SOLVES[side]:
             tally.check(f"{case} {name}", interfaces.WITH_OPTIONS[name](A, b, **options), exact, singular)
-        with (weir if side == "in-process" else interfaces.server()).live(A, b, **options) as system:
+
+        backend = weir if side == "in-process" else interfaces.server()
+        with backend.live(A, b, **options) as system:
             tally.check(f"{case} {side} live", interfaces.read(system), exact, singular)
-            for name, matrix, rhs, solution in changed:
-                system.update(matrix, rhs)
-                tally.check(f"{case} {side} live, {name}", interfaces.read(system), solution, singular)
+            for update in changed:
+                system.update(update.A, update.b)
+                tally.check(f"{case} {side} live, {update.name}", interfaces.read(system), update.exact, singular)
 
 
 @pytest.mark.parametrize("side", ["in-process", pytest.param("remote", marks=pytest.mark.server)])
@@ -257,11 +279,11 @@ def test_time_stepping_conserves_increments_at_every_size(
 @pytest.mark.parametrize("increment", [1e-5, 1e-10])
 @pytest.mark.parametrize("method", ["direct", "cg", "bicgstab", "gmres", "jacobi", "gauss_seidel"])
 def test_time_stepping_conserves_increments_with_every_method(backend: Backend, method: str, increment: float) -> None:
-    check_conservation(backend, 2, 900, 0.25, increment, method=method)
+    check_conservation(backend, dimensions=2, size=900, step=0.25, increment=increment, method=method)
 
 
 def test_first_solve_of_a_stationary_method_does_not_hide_small_increments(backend: Backend) -> None:
-    check_conservation(backend, 2, 900, 0.25, 1e-10, method="jacobi")
+    check_conservation(backend, dimensions=2, size=900, step=0.25, increment=1e-10, method="jacobi")
 
 
 def test_a_factorization_conserves_small_increments_during_a_large_transient(backend: Backend) -> None:

@@ -60,7 +60,9 @@ def test_calls_return_what_scipy_returns(call: Any) -> None:
 
 def random_array(rng: np.random.Generator, shape: tuple[int, ...], dtype: str) -> np.ndarray:
     values = rng.standard_normal(shape)
-    return (values + 1j * rng.standard_normal(shape) if dtype in "FD" else values).astype(dtype)
+    if np.dtype(dtype).kind == "c":
+        values = values + 1j * rng.standard_normal(shape)
+    return values.astype(dtype)
 
 
 def random_matrix(rng: np.random.Generator, n: int, dtype: str) -> Any:
@@ -109,6 +111,7 @@ def test_a_singular_matrix_is_caught_like_scipys(entries: Any, scale: complex) -
         with pytest.warns(linalg.MatrixRankWarning) as caught:
             assert np.isnan(module.spsolve(singular, singular @ np.ones(2))).all()
         assert [(warning.category, warning.filename) for warning in caught] == [(linalg.MatrixRankWarning, __file__)]
+
     copy = pickle.loads(pickle.dumps(raised.value))
     assert isinstance(copy, weir.SingularMatrix)
     assert isinstance(copy, weir.errors.SolveError)
@@ -133,8 +136,9 @@ def test_a_nearly_singular_matrix_has_backward_stable_solutions_and_one_warning(
 @pytest.mark.parametrize("special", [0, np.nan, np.inf])
 def test_singular_and_non_finite_systems_have_nan_where_scipys_have(special: float, layout: str) -> None:
     rng = np.random.default_rng(0)
-    finite = set()
+    has_seen_non_finite = False
     for _ in range(400):
+        # The last column is the right-hand side.
         system = rng.integers(-2, 3, (5, 6)) * (rng.random((5, 6)) < 0.3) + np.eye(5, 6)
         system[rng.integers(5), rng.integers(6)] = special
         matrix = sparse.coo_array(system[:, :5]).asformat(layout)
@@ -144,8 +148,8 @@ def test_singular_and_non_finite_systems_have_nan_where_scipys_have(special: flo
         except RuntimeError:
             continue
         np.testing.assert_allclose(weir.spsolve(matrix, rhs), expected, atol=1e-12)
-        finite.add(np.isfinite(expected).all())
-    assert False in finite
+        has_seen_non_finite |= not np.isfinite(expected).all()
+    assert has_seen_non_finite
 
 
 @pytest.mark.parametrize("dtype", "fdD")
@@ -189,6 +193,7 @@ def test_invalid_options_are_rejected() -> None:
 
 
 def beam(n: int, shift: float = 0) -> Any:
+    """Return the square of the 1D Laplacian, whose condition number grows as n⁴, plus `shift` on the diagonal."""
     second = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(n, n))
     return sparse.csc_array(second @ second + shift * sparse.eye_array(n))
 
@@ -205,6 +210,7 @@ def test_only_extra_refinement_makes_an_ill_conditioned_solution_exact(unit: com
         copy.solve(rhs, "T"),
     )
     assert abs(np.array(extra) - exact).max() < 1e-14
+
     x = weir.spsolve(matrix, rhs)
     assert abs(x - exact).max() > 1e-12
     assert textbook.backward_error(matrix, rhs, x) < 1e-14
@@ -268,16 +274,18 @@ def test_eight_threads_share_one_factorization() -> None:
     lu = weir.splu(matrix)
     oracle = linalg.splu(matrix)
     barrier = threading.Barrier(8)
+    orientations = ["T", "N"] * 10
 
     def solve_all(own_blocks: np.ndarray) -> list[np.ndarray]:
         barrier.wait()
-        return [lu.solve(block, "TN"[k % 2]) for k, block in enumerate(own_blocks)]
+        return [lu.solve(block, trans) for block, trans in zip(own_blocks, orientations, strict=True)]
 
     with ThreadPoolExecutor(8) as pool:
         results = list(pool.map(solve_all, blocks))
+
     for own_blocks, solutions in zip(blocks, results, strict=True):
-        for k, (block, x) in enumerate(zip(own_blocks, solutions, strict=True)):
-            np.testing.assert_allclose(x, oracle.solve(block, "TN"[k % 2]), rtol=1e-12)
+        for block, trans, x in zip(own_blocks, orientations, solutions, strict=True):
+            np.testing.assert_allclose(x, oracle.solve(block, trans), rtol=1e-12)
 
 
 @pytest.mark.parametrize("sigma", [0.0, 1.234])
@@ -295,17 +303,29 @@ KNOWN_DIFFERENCES = {
 """SciPy's tests that fail, with their exceptions. The manual lists them under "Differences from SciPy"."""
 
 
+def keyword_arguments(test: Any) -> list[dict[str, Any]]:
+    """Expand the `parametrize` marks of one of SciPy's tests, each of which has one parameter."""
+    cases: list[dict[str, Any]] = [{}]
+    for mark in getattr(test, "pytestmark", ()):
+        if mark.name == "parametrize":
+            parameter, values = mark.args[:2]
+            cases = [case | {parameter: value} for case in cases for value in values]
+    return cases
+
+
+def needs_umfpack(test: Any) -> bool:
+    """SciPy marks those tests with `skipif`."""
+    return any(mark.name == "skipif" for mark in getattr(test, "pytestmark", ()))
+
+
 def scipy_tests() -> Iterator[Any]:
+    """Yield the class, the method and the arguments of each case in SciPy's tests of `spsolve` and `factorized`."""
     for suite in (test_linsolve.TestLinsolve, test_linsolve.TestFactorized):
         for name, test in inspect.getmembers(suite, inspect.isfunction):
-            if name.startswith("test_"):
-                marks = [mark for mark in getattr(test, "pytestmark", ()) if mark.name in ("skipif", "parametrize")]
-                cases = [{}]
-                for mark in marks:
-                    values = [] if mark.name == "skipif" else mark.args[1]
-                    cases = [case | {mark.args[0]: value} for case in cases for value in values]
-                # This leaves out the tests with `skipif`, which need UMFPACK.
-                yield from (pytest.param(suite, test, case, id=test.__qualname__) for case in cases)
+            if not name.startswith("test_") or needs_umfpack(test):
+                continue
+            for arguments in keyword_arguments(test):
+                yield pytest.param(suite, test, arguments, id=test.__qualname__)
 
 
 @pytest.mark.parametrize(("suite", "test", "arguments"), list(scipy_tests()))
@@ -332,6 +352,7 @@ def test_structurally_singular_matrix_is_exactly_singular() -> None:
     rng = np.random.default_rng(0)
     for n in rng.integers(4, 25, 300):
         dense = rng.standard_normal((n, n)) * (rng.random((n, n)) < 0.5)
+        # These n // 2 + 1 rows have entries in only n // 2 columns.
         dense[: n // 2 + 1, n // 2 :] = 0
         with pytest.raises(weir.SingularMatrix, match="exactly singular"):
             weir.splu(sparse.csc_array(dense[rng.permutation(n)]))

@@ -49,12 +49,14 @@ class Nginx:
             self._port = free.getsockname()[1]
         self._folder = folder
         self.url = f"https://localhost:{self._port}"
+
         request = (
             "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out certificate.pem"
         )
         names = "-subj /CN=localhost -addext subjectAltName=DNS:localhost"
         subprocess.run(f"{request} {names}".split(), cwd=folder, check=True, capture_output=True)
         self.context = ssl.create_default_context(cafile=folder / "certificate.pem")
+
         upstream = " ".join(f"server {server.url.removeprefix('http://')} max_fails=0;" for server in servers)
         configuration = NGINX_CONFIGURATION.format(servers=upstream, port=self._port, first=servers[0].url)
         (folder / "nginx.conf").write_text(configuration)
@@ -305,43 +307,63 @@ def test_redirects_are_not_followed(cluster: Cluster) -> None:
     assert raised.value.reason == "redirect"
 
 
+class ChangingGraph:
+    """A network on a server with a copy in NetworkX. Every node has an edge to the ground, and all weights are 1."""
+
+    def __init__(self, server: weir.server.Server) -> None:
+        self.graph = nx.empty_graph(["n0"])
+        self.b = {"n0": 0.0}
+        self.grid = server.network(["n0"], [None], 1, [0], labels=["n0"], name="graph")
+
+    def change(self, step: int, node: str, neighbor: str) -> None:
+        """Make one update to both copies. Only `neighbor` must exist."""
+        if node not in self.graph:
+            self.graph.add_edge(node, neighbor)
+            self.b[node] = 0.0
+            edges = {"from": [node, node], "to": [None, neighbor], "weight": [1, 1]}
+            self.grid._session.edit_network({"add_nodes": [node], "add_edges": edges})
+        elif node == neighbor or step % 4 == 0:
+            self.b[node] += 1
+            self.grid.add(node, 1)
+        elif self.graph.has_edge(node, neighbor):
+            self.graph.remove_edge(node, neighbor)
+            self.grid.remove_edge((node, neighbor))
+        elif step % 2 == 1:
+            self.graph.add_edge(node, neighbor)
+            self.grid.add_edge(node, neighbor)
+        else:
+            self.graph.remove_node(node)
+            self.grid.remove_node(node)
+
+    def assert_solved_by(self, state: weir.types.State) -> None:
+        adjacency = nx.to_numpy_array(self.graph)
+        A = np.diag(1 + adjacency.sum(0)) - adjacency
+        expected = np.linalg.solve(A, [self.b[node] for node in self.graph])
+
+        # The position of a removed node has an empty label.
+        found = {label: value for label, value in zip(state.labels, state.x, strict=True) if label}
+        assert found.keys() == set(self.graph)
+        assert np.abs([found[node] for node in self.graph] - expected).max() < 1e-6
+
+
 @pytest.mark.parametrize("count", [600, pytest.param(10_000, marks=pytest.mark.system)])
 def test_structural_updates_match_a_solve_from_scratch_through_a_failover(cluster: Cluster, count: int) -> None:
     rng = random.Random(1)
-    graph = nx.empty_graph(["n0"])
-    b = {"n0": 0.0}
-    grid = cluster.connect().network(["n0"], [None], 1, [0], labels=["n0"], name="graph")
+    network = ChangingGraph(cluster.connect())
+    grid = network.grid
     states = grid.states()
-    session = grid._session
 
     for step in range(count):
-        node = f"n{rng.randrange(10 + 25 * step // count)}"
-        neighbor = rng.choice(list(graph))
-        if node not in graph:
-            graph.add_edge(node, neighbor)
-            b[node] = 0.0
-            edges = {"from": [node, node], "to": [None, neighbor], "weight": [1, 1]}
-            session.edit_network({"add_nodes": [node], "add_edges": edges})
-        elif node == neighbor or step % 4 == 0:
-            b[node] += 1
-            grid.add(node, 1)
-        else:
-            change = "remove_edge" if graph.has_edge(node, neighbor) else "add_edge" if step % 2 else "remove_node"
-            ends = (node,) if change == "remove_node" else (node, neighbor)
-            getattr(graph, change)(*ends)
-            getattr(grid, change)(*([ends] if change == "remove_edge" else ends))
+        node_names = 10 + 25 * step // count
+        node = f"n{rng.randrange(node_names)}"
+        network.change(step, node, neighbor=rng.choice(list(network.graph)))
 
-        version = session._version
+        version = grid._session._version
         if step == count // 2:
             cluster.servers[cluster.owner(grid)].stop()
             version = grid.version
+        network.assert_solved_by(next(state for state in states if state.converged and state.version >= version))
 
-        adjacency = nx.to_numpy_array(graph)
-        expected = np.linalg.solve(np.diag(1 + adjacency.sum(0)) - adjacency, [b[node] for node in graph])
-        state = next(state for state in states if state.converged and state.version >= version)
-        found = {label: value for label, value in zip(state.labels, state.x, strict=True) if label}
-        assert found.keys() == set(graph)
-        assert np.abs([found[node] for node in graph] - expected).max() < 1e-6
-
+    # A takeover starts a new range of versions, and new nodes reuse the positions of removed ones.
     assert version > 10**10
     assert len(grid) < 40

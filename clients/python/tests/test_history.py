@@ -17,6 +17,9 @@ ROUNDING = 1e-11
 MAX_TOLERANCE = 1e-3
 """Beyond it, rounding can change all digits, so only patterns, warnings and errors are compared."""
 
+Results = dict[str, Callable[[], Any]]
+"""By name, the functions that compute the results of a call."""
+
 
 def mesh(rng: np.random.Generator) -> Any:
     """Return the Laplacian of a square grid with random weights, which is singular."""
@@ -46,11 +49,13 @@ def with_values(A: Any, compute: Callable[[Any], Any]) -> Any:
 
 
 def with_edges(A: Any, rng: np.random.Generator, weight: float) -> Any:
+    """Add edges of one `weight` between random nodes."""
     u, v = rng.integers(A.shape[0], size=(2, rng.integers(1, 2 + A.shape[0] // 20)))
     return with_entries(A, np.r_[u, v, u, v], np.r_[u, v, v, u], np.repeat([weight, weight, -weight, -weight], len(u)))
 
 
 def without_couplings(A: Any, rng: np.random.Generator) -> Any:
+    """Set the off-diagonal entries in the row and the column of a random node to 0."""
     node = rng.integers(A.shape[0])
     return with_values(A, lambda old: old.data * ((old.row == node) == (old.col == node)))
 
@@ -104,7 +109,7 @@ def rhs(A: Any) -> np.ndarray:
     return np.cos(np.arange(2 * A.shape[0])).reshape(-1, 2)
 
 
-def inverse_results(factor: Any, A: Any) -> dict[str, Callable[[], Any]]:
+def inverse_results(factor: Any, A: Any) -> Results:
     antidiagonal = sparse.eye_array(A.shape[0], format="csr")[::-1]
     return {
         "solve": lambda: factor.solve(rhs(A)),
@@ -115,13 +120,13 @@ def inverse_results(factor: Any, A: Any) -> dict[str, Callable[[], Any]]:
     }
 
 
-def lu_results(A: Any, **options: Any) -> dict[str, Callable[[], Any]]:
+def lu_results(A: Any, **options: Any) -> Results:
     lu = weir.splu(A, **options)
     attributes = {name: lambda name=name: getattr(lu, name) for name in ("L", "U", "perm_r", "perm_c", "inertia")}
     return inverse_results(lu, A) | attributes | {"adjoint": lambda: lu.solve(rhs(A), "H"), "slogdet": lu.slogdet}
 
 
-def cholesky_results(A: Any, **options: Any) -> dict[str, Callable[[], Any]]:
+def cholesky_results(A: Any, **options: Any) -> Results:
     factor = weir.cholesky(A, **options)
     return inverse_results(factor, A) | {
         "perm": lambda: factor.perm,
@@ -132,12 +137,12 @@ def cholesky_results(A: Any, **options: Any) -> dict[str, Callable[[], Any]]:
     }
 
 
-def batch_results(A: Any) -> dict[str, Callable[[], Any]]:
+def batch_results(A: Any) -> Results:
     rows = A.tocsr()
     return {"x": lambda: weir.solve_batch([rows.data, 2 * rows.data], rows.indices, rows.indptr, rhs(A).T)}
 
 
-FUNCTIONS: dict[str, Callable[[Any], dict[str, Callable[[], Any]]]] = {
+FUNCTIONS: dict[str, Callable[[Any], Results]] = {
     "spsolve": lambda A: {"x": lambda: weir.spsolve(A, rhs(A)[:, 0])},
     "sparse spsolve": lambda A: {"x": lambda: weir.spsolve(A, sparse.csc_array(rhs(A))).toarray()},
     "factorized": lambda A: {"x": lambda: weir.factorized(A)(rhs(A))},
@@ -180,10 +185,12 @@ class Call(NamedTuple):
         return f"{self.function}({' + '.join(self.variations)}, {self.matrix.format})"
 
     def run(self) -> dict[str, Outcome]:
+        """Return the outcome of the call itself, and that of each result that can be read from it."""
         results, events = observe(lambda: FUNCTIONS[self.function](self.matrix))
         return {"call": Outcome(None, events)} | {name: observe(get) for name, get in (results or {}).items()}
 
     def tolerance(self) -> float:
+        """Return the relative difference that rounding can cause, from the condition of the row-scaled matrix."""
         dense = self.matrix.toarray().astype(complex)
         if self.function in ("lower cholesky", "upper cholesky"):
             lower = np.tril(dense if self.function == "lower cholesky" else dense.T)
@@ -208,6 +215,10 @@ def random_calls(seed: int, count: int) -> Iterator[Call]:
         yield Call(str(rng.choice(functions)), variations, matrix.asformat(rng.choice(formats)))
 
 
+def stored_values(result: Any) -> np.ndarray:
+    return np.asarray(result.data if sparse.issparse(result) else result)
+
+
 def assert_same(found: Outcome, expected: Outcome, tolerance: float, context: str) -> None:
     assert found.events == expected.events, context
     if expected.value is None:
@@ -217,15 +228,15 @@ def assert_same(found: Outcome, expected: Outcome, tolerance: float, context: st
         assert found.value.format == expected.value.format, context
         assert_array_equal(found.value.indptr, expected.value.indptr, context)
         assert_array_equal(found.value.indices, expected.value.indices, context)
-    own, reference = (
-        np.asarray(value.data if sparse.issparse(value) else value) for value in (found.value, expected.value)
-    )
-    assert (own.dtype, own.shape) == (reference.dtype, reference.shape), context
+
+    values = stored_values(found.value)
+    reference = stored_values(expected.value)
+    assert (values.dtype, values.shape) == (reference.dtype, reference.shape), context
     if reference.dtype.kind == "i":
-        assert_array_equal(own, reference, context)
+        assert_array_equal(values, reference, context)
     elif tolerance <= MAX_TOLERANCE:
         scale = abs(reference).max(initial=1)
-        assert_allclose(own, reference, rtol=0, atol=tolerance * scale, err_msg=context)
+        assert_allclose(values, reference, rtol=0, atol=tolerance * scale, err_msg=context)
 
 
 @pytest.mark.parametrize("seed", range(sample_or_full(60, 2_000)))

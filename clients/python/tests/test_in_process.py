@@ -28,8 +28,12 @@ def when_busy(action: Callable[[], Any], seconds: float = 0.1) -> Iterator[None]
     start = time.process_time()
 
     def wait() -> None:
-        own = time.thread_time()
-        wait_until(lambda: time.process_time() - start - (time.thread_time() - own) > seconds)
+        waiter_start = time.thread_time()
+
+        def time_of_other_threads() -> float:
+            return time.process_time() - start - (time.thread_time() - waiter_start)
+
+        wait_until(lambda: time_of_other_threads() > seconds)
         action()
 
     thread = threading.Thread(target=wait)
@@ -65,7 +69,7 @@ def test_ctrl_c_interrupts_a_factorization() -> None:
     # The factors are nearly dense, and take more than 10¹¹ operations.
     A = sparse.random_array((12_000, 12_000), density=5e-4, rng=rng) + sparse.eye_array(12_000)
     start = time.thread_time()
-    with pytest.raises(KeyboardInterrupt), when_busy(press_ctrl_c, 1.0):
+    with pytest.raises(KeyboardInterrupt), when_busy(press_ctrl_c, seconds=1.0):
         weir.solve(A, np.ones(12_000), method="direct")
     assert time.thread_time() - start < 3
 
@@ -93,7 +97,7 @@ def test_own_signal_handler_runs_and_does_not_end_the_solve() -> None:
     received = []
     previous = signal.signal(signal.SIGINT, lambda *_: received.append(True))
     try:
-        with pytest.raises(weir.errors.SolveError, match="time budget"), when_busy(press_ctrl_c, 0.02):
+        with pytest.raises(weir.errors.SolveError, match="time budget"), when_busy(press_ctrl_c, seconds=0.02):
             weir.solve(**SLOW_SOLVE, time_budget=1)
     finally:
         signal.signal(signal.SIGINT, previous)
@@ -113,12 +117,17 @@ def test_forked_processes_solve_after_a_parallel_solve() -> None:
         with ThreadPoolExecutor(1) as pool:
             pool.submit(solve).result()
 
-    run_forked(lambda: (solve_in_two_threads(), run_forked(solve_in_two_threads)))
+    def solve_and_fork_again() -> None:
+        solve_in_two_threads()
+        run_forked(solve_in_two_threads)
+
+    run_forked(solve_and_fork_again)
 
 
 @pytest.mark.posix
 def test_system_that_is_in_use_during_a_fork_is_closed_in_the_child() -> None:
     system = weir.live(**SLOW_SOLVE)
+    child_passed = threading.Event()
 
     def use() -> None:
         with pytest.raises(weir.errors.Closed, match="forked"):
@@ -126,14 +135,14 @@ def test_system_that_is_in_use_during_a_fork_is_closed_in_the_child() -> None:
 
     def fork_and_interrupt() -> None:
         try:
-            passed.append(run_forked(use))
+            run_forked(use)
+            child_passed.set()
         finally:
             press_ctrl_c()
 
-    passed: list[None] = []
     with pytest.raises(KeyboardInterrupt), when_busy(fork_and_interrupt):
         system.x
-    assert passed
+    assert child_passed.is_set()
 
 
 def test_panic_raises_a_weir_error() -> None:

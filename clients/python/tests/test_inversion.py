@@ -60,6 +60,7 @@ def test_random_patterns_that_need_a_matching_or_pivoting(unit, array_class):
 
 
 def check_in_units(B, rows, cols):
+    """Check the inverse of `B` after scaling its rows and columns. The tolerance is in the units of `B`."""
     A = sparse.csc_array(rows[:, None] * B * cols)
     inverse = np.linalg.inv(B)
     units = np.outer(cols, rows)
@@ -70,6 +71,7 @@ def check_in_units(B, rows, cols):
 @pytest.mark.filterwarnings("ignore:the matrix is nearly singular")
 def test_inverse_does_not_depend_on_the_units_of_rows_and_columns():
     check_in_units([[-3, -3, 1], [2, 2, 0], [0, 3, 3]], np.array([1e-3, 1e-17, 1e-10]), np.array([1e17, 1e-8, 1e9]))
+
     unconverged_equilibrations = 44_855, 65_026, 69_218
     for seed in *unconverged_equilibrations, *range(sample_or_full(300, 20_000)):
         rng = np.random.default_rng(seed)
@@ -78,7 +80,8 @@ def test_inverse_does_not_depend_on_the_units_of_rows_and_columns():
         if seed % 4 == 0:
             B = B * rng.choice([1, 1j], (n, n))
         if np.linalg.matrix_rank(B) == n:
-            check_in_units(B, *10.0 ** rng.integers(-20, 21, (2, n)))
+            rows, cols = 10.0 ** rng.integers(-20, 21, (2, n))
+            check_in_units(B, rows, cols)
 
 
 @pytest.mark.parametrize("path", GRIDS, ids=lambda path: path.stem)
@@ -88,10 +91,12 @@ def test_effective_resistances_of_a_grid_obey_fosters_theorem(path):
     Z = lu.selected_inverse()
     variances = Z.diagonal()
     assert_array_equal(lu.inverse_diagonal(), variances)
+
     # The sum of conductance times effective resistance over all edges, including those to the ground, is n.
     edges = sparse.triu(A, 1).tocoo()
     resistances = variances[edges.row] + variances[edges.col] - 2 * Z[edges.row, edges.col]
     assert -edges.data @ resistances + A.sum(axis=1) @ variances == pytest.approx(A.shape[0], rel=1e-9)
+
     columns = np.random.default_rng(0).choice(A.shape[0], 20)
     expected = sparse.linalg.splu(A).solve(sparse.eye_array(A.shape[0], format="csc")[:, columns].toarray())
     assert_allclose(Z[:, columns].toarray(), expected * (A[:, columns] != 0).toarray(), rtol=1e-8, atol=1e-12)
@@ -207,8 +212,10 @@ def test_ill_conditioned_definite_matrix_needs_no_solves():
 @pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize("shift", [0.5, 0.5 + 0.01j])
 def test_large_indefinite_mesh_has_six_digits_without_solves(shift):
+    # The eigenvectors of the mesh are products of sines. `squares` has the squared entries of one factor.
     modes = np.pi * np.arange(1, 101) / 101
-    eigenvalues = np.add.outer(*[2 - 2 * np.cos(modes)] * 2) - shift
+    line_eigenvalues = 2 - 2 * np.cos(modes)
+    eigenvalues = np.add.outer(line_eigenvalues, line_eigenvalues) - shift
     squares = np.sin(np.outer(np.arange(1, 101), modes)) ** 2 * 2 / 101
     expected = (squares @ (1 / eigenvalues) @ squares.T).ravel()
     lu = weir.splu(laplacian(2, "dirichlet", 10_000) - shift * sparse.eye_array(10_000))
@@ -240,11 +247,21 @@ def test_matrix_that_is_singular_to_working_precision_has_no_inverse():
         lu.inverse_diagonal()
 
 
+SECOND_ROW = slice(4, 8)
+"""Its values in a matrix of `random_batch`."""
+
+
 def random_batch(rng, shape, dtype="d"):
-    """Return the values, the indices, the pointers and the dense matrices of a batch with duplicates."""
+    """Return the values, the indices, the pointers and the dense matrices of a batch with duplicates.
+
+    Each matrix has 9 rows of 4 entries. The last entry of a row is large, and on the diagonal.
+    """
     indices = np.c_[rng.integers(9, size=(9, 3)), np.arange(9)].ravel()
     data = rng.standard_normal((*shape, 36)) + np.tile([0, 0, 0, 6], 9)
-    data = (data * np.exp(1j * rng.random(data.shape)) if dtype in "FD" else data).astype(dtype)
+    if dtype in "FD":
+        data = data * np.exp(1j * rng.random(data.shape))
+    data = data.astype(dtype)
+
     dense = np.zeros((*shape, 9, 9), "D")
     np.add.at(dense, (..., np.repeat(np.arange(9), 4), indices), data)
     return data, indices, np.arange(0, 37, 4), dense
@@ -254,8 +271,10 @@ def random_batch(rng, shape, dtype="d"):
 @pytest.mark.parametrize("shapes", [((), ()), ((5,), (5,)), ((5,), ()), ((), (11,)), ((1, 3), (4, 1)), ((0,), ())])
 def test_batch_broadcasts_like_numpy(types, shapes):
     rng = np.random.default_rng(0)
-    data, indices, indptr, dense = random_batch(rng, shapes[0], types[0])
-    b = rng.standard_normal((*shapes[1], 9)).astype(types[1]) * (1 - 2j if types[1] in "FD" else 1)
+    matrix_type, b_type = types
+    matrix_batch, b_batch = shapes
+    data, indices, indptr, dense = random_batch(rng, matrix_batch, matrix_type)
+    b = rng.standard_normal((*b_batch, 9)).astype(b_type) * (1 - 2j if b_type in "FD" else 1)
     x = weir.solve_batch(data, indices, indptr, b)
     assert x.dtype == np.result_type(data, b)
     assert_allclose(x, np.linalg.solve(dense, b[..., None])[..., 0], atol=100 * np.finfo(x.dtype).eps)
@@ -267,9 +286,15 @@ def test_one_bad_system_does_not_affect_the_rest_of_its_batch(position):
     data, indices, indptr, dense = random_batch(rng, (4, 1))
     b = rng.standard_normal((3, 9))
     expected = np.linalg.solve(dense, b[..., None])[..., 0].real
-    data[position, 0, 5] = b[1, 3] = expected[position] = expected[:, 1] = np.nan
+
+    # One matrix and one right-hand side are not finite.
+    data[position, 0, 5] = np.nan
+    b[1, 3] = np.nan
+    expected[position] = np.nan
+    expected[:, 1] = np.nan
     assert_allclose(weir.solve_batch(data, indices, indptr, b), expected, atol=1e-14)
-    data[position, 0, 4:8] = 0
+
+    data[position, 0, SECOND_ROW] = 0
     with pytest.raises(weir.SingularMatrix, match=f"position {position}, 0 "):
         weir.solve_batch(data, indices, indptr, b)
 
@@ -281,7 +306,7 @@ def test_singular_matrices_of_a_batch_can_give_nan(positions, dtype):
     data, indices, indptr, dense = random_batch(rng, (5,), dtype)
     b = rng.standard_normal((2, 1, 9))
     expected = np.linalg.solve(dense, b[..., None])[..., 0]
-    data[positions, 4:8] = 0
+    data[positions, SECOND_ROW] = 0
     expected[:, positions] = np.nan
     assert_allclose(weir.solve_batch(data, indices, indptr, b, singular="nan"), expected, atol=1e-13)
     with pytest.raises(weir.errors.InvalidOption):

@@ -1,4 +1,4 @@
-"""Live systems, with NumPy as the oracle."""
+"""Updates and the lifetime of live systems, with NumPy as the oracle."""
 
 import threading
 from pathlib import Path
@@ -8,7 +8,6 @@ import numpy as np
 import pytest
 from scipy import sparse
 from scipy.io import mmread
-from scipy.sparse.linalg import spsolve
 
 import weir
 from helpers import AcceptedEntries, Backend, ChangingGrid, get_json, only_session, wait_until
@@ -21,90 +20,92 @@ b = np.array([1.0, 2.0, 3.0])
 def test_update_counts_and_sends_only_changed_entries_and_solves_every_step(backend: Backend) -> None:
     steps = ChangingGrid(seed=1)
     total_changed = 0
+    formats = [sparse.csr_array, sparse.csc_matrix, np.asarray, sparse.coo_array]
     with backend.live(sparse.csr_array(steps.A), steps.b) as system:
         accepted = None if backend is weir else AcceptedEntries(backend.url)
         for number in range(500):
             changed = steps.step()
-            kind = [sparse.csr_array, sparse.csc_matrix, np.asarray, sparse.coo_array][number // 125]
-            assert system.update(kind(steps.A), steps.b) == changed
+            convert = formats[number // 125]
+            assert system.update(convert(steps.A), steps.b) == changed
             total_changed += changed
             steps.assert_solved_by(system.x)
-        assert accepted is None or accepted.total() == total_changed
+        if accepted is not None:
+            assert accepted.total() == total_changed
 
 
 def test_add_and_set_support_numpy_indexing(backend: Backend) -> None:
-    A_ = A.copy()
-    b_ = b.copy()
+    expected_A = A.copy()
+    expected_b = b.copy()
     with backend.live(A, b) as system:
 
         def check() -> None:
-            np.testing.assert_allclose(system.x, np.linalg.solve(A_, b_), atol=1e-7)
+            np.testing.assert_allclose(system.x, np.linalg.solve(expected_A, expected_b), atol=1e-7)
 
         check()
 
         system.add(0, +0.5)
-        b_[0] += 0.5
+        expected_b[0] += 0.5
         check()
 
         system.add(np.int8(-1), np.float32(2))
-        b_[-1] += 2
+        expected_b[-1] += 2
         check()
 
         system.add([0, 1, 0], [1, 2, 3])
-        b_ += [4, 2, 0]
+        expected_b += [4, 2, 0]
         check()
 
         system.set([0, 0], [5, 6])
-        b_[0] = 6
+        expected_b[0] = 6
         check()
 
         system.set(np.array([True, False, True]).nonzero()[0], 7)
-        b_[[0, 2]] = 7
+        expected_b[[0, 2]] = 7
         check()
 
         system.add((0, 1), 0.25)
-        A_[0, 1] += 0.25
+        expected_A[0, 1] += 0.25
         check()
 
         system.add(([0, 1, 0, 1], [0, 1, 1, 0]), [1, 1, -1, -1])
-        A_[:2, :2] += [[1, -1], [-1, 1]]
+        expected_A[:2, :2] += [[1, -1], [-1, 1]]
         check()
 
         value = np.array([1.0])
         system.add(0, value)
         value[:] = 9
-        b_[0] += 1
+        expected_b[0] += 1
         check()
 
         system.set((2, 0), -1)
-        A_[2, 0] = -1
+        expected_A[2, 0] = -1
         check()
 
         system.set((2, [0, 1]), 0)
-        A_[2, :2] = 0
+        expected_A[2, :2] = 0
         check()
 
         for index in (np.array([2], np.uint8), slice(1, None), [True, False, True]):
             system.add(index, 1)
-            b_[index] += 1
+            expected_b[index] += 1
             check()
 
         for pair in (np.ix_([0, 1], [0, 1]), (slice(2), [0, 1]), (slice(None), 0), (b > 2, 2)):
-            value = np.full_like(A_[pair], 0.5)
+            value = np.full_like(expected_A[pair], 0.5)
             value.flat[0] = 1
             system.add(pair, value)
-            A_[pair] += value
+            expected_A[pair] += value
             check()
 
         system.set((slice(None), slice(None)), A[0] + 9 * np.eye(3))
-        A_[:, :] = A[0] + 9 * np.eye(3)
+        expected_A[:, :] = A[0] + 9 * np.eye(3)
         check()
 
-        assert system.update(A, b) == (A != A_).sum() + (b != b_).sum()
+        assert system.update(A, b) == (A != expected_A).sum() + (b != expected_b).sum()
         assert system.update(A, b) == 0
         assert system.update() == 0
-        A_ = A
-        b_ = b
+        expected_A = A
+        expected_b = b
         check()
 
 
@@ -200,41 +201,6 @@ def test_update_accepts_a_much_denser_matrix(backend: Backend) -> None:
         np.testing.assert_allclose(system.x, np.linalg.solve(dense, np.r_[2, np.ones(99)]), rtol=1e-6)
 
 
-def test_entries_wait_for_the_solution(backend: Backend) -> None:
-    line = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(60, 60))
-    grid = sparse.kronsum(line, line, "csc")
-    load = np.ones(3_600)
-    expected = spsolve(grid, load)
-    with backend.live(grid, load) as system:
-        assert system.entries(1_830)[0] == pytest.approx(expected[1_830], rel=1e-3)
-        system.update(2 * grid)
-        np.testing.assert_allclose(system.entries(slice(700)), expected[:700] / 2, rtol=1e-3)
-
-
-def test_entries_of_an_unsolvable_system_raise(backend: Backend) -> None:
-    with backend.live([[1, 1], [1, 1]], [1, 2]) as system, pytest.raises(weir.errors.SolveError) as raised:
-        system.entries(0)
-    assert raised.value.reason == "singular"
-    assert raised.value.x.shape == (2,)
-
-
-def test_entries_include_acknowledged_feed_updates(server: weir.server.Server) -> None:
-    with server.live(np.eye(2), [1, 1], feeds="loads") as system:
-        for value in range(2, 22):
-            server.feed("loads").set(1, value)
-            assert system.entries(1)[0] == pytest.approx(value, rel=1e-3)
-
-
-def test_entries_use_the_last_solution_if_updates_keep_overtaking_it(
-    server: weir.server.Server, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("weir._remote.backend.RemoteBackend._final_entries", lambda *_: None)
-    with server.live(A, b) as system:
-        found = system.entries([2, 0, 2])
-    np.testing.assert_allclose(found, np.linalg.solve(A, b)[[2, 0, 2]])
-    assert found.error_bounds.max() < 1e-6
-
-
 def test_closing_a_server_closes_its_systems_and_connections(server: weir.server.Server) -> None:
     with weir.connect(server.url) as client:
         system = client.live(A, b)
@@ -244,11 +210,6 @@ def test_closing_a_server_closes_its_systems_and_connections(server: weir.server
     for use in (lambda: system.x, lambda: client.solve(A, b)):
         with pytest.raises(weir.errors.Closed):
             use()
-
-
-def test_verifying_no_rows_succeeds(backend: Backend) -> None:
-    with backend.live(A, b) as system:
-        assert system.verify([]) == weir.types.Verification(True, 1.0, 0, 0, None)
 
 
 def test_x_is_read_only_and_cached_until_the_next_update(backend: Backend) -> None:
@@ -285,59 +246,6 @@ def test_unsolvable_system_raises_until_an_update_fixes_it(backend: Backend) -> 
         assert system.undetermined == ()
 
 
-def test_states_report_each_update_and_end_on_close(backend: Backend) -> None:
-    with backend.live(A, b) as system:
-        states = system.states()
-        assert next(state for state in states if state.converged).iteration > 0
-        for _ in range(3):
-            system.add(0, 1.0)
-            state = next(state for state in states if state.converged)
-            assert state.residual_norm <= 1e-7
-            assert state.error_bound < 1e-6
-    assert all(isinstance(state, weir.types.State) for state in states)
-
-
-def test_entries_and_verify_reflect_the_latest_update(backend: Backend) -> None:
-    steps = ChangingGrid(seed=3)
-    with backend.live(steps.A, steps.b) as system:
-        steps.step()
-        system.update(steps.A, steps.b)
-        x = np.linalg.solve(steps.A, steps.b)
-
-        found = system.entries([3, -1], accuracy=1e-6)
-        assert (np.abs(found.values - x[[3, -1]]) <= found.error_bounds).all()
-        assert len(np.asarray(found)) == 2
-        assert (found.error_bounds <= 1e-6 * np.abs(found.values)).all()
-        assert system.entries(range(len(x)), absolute_accuracy=1e-3).indices[-1] == len(x) - 1
-
-        everything = system.verify()
-        assert everything
-        assert everything.rows_checked == len(x)
-        assert everything.faulty_rows == 0
-        assert system.verify([0, 2]).rows_checked == 2
-        assert system.verify(probes=1)
-
-
-def test_invalid_query_options_are_rejected_by_name(backend: Backend) -> None:
-    with backend.live(A, b) as system:
-        for options in ({"accuracy": 1}, {"accuracy": np.nan}, {"absolute_accuracy": 0}, {"confidence": 1}):
-            with pytest.raises(weir.errors.InvalidOption, match=next(iter(options))):
-                system.entries(0, **options)
-        with pytest.raises(weir.errors.InvalidOption, match="probes"):
-            system.verify(probes=0)
-
-
-def test_entries_are_more_accurate_than_x_on_request(backend: Backend) -> None:
-    grid = ChangingGrid(seed=5)
-    exact = np.linalg.solve(grid.A, grid.b)
-    with backend.live(grid.A, grid.b, method="jacobi", tolerance=1e-2, update_tolerance=0) as system:
-        with pytest.warns(weir.WeirWarning, match="digits"):
-            assert abs(system.x[7] - exact[7]) > 1e-9
-        found = system.entries(7, absolute_accuracy=1e-9)
-        assert abs(found.values[0] - exact[7]) <= found.error_bounds[0] <= 1e-9
-        assert found.methods != ("read",)
-
-
 def test_update_accepts_a_system_that_has_grown(backend: Backend) -> None:
     with backend.live(A[:2, :2], b[:2]) as system:
         before = system.x
@@ -348,36 +256,6 @@ def test_update_accepts_a_system_that_has_grown(backend: Backend) -> None:
         np.testing.assert_allclose(system.x, np.linalg.solve(A, b + [0, 0, 1]))
         system.replace(A[:2, :2], b[:2])
         np.testing.assert_allclose(system.x, before)
-
-
-def test_block_solves_use_the_current_matrix_and_change_nothing(backend: Backend) -> None:
-    B = np.arange(12.0).reshape(3, 4)
-    with backend.live(A, b) as system:
-        for matrix in (A, A + np.triu(A)):
-            system.update(matrix)
-            for block in (B, np.asfortranarray(B), B[:, 1], B[:, :0]):
-                np.testing.assert_allclose(system.solve(block), np.linalg.solve(matrix, block), atol=1e-14, strict=True)
-            X = system.solve(sparse.csr_array(B), transposed=True)
-            np.testing.assert_allclose(X, np.linalg.solve(matrix.T, B), atol=1e-14)
-            np.testing.assert_allclose(system.x, np.linalg.solve(matrix, b), atol=1e-7)
-        for invalid in (B.T, 1.0, B * np.nan, np.ones((3, 1, 1))):
-            with pytest.raises(weir.errors.InvalidSystem):
-                system.solve(invalid)
-        system.set((2, [1, 2]), 0)
-        with pytest.raises(weir.errors.SolveError):
-            system.solve(B)
-
-
-def test_states_follow_updates_by_another_thread_and_report_a_singular_system(backend: Backend) -> None:
-    with backend.live(np.eye(2), [1, 1]) as system:
-        states = system.states([1])
-        assert next(state for state in states if state.converged).x.tolist() == [1]
-        threading.Thread(target=system.set, args=((1, 1), 0)).start()
-        assert not next(state for state in states if state.unsolvable_reason).converged
-        system.set((1, 1), 4)
-        assert next(state for state in states if state.converged).x == pytest.approx([0.25])
-        threading.Thread(target=system.close).start()
-        list(states)
 
 
 def test_a_notebook_shows_size_method_and_residual(backend: Backend) -> None:
@@ -450,6 +328,14 @@ def test_replaced_private_system_is_reopened_after_a_loss(server: weir.server.Se
         np.testing.assert_allclose(system.x, np.linalg.solve(A, b + [0, 0, 1]), atol=1e-7)
 
 
+def add_lines(system: weir.Live, bus: int, neighbors: np.ndarray, susceptances: np.ndarray) -> None:
+    """Add lines from `bus` to its `neighbors`. A negative susceptance removes a line."""
+    here = np.full(len(neighbors), bus)
+    rows = [*here, *neighbors, *here, *neighbors]
+    cols = [*neighbors, *here, *here, *neighbors]
+    system.add((rows, cols), [*-susceptances, *-susceptances, *susceptances, *susceptances])
+
+
 def test_removing_all_lines_isolates_a_bus_and_restoring_them_restores_x(backend: Backend) -> None:
     folder = Path(__file__).parents[3] / "scenarios" / "systems"
     grid = sparse.csr_array(mmread(folder / "ieee118.mtx"))
@@ -463,18 +349,14 @@ def test_removing_all_lines_isolates_a_bus_and_restoring_them_restores_x(backend
             neighbors = rng.permutation(np.setdiff1d(grid[[bus]].indices, [bus]))
             lines = -grid[[bus]].toarray()[0, neighbors]
 
-            def switch(neighbors: np.ndarray, lines: np.ndarray, bus: int = bus) -> None:
-                here = np.full(len(neighbors), bus)
-                ends = [*here, *neighbors, *here, *neighbors], [*neighbors, *here, *here, *neighbors]
-                system.add(ends, [*-lines, *-lines, *lines, *lines])
-
             # Remove the lines in a random number of batches.
             for part in np.array_split(np.arange(len(neighbors)), rng.integers(1, len(neighbors) + 1)):
-                switch(neighbors[part], -lines[part])
+                add_lines(system, bus, neighbors[part], -lines[part])
             with pytest.raises(weir.errors.SolveError, match=rf"\b{bus}\b") as raised:
                 system.x
             assert raised.value.reason == "singular"
-            switch(neighbors, lines)
+
+            add_lines(system, bus, neighbors, lines)
             np.testing.assert_allclose(system.x, before, atol=1e-6)
 
 
@@ -511,35 +393,3 @@ def test_private_system_notices_another_client_and_is_no_longer_reopened(
         opened.delete()
         with pytest.raises(weir.errors.SessionEnded):
             creator.add(0, 1.0)
-
-
-def neighbor_graph_matrix(n: int) -> sparse.csr_array:
-    """Return the matrix of label spreading on a random graph, whose factor is expensive."""
-    W = sparse.random_array((n, n), density=5 / n, rng=np.random.default_rng(0)) + sparse.eye_array(n)
-    scale = sparse.diags_array((W + W.T).sum(1) ** -0.5)
-    return sparse.csr_array(sparse.eye_array(n) - 0.9 * scale @ (W + W.T) @ scale)
-
-
-@pytest.mark.parametrize("transposed", [False, True])
-@pytest.mark.parametrize("unit", [1, 1j])
-def test_block_solve_starts_from_its_guesses(unit: complex, transposed: bool) -> None:
-    A = unit * neighbor_graph_matrix(5_000)
-    exact = np.random.default_rng(1).standard_normal((5_000, 3))
-    B = A @ exact
-    system = weir.live(A, B[:, 0])
-    assert not np.array_equal(system.solve(B, transposed), exact)
-    X = system.solve(B, transposed, x0=exact)
-    assert np.array_equal(X, exact)
-    B[7, 1] += 1
-    for _ in range(2):
-        X = system.solve(B, transposed, x0=X)
-        assert abs(system.read_system()[0] @ X - B).max() < 1e-9
-        system.add((3, 3), unit)
-
-
-def test_guesses_of_a_block_solve_are_validated_and_may_be_poor(backend: Backend) -> None:
-    system = backend.live([[2, 1], [0, 4]], [3, 4])
-    assert np.allclose(system.solve([3, 4], x0=[1e9, 0]), [1, 1])
-    for x0 in [1], [[1, 1], [1, 1]], [np.nan, 1]:
-        with pytest.raises(weir.errors.InvalidSystem):
-            system.solve([3, 4], x0=x0)

@@ -47,10 +47,12 @@ def test_flows_follow_updates_of_edges_and_injections(grid: weir.Live) -> None:
     assert_allclose(values(grid.outputs[:]), GRID.flows(), atol=1e-9)
     assert grid.labels == tuple(LABELS)
     assert grid.x[0] == 0
+
     grid.set_edge(["L1", 3], weight=[0, 7])
     grid.set_edge(NAMES[2], offset=0.3)
     grid.add(["north", 2], [0.5, 0.25])
     grid.set("far", -0.4)
+
     table = GRID.changed("weight", [0, 3], [0, 7]).changed("offset", 2, 0.3)
     table = table.changed("injection", [1, 2, 4], [-0.9 + 0.5, -0.3 + 0.25, -0.4])
     for index, (name, flow) in enumerate(zip(NAMES, table.flows())):
@@ -112,11 +114,13 @@ def test_matrix_system_has_labels_outputs_cases_and_sensitivities(backend: Backe
     b = np.array([1.0, 2, 3])
     c = np.array([1.0, 0, -2])
     system = backend.live(A, b, labels=["u", "v", "w"], outputs=[weir.Output("y", {"u": 1, 2: -2}, offset=3, max=0)])
+
     system.set(("u", "w"), 0.25)
     A[0, 2] = 0.25
     x = np.linalg.solve(A, b)
     z = np.linalg.solve(A.T, c)
     assert (system.outputs["y"].value, system.outputs["y"].state) == (pytest.approx(c @ x + 3), "violated")
+
     found = system.sensitivities("y")
     assert found.b == pytest.approx(dict(zip("uvw", z)))
     assert found.entries["v", "u"] == pytest.approx(-z[1] * x[0])
@@ -141,15 +145,25 @@ def test_plain_system_answers_cases_and_can_get_outputs(backend: Backend) -> Non
 def test_sensitivities_match_finite_differences(grid: weir.Live) -> None:
     found = grid.sensitivities("L2", largest=2)
     step = 1e-7
-    by_b = [GRID.changed("injection", k, value + step).flows()[1] for k, value in enumerate(GRID.injection)]
-    by_edge = [
-        GRID.changed("weight", k, weight * (1 + step)).changed("offset", k, offset * (1 + step)).flows()[1]
-        for k, (weight, offset) in enumerate(zip(GRID.weight, GRID.offset))
-    ]
-    for derivatives, names, flows in ((found.b, LABELS, by_b), (found.edges, NAMES, by_edge)):
-        expected = dict(zip(names, (np.array(flows) - GRID.flows()[1]) / step))
+    output = NAMES.index("L2")
+
+    def difference_quotient(changed: EdgeTable) -> float:
+        return (changed.flows()[output] - GRID.flows()[output]) / step
+
+    by_node = {}
+    for node, label in enumerate(LABELS):
+        by_node[label] = difference_quotient(GRID.changed("injection", node, GRID.injection[node] + step))
+
+    by_edge = {}
+    for edge, name in enumerate(NAMES):
+        scaled = GRID.changed("weight", edge, GRID.weight[edge] * (1 + step))
+        scaled = scaled.changed("offset", edge, GRID.offset[edge] * (1 + step))
+        by_edge[name] = difference_quotient(scaled)
+
+    for derivatives, expected in ((found.b, by_node), (found.edges, by_edge)):
         assert derivatives == pytest.approx({name: expected[name] for name in derivatives}, abs=1e-6)
-        assert_allclose(np.abs([*derivatives.values()]), np.sort(np.abs([*expected.values()]))[:-3:-1], atol=1e-6)
+        two_largest = sorted(map(abs, expected.values()), reverse=True)[:2]
+        assert_allclose(np.abs([*derivatives.values()]), two_largest, atol=1e-6)
 
 
 def test_watch_reports_crossings_with_a_dead_band(backend: Backend) -> None:
@@ -268,13 +282,11 @@ def test_named_network_is_opened_with_its_labels(tmp_path: Path) -> None:
 
 
 def test_response_without_its_final_line_is_an_error() -> None:
-    lines = [
-        b'{"type":"what_if_started","system_version":0,"base_violations":0,"base_undetermined":0,"cases":1}',
-        b'{"type":"case","index":0}',
-        b'{"type":"what_if_ended","cases":1}',
-    ]
-    assert parse_what_if(lines).case(0)["index"] == 0
-    for incomplete in ([], lines[:1], lines[:2], [*lines[:2], lines[2][:-1]], lines[::2]):
+    started = b'{"type":"what_if_started","system_version":0,"base_violations":0,"base_undetermined":0,"cases":1}'
+    case = b'{"type":"case","index":0}'
+    ended = b'{"type":"what_if_ended","cases":1}'
+    assert parse_what_if([started, case, ended]).case(0)["index"] == 0
+    for incomplete in ([], [started], [started, case], [started, case, ended[:-1]], [started, ended]):
         with pytest.raises(ConnectionLost):
             parse_what_if(incomplete)
 
@@ -425,7 +437,10 @@ def test_edges_are_readable(grid: weir.Live) -> None:
 
 
 def test_optional_packages_are_not_imported() -> None:
-    program = "import sys, weir; assert not {'pandas', 'networkx', 'pandapower'} & set(sys.modules)"
+    program = """if True:
+        import sys, weir
+        assert not {"pandas", "networkx", "pandapower"} & set(sys.modules)
+    """
     subprocess.run([sys.executable, "-c", program], check=True)
 
 

@@ -65,9 +65,10 @@ def test_a_leaky_chain_settles_at_the_default_tolerance_and_becomes_idle() -> No
         assert result.x[0] == pytest.approx(5499999533.378, abs=1e-3)
 
         # Each verification runs a quantum, in which a session that is not idle would do more work.
-        statuses = [
-            system.verify() and json.loads(interfaces.request(f"sessions/{system.session_id}")) for _ in range(20)
-        ]
+        statuses = []
+        for _ in range(20):
+            assert system.verify()
+            statuses.append(json.loads(interfaces.request(f"sessions/{system.session_id}")))
     assert statuses[-1]["settled"]
     assert statuses[-1]["flops"] == statuses[-2]["flops"]
 
@@ -212,13 +213,17 @@ def test_low_rank_systems_are_called_inconsistent_only_if_they_are() -> None:
     for _ in range(sample_or_full(8, 25)):
         n = rng.integers(5, 160)
         rank = rng.integers(1, 5)
-        left, right = (rng.integers(-2, 3, (n, rank)) * (rng.random((n, rank)) < rng.random()) for _ in range(2))
-        A = sparse.csr_array(left @ (left if rng.random() < 0.5 else right).T, dtype=float)
-        consistent, inconsistent = (interfaces.via_python(A, b) for b in (A @ rng.integers(-3, 4, n), rng.random(n)))
+        left = rng.integers(-2, 3, (n, rank)) * (rng.random((n, rank)) < rng.random())
+        right = rng.integers(-2, 3, (n, rank)) * (rng.random((n, rank)) < rng.random())
+        is_symmetric = rng.random() < 0.5
+        A = sparse.csr_array(left @ (left if is_symmetric else right).T, dtype=float)
+        consistent = interfaces.via_python(A, A @ rng.integers(-3, 4, n))
+        inconsistent = interfaces.via_python(A, rng.random(n))
+
         # A null space of up to 64 dimensions is always analyzed.
-        is_undecided = [n > 64 and result.is_undecided for result in (consistent, inconsistent)]
-        assert consistent.outcome == "converged" or is_undecided[0]
-        assert inconsistent.is_inconsistent or is_undecided[1]
+        may_be_undecided = n > 64
+        assert consistent.outcome == "converged" or (may_be_undecided and consistent.is_undecided)
+        assert inconsistent.is_inconsistent or (may_be_undecided and inconsistent.is_undecided)
 
 
 @every_interface
@@ -276,7 +281,8 @@ def test_the_diagnosis_does_not_depend_on_row_scaling_or_row_order(seed: int) ->
 def test_the_bound_grows_when_an_update_makes_the_matrix_nearly_singular(backend: Backend, method: str) -> None:
     L = textbook.laplacian(2, "dirichlet", 400)
     x = np.random.default_rng(0).uniform(1, 2, 400)
-    A = L - 8 * np.sin(np.pi / 42) ** 2 * (1 - 1e-8) * sparse.eye_array(400)
+    smallest_eigenvalue = 8 * np.sin(np.pi / 42) ** 2
+    A = L - smallest_eigenvalue * (1 - 1e-8) * sparse.eye_array(400)
     with backend.live(L, L @ x, method=method) as system:
         interfaces.read(system)
         system.update(A, A @ (x + 1))
@@ -284,18 +290,29 @@ def test_the_bound_grows_when_an_update_makes_the_matrix_nearly_singular(backend
     assert np.abs(result.x - linalg.spsolve(A.tocsc(), A @ (x + 1))).max() <= 10 * result.bound + 1e-6
 
 
-@pytest.mark.parametrize("detuning", [-2.0, 1.5, 2.0])
-def test_a_solution_that_decays_by_dozens_of_digits_is_not_left_to_scipy(detuning: float) -> None:
-    # The steady state of a driven, damped cavity with an atom. Its many-photon states are nearly empty.
+def cavity_steady_state(detuning: float) -> tuple[sparse.csc_array, np.ndarray]:
+    """Return the system for the density matrix of a driven, damped cavity with an atom.
+
+    The cavity has 30 levels, and its many-photon states are nearly empty.
+    """
+    # The lowering operators, and the identity.
     a = sparse.kron(sparse.diags_array(np.sqrt(np.arange(1, 30)), offsets=1), sparse.eye_array(2))
     atom = sparse.kron(sparse.eye_array(30), sparse.eye_array(2, k=1))
     one = sparse.eye_array(60)
+
     jumps = [0.6 * a, 0.3 * atom]
     H = detuning * (a.T @ a + atom.T @ atom) + a.T @ atom + atom.T @ a + 0.6 * (a + a.T)
     H = H - 0.5j * sum(jump.T @ jump for jump in jumps)
     liouvillian = 1j * (sparse.kron(one, H.conj()) - sparse.kron(H, one)) + sum(sparse.kron(c, c) for c in jumps)
+
+    # The first equation also requires a trace of 1.
     b = np.eye(1, 3600, dtype=complex).ravel()
-    A = sparse.csc_array(liouvillian + sparse.csr_array(b[:, None]) @ one.reshape(1, -1))
+    return sparse.csc_array(liouvillian + sparse.csr_array(b[:, None]) @ one.reshape(1, -1)), b
+
+
+@pytest.mark.parametrize("detuning", [-2.0, 1.5, 2.0])
+def test_a_solution_that_decays_by_dozens_of_digits_is_not_left_to_scipy(detuning: float) -> None:
+    A, b = cavity_steady_state(detuning)
     expected = linalg.spsolve(A, b)
     with weir.patch_scipy() as patch:
         x = linalg.spsolve(A, b)

@@ -98,7 +98,8 @@ def test_updates_are_applied_exactly_once_across_restarts(shared_server: SharedS
         # A session that is not yet durable would be reopened under a new ID.
         wait_until(lambda: get_json(shared_server.url, "status")["sessions"][0]["durability"] == "durable")
         (session,) = get_json(shared_server.url, "status")["sessions"]
-        epoch_start = stops = 0
+        epoch_start = 0
+        stops = 0
 
         def kill() -> None:
             nonlocal durable, epoch_start, stops
@@ -113,10 +114,9 @@ def test_updates_are_applied_exactly_once_across_restarts(shared_server: SharedS
             epoch_start = restored["system_version"]
 
         updates = solve_all_steps(system, steps, kill)
-        assert (
-            durable + get_json(shared_server.url, f"status/{session['session_id']}")["system_version"] - epoch_start
-            == updates
-        )
+        version = get_json(shared_server.url, f"status/{session['session_id']}")["system_version"]
+        in_last_epoch = version - epoch_start
+        assert durable + in_last_epoch == updates
 
 
 def test_sessions_are_deleted_when_the_program_exits(shared_server: SharedServer) -> None:
@@ -148,7 +148,12 @@ def test_states_continue_across_restarts(shared_server: SharedServer, signum: in
 def test_private_system_continues_on_a_restarted_server_without_a_store() -> None:
     steps = ChangingGrid(seed=12)
     with SharedServer("none") as server, server.client.live(steps.A, steps.b) as system:
-        solve_all_steps(system, steps, lambda: (server.stop(), server.start()))
+
+        def restart() -> None:
+            server.stop()
+            server.start()
+
+        solve_all_steps(system, steps, restart)
 
 
 @pytest.mark.parametrize("by_other_client", [False, True])
@@ -156,7 +161,9 @@ def test_update_by_another_client_is_seen_after_a_restart(shared_server: SharedS
     with shared_server.client.live(np.eye(3), [1, 1, 1]) as creator:
         opened = creator.server.open(only_session(shared_server.url))
         creator.add((0, 0), 1)
-        (opened if by_other_client else creator).set(0, 5)
+        writer = opened if by_other_client else creator
+        writer.set(0, 5)
+
         wait_until(lambda: get_json(shared_server.url, "status")["sessions"][0]["durability"] == "durable")
         shared_server.stop()
         shared_server.start()

@@ -41,6 +41,7 @@ def start_nginx(folder: Path, nodes: list[SharedServer], cleanup: ExitStack) -> 
     server = manual_block("tls.md").replace("127.0.0.1:3000", "weir").replace("8080", address)
     template = (REPOSITORY / "tests/it/http/nginx.conf").read_text()
     (folder / "nginx.conf").write_text(template.replace("MANUAL_CONFIG", upstream + server))
+
     process = cleanup.enter_context(
         subprocess.Popen(["/usr/sbin/nginx", "-p", folder, "-c", "nginx.conf", "-e", "error.log"])
     )
@@ -65,7 +66,9 @@ class Workload:
         self._is_stopped = threading.Event()
         self._counts = [0] * len(steps)
         self._pool = ThreadPoolExecutor(len(steps))
-        self._threads: list[Future[None]] = [self._pool.submit(self._repeat, *step) for step in enumerate(steps)]
+        self._threads: list[Future[None]] = [
+            self._pool.submit(self._repeat, number, step) for number, step in enumerate(steps)
+        ]
 
     def _repeat(self, number: int, step: Callable[[], None]) -> None:
         while not self._is_stopped.is_set():
@@ -108,6 +111,7 @@ def test_rolling_restart_fails_no_call(cluster: tuple[str, list[SharedServer]]) 
     # Each node owns one of the named sessions at first.
     for number, node in enumerate(nodes):
         node.client.live(A, np.ones(SIZE), name=f"grid-{number}")
+
     server = weir.connect(url)
     systems = [*(server.open(f"grid-{number}") for number in range(3)), server.live(A, np.ones(SIZE))]
     expected = np.ones((len(systems), SIZE))
@@ -140,7 +144,7 @@ def test_rolling_restart_fails_no_call(cluster: tuple[str, list[SharedServer]]) 
         # The subscriber needs a next state even after the writers have stopped.
         systems[1].add(0, 0)
 
-    writers = [writer(*pair, np.random.default_rng(seed)) for seed, pair in enumerate(zip(systems, expected))]
+    writers = [writer(system, expected[number], np.random.default_rng(number)) for number, system in enumerate(systems)]
     with closing(Workload([*writers, read, create_and_delete, solve, follow])) as workload:
         for node in nodes * ROUNDS:
             workload.await_progress()
@@ -151,5 +155,6 @@ def test_rolling_restart_fails_no_call(cluster: tuple[str, list[SharedServer]]) 
             node.start()
             wait_until(lambda node=node: is_ready(node.url))
         workload.await_progress()
+
     for system, b in zip(systems, expected):
         np.testing.assert_array_equal(server.open(system.session_id).read_system()[1], b)

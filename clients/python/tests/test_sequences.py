@@ -5,7 +5,7 @@ sample, and `.ci/run python-sweeps` runs the full sweep.
 """
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import pytest
@@ -132,25 +132,38 @@ def right_hand_sides(rng: Rng, A: Any) -> np.ndarray:
     return (rng.normal(size=shape) * 10 ** (rng.choice([0, 15]) * rng.uniform(-1, 1, shape))).astype(A.dtype)
 
 
+class EarlierSolve(NamedTuple):
+    """A solve whose result must not change when the cache later reuses its factor."""
+
+    lu: weir.Factorization
+    b: np.ndarray
+    trans: str
+    x: np.ndarray
+
+    def is_unchanged(self) -> bool:
+        return np.array_equal(self.lu.solve(self.b, self.trans), self.x)
+
+
 def check_sequence(family: str, seed: int) -> int:
     """Check one sequence, and return the number of systems that were compared."""
     rng = np.random.default_rng(seed)
     history = [sparse.csr_array(FAMILIES[family](rng), dtype=float)]
-    held = None
+    earlier = None
     weir.config.clear_cache()
 
     for step in range(STEPS):
-        A = changed(rng, history[-1 if rng.random() < 0.7 else rng.integers(len(history))])
+        parent = history[-1] if rng.random() < 0.7 else history[rng.integers(len(history))]
+        A = changed(rng, parent)
         b = right_hand_sides(rng, A)
-        trans = rng.choice(["", "N", "T", "H"]).item()
+        trans = rng.choice(["", "N", "T", "H"]).item()  # The empty string selects `spsolve`.
         oriented = {"T": A.T, "H": A.T.conj()}.get(trans, A)
 
         try:
             expected = linalg.splu(A.tocsc()).solve(b, trans or "N")
         except RuntimeError:
             continue
-        their_error = backward_error(oriented, b, expected)
-        if not their_error < 1e-3:  # The matrix is singular to working precision.
+        scipy_error = backward_error(oriented, b, expected)
+        if not scipy_error < 1e-3:  # The matrix is singular to working precision.
             continue
 
         history.append(A)
@@ -163,15 +176,15 @@ def check_sequence(family: str, seed: int) -> int:
             expected = linalg.spsolve(A, b).reshape(b.shape)
             if np.isnan(expected).all() and np.isnan(x).all():  # Both have found a zero pivot in the transpose.
                 continue
-            their_error = max(their_error, backward_error(A, b, expected))
+            scipy_error = max(scipy_error, backward_error(A, b, expected))
 
         error = backward_error(oriented, b, x)
-        assert error <= max(MAX_ERROR, 2 * their_error), f"seed {seed}, step {step}: {error:.1e}, {their_error:.1e}"
+        assert error <= max(MAX_ERROR, 2 * scipy_error), f"seed {seed}, step {step}: {error:.1e}, {scipy_error:.1e}"
 
-        if held:
-            assert np.array_equal(held[0].solve(*held[1]), held[2]), f"seed {seed}, step {step}: a result has changed"
+        if earlier:
+            assert earlier.is_unchanged(), f"seed {seed}, step {step}: a result has changed"
         if lu and step % 5 == 0:
-            held = lu, (b, trans), x
+            earlier = EarlierSolve(lu, b, trans, x)
     return len(history) - 1
 
 

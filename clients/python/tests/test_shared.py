@@ -5,6 +5,7 @@ import multiprocessing
 import os
 import subprocess
 import sys
+import textwrap
 import threading
 from collections.abc import Callable
 from datetime import datetime, timezone
@@ -52,8 +53,13 @@ def remote(shared_server: SharedServer) -> weir.server.Server:  # noqa: F811
 
 def start(server: weir.server.Server, program: str) -> subprocess.Popen[bytes]:
     """Start another process that runs `program` with the variables `server`, `A` and `b`."""
-    setup = f"import gc, weir\nserver, A, b = weir.connect({server.url!r}), {A.tolist()}, {b.tolist()}\n"
-    return subprocess.Popen([sys.executable, "-c", setup + program])
+    setup = f"""
+        import gc, weir
+        server = weir.connect({server.url!r})
+        A = {A.tolist()}
+        b = {b.tolist()}
+    """
+    return subprocess.Popen([sys.executable, "-c", textwrap.dedent(setup) + textwrap.dedent(program)])
 
 
 def run(server: weir.server.Server, program: str) -> None:
@@ -70,7 +76,7 @@ def assert_holds(system: weir.Live, matrix: Any, vector: Any) -> None:
 
 def test_named_system_outlives_its_clients_and_a_restart(shared_server: SharedServer) -> None:  # noqa: F811
     server = weir.connect(shared_server.url)
-    program = """if True:
+    program = """
         with server.live(A, b, name="with") as system:
             system.add(0, 1)
         server.live(A, b, name="collected").add(0, 1)
@@ -121,18 +127,28 @@ def test_name_requires_a_store(server: weir.server.Server) -> None:
 @pytest.mark.parametrize("name", ["grid", None])
 def test_creator_sees_the_updates_of_another_process(remote: weir.server.Server, name: str | None) -> None:
     with remote.live(A, b, name=name) as creator:
-        opening = f"grid = server.open({creator.session_id!r})\n"
+        session = creator.session_id
         assert creator.update(A, b) == 0
         assert creator.x is creator.x
 
-        run(remote, opening + "grid.add((2, 0), 0.5); grid.set(1, 7); assert grid.update(b=[1, 8, 3]) == 1")
+        edit = f"""
+            grid = server.open({session!r})
+            grid.add((2, 0), 0.5)
+            grid.set(1, 7)
+            assert grid.update(b=[1, 8, 3]) == 1
+        """
+        run(remote, edit)
         creator.add((2, 0), 0.25)
         assert_holds(creator, A + [[0, 0, 0], [0, 0, 0], [0.75, 0, 0]], [1, 8, 3])
 
         assert creator.update(A, b) == 2
         assert_holds(creator, A, b)
 
-        run(remote, opening + "grid.replace([[2, 0, 0, 0], [0, 2, 0, 0], [0, 0, 2, 0], [0, 0, 0, 2]], [2, 4, 6, 8])")
+        replace = f"""
+            grid = server.open({session!r})
+            grid.replace([[2, 0, 0, 0], [0, 2, 0, 0], [0, 0, 2, 0], [0, 0, 0, 2]], [2, 4, 6, 8])
+        """
+        run(remote, replace)
         creator.add(-1, 2)
         assert len(creator) == 4
         assert_holds(creator, 2 * np.eye(4), [2, 4, 6, 10])
@@ -154,20 +170,30 @@ def test_bounds_describe_the_update_of_another_client(remote: weir.server.Server
 
 def test_concurrent_increments_of_several_processes_all_take_effect(remote: weir.server.Server) -> None:
     system = remote.live(A, b, name="grid")
-    program = "grid = server.open('grid')\nfor _ in range(100): grid.add((0, 0), 0.5); grid.add(1, 1)"
+    program = """
+        grid = server.open("grid")
+        for _ in range(100):
+            grid.add((0, 0), 0.5)
+            grid.add(1, 1)
+    """
     others = [start(remote, program) for _ in range(2)]
-    own = 0
+    own_increments = 0
     while any(other.poll() is None for other in others):
         system.add((0, 0), 0.5)
-        own += 1
+        own_increments += 1
     assert [other.returncode for other in others] == [0, 0]
-    assert_holds(system, A + np.diag([0.5 * (own + 200), 0, 0]), b + [0, 200, 0])
+    assert_holds(system, A + np.diag([0.5 * (own_increments + 200), 0, 0]), b + [0, 200, 0])
 
 
 def test_forked_process_shares_a_named_system(remote: weir.server.Server) -> None:
     with remote.live(A, b, name="grid") as system:
         system.add(0, 1)
-        child = multiprocessing.get_context("fork").Process(target=lambda: (system.add(0, 2), system.close()))
+
+        def add_and_close() -> None:
+            system.add(0, 2)
+            system.close()
+
+        child = multiprocessing.get_context("fork").Process(target=add_and_close)
         child.start()
         child.join()
         system.add(0, 4)
@@ -210,11 +236,17 @@ def test_deleted_session_has_ended_even_if_its_name_is_used_again(remote: weir.s
     creator = remote.live(A, b, name="grid")
     clients = {name: remote.open("grid") for name in OPERATIONS}
     assert all(len(client.x) == 3 for client in clients.values())
-    run(remote, "server.open('grid').delete(); server.live(A, [7, 7, 7], name='grid')")
+
+    program = """
+        server.open("grid").delete()
+        server.live(A, [7, 7, 7], name="grid")
+    """
+    run(remote, program)
     for name, operation in OPERATIONS.items():
         for system in (clients[name], creator):
             with pytest.raises(weir.errors.SessionEnded):
                 operation(system)
+
     creator.delete()
     with remote.open("grid") as recreated:
         assert_holds(recreated, A, [7, 7, 7])
@@ -230,6 +262,7 @@ def test_every_operation_reports_why_the_session_ended(flag: str, reason: str) -
         creator = server.client.live(A, b)
         clients = {name: creator.server.open(creator.session_id) for name in OPERATIONS}
         assert all(len(client.x) == 3 for client in clients.values())
+
         wait_until(lambda: all("end_reason" in status for status in get_json(server.url, "status")["sessions"]))
         for name, operation in OPERATIONS.items():
             for system in (clients[name], creator):
@@ -238,6 +271,7 @@ def test_every_operation_reports_why_the_session_ended(flag: str, reason: str) -
                 assert raised.value.reason == reason, name
         with pytest.raises(weir.errors.SessionEnded):
             creator.server.open(creator.session_id)
+
         private.add(0, 1)
         assert_holds(private, A, b + [1, 0, 0])
 
@@ -291,11 +325,11 @@ def test_sessions_are_listed_across_pages(remote: weir.server.Server, monkeypatc
     assert remote.open(sessions[1].internal_id).session_id == "grid-1"
 
 
-WRITER = """if True:
+WRITER = """
     from helpers import ChangingGrid
     grid = server.open("grid")
     for side in (20, 12, 25):
-        steps = ChangingGrid(side, side)
+        steps = ChangingGrid(seed=side, side=side)
         grid.replace(steps.A, steps.b)
         for _ in range(40):
             steps.step()
@@ -304,13 +338,25 @@ WRITER = """if True:
 """
 
 
+def systems_of_writer() -> list[tuple[Any, np.ndarray]]:
+    """Replay `WRITER`, and return `A` and `b` of each version that it creates."""
+    systems = []
+    for side in (20, 12, 25):
+        steps = ChangingGrid(seed=side, side=side)
+        systems.append((sparse.csc_array(steps.A), steps.b.copy()))
+        for _ in range(40):
+            if steps.step() > 0:
+                systems.append((sparse.csc_array(steps.A), steps.b.copy()))
+    return systems
+
+
 @pytest.mark.parametrize("indices", [None, [200, 3, 3, 100], []])
 @pytest.mark.parametrize("history", ["128KiB", "1KiB"])
 def test_states_are_exact_for_a_slow_reader_that_reconnects(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, indices: Any, history: str
 ) -> None:
     monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parent), prepend=os.pathsep)
-    steps = ChangingGrid(0)
+    steps = ChangingGrid(seed=0)
     server = SharedServer(tmp_path, "--history-size", history)
     with server, server.client.live(steps.A, steps.b, name="grid") as system:
         selection = slice(None) if indices is None else indices
@@ -320,14 +366,7 @@ def test_states_are_exact_for_a_slow_reader_that_reconnects(
         initial = first.x.copy()
         assert_states_reach(reconnecting, system, selection)
 
-        # The writer sends no other updates, so replaying it gives the system of each version.
-        systems = [(sparse.csc_array(steps.A), steps.b)]
-        for side in (20, 12, 25):
-            steps = ChangingGrid(side, side)
-            for number in range(41):
-                if number == 0 or steps.step():
-                    systems.append((sparse.csc_array(steps.A), steps.b.copy()))
-
+        systems = [(sparse.csc_array(steps.A), steps.b), *systems_of_writer()]
         writer = start(system.server, WRITER)
         for number, state in enumerate(reconnecting):
             if state.converged:

@@ -1,6 +1,7 @@
 """Single solves. SciPy is the oracle for shapes and dtypes, and NumPy for values."""
 
 import contextlib
+import pickle
 import warnings
 from dataclasses import dataclass
 from typing import Any
@@ -38,6 +39,7 @@ def random_system(rng: np.random.Generator) -> RandomSystem:
     if rng.random() < 0.1:
         dense[rng.integers(n)] = dense[rng.integers(n)]
     dense = dense.astype(rng.choice(TYPES))
+
     columns = int(rng.choice([0, 1, 3], p=[0.6, 0.2, 0.2]))
     rhs = rng.integers(-9, 9, (n, columns) if columns else n)
     if rng.random() < 0.5:
@@ -45,6 +47,22 @@ def random_system(rng: np.random.Generator) -> RandomSystem:
         rhs = dense.astype(int) @ rhs
     rhs = rhs.astype(rng.choice(["i4", "f4", "f8", ">f8"]))
     return RandomSystem(dense.astype(float), rhs.astype(float), random_matrix_form(rng, dense), random_b_form(rng, rhs))
+
+
+def shuffled_with_duplicates(rng: np.random.Generator, dense: np.ndarray) -> sparse.csr_array:
+    """Return a CSR matrix with unsorted indices, in which some entries `v` are split into ``v − 1`` and 1."""
+    rows, cols = np.nonzero(dense)
+    values = dense[rows, cols]
+    is_split = rng.random(len(rows)) < 0.3
+
+    order = rng.permutation(len(rows) + is_split.sum())
+    parts = np.concatenate([values - is_split, np.ones(is_split.sum(), values.dtype)])[order].astype(dense.dtype)
+    rows = np.concatenate([rows, rows[is_split]])[order]
+    cols = np.concatenate([cols, cols[is_split]])[order]
+
+    by_rows = np.argsort(rows, kind="stable")
+    pointers = np.concatenate([[0], np.cumsum(np.bincount(rows, minlength=len(dense)))])
+    return sparse.csr_array((parts[by_rows], cols[by_rows], pointers), shape=dense.shape)
 
 
 def random_matrix_form(rng: np.random.Generator, dense: np.ndarray) -> Any:
@@ -58,18 +76,7 @@ def random_matrix_form(rng: np.random.Generator, dense: np.ndarray) -> Any:
     # SciPy's sparse classes support only the native byte order.
     dense = dense.astype(dense.dtype.newbyteorder("="))
     if kind == "shuffled" and dense.dtype.kind != "b":
-        # Unsorted indices, with some entries split into two duplicates.
-        rows, cols = np.nonzero(dense)
-        values = dense[rows, cols]
-        is_split = rng.random(len(rows)) < 0.3
-        order = rng.permutation(len(rows) + is_split.sum())
-        parts = np.concatenate([values - is_split, np.ones(is_split.sum(), values.dtype)])[order].astype(dense.dtype)
-        rows = np.concatenate([rows, rows[is_split]])[order]
-        cols = np.concatenate([cols, cols[is_split]])[order]
-
-        by_rows = np.argsort(rows, kind="stable")
-        pointers = np.concatenate([[0], np.cumsum(np.bincount(rows, minlength=len(dense)))])
-        return sparse.csr_array((parts[by_rows], cols[by_rows], pointers), shape=dense.shape)
+        return shuffled_with_duplicates(rng, dense)
 
     coordinates = sparse.coo_matrix if kind == "matrix" else sparse.coo_array
     return coordinates(dense).asformat(rng.choice(FORMATS))
@@ -90,7 +97,8 @@ def scipy_solution(system: RandomSystem) -> Any:
 @pytest.mark.parametrize("seed", range(sample_or_full(3, 10)))
 def test_spsolve_matches_scipy_or_reports_singularity_on_random_systems(seed: int) -> None:
     rng = np.random.default_rng(seed)
-    solved = singular = 0
+    solved = 0
+    singular = 0
     for _ in range(100):
         system = random_system(rng)
         n = len(system.dense)
@@ -268,8 +276,6 @@ def test_initial_guess_saves_iterations(backend: Backend) -> None:
 
 
 def test_exceptions_survive_pickling(backend: Backend) -> None:
-    import pickle
-
     with pytest.raises(weir.errors.SolveError) as raised:
         backend.solve([[0]], [1])
     copy = pickle.loads(pickle.dumps(raised.value))

@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import textwrap
 from typing import Any
 
 import pytest
@@ -19,16 +20,19 @@ line = sparse.diags_array([-1.0, 2.0, -1.0], offsets=[-1, 0, 1], shape=(18, 18))
 A = sparse.kronsum(sparse.kronsum(line, line), line, format="csc")
 b = np.ones(A.shape[0])
 weir.config.set_cache_limit(0)
-started = lambda: len(os.listdir("/proc/self/task")) - 1
+
+def started_threads():
+    return len(os.listdir("/proc/self/task")) - 1
 """
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux lists threads in /proc")
 
 
 def run(program: str, **variables: str) -> None:
+    """Run `PROLOGUE` and `program` in a new process, in which only `variables` set weir's number of threads."""
     inherited = {name: value for name, value in os.environ.items() if not name.endswith("_NUM_THREADS")}
     environment = inherited | {"OPENBLAS_NUM_THREADS": "1"} | variables
-    subprocess.run([sys.executable, "-c", PROLOGUE + program], env=environment, check=True)
+    subprocess.run([sys.executable, "-c", PROLOGUE + textwrap.dedent(program)], env=environment, check=True)
 
 
 @pytest.mark.parametrize(
@@ -40,24 +44,43 @@ def run(program: str, **variables: str) -> None:
     ],
 )
 def test_the_environment_sets_the_number_of_threads(variables: dict[str, str], started: int) -> None:
-    run(f"weir.spsolve(A, b); weir.solve(A, b); assert started() == {started}, started()", **variables)
+    program = f"""
+        weir.spsolve(A, b)
+        weir.solve(A, b)
+        assert started_threads() == {started}, started_threads()
+    """
+    run(program, **variables)
 
 
 def test_the_number_can_change_between_calls_without_changing_a_bit() -> None:
-    run(
-        "weir.config.set_num_threads(1); x = weir.spsolve(A, b); assert started() == 0\n"
-        "weir.config.set_num_threads(3); assert (weir.spsolve(A, b) == x).all() and started() == 3\n"
-        "weir.config.set_num_threads(None); assert weir.config.get_num_threads() == 2",
-        OMP_NUM_THREADS="2",
-    )
+    program = """
+        weir.config.set_num_threads(1)
+        x = weir.spsolve(A, b)
+        assert started_threads() == 0
+
+        weir.config.set_num_threads(3)
+        assert (weir.spsolve(A, b) == x).all()
+        assert started_threads() == 3
+
+        weir.config.set_num_threads(None)
+        assert weir.config.get_num_threads() == 2
+    """
+    run(program, OMP_NUM_THREADS="2")
 
 
 def test_without_permission_to_start_threads_the_caller_solves() -> None:
-    run(
-        "os.getuid() or os.setuid(65534); resource.setrlimit(resource.RLIMIT_NPROC, (1, 1))\n"
-        "assert abs(A @ weir.spsolve(A, b) - b).max() < 1e-10 and weir.live(A, b).x.all() and started() == 0",
-        OMP_NUM_THREADS="4",
-    )
+    program = """
+        # The limit does not apply to root.
+        NOBODY = 65534
+        if os.getuid() == 0:
+            os.setuid(NOBODY)
+        resource.setrlimit(resource.RLIMIT_NPROC, (1, 1))
+
+        assert abs(A @ weir.spsolve(A, b) - b).max() < 1e-10
+        assert weir.live(A, b).x.all()
+        assert started_threads() == 0
+    """
+    run(program, OMP_NUM_THREADS="4")
 
 
 @pytest.mark.parametrize("count", [0, -1, 1_025, 1.5, True, "2"])

@@ -13,12 +13,20 @@ Family = Callable[[int, np.random.Generator], sparse.csr_array]
 """A function that builds a matrix of approximately the given order."""
 
 EPS = np.finfo(float).eps
+CORNERS = {
+    "dirichlet": (2, 2),
+    "neumann": (1, 1),
+    "mixed": (2, 1),
+    "robin": (1.001, 1.001),
+    "periodic": (2, 2),
+    "penalty": (1e20, 1),
+}
+"""The first and the last diagonal entry of the 1D Laplacian, for each kind of boundary condition."""
 
 
 def second_difference(n: int, boundary: str) -> sparse.csr_array:
     """The 1D Laplacian. It is singular with ``neumann`` and ``periodic`` boundary conditions."""
-    first, last = {"dirichlet": (2, 2), "neumann": (1, 1), "mixed": (2, 1), "robin": (1.001, 1.001),
-                   "periodic": (2, 2), "penalty": (1e20, 1)}[boundary]  # fmt: skip
+    first, last = CORNERS[boundary]
     matrix = sparse.diags_array([-1.0, np.r_[first, np.full(n - 2, 2.0), last], -1.0], offsets=[-1, 0, 1], shape=(n, n))
     matrix = matrix.tolil()
     if boundary == "periodic":
@@ -46,7 +54,8 @@ def markov_chain(discount: float, is_transposed: bool, n: int, rng: np.random.Ge
     rows = np.repeat(np.arange(n), 3)
     steps = np.c_[np.ones(n, int), rng.integers(-8, 9, n), rng.integers(-30, 31, n)].ravel()
     weights = rng.random((n, 3)) + 0.1
-    P = sparse.csr_array(((weights / weights.sum(axis=1, keepdims=True)).ravel(), (rows, (rows + steps) % n)), (n, n))
+    probabilities = weights / weights.sum(axis=1, keepdims=True)
+    P = sparse.csr_array((probabilities.ravel(), (rows, (rows + steps) % n)), (n, n))
     return sparse.csr_array(sparse.eye_array(n) - discount * (P.T if is_transposed else P))
 
 
@@ -61,8 +70,9 @@ def network(shape: str, n: int, rng: np.random.Generator) -> sparse.csr_array:
         # A tree plus random edges. "clusters" is two such graphs with one weak link between them.
         half = n // 2 if shape == "clusters" else 0
         tails = np.tile(np.arange(1, n), 2)
-        first = np.where((tails > half) & (half > 0), half, 0)
-        heads = first + (rng.random(len(tails)) * (tails - first)).astype(int)
+        # Each node has two edges to earlier nodes of its cluster.
+        cluster_start = np.where(tails > half, half, 0)
+        heads = cluster_start + (rng.random(len(tails)) * (tails - cluster_start)).astype(int)
 
     conductances = 10 ** rng.uniform(-6, 6, len(tails))
     if shape == "clusters":
@@ -81,8 +91,12 @@ def mixed_units(scaled: str, n: int, rng: np.random.Generator) -> sparse.csr_arr
     units = sparse.diags_array(10 ** rng.uniform(-8, 8, matrix.shape[0]))
     if scaled == "blocks":
         units = sparse.diags_array(np.where(np.arange(matrix.shape[0]) < matrix.shape[0] // 2, 1e6, 1e-6))
-    left = matrix if scaled == "columns" else units @ matrix
-    return sparse.csr_array(left if scaled == "rows" else left @ units)
+
+    if scaled != "columns":
+        matrix = units @ matrix
+    if scaled != "rows":
+        matrix = matrix @ units
+    return sparse.csr_array(matrix)
 
 
 SINGULAR = ("neumann", "periodic")
@@ -105,32 +119,41 @@ def is_singular(family: str) -> bool:
     return family.endswith(SINGULAR)
 
 
+def _split(a: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
+    """Split each value into two halves, whose products are exact."""
+    scaled = a * (2.0**27 + 1)
+    high = scaled - (scaled - a)
+    return high, a - high
+
+
+def _two_product(a: np.ndarray, b: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
+    """Return the rounded products and their rounding errors."""
+    a_high, a_low = _split(a)
+    b_high, b_low = _split(b)
+    product = a * b
+    return product, a_low * b_low - (((product - a_high * b_high) - a_low * b_high) - a_high * b_low)
+
+
+def _two_sum(a: np.ndarray, b: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
+    """Return the rounded sums and their rounding errors."""
+    total = a + b
+    rounded_b = total - a
+    return total, (a - (total - rounded_b)) + (b - rounded_b)
+
+
 def exact_residual(A: sparse.csr_array, b: np.ndarray, x: np.ndarray) -> np.ndarray:
     """Compute ``b − A x`` in double-double arithmetic (Dekker 1971; Ogita, Rump and Oishi 2005)."""
+    products, product_errors = _two_product(-A.data, x[A.indices])
 
-    def split(a: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
-        scaled = a * (2.0**27 + 1)
-        high = scaled - (scaled - a)
-        return high, a - high
-
-    a = -A.data
-    v = x[A.indices]
-    a_high, a_low = split(a)
-    v_high, v_low = split(v)
-    products = a * v
-    errors = a_low * v_low - (((products - a_high * v_high) - a_low * v_high) - a_high * v_low)
-
+    # Each pass adds one term to every row that is long enough.
     total = b.copy()
     lost = np.zeros(len(b))
     lengths = np.diff(A.indptr)
     for position in range(lengths.max()):
         rows = np.flatnonzero(lengths > position)
-        at = A.indptr[rows] + position
-        before = total[rows]
-        term = products[at]
-        total[rows] = after = before + term
-        part = after - before
-        lost[rows] += (before - (after - part)) + (term - part) + errors[at]
+        entries = A.indptr[rows] + position
+        total[rows], sum_errors = _two_sum(total[rows], products[entries])
+        lost[rows] += sum_errors + product_errors[entries]
     return total + lost
 
 
@@ -141,14 +164,17 @@ class Oracle:
     """
 
     def __init__(self, A: sparse.csr_array, singular: bool = False) -> None:
-        self.first = int(singular)
-        self.A = sparse.csr_array(A[self.first :, self.first :])
+        self.singular = singular
+        grounded = 1 if singular else 0
+        self.A = sparse.csr_array(A[grounded:, grounded:])
         # All families are M-matrices, for which elimination without pivoting is stable.
         self.lu = linalg.splu(self.A.tocsc(), "MMD_AT_PLUS_A", diag_pivot_thresh=0, options={"SymmetricMode": True})
 
     def solve(self, b: np.ndarray) -> np.ndarray:
-        x = self._refined(b[self.first :])
-        return np.r_[0, x] - x.sum() / len(b) if self.first else x
+        if not self.singular:
+            return self._refined(b)
+        x = self._refined(b[1:])
+        return np.r_[0, x] - x.sum() / len(b)
 
     def _refined(self, b: np.ndarray) -> np.ndarray:
         x = self.lu.solve(b)
@@ -160,22 +186,23 @@ class Oracle:
         return self._eliminated(b)
 
     def _eliminated(self, b: np.ndarray) -> np.ndarray:
+        """Solve by Gaussian elimination, row by row, in SuperLU's order. A row maps its columns to its values."""
         order = np.argsort(self.lu.perm_c)
         A = sparse.csr_array(self.A[order][:, order])
 
         with decimal.localcontext(decimal.Context(prec=80)):
             upper = []
-            y = []
+            y = []  # The eliminated right-hand side, which the back substitution overwrites with x.
             for i, value in enumerate(b[order]):
                 span = slice(A.indptr[i], A.indptr[i + 1])
                 row = dict(zip(A.indices[span].tolist(), map(decimal.Decimal, A.data[span])))
-                rest = decimal.Decimal(value)
+                rhs = decimal.Decimal(value)
                 while (k := min(row)) < i:
                     factor = row.pop(k) / upper[k][k]
-                    rest -= factor * y[k]
+                    rhs -= factor * y[k]
                     row.update({j: row.get(j, 0) - factor * u for j, u in upper[k].items() if j > k})
                 upper.append(row)
-                y.append(rest)
+                y.append(rhs)
 
             for i in reversed(range(len(y))):
                 y[i] = (y[i] - sum(u * y[j] for j, u in upper[i].items() if j > i)) / upper[i][i]

@@ -17,14 +17,7 @@ pub(crate) enum Request {
     /// Returns the memory that all systems use.
     Usage,
     /// Takes a matrix unless the network has edges, then `b`, and optionally an initial guess.
-    Open {
-        size: usize,
-        layout: Option<Layout>,
-        network: Option<NetworkDefinition>,
-        free_bytes: u64,
-        options: Value,
-        is_live: bool,
-    },
+    Open(OpenRequest),
     Replace {
         id: u64,
         size: usize,
@@ -91,6 +84,16 @@ pub(crate) enum Request {
     Close {
         id: u64,
     },
+}
+
+#[derive(Deserialize)]
+pub(crate) struct OpenRequest {
+    pub size: usize,
+    pub layout: Option<Layout>,
+    pub network: Option<NetworkDefinition>,
+    pub free_bytes: u64,
+    pub options: Value,
+    pub is_live: bool,
 }
 
 #[derive(Deserialize)]

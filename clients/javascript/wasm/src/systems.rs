@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use weir_solver::advanced::{Alerts, Diagnosis, Mode, SolverExt, WatchRules};
+use weir_solver::advanced::{Alerts, Diagnosis, Mode, SolverExt, UpdateDocument, WatchRules};
 use weir_solver::{
-    CancelToken, Error, LimitState, Network, OutputSelection, Solver, Status, Update,
+    CancelToken, Error, Id, LimitState, Matrix, Network, OutputSelection, Report, Solver, Status,
+    Update,
 };
 
 use crate::arrays::Arrays;
 use crate::clock;
 use crate::queries::Screening;
 use crate::rejection::Rejection;
-use crate::request::{Goal, Request, parse_options};
+use crate::request::{Goal, OpenRequest, Request, parse_options};
 
 #[derive(Default)]
 pub(crate) struct Systems {
@@ -35,105 +36,70 @@ impl Systems {
         mut input: Arrays,
         output: &mut Arrays,
     ) -> Result<Value, Rejection> {
-        match request {
-            Request::Usage => {
-                let bytes: u64 = self.open.values().map(System::memory_bytes).sum();
-                return Ok(json!({"bytes": bytes}));
-            }
-            Request::Open { size, layout, network, free_bytes, options, is_live } => {
-                let matrix = layout.map(|layout| layout.take_matrix(size, &mut input));
-                let b = input.take_floats();
-                let options = parse_options(&options)?;
-                let network = network.map(Network::restore).transpose()?;
-                let system = match matrix {
-                    Some(matrix) => matrix.into_system(b),
-                    None => Ok(network.as_ref().and_then(Network::system).expect("it has edges")),
-                };
-                let system = system.map_err(|errors| Error::from(Diagnosis::System(errors)))?;
-                let guess = input.floats.pop_front();
-                let mode = if is_live { Mode::Live } else { Mode::Once };
-                let mut solver = Solver::open(system, None, guess, options, mode)?;
-                if let Some(network) = network {
-                    solver.set_network(network)?;
-                }
-                solver.limit_memory(free_bytes);
-                self.last_id += 1;
-                let system = System { solver, strategy: None, queries: BTreeMap::new() };
-                self.open.insert(self.last_id, system);
-                return Ok(json!({"id": self.last_id}));
-            }
+        let response = match request {
+            Request::Usage => self.usage(),
+            Request::Open(request) => self.add(System::open(request, &mut input)?),
             Request::Replace { id, size, layout, free_bytes } => {
                 let matrix = layout.take_matrix(size, &mut input);
-                let system = self.get(id);
-                system.solver.replace(Some(matrix), Some(&input.take_floats()))?;
-                system.solver.limit_memory(free_bytes);
-                system.strategy = None;
+                self.get(id).replace(matrix, &input.take_floats(), free_bytes)?;
+                Value::Null
             }
             Request::Update { id, change } => {
-                let system = self.get(id);
-                system.solver.apply(&change.take_update(&mut input))?;
-                system.strategy = None;
+                self.get(id).update(&change.take_update(&mut input))?;
+                Value::Null
             }
-            Request::Edit { id, update } => {
-                return Ok(self.get(id).edit(&Update::from(*update))?);
-            }
+            Request::Edit { id, update } => self.get(id).edit(&Update::from(*update))?,
             Request::Run { id, milliseconds, until } => {
-                return Ok(self.get(id).run(Duration::from_millis(milliseconds), &until));
+                self.get(id).run(Duration::from_millis(milliseconds), &until)
             }
-            Request::Solution { id } => return Ok(self.get(id).solution(output)),
-            Request::State { id } => {
-                return Ok(self.get(id).state(input.indices.pop_front(), output));
-            }
+
+            Request::Solution { id } => self.get(id).solution(output),
+            Request::State { id } => self.get(id).state(input.indices.pop_front(), output),
             Request::System { id } => {
-                let solver = &self.get(id).solver;
-                let (pointers, cols, values) = solver.matrix().into_raw_storage();
-                output.indices.extend([pointers, cols]);
-                output.floats.extend([values, solver.b().to_vec()]);
+                self.get(id).write_system(output);
+                Value::Null
             }
-            Request::Network { id } => {
-                let network = self.get(id).solver.network().map(Network::definition);
-                return Ok(json!(network.unwrap_or_default()));
-            }
-            Request::Outputs { id, selection } => {
-                let solver = &mut self.get(id).solver;
-                let outputs = solver.outputs(&selection)?;
-                return Ok(json!({"system_version": solver.version(), "outputs": outputs}));
-            }
+            Request::Network { id } => self.get(id).network(),
+            Request::Outputs { id, selection } => self.get(id).outputs(&selection)?,
             Request::Alerts { id, reported, dead_band } => {
-                return Ok(self.get(id).alerts(reported, dead_band)?);
+                self.get(id).alerts(reported, dead_band)?
             }
             Request::Sensitivities { id, output, largest } => {
-                let solver = &mut self.get(id).solver;
-                let mut result = json!(solver.what_if()?.sensitivities(
-                    &output,
-                    largest,
-                    &CancelToken::new()
-                )?);
-                result["system_version"] = json!(solver.version());
-                return Ok(result);
+                self.get(id).sensitivities(&output, largest)?
             }
+
             Request::StartQuery { id, cases, report } => {
-                self.last_id += 1;
-                let query = self.last_id;
-                let system = self.get(id);
-                let screening = Screening::new(system.solver.what_if()?, cases, report)?;
-                let started = json!({
-                    "query": query,
-                    "system_version": system.solver.version(),
-                    "base_violations": screening.snapshot.count_base(LimitState::Violated),
-                    "base_undetermined": screening.snapshot.count_base(LimitState::Undetermined),
-                });
-                system.queries.insert(query, screening);
-                return Ok(started);
+                let query = self.next_id();
+                self.get(id).start_query(query, cases, report)?
             }
-            Request::ContinueQuery { id, query } => {
-                let screening = self.get(id).queries.get_mut(&query).expect("the query is open");
-                return Ok(json!({"cases": screening.next_batch()?}));
+            Request::ContinueQuery { id, query } => self.get(id).continue_query(query)?,
+            Request::EndQuery { id, query } => {
+                self.get(id).queries.remove(&query);
+                Value::Null
             }
-            Request::EndQuery { id, query } => drop(self.get(id).queries.remove(&query)),
-            Request::Close { id } => drop(self.open.remove(&id)),
-        }
-        Ok(Value::Null)
+            Request::Close { id } => {
+                self.open.remove(&id);
+                Value::Null
+            }
+        };
+        Ok(response)
+    }
+
+    fn usage(&self) -> Value {
+        let bytes: u64 = self.open.values().map(System::memory_bytes).sum();
+        json!({"bytes": bytes})
+    }
+
+    fn add(&mut self, system: System) -> Value {
+        let id = self.next_id();
+        self.open.insert(id, system);
+        json!({"id": id})
+    }
+
+    /// Returns an unused ID for a system or a query.
+    fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
     }
 
     fn get(&mut self, id: u64) -> &mut System {
@@ -142,9 +108,45 @@ impl Systems {
 }
 
 impl System {
+    fn open(request: OpenRequest, input: &mut Arrays) -> Result<Self, Rejection> {
+        let OpenRequest { size, layout, network, free_bytes, options, is_live } = request;
+        let matrix = layout.map(|layout| layout.take_matrix(size, input));
+        let b = input.take_floats();
+        let options = parse_options(&options)?;
+        let network = network.map(Network::restore).transpose()?;
+
+        let system = match matrix {
+            Some(matrix) => matrix.into_system(b),
+            None => Ok(network.as_ref().and_then(Network::system).expect("it has edges")),
+        };
+        let system = system.map_err(|errors| Error::from(Diagnosis::System(errors)))?;
+
+        let guess = input.floats.pop_front();
+        let mode = if is_live { Mode::Live } else { Mode::Once };
+        let mut solver = Solver::open(system, None, guess, options, mode)?;
+        if let Some(network) = network {
+            solver.set_network(network)?;
+        }
+        solver.limit_memory(free_bytes);
+        Ok(Self { solver, strategy: None, queries: BTreeMap::new() })
+    }
+
     fn memory_bytes(&self) -> u64 {
         let snapshots = self.queries.values().map(|query| query.snapshot.memory_bytes());
         self.solver.memory_bytes() + snapshots.sum::<u64>()
+    }
+
+    fn replace(&mut self, matrix: Matrix, b: &[f64], free_bytes: u64) -> Result<(), Error> {
+        self.solver.replace(Some(matrix), Some(b))?;
+        self.solver.limit_memory(free_bytes);
+        self.strategy = None;
+        Ok(())
+    }
+
+    fn update(&mut self, update: &Update) -> Result<(), Error> {
+        self.solver.apply(update)?;
+        self.strategy = None;
+        Ok(())
     }
 
     fn edit(&mut self, update: &Update) -> Result<Value, Error> {
@@ -155,11 +157,59 @@ impl System {
         Ok(json!({"size": self.solver.order(), "labels": labels}))
     }
 
+    /// Writes `A` in CSR form, and `b`.
+    fn write_system(&self, output: &mut Arrays) {
+        let (pointers, cols, values) = self.solver.matrix().into_raw_storage();
+        output.indices.extend([pointers, cols]);
+        output.floats.extend([values, self.solver.b().to_vec()]);
+    }
+
+    fn network(&self) -> Value {
+        let definition = self.solver.network().map(Network::definition);
+        json!(definition.unwrap_or_default())
+    }
+
+    fn outputs(&mut self, selection: &OutputSelection) -> Result<Value, Error> {
+        let outputs = self.solver.outputs(selection)?;
+        Ok(json!({"system_version": self.solver.version(), "outputs": outputs}))
+    }
+
     fn alerts(&mut self, mut reported: Alerts, dead_band: f64) -> Result<Value, Error> {
         let values = self.solver.outputs(&OutputSelection::Limited)?;
         let rules = WatchRules { reports_only_changes: true, dead_band, defers_uncertainty: false };
         let outputs = reported.observe(&values, rules).outputs;
         Ok(json!({"system_version": self.solver.version(), "outputs": outputs}))
+    }
+
+    fn sensitivities(&mut self, output: &Id, largest: usize) -> Result<Value, Error> {
+        let snapshot = self.solver.what_if()?;
+        let sensitivities = snapshot.sensitivities(output, largest, &CancelToken::new())?;
+        let mut result = json!(sensitivities);
+        result["system_version"] = json!(self.solver.version());
+        Ok(result)
+    }
+
+    fn start_query(
+        &mut self,
+        query: u64,
+        cases: Option<Vec<UpdateDocument>>,
+        report: Report,
+    ) -> Result<Value, Rejection> {
+        let screening = Screening::new(self.solver.what_if()?, cases, report)?;
+        let started = json!({
+            "query": query,
+            "system_version": self.solver.version(),
+            "base_violations": screening.snapshot.count_base(LimitState::Violated),
+            "base_undetermined": screening.snapshot.count_base(LimitState::Undetermined),
+        });
+        self.queries.insert(query, screening);
+        Ok(started)
+    }
+
+    fn continue_query(&mut self, query: u64) -> Result<Value, Error> {
+        let screening = self.queries.get_mut(&query).expect("the query is open");
+        let cases = screening.next_batch()?;
+        Ok(json!({"cases": cases}))
     }
 
     /// Runs the solver for about `slice` at most.
@@ -176,12 +226,13 @@ impl System {
                 (false, _) => solver.step(1),
             };
         }
+
         let work = std::mem::take(&mut solver.activity().work);
-        let earlier = self.strategy.map_or(Duration::ZERO, |(_, elapsed)| elapsed);
-        self.strategy = work
-            .strategy
-            .map(|strategy| (strategy.as_str(), earlier + work.elapsed))
-            .or(self.strategy);
+        if let Some(strategy) = work.strategy {
+            let earlier = self.strategy.map_or(Duration::ZERO, |(_, elapsed)| elapsed);
+            self.strategy = Some((strategy.as_str(), earlier + work.elapsed));
+        }
+
         json!({
             "is_settled": solver.is_settled(),
             "is_idle": result == Ok(Status::Idle),
@@ -214,7 +265,11 @@ impl System {
             Some(indices) => solver.x_at(&indices),
             None => solver.iterate(),
         });
+
         let has_failed = !solver.is_settled() && solver.next().is_none();
+        let strategy = self
+            .strategy
+            .map(|(name, elapsed)| json!({"name": name, "elapsedMs": elapsed.as_secs_f64() * 1e3}));
         json!({
             "size": solver.order(),
             "version": solver.version(),
@@ -224,7 +279,7 @@ impl System {
             "relativeResidual": if b_norm > 0.0 { residual / b_norm } else { residual },
             "errorBound": bound.absolute,
             "errorBoundKind": bound.kind.as_str(),
-            "strategy": self.strategy.map(|(name, elapsed)| json!({"name": name, "elapsedMs": elapsed.as_secs_f64() * 1e3})),
+            "strategy": strategy,
             "error": solver.error().filter(|_| has_failed).map(Rejection::from),
         })
     }

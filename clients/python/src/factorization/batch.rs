@@ -17,7 +17,7 @@ use crate::{arrays, call, memory};
 pub struct Batch {
     cache: Py<Cache>,
     /// The first matrix, in CSR format.
-    first: Py<PyAny>,
+    first_matrix: Py<PyAny>,
     /// The values of all matrices, one after another.
     data: Py<PyAny>,
     count: usize,
@@ -28,7 +28,7 @@ pub struct Batch {
 impl Batch {
     #[new]
     fn new(cache: Py<Cache>, first: Py<PyAny>, data: Py<PyAny>, count: usize) -> Self {
-        Self { cache, first, data, count, report: BatchReport::default() }
+        Self { cache, first_matrix: first, data, count, report: BatchReport::default() }
     }
 
     #[getter]
@@ -58,7 +58,7 @@ impl Batch {
         transposed: bool,
         options: &Bound<'py, PyDict>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        if is_complex(self.first.bind(b.py()))? {
+        if is_complex(self.first_matrix.bind(b.py()))? {
             self.solve_as::<Complex64>(b, orientation(transposed), options)
         } else {
             self.solve_as::<f64>(b, orientation(transposed), options)
@@ -67,10 +67,10 @@ impl Batch {
 
     /// Returns the logarithm of the modulus of each determinant.
     fn logdet<'py>(&mut self, options: &Bound<'py, PyDict>) -> PyResult<Bound<'py, PyAny>> {
-        if is_complex(self.first.bind(options.py()))? {
-            self.map(1, options, logdet::<Complex64>)
+        if is_complex(self.first_matrix.bind(options.py()))? {
+            self.evaluate_each(1, options, logdet::<Complex64>)
         } else {
-            self.map(1, options, logdet::<f64>)
+            self.evaluate_each(1, options, logdet::<f64>)
         }
     }
 
@@ -83,10 +83,10 @@ impl Batch {
     ) -> PyResult<Bound<'py, PyAny>> {
         let py = options.py();
         let len = self.data.bind(py).len()? / self.count;
-        if is_complex(self.first.bind(py))? {
-            self.map(len, options, gradient::<Complex64>(allows_slow))
+        if is_complex(self.first_matrix.bind(py))? {
+            self.evaluate_each(len, options, gradient::<Complex64>(allows_slow))
         } else {
-            self.map(len, options, gradient::<f64>(allows_slow))
+            self.evaluate_each(len, options, gradient::<f64>(allows_slow))
         }
     }
 }
@@ -102,13 +102,14 @@ impl Batch {
         let b = &*arrays::elements(&b)?;
         let len = b.len() / self.count;
         let solve_options = SolveOptions { orientation, refine: Refine::Lenient };
-        self.map(len, options, |lu: &Factorization<T>, index, x, cancel| {
+        self.evaluate_each(len, options, |lu: &Factorization<T>, index, x, cancel| {
             lu.solve_with(&b[index * len..][..len], x, solve_options, cancel).map(drop)
         })
     }
 
-    /// Factorizes each matrix, and lets `evaluate` write its `len` results.
-    fn map<'py, T: Number + Element, R: Number + Element>(
+    /// Factorizes each matrix, and lets `evaluate` write its `len` results. `evaluate` also gets the index
+    /// of the matrix.
+    fn evaluate_each<'py, T: Number + Element, R: Number + Element>(
         &mut self,
         len: usize,
         options: &Bound<'py, PyDict>,
@@ -117,8 +118,8 @@ impl Batch {
         let py = options.py();
         let cache = self.cache.bind(py).clone();
         let cache = cache.get();
-        let first = self.first.bind(py).clone();
-        let options = cache.options::<T>(&first, options)?;
+        let first_matrix = self.first_matrix.bind(py).clone();
+        let options = cache.options::<T>(&first_matrix, options)?;
 
         let data: PyReadonlyArray1<T> = self.data.extract(py)?;
         let data = &*arrays::elements(&data)?;
@@ -126,7 +127,7 @@ impl Batch {
 
         memory::require(size_of::<R>() * len * self.count)?;
         let mut results = vec![R::from(f64::NAN); len * self.count];
-        arrays::with_matrix::<T, _>(&first, |pattern| {
+        arrays::with_matrix::<T, _>(&first_matrix, |pattern| {
             call::run(py, |cancel| {
                 let mut sequence = Sequence::new(&cache.shared.factors, pattern, options, cancel);
                 for index in 0..self.count {

@@ -1,11 +1,10 @@
 //! The factorizations behind `spsolve`, `splu`, `cholesky` and the gradients.
 
 mod batch;
+mod cache;
 mod cholesky;
 pub(crate) mod sequence;
 mod shared_cache;
-
-use std::sync::Arc;
 
 use numpy::{Element, PyArray1, PyArrayMethods, PyReadonlyArray1};
 use pyo3::exceptions::PyValueError;
@@ -14,9 +13,8 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use weir_solver::sprs::{CsMatI, SpIndex};
 use weir_solver::{
-    BlockSolution, Cached, CancelToken, Complex64, DiagonalKind, Error, FactorCost,
-    FactorizationOptions, Fallback, InversionOptions, LogDeterminant, Orientation, Refine, Reuse,
-    Scalar, SolveOptions, Triangle,
+    BlockSolution, CancelToken, Complex64, DiagonalKind, Error, FactorCost, Fallback,
+    InversionOptions, LogDeterminant, Orientation, Refine, Scalar, SolveOptions, Triangle,
 };
 
 use crate::memory::{Reserve, Size};
@@ -26,196 +24,13 @@ use crate::{arrays, call, memory, options};
 const POSITION_BYTES: usize = 64;
 
 pub(crate) use batch::Batch;
+pub(crate) use cache::Cache;
 pub(crate) use cholesky::Cholesky;
 pub(crate) use shared_cache::{CURRENT_CACHE, SharedCache};
 
-/// A result, the name of how it was obtained, and whether the matrix is nearly singular.
-type Described<T> = (T, &'static str, bool);
-
-/// The work of a factorization, and of a solve with it.
-type Cost = (f64, f64);
-
-/// What a solve does if the factor does not fit in memory.
-#[derive(Clone, Copy)]
-enum Shortage {
-    Iterate,
-    Decline,
-}
-
-/// The factors and analyses that the drop-ins remember.
-#[pyclass(frozen, module = "weir._native")]
-pub struct Cache {
-    shared: Arc<SharedCache>,
-}
-
-#[pymethods]
-impl Cache {
-    #[new]
-    fn new(max_bytes: u64) -> Self {
-        Self { shared: SharedCache::new(max_bytes) }
-    }
-
-    /// Makes this the cache of the handlers for XLA.
-    fn make_current(&self) {
-        *CURRENT_CACHE.lock() = Arc::downgrade(&self.shared);
-    }
-
-    fn set_max_bytes(&self, max_bytes: u64) {
-        self.shared.set_max_bytes(max_bytes);
-    }
-
-    fn memory_bytes(&self) -> u64 {
-        self.shared.factors.memory_bytes()
-    }
-
-    fn factorize(
-        &self,
-        a: &Bound<'_, PyAny>,
-        options: &Bound<'_, PyDict>,
-    ) -> PyResult<Described<Factorization>> {
-        if is_complex(a)? {
-            self.factorize_as(a, options, Typed::Complex)
-        } else {
-            self.factorize_as(a, options, Typed::Real)
-        }
-    }
-
-    /// Computes the Cholesky factor of the real `a`. `ordering` is "auto", "natural" or a permutation.
-    fn cholesky(
-        &self,
-        a: &Bound<'_, PyAny>,
-        ordering: &Bound<'_, PyAny>,
-        lower: Option<bool>,
-        options: &Bound<'_, PyDict>,
-    ) -> PyResult<Described<Cholesky>> {
-        let order = cholesky::elimination_order(ordering)?;
-        let options = self.options::<f64>(a, options)?;
-        let cached = arrays::with_matrix::<f64, _>(a, |matrix| {
-            let matrix = match lower {
-                Some(lower) => matrix.symmetric_from(triangle(lower)),
-                None => matrix,
-            };
-            call::run(a.py(), |cancel| {
-                self.shared.factors.cholesky(matrix, &order, options, cancel)
-            })
-        })?;
-        Ok((Cholesky(cached.value), method_name(cached.reuse, false), cached.is_nearly_singular))
-    }
-
-    /// Factorizes `a` unless that would take more than `max_work`, and returns the cost too.
-    fn factorize_within(
-        &self,
-        a: &Bound<'_, PyAny>,
-        max_work: f64,
-        options: &Bound<'_, PyDict>,
-    ) -> PyResult<(Option<Described<Factorization>>, Cost)> {
-        if is_complex(a)? {
-            self.factorize_within_as(a, max_work, options, Typed::Complex)
-        } else {
-            self.factorize_within_as(a, max_work, options, Typed::Real)
-        }
-    }
-
-    /// Solves for the columns that `b` holds one after another. It has the type of the values of `a`.
-    /// Returns `None` if the factor does not fit in memory and `needs_room` is set.
-    fn solve<'py>(
-        &self,
-        a: &Bound<'py, PyAny>,
-        b: &Bound<'py, PyAny>,
-        refine: &str,
-        options: &Bound<'py, PyDict>,
-        needs_room: bool,
-    ) -> PyResult<Option<Described<Bound<'py, PyAny>>>> {
-        let shortage = if needs_room { Shortage::Decline } else { Shortage::Iterate };
-        if is_complex(a)? {
-            self.solve_as::<Complex64>(a, b, parse_refine(refine)?, shortage, options)
-        } else {
-            self.solve_as::<f64>(a, b, parse_refine(refine)?, shortage, options)
-        }
-    }
-}
-
-impl Cache {
-    /// Returns the options for `a`, and shrinks the cache if memory is scarce.
-    fn options<T>(
-        &self,
-        a: &Bound<'_, PyAny>,
-        given: &Bound<'_, PyDict>,
-    ) -> PyResult<FactorizationOptions> {
-        let size = arrays::size::<T>(a)?;
-        self.shared.fit_to_free_memory(size);
-
-        let options = options::from_dict(given, size, Reserve::DROP_IN)?;
-        let tries_natural_order = given.contains("tries_natural_order")?;
-        Ok(FactorizationOptions { tries_natural_order, ..FactorizationOptions::from(&options) })
-    }
-
-    fn factorize_as<T: Scalar + Element>(
-        &self,
-        a: &Bound<'_, PyAny>,
-        options: &Bound<'_, PyDict>,
-        wrap: fn(weir_solver::Factorization<T>) -> Typed,
-    ) -> PyResult<Described<Factorization>> {
-        let options = self.options::<T>(a, options)?;
-        let cached = arrays::with_matrix::<T, _>(a, |matrix| {
-            call::run(a.py(), |cancel| self.shared.factors.factorize(matrix, options, cancel))
-        })?;
-        Ok(describe(cached, wrap))
-    }
-
-    fn factorize_within_as<T: Scalar + Element>(
-        &self,
-        a: &Bound<'_, PyAny>,
-        max_work: f64,
-        options: &Bound<'_, PyDict>,
-        wrap: fn(weir_solver::Factorization<T>) -> Typed,
-    ) -> PyResult<(Option<Described<Factorization>>, Cost)> {
-        let options = self.options::<T>(a, options)?;
-        let budgeted = arrays::with_matrix::<T, _>(a, |matrix| {
-            call::run(a.py(), |cancel| {
-                self.shared.factors.factorize_within(matrix, max_work, options, cancel)
-            })
-        })?;
-        let FactorCost { setup, solve } = budgeted.cost;
-        Ok((budgeted.factorization.map(|cached| describe(cached, wrap)), (setup, solve)))
-    }
-
-    fn solve_as<'py, T: Scalar + Element>(
-        &self,
-        a: &Bound<'py, PyAny>,
-        b: &Bound<'py, PyAny>,
-        refine: Refine,
-        shortage: Shortage,
-        options: &Bound<'py, PyDict>,
-    ) -> PyResult<Option<Described<Bound<'py, PyAny>>>> {
-        let options = self.options::<T>(a, options)?;
-        let (x, cached) = arrays::with_matrix::<T, _>(a, |matrix| {
-            solve_into_new(b, |b, x, cancel| match shortage {
-                Shortage::Iterate => {
-                    self.shared.factors.solve(matrix, b, x, refine, options, cancel).map(Some)
-                }
-                Shortage::Decline => {
-                    self.shared.factors.solve_if_factor_fits(matrix, b, x, refine, options, cancel)
-                }
-            })
-        })?;
-        Ok(cached.map(|cached| {
-            (x, method_name(cached.reuse, cached.value.is_iterative), cached.is_nearly_singular)
-        }))
-    }
-}
-
-fn describe<T>(
-    cached: Cached<weir_solver::Factorization<T>>,
-    wrap: fn(weir_solver::Factorization<T>) -> Typed,
-) -> Described<Factorization> {
-    let method = method_name(cached.reuse, cached.value.is_iterative());
-    (Factorization(wrap(cached.value)), method, cached.is_nearly_singular)
-}
-
-/// Returns an optimistic prediction of the cost of a factor.
+/// Returns an optimistic prediction of the work of a factorization, and of a solve with it.
 #[pyfunction]
-pub(crate) fn least_factor_cost(order: usize, nonzeros: usize) -> Cost {
+pub(crate) fn least_factor_cost(order: usize, nonzeros: usize) -> (f64, f64) {
     let FactorCost { setup, solve } = FactorCost::least_for(order, nonzeros);
     (setup, solve)
 }
@@ -296,7 +111,7 @@ impl Factorization {
 
     /// Returns both parts of the sign of the determinant, and the logarithm of its modulus.
     fn slogdet(&self, py: Python<'_>) -> PyResult<(f64, f64, f64)> {
-        with_typed!(self, lu => call::run(py, |cancel| lu.slogdet_with(cancel)).map(flatten))
+        with_typed!(self, lu => call::run(py, |cancel| lu.slogdet_with(cancel)).map(sign_and_logarithm))
     }
 
     /// Returns the values, the column indices and the row pointers of the matrix.
@@ -425,11 +240,12 @@ fn slogdet_as<T: Scalar + Element + Into<Complex64>>(
 ) -> PyResult<(f64, f64, f64)> {
     let options = options::from_dict(options, arrays::size::<T>(a)?, Reserve::DROP_IN)?;
     arrays::with_matrix::<T, _>(a, |matrix| {
-        call::run(a.py(), |cancel| weir_solver::slogdet_with(matrix, &options, cancel)).map(flatten)
+        call::run(a.py(), |cancel| weir_solver::slogdet_with(matrix, &options, cancel))
+            .map(sign_and_logarithm)
     })
 }
 
-fn flatten<T: Into<Complex64>>(determinant: LogDeterminant<T>) -> (f64, f64, f64) {
+fn sign_and_logarithm<T: Into<Complex64>>(determinant: LogDeterminant<T>) -> (f64, f64, f64) {
     let sign = determinant.sign.into();
     (sign.re, sign.im, determinant.log_abs)
 }
@@ -477,16 +293,6 @@ fn parse_refine(name: &str) -> PyResult<Refine> {
         "extra" => Ok(Refine::Extra),
         "none" => Ok(Refine::None),
         _ => Err(PyValueError::new_err(format!("unknown refinement `{name}`"))),
-    }
-}
-
-fn method_name(reuse: Reuse, is_iterative: bool) -> &'static str {
-    match reuse {
-        _ if is_iterative => "iterated",
-        Reuse::Nothing => "factorized",
-        Reuse::Analysis => "refactorized",
-        Reuse::Update => "updated",
-        Reuse::Factor => "reused",
     }
 }
 

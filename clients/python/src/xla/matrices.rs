@@ -106,14 +106,14 @@ impl<'a, E: Float> Matrices<'a, E> {
     /// Returns the shape of the batch of matrices, which must broadcast to `result_shape`.
     fn broadcast_shape(&self, result_shape: &[i64]) -> Result<Vec<i64>, Failure> {
         let mut shape = vec![1; result_shape.len()];
-        for own in [self.data.batch_shape, self.indices.batch_shape, self.indptr.batch_shape] {
-            let fits = own.iter().zip(result_shape).all(|(&own, &full)| own == 1 || own == full);
-            if !fits || own.len() != result_shape.len() {
-                let message = format!("a batch of shape {own:?} does not fit {result_shape:?}");
+        for given in [self.data.batch_shape, self.indices.batch_shape, self.indptr.batch_shape] {
+            let fits = given.iter().zip(result_shape).all(|(&len, &full)| len == 1 || len == full);
+            if !fits || given.len() != result_shape.len() {
+                let message = format!("a batch of shape {given:?} does not fit {result_shape:?}");
                 return Err(Failure::invalid(message));
             }
-            for (length, &own) in shape.iter_mut().zip(own) {
-                *length = own.max(*length);
+            for (length, &given_length) in shape.iter_mut().zip(given) {
+                *length = given_length.max(*length);
             }
         }
         Ok(shape)
@@ -161,7 +161,7 @@ fn convert_index(mut index: usize, from: &[i64], to: &[i64]) -> usize {
 
 /// Returns the indices of the vectors of the result that share the first matrix.
 fn shared_offsets(matrix_shape: &[i64], result_shape: &[i64]) -> Vec<usize> {
-    let lengths = result_shape.iter().zip(matrix_shape).map(|(full, own)| full / own);
+    let lengths = result_shape.iter().zip(matrix_shape).map(|(result, matrix)| result / matrix);
     let shared_shape = Vec::from_iter(lengths);
     let count = shared_shape.iter().product::<i64>() as usize;
     (0..count).map(|index| convert_index(index, &shared_shape, result_shape)).collect()
