@@ -68,6 +68,16 @@ ITERATIVE_PATCH = "patch with --iterative"
 CHOLESKY = "CHOLMOD", "PARDISO Cholesky"
 WITH_REUSE = *CHOLESKY, "PARDISO", "KLU"
 VARIANTS = "drop-in", "live"
+"""The solvers that use weir."""
+
+COUNT_COLUMNS = "unknowns", "matrices", "solves"
+TIME_COLUMNS = {
+    "SciPy": "SciPy (ms)",
+    "pypardiso": "pypardiso (ms)",
+    "reuse": "best with reuse (ms)",
+    "drop-in": "weir's drop-ins (ms)",
+    "live": "`weir.live` (ms)",
+}
 
 
 class WrongAnswer(Exception):
@@ -82,6 +92,7 @@ def record(names: Collection[str]) -> None:
     install = "-m pip install --quiet --no-compile --requirement workloads/requirements.txt".split()
     if subprocess.run([python, *install], cwd=ROOT / "benches").returncode:
         raise SystemExit(f"cannot install the packages; delete {ENVIRONMENT}, and try again with Python 3.11")
+
     RECORDINGS.mkdir(exist_ok=True)
     for name in names:
         print(f"recording {name}", file=sys.stderr)
@@ -130,6 +141,7 @@ def replay(
     calls: list[recording.Call], solver: DropIn, limit_ms: float = math.inf, is_correct: Callable = meets_tolerance
 ) -> float | None:
     """Returns the solver's time for all calls in milliseconds, or None once it exceeds the limit."""
+    # A factor is freed after the last call that uses it.
     last_use = {call.factor: position for position, call in enumerate(calls)}
     factors = {}
     total_ms = 0.0
@@ -139,6 +151,7 @@ def replay(
             factors[position] = result
         elif not is_correct(call, dense(call.b), dense(result).reshape(call.b.shape)):
             raise WrongAnswer(f"call {position} has a large residual")
+
         if last_use[call.factor] == position:
             factors.pop(call.factor, None)
         total_ms += ms
@@ -153,8 +166,10 @@ def replay_in_child(name: str, solver: str, limit_ms: float) -> float | None:
     if solver in ("drop-in", ITERATIVE_PATCH):  # `spsolve_triangular` has no drop-in by name.
         weir.patch_scipy(iterative=solver == ITERATIVE_PATCH)
     create = SOLVERS["SciPy" if solver == ITERATIVE_PATCH else solver]
+
     A, b = systems.poisson(10)
     replay([recording.Call("spsolve", A, b=b)], create())  # Loads the library.
+
     is_correct = is_backward_stable if name in ILL_CONDITIONED else meets_tolerance
     try:
         return replay(calls_of(name), create(), limit_ms, is_correct)
@@ -167,23 +182,30 @@ def measure(name: str, solver: str, limit_ms: float) -> float | None:
         return process.submit(replay_in_child, name, solver, limit_ms).result()
 
 
-def compare(name: str) -> dict:
-    calls = calls_of(name)
-    matrices = {id(call.A): call.A for call in calls}.values()
-    symmetric = all(A.dtype == float and is_symmetric(A) for A in matrices)
-    unsuitable = ["PARDISO"] if symmetric else [*CHOLESKY]
+def suitable_solvers(calls: list[recording.Call], matrices: Collection[recording.Matrix]) -> list[str]:
+    is_real_symmetric = all(A.dtype == float and is_symmetric(A) for A in matrices)
+    unsuitable = ["PARDISO"] if is_real_symmetric else [*CHOLESKY]
     if not any(call.function in PATCHED for call in calls):
         unsuitable.append("drop-in")  # It would run only SciPy's code, and differ only by noise.
+    return [solver for solver in SOLVERS if solver not in unsuitable]
 
-    samples: dict[str, list[float]] = {solver: [] for solver in SOLVERS if solver not in unsuitable}
-    active = list(samples)
+
+def time_limit_ms(solver: str, samples: dict[str, list[float]]) -> float:
+    """Only the best solver with reuse is reported, so the others stop once they have clearly lost."""
+    if solver not in WITH_REUSE:
+        return math.inf
+    return 2 * min((ms for rival in WITH_REUSE for ms in samples.get(rival, ())), default=math.inf)
+
+
+def best_times(name: str, solvers: list[str]) -> tuple[dict[str, float | None], list[str]]:
+    """Replays a workload in interleaved rounds. Returns each solver's best time, and the solvers that were wrong."""
+    samples: dict[str, list[float]] = {solver: [] for solver in solvers}
+    active = list(solvers)
     wrong = []
     for _ in range(ROUNDS):
         for solver in list(active):
-            # Only the best solver with reuse is reported, so the others stop once they have clearly lost.
-            best_ms = min((ms for rival in WITH_REUSE for ms in samples.get(rival, ())), default=math.inf)
             try:
-                ms = measure(name, solver, 2 * best_ms if solver in WITH_REUSE else math.inf)
+                ms = measure(name, solver, time_limit_ms(solver, samples))
             except WrongAnswer as error:
                 if solver in ("SciPy", "drop-in"):
                     raise SystemExit(f"{solver} returned a wrong answer in {name}: {error}") from None
@@ -191,17 +213,26 @@ def compare(name: str) -> dict:
                     samples["PARDISO"] = []
                     active.append("PARDISO")
                 wrong.append(solver)
-                ms = None
                 samples[solver] = []
-            samples[solver] += [ms] if ms else []
+                active.remove(solver)
+                continue
+
+            if ms:
+                samples[solver].append(ms)
             if not ms or sum(samples[solver]) > REPEAT_MS:
                 active.remove(solver)
 
-    times = {solver: min(rounds, default=None) for solver, rounds in samples.items()}
+    return {solver: min(rounds, default=None) for solver, rounds in samples.items()}, wrong
+
+
+def compare(name: str) -> dict:
+    calls = calls_of(name)
+    matrices = {id(call.A): call.A for call in calls}.values()
+    times, wrong = best_times(name, suitable_solvers(calls, matrices))
     times.setdefault("drop-in", times["SciPy"])
-    common.print_progress(
-        name, {f"weir {solver}" if solver in VARIANTS else solver: ms for solver, ms in times.items()}
-    )
+
+    labeled_times = {f"weir {solver}" if solver in VARIANTS else solver: ms for solver, ms in times.items()}
+    common.print_progress(name, labeled_times)
     return {
         "unknowns": max(A.shape[0] for A in matrices),
         "matrices": len(matrices),
@@ -218,31 +249,53 @@ def run(names: Collection[str] = WORKLOADS) -> dict:
     return {name: compare(name) for name in names}
 
 
-def markdown(results: dict) -> str:
-    rows = []
-    speedups = []
-    for name, result in results.items():
-        times = result["alternatives"] | result["variants"]
-        reuse = {solver: times.get(solver) for solver in WITH_REUSE}
-        columns = [times["SciPy"], times["pypardiso"], min(filter(None, reuse.values()), default=None)]
-        columns += [times[solver] for solver in VARIANTS]
-        speedups.append([ms and times["SciPy"] / ms for ms in columns])
-        cells = [digits(ms) if ms else "–" for ms in columns]
-        cells[2] = common.fastest_cell(reuse)
-        cells[3:] = [f"**{cell}**" if ms and ms > times["SciPy"] else cell for cell, ms in zip(cells[3:], columns[3:])]
-        rows.append([f"`{name}`", *(f"{result[key]:,}" for key in ("unknowns", "matrices", "solves")), *cells])
+def times_with_reuse(result: dict) -> dict[str, float | None]:
+    return {solver: result["alternatives"].get(solver) for solver in WITH_REUSE}
 
-    means = [[*filter(None, column)] for column in zip(*speedups)]
-    means = [f"{geometric_mean(column):.2f}" if column else "–" for column in means]
+
+def time_in_column(result: dict, column: str) -> float | None:
+    if column == "reuse":
+        return min(filter(None, times_with_reuse(result).values()), default=None)
+    return result["variants" if column in VARIANTS else "alternatives"][column]
+
+
+def time_cell(result: dict, column: str) -> str:
+    """Formats one time. weir's is bold if it exceeds SciPy's."""
+    if column == "reuse":
+        return common.fastest_cell(times_with_reuse(result))
+    ms = time_in_column(result, column)
+    if not ms:
+        return "–"
+    is_loss = column in VARIANTS and ms > result["alternatives"]["SciPy"]
+    return f"**{digits(ms)}**" if is_loss else digits(ms)
+
+
+def mean_speedup_cell(results: dict, column: str) -> str:
+    speedups = []
+    for result in results.values():
+        if ms := time_in_column(result, column):
+            speedups.append(result["alternatives"]["SciPy"] / ms)
+    return f"{geometric_mean(speedups):.2f}" if speedups else "–"
+
+
+def workloads_table(results: dict) -> str:
+    rows = []
+    for name, result in results.items():
+        counts = [f"{result[column]:,}" for column in COUNT_COLUMNS]
+        times = [time_cell(result, column) for column in TIME_COLUMNS]
+        rows.append([f"`{name}`", *counts, *times])
+
+    means = [mean_speedup_cell(results, column) for column in TIME_COLUMNS]
     rows.append(["speedup over SciPy, geometric mean", "", "", "", *means])
-    solvers = "SciPy (ms)", "pypardiso (ms)", "best with reuse (ms)", "weir's drop-ins (ms)", "`weir.live` (ms)"
+    return common.table(["workload", *COUNT_COLUMNS, *TIME_COLUMNS.values()], rows)
+
+
+def markdown(results: dict) -> str:
     summary = common.summary(list(results.values()), "workloads")
     live = [result | {"weir": result["variants"]["live"]} for result in results.values() if result["variants"]["live"]]
     if live:
         summary += f" That is for the drop-ins; `weir.live` has {geometric_mean(map(common.speedup, live)):.2f}."
-
-    table = common.table(["workload", "unknowns", "matrices", "solves", *solvers], rows)
-    return "\n\n".join([summary, table, *common.wrong_answers(results)])
+    return "\n\n".join([summary, workloads_table(results), *common.wrong_answers(results)])
 
 
 def main() -> None:

@@ -18,6 +18,8 @@ SCENARIO = common.ROOT / "scenarios/capacity/full_load.yaml"
 UPDATES = "Cost propagation"
 # The active users among every 100.
 ACTIVE = 60
+# The heavy users among every 100 in the shipped scenario.
+SHIPPED_HEAVY = 10
 # The updates per second of the full load.
 FULL_RATE = 5_000
 # The simulator's default.
@@ -31,7 +33,7 @@ class Load:
     # The fraction of the full rates.
     scale: float
     # The heavy users among every 100.
-    heavy: int = 10
+    heavy: int = SHIPPED_HEAVY
     # The fraction of 1,000 sessions.
     users: float = 1
 
@@ -50,7 +52,8 @@ PREDICTIONS += [(10, 8, Load(scale)) for scale in (0.1, 0.3, 0.4)]
 def scenario(nodes: int, cores: int, load: Load, cost_factor: float = 1) -> dict:
     """Returns the shipped scenario with other rates and users, and with one copy of them for each node."""
     shipped = yaml.safe_load(SCENARIO.read_text())
-    shares = {"heavy": load.heavy / 10, "light": (ACTIVE - load.heavy) / (ACTIVE - 10), "idle": 1}
+    # The size of each group of users, relative to the shipped scenario.
+    shares = {"heavy": load.heavy / SHIPPED_HEAVY, "light": (ACTIVE - load.heavy) / (ACTIVE - SHIPPED_HEAVY), "idle": 1}
     sessions = []
     storms = []
 
@@ -124,7 +127,7 @@ def compare(command: str, cost_factor: float) -> str:
     rows = []
     for load in COMPARISONS:
         real = measure(command, load, "--nodes 1 --seconds 20")
-        latency, shares = simulate(1, 2, load, cost_factor)
+        latency, shares = simulate(nodes=1, cores=2, load=load, cost_factor=cost_factor)
         latencies = map(load_profile.latency_cell, (real["client"][UPDATES], latency))
         cores = f"{real['cores']:.2f}", f"{2 * shares['cores'] / 100:.2f}"
         rows.append([f"{10 * load.heavy}", f"{load.scale}", *latencies, *cores])

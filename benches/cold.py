@@ -32,6 +32,7 @@ from peers.in_process import TOLERANCE, Cholmod, Klu, Krylov, Pardiso, Petsc, Su
 LIMIT_SECONDS = 3
 """CPU time after which a solve is stopped."""
 FAILED = 3
+"""The exit code of a child process whose solver has failed, or returned a wrong answer."""
 ROUNDS = 2
 REPEAT_SECONDS = 0.15
 """In each round, a solve is repeated until this much CPU time is spent. The fastest time is reported."""
@@ -71,28 +72,28 @@ def alternatives(A: sparse.csr_array, method: str) -> dict[str, Solver]:
     def petsc(preconditioner: str) -> Solver:
         return lambda A, b: Petsc(A, symmetric, preconditioner).solve(A, b, None)
 
-    symmetry = "symmetric" if symmetric else "nonsymmetric"
-    cholesky = {
-        "CHOLMOD": lambda A, b: Cholmod(A).solve(b),
-        "PARDISO Cholesky": lambda A, b: Pardiso(A, symmetric, definite=True).solve(b),
-    }
+    # The order matters: `screen` stops a solver once it has lost to an earlier one.
+    solvers = {}
+    if symmetric and is_real:
+        solvers["CHOLMOD"] = lambda A, b: Cholmod(A).solve(b)
+        solvers["PARDISO Cholesky"] = lambda A, b: Pardiso(A, symmetric, definite=True).solve(b)
+    solvers["PARDISO"] = lambda A, b: Pardiso(A, symmetric).solve(b)
 
-    preconditioners = ("SOR", "hypre", "ILU", "Jacobi") + (() if symmetric else ("forward SOR",))
-    iterative = {
-        **{f"PETSc {name}": petsc(name) for name in preconditioners},
-        "pyamg classical": multigrid(pyamg.ruge_stuben_solver),
-        "pyamg aggregation": multigrid(partial(pyamg.smoothed_aggregation_solver, symmetry=symmetry)),
-        "SciPy Jacobi": lambda A, b: Krylov(A, symmetric).solve(A, b, None),
-    }
+    if method != "direct" and is_real:
+        for preconditioner in ("SOR", "hypre", "ILU", "Jacobi"):
+            solvers[f"PETSc {preconditioner}"] = petsc(preconditioner)
+        if not symmetric:
+            solvers["PETSc forward SOR"] = petsc("forward SOR")
 
-    return {
-        **(cholesky if symmetric and is_real else {}),
-        "PARDISO": lambda A, b: Pardiso(A, symmetric).solve(b),
-        **(iterative if method != "direct" and is_real else {}),
-        "KLU": lambda A, b: Klu(A).solve(b),
-        "SciPy splu": lambda A, b: SuperLU(A).solve(b),
-        "SciPy spsolve": linalg.spsolve,
-    }
+        symmetry = "symmetric" if symmetric else "nonsymmetric"
+        solvers["pyamg classical"] = multigrid(pyamg.ruge_stuben_solver)
+        solvers["pyamg aggregation"] = multigrid(partial(pyamg.smoothed_aggregation_solver, symmetry=symmetry))
+        solvers["SciPy Jacobi"] = lambda A, b: Krylov(A, symmetric).solve(A, b, None)
+
+    solvers["KLU"] = lambda A, b: Klu(A).solve(b)
+    solvers["SciPy splu"] = lambda A, b: SuperLU(A).solve(b)
+    solvers["SciPy spsolve"] = linalg.spsolve
+    return solvers
 
 
 def send_times(solve: Solver, system: systems.System, parent: Connection) -> None:
@@ -101,6 +102,7 @@ def send_times(solve: Solver, system: systems.System, parent: Connection) -> Non
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
     warnings.showwarning = lambda *_: None
     solve(*systems.poisson(10))  # Loads the library.
+
     spent = 0.0
     while spent < REPEAT_SECONDS:
         parent.send(None)
@@ -134,16 +136,30 @@ def measure(solve: Solver, system: systems.System, limit: float) -> float | None
     process.join()
     if process.exitcode not in (0, FAILED, -signal.SIGKILL):
         raise SystemExit(f"a solver crashed with exit code {process.exitcode}")
-    return None if process.exitcode == FAILED else min(filter(None, messages), default=None)
+    if process.exitcode == FAILED:
+        return None
+    return min(filter(None, messages), default=None)
+
+
+def screen(solvers: dict[str, Solver], system: systems.System) -> dict[str, float | None]:
+    """Measures each solver once, and stops it at twice the time of an earlier one.
+
+    The table also shows SciPy's fastest solver, so those of SciPy are compared only with each other.
+    """
+    times = {}
+    for peer, solve in solvers.items():
+        limit = LIMIT_SECONDS
+        for rival, ms in times.items():
+            if ms and (is_scipy(rival) or not is_scipy(peer)):
+                limit = min(limit, 2e-3 * ms)
+        times[peer] = measure(solve, system, limit)
+    return times
 
 
 def compare(system: systems.System, method: str) -> dict:
-    solvers = alternatives(system[0], method)
-    times = {}
-    for peer, solve in solvers.items():
-        # Stop a solver once it has clearly lost, to another of SciPy's if it is SciPy's.
-        rivals = [ms for other, ms in times.items() if ms and (is_scipy(other) or not is_scipy(peer))]
-        times[peer] = measure(solve, system, min([LIMIT_SECONDS, *(2e-3 * ms for ms in rivals)]))
+    A, b = system
+    solvers = alternatives(A, method)
+    times = screen(solvers, system)
 
     _, best = common.fastest(times)
     finalists = [peer for peer, ms in times.items() if ms and ms < 2 * best]
@@ -151,11 +167,12 @@ def compare(system: systems.System, method: str) -> dict:
     for _ in range(ROUNDS):
         ours.append(measure(lambda A, b: weir.solve(A, b, method=method).x, system, math.inf))
         for peer in finalists:
-            times[peer] = min(times[peer], measure(solvers[peer], system, LIMIT_SECONDS) or math.inf)
+            if ms := measure(solvers[peer], system, LIMIT_SECONDS):
+                times[peer] = min(times[peer], ms)
 
     if None in ours:
         raise SystemExit("weir failed or returned a wrong answer; call weir.solve on this system to see why")
-    return {"unknowns": len(system[1]), "weir": min(ours), "alternatives": times}
+    return {"unknowns": len(b), "weir": min(ours), "alternatives": times}
 
 
 def is_scipy(peer: str) -> bool:
@@ -185,7 +202,8 @@ def main() -> None:
     common.add_row_options(parser)
     common.add_run_options(parser)
     arguments = parser.parse_args()
-    common.show(arguments, "cold", run(common.select(arguments, SYSTEMS, QUICK if arguments.quick else ())), markdown)
+    names = common.select(arguments, SYSTEMS, QUICK if arguments.quick else ())
+    common.show(arguments, "cold", run(names), markdown)
 
 
 if __name__ == "__main__":

@@ -19,7 +19,7 @@ from datetime import datetime, timezone
 from fnmatch import fnmatch
 from pathlib import Path
 from statistics import geometric_mean
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 # Idle threads spin, which counts as CPU time. CHOLMOD obeys only OMP_THREAD_LIMIT.
 THREAD_LIMITS = "MKL_NUM_THREADS OMP_NUM_THREADS OMP_THREAD_LIMIT OPENBLAS_NUM_THREADS RAYON_NUM_THREADS"
@@ -58,7 +58,8 @@ def running_server():
     command = [SERVER, "serve", "--bind", "127.0.0.1:0", "--store", "none"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
         try:
-            with weir.connect(re.search(rb"http://[0-9.:]+", process.stdout.readline())[0].decode()) as server:
+            url = re.search(rb"http://[0-9.:]+", process.stdout.readline())[0].decode()
+            with weir.connect(url) as server:
                 yield server, lambda: cpu_time(process.pid)
         finally:
             process.terminate()
@@ -68,6 +69,7 @@ def running_server():
 
 
 def digits(value: float) -> str:
+    """Formats a number with three significant digits, or as an integer if that has more."""
     return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
 
 
@@ -84,6 +86,7 @@ def fill(page: str, sections: dict[str, str]) -> str:
 
 
 def fastest(times: dict[str, float | None]) -> tuple[str, float]:
+    """Returns the name and the time of the fastest solver that has a time."""
     return min(((name, ms) for name, ms in times.items() if ms), key=lambda item: item[1])
 
 
@@ -95,14 +98,17 @@ def fastest_cell(times: dict[str, float | None]) -> str:
 
 
 def speedup(result: dict) -> float:
-    return fastest(result["alternatives"])[1] / result["weir"]
+    _, best_ms = fastest(result["alternatives"])
+    return best_ms / result["weir"]
 
 
 def speedup_cell(ratio: float) -> str:
+    """Formats a speedup, in bold if weir is slower."""
     return f"**{ratio:.2f}**" if ratio < 1 else f"{ratio:.2f}"
 
 
 def comparison(result: dict) -> list[str]:
+    """Returns the cells under `COMPARISON_COLUMNS`."""
     return [digits(result["weir"]), fastest_cell(result["alternatives"]), speedup_cell(speedup(result))]
 
 
@@ -116,8 +122,10 @@ def summary(results: list[dict], noun: str) -> str:
 
 def print_progress(row: str, times: dict[str, float | None]) -> None:
     measured = ", ".join(f"{name} {digits(ms)}" for name, ms in times.items() if ms)
-    others = ", ".join(name for name, ms in times.items() if not ms)
-    print(f"{row} (ms): {measured}{others and '; too slow or failed: '}{others}", file=sys.stderr)
+    line = f"{row} (ms): {measured}"
+    if missing := [name for name, ms in times.items() if not ms]:
+        line += f"; too slow or failed: {', '.join(missing)}"
+    print(line, file=sys.stderr)
 
 
 def wrong_answers(results: dict) -> list[str]:
@@ -126,33 +134,45 @@ def wrong_answers(results: dict) -> list[str]:
     return [f"Excluded for an error or a wrong answer: {', '.join(cases)}."] if cases else []
 
 
+class Timing(NamedTuple):
+    ms: float
+    speedup: float
+
+
+def timings(results: dict) -> dict[str, Timing]:
+    """Returns weir's timing in each row, or one for each variant if the row has any, by its label."""
+    by_label = {}
+    for name, result in results.items():
+        variants = result.get("variants") or {"": result["weir"]}
+        for variant, ms in variants.items():
+            if ms:
+                _, best_ms = fastest(result["alternatives"])
+                by_label[f"`{name}` {variant}".strip()] = Timing(ms, best_ms / ms)
+    return by_label
+
+
 def changes(stored: dict, results: dict) -> str:
     """Returns a table of the change of each row. A change of the machine's speed cancels in the speedups."""
-
-    def rows_of(results: dict) -> dict[str, tuple[float, float]]:
-        return {
-            f"`{name}` {variant}".strip(): (ms, fastest(result["alternatives"])[1] / ms)
-            for name, result in results.items()
-            for variant, ms in (result.get("variants") or {"": result["weir"]}).items()
-            if ms
-        }
-
-    before = rows_of(stored)
+    before = timings(stored)
     rows = []
-    ratios = []
-    for name, (ms, ratio) in rows_of(results).items():
-        if name not in before:
-            rows.append([name, digits(ms), "new row", f"{ratio:.2f}", "new row"])
+    time_ratios = []
+    speedup_ratios = []
+    for label, new in timings(results).items():
+        if label not in before:
+            rows.append([label, digits(new.ms), "new row", f"{new.speedup:.2f}", "new row"])
             continue
-        old_ms, old_ratio = before[name]
-        ratios.append((ms / old_ms, ratio / old_ratio))
-        times = f"{digits(old_ms)} → {digits(ms)}"
-        speedups = f"{old_ratio:.2f} → {ratio:.2f}"
-        rows.append([name, times, f"{ms / old_ms:.2f}", speedups, f"{ratio / old_ratio:.2f}"])
 
-    if ratios:
-        time_change, speedup_change = (f"{geometric_mean(column):.2f}" for column in zip(*ratios))
-        rows.append(["geometric mean", "", time_change, "", speedup_change])
+        old = before[label]
+        time_ratios.append(new.ms / old.ms)
+        speedup_ratios.append(new.speedup / old.speedup)
+        times = f"{digits(old.ms)} → {digits(new.ms)}"
+        speedups = f"{old.speedup:.2f} → {new.speedup:.2f}"
+        rows.append([label, times, f"{time_ratios[-1]:.2f}", speedups, f"{speedup_ratios[-1]:.2f}"])
+
+    if time_ratios:
+        time_change = geometric_mean(time_ratios)
+        speedup_change = geometric_mean(speedup_ratios)
+        rows.append(["geometric mean", "", f"{time_change:.2f}", "", f"{speedup_change:.2f}"])
 
     columns = "time ratio (lower is better)", "speedup over the fastest alternative", "speedup ratio (higher is better)"
     return table(["row", "weir (ms)", *columns], rows)
@@ -162,10 +182,13 @@ def changes(stored: dict, results: dict) -> str:
 
 
 def read_results(path: str | Path) -> dict:
+    """Reads and validates a file of results. It is also the `type` of a command-line option."""
     try:
         results = json.loads(Path(path).read_text())
         parts = results.keys() & {"programs", "applications", "cold", "loop", "what_if"}
-        if [changes(results[part], {}) for part in parts] or results.keys() & {"matrices", "large"}:
+        for part in parts:
+            timings(results[part])  # It raises if the part is malformed.
+        if parts or results.keys() & {"matrices", "large"}:
             return results
     except OSError as error:
         raise argparse.ArgumentTypeError(f"cannot read {path}: {error.strerror}") from None
@@ -175,6 +198,7 @@ def read_results(path: str | Path) -> dict:
 
 
 def write_results(path: Path, results: dict) -> None:
+    """Writes the results with four significant digits."""
     rounded = json.loads(json.dumps(results), parse_float=lambda number: float(f"{float(number):.4g}"))
     path.write_text(json.dumps(rounded, indent=1, ensure_ascii=False) + "\n")
 

@@ -22,6 +22,7 @@ def parse_latencies(report: str) -> dict:
 
 
 def parse(output: str) -> dict:
+    """Reads the output of the benchmark `load`: its totals, then the latencies of the servers and of the client."""
     totals, servers, client = output.split("Latencies measured by")
     throughput = re.findall(r"^\| (.+) \| (\d+) \| (\S+) \| (\d+) \| (yes|no) \|$", totals, re.MULTILINE)
     requests = re.findall(r"(\d+) completed, (\d+) rejected, (\d+) unfinished", totals)
@@ -56,50 +57,78 @@ def run(command: str = COMMAND) -> dict:
 
 
 def throughput_cell(row: dict) -> str:
+    """Formats the achieved rate, in bold if it is more than 1% below the offered one."""
     offered = row["target"] if row["offered"] == "-" else int(row["offered"])
     cell = f"{row['achieved']:,}"
-    cell = cell if row["achieved"] >= 0.99 * offered else f"**{cell}**"
-    return cell if offered == row["target"] else f"{cell} of {offered:,} offered"
+    if row["achieved"] < 0.99 * offered:
+        cell = f"**{cell}**"
+    if offered != row["target"]:
+        cell += f" of {offered:,} offered"
+    return cell
 
 
 def latency_cell(row: dict | None) -> str:
-    def marked(column: str, verdict: str) -> str:
-        return f"**{row[column]}**" if row[verdict].endswith("MISSED") else row[column]
+    """Formats the median, the 99th percentile and the share within the maximum. A missed objective is bold."""
+    if not row:
+        return "–"
 
-    return f"{marked('median', 'target')} / {row['p99']}, {marked('within', 'sla')}".replace(" %", "%") if row else "–"
+    def marked(column: str, objective: str) -> str:
+        return f"**{row[column]}**" if row[objective].endswith("MISSED") else row[column]
+
+    median = marked("median", objective="target")
+    within = marked("within", objective="sla")
+    return f"{median} / {row['p99']}, {within}".replace(" %", "%")
 
 
-def markdown(server: dict) -> str:
-    results = server["loads"]
-    storms = server["storms"]
-    runs = results.values()
-    full = results["full load"]
+def objectives_cell(row: dict) -> str:
+    """Formats the objectives of a latency, without their verdicts."""
+    with_verdicts = f"{row['target']} / {row['maximum']}, {row['sla']}"
+    return re.sub(r" (met|MISSED|not enough samples)| (?=%)", "", with_verdicts)
 
-    throughput = [
-        [name, f"{row['target']:,}", *(throughput_cell(run["throughput"][name]) for run in runs)]
-        for name, row in full["throughput"].items()
-    ]
-    failed = (f"**{run['failed']:,}**" if run["failed"] else "0" for run in runs)
-    throughput.append(["rejected or unfinished requests", "0", *failed])
-    throughput.append(["cores used by the nodes and Redis", "", *(f"{run['cores']:.2f}" for run in runs)])
+
+def throughput_table(loads: dict) -> str:
+    """Returns a table with a column for each load."""
+    runs = loads.values()
+    full = loads["full load"]
+
+    rows = []
+    for name, row in full["throughput"].items():
+        achieved = [throughput_cell(run["throughput"][name]) for run in runs]
+        rows.append([name, f"{row['target']:,}", *achieved])
+
+    failed = [f"**{run['failed']:,}**" if run["failed"] else "0" for run in runs]
+    rows.append(["rejected or unfinished requests", "0", *failed])
+    rows.append(["cores used by the nodes and Redis", "", *(f"{run['cores']:.2f}" for run in runs)])
     for event in full["updates"]:
-        throughput.append([f"time until an update is {event}", "", *(run["updates"][event] for run in runs)])
-    parts = [table(["throughput", "target", *results], throughput)]
+        rows.append([f"time until an update is {event}", "", *(run["updates"][event] for run in runs)])
+    return table(["throughput", "target", *loads], rows)
 
-    for load, run in results.items():
-        rows = []
-        for name, row in full["servers"].items():
-            target = re.sub(
-                r" (met|MISSED|not enough samples)| (?=%)", "", f"{row['target']} / {row['maximum']}, {row['sla']}"
-            )
-            cells = (latency_cell(run[side].get(name)) for side in ("servers", "client"))
-            rows.append([name.lower(), target, *cells, f"{run['cpu'][name]:,}" if name in run["cpu"] else "–"])
-        parts.append(table([f"latency at {load}", "target / maximum, SLA", "servers", "client", "CPU (µs)"], rows))
 
+def latency_table(loads: dict, load: str) -> str:
+    """Returns the table for one load. It has the operations that occur at the full load."""
+    run = loads[load]
+    rows = []
+    for name, row in loads["full load"]["servers"].items():
+        latencies = [latency_cell(run[side].get(name)) for side in ("servers", "client")]
+        cpu = f"{run['cpu'][name]:,}" if name in run["cpu"] else "–"
+        rows.append([name.lower(), objectives_cell(row), *latencies, cpu])
+    return table([f"latency at {load}", "target / maximum, SLA", "servers", "client", "CPU (µs)"], rows)
+
+
+def storm_table(storms: dict) -> str:
     rows = [[name, *(storm.get(name, "–") for storm in storms.values())] for name in storms["100 entries"]]
-    parts.append(table(["cost storm, with a subscriber of", *storms], rows))
-    parts.append(table(["updates of a diagonal system", "CPU (µs)"], server["overhead"]))
-    return "\n\n".join(parts)
+    return table(["cost storm, with a subscriber of", *storms], rows)
+
+
+def markdown(results: dict) -> str:
+    loads = results["loads"]
+    tables = [
+        throughput_table(loads),
+        *(latency_table(loads, load) for load in loads),
+        storm_table(results["storms"]),
+        table(["updates of a diagonal system", "CPU (µs)"], results["overhead"]),
+    ]
+    return "\n\n".join(tables)
 
 
 def changes(stored: dict, results: dict) -> str:
@@ -113,9 +142,8 @@ def changes(stored: dict, results: dict) -> str:
         return rows
 
     before = rows_of(stored)
-    return table(
-        ["row", "stored", "now"], [[name, before.get(name, "–"), now] for name, now in rows_of(results).items()]
-    )
+    rows = [[name, before.get(name, "–"), now] for name, now in rows_of(results).items()]
+    return table(["row", "stored", "now"], rows)
 
 
 if __name__ == "__main__":

@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from statistics import mean
+from typing import NamedTuple
 
 import networkx
 import numpy as np
@@ -31,17 +32,22 @@ import weir
 from common import digits, table, timed
 from peers import changes, systems
 from peers.changes import Step
-from peers.in_process import (
-    TOLERANCE,
-    Cholmod,
-    IncrementalCholmod,
-    Klu,
-    Krylov,
-    Pardiso,
-    Petsc,
-    SuperLU,
-    has_small_residual,
-    is_symmetric,
+from peers.in_process import TOLERANCE, has_small_residual
+from peers.openers import (
+    CHOLMOD,
+    DIRECT,
+    DIRECT_DEFINITE,
+    KRYLOV,
+    KRYLOV_NONSYMMETRIC,
+    LIVE_OPTIONS,
+    Opener,
+    Solver,
+    alternatives,
+    factorized,
+    from_scratch,
+    incremental,
+    live,
+    scipy_spsolve,
 )
 
 ROUNDS = 8
@@ -49,12 +55,10 @@ ROUNDS = 8
 GRACE_MS = 1_000
 """An alternative is stopped once it has taken this much longer than twice the fastest, on the same steps."""
 ENTRY_ACCURACY = 1e-6
-LIVE_OPTIONS = {"tolerance": TOLERANCE}
+"""The relative accuracy of the rows that read one entry of x."""
 
-Solver = Callable[[Step], np.ndarray]
-Opener = Callable[[sparse.csr_array, np.ndarray], Solver]
-"""Solves the initial system, and returns the solver of the steps."""
 Steps = Callable[[sparse.csr_array, np.ndarray], Iterator[Step]]
+"""Generates the steps for one copy of the initial A and b."""
 
 
 def solves(step: Step, x: np.ndarray) -> bool:
@@ -63,6 +67,8 @@ def solves(step: Step, x: np.ndarray) -> bool:
 
 @dataclass
 class Task:
+    """One row of the table."""
+
     system: systems.System
     steps: Steps
     warm_up_steps: int
@@ -73,123 +79,41 @@ class Task:
     is_correct: Callable[[Step, np.ndarray], bool] = solves
 
 
-# Solvers
-
-
-def live(A: sparse.csr_array, b: np.ndarray, read: Callable = lambda system, step: system.x) -> Solver:
-    system = weir.live(A, b, **LIVE_OPTIONS)
-    system.x
-
-    def solve(step: Step) -> np.ndarray:
-        if step.index is None:
-            system.update(step.A if step.changes_matrix else None, step.b)
-        else:
-            system.add(step.index, step.amounts)
-        return read(system, step)
-
-    return solve
-
-
-def warm_started(create: Callable, A: sparse.csr_array, b: np.ndarray) -> Solver:
-    solver = create(A)
-    x = solver.solve(A, b, None)
-
-    def iterate(step: Step) -> np.ndarray:
-        nonlocal x
-        x = solver.solve(step.A, step.b, x)
-        return x
-
-    return iterate
-
-
-def factorized(create: Callable, A: sparse.csr_array, b: np.ndarray) -> Solver:
-    solver = create(A)
-    solver.solve(b)
-
-    def substitute(step: Step) -> np.ndarray:
-        if step.changes_matrix and isinstance(solver, Cholmod):
-            solver.add_branches(*step.branches)
-        elif step.changes_matrix:
-            solver.refactorize(step.A)
-        return solver.solve(step.b)
-
-    return substitute
-
-
-def incremental(A: sparse.csr_array, b: np.ndarray, read: Callable = lambda solver, step: solver.solution()) -> Solver:
-    solver = IncrementalCholmod(A, b)
-    solver.solution()
-
-    def solve(step: Step) -> np.ndarray:
-        if step.changes_matrix:
-            solver.add_branches(*step.branches)
-        else:
-            solver.add_to_b(step.index, step.amounts)
-        return read(solver, step)
-
-    return solve
-
-
-DIRECT = "KLU", "SciPy splu", "PARDISO"
-DIRECT_DEFINITE = "KLU", "SciPy splu", "PARDISO Cholesky"
-CHOLMOD = "CHOLMOD incremental", "CHOLMOD"
-KRYLOV = "PETSc SOR", "PETSc ILU", "PETSc Jacobi", "SciPy Jacobi"
-KRYLOV_NONSYMMETRIC = "PETSc forward SOR", *KRYLOV
-
-
-def alternatives(names: Iterable[str], A: sparse.csr_array) -> dict[str, Opener]:
-    symmetric = is_symmetric(A)
-    openers = {
-        "KLU": partial(factorized, Klu),
-        "SciPy splu": partial(factorized, SuperLU),
-        "PARDISO": partial(factorized, partial(Pardiso, symmetric=symmetric)),
-        "PARDISO Cholesky": partial(factorized, partial(Pardiso, symmetric=True, definite=True)),
-        "CHOLMOD": partial(factorized, lambda A: Cholmod(A).make_updatable()),
-        "CHOLMOD incremental": incremental,
-        "SciPy Jacobi": partial(warm_started, partial(Krylov, symmetric=symmetric)),
-    }
-    for name in ("SOR", "forward SOR", "ILU", "Jacobi", "hypre"):
-        openers[f"PETSc {name}"] = partial(warm_started, partial(Petsc, symmetric=symmetric, preconditioner=name))
-    return {name: openers[name] for name in names}
-
-
-def scipy_spsolve(step: Step) -> np.ndarray:
-    return linalg.spsolve(step.A, step.b)
-
-
-def from_scratch(peers: tuple[str, ...], A: sparse.csr_array) -> dict[str, Solver]:
-    solvers: dict[str, Solver] = {"weir.solve": lambda step: weir.solve(step.A, step.b).x}
-    if "SciPy splu" in peers:
-        solvers["spsolve"] = scipy_spsolve
-    if "SciPy Jacobi" in peers:
-        krylov = Krylov(A, is_symmetric(A))
-        solvers["cold SciPy Jacobi"] = lambda step: krylov.solve(step.A, step.b, None)
-    return solvers
-
-
 # Tasks
 
 
 def live_task(system: systems.System, steps: Steps, count: int, peers: tuple[str, ...]) -> Task:
-    return Task(system, steps, count, count, live, alternatives(peers, system[0]), from_scratch(peers, system[0]))
+    """Compares `weir.live` with the `peers` on `count` steps, after as many steps of warm-up."""
+    A, _ = system
+    return Task(
+        system,
+        steps,
+        warm_up_steps=count,
+        timed_steps=count,
+        weir=live,
+        alternatives=alternatives(peers, A),
+        from_scratch=from_scratch(peers, A),
+    )
 
 
 def edits(name: str, steps: Steps) -> Task:
-    system, count, peers = EDITED_SYSTEMS[name]
-    return live_task(system(), steps, count, peers)
+    edited = EDITED_SYSTEMS[name]
+    return live_task(edited.build(), steps, edited.timed_steps, edited.peers)
 
 
 def line_outages() -> Task:
-    return edits("grid", partial(changes.outages, changes.meshed_lines(systems.power_grid()[0])))
+    A, _ = systems.power_grid()
+    return edits("grid", partial(changes.outages, changes.meshed_lines(A)))
 
 
 def link_edits(name: str, links_per_step: int) -> Task:
-    system, count, peers = EDITED_SYSTEMS[name]
-    A, b = system()
-    links = changes.Links(A, links_per_step, 2 * count)
-    task = live_task((links.A, b), links.steps, count, peers)
-    without_zeros = links.A.copy()
+    edited = EDITED_SYSTEMS[name]
+    A, b = edited.build()
+    links = changes.Links(A, links_per_step, steps=2 * edited.timed_steps)
+    task = live_task((links.A, b), links.steps, edited.timed_steps, edited.peers)
+
     # Unlike the alternatives, weir does not know which links will appear.
+    without_zeros = links.A.copy()
     without_zeros.eliminate_zeros()
     task.weir = lambda _, b: live(without_zeros, b)
     return task
@@ -203,7 +127,10 @@ def node_edits(pages: int) -> Task:
         ranks = weir.pagerank(graph)
 
         def solve(step: changes.NodeStep) -> np.ndarray:
-            ranks.add_edges_from(step.links) if step.links else ranks.remove_node(step.node)
+            if step.links:
+                ranks.add_edges_from(step.links)
+            else:
+                ranks.remove_node(step.node)
             return ranks.to_numpy()
 
         return solve
@@ -216,34 +143,51 @@ def node_edits(pages: int) -> Task:
         x = np.zeros(pages)
 
         def solve(step: changes.NodeStep) -> np.ndarray:
-            x[step.nodes] = found = linalg.bicgstab(step.A, step.b, x[step.nodes], rtol=TOLERANCE)[0]
+            found, _ = linalg.bicgstab(step.A, step.b, x[step.nodes], rtol=TOLERANCE)
+            x[step.nodes] = found
             return found / found.sum()
 
         return solve
 
     def is_correct(step: Step, ranks: np.ndarray) -> bool:
+        # The ranks are the solution scaled to a sum of 1, so the scaling is undone first.
         return math.isclose(ranks.sum(), 1) and solves(step, ranks * step.b.sum() / (step.A @ ranks).sum())
 
     system = systems.link_system(pages, *np.array(graph.edges).T)
     steps = partial(changes.node_churn, graph)
-    return Task(system, steps, 48, 48, ours, {"SciPy bicgstab": bicgstab}, {"NetworkX": power_iteration}, is_correct)
+    return Task(
+        system,
+        steps,
+        warm_up_steps=48,
+        timed_steps=48,
+        weir=ours,
+        alternatives={"SciPy bicgstab": bicgstab},
+        from_scratch={"NetworkX": power_iteration},
+        is_correct=is_correct,
+    )
 
 
 def new_loads() -> Task:
-    return live_task(systems.power_grid(), partial(changes.new_loads, 1), 400, ("CHOLMOD", *DIRECT))
+    return live_task(systems.power_grid(), partial(changes.new_loads, 1), count=400, peers=("CHOLMOD", *DIRECT))
 
 
 def right_hand_sides(columns: int, count: int) -> Task:
-    system = systems.power_grid()
-    steps = partial(changes.new_loads, columns)
-    peers = alternatives(("CHOLMOD", *DIRECT), system[0])
-    return Task(system, steps, count, count, partial(factorized, weir.splu), peers, {"spsolve": scipy_spsolve})
+    A, b = systems.power_grid()
+    return Task(
+        (A, b),
+        partial(changes.new_loads, columns),
+        warm_up_steps=count,
+        timed_steps=count,
+        weir=partial(factorized, weir.splu),
+        alternatives=alternatives(("CHOLMOD", *DIRECT), A),
+        from_scratch={"spsolve": scipy_spsolve},
+    )
 
 
 def newton_steps() -> Task:
     iterates = systems.newton_systems()
     steps = [Step(A, b, changes_matrix=True) for A, b in iterates]
-    return live_task(iterates[-1], lambda A, b: itertools.cycle(steps), 48, DIRECT)
+    return live_task(iterates[-1], lambda A, b: itertools.cycle(steps), count=48, peers=DIRECT)
 
 
 def tiny_solves() -> Task:
@@ -254,51 +198,102 @@ def tiny_solves() -> Task:
         return weir.spsolve(step.A, step.b)
 
     weir.config.set_cache_limit(0)  # The matrix repeats, which it would not in a program.
-    return Task(systems.dominant(30), steps, 800, 800, lambda A, b: drop_in, {"spsolve": lambda A, b: scipy_spsolve})
+    return Task(
+        systems.dominant(30),
+        steps,
+        warm_up_steps=800,
+        timed_steps=800,
+        weir=lambda A, b: drop_in,
+        alternatives={"spsolve": lambda A, b: scipy_spsolve},
+    )
 
 
 def heat_equation(side: int, count: int) -> Task:
-    system = systems.heat_step(side, 10)
+    system = systems.heat_step(side, time=10)
     steps = list(itertools.islice(changes.heat_steps(side, *system), 2 * count))
     return live_task(system, lambda A, b: iter(steps), count, ("CHOLMOD", *DIRECT_DEFINITE, *KRYLOV))
 
 
-def local_changes(side: int, peers: tuple[str, ...]) -> Task:
-    """Changes one entry of b in a short heat step, and reads the same entry of x."""
-    system = systems.heat_step(side, 0.1)
+def heat_entry_oracle(side: int, time: float) -> Callable[[np.ndarray, int], float]:
+    """Returns a function of b and a cell that computes that entry of x in a short heat step, without a solve.
+
+    For a `time` of 0.1, the influence of a cell falls by a factor of 10 per cell, so a window of b determines
+    the entry. Beyond the boundary, the window sees the odd reflection of b.
+    """
     reach = 9
-    # The influence of a cell falls by a factor of 10 per cell, so a window of b determines the entry.
-    # Beyond the boundary, the window sees the odd reflection of b.
     width = 2 * reach + 1
-    influence = linalg.spsolve(systems.heat_step(width, 0.1)[0], np.eye(width**2)[width**2 // 2]).reshape(width, width)
+    window_matrix, _ = systems.heat_step(width, time)
+    center = np.eye(width**2)[width**2 // 2]
+    influence = linalg.spsolve(window_matrix, center).reshape(width, width)
+
+    # For each position on an axis that is extended by `reach` at both ends, the cell that it reflects, and the sign.
     mirror = np.pad(np.pad(np.arange(side), 1), reach - 1, "reflect")
     sign = np.pad(np.pad(np.ones(side), 1), reach - 1, "reflect", reflect_type="odd")
 
+    def entry(b: np.ndarray, cell: int) -> float:
+        row, col = divmod(cell, side)
+        rows = slice(row, row + width)
+        cols = slice(col, col + width)
+        window = b[side * mirror[rows, None] + mirror[cols]]
+        return sign[rows] @ (influence * window) @ sign[cols]
+
+    return entry
+
+
+def local_changes(side: int, peers: tuple[str, ...]) -> Task:
+    """Changes one entry of b in a short heat step, and reads the same entry of x."""
+    time = 0.1
+    A, b = systems.heat_step(side, time)
+    expected_entry = heat_entry_oracle(side, time)
+
     def is_correct(step: Step, x: np.ndarray) -> bool:
-        if len(x) > 1:
+        if len(x) > 1:  # Most alternatives can compute only all of x.
             return solves(step, x)
-        rows, cols = (slice(start, start + width) for start in divmod(step.index[0], side))
-        expected = sign[rows] @ (influence * step.b[side * mirror[rows, None] + mirror[cols]]) @ sign[cols]
+        expected = expected_entry(step.b, step.index[0])
         return bool(abs(x[0] - expected) <= 2 * ENTRY_ACCURACY * abs(expected))
 
     ours = partial(live, read=lambda system, step: system.entries(step.index, accuracy=ENTRY_ACCURACY).values)
-    theirs = {"CHOLMOD incremental": partial(incremental, read=lambda solver, step: solver.entry(step.index))}
-    theirs |= alternatives(peers, system[0])
-    # Rare updates take passes over the whole system, and dominate the mean.
-    steps = partial(changes.entries_of_b, 1), 1_000, 10_000
-    return Task(system, *steps, ours, theirs, from_scratch(peers, system[0]), is_correct)
+    cholmod = partial(incremental, read=lambda solver, step: solver.entry(step.index))
+    return Task(
+        (A, b),
+        partial(changes.entries_of_b, 1),
+        # Rare updates take passes over the whole system, and dominate the mean.
+        warm_up_steps=1_000,
+        timed_steps=10_000,
+        weir=ours,
+        alternatives={"CHOLMOD incremental": cholmod} | alternatives(peers, A),
+        from_scratch=from_scratch(peers, A),
+        is_correct=is_correct,
+    )
+
+
+class EditedSystem(NamedTuple):
+    build: Callable[[], systems.System]
+    timed_steps: int
+    peers: tuple[str, ...]
+    """The alternatives that compete. The others take minutes or exhaust the memory."""
+
+
+class Target(NamedTuple):
+    """The largest acceptable ratio of weir's time in `row` to the time of `solver` in `other_row`."""
+
+    row: str
+    other_row: str
+    solver: str
+    max_ratio: float
 
 
 EDITED_SYSTEMS = {
-    # The system, the number of timed steps, and the alternatives. The others take minutes or exhaust the memory.
-    "grid": (systems.power_grid, 400, (*CHOLMOD, *DIRECT)),
-    "dominant-10k": (partial(systems.dominant, 10_000), 160, KRYLOV_NONSYMMETRIC),
-    "pagerank-65k": (partial(systems.page_rank, 16), 48, KRYLOV_NONSYMMETRIC),
-    "communities-65k": (partial(systems.communities, 1 << 16), 48, KRYLOV_NONSYMMETRIC),
-    "resistors-50k": (partial(systems.resistors, 50_000), 24, KRYLOV),
-    "poisson2d-90k": (partial(systems.poisson, 300), 48, (*CHOLMOD, *DIRECT_DEFINITE, "PETSc hypre")),
-    "convection-250k": (partial(systems.convection, 500), 24, ("PETSc hypre", "PARDISO")),
-    "poisson2d-1m": (partial(systems.poisson, 1_000), 24, ("CHOLMOD incremental", "PARDISO Cholesky", "PETSc hypre")),
+    "grid": EditedSystem(systems.power_grid, 400, (*CHOLMOD, *DIRECT)),
+    "dominant-10k": EditedSystem(partial(systems.dominant, 10_000), 160, KRYLOV_NONSYMMETRIC),
+    "pagerank-65k": EditedSystem(partial(systems.page_rank, 16), 48, KRYLOV_NONSYMMETRIC),
+    "communities-65k": EditedSystem(partial(systems.communities, 1 << 16), 48, KRYLOV_NONSYMMETRIC),
+    "resistors-50k": EditedSystem(partial(systems.resistors, 50_000), 24, KRYLOV),
+    "poisson2d-90k": EditedSystem(partial(systems.poisson, 300), 48, (*CHOLMOD, *DIRECT_DEFINITE, "PETSc hypre")),
+    "convection-250k": EditedSystem(partial(systems.convection, 500), 24, ("PETSc hypre", "PARDISO")),
+    "poisson2d-1m": EditedSystem(
+        partial(systems.poisson, 1_000), 24, ("CHOLMOD incremental", "PARDISO Cholesky", "PETSc hypre")
+    ),
 }
 EDITS_PER_STEP = {
     "grid": (1, 100),
@@ -324,11 +319,11 @@ TASKS: dict[str, Callable[[], Task]] = {
     "communities-65k/100-links": partial(link_edits, "communities-65k", 100),
     "grid/outage": line_outages,
     "grid/new-b": new_loads,
-    "grid/splu-1": partial(right_hand_sides, 1, 400),
-    "grid/splu-128": partial(right_hand_sides, 128, 16),
+    "grid/splu-1": partial(right_hand_sides, columns=1, count=400),
+    "grid/splu-128": partial(right_hand_sides, columns=128, count=16),
     "jacobian/newton": newton_steps,
-    "heat-10k/step": partial(heat_equation, 100, 160),
-    "heat-90k/step": partial(heat_equation, 300, 48),
+    "heat-10k/step": partial(heat_equation, side=100, count=160),
+    "heat-90k/step": partial(heat_equation, side=300, count=48),
     "heat-10k/local": partial(local_changes, 100, (*DIRECT_DEFINITE, *KRYLOV)),
     "heat-1m/local": partial(local_changes, 1_000, KRYLOV),
     "tiny/spsolve": tiny_solves,
@@ -344,14 +339,13 @@ QUICK = (
     "heat-10k/step",
 )
 TARGETS = [
-    # weir's time in a row, another time, and the largest acceptable ratio of the two.
-    ("grid/1-of-b", ("grid/1-of-b", "SciPy splu"), 1 / 4),
-    ("grid/1-of-A", ("grid/1-of-b", "SciPy splu"), 1 / 4),
-    ("grid/splu-128", ("grid/splu-128", "SciPy splu"), 1 / 2),
-    ("jacobian/newton", ("jacobian/newton", "spsolve"), 1 / 5),
-    ("jacobian/newton", ("jacobian/newton", "KLU"), 2),
-    ("heat-1m/local", ("heat-10k/local", "weir"), 2),
-    ("tiny/spsolve", ("tiny/spsolve", "spsolve"), 2),
+    Target("grid/1-of-b", "grid/1-of-b", "SciPy splu", 1 / 4),
+    Target("grid/1-of-A", "grid/1-of-b", "SciPy splu", 1 / 4),
+    Target("grid/splu-128", "grid/splu-128", "SciPy splu", 1 / 2),
+    Target("jacobian/newton", "jacobian/newton", "spsolve", 1 / 5),
+    Target("jacobian/newton", "jacobian/newton", "KLU", 2),
+    Target("heat-1m/local", "heat-10k/local", "weir", 2),
+    Target("tiny/spsolve", "tiny/spsolve", "spsolve", 2),
 ]
 
 
@@ -383,30 +377,45 @@ class Run:
         return True
 
 
+def advance_alternatives(active: dict[str, Run], count: int) -> list[str]:
+    """Advances each run, the fastest first, and removes those that are too slow or wrong. Returns the wrong ones."""
+    wrong = []
+    best_ms = math.inf
+    for name in sorted(active, key=lambda name: active[name].total_ms):
+        run = active[name]
+        if run.advance(count, limit_ms=GRACE_MS + 2 * best_ms):
+            best_ms = min(best_ms, run.total_ms)
+            continue
+
+        del active[name]
+        if run.is_wrong:
+            wrong.append(name)
+    return wrong
+
+
 def measure(task: Task) -> dict:
     ours = Run(task, task.weir)
     active = {name: Run(task, opener) for name, opener in task.alternatives.items()}
-    cold: dict[str, list[float]] = {name: [] for name in task.from_scratch}
+    from_scratch_times: dict[str, list[float]] = {name: [] for name in task.from_scratch}
     wrong = []
 
-    for count in [task.warm_up_steps // ROUNDS] * ROUNDS + [task.timed_steps // ROUNDS] * ROUNDS:
+    warm_up_rounds = [task.warm_up_steps // ROUNDS] * ROUNDS
+    timed_rounds = [task.timed_steps // ROUNDS] * ROUNDS
+    for count in warm_up_rounds + timed_rounds:
         if not ours.advance(count):
             raise SystemExit(f"weir returned a wrong answer in step {len(ours.times)}")
 
-        best_ms = math.inf
-        for name in sorted(active, key=lambda name: active[name].total_ms):
-            if active[name].advance(count, GRACE_MS + 2 * best_ms):
-                best_ms = min(best_ms, active[name].total_ms)
-            elif active.pop(name).is_wrong:
-                wrong.append(name)
+        wrong += advance_alternatives(active, count)
         if not active:
             raise SystemExit(f"no alternative is left; wrong answers from {', '.join(wrong)}")
 
-        for name, solve in task.from_scratch.items() if len(ours.times) > task.warm_up_steps else ():
+        if len(ours.times) <= task.warm_up_steps:
+            continue
+        for name, solve in task.from_scratch.items():
             x, ms = timed(solve, ours.step)
             if not task.is_correct(ours.step, x):
                 raise SystemExit(f"{name} returned a wrong answer in step {len(ours.times)}")
-            cold[name].append(ms)
+            from_scratch_times[name].append(ms)
 
     runs = {"weir": ours, **active}
     means = {name: mean(run.times[task.warm_up_steps :]) for name, run in runs.items()}
@@ -416,42 +425,57 @@ def measure(task: Task) -> dict:
         "alternatives": {name: means.get(name) for name in task.alternatives},
         "wrong": wrong,
         "open": {name: run.opening_ms + sum(run.times[: task.warm_up_steps]) for name, run in runs.items()},
-        "from_scratch": {name: mean(times) for name, times in cold.items()},
+        "from_scratch": {name: mean(times) for name, times in from_scratch_times.items()},
     }
 
 
 def run(names: Iterable[str] = TASKS) -> dict:
     results = {}
     for name in names:
-        result = results[name] = measure(TASKS[name]())
+        result = measure(TASKS[name]())
+        results[name] = result
         common.print_progress(name, {"weir": result["weir"]} | result["alternatives"])
     return results
 
 
-def markdown(results: dict) -> str:
+# Tables
+
+
+def tasks_table(results: dict) -> str:
     rows = []
     for name, result in results.items():
         label = f"`{name}` ({NOT_IN_MEAN[name]})" if name in NOT_IN_MEAN else f"`{name}`"
-        opening = (digits(result["open"][solver]) for solver in ("weir", common.fastest(result["alternatives"])[0]))
+        fastest, _ = common.fastest(result["alternatives"])
+        opening = digits(result["open"]["weir"]), digits(result["open"][fastest])
         rows.append([label, *common.comparison(result), *opening, common.fastest_cell(result["from_scratch"])])
+
     opening_columns = "open and warm up: weir (ms)", "open and warm up: alternative (ms)"
-    parts = [table(["task", *common.COMPARISON_COLUMNS, *opening_columns, "from scratch (ms)"], rows)]
+    return table(["task", *common.COMPARISON_COLUMNS, *opening_columns, "from scratch (ms)"], rows)
 
+
+def target_row(target: Target, results: dict) -> list[str]:
+    labels = [f"`{target.row}`", f"{target.solver} in `{target.other_row}`"]
+    other = results[target.other_row]
+    times = {"weir": other["weir"]} | other["alternatives"] | other["from_scratch"]
+    if not times[target.solver]:
+        return [*labels, "–", f"at most {target.max_ratio}: not measured"]
+
+    ratio = results[target.row]["weir"] / times[target.solver]
+    verdict = "met" if ratio <= target.max_ratio else "**missed**"
+    return [*labels, digits(ratio), f"at most {target.max_ratio}: {verdict}"]
+
+
+def markdown(results: dict) -> str:
+    parts = []
     if averaged := [result for name, result in results.items() if name not in NOT_IN_MEAN]:
-        parts.insert(0, common.summary(averaged, "tasks that read all of a large `x`") + " The target is 3.")
+        parts.append(common.summary(averaged, "tasks that read all of a large `x`") + " The target is 3.")
+    parts.append(tasks_table(results))
+    parts += common.wrong_answers(results)
 
-    rows = []
-    for name, (other, solver), limit in TARGETS:
-        if name in results and other in results:
-            times = results[other] | results[other]["alternatives"] | results[other]["from_scratch"]
-            cells = ["–", f"at most {limit}: not measured"]
-            if times[solver]:
-                ratio = results[name]["weir"] / times[solver]
-                cells = [digits(ratio), f"at most {limit}: {'met' if ratio <= limit else '**missed**'}"]
-            rows.append([f"`{name}`", f"{solver} in `{other}`", *cells])
-
-    targets = [table(["weir in", "compared with", "ratio of times", "target"], rows)] if rows else []
-    return "\n\n".join([*parts, *common.wrong_answers(results), *targets])
+    if targets := [target for target in TARGETS if target.row in results and target.other_row in results]:
+        rows = [target_row(target, results) for target in targets]
+        parts.append(table(["weir in", "compared with", "ratio of times", "target"], rows))
+    return "\n\n".join(parts)
 
 
 def main() -> None:
@@ -462,7 +486,9 @@ def main() -> None:
     arguments = parser.parse_args()
     if arguments.update_tolerance is not None:
         LIVE_OPTIONS["update_tolerance"] = arguments.update_tolerance
-    common.show(arguments, "loop", run(common.select(arguments, TASKS, QUICK if arguments.quick else ())), markdown)
+
+    names = common.select(arguments, TASKS, QUICK if arguments.quick else ())
+    common.show(arguments, "loop", run(names), markdown)
 
 
 if __name__ == "__main__":

@@ -26,7 +26,6 @@ from __future__ import annotations
 import common  # isort: skip
 
 import argparse
-import contextlib
 import math
 import multiprocessing
 import os
@@ -52,6 +51,12 @@ MIN_ROWS = 500
 SCIPY_LIMIT = 3
 WEIR_LIMIT = 8
 PEER_LIMIT = 3
+
+# What an answer must meet to count. The module's docstring explains them.
+MAX_BACKWARD_ERROR = 1e-10
+MAX_FORWARD_ERROR = 1e-6
+MAX_ERROR_OVER_SCIPY = 100
+MAX_SCIPY_ERROR = 1e-3
 
 ROUND_LIMITS = 0.3, 0.1, 0.04
 """A contender takes part in each further round if its first run took fewer CPU seconds than this."""
@@ -109,25 +114,31 @@ def send_results(contender: Contender, case: Case, parent: Connection) -> None:
     parent.send(time.process_time())
 
 
+def receive_results(child: Connection, pid: int, limit: float) -> Run:
+    """Collects what `send_results` sends, until the child ends or has used `limit` CPU seconds."""
+    results = {}
+    while True:
+        if not child.poll(0.2):
+            if common.cpu_time(pid) > limit:
+                return Run(Outcome.STOPPED, math.inf, results)
+            continue
+
+        try:
+            message = child.recv()
+        except EOFError:
+            return Run(Outcome.FAILED, math.inf, results)
+        if not isinstance(message, Measurement):
+            return Run(Outcome.FINISHED, message, results)
+        results[message.task] = message
+
+
 def run_in_child(contender: Contender, case: Case, limit: float) -> Run:
     receiver, sender = multiprocessing.Pipe(duplex=False)
     process = multiprocessing.get_context("fork").Process(target=send_results, args=(contender, case, sender))
     process.start()
     sender.close()
 
-    run = Run(Outcome.FAILED, math.inf, {})
-    with contextlib.suppress(EOFError):
-        while run.outcome is Outcome.FAILED:
-            if receiver.poll(0.2):
-                message = receiver.recv()
-                if isinstance(message, Measurement):
-                    run.results[message.task] = message
-                else:
-                    run.outcome = Outcome.FINISHED
-                    run.seconds = message
-            elif common.cpu_time(process.pid) > limit:
-                run.outcome = Outcome.STOPPED
-
+    run = receive_results(receiver, process.pid, limit)
     process.kill()
     process.join()
     return run
@@ -138,14 +149,16 @@ def accurate_ms(run: Run, task: str, scipy: Run) -> float | None:
     if task not in run.results:
         return None
     _, ms, errors = run.results[task]
-    reference = scipy.results.get(TASKS[task].compared_with)
-    tolerance = max(1e-6, 100 * reference.errors.forward if reference else 0)
-    return ms if errors.backward < 1e-10 and errors.forward < tolerance else None
+
+    tolerance = MAX_FORWARD_ERROR
+    if reference := scipy.results.get(TASKS[task].compared_with):
+        tolerance = max(tolerance, MAX_ERROR_OVER_SCIPY * reference.errors.forward)
+    return ms if errors.backward < MAX_BACKWARD_ERROR and errors.forward < tolerance else None
 
 
 def is_solvable(scipy: Run) -> bool:
     cold = scipy.results.get("cold")
-    return scipy.outcome is Outcome.STOPPED or (cold is not None and cold.errors.forward < 1e-3)
+    return scipy.outcome is Outcome.STOPPED or (cold is not None and cold.errors.forward < MAX_SCIPY_ERROR)
 
 
 def run_peers(peers: dict[str, Contender], case: Case, scipy: Run) -> dict[str, Run]:
@@ -153,9 +166,12 @@ def run_peers(peers: dict[str, Contender], case: Case, scipy: Run) -> dict[str, 
     runs = {}
     limit = PEER_LIMIT
     for name, contender in peers.items():
-        if name in UNSYMMETRIC_PEERS and case.is_symmetric and limit < PEER_LIMIT:
+        has_fast_peer = limit < PEER_LIMIT
+        if name in UNSYMMETRIC_PEERS and case.is_symmetric and has_fast_peer:
             continue
-        run = runs[name] = run_in_child(contender, case, limit)
+
+        run = run_in_child(contender, case, limit)
+        runs[name] = run
         if accurate_ms(run, "cold", scipy) and accurate_ms(run, "values", scipy):
             limit = min(limit, 0.1 + 1.5 * run.seconds)
     return runs
@@ -181,18 +197,29 @@ def weir_ms(task: str, run: Run, scipy: Run) -> float | None:
     return accurate_ms(run, task, scipy)
 
 
+def scipy_ms(task: str, scipy: Run) -> float | None:
+    """Returns SciPy's time. A missing factorization is charged the cold time, or else the limit."""
+    if task in scipy.results:
+        return scipy.results[task].ms
+    if task == "solve":
+        return None
+    cold = scipy.results.get("cold")
+    return cold.ms if cold else 1e3 * SCIPY_LIMIT
+
+
 def alternatives_ms(task: str, scipy: Run, peers: dict[str, Run]) -> dict[str, float | None]:
     """Returns the times of SciPy and of the fastest peer."""
-    times = {name: accurate_ms(run, task, scipy) for name, run in peers.items()}
-    if task == "values":
-        times = {name: ms or accurate_ms(peers[name], "cold", scipy) for name, ms in times.items()}
-    fastest = dict([common.fastest(times)]) if any(times.values()) else {}
-    if task in scipy.results:
-        return {"SciPy": scipy.results[task].ms} | fastest
-    if task == "solve":
-        return {"SciPy": None} | fastest
-    cold = scipy.results.get("cold")
-    return {"SciPy": cold.ms if cold else 1e3 * SCIPY_LIMIT} | fastest
+    peer_times = {}
+    for name, run in peers.items():
+        peer_times[name] = accurate_ms(run, task, scipy)
+        if task == "values" and not peer_times[name]:
+            peer_times[name] = accurate_ms(run, "cold", scipy)
+
+    times = {"SciPy": scipy_ms(task, scipy)}
+    if any(peer_times.values()):
+        name, ms = common.fastest(peer_times)
+        times[name] = ms
+    return times
 
 
 def forward_errors(case: Case, weir_times: dict[str, float | None]) -> dict[str, float]:
@@ -218,7 +245,10 @@ def compare(case: Case) -> dict | None:
     peers = tasks.peers(case)
     peer_runs = run_peers(peers, case, scipy)
     accurate_peers = {name: peers[name] for name, run in peer_runs.items() if accurate_ms(run, "cold", scipy)}
-    repeat({"SciPy": tasks.scipy_splu} | tasks.WEIR | accurate_peers, case, {"SciPy": scipy} | weir_runs | peer_runs)
+
+    contenders = {"SciPy": tasks.scipy_splu} | tasks.WEIR | accurate_peers
+    runs = {"SciPy": scipy} | weir_runs | peer_runs
+    repeat(contenders, case, runs)
 
     times = {name: weir_ms(name, weir_runs[task.contender], scipy) for name, task in TASKS.items()}
     return {

@@ -14,6 +14,7 @@ import argparse
 import logging
 import time
 import warnings
+from typing import NamedTuple
 
 import numpy as np
 import pandapower
@@ -33,46 +34,64 @@ ROUNDS = 3
 CASES = "case1354pegase", "case9241pegase"
 BLOCK = 16
 """Right-hand sides per solve of the rank-one method."""
+FLOW_COLUMN = 13
+"""The column `PF` of pandapower's branch table: the real power at the start of each branch."""
+
+
+class Measurement(NamedTuple):
+    seconds_per_outage: float
+    error: float
 
 
 class Grid:
-    """The flows are ``weight * (E @ x) + offset`` in MW, where `E` is the incidence matrix without the slack bus."""
+    """The flows are ``weight * (E @ x) + offset`` in MW.
+
+    `x` has the voltage angles, and `E` is the incidence matrix without the slack bus.
+    """
 
     def __init__(self, name):
         self.net = getattr(networks, name)()
         pandapower.rundcpp(self.net, numba=False)
+
         model = self.net._ppc["internal"]
         incidence = sparse.csr_array(model["Cft"])
         base = model["baseMVA"]
         self.E = incidence[:, np.delete(np.arange(incidence.shape[1]), model["ref"])]
         self.weight = base * incidence.multiply(model["Bf"]).sum(axis=1) / 2
         self.offset = base * model["Pfinj"]
-        self.flows = model["branch"][:, 13].real
+        self.flows = model["branch"][:, FLOW_COLUMN].real
 
     def factorize(self, weight):
         A = sparse.csc_array(self.E.T @ sparse.diags_array(weight) @ self.E)
         return splu(A, permc_spec="MMD_AT_PLUS_A", diag_pivot_thresh=0.01, options={"SymmetricMode": True})
 
     def flows_without(self, edge):
+        """Return the flows after an outage, from a new factorization."""
         weight = self.weight.copy()
         offset = self.offset.copy()
         weight[edge] = offset[edge] = 0
-        return weight * (self.E @ self.factorize(weight).solve(self.E.T @ (self.flows - offset))) + offset
+        x = self.factorize(weight).solve(self.E.T @ (self.flows - offset))
+        return weight * (self.E @ x) + offset
 
 
 def rank_one(grid, edges):
-    """Apply the Sherman-Morrison formula to one factorization. Return the CPU time and the flows."""
+    """Apply the Sherman-Morrison formula to one factorization. Return the CPU time and the flows.
+
+    Let `s` be the flows of a unit transfer between the ends of edge `k`, and `f` those of the intact grid.
+    After the outage of `k`, the other edges carry ``f + s * f[k] / (1 - s[k])``.
+    """
     start = time.process_time()
     factor = grid.factorize(grid.weight)
     flows = np.empty((len(edges), len(grid.weight)))
     to_flows = sparse.csr_array(sparse.diags_array(grid.weight) @ grid.E)
+
     for first in range(0, len(edges), BLOCK):
         block = edges[first : first + BLOCK]
-        own = block, np.arange(len(block))
+        outaged = block, np.arange(len(block))
         shifted = to_flows @ factor.solve(grid.E[block].toarray().T)
-        shifted *= grid.flows[block] / (1 - shifted[own])
+        shifted *= grid.flows[block] / (1 - shifted[outaged])
         shifted += grid.flows[:, None]
-        shifted[own] = 0
+        shifted[outaged] = 0
         flows[first : first + BLOCK] = shifted.T
     return time.process_time() - start, flows
 
@@ -91,11 +110,13 @@ def screen(grid, server, clock, checked):
     """Return the CPU time of screening, the time including a table of all violations, and the flows of `checked`."""
     with weir.from_pandapower(grid.net, server=server) as system:
         system.error_bound  # Waits for the initial solve.
+
         start = clock()
         results = system.what_if("each_edge")
         screened = clock()
         results.to_pandas()
         converted = clock()
+
         assert len(results) == len(grid.weight) and not results.failed
         cases = [weir.Case().set_edge(edge, weight=0) for edge in checked]
         flows = system.what_if(cases, report={"outputs": "all"}).to_pandas().value.to_numpy()
@@ -110,27 +131,30 @@ def compare(name, server, total_clock):
     timed = np.sort(rng.permutation(meshed)[:TIMED_OUTAGES])
     checked = np.sort(rng.permutation(timed)[:CHECKED_OUTAGES])
     exact = np.array([grid.flows_without(edge) for edge in checked])
+
     best = {}
 
     def record(label, seconds, count, flows):
-        best[label] = min(best.get(label, (np.inf,)), (seconds / count, abs(flows - exact).max()))
+        measurement = Measurement(seconds / count, abs(flows - exact).max())
+        best[label] = min(best.get(label, measurement), measurement)
 
+    backends = [("weir in-process", None, time.process_time), ("weir server", server, total_clock)]
     for _ in range(ROUNDS):
         for label, method in (("lightsim2grid DC", lightsim), ("SciPy rank-one", rank_one)):
             seconds, flows = method(grid, timed)
             record(label, seconds, len(timed), flows[np.isin(timed, checked)])
-        for label, *backend in (("weir in-process", None, time.process_time), ("weir server", server, total_clock)):
-            seconds, with_table, flows = screen(grid, *backend, checked)
+        for label, backend, clock in backends:
+            seconds, with_table, flows = screen(grid, backend, clock, checked)
             record(label, seconds, len(results), flows)
             record(f"{label} + to_pandas", with_table, len(results), flows)
 
-    times = {label: 1e3 * seconds * len(results) for label, (seconds, _) in best.items()}
+    times = {label: 1e3 * fastest.seconds_per_outage * len(results) for label, fastest in best.items()}
     return {
         "outages": len(results),
         "weir": times["weir in-process"],
         "alternatives": {label: ms for label, ms in times.items() if not label.startswith("weir")},
         "variants": {label: ms for label, ms in times.items() if label.startswith("weir")},
-        "errors": {label: error for label, (_, error) in best.items()},
+        "errors": {label: fastest.error for label, fastest in best.items()},
     }
 
 

@@ -115,19 +115,27 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
+def measure_and_store(parts: list[str]) -> None:
+    for part in parts:
+        common.replace_part(part, measure(part))
+    if parts:
+        store_versions()
+    redraw()
+
+
 def main() -> None:
     arguments = parse_arguments()
     os.chdir(ROOT)
-    parts = [] if arguments.redraw or arguments.quick else arguments.only or [*DEFAULT_PARTS]
+
+    if arguments.redraw or arguments.quick:
+        parts = []
+    else:
+        parts = arguments.only or list(DEFAULT_PARTS)
     if SERVER_PARTS.keys() & parts:
         require_server()
 
     if not (arguments.quick or arguments.compare or arguments.save):
-        for part in parts:
-            common.replace_part(part, measure(part))
-        if parts:
-            store_versions()
-        redraw()
+        measure_and_store(parts)
         return
 
     if arguments.redraw:

@@ -107,20 +107,28 @@ impl Client {
 
     /// Returns the frames of an NDJSON response, up to and including its `end` frame.
     pub(crate) fn frames(&mut self) -> impl Iterator<Item = String> {
+        // Skip the head of the response.
         self.lines().take_while(|header| !header.is_empty()).for_each(drop);
+
         let mut chunk = Cursor::new(vec![]);
         let mut frames = std::iter::from_fn(move || {
             let mut line = vec![];
             // A large frame spans many chunks.
             while chunk.read_until(b'\n', &mut line).is_ok() && !line.ends_with(b"\n") {
                 chunk = Cursor::default();
-                (self.read_chunk(chunk.get_mut()) > 0).then_some(())?;
+                if self.read_chunk(chunk.get_mut()) == 0 {
+                    return None;
+                }
             }
             String::from_utf8(line).ok()
         });
+
         let mut has_ended = false;
         std::iter::from_fn(move || {
-            let frame = if has_ended { None } else { frames.next() }?;
+            if has_ended {
+                return None;
+            }
+            let frame = frames.next()?;
             has_ended = is_frame(&frame, "end");
             Some(frame)
         })
@@ -227,31 +235,33 @@ pub(crate) fn is_frame(line: &str, kind: &str) -> bool {
 
 /// Returns the integer that follows `prefix` in `text`.
 pub(crate) fn number_after(text: &str, prefix: &str) -> Option<u64> {
-    text.split_once(prefix)?
-        .1
-        .split(|character: char| !character.is_ascii_digit())
-        .next()?
-        .parse()
-        .ok()
+    let (_, rest) = text.split_once(prefix)?;
+    let digits = rest.split(|character: char| !character.is_ascii_digit()).next()?;
+    digits.parse().ok()
 }
 
 /// The time at which a subscriber first saw each version solved, starting with version 1.
 #[derive(Default)]
-pub(crate) struct SolvedTimes(pub Vec<Instant>);
+pub(crate) struct SolvedTimes {
+    pub times: Vec<Instant>,
+}
 
 impl SolvedTimes {
+    /// Records the settled version of `frame`, if it is an iteration update.
     pub(crate) fn record(&mut self, frame: &str) {
         // The field follows the entries of `x`, which can be many.
-        let tail = &frame[frame.floor_char_boundary(frame.len().saturating_sub(2_000))..];
-        self.record_field(is_frame(frame, "iteration_update").then_some(tail), "settled_version");
+        const TAIL_BYTES: usize = 2_000;
+        if is_frame(frame, "iteration_update") {
+            let tail = &frame[frame.floor_char_boundary(frame.len().saturating_sub(TAIL_BYTES))..];
+            self.record_field(tail, "settled_version");
+        }
     }
 
     /// Records the version in a `field` of `text`.
-    pub(crate) fn record_field(&mut self, text: Option<&str>, field: &str) {
-        let version = text.and_then(|text| number_after(text, &format!(r#""{field}":"#)));
-        let version = version.unwrap_or(0) as usize;
-        if version > self.0.len() {
-            self.0.resize(version, Instant::now());
+    pub(crate) fn record_field(&mut self, text: &str, field: &str) {
+        let version = number_after(text, &format!(r#""{field}":"#)).unwrap_or(0) as usize;
+        if version > self.times.len() {
+            self.times.resize(version, Instant::now());
         }
     }
 }

@@ -35,7 +35,7 @@ def entries_of_b(count: int, A: sparse.csr_array, b: np.ndarray) -> Iterator[Ste
         rows = rng.choice(len(b), count, replace=False)
         amounts = scale * rng.standard_normal(count)
         b[rows] += amounts
-        yield Step(A, b, False, rows, amounts)
+        yield Step(A, b, index=rows, amounts=amounts)
 
 
 def diagonal_entries(count: int, A: sparse.csr_array, b: np.ndarray) -> Iterator[Step]:
@@ -46,7 +46,7 @@ def diagonal_entries(count: int, A: sparse.csr_array, b: np.ndarray) -> Iterator
         rows = rng.choice(len(b), count, replace=False)
         amounts = 0.01 * abs(A.data[diagonal[rows]]) * rng.random(count)
         A.data[diagonal[rows]] += amounts
-        yield Step(A, b, True, (rows, rows), amounts, (rows[:, None], amounts))
+        yield Step(A, b, changes_matrix=True, index=(rows, rows), amounts=amounts, branches=(rows[:, None], amounts))
 
 
 def new_loads(count: int, A: sparse.csr_array, b: np.ndarray) -> Iterator[Step]:
@@ -57,6 +57,7 @@ def new_loads(count: int, A: sparse.csr_array, b: np.ndarray) -> Iterator[Step]:
 
 
 def heat_steps(side: int, A: sparse.csr_array, temperatures: np.ndarray) -> Iterator[Step]:
+    """Takes implicit Euler steps with a source that moves in a circle. Each b is the last x plus the source."""
     solver = Pardiso(A, symmetric=True, definite=True)
     cells = np.arange(side**2)
     for step in itertools.count():
@@ -84,11 +85,15 @@ def outages(lines: np.ndarray, A: sparse.csr_array, b: np.ndarray) -> Iterator[S
         for weight in (-susceptance, susceptance):
             amounts = weight * np.array([1, 1, -1, -1])
             A[index] += amounts
-            yield Step(A, b, True, index, amounts, (ends[None], np.array([weight])))
+            branches = ends[None], np.array([weight])
+            yield Step(A, b, changes_matrix=True, index=index, amounts=amounts, branches=branches)
 
 
 class Links:
     """Links of a PageRank graph that appear and disappear, in equal numbers.
+
+    Column j of `A` has the entry −DAMPING / (the number of links of page j) in the row of each page that j links to.
+    A link is identified by its position in `A.data`.
 
     The links that will appear are first removed from the graph, but stay in the pattern of `A` as
     explicit zeros. The alternatives therefore never assemble a matrix.
@@ -96,25 +101,31 @@ class Links:
 
     def __init__(self, A: sparse.csr_array, count: int, steps: int) -> None:
         positions = sparse.csr_array((np.arange(A.nnz), A.indices, A.indptr)).tocsc()
-        self.columns = np.split(positions.data, positions.indptr[1:-1])
+        self.positions_by_column = np.split(positions.data, positions.indptr[1:-1])
         self.A = A.copy()
         self.rows = A.tocoo().row
-        toggled = np.random.default_rng(count).choice(np.flatnonzero(self.rows != A.indices), count * steps, False)
+
+        all_links = np.flatnonzero(self.rows != A.indices)
+        toggled = np.random.default_rng(count).choice(all_links, count * steps, replace=False)
         self._toggle(self.A, toggled[::2])
         self.batches = toggled.reshape(steps, count)
 
     def steps(self, A: sparse.csr_array, b: np.ndarray) -> Iterator[Step]:
         for links in self.batches:
-            yield Step(A, b, True, *self._toggle(A, links))
+            index, amounts = self._toggle(A, links)
+            yield Step(A, b, changes_matrix=True, index=index, amounts=amounts)
 
     def _toggle(self, A: sparse.csr_array, links: np.ndarray) -> tuple[tuple[np.ndarray, np.ndarray], np.ndarray]:
-        """Adds or removes links, given as positions in `A.data`, and rescales the other links of their pages."""
-        entries = np.concatenate([self.columns[page] for page in np.unique(A.indices[links])])
+        """Adds or removes links, and rescales the other links of their pages. Returns the `index` and `amounts`."""
+        entries = np.concatenate([self.positions_by_column[page] for page in np.unique(A.indices[links])])
         entries = entries[self.rows[entries] != A.indices[entries]]
         pages = A.indices[entries]
-        exists = (A.data[entries] != 0) ^ np.isin(entries, links)
-        amounts = -DAMPING * exists / np.bincount(pages, exists)[pages].clip(min=1) - A.data[entries]
+
+        will_exist = (A.data[entries] != 0) ^ np.isin(entries, links)
+        link_counts = np.bincount(pages, weights=will_exist)[pages].clip(min=1)
+        amounts = -DAMPING * will_exist / link_counts - A.data[entries]
         A.data[entries] += amounts
+
         changed = amounts != 0
         return (self.rows[entries[changed]], pages[changed]), amounts[changed]
 
@@ -140,9 +151,13 @@ def node_churn(graph: networkx.DiGraph, *_: object) -> Iterator[NodeStep]:
         links = links[(links != node).all(axis=1)]
         others = np.delete(pages, node)
         graph.remove_node(node)
-        yield NodeStep(*link_system(len(others), *(links - (links > node)).T), graph=graph, nodes=others, node=node)
+        renumbered = links - (links > node)
+        A, b = link_system(len(others), *renumbered.T)
+        yield NodeStep(A, b, graph=graph, nodes=others, node=node)
+
         sources, targets = rng.choice(others, (2, 10), replace=False).tolist()
         added = [[source, node] for source in sources] + [[node, target] for target in targets]
         links = np.vstack([links, added])
         graph.add_edges_from(added)
-        yield NodeStep(*link_system(len(pages), *links.T), graph=graph, nodes=pages, node=node, links=added)
+        A, b = link_system(len(pages), *links.T)
+        yield NodeStep(A, b, graph=graph, nodes=pages, node=node, links=added)

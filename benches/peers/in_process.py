@@ -23,23 +23,49 @@ BACKWARD_TOLERANCE = 1e-12
 MAX_ITERATIONS = 5_000
 COMMON_BYTES = 8192
 """More than the size of SuiteSparse's settings structures."""
-KLU_SCALE_OFFSET = 48
-"""The position of `scale` in `klu_common`."""
-CHOLMOD_FLOPS_OFFSET = 1976
-"""The position of `fl` in `cholmod_common`, in SuiteSparse 5."""
+INT_BYTES = 4
+
+PETSC_DIVERGENCE_TOLERANCE = 1e10
+KSP_NORM_UNPRECONDITIONED = 2
+SOR_LOCAL_FORWARD_SWEEP = 4
+
+# PARDISO's matrix types.
+PARDISO_REAL_DEFINITE = 2
+PARDISO_REAL_INDEFINITE = -2
+PARDISO_REAL_GENERAL = 11
+PARDISO_COMPLEX_SYMMETRIC = 6
+PARDISO_COMPLEX_GENERAL = 13
+# Its phases.
+PARDISO_ANALYZE_AND_FACTORIZE = 12
+PARDISO_FACTORIZE = 22
+PARDISO_SOLVE = 33
+PARDISO_RELEASE = -1
 PARDISO_MFLOP = 18
 """The position in `iparm` that requests and returns the operation count, in millions."""
+
+KLU_SCALE_OFFSET = 48
+"""The position of `scale` in `klu_common`."""
+KLU_NO_SCALING = -1
+
 UMFPACK_CONTROL = 20
 """The length of UMFPACK's settings."""
 UMFPACK_IRSTEP = 7
 """The position of the limit on refinement steps in those settings."""
 UMFPACK_AT = 1
 """The transposed system, for `umfpack_di_solve`."""
-SOR_LOCAL_FORWARD_SWEEP = 4
+
+CHOLMOD_FLOPS_OFFSET = 1976
+"""The position of `fl` in `cholmod_common`, in SuiteSparse 5."""
 # The systems that `cholmod_solve2` solves.
 CHOLMOD_A = 0
 CHOLMOD_DLT = 3
 CHOLMOD_L = 4
+# The values of `stype`, `itype`, `xtype` and `dtype` in CHOLMOD's matrices.
+CHOLMOD_UNSYMMETRIC = 0
+CHOLMOD_UPPER = 1
+CHOLMOD_INT = 0
+CHOLMOD_REAL = 1
+CHOLMOD_DOUBLE = 0
 
 
 def is_symmetric(A: sparse.csr_array) -> bool:
@@ -62,7 +88,7 @@ def library_versions() -> dict[str, str]:
     cholmod, suitesparse, petsc = ((c_int * 3)() for _ in range(3))
     _load("cholmod").cholmod_version(cholmod)
     _load("suitesparseconfig").SuiteSparse_version(suitesparse)
-    _load("petsc_real").PetscGetVersionNumber(*(byref(petsc, 4 * part) for part in range(3)), None)
+    _load("petsc_real").PetscGetVersionNumber(*(byref(petsc, INT_BYTES * part) for part in range(3)), None)
     versions = {"PETSc": petsc, "CHOLMOD": cholmod, "KLU from SuiteSparse": suitesparse}
     return {name: ".".join(map(str, version)) for name, version in versions.items()}
 
@@ -73,6 +99,7 @@ def _address(array: np.ndarray) -> c_void_p:
 
 @functools.cache
 def _load(name: str, *return_pointers: str) -> ctypes.CDLL:
+    """Loads a shared library. `return_pointers` names its functions that return a pointer instead of an int."""
     path = ctypes.util.find_library(name)
     if path is None:
         raise SystemExit(f"lib{name} is not installed; see benches/README.md")
@@ -110,8 +137,10 @@ class Petsc:
         self._call("KSPCreate", self.world, byref(self.ksp))
         self._call("KSPSetOperators", self.ksp, self.matrix, self.matrix)
         self._call("KSPSetType", self.ksp, b"cg" if symmetric else b"bcgs")
-        self._call("KSPSetNormType", self.ksp, 2)  # The unpreconditioned residual.
-        self._call("KSPSetTolerances", self.ksp, *map(c_double, (TOLERANCE, 0, 1e10)), MAX_ITERATIONS)
+        self._call("KSPSetNormType", self.ksp, KSP_NORM_UNPRECONDITIONED)
+        self._call(
+            "KSPSetTolerances", self.ksp, *map(c_double, (TOLERANCE, 0, PETSC_DIVERGENCE_TOLERANCE)), MAX_ITERATIONS
+        )
 
         self._call("KSPGetPC", self.ksp, byref(pc))
         kind = "ICC" if symmetric and preconditioner == "ILU" else preconditioner.removeprefix("forward ")
@@ -147,61 +176,85 @@ class Petsc:
 
 
 class SuperLU:
-    """SciPy's `splu`, tuned for very sparse symmetric patterns. It cannot reuse an analysis."""
+    """SciPy's `splu`, tuned for very sparse symmetric patterns. It cannot reuse an analysis.
+
+    It reads CSR as the transpose in CSC.
+    """
 
     def __init__(self, A: sparse.csr_array) -> None:
         self.refactorize(A)
 
     def refactorize(self, A: sparse.csr_array) -> None:
         options = {"SymmetricMode": True}
-        self.factor = linalg.splu(A.T, "MMD_AT_PLUS_A", 1e-3, relax=1, panel_size=1, options=options)
+        self.factor = linalg.splu(A.T, "MMD_AT_PLUS_A", diag_pivot_thresh=1e-3, relax=1, panel_size=1, options=options)
 
     def solve(self, b: np.ndarray) -> np.ndarray:
         return self.factor.solve(b, "T")
 
 
+def _pardiso_matrix_type(A: sparse.csr_array, symmetric: bool, definite: bool) -> int:
+    if definite:
+        return PARDISO_REAL_DEFINITE
+    if np.iscomplexobj(A):
+        return PARDISO_COMPLEX_SYMMETRIC if symmetric else PARDISO_COMPLEX_GENERAL
+    return PARDISO_REAL_INDEFINITE if symmetric else PARDISO_REAL_GENERAL
+
+
 class Pardiso:
-    """MKL PARDISO, which refactorizes with phase 22. `definite` selects Cholesky, for a real symmetric A."""
+    """MKL PARDISO, which refactorizes with its analysis. `definite` selects Cholesky, for a real symmetric A."""
 
     def __init__(self, A: sparse.csr_array, symmetric: bool, definite: bool = False) -> None:
         self._prepare(A, symmetric, definite)
-        self._run(12, np.zeros(self.order))
+        self._run(PARDISO_ANALYZE_AND_FACTORIZE, np.zeros(self.order))
 
     def _prepare(self, A: sparse.csr_array, symmetric: bool, definite: bool) -> None:
         self.mkl = pypardiso.ps.libmkl
         self.order = A.shape[0]
+        self.matrix_type = c_int(_pardiso_matrix_type(A, symmetric, definite))
+
+        # A symmetric matrix is passed as its upper triangle. `self.positions` locates its values in `A.data`.
         positions = sparse.csr_array((np.arange(1, A.nnz + 1), A.indices, A.indptr))
-        general, indefinite = (13, 6) if np.iscomplexobj(A) else (11, -2)
-        self.kind = c_int(2 if definite else indefinite if symmetric else general)
         self.pattern = sparse.triu(positions, format="csr") if symmetric else positions
         self.positions = self.pattern.data - 1
         self.values = A.data[self.positions]
+
         self.handle = np.zeros(64, np.int64)
         self.settings = np.zeros(64, np.int32)
-        self.mkl.pardisoinit(_address(self.handle), byref(self.kind), _address(self.settings))
+        self.mkl.pardisoinit(_address(self.handle), byref(self.matrix_type), _address(self.settings))
         self.settings[7] = 0  # No iterative refinement unless a pivot was perturbed.
         self.settings[34] = 1  # Zero-based indices.
 
     def __del__(self) -> None:
-        self._run(-1, np.zeros(self.order))
+        self._run(PARDISO_RELEASE, np.zeros(self.order))
 
     def refactorize(self, A: sparse.csr_array) -> None:
         self.values = A.data[self.positions]
-        self._run(22, np.zeros(self.order))
+        self._run(PARDISO_FACTORIZE, np.zeros(self.order))
 
     def solve(self, b: np.ndarray) -> np.ndarray:
-        return self._run(33, b)
+        return self._run(PARDISO_SOLVE, b)
 
     def _run(self, phase: int, b: np.ndarray) -> np.ndarray:
         x = np.empty_like(b)
         error = c_int()
         one = byref(c_int(1))
         self.mkl["pardiso"](
-            *(_address(self.handle), one, one, byref(self.kind), byref(c_int(phase))),
+            _address(self.handle),
+            one,  # The number of factors that the handle stores.
+            one,  # The factor to use.
+            byref(self.matrix_type),
+            byref(c_int(phase)),
             byref(c_int(self.order)),
-            *map(_address, (self.values, self.pattern.indptr, self.pattern.indices)),
-            *(None, byref(c_int(b.size // self.order)), _address(self.settings), byref(c_int(0))),
-            *(_address(b), _address(x), byref(error)),
+            _address(self.values),
+            _address(self.pattern.indptr),
+            _address(self.pattern.indices),
+            None,  # No given permutation.
+            byref(c_int(b.size // self.order)),  # The number of right-hand sides.
+            _address(self.settings),
+            byref(c_int(0)),  # No messages.
+            _address(b),
+            _address(x),
+            byref(error),
         )
         if error.value:
             raise np.linalg.LinAlgError(f"PARDISO failed in phase {phase} with error {error.value}")
@@ -216,7 +269,7 @@ class StagedPardiso(Pardiso):
         self.settings[PARDISO_MFLOP] = -1
 
     def factorize(self) -> None:
-        self._run(12, np.zeros(self.order))
+        self._run(PARDISO_ANALYZE_AND_FACTORIZE, np.zeros(self.order))
 
     def operations(self) -> float:
         """Returns the floating-point operations of the factorization."""
@@ -229,16 +282,22 @@ class Klu:
     def __init__(self, A: sparse.csr_array) -> None:
         klu = _load("klu", "klu_analyze", "klu_factor", "klu_z_factor")
         self.order = A.shape[0]
-        prefix, self.conjugate = ("klu_z", [0]) if np.iscomplexobj(A) else ("klu", [])
-        factor, self._refactor, self._solve, free = (
-            getattr(klu, f"{prefix}_{name}") for name in ("factor", "refactor", "tsolve", "free_numeric")
-        )
+        is_complex = np.iscomplexobj(A)
+        prefix = "klu_z" if is_complex else "klu"
+        factor = getattr(klu, f"{prefix}_factor")
+        self._refactor = getattr(klu, f"{prefix}_refactor")
+        self._solve = getattr(klu, f"{prefix}_tsolve")
+        free = getattr(klu, f"{prefix}_free_numeric")
+        # The complex solve has a further argument, which would conjugate the transpose.
+        self.conjugate_argument = [0] if is_complex else []
+
         self.common = ctypes.create_string_buffer(COMMON_BYTES)
         klu.klu_defaults(self.common)
-        c_int.from_buffer(self.common, KLU_SCALE_OFFSET).value = -1
-        arrays = [*map(_address, (A.indptr, A.indices, A.data))]
-        self.symbolic = c_void_p(klu.klu_analyze(self.order, *arrays[:2], self.common))
-        self.numeric = c_void_p(factor(*arrays, self.symbolic, self.common))
+        c_int.from_buffer(self.common, KLU_SCALE_OFFSET).value = KLU_NO_SCALING
+
+        pointers, indices, values = map(_address, (A.indptr, A.indices, A.data))
+        self.symbolic = c_void_p(klu.klu_analyze(self.order, pointers, indices, self.common))
+        self.numeric = c_void_p(factor(pointers, indices, values, self.symbolic, self.common))
         weakref.finalize(self, free, byref(self.numeric), self.common)
 
     def refactorize(self, A: sparse.csr_array) -> None:
@@ -247,7 +306,7 @@ class Klu:
     def solve(self, b: np.ndarray) -> np.ndarray:
         x = b.copy("F")
         n = self.order
-        self._solve(self.symbolic, self.numeric, n, x.size // n, _address(x), *self.conjugate, self.common)
+        self._solve(self.symbolic, self.numeric, n, x.size // n, _address(x), *self.conjugate_argument, self.common)
         return x
 
 
@@ -285,6 +344,8 @@ def _fields(kind: type, names: str) -> list[tuple[str, type]]:
 
 
 class _Sparse(ctypes.Structure):
+    """`cholmod_sparse`, a matrix in CSC format. `p`, `i` and `x` are its pointers, rows and values."""
+
     _fields_ = [
         *_fields(c_size_t, "nrow ncol nzmax"),
         *_fields(c_void_p, "p i nz x z"),
@@ -293,6 +354,8 @@ class _Sparse(ctypes.Structure):
 
 
 class _Dense(ctypes.Structure):
+    """`cholmod_dense`, a matrix in Fortran order. `d` is its leading dimension, and `x` has its values."""
+
     _fields_ = [
         *_fields(c_size_t, "nrow ncol nzmax d"),
         *_fields(c_void_p, "x z"),
@@ -301,12 +364,17 @@ class _Dense(ctypes.Structure):
 
 
 class _Factor(ctypes.Structure):
+    """The first fields of `cholmod_factor`."""
+
     _fields_ = [*_fields(c_size_t, "n minor"), ("perm", ctypes.POINTER(c_int))]
 
 
 def _dense(values: np.ndarray):
+    """Returns a pointer to a `cholmod_dense` that shares the memory of `values`."""
     n = len(values)
-    return ctypes.pointer(_Dense(n, values.size // n, values.size, n, values.ctypes.data, None, 1, 0))
+    return ctypes.pointer(
+        _Dense(n, values.size // n, values.size, n, values.ctypes.data, None, CHOLMOD_REAL, CHOLMOD_DOUBLE)
+    )
 
 
 class Cholmod:
@@ -317,13 +385,15 @@ class Cholmod:
         self.order = A.shape[0]
         self.common = ctypes.create_string_buffer(COMMON_BYTES)
         self.cholmod.cholmod_start(self.common)
-        self.factor = c_void_p(self.cholmod.cholmod_analyze(self._columns(A.indptr, A.indices, A.data, 1), self.common))
+        matrix = self._columns(A.indptr, A.indices, A.data, CHOLMOD_UPPER)
+        self.factor = c_void_p(self.cholmod.cholmod_analyze(matrix, self.common))
         self.refactorize(A)
         self.workspace = byref(c_void_p()), byref(c_void_p())
         weakref.finalize(self, self.cholmod.cholmod_free_factor, byref(self.factor), self.common)
 
     def refactorize(self, A: sparse.csr_array) -> None:
-        self.cholmod.cholmod_factorize(self._columns(A.indptr, A.indices, A.data, 1), self.factor, self.common)
+        matrix = self._columns(A.indptr, A.indices, A.data, CHOLMOD_UPPER)
+        self.cholmod.cholmod_factorize(matrix, self.factor, self.common)
 
     def operations(self) -> float:
         """Returns the floating-point operations of a factorization, without the zeros in its supernodes."""
@@ -331,9 +401,11 @@ class Cholmod:
 
     def make_updatable(self) -> Cholmod:
         """Converts the factor to simplicial L D Lᵀ with room in its columns."""
-        self.cholmod.cholmod_change_factor(1, 0, 0, 0, 0, self.factor, self.common)
+        # The zeros are `to_ll`, `to_super`, `to_packed` and `to_monotonic`.
+        self.cholmod.cholmod_change_factor(CHOLMOD_REAL, 0, 0, 0, 0, self.factor, self.common)
         permutation = _Factor.from_address(self.factor.value).perm
         self.position = np.argsort(np.ctypeslib.as_array(permutation, (self.order,)))
+        """The row of the factor for each row of A."""
         return self
 
     def add_branches(self, ends: np.ndarray, weights: np.ndarray) -> None:
@@ -358,14 +430,17 @@ class Cholmod:
     def _substitute(self, system: int, rhs, result) -> None:
         self.cholmod.cholmod_solve2(system, self.factor, rhs, None, byref(result), None, *self.workspace, self.common)
 
-    def _columns(self, pointers: np.ndarray, rows: np.ndarray, values: np.ndarray, symmetry: int = 0):
+    def _columns(self, pointers: np.ndarray, rows: np.ndarray, values: np.ndarray, symmetry: int = CHOLMOD_UNSYMMETRIC):
+        """Returns a reference to a sorted and packed `cholmod_sparse` that shares the memory of the arrays."""
         arrays = pointers.ctypes.data, rows.ctypes.data, None, values.ctypes.data, None
         sizes = self.order, len(pointers) - 1, values.size
-        return byref(_Sparse(*sizes, *arrays, symmetry, 0, 1, 0, 1, 1))
+        return byref(_Sparse(*sizes, *arrays, symmetry, CHOLMOD_INT, CHOLMOD_REAL, CHOLMOD_DOUBLE, True, True))
 
 
 class IncrementalCholmod(Cholmod):
     """CHOLMOD that keeps y = L⁻¹ P b current, so that only the back substitution remains.
+
+    The factorization is P A Pᵀ = L D Lᵀ, and the vectors of this class are in its order.
 
     A sparse change reaches y along paths of the elimination tree: a change of A through
     `cholmod_updown_solve`, and one of b through the sparse form of `cholmod_solve2`. That form also
@@ -375,13 +450,22 @@ class IncrementalCholmod(Cholmod):
     def __init__(self, A: sparse.csr_array, b: np.ndarray) -> None:
         super().__init__(A)
         self.make_updatable()
-        self.y, self.delta, self.result = vectors = [np.zeros(self.order) for _ in range(3)]
-        self.dense_y, self.dense_delta, self.dense_result = map(_dense, vectors)
+
+        self.y = np.zeros(self.order)
+        self.delta = np.zeros(self.order)  # A change of P b. It is zero between calls.
+        self.result = np.zeros(self.order)
+        self.dense_y = _dense(self.y)
+        self.dense_delta = _dense(self.delta)
+        self.dense_result = _dense(self.result)
+
         self.result[self.position] = b
         self._substitute(CHOLMOD_L, self.dense_result, self.dense_y)
-        self.count = np.zeros(2, np.int32)
-        self.rows = np.zeros(self.order, np.int32)
-        self.pattern = self._columns(self.count, self.rows, self.delta)
+
+        # A sparse solve reads the rows of its right-hand side from the one column of `pattern`, and returns those
+        # of its solution in `reach`.
+        self.pattern_pointers = np.zeros(2, np.int32)
+        self.pattern_rows = np.zeros(self.order, np.int32)
+        self.pattern = self._columns(self.pattern_pointers, self.pattern_rows, self.delta)
         self.reach = ctypes.POINTER(_Sparse)()
         self.path_workspace = (byref(c_void_p()), byref(c_void_p()))
 
@@ -406,10 +490,11 @@ class IncrementalCholmod(Cholmod):
 
     def _substitute_on_paths(self, system: int, rhs, positions: np.ndarray) -> np.ndarray:
         """Solves for the given entries of `rhs`. Returns their paths, the only entries of `result` that are set."""
-        self.count[1] = len(positions)
-        self.rows[: len(positions)] = positions
+        self.pattern_pointers[1] = len(positions)
+        self.pattern_rows[: len(positions)] = positions
         outputs = byref(self.dense_result), byref(self.reach), *self.path_workspace
         self.cholmod.cholmod_solve2(system, self.factor, rhs, self.pattern, *outputs, self.common)
+
         reach = self.reach.contents
-        length = c_int.from_address(reach.p + 4).value
-        return np.frombuffer(ctypes.string_at(reach.i, 4 * length), np.int32)
+        length = c_int.from_address(reach.p + INT_BYTES).value  # The end of its one column.
+        return np.frombuffer(ctypes.string_at(reach.i, INT_BYTES * length), np.int32)

@@ -55,45 +55,51 @@ def cold(factorize: Callable, A: sparse.csc_matrix) -> tuple[object, float]:
 
 def cholesky(A: sparse.csc_array) -> dict[str, dict]:
     """Times a first factorization, and one of new values. CHOLMOD gets the better of its two orderings."""
-    times: dict[str, list[tuple[float, float]]] = {"weir": [], "amd": [], "metis": []}
+    cold_times = {"weir": [], "amd": [], "metis": []}
+    new_values_times = {"weir": [], "amd": [], "metis": []}
     for seed in range(ROUNDS):
         first = rescaled(A, seed)
         second = rescaled(A, ROUNDS + seed)
 
-        _, first_ms = cold(weir.cholesky, first)
-        own, second_ms = timed(weir.cholesky, second)
-        times["weir"].append((first_ms, second_ms))
+        _, ms = cold(weir.cholesky, first)
+        cold_times["weir"].append(ms)
+        factor, ms = timed(weir.cholesky, second)
+        new_values_times["weir"].append(ms)
 
         for ordering in "amd", "metis":
-            other, first_ms = timed(cholmod.cholesky, first, ordering_method=ordering)
-            times[ordering].append((first_ms, timed(other.cholesky_inplace, second)[1]))
-            assert np.isclose(own.logdet(), other.logdet(), rtol=1e-9)
+            peer_factor, ms = timed(cholmod.cholesky, first, ordering_method=ordering)
+            cold_times[ordering].append(ms)
+            _, ms = timed(peer_factor.cholesky_inplace, second)
+            new_values_times[ordering].append(ms)
+            assert np.isclose(factor.logdet(), peer_factor.logdet(), rtol=1e-9)
 
-    medians = {name: np.median(pairs, axis=0).tolist() for name, pairs in times.items()}
-    return {
-        task: {
-            "n": A.shape[0],
-            "weir": medians["weir"][index],
-            "alternatives": {"CHOLMOD": min(medians["amd"][index], medians["metis"][index])},
-        }
-        for index, task in enumerate(["cold", "new values"])
-    }
+    def result(times: dict[str, list[float]]) -> dict:
+        cholmod_ms = min(median(times["amd"]), median(times["metis"]))
+        return {"n": A.shape[0], "weir": median(times["weir"]), "alternatives": {"CHOLMOD": cholmod_ms}}
+
+    return {"cold": result(cold_times), "new values": result(new_values_times)}
 
 
 def diagonal(A: sparse.csc_array, is_definite: bool) -> dict:
     """Times the diagonal of the inverse. Each solver has its factor already."""
     A = rescaled(A, 0)
-    rounds = []
+    splu_times = []
+    diagonal_times = []
     for _ in range(ROUNDS):
-        lu, splu_ms = cold(weir.splu, A)
-        own, own_ms = timed(lu.inverse_diagonal)
-        rounds.append((splu_ms, own_ms))
+        lu, ms = cold(weir.splu, A)
+        splu_times.append(ms)
+        entries, ms = timed(lu.inverse_diagonal)
+        diagonal_times.append(ms)
+
+    peers = {"MUMPS": by_mumps}
+    if is_definite:
+        peers["sparsax"] = by_sparsax
     alternatives = {}
-    for name, peer in ({"MUMPS": by_mumps} | ({"sparsax": by_sparsax} if is_definite else {})).items():
-        other, alternatives[name] = peer(A, is_definite)
-        assert np.allclose(own, other, rtol=1e-7, atol=0), f"{name} disagrees"
-    splu_ms, own_ms = map(median, zip(*rounds))
-    return {"n": A.shape[0], "weir": own_ms, "splu": splu_ms, "alternatives": alternatives}
+    for name, peer in peers.items():
+        peer_entries, alternatives[name] = peer(A, is_definite)
+        assert np.allclose(entries, peer_entries, rtol=1e-7, atol=0), f"{name} disagrees"
+
+    return {"n": A.shape[0], "weir": median(diagonal_times), "splu": median(splu_times), "alternatives": alternatives}
 
 
 def by_mumps(A: sparse.csc_matrix, is_symmetric: bool) -> tuple[np.ndarray, float]:
@@ -101,13 +107,16 @@ def by_mumps(A: sparse.csc_matrix, is_symmetric: bool) -> tuple[np.ndarray, floa
     context = mumps.Context()
     context.set_matrix(A, symmetric=is_symmetric)
     context.factor(ordering="metis")
+
+    # The pattern of the right-hand side selects the entries: the diagonal, with one-based indices.
     result = np.zeros(n, A.dtype)
     pointers = np.arange(1, n + 2, dtype=np.int32)
     rows = np.arange(1, n + 1, dtype=np.int32)
     context.mumps_instance.set_sparse_rhs(pointers, rows, result)
     context.mumps_instance.icntl[30] = 1  # Entries of the inverse instead of solutions.
-    context.mumps_instance.job = 3
-    return result, timed(context.call)[1]
+    context.mumps_instance.job = 3  # The solve phase.
+    _, ms = timed(context.call)
+    return result, ms
 
 
 def by_sparsax(A: sparse.csc_matrix, _is_symmetric: bool) -> tuple[np.ndarray, float]:

@@ -80,9 +80,10 @@ class Live(_Replacement):
     """Keeps a live system for each size and type, and passes it every b, and A if it has changed."""
 
     def __init__(self) -> None:
+        # Both are keyed by the shape of A and the types of A and b.
         self.systems = {}
-        self.matrices = {}
-        self.copies = {}
+        self.current_matrices = {}
+        self.copies = {}  # By the `id` of the recorded matrix, so that an unchanged A is the same object.
 
     def prepare(self, A: sparse.spmatrix) -> sparse.spmatrix:
         return self.copies.setdefault(id(A), A.copy())
@@ -92,11 +93,12 @@ class Live(_Replacement):
         if b.size > len(b):  # A live system has one right-hand side of its own.
             self.spsolve(A, b[:, 0], **options)
             return self.systems[key].solve(b)
+
         if key in self.systems:
-            self.systems[key].update(None if A is self.matrices[key] else A, b)
+            self.systems[key].update(None if A is self.current_matrices[key] else A, b)
         else:
             self.systems[key] = weir.live(A, b, tolerance=options.get("rtol", TOLERANCE))
-        self.matrices[key] = A
+        self.current_matrices[key] = A
         return self.systems[key].x
 
 
@@ -115,9 +117,9 @@ class Reuse(_Replacement):
 
     def __init__(self, create: Callable[[sparse.csr_array, bool], object]) -> None:
         self.create = create
-        self.matrices = {}
-        self.structures = {}
-        self.factors = {}
+        self.matrices: dict[int, KnownMatrix] = {}  # By the `id` of the recorded matrix.
+        self.structures: dict[tuple, int] = {}
+        self.factors: dict[int, tuple[object, KnownMatrix]] = {}  # By structure: the solver and its current matrix.
 
     def prepare(self, A: sparse.spmatrix) -> KnownMatrix:
         if id(A) not in self.matrices:
@@ -125,8 +127,10 @@ class Reuse(_Replacement):
             symmetric = is_symmetric(matrix)
             if symmetric and not matrix.diagonal().all():
                 matrix = with_diagonal(matrix)
+
             key = matrix.indptr.tobytes(), matrix.indices.tobytes(), matrix.dtype, symmetric
-            self.matrices[id(A)] = KnownMatrix(matrix, symmetric, self.structures.setdefault(key, len(self.structures)))
+            structure = self.structures.setdefault(key, len(self.structures))
+            self.matrices[id(A)] = KnownMatrix(matrix, symmetric, structure)
         return self.matrices[id(A)]
 
     def splu_with_u(self, matrix: KnownMatrix, **options: object) -> SimpleNamespace:

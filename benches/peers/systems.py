@@ -21,7 +21,9 @@ def canonical(A: sparse.sparray, b: np.ndarray | None = None) -> System:
     A = sparse.csr_array(A)
     A.sum_duplicates()
     A = sparse.csr_array((A.data, A.indices.astype(np.int32), A.indptr.astype(np.int32)), A.shape)
-    return A, np.random.default_rng(1).uniform(-1, 1, A.shape[0]) if b is None else b
+    if b is None:
+        b = np.random.default_rng(1).uniform(-1, 1, A.shape[0])
+    return A, b
 
 
 def on_pattern(A: sparse.sparray, pattern: sparse.csr_array) -> sparse.csr_array:
@@ -68,11 +70,13 @@ def convection(side: int) -> System:
 
 
 def heat_step(side: int, time: float) -> System:
+    """Returns an implicit Euler step of length `time` for the heat equation on a square grid."""
     temperatures = np.random.default_rng(1).uniform(1, 2, side**2)
     return canonical(sparse.eye_array(side**2) + time * _stencil(side), temperatures)
 
 
 def dominant(order: int) -> System:
+    """Returns a random diagonally dominant system, with about five entries per row."""
     rng = np.random.default_rng(1)
     rows, cols = rng.integers(order, size=(2, 4 * order))
     A = sparse.csr_array((rng.uniform(-1, 1, len(rows)) * (rows != cols), (rows, cols)), (order, order))
@@ -81,15 +85,19 @@ def dominant(order: int) -> System:
 
 
 def link_system(pages: int, source: np.ndarray, target: np.ndarray) -> System:
+    """Returns the system whose solution is proportional to PageRank. Repeated links and self-links are ignored."""
     links = sparse.csr_array((source != target, (target, source)), (pages, pages)).astype(float)
     shares = sparse.diags_array(DAMPING / np.maximum(links.sum(axis=0), 1))
     return canonical(sparse.eye_array(pages) - links @ shares, np.full(pages, 0.15 / pages))
 
 
 def page_rank(scale: int) -> System:
+    """Returns PageRank on an R-MAT graph: each link picks a quadrant of the adjacency matrix, `scale` times over."""
     pages = 1 << scale
     quadrants = np.random.default_rng(1).choice(4, (10 * pages, scale), p=[0.57, 0.19, 0.19, 0.05])
-    return link_system(pages, *(bits @ (1 << np.arange(scale)) for bits in np.divmod(quadrants, 2)))
+    source_bits, target_bits = np.divmod(quadrants, 2)
+    bit_values = 1 << np.arange(scale)
+    return link_system(pages, source_bits @ bit_values, target_bits @ bit_values)
 
 
 def communities(pages: int) -> System:
@@ -103,17 +111,20 @@ def communities(pages: int) -> System:
     rng = np.random.default_rng(1)
     page = np.arange(pages)
 
+    # A site is a range of pages. For each page, `size` and `first` describe its site.
     ends = np.cumsum(3 + rng.lognormal(3, 1.2, pages).astype(int))
     ends = np.append(ends[ends < pages - 2], pages)
     site = np.searchsorted(ends, page, "right")
     size = np.diff(ends, prepend=0)[site]
     first = ends[site] - size
 
+    # Draw the sources of the further links.
     is_closed = (rng.random(len(ends)) < 1 / 3)[site]
     links_per_page = rng.choice([0.1, 4, 12, 30], len(ends))[site]
     linking = page[is_closed | (rng.random(pages) < 0.7)]
     source = np.repeat(linking, rng.geometric(1 / (1 + links_per_page[linking])) - 1)
 
+    # Each target is in the site of its anchor.
     leaves_site = ~is_closed[source] & (rng.random(len(source)) < 0.1)
     anchor = np.where(leaves_site, rng.integers(pages, size=len(source)), source)
     target = first[anchor] + (size[anchor] * rng.random(len(source)) ** 2).astype(int)
@@ -123,6 +134,7 @@ def communities(pages: int) -> System:
 
 
 def resistors(nodes: int) -> System:
+    """Returns a ring of resistors with as many random chords. Node 0 is grounded, and the last has a unit current."""
     rng = np.random.default_rng(1)
     start = np.r_[np.arange(nodes), rng.integers(nodes, size=nodes)]
     end = (start + np.r_[np.ones(nodes, int), rng.integers(1, nodes, nodes)]) % nodes
@@ -142,6 +154,7 @@ def newton_systems() -> list[System]:
     with mock.patch.object(newtonpf, "spsolve", wraps=newtonpf.spsolve) as spsolve:
         # If lightsim2grid is installed, pandapower uses it instead of `spsolve` by default.
         pandapower.runpp(networks.case9241pegase(), numba=False, lightsim2grid=False)
+
     steps = [spsolve.call_args_list[iterate].args[:2] for iterate in range(NEWTON_ITERATES)]
     pattern, _ = canonical(sum(abs(J) for J, _ in steps))
     return [(on_pattern(J, pattern), b) for J, b in steps]

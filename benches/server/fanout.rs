@@ -64,9 +64,12 @@ pub(crate) fn run(arguments: &Arguments) {
     let cpu = std::thread::scope(|scope| {
         let sender = scope.spawn(|| send(server.address, &sessions, (start, rate), count));
         std::thread::sleep(measured_from - Instant::now());
-        server.cpu_time_during(|| sender.join().expect("the sender does not panic")).0
+        let (cpu, ()) =
+            server.cpu_time_during(|| sender.join().expect("the sender does not panic"));
+        cpu
     });
     println!("after the storm: {:.0} MB", server.resident_megabytes());
+
     let mut client = Client::connect(server.address);
     for session in &sessions {
         client.request(&session.target("GET", "/solution?indices=0&settled=1"), "");
@@ -77,7 +80,7 @@ pub(crate) fn run(arguments: &Arguments) {
     let solved = readers.join().expect("every stream ends with `draining`");
     for (session, solved) in (0..session_count).cycle().zip(solved) {
         let due = (session..).step_by(session_count).map(|index| due_time(start, rate, index));
-        let measured = due.zip(solved.0).filter(|(due, _)| *due >= measured_from);
+        let measured = due.zip(solved.times).filter(|(due, _)| *due >= measured_from);
         latencies.extend(measured.map(|(due, time)| time - due));
     }
     println!("{} update deliveries: {}", latencies.len(), percentiles(&latencies));

@@ -48,6 +48,24 @@ impl<T> Outcome<T> {
     }
 }
 
+/// The time during which requests are offered.
+#[derive(Clone, Copy)]
+pub(crate) struct Period {
+    pub start: Instant,
+    pub end: Instant,
+}
+
+impl Period {
+    pub(crate) fn from_now(seconds: u64) -> Self {
+        let start = Instant::now();
+        Self { start, end: start + Duration::from_secs(seconds) }
+    }
+
+    pub(crate) fn duration(self) -> Duration {
+        self.end - self.start
+    }
+}
+
 /// Starts the thread on which all requests run.
 pub(crate) fn start_runtime() -> Handle {
     let runtime = Builder::new_current_thread().enable_all().build();
@@ -60,7 +78,7 @@ pub(crate) fn start_runtime() -> Handle {
 /// Starts `count` requests at even intervals from `start` to `end`, and waits for their outcomes.
 pub(crate) fn offer<T: Send + 'static, F: Future<Output = Result<T, Failure>> + Send + 'static>(
     runtime: &Handle,
-    (start, end): (Instant, Instant),
+    Period { start, end }: Period,
     count: usize,
     request: impl Fn(usize) -> F,
 ) -> Vec<Outcome<T>> {
