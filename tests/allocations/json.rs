@@ -98,22 +98,28 @@ fn gzip(text: &str) -> Vec<u8> {
 fn check_endpoint(server: &mut Server, operation: &str, content: &Value) {
     let decode = decoder(operation);
     let head = Head::new(operation, JSON);
-    let mut largest = (0, Value::Null);
+    let mut most_allocated = 0;
+    let mut largest = Value::Null;
     for body in hostile_bodies(&content[JSON]["schema"]) {
         let text = body.to_string();
         let allocated = peak_bytes(decode, text.as_bytes());
         server.check(head, text.as_bytes(), allocated, &outline(&body));
-        if allocated > largest.0 && !body.is_array() {
-            largest = (allocated, body);
+        if allocated > most_allocated && !body.is_array() {
+            most_allocated = allocated;
+            largest = body;
         }
     }
 
-    let (allocated, body) = largest;
-    let text = body.to_string();
-    server.check(Head { encoding: "gzip", ..head }, &gzip(&text), allocated, &outline(&body));
+    let text = largest.to_string();
+    server.check(
+        Head { encoding: "gzip", ..head },
+        &gzip(&text),
+        most_allocated,
+        &outline(&largest),
+    );
 
     let escaped = text.replace(r#"s":"#, r#"\u0073" :"#);
-    server.check(head, escaped.as_bytes(), allocated, "field names with escapes");
+    server.check(head, escaped.as_bytes(), most_allocated, "field names with escapes");
 }
 
 #[test]

@@ -28,6 +28,7 @@ enum Element {
     Byte,
     /// A byte, in an array whose header is as long as NumPy allows.
     ByteAfterLongHeader,
+    /// The index of the element in its array.
     Position,
     Float,
     EqualLabel,
@@ -76,6 +77,7 @@ impl Element {
     }
 }
 
+/// Returns an `.npy` file whose header ends with `padding` spaces.
 fn npy(dtype: &str, shape: &[usize], padding: usize, data: &[u8]) -> Vec<u8> {
     let shape = String::from_iter(shape.iter().map(|length| format!("{length},")));
     let header = format!("{{'descr': '{dtype}', 'fortran_order': True, 'shape': ({shape})}}");
@@ -128,14 +130,17 @@ fn updates() -> Vec<Arrays> {
 
 /// Returns the identity in each of SciPy's formats, and a system of one unknown.
 fn systems() -> Vec<Arrays> {
-    let system = |format: &str, order: usize, shape: &[usize], others: &[(&'static str, &[u8])]| {
+    let system = |format: &str,
+                  order: usize,
+                  data_shape: &[usize],
+                  index_arrays: &[(&'static str, &[u8])]| {
         let mut arrays = Arrays::from([
             ("format", npy("|S3", &[], 0, format.as_bytes())),
             ("shape", indices(&[order, order])),
-            ("data", Element::Byte.array(shape)),
+            ("data", Element::Byte.array(data_shape)),
             ("b", Element::Byte.array(&[order])),
         ]);
-        arrays.extend(others.iter().map(|(name, array)| (*name, array.to_vec())));
+        arrays.extend(index_arrays.iter().map(|(name, array)| (*name, array.to_vec())));
         arrays
     };
     let positions = Element::Position.array(&[LENGTH]);

@@ -31,10 +31,18 @@ def script(*arguments: object) -> str:
 
 
 def small_task(**alternatives: loop.Opener) -> loop.Task:
-    return loop.Task(systems.poisson(8), partial(changes.diagonal_entries, 2), 8, 16, loop.live, alternatives)
+    return loop.Task(
+        systems.poisson(8),
+        partial(changes.diagonal_entries, 2),
+        warm_up_steps=8,
+        timed_steps=16,
+        weir=loop.live,
+        alternatives=alternatives,
+    )
 
 
 def stale(A: sparse.csr_array, b: np.ndarray) -> loop.Solver:
+    """Opens a wrong solver, which returns the initial solution after every step."""
     x = linalg.spsolve(A, b)
     return lambda step: x
 
@@ -58,19 +66,23 @@ def test_bicgstab_needs_at_least_40_iterations_on_the_graph_with_communities() -
 @pytest.mark.parametrize("count", [1, 20])
 def test_link_edits_give_the_page_rank_of_the_edited_graph(count: int) -> None:
     A, b = systems.communities(300)
-    links = changes.Links(A, count, 6)
+    links = changes.Links(A, count, steps=6)
     A = links.A.copy()
     replica = links.A.toarray()
-    growth = []
+    appeared = 0
+    disappeared = 0
     for step in links.steps(A, b):
         before = replica != 0
         np.add.at(replica, step.index, step.amounts)
-        growth += list(((replica != 0).astype(int) - before)[(replica != 0) != before])
+        after = replica != 0
+        appeared += (after & ~before).sum()
+        disappeared += (before & ~after).sum()
+
         graph = networkx.from_numpy_array((replica.T < 0).astype(int), create_using=networkx.DiGraph)
         ranks = networkx.pagerank(graph, tol=1e-14, max_iter=1_000)
         x = linalg.spsolve(step.A, step.b)
         np.testing.assert_allclose(x / x.sum(), [ranks[page] for page in range(300)], rtol=1e-8)
-    assert growth.count(1) == growth.count(-1) == 3 * count
+    assert appeared == disappeared == 3 * count
 
 
 def test_a_line_goes_out_and_comes_back() -> None:
@@ -92,7 +104,11 @@ def test_all_solvers_take_the_same_steps() -> None:
     seen = {"weir": [], "peer": []}
 
     def observed(name: str, A: sparse.csr_array, b: np.ndarray) -> loop.Solver:
-        return lambda step: seen[name].append(step.A.data.tolist()) or loop.scipy_spsolve(step)
+        def solve(step: changes.Step) -> np.ndarray:
+            seen[name].append(step.A.data.tolist())
+            return loop.scipy_spsolve(step)
+
+        return solve
 
     task = small_task(peer=partial(observed, "peer"))
     task.weir = partial(observed, "weir")
@@ -114,8 +130,13 @@ def test_a_wrong_alternative_is_excluded_and_named() -> None:
 )
 def test_a_wrong_answer_of_weir_ends_the_benchmark(create: partial) -> None:
     task = create()
-    is_local = task.is_correct is not loop.solves
-    task.weir = (lambda A, b: lambda step: stale(*task.system)(step)[step.index]) if is_local else stale
+
+    def stale_entry(A: sparse.csr_array, b: np.ndarray) -> loop.Solver:
+        solve = stale(A, b)
+        return lambda step: solve(step)[step.index]
+
+    reads_one_entry = task.is_correct is not loop.solves
+    task.weir = stale_entry if reads_one_entry else stale
     with pytest.raises(SystemExit, match="wrong answer"):
         loop.measure(task)
 
@@ -166,6 +187,7 @@ def test_every_solver_replays_krylov_solvers_sparse_right_hand_sides_and_reads_o
     monkeypatch.setattr(recording, "prepare", lambda name: program)
     recording.record("program", tmp_path / "calls.npz")
     calls = recording.load(tmp_path / "calls.npz")
+
     cg, _, gmres, spsolve, splu, _ = calls
     assert cg.options["M"].format == "dia"
     assert np.array_equal(cg.options["x0"], b)
@@ -190,9 +212,14 @@ def test_an_ill_conditioned_replay_is_checked_by_its_backward_error() -> None:
 def test_a_cold_solver_that_is_right_only_once_has_no_time() -> None:
     system = systems.poisson(4)
     solves = itertools.count()
-    # The first solve is of another system, and loads the library.
-    assert cold.measure(lambda A, b: linalg.spsolve(A, b) * (next(solves) < 2), system, 60) is None
-    assert cold.measure(linalg.spsolve, system, 60) > 0
+
+    def right_only_once(A: sparse.csr_array, b: np.ndarray) -> np.ndarray:
+        x = linalg.spsolve(A, b)
+        # The first solve is of another system, and loads the library.
+        return x if next(solves) < 2 else np.zeros_like(x)
+
+    assert cold.measure(right_only_once, system, limit=60) is None
+    assert cold.measure(linalg.spsolve, system, limit=60) > 0
 
 
 def test_a_replay_checks_its_last_answer(calls: list[recording.Call]) -> None:
@@ -201,7 +228,12 @@ def test_a_replay_checks_its_last_answer(calls: list[recording.Call]) -> None:
 
     def splu(A: sparse.spmatrix) -> SimpleNamespace:
         factor = linalg.splu(A)
-        return SimpleNamespace(solve=lambda b: factor.solve(b) * (1 + 1e-6 * (next(solves) == last)))
+
+        def solve(b: np.ndarray) -> np.ndarray:
+            x = factor.solve(b)
+            return x * (1 + 1e-6) if next(solves) == last else x
+
+        return SimpleNamespace(solve=solve)
 
     with pytest.raises(applications.WrongAnswer, match=f"call {len(calls) - 1} "):
         applications.replay(calls, DropIn(SimpleNamespace(splu=splu, spsolve=None)))
@@ -213,7 +245,12 @@ def test_reuse_analyzes_each_pattern_once(create: type) -> None:
     large, c = systems.poisson(4)
     analyzed = []
     sequence = [(small, b), (large, c), (2 * small, b), (small, 1j * b), (3 * large, c)]
-    solver = Reuse(lambda A, symmetric: analyzed.append(A.shape[0]) or create(A))
+
+    def analyze(A: sparse.csr_array, symmetric: bool) -> object:
+        analyzed.append(A.shape[0])
+        return create(A)
+
+    solver = Reuse(analyze)
     applications.replay([recording.Call("spsolve", A, b=rhs) for A, rhs in sequence], solver)
     assert analyzed == [9, 16]
 

@@ -13,6 +13,7 @@ import tarfile
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from typing import NamedTuple
 
 import numpy as np
 import pytest
@@ -22,7 +23,11 @@ import scipy.sparse as sp
 from conftest import KEY, ROOT, WEIR, eventually, free_port, run
 
 PODMAN = ["podman", "--runtime", "runc"]
-LIMIT = 512 << 20
+MEMORY_LIMIT = 512 << 20
+CLIENTS = 100
+JSON = "application/json"
+NDJSON = "application/x-ndjson"
+NPZ = "application/x-npz"
 
 
 @pytest.fixture(scope="module")
@@ -46,15 +51,16 @@ def image(tmp_path_factory):
 class Container:
     def __init__(self, image, volume, *options):
         self.port = free_port()
-        # The defaults of podman may be above what this process is allowed.
+        # The defaults of podman may be above what this process is allowed. The modulo maps -1, no limit, to a
+        # large number.
         limits = {"nofile": resource.RLIMIT_NOFILE, "nproc": resource.RLIMIT_NPROC}
         ulimits = [
             f"--ulimit={name}={min(4096, resource.getrlimit(limit)[1] % 2**63)}" for name, limit in limits.items()
         ]
         self.id = run(
             *PODMAN, "run", "--detach", "--read-only", "--read-only-tmpfs=false", "--cap-drop=ALL",
-            "--security-opt=no-new-privileges", f"--memory={LIMIT}", f"--memory-swap={LIMIT}", *ulimits,
-            "--network=host", f"--env=WEIR_BIND=127.0.0.1:{self.port}", f"--env=WEIR_KEY={KEY}",
+            "--security-opt=no-new-privileges", f"--memory={MEMORY_LIMIT}", f"--memory-swap={MEMORY_LIMIT}",
+            *ulimits, "--network=host", f"--env=WEIR_BIND=127.0.0.1:{self.port}", f"--env=WEIR_KEY={KEY}",
             f"--volume={volume}:/var/lib/weir", *options, image,
         ).strip()  # fmt: skip
 
@@ -68,7 +74,7 @@ class Container:
     def log(self):
         return subprocess.run([*PODMAN, "logs", self.id], capture_output=True, text=True).stderr
 
-    def request(self, method, path, body=None, content_type="application/json", accept="*/*"):
+    def request(self, method, path, body=None, content_type=JSON, accept="*/*"):
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=300)
         headers = {"authorization": f"Bearer {KEY}", "accept": accept}
         try:
@@ -133,11 +139,10 @@ def test_stop_ends_every_stream_and_another_container_continues_the_session(star
     b = scipy.io.mmread(ROOT / "scenarios/systems/case9241pegase_b.mtx").ravel()
     first = ready(start())
     session = "/api/v1/sessions/grid"
-    assert (
-        first.request("POST", "/api/v1/sessions?live=true&session_id=grid", archive(A, b), "application/x-npz").status
-        == 201
-    )
+    created = first.request("POST", "/api/v1/sessions?live=true&session_id=grid", archive(A, b), NPZ)
+    assert created.status == 201
     assert is_solution(A, b, json.load(first.request("GET", f"{session}/solution?settled=1"))["x"])
+
     streams = [first.request("GET", f"{session}/stream") for _ in range(5)]
     update = json.dumps({"delta_costs": {"indices": [7], "values": [3.0]}})
     assert first.request("POST", f"{session}/costs", update).status == 200
@@ -156,7 +161,7 @@ def test_stop_ends_every_stream_and_another_container_continues_the_session(star
 def test_stop_does_not_wait_for_a_subscriber_that_reads_nothing(start):
     container = ready(start())
     body = archive(sp.eye_array(300_000) * 3, np.arange(300_000.0))
-    stalled = container.request("POST", "/api/v1/solve-stream?live=true", body, "application/x-npz")
+    stalled = container.request("POST", "/api/v1/solve-stream?live=true", body, NPZ)
     assert stalled.status == 200
     session = json.loads(stalled.readline())["session_id"]
     assert container.request("GET", f"/api/v1/sessions/{session}/solution?settled=1&indices=0").status == 200
@@ -170,6 +175,29 @@ def laplacian(side, dimensions):
     for _ in range(dimensions - 1):
         A = sp.kronsum(A, line)
     return sp.csr_array(A)
+
+
+class Attempt(NamedTuple):
+    outcome: str | int
+    """It is "solved", "wrong", the reason why the stream ended, or the status of a rejected request."""
+    megabytes: float
+    """The most memory that the session has reported."""
+
+
+def read_attempt(response, is_correct):
+    """Reads a response of `solve-stream` up to its solution or its end. `is_correct` checks the solution."""
+    megabytes = 0
+    with response:
+        if response.status != 200:
+            return Attempt(response.status, megabytes)
+
+        for frame in map(json.loads, response):
+            megabytes = max(megabytes, frame.get("performance", frame).get("memory_usage_mb", 0))
+            if "x" in frame:
+                return Attempt("solved" if is_correct(frame["x"]) else "wrong", megabytes)
+            if frame.get("type", "end") in ("end", "error"):
+                return Attempt(frame.get("reason") or json.dumps(frame), megabytes)
+    return Attempt(response.status, megabytes)
 
 
 @pytest.mark.parametrize(
@@ -189,46 +217,35 @@ def test_hundred_clients_that_need_twenty_times_the_memory_kill_nothing(start, s
     tolerance = 0.9 if "tolerance" in query else 2e-8
 
     def solve(accept, query=query):
-        """Returns the outcome, and the most memory that the session has reported, in MB."""
-        response = container.request("POST", f"/api/v1/solve-stream?{query}", body, "application/x-npz", accept)
-        megabytes = 0
-        with response:
-            for frame in map(json.loads, response if response.status == 200 else []):
-                megabytes = max(megabytes, frame.get("performance", frame).get("memory_usage_mb", 0))
-                if "x" in frame:
-                    return "solved" if is_solution(A, b, frame["x"], tolerance) else "wrong", megabytes
-                if frame.get("type", "end") in ("end", "error"):
-                    return frame.get("reason") or json.dumps(frame), megabytes
-        return response.status, megabytes
+        response = container.request("POST", f"/api/v1/solve-stream?{query}", body, NPZ, accept)
+        return read_attempt(response, lambda x: is_solution(A, b, x, tolerance))
 
-    outcome, megabytes = solve("application/x-ndjson")
-    assert outcome == "solved"
-    # Frames do not report the workspace of a factorization, but the solver's limit applies to it.
-    share = 20 * LIMIT // 100
-    assert (
-        megabytes * 1e6 >= share
-        or "memory-budget" in solve("application/x-ndjson", f"{query}&max_memory_bytes={share}")[0]
-    )
+    # One client alone succeeds, and needs its share of twenty times the memory.
+    alone = solve(NDJSON)
+    assert alone.outcome == "solved"
+    share = 20 * MEMORY_LIMIT // CLIENTS
+    if alone.megabytes * 1e6 < share:
+        # Frames do not report the workspace of a factorization, but the solver's limit applies to it.
+        assert "memory-budget" in solve(NDJSON, f"{query}&max_memory_bytes={share}").outcome
 
     # A live session needs a stream. For the others, the status is known only in a single document.
-    accept = "application/x-ndjson" if "live" in query else "application/json"
+    accept = NDJSON if "live" in query else JSON
     deadline = time.monotonic() + 20
 
     def client(_):
         """Retries until it is served, so that the load is sustained."""
-        outcomes = [solve(accept)[0]]
+        outcomes = [solve(accept).outcome]
         while outcomes[-1] != "solved" and time.monotonic() < deadline:
             time.sleep(random.random())
-            outcomes.append(solve(accept)[0])
+            outcomes.append(solve(accept).outcome)
         return outcomes
 
-    with ThreadPoolExecutor(100) as pool:
-        outcomes = collections.Counter(itertools.chain(*pool.map(client, range(100))))
+    with ThreadPoolExecutor(CLIENTS) as pool:
+        outcomes = collections.Counter(itertools.chain(*pool.map(client, range(CLIENTS))))
     assert container.is_healthy()
-    print(
-        f"systems of {megabytes:.0f} MB: {dict(outcomes)};",
-        run("grep", "VmHWM", f"/proc/{container.state()['Pid']}/status"),
-    )
+    peak_memory = run("grep", "VmHWM", f"/proc/{container.state()['Pid']}/status")
+    print(f"systems of {alone.megabytes:.0f} MB: {dict(outcomes)};", peak_memory)
+
     # A stream has its status before its session grows. It then ends, and can be resumed later.
     assert set(outcomes) <= {"solved", 413, 429, 503, "evicted"}
     assert outcomes["solved"]

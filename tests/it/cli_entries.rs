@@ -5,11 +5,11 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use weir_formats::matrix_market::{write_matrix, write_vector};
+use weir_formats::matrix_market::{ReadLimits, read_matrix, write_matrix, write_vector};
 use weir_solver::advanced::LinearSystem;
 use weir_solver::{gallery, solve};
 
-use crate::support::dense_solution;
+use crate::support::{dense_solution, to_dense};
 
 fn weir(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_weir"))
@@ -41,15 +41,7 @@ fn grid_path(name: &str) -> String {
 fn entries_are_within_their_proven_bounds() {
     let directory = TempDir::new().unwrap();
     let system = gallery::diagonally_dominant(200, 1_000, 3).unwrap();
-    let dense = (0..200).map(|row| {
-        let mut entries = vec![0.0; 200];
-        let (cols, values) = system.rows().row(row);
-        for (&col, value) in cols.iter().zip(values) {
-            entries[col as usize] = *value;
-        }
-        entries
-    });
-    let x = dense_solution(&dense.collect(), system.b()).unwrap();
+    let x = dense_solution(&to_dense(&system), system.b()).unwrap();
     let path = write_system(&directory, &system);
 
     let output = weir(&[&path, "--entries", "0,150,199", "--accuracy", "1e-5", "--json"]);
@@ -79,19 +71,16 @@ fn text_output_reports_fallback_to_a_full_solve() {
 
 #[test]
 fn grid_entries_match_a_full_solve() {
-    let system = {
-        let file = std::fs::File::open(grid_path("case9241pegase")).unwrap();
-        let limits = weir_formats::matrix_market::ReadLimits::default();
-        let parsed =
-            weir_formats::matrix_market::read_matrix(std::io::BufReader::new(file), limits)
-                .unwrap();
-        LinearSystem::assemble(parsed.rows, parsed.cols, parsed.arrays, vec![1.0; parsed.rows])
-            .unwrap()
-    };
+    let file = std::fs::File::open(grid_path("case9241pegase")).unwrap();
+    let parsed = read_matrix(std::io::BufReader::new(file), ReadLimits::default()).unwrap();
+    let b = vec![1.0; parsed.rows];
+    let system = LinearSystem::assemble(parsed.rows, parsed.cols, parsed.arrays, b).unwrap();
+
     let directory = TempDir::new().unwrap();
     let path = write_system(&directory, &system);
     let output = weir(&[&path, "--entries", "5,9239", "--absolute-accuracy", "1e-4", "--json"]);
     let report = parse_report(&output);
+
     let options = weir_solver::Options { tolerance: 1e-12, ..weir_solver::Options::default() };
     let x = solve(system.matrix(), system.b(), options).unwrap().x;
     for (entry, index) in report["entries"].as_array().unwrap().iter().zip([5, 9_239]) {

@@ -198,7 +198,8 @@ fn has_sigint_handler(pid: u32) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
     let caught = caught.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    caught.is_some_and(|mask| mask & 1 << (2 - 1) != 0)
+    // Signal n has bit n − 1, and SIGINT is signal 2.
+    caught.is_some_and(|mask| mask & 0b10 != 0)
 }
 
 #[test]
@@ -215,10 +216,9 @@ fn edge_table_is_solved_as_a_network() {
 
     let expected = [("battery", 4.4), ("a", 2.4), ("b", 1.8), ("earth", 0.0)];
     let written = fs::read_to_string(solution).unwrap();
-    for ((node, potential), (reported, line)) in expected
-        .iter()
-        .zip(report["potentials"].as_array().unwrap().iter().zip(written.lines().skip(1)))
-    {
+    let potentials = report["potentials"].as_array().unwrap();
+    let outputs = potentials.iter().zip(written.lines().skip(1));
+    for ((node, potential), (reported, line)) in expected.iter().zip(outputs) {
         assert_eq!(reported["node"], *node);
         assert!((reported["potential"].as_f64().unwrap() - potential).abs() < 1e-12, "{reported}");
         let (name, value) = line.split_once(',').unwrap();
@@ -274,6 +274,7 @@ fn strictly_dominant_system_has_proven_error_bound() {
     let x = read_b(fs::read(solution).unwrap().as_slice(), 500).unwrap();
     let error = x.iter().zip(&expected).map(|(a, b)| (a - b).abs()).fold(0.0, f64::max);
     assert!(error <= bound && bound < 1e-5, "error {error:e}, bound {bound:e}");
+
     let text = weir(&["solve", &matrix]).stdout;
     assert!(String::from_utf8_lossy(&text).contains("in every entry of x (proven)"), "{text:?}");
     // Only weakly diagonally dominant.
@@ -362,6 +363,7 @@ fn file_errors_report_path_and_location() {
     let matrix = files.write_text("three.mtx", MATRIX_3X3);
     assert_input_error(&["nowhere.mtx"], &["nowhere.mtx", "No such file"]);
     assert_input_error(&[files.directory.path().to_str().unwrap()], &["directory"]);
+
     let garbage = files.write_text("garbage.mtx", "hello\n");
     assert_input_error(&[&garbage], &["garbage.mtx", "line 1"]);
     let out_of_range = files.write_text("outside.mtx", &MATRIX_3X3.replace("3 3 2", "4 3 2"));
@@ -369,11 +371,13 @@ fn file_errors_report_path_and_location() {
     let wide =
         files.write_text("wide.mtx", "%%MatrixMarket matrix array real general\n1 2\n1\n2\n");
     assert_input_error(&[&wide], &["wide.mtx", "cols"]);
+
     let short = files.write_text("short.txt", "1\n2\n");
     assert_input_error(&[&matrix, &short], &["short.txt", "3"]);
     let nan = files.write_text("nan.txt", "1\nNaN\n3\n");
     assert_input_error(&[&matrix, &nan], &["nan.txt", "line 2", "finite"]);
     assert_input_error(&[&matrix, "--initial-guess", &short], &["short.txt"]);
+
     let general = "%%MatrixMarket matrix coordinate real general\n4294967295";
     let oversized = files.write_text("claim.mtx", &format!("{general} 4294967295 1\n1 1 1\n"));
     files.write_text("claim_b.mtx", &format!("{general} 1 1\n1 1 1\n"));

@@ -145,11 +145,13 @@ async fn largest_idle_session_is_evicted_and_restored_on_demand() {
     let large = system(1_000, 1);
     let small = open_and_wait(&node, live_session(system(100, 2))).await;
     let session = open_and_wait(&node, live_session(large.clone())).await;
+
     let mut b = large.b().to_vec();
     b[7] += 2.5;
     let reply = node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.unwrap();
     assert!(matches!(reply.verdicts[..], [UpdateVerdict::Accepted { .. }]), "{reply:?}");
     assert_solved(&node, session, &large, &b).await;
+
     let third = open_and_wait(&node, live_session(system(50, 9))).await;
     eventually_async("three sessions are idle", async || {
         (node.health().await.unwrap().idle_sessions == 3).then_some(())
@@ -159,6 +161,7 @@ async fn largest_idle_session_is_evicted_and_restored_on_demand() {
     for resident in [small, third, fourth] {
         assert_ne!(session_state(&node, resident).await, SessionState::Evicted);
     }
+
     // The status of an evicted session is available without restoring it, and evicted sessions are
     // counted separately.
     assert_eq!(session_state(&node, session).await, SessionState::Evicted);
@@ -230,6 +233,7 @@ async fn waiting_read_restores_session_and_prevents_eviction() {
     let session = open_and_wait(&node, live_session(system(300, 3))).await;
     node.apply_updates(session, vec![add_cost(7, 2.5, 1)]).await.unwrap();
     force_eviction(&node, session).await;
+
     let version = SystemVersion(1);
     let timeout = Duration::from_secs(60);
     // There may be no capacity until another session becomes idle.
@@ -238,6 +242,7 @@ async fn waiting_read_restores_session_and_prevents_eviction() {
     })
     .await;
     assert!(result.solves(Some(version)) && result.solves(None), "{:?}", result.status);
+
     // A session is not evicted while a read waits for a future version.
     let next_version = SystemVersion(result.status.system_version.0 + 1);
     let others = async {
@@ -273,12 +278,14 @@ async fn session_that_expires_while_evicted_is_not_restored() {
         NodeConfig { max_running_sessions: 2, max_session_duration: max_duration, ..config() };
     let node = launch_node(&config, &storage);
     let session = open_and_wait(&node, live_session(system(300, 3))).await;
+
     let clock = Clock::system();
     let others = force_eviction(&node, session).await;
     eventually_async("the maximum duration has passed", async || {
         (clock.now().since(Moment::default()) > max_duration).then_some(())
     })
     .await;
+
     // Free the capacity that a restore would need.
     for other in others {
         let _ = node.delete(other).await;
@@ -306,10 +313,12 @@ async fn startup_leaves_sessions_evicted_beyond_capacity() {
     let restored = after.restore().await.unwrap();
     assert_eq!((restored.restored, restored.evicted), (2, 2), "{restored:?}");
 
-    let is_resident = async |session| after.solution(session).await.is_ok();
+    let can_read = async |session| after.solution(session).await.is_ok();
     let mut resident = vec![];
     for &session in &sessions {
-        resident.extend(is_resident(session).await.then_some(session));
+        if can_read(session).await {
+            resident.push(session);
+        }
     }
     assert_eq!(resident.len(), 2);
 
@@ -317,10 +326,8 @@ async fn startup_leaves_sessions_evicted_beyond_capacity() {
         after.delete(session).await.unwrap();
     }
     for session in sessions.into_iter().filter(|session| !resident.contains(session)) {
-        eventually_async("the session is resident", async || {
-            is_resident(session).await.then_some(())
-        })
-        .await;
+        eventually_async("the session is resident", async || can_read(session).await.then_some(()))
+            .await;
     }
 }
 
@@ -331,6 +338,7 @@ async fn session_is_restored_once_store_recovers() {
     let before = launch_node(&config(), &storage);
     let session = open_and_wait(&before, live_session(system(60, 1))).await;
     before.drain().await;
+
     storage.is_full.store(true, Ordering::Relaxed);
     let after = launch_node(&config(), &storage);
     let restored = after.restore().await.unwrap();
@@ -339,6 +347,7 @@ async fn session_is_restored_once_store_recovers() {
     assert!(matches!(error, NodeError::Store(_)), "{error}");
     let error = after.apply_updates(session, vec![add_cost(0, 1.0, 1)]).await.unwrap_err();
     assert!(matches!(error, NodeError::Store(_)), "{error}");
+
     storage.is_full.store(false, Ordering::Relaxed);
     assert_eq!(after.solution(session).await.unwrap().x.len(), 60);
 }
@@ -378,12 +387,14 @@ async fn idle_timeout_ends_session_and_deletes_it_from_store() {
     assert_eq!(ended.end_reason, Some(EndReason::Idle));
     // As for any ended session, the last solution remains readable.
     assert!(node.solution(session).await.unwrap().converged);
+
     // A session with a subscriber does not time out.
     assert_eq!(node.status(subscribed.session).await.unwrap().end_reason, None);
     node.delete(subscribed.session).await.unwrap();
     let frames = read_to_end(subscribed.frames.unwrap()).await;
     assert!(matches!(&frames.last().unwrap().body,
         FrameBody::End(end) if end.reason == EndReason::Deleted));
+
     node.drain().await;
     assert_eq!(storage.clone().sessions().unwrap(), []);
 }
@@ -397,6 +408,7 @@ async fn stream_limit_covers_opens_and_subscriptions() {
     let subscribe = async || node.subscribe(session, Follow::Progress, None, &socket).await;
     let first = subscribe().await.unwrap();
     let _second = subscribe().await.unwrap();
+
     let full = NodeError::Overloaded(Overload::Streams { limit: 2 });
     assert_eq!(subscribe().await.unwrap_err(), full);
     let request = NewSession { subscriber: Some(socket.clone()), ..live_session(system(50, 2)) };

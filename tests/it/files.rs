@@ -72,6 +72,25 @@ fn header_mismatches_report_their_cause() {
     );
 }
 
+/// A file that is passed by mistake, as the matrix or as `b`, may hold secrets.
+#[test]
+fn errors_quote_nothing_from_a_file_of_unknown_format() {
+    let matrix = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios/systems/case300.mtx");
+    let directory = TempDir::new().unwrap();
+    for name in [".env", "keys.csv"] {
+        let path = directory.path().join(name);
+        fs::write(&path, "TOKEN=secret\nmore\n").unwrap();
+        let path = path.to_str().unwrap();
+
+        for arguments in [vec!["solve", path], vec!["solve", matrix, path]] {
+            let output = weir(&arguments, b"");
+            let error = String::from_utf8_lossy(&output.stderr);
+            assert_eq!(output.status.code(), Some(2), "{arguments:?}: {error}");
+            assert!(!error.contains("secret"), "{arguments:?}: {error}");
+        }
+    }
+}
+
 const MATRIX_3X3: &str = "%%MatrixMarket matrix coordinate real symmetric
 3 3 5\n1 1 2\n2 1 -1\n2 2 2\n3 2 -1\n3 3 2\n";
 const B_3X3: &str = "1\n2\n3\n";
@@ -156,10 +175,16 @@ fn harwell_boeing_reader_matches_scipy() {
 /// `rest` contains the values.
 fn harwell_boeing_2x2(kind: &str, b_type: &str, rest: &str) -> String {
     let b_lines = if b_type.is_empty() { 0 } else { 2 };
+    // The numbers of lines: in total, and of pointers, indices, values and right-hand sides.
+    let line_counts = format!("{:14}{:14}{:14}{:14}{b_lines:14}", 3, 1, 1, 1);
+    // The numbers of rows, columns, entries and elemental entries.
+    let sizes = format!("{:25}{:14}{:14}{:14}", 2, 2, 3, 0);
+    // The Fortran formats of pointers, indices, values and right-hand sides.
+    let formats = format!("{:16}{:16}{:20}{:20}", "(3I2)", "(3I2)", "(3F4.1)", "(1P,2D9.1)");
+    let pointers = "1 3 4";
+    let indices = "1 2 2";
     format!(
-        "A title\n{:14}{:14}{:14}{:14}{b_lines:14}\n{kind}{:25}{:14}{:14}{:14}\n{:16}{:16}{:20}{:20}\n\
-         {b_type}1 3 4\n1 2 2\n{rest}",
-        3, 1, 1, 1, 2, 2, 3, 0, "(3I2)", "(3I2)", "(3F4.1)", "(1P,2D9.1)"
+        "A title\n{line_counts}\n{kind}{sizes}\n{formats}\n{b_type}{pointers}\n{indices}\n{rest}"
     )
 }
 
@@ -243,7 +268,8 @@ fn to_rutherford_boeing(matrix: &CsrMatrix, kind: &str) -> String {
     let mut rows = vec![];
     let mut values = vec![];
     for col in 0..n {
-        for row in if kind == "rsa" { col } else { 0 }..n {
+        let first_row = if kind == "rsa" { col } else { 0 };
+        for row in first_row..n {
             if let Some(&value) = matrix.get(row, col) {
                 rows.push(format!("{:3}", row + 1));
                 values.push(format_fortran(value));
@@ -253,20 +279,13 @@ fn to_rutherford_boeing(matrix: &CsrMatrix, kind: &str) -> String {
     }
 
     let pointers: Vec<String> = pointers.iter().map(|pointer| format!("{pointer:4}")).collect();
+    let title = format!("{:72}{:8}", "drawn", "KEY");
+    // These line counts are arbitrary.
+    let line_counts = format!("{:14} {:13} {:13} {:13}", 9, 9, 9, 9);
+    let sizes = format!("{:11} {n:13} {n:13} {:13} {:13}", "", rows.len(), 0);
+    let formats = format!("{:16}{:16}{:20}", "(7I4)", "(11I3)", "(1P,3D23.16)");
     format!(
-        "{:72}{:8}\n{:14} {:13} {:13} {:13}\n{kind}{:11} {n:13} {n:13} {:13} {:13}\n{:16}{:16}{:20}\n{}{}{}",
-        "drawn",
-        "KEY",
-        9,
-        9,
-        9,
-        9,
-        "",
-        rows.len(),
-        0,
-        "(7I4)",
-        "(11I3)",
-        "(1P,3D23.16)",
+        "{title}\n{line_counts}\n{kind}{sizes}\n{formats}\n{}{}{}",
         format_columns(&pointers, 7),
         format_columns(&rows, 11),
         format_columns(&values, 3),
@@ -281,26 +300,23 @@ fn symmetric_matrix() -> impl Strategy<Value = (CsrMatrix, Vec<(u32, u32, f64)>)
         let lower: Vec<(u32, u32, f64)> = entries
             .into_iter()
             .filter(|((row, col), _)| row >= col)
-            .map(|((r, c), v)| (r, c, v))
+            .map(|((row, col), value)| (row, col, value))
             .collect();
-        let both = || {
-            lower.iter().flat_map(|&(row, col, value)| {
-                [(row, col, value), (col, row, value)].into_iter().take(if row == col {
-                    1
-                } else {
-                    2
-                })
-            })
-        };
-        let matrix = assemble(
-            9,
-            9,
-            MatrixArrays::Coordinates {
-                row_indices: both().map(|entry| entry.0).collect(),
-                col_indices: both().map(|entry| entry.1).collect(),
-                values: both().map(|entry| entry.2).collect(),
-            },
-        );
+
+        let mut row_indices = vec![];
+        let mut col_indices = vec![];
+        let mut values = vec![];
+        for &(row, col, value) in &lower {
+            row_indices.push(row);
+            col_indices.push(col);
+            values.push(value);
+            if row != col {
+                row_indices.push(col);
+                col_indices.push(row);
+                values.push(value);
+            }
+        }
+        let matrix = assemble(9, 9, MatrixArrays::Coordinates { row_indices, col_indices, values });
         (matrix.unwrap(), lower)
     })
 }
@@ -317,7 +333,8 @@ proptest! {
         for (index, &(row, col, value)) in lower.iter().enumerate() {
             let entry = (row, col, value);
             let transposed = (col, row, value);
-            match choices >> (index % 32 * 2) & 3 {
+            let two_random_bits = (choices >> (index % 32 * 2)) & 3;
+            match two_random_bits {
                 0 | 1 => lines.push(entry),
                 2 => lines.push(transposed),
                 _ if row == col => lines.push(entry),

@@ -8,8 +8,9 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
 const MUTATIONS: usize = 20_000;
+const NUMERIC_TOKENS: usize = 14;
 
-/// Tokens that are likely to expose decoder bugs. The first 14 are numbers.
+/// Tokens that are likely to expose decoder bugs. The first [`NUMERIC_TOKENS`] are numbers.
 const TOKENS: [&[u8]; 32] = [
     b"0",
     b"1",
@@ -65,6 +66,8 @@ impl Mutator {
         bytes
     }
 
+    /// Flips a bit, deletes or repeats a few bytes, truncates, substitutes the tail of another input,
+    /// replaces a number, or inserts a token.
     fn mutate(&mut self, bytes: &mut Vec<u8>) {
         let position = self.below(bytes.len() + 1);
         let end = (position + self.below(12)).min(bytes.len());
@@ -100,7 +103,7 @@ impl Mutator {
         let start = position + start;
         let length = bytes[start..].iter().position(|byte| !byte.is_ascii_digit());
         let end = length.map_or(bytes.len(), |length| start + length);
-        let token = TOKENS[self.below(14)];
+        let token = TOKENS[self.below(NUMERIC_TOKENS)];
         bytes.splice(start..end, token.iter().copied());
     }
 }
@@ -120,6 +123,7 @@ fn fuzz(target: &str, decode: fn(&[u8]) -> bool) {
     assert!(corpus.len() >= 10, "the corpus of {target} has fewer than 10 inputs");
     let mut accepted = corpus.iter().filter(|bytes| decode(bytes)).count();
     assert!(accepted >= 6, "only {accepted} corpus inputs were accepted");
+
     let mut mutator = Mutator { rng: ChaCha8Rng::seed_from_u64(1), corpus };
     for _ in 0..MUTATIONS {
         accepted += usize::from(decode(&mutator.next()));

@@ -59,37 +59,55 @@ const BANNED_IMPORTS: [(&str, &[&str]); 3] = [
     ("protocol", &["actix", "tokio", "std::fs", "std::net", "std::env", "std::thread"]),
 ];
 
-#[test]
-fn layers_have_no_import_cycles() {
-    let mut graph = BTreeMap::<(String, String), BTreeSet<String>>::new();
+/// A module of a layer, or a file of one of the [`GROUPS`]. Imports are checked between the modules
+/// that have the same parent.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Module {
+    parent: String,
+    name: String,
+}
+
+/// The modules that each module imports.
+type ImportGraph = BTreeMap<Module, BTreeSet<Module>>;
+
+fn import_graph() -> ImportGraph {
+    let mut graph = ImportGraph::new();
     for source in sources() {
         let Some(module) = source.module() else { continue };
         let code: String = source.lines().map(|(_, line)| line.to_owned() + "\n").collect();
         // Test modules may import anything.
         let code = code.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
         let prefix = if source.layer == "cli" { "crate::cli::" } else { "crate::" };
-        let imported = names_after(code, prefix).into_iter();
-        let others = imported.filter(|imported| **imported != module).map(str::to_owned);
-        graph.entry((source.layer.clone(), module.clone())).or_default().extend(others);
+        add_imports(&mut graph, &source.layer, &module, &names_after(code, prefix));
 
-        // In the `GROUPS` folders, also check the imports between files.
         let folder = format!("{}::{module}", source.layer);
         if GROUPS.contains(&&*folder) {
-            let file = source.file_in(&module);
             let imported = names_after(code, &format!("{prefix}{module}::"));
-            let others =
-                imported.into_iter().filter(|imported| *imported != file).map(str::to_owned);
-            graph.entry((folder, file.to_owned())).or_default().extend(others);
+            add_imports(&mut graph, &folder, source.file_in(&module), &imported);
         }
     }
+    graph
+}
+
+fn add_imports(graph: &mut ImportGraph, parent: &str, importer: &str, imported: &[&str]) {
+    let module = |name: &str| Module { parent: parent.to_owned(), name: name.to_owned() };
+    let imports = graph.entry(module(importer)).or_default();
+    for &name in imported {
+        if name != importer {
+            imports.insert(module(name));
+        }
+    }
+}
+
+#[test]
+fn layers_have_no_import_cycles() {
+    let mut graph = import_graph();
 
     // A module that imports no remaining module is not in a cycle. Remove such modules until none
     // is left.
     loop {
         let remaining: BTreeSet<_> = graph.keys().cloned().collect();
-        graph.retain(|(layer, _), imported| {
-            imported.iter().any(|imported| remaining.contains(&(layer.clone(), imported.clone())))
-        });
+        graph.retain(|_, imports| !imports.is_disjoint(&remaining));
         if graph.len() == remaining.len() {
             break;
         }
@@ -100,6 +118,7 @@ fn layers_have_no_import_cycles() {
 
 #[test]
 fn layers_name_their_closure_parameters_and_make_one_binding_per_statement() {
+    // The ways in which `it` can stand among the parameters of a closure.
     let vague_parameters =
         [("|", "|"), ("|&", "|"), ("|", ":"), ("|", ","), (" ", "|"), (" ", ")|")]
             .map(|(before, after)| format!("{before}it{after}"));

@@ -280,22 +280,9 @@ async fn reported_residual_matches_x_for_every_end_reason() {
         };
         if method != MethodName::Cg {
             assert_stream_consistent(&node, &diverging, &[1.0, 1.0], options(1e-8, 5), None).await;
-            assert_stream_consistent(
-                &node,
-                &nonsymmetric,
-                &[1.0, 2.0, 3.0],
-                options(1e-15, 40),
-                None,
-            )
-            .await;
-            assert_stream_consistent(
-                &node,
-                &nonsymmetric,
-                &[1.0, 2.0, 3.0],
-                options(1e-8, 1),
-                None,
-            )
-            .await;
+            let b = [1.0, 2.0, 3.0];
+            assert_stream_consistent(&node, &nonsymmetric, &b, options(1e-15, 40), None).await;
+            assert_stream_consistent(&node, &nonsymmetric, &b, options(1e-8, 1), None).await;
         }
 
         let guess = Some(vec![1.0, 1.0]);
@@ -352,6 +339,7 @@ async fn deleted_session_releases_memory_when_its_quantum_completes() {
 async fn memory_of_a_deleted_session_is_available_to_the_next_request() {
     let requests =
         [300; 5].map(|side| subscribed_session(side, MethodName::Jacobi, StreamOptions::default()));
+    // Two sessions do not fit at once.
     let max_memory_bytes = 2 * requests[0].solver.memory_bytes() - 1;
     let config = NodeConfig { max_memory_bytes, ..NodeConfig::for_cores(2) };
     let node = Node::launch(&config, NodeId::default());
@@ -385,6 +373,7 @@ async fn deleting_session_cancels_its_factorization() {
     let stream = StreamOptions::default();
     let request =
         NewSession { solver, stream, warnings: vec![], subscriber: Some(ClientSocket::default()) };
+
     let OpenedSession { session, frames } = node.open(request).await.unwrap();
     let mut frames = frames.unwrap();
     let is_prepared = |frame: &FrameBody| matches!(frame, FrameBody::Prepared(_));

@@ -19,6 +19,8 @@ use crate::support::system::{TestSystem, eventually_async};
 
 const SIDE: usize = 12;
 const ORDER: usize = SIDE * SIDE;
+/// Enough bytes of history for all frames of a test.
+const LARGE_HISTORY: usize = 64 << 20;
 
 fn launch_node(max_history_bytes: usize) -> Node {
     let config = NodeConfig { max_history_bytes, ..NodeConfig::for_cores(2) };
@@ -77,10 +79,9 @@ impl ResumingClient {
         }
     }
 
-    async fn subscribe(&mut self, node: &Node, session: SessionId, include_solution: bool) {
+    async fn subscribe(&mut self, node: &Node, session: SessionId, follow: Follow) {
         let socket = ClientSocket::default();
         let from = Some(self.next);
-        let follow = Follow::from_options(None, include_solution);
         let frames = node.subscribe(session, follow, from, &socket).await.unwrap();
         self.frames = Some(frames);
     }
@@ -137,7 +138,7 @@ async fn count_resume_gaps(seed: u64, max_history_bytes: usize) -> usize {
     for _ in 0..updates {
         send_random_update(&node, session, &mut rng).await;
         if client.frames.is_none() && rng.random_bool(0.3) {
-            client.subscribe(&node, session, true).await;
+            client.subscribe(&node, session, Follow::All).await;
         }
         if client.frames.is_some() {
             client.read().await;
@@ -150,7 +151,7 @@ async fn count_resume_gaps(seed: u64, max_history_bytes: usize) -> usize {
     let is_settled = |state, version| state == SessionState::Live && version == updates;
     let last = wait_for_status(&node, session, is_settled).await;
     if client.frames.is_none() {
-        client.subscribe(&node, session, true).await;
+        client.subscribe(&node, session, Follow::All).await;
     }
     // The latest state may arrive before the `gap` frame.
     while client.next <= last {
@@ -166,7 +167,7 @@ async fn count_resume_gaps(seed: u64, max_history_bytes: usize) -> usize {
 async fn resumed_subscriber_matches_session_state() {
     for seed in 0..20 {
         assert_eq!(
-            count_resume_gaps(seed, 64 << 20).await,
+            count_resume_gaps(seed, LARGE_HISTORY).await,
             0,
             "the history is large enough for all frames"
         );
@@ -185,7 +186,7 @@ async fn resume_beyond_history_reports_gap_and_catches_up() {
 #[actix_rt::test(system = "TestSystem")]
 async fn resume_after_end_replays_remaining_frames() {
     for (history, expected) in [
-        (64 << 20, vec!["convergence_signal", "solution", "end"]),
+        (LARGE_HISTORY, vec!["convergence_signal", "solution", "end"]),
         (0, vec!["convergence_signal", "solution", "gap", "end"]),
     ] {
         let node = launch_node(history);
@@ -193,7 +194,7 @@ async fn resume_after_end_replays_remaining_frames() {
         let last = wait_for_status(&node, session, |state, _| state == SessionState::Ended).await;
         let mut client =
             ResumingClient { next: FrameSequence(last.0 - 2), ..ResumingClient::new() };
-        client.subscribe(&node, session, true).await;
+        client.subscribe(&node, session, Follow::All).await;
         while client.read().await {}
         assert_eq!(client.kinds, expected);
         assert_eq!(client.next, last.next());
@@ -202,17 +203,18 @@ async fn resume_after_end_replays_remaining_frames() {
 
 #[actix_rt::test(system = "TestSystem")]
 async fn resume_from_future_sequence_restarts_stream() {
-    let node = launch_node(64 << 20);
+    let node = launch_node(LARGE_HISTORY);
     let session = open(&node, lossless()).await;
     let last = wait_for_status(&node, session, |state, _| state == SessionState::Live).await;
     let mut client =
         ResumingClient { next: FrameSequence(last.0 + 1_000), ..ResumingClient::new() };
     let from_sequence = client.next;
-    client.subscribe(&node, session, true).await;
+    client.subscribe(&node, session, Follow::All).await;
     client.next = FrameSequence(0);
     while client.gaps.is_empty() {
         client.read().await;
     }
+
     assert_eq!(client.kinds[0], "session_opened");
     let [Gap { from_sequence: gap_start, continues_after }] = client.gaps[..] else {
         panic!("{:?}", client.gaps)
@@ -231,7 +233,7 @@ async fn resumed_stream_has_x_only_with_include_solution() {
     let session = open(&node, stream).await;
     for include_solution in [false, true] {
         let mut client = ResumingClient::new();
-        client.subscribe(&node, session, include_solution).await;
+        client.subscribe(&node, session, Follow::from_options(None, include_solution)).await;
         while !client.kinds.contains(&"convergence_signal") {
             client.read().await;
         }

@@ -20,6 +20,7 @@ from statistics import median
 from .clients import KINDS, Client
 from .cluster import Cluster
 
+STEP_INTERVAL = 0.4
 # From the second third of the run to the last. The first third is the warm-up.
 MAX_GROWTH = {"node KiB": 2048, "node descriptors": 10, "Redis KiB": 512}
 
@@ -33,15 +34,18 @@ def run_under_faults(cluster, steps, seconds):
 
     def repeat(step):
         try:
-            while not stopped.wait(0.4):
+            while not stopped.wait(STEP_INTERVAL):
                 step()
         finally:
             stopped.set()
 
     with ThreadPoolExecutor(len(steps)) as pool, ExitStack() as cleanup:
+        # On exit, the threads are stopped first, and then `result` raises the exception of any that has failed.
         for step in steps:
-            cleanup.callback(pool.submit(repeat, step).result)
+            thread = pool.submit(repeat, step)
+            cleanup.callback(thread.result)
         cleanup.callback(stopped.set)
+
         for fault in cluster.faults():
             if stopped.wait(cluster.rng.uniform(5, 15)) or time.monotonic() > deadline:
                 return faults, samples
@@ -102,16 +106,24 @@ def check_leftovers(cluster, clients):
 
 
 def soak(cluster, seconds):
-    clients = [Client(cluster.nodes, cluster.rng.random()) for _ in range(11)]
-    writers = clients[:6]
-    subscribers = clients[6:9]
-    churners = clients[9:]
+    def new_clients(count):
+        return [Client(cluster.nodes, cluster.rng.random()) for _ in range(count)]
+
+    assigners = new_clients(len(KINDS))
+    adders = new_clients(len(KINDS))
+    subscribers = new_clients(len(KINDS))
+    churners = new_clients(2)
+    writers = assigners + adders
+    clients = writers + subscribers + churners
 
     for writer, kind in zip(writers, KINDS * 2):
         writer.create(kind)
-    steps = [writer.assign for writer in writers[:3]] + [writer.add for writer in writers[3:]]
+
+    steps = [assigner.assign for assigner in assigners]
+    steps += [adder.add for adder in adders]
     steps += [churner.churn for churner in churners]
-    steps += [partial(subscriber.subscribe, writer.path, 100) for subscriber, writer in zip(subscribers, writers)]
+    for subscriber, assigner in zip(subscribers, assigners):
+        steps.append(partial(subscriber.subscribe, assigner.path, frames=100))
 
     started = time.monotonic()
     faults, samples = run_under_faults(cluster, steps, seconds)

@@ -49,9 +49,13 @@ class Client:
             except (OSError, HTTPException) as error:
                 self.responses[type(error).__name__] += 1
                 return None
+
             assert response.status in (*expected, 503), f"{method} {path}: {response.status} {text}"
-            self.responses["503" if response.status == 503 else "ok"] += 1
-            return response.status != 503 and text
+            if response.status == 503:
+                self.responses["503"] += 1
+                return None
+            self.responses["ok"] += 1
+            return text
 
         started = time.monotonic()
         text = eventually(f"{method} {path}", attempt)
@@ -64,7 +68,7 @@ class Client:
         self.b = [0] * SIZE
         body = {"matrix": IDENTITY, "vector": self.b, "persistent": kind == "persistent"}
         name = {} if kind == "unnamed" else {"session_id": f"{kind}-{self.rng.getrandbits(64):x}"}
-        status = self.call("POST", "?live=true", body | name, (200, 201))
+        status = self.call("POST", "?live=true", body | name, expected=(200, 201))
         self.path = f"/{status['session_id']}"
         self.internal_id = status["internal_id"]
         self.work["sessions"] += 1
@@ -117,5 +121,5 @@ class Client:
     def churn(self):
         self.create(self.rng.choice(KINDS))
         self.add()
-        self.subscribe(self.path, 1)
+        self.subscribe(self.path, frames=1)
         self.delete()

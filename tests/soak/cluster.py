@@ -150,6 +150,7 @@ class Cluster:
         node.child.send_signal(SIGCONT)
 
     def kill_primary(self, *nodes):
+        """Kills the primary and the given nodes at once. The primary restarts only after the failover."""
         primary = self.primary()
         for process in primary, *nodes:
             process.stop(SIGKILL)
@@ -174,6 +175,7 @@ class Cluster:
             time.sleep(self.rng.uniform(1, 8))
 
     def faults(self):
+        """Yields faults without end: every kind once in a random order, and then again."""
         kinds = [
             self.kill_node,
             self.terminate_node,

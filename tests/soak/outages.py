@@ -31,6 +31,8 @@ PROBE_INTERVAL = 0.02
 QUIET_SECONDS = 4
 # This is longer than the lease.
 FAULT_SECONDS = 5
+# A shorter gap between two successes does not count as a failure.
+MIN_OUTAGE_SECONDS = 0.5
 
 
 def request(node, method, path, body=None):
@@ -167,9 +169,10 @@ def measure(cluster, fault):
     request(cluster.survivor, "DELETE", path)
 
     figures = {name: end - start for name, (start, end) in outages.items()}
-    if figures["Redis"] > 0.5:
-        resumed = max(end for start, end in outages.values() if end - start > 0.5)
-        figures["after Redis"] = resumed - outages["Redis"][1]
+    if figures["Redis"] > MIN_OUTAGE_SECONDS:
+        resumed = max(end for start, end in outages.values() if end - start > MIN_OUTAGE_SECONDS)
+        _, redis_resumed = outages["Redis"]
+        figures["after Redis"] = resumed - redis_resumed
     return figures
 
 

@@ -19,6 +19,12 @@ pub(crate) struct Redis {
     settings: Vec<String>,
 }
 
+#[derive(Clone, Copy)]
+enum Transport {
+    Plain,
+    Tls,
+}
+
 /// Paths of a TLS certificate for 127.0.0.1, its private key and the CA certificate.
 struct Certificates {
     authority: PathBuf,
@@ -28,23 +34,23 @@ struct Certificates {
 
 impl Redis {
     pub(crate) fn start() -> Self {
-        Self::new(false, vec![])
+        Self::new(Transport::Plain, vec![])
     }
 
     /// Starts Redis with additional command-line arguments.
     pub(crate) fn with_settings(settings: Vec<String>) -> Self {
-        Self::new(false, settings)
+        Self::new(Transport::Plain, settings)
     }
 
     pub(crate) fn with_tls() -> Self {
-        Self::new(true, vec![])
+        Self::new(Transport::Tls, vec![])
     }
 
     /// Starts a Redis Cluster of three primaries. A fourth server replicates the one with the
     /// index `replicated`, if any.
     pub(crate) fn start_cluster(replicated: Option<usize>) -> Vec<Self> {
         let start = |_| {
-            let bus = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+            let bus = free_port();
             let settings =
                 format!("--cluster-port {bus} --cluster-enabled yes --cluster-node-timeout 2000");
             Self::with_settings(settings.split(' ').map(str::to_owned).collect())
@@ -57,6 +63,7 @@ impl Redis {
         }
 
         let port = servers[0].port.to_string();
+        // The settings start with `--cluster-port` and its value.
         let bus = &servers[0].settings[1];
         for server in servers.iter() {
             server.command(&["CLUSTER", "MEET", "127.0.0.1", &port, bus]);
@@ -79,7 +86,7 @@ impl Redis {
     /// Starts a replica of this server, and waits until it has the data.
     pub(crate) fn start_replica(&self) -> Self {
         let settings = ["--replicaof", "127.0.0.1", &self.port.to_string()];
-        let replica = Self::new(false, settings.map(str::to_owned).to_vec());
+        let replica = Self::new(Transport::Plain, settings.map(str::to_owned).to_vec());
         self.await_replication(&replica);
         replica
     }
@@ -100,7 +107,7 @@ impl Redis {
     /// Starts a Sentinel that monitors `primary` as `main`, with additional lines of `settings`.
     pub(crate) fn sentinel_of(primary: SocketAddr, quorum: u32, settings: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = free_port();
         let path = directory.path().join("sentinel.conf");
         let primary = primary.port();
         let settings = format!(
@@ -163,10 +170,13 @@ impl Redis {
         kill_process(Pid::from_child(self.server.as_ref().unwrap()), signal).unwrap();
     }
 
-    fn new(with_tls: bool, settings: Vec<String>) -> Self {
+    fn new(transport: Transport, settings: Vec<String>) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let certificates = with_tls.then(|| Certificates::generate(directory.path()));
+        let port = free_port();
+        let certificates = match transport {
+            Transport::Plain => None,
+            Transport::Tls => Some(Certificates::generate(directory.path())),
+        };
         let mut redis = Self { server: None, port, directory, certificates, settings };
         redis.restart();
         redis
@@ -234,40 +244,35 @@ impl Drop for Redis {
     }
 }
 
-impl Certificates {
-    fn generate(directory: &Path) -> Self {
-        let [authority, authority_key, certificate, key, request] =
-            ["ca.pem", "ca.key", "own.pem", "own.key", "own.csr"].map(|name| directory.join(name));
-        let extensions = directory.join("extensions");
-        std::fs::write(&extensions, "subjectAltName=IP:127.0.0.1\n").unwrap();
+fn free_port() -> u16 {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+}
 
-        let openssl = |arguments: &[&std::ffi::OsStr]| {
-            let output =
-                Command::new("openssl").args(arguments).output().expect("openssl is installed");
+impl Certificates {
+    /// Creates a certificate authority in `directory`, and a certificate that it has signed.
+    fn generate(directory: &Path) -> Self {
+        const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+        let openssl = |arguments: &str| {
+            let output = Command::new("openssl")
+                .current_dir(directory)
+                .args(arguments.split(' '))
+                .output()
+                .expect("openssl is installed");
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         };
-        let split_arguments = |text: &'static str| text.split(' ').map(std::ffi::OsStr::new);
 
-        let ca_arguments: Vec<_> = split_arguments("req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=ca -keyout")
-            .chain([authority_key.as_os_str(), "-out".as_ref(), authority.as_os_str()])
-            .collect();
-        openssl(&ca_arguments);
+        std::fs::write(directory.join("extensions"), "subjectAltName=IP:127.0.0.1\n").unwrap();
+        openssl(&format!("req -x509 {NEW_KEY} -days 2 -subj /CN=ca -keyout ca.key -out ca.pem"));
+        openssl(&format!("req {NEW_KEY} -subj /CN=redis -keyout own.key -out own.csr"));
+        openssl(
+            "x509 -req -days 2 -CAcreateserial -in own.csr -CA ca.pem -CAkey ca.key \
+             -extfile extensions -out own.pem",
+        );
 
-        let csr_arguments: Vec<_> = split_arguments(
-            "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=redis -keyout",
-        )
-        .chain([key.as_os_str(), "-out".as_ref(), request.as_os_str()])
-        .collect();
-        openssl(&csr_arguments);
-
-        let sign_arguments: Vec<_> = split_arguments("x509 -req -days 2 -CAcreateserial -in")
-            .chain([request.as_os_str(), "-CA".as_ref(), authority.as_os_str()])
-            .chain(["-CAkey".as_ref(), authority_key.as_os_str()])
-            .chain(["-extfile".as_ref(), extensions.as_os_str()])
-            .chain(["-out".as_ref(), certificate.as_os_str()])
-            .collect();
-        openssl(&sign_arguments);
-
-        Self { authority, certificate, key }
+        Self {
+            authority: directory.join("ca.pem"),
+            certificate: directory.join("own.pem"),
+            key: directory.join("own.key"),
+        }
     }
 }

@@ -43,6 +43,7 @@ fn manual_lists_every_field_with_its_flags() {
     let explanation = stdout(run_workflow(WORKFLOW, &[]));
     let mut fields = BTreeSet::new();
     for (line, effect) in explanation.lines().zip(explanation.lines().skip(1)) {
+        // A line with `spec.PATH: VALUE` is followed by one with the flags that it sets.
         let Some((_, setting)) = line.split_once("  spec.") else { continue };
         let (path, _) = setting.split_once(':').unwrap();
         let field = path.split_once("].").map_or(path, |(_, of_agent)| of_agent);
@@ -165,15 +166,15 @@ fn user() -> ApiKey {
 
 fn send(server: &Process, line: &str, body: &str) -> Response {
     let key = user().header();
-    let headers = [
-        ("authorization", &*key),
-        ("accept-encoding", "gzip"),
-        ("content-type", "application/json"),
-    ];
-    request(server.address, line, &headers[..if body.is_empty() { 2 } else { 3 }], body.as_bytes())
+    let mut headers = vec![("authorization", &*key), ("accept-encoding", "gzip")];
+    if !body.is_empty() {
+        headers.push(("content-type", "application/json"));
+    }
+    request(server.address, line, &headers, body.as_bytes())
 }
 
-fn log_of(mut server: Process) -> String {
+/// Stops the server, and returns its log.
+fn stop_and_read_log(mut server: Process) -> String {
     let mut stderr = server.stderr();
     let mut log = String::new();
     server.signal(Signal::TERM);
@@ -195,13 +196,16 @@ fn streaming_monitoring_and_rate_limits_take_effect() {
         ("sessions: 100", "sessions: 1"),
     ];
     let server = Settings::new(&edits, "").start("");
+
     let stream = send(&server, "POST /api/v1/solve-stream", IDENTITY);
     assert!(stream.header("content-type").unwrap().starts_with("text/event-stream"));
     assert_eq!(stream.header("content-encoding"), None);
     assert!(stream.header("ratelimit-policy").unwrap().contains("q=77;w=3600"));
+
     let rejected = |path| problem_code(&send(&server, path, IDENTITY).json()).to_owned();
     assert_eq!(rejected("POST /api/v1/sessions"), "tenant-over-quota");
     assert_eq!(rejected("POST /api/v1/solve-stream"), "quota-exceeded");
+
     let text = stream.text();
     assert!(text.contains("heartbeat"));
     assert!(text.contains(r#""reason":"expired""#));
@@ -211,36 +215,56 @@ fn streaming_monitoring_and_rate_limits_take_effect() {
     assert!(fetch("/internal/metrics", &[("authorization", &key)]).contains("weir_build_info"));
     assert!(fetch("/internal/metrics", &[]).contains(r#""status":401"#));
     assert_eq!(fetch("/healthz", &[]), "{\"status\":\"ok\"}\n");
-    assert_eq!(log_of(server), "");
+    assert_eq!(stop_and_read_log(server), "");
+}
+
+/// How a server verifies and corrects solves.
+#[derive(Debug, PartialEq)]
+struct Verification {
+    /// The number of verifications of a long solve, up to 2. More than one shows periodic ones.
+    checks: usize,
+    tolerance: f64,
+    /// The end reason of a solve that diverges unless it is corrected.
+    diverging_solve: String,
+    probes: usize,
+}
+
+/// Starts a server with the edited workflow, and observes requests with these `options`.
+fn observe_verification(edits: &[(&str, &str)], options: Value) -> Verification {
+    let server = Settings::new(edits, "").start("--compression none");
+    let solve =
+        |body: &str| Vec::from_iter(send(&server, "POST /api/v1/solve-stream", body).frames());
+    let frames = solve(&poisson(30, "jacobi", options.clone()));
+    let checks = frames.iter().filter(|frame| frame["type"] == "verification_result").count();
+
+    let diverging = json!({
+        "matrix": [[1, 2], [3, 1]], "vector": [1, 1], "method": "jacobi", "options": options,
+    });
+    let end = solve(&diverging.to_string()).pop().unwrap();
+
+    let session = send(&server, "POST /api/v1/sessions?wait_ms=10000", IDENTITY).json();
+    let verify = json!({"session_id": session["session_id"]}).to_string();
+    let result = send(&server, "POST /api/v1/verify", &verify).json();
+
+    Verification {
+        checks: checks.min(2),
+        tolerance: frames[0]["tolerance"].as_f64().unwrap(),
+        diverging_solve: end["reason"].as_str().unwrap().to_owned(),
+        probes: result["residual_components"].as_array().unwrap().len(),
+    }
 }
 
 #[test]
 fn verification_fields_are_the_defaults_of_requests() {
-    let observe = |edits: &[(&str, &str)], options: Value| {
-        let server = Settings::new(edits, "").start("--compression none");
-        let solve =
-            |body: &str| Vec::from_iter(send(&server, "POST /api/v1/solve-stream", body).frames());
-        let frames = solve(&poisson(30, "jacobi", options.clone()));
-        let checks = frames.iter().filter(|frame| frame["type"] == "verification_result").count();
-
-        let diverging = json!({"matrix": [[1, 2], [3, 1]], "vector": [1, 1], "method": "jacobi", "options": options});
-        let end = solve(&diverging.to_string()).pop().unwrap();
-
-        let session = send(&server, "POST /api/v1/sessions?wait_ms=10000", IDENTITY).json();
-        let verify = json!({"session_id": session["session_id"]}).to_string();
-        let probes =
-            send(&server, "POST /api/v1/verify", &verify).json()["residual_components"].take();
-
-        json!([
-            checks.min(2),
-            frames[0]["tolerance"],
-            end["reason"],
-            probes.as_array().unwrap().len()
-        ])
+    let unedited = Verification {
+        checks: 2,
+        tolerance: 1e-8,
+        diverging_solve: "converged".to_owned(),
+        probes: 10,
     };
-
-    assert_eq!(observe(&[], json!({})), json!([2, 1e-8, "converged", 10]));
-    assert_eq!(observe(&[("interval: 100", "interval: 100000")], json!({}))[0], 1);
+    assert_eq!(observe_verification(&[], json!({})), unedited);
+    let long_interval = [("interval: 100", "interval: 100000")];
+    assert_eq!(observe_verification(&long_interval, json!({})).checks, 1);
 
     let edits = [
         ("enabled: true", "enabled: false"),
@@ -248,27 +272,39 @@ fn verification_fields_are_the_defaults_of_requests() {
         ("count: 10", "count: 3"),
         ("correction: true", "correction: false"),
     ];
-    assert_eq!(observe(&edits, json!({})), json!([0, 0.01, "diverged", 3]));
+    let disabled = Verification {
+        checks: 0,
+        tolerance: 0.01,
+        diverging_solve: "diverged".to_owned(),
+        probes: 3,
+    };
+    assert_eq!(observe_verification(&edits, json!({})), disabled);
+
     let options = json!({"verification_enabled": true, "tolerance": 1e-8, "auto_correction": true});
-    assert_eq!(observe(&edits, options), json!([2, 1e-8, "converged", 3]));
+    let overridden = Verification { probes: 3, ..unedited };
+    assert_eq!(observe_verification(&edits, options), overridden);
 }
 
 #[test]
 fn flags_and_variables_override_the_workflow() {
     let settings = Settings::new(&[], "");
-    let limits = |flags: &str, variables: &[(&str, &str)]| {
+    let max_sessions_and_mebibytes = |flags: &str, variables: &[(&str, &str)]| {
         let mut command = settings.command(&format!("--access access.yaml {flags}"));
         let server = Process::spawn_and_await_listening(command.envs(variables.iter().copied()));
         let node = send(&server, "GET /health", "").json()["node"].take();
         let mebibytes = node["memory_limit_mb"].as_f64().unwrap() * 1e6 / 1_048_576.0;
         (node["max_running_sessions"].as_u64().unwrap(), mebibytes.round())
     };
+
     let verifier = "--workflow-agent verifier";
-    assert_eq!(limits(verifier, &[]), (0, 360.0));
+    assert_eq!(max_sessions_and_mebibytes(verifier, &[]), (0, 360.0));
     let variables = [("WEIR_MAX_SESSIONS", "5"), ("WEIR_MEMORY_LIMIT", "512MiB")];
-    assert_eq!(limits(verifier, &variables), (5, 168.0));
-    assert_eq!(limits(&format!("{verifier} --max-sessions 7"), &variables), (7, 168.0));
-    assert_eq!(limits("--max-memory 100MiB", &[]), (1_000, 100.0));
+    assert_eq!(max_sessions_and_mebibytes(verifier, &variables), (5, 168.0));
+    assert_eq!(
+        max_sessions_and_mebibytes(&format!("{verifier} --max-sessions 7"), &variables),
+        (7, 168.0)
+    );
+    assert_eq!(max_sessions_and_mebibytes("--max-memory 100MiB", &[]), (1_000, 100.0));
 }
 
 #[test]
@@ -283,8 +319,8 @@ fn authentication_follows_the_workflow_unless_it_is_overridden() {
     assert!(error.contains("workflow.yaml:50:") && error.contains("WEIR_KEY"), "{error}");
     assert_eq!(status(&mut required.command("--no-auth")), 200);
 
-    let limits = &WORKFLOW[WORKFLOW.find("bearer_token").unwrap()..];
-    let open = Settings::new(&[(limits, "none\n")], "");
+    let authentication_and_limits = &WORKFLOW[WORKFLOW.find("bearer_token").unwrap()..];
+    let open = Settings::new(&[(authentication_and_limits, "none\n")], "");
     assert_eq!(status(&mut open.command("")), 200);
     assert_eq!(status(open.command("").env("WEIR_KEY", OPERATOR_KEY)), 401);
     assert_eq!(status(open.command("").env("WEIR_KEY", OsStr::from_bytes(&[0xff; 24]))), 401);
@@ -302,18 +338,29 @@ fn identity_providers_are_used_only_with_the_integration() {
 
 #[test]
 fn fields_that_a_lone_node_cannot_honor_are_logged_with_their_lines() {
-    let lines = |edits: &[(&str, &str)], flags: &str| {
-        let log = log_of(Settings::new(edits, "").start(flags));
-        Vec::from_iter(
-            log.split("workflow.yaml:").skip(1).map(|rest| rest[..2].parse::<u8>().unwrap()),
-        )
+    // The lines of these fields in the example workflow.
+    const REPLICAS: u8 = 11;
+    const CONSENSUS: u8 = 41;
+    const TRACING: u8 = 48;
+    const INTEGRATION: u8 = 51;
+    const RATE_LIMIT: u8 = 53;
+
+    let logged_lines = |edits: &[(&str, &str)], flags: &str| {
+        let log = stop_and_read_log(Settings::new(edits, "").start(flags));
+        let locations = log.split("workflow.yaml:").skip(1);
+        Vec::from_iter(locations.map(|location| location[..2].parse::<u8>().unwrap()))
     };
-    assert_eq!(lines(&[], ""), [11, 48, 41, 51]);
-    assert_eq!(lines(&[], "--otlp-endpoint http://127.0.0.1:1 --accept-tokens false"), [11, 41]);
+    assert_eq!(logged_lines(&[], ""), [REPLICAS, TRACING, CONSENSUS, INTEGRATION]);
+    let flags = "--otlp-endpoint http://127.0.0.1:1 --accept-tokens false";
+    assert_eq!(logged_lines(&[], flags), [REPLICAS, CONSENSUS]);
+
     let settings = Settings::new(&[], "");
     let server =
         Process::spawn_and_await_listening(settings.command("").env("WEIR_KEY", OPERATOR_KEY));
-    assert!(log_of(server).contains("workflow.yaml:53:"), "WEIR_KEY has no rate limit");
+    let log = stop_and_read_log(server);
+    assert!(log.contains(&format!("workflow.yaml:{RATE_LIMIT}:")), "WEIR_KEY has no rate limit");
+
     // With tracing off, not even the collector's URL is read.
-    assert_eq!(lines(&[("tracing: true", "tracing: false")], "--otlp-endpoint ?"), [11, 41, 51]);
+    let lines = logged_lines(&[("tracing: true", "tracing: false")], "--otlp-endpoint ?");
+    assert_eq!(lines, [REPLICAS, CONSENSUS, INTEGRATION]);
 }

@@ -1,4 +1,6 @@
 //! Simulations of validator clusters in which some nodes are Byzantine.
+//!
+//! A cluster of n nodes tolerates (n − 1) / 3 of them: one of four, or two of seven.
 
 use std::collections::BTreeSet;
 
@@ -14,19 +16,70 @@ use weir_simulation::trace::TraceEntry;
 use super::run;
 use crate::support::simulation::BYZANTINE;
 
-/// Returns the `BYZANTINE` scenario with `nodes` nodes and explicit faults instead of random ones.
-/// Each `(node, kind)` in `byzantine_faults` lasts for the whole run, and `faults` is the YAML of
-/// further faults.
-fn scenario_with(nodes: u16, byzantine_faults: &[(u16, &str)], faults: &str) -> String {
-    let format_fault = |(node, kind): &(u16, &str)| {
-        format!("{{ node: {node}, kind: {kind}, at: 0 s, duration: 60 s }}, ")
-    };
-    let base = BYZANTINE.split("random_faults").next().unwrap();
-    let base = base.replace("nodes: 4\nmax_nodes: 7", &format!("nodes: {nodes}"));
-    format!(
-        "{base}faults: [{}{faults}]",
-        byzantine_faults.iter().map(format_fault).collect::<String>()
-    )
+/// The seed of the runs with explicit faults. The times of some faults depend on it.
+const SEED: u64 = 1;
+
+/// The certificates that the final check obtains: a routine one and a fresh one for each of the two
+/// sessions.
+const IDLE_CERTIFICATES: usize = 4;
+
+/// A scenario like [`BYZANTINE`], with explicit faults instead of random ones. At first, node 0 owns
+/// the session `grid`, and node 2 owns `dominant`.
+struct Cluster<'a> {
+    nodes: u16,
+    /// Each Byzantine node, with the kind of fault that it commits during the whole run.
+    byzantine: &'a [(u16, &'a str)],
+    /// The YAML of further faults. By default, a fault affects node 0, and a node that crashes
+    /// restarts at once.
+    faults: &'a [&'a str],
+    grid_updates: u32,
+    grid_interval_ms: u32,
+}
+
+const HONEST_CLUSTER: Cluster<'static> =
+    Cluster { nodes: 4, byzantine: &[], faults: &[], grid_updates: 12, grid_interval_ms: 70 };
+
+impl Cluster<'_> {
+    fn to_yaml(&self) -> String {
+        let mut faults = vec![];
+        for (node, kind) in self.byzantine {
+            faults.push(format!("{{ node: {node}, kind: {kind}, at: 0 s, duration: 60 s }}"));
+        }
+        for fault in self.faults {
+            faults.push(fault.to_string());
+        }
+        let faults = faults.join(", ");
+
+        let Self { nodes, grid_updates, grid_interval_ms, .. } = self;
+        format!(
+            "
+name: Byzantine nodes cannot certify false results
+time_limit: 60 s
+nodes: {nodes}
+validators: true
+node:
+  workers: 1
+  heavy_workers: 1
+  picoseconds_per_nonzero: 100000
+  store: {{ durability: sync, latency: 500us, lease: 300 ms }}
+sessions:
+  - name: grid
+    system: {{ kind: resistor_grid, side: 3 }}
+    costs: {{ starts_at: 20 ms, every: {grid_interval_ms} ms, closed_loop: true, updates: {grid_updates}, costs: 1, entries: 2 }}
+    client: {{ reconnects_after: 20 ms }}
+  - name: dominant
+    node: 2
+    system: {{ kind: diagonally_dominant, unknowns: 8, nonzeros: 24 }}
+    costs: {{ starts_at: 30 ms, every: 140 ms, closed_loop: true, updates: 12, costs: 2, burst: 2, hot_rows: 2 }}
+    client: {{ opens_at: 2 ms, reconnects_after: 20 ms, load_balanced: true }}
+faults: [{faults}]
+"
+        )
+    }
+
+    fn run(&self) -> RunOutcome {
+        run(&self.to_yaml(), SEED)
+    }
 }
 
 /// Returns the validators accused of contradicting themselves. Accusations by nodes 0 and 1, which
@@ -43,6 +96,7 @@ fn exposed_validators(outcome: &RunOutcome) -> Vec<&str> {
     names.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
+/// Asserts that `NoFalseCertificates` was violated, with a message that contains `detail`.
 fn assert_violation(outcome: &RunOutcome, detail: &str) {
     let violations = &outcome.findings.violations;
     let mut false_certificates =
@@ -58,18 +112,22 @@ fn invariants_hold_with_byzantine_minority() {
     let scenario = Scenario::from_yaml(BYZANTINE).unwrap();
     let mut injected = BTreeSet::new();
     let mut checked = BTreeSet::new();
-    let mut sizes = BTreeSet::new();
+    let mut node_counts = BTreeSet::new();
+
+    // In the run with seed 33, a node proposes a stale epoch.
     for seed in (1..=24).chain([33]) {
         let outcome = runner::run(&scenario, seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
         let byzantine_nodes =
             (0..7).filter(|node| outcome.trace.contains(&format!("byzantine/node-{node}")));
-        sizes.insert((scenario.instantiate(seed).nodes, byzantine_nodes.count()));
+        node_counts.insert((scenario.instantiate(seed).nodes, byzantine_nodes.count()));
         injected.extend(outcome.faults.into_keys().filter(|kind| kind.is_byzantine()));
         checked.extend(outcome.findings.check_counts.into_keys());
     }
+
     assert_eq!(injected, FaultKind::BYZANTINE.into());
-    assert!(sizes.is_superset(&[(4, 1), (7, 2)].into()), "{sizes:?}");
+    // One Byzantine node of four has occurred, and two of seven.
+    assert!(node_counts.is_superset(&[(4, 1), (7, 2)].into()), "{node_counts:?}");
     let required = [
         Invariant::QuorumsAreValid,
         Invariant::NoFalseCertificates,
@@ -89,50 +147,69 @@ fn byzantine_node_is_outvoted_and_exposed_by_its_signatures() {
         ("replayed_vote", &[]),
         ("withheld_votes", &[]),
     ] {
-        let outcome = run(&scenario_with(4, &[(0, fault)], ""), 1);
+        let outcome = Cluster { byzantine: &[(0, fault)], ..HONEST_CLUSTER }.run();
         assert_eq!(outcome.findings.violations, [], "{fault}");
         assert!(outcome.faults.keys().any(|kind| kind.as_str() == fault), "{fault}");
-        assert_eq!(outcome.trace.matches("idle session certified").count(), 4, "{fault}");
+        assert_eq!(
+            outcome.trace.matches("idle session certified").count(),
+            IDLE_CERTIFICATES,
+            "{fault}"
+        );
         assert_eq!(exposed_validators(&outcome), expected, "{fault}");
     }
 }
 
 #[test]
 fn false_solution_gets_no_quorum_despite_collusion() {
-    let owner = "{ kind: false_solution, at: 0 s, duration: 500 ms }";
-    let outcome = run(&scenario_with(7, &[(1, "false_verdict")], owner), 1);
+    let cluster = Cluster {
+        nodes: 7,
+        byzantine: &[(1, "false_verdict")],
+        faults: &["{ kind: false_solution, at: 0 s, duration: 500 ms }"],
+        ..HONEST_CLUSTER
+    };
+    let outcome = cluster.run();
     assert_eq!(outcome.findings.violations, []);
     assert!(outcome.trace.contains("false_verdict instead of Refuted"), "{}", outcome.trace);
     assert_eq!(exposed_validators(&outcome), ["node-0", "node-1"]);
 }
 
+/// A validator's ledger records what it has signed. Each case restarts a validator, and must violate
+/// an invariant only with the bug that skips the ledger.
 #[test]
 fn ledger_rejects_second_system_and_stale_epoch_after_crash() {
-    let second = "{ node: 2, kind: crash, at: 150 ms }, { kind: double_proposal, at: 200 ms, duration: 200 ms }";
-    let earlier = "{ node: 2, kind: crash, at: 100 ms }, { node: 3, kind: crash, at: 500 ms }";
-    for (text, detail) in [
-        (scenario_with(4, &[], second), "two different systems"),
-        (scenario_with(4, &[(0, "stale_epoch")], earlier), "a stale epoch"),
-    ] {
-        let scenario = Scenario::from_yaml(&text).unwrap();
-        assert_eq!(runner::run(&scenario, 1).unwrap().findings.violations, []);
-        assert_violation(
-            &runner::run_with_bug(&scenario, 1, Some(SeededBug::SkipsLedger)).unwrap(),
-            detail,
-        );
+    let second_system = Cluster {
+        faults: &[
+            "{ node: 2, kind: crash, at: 150 ms }",
+            "{ kind: double_proposal, at: 200 ms, duration: 200 ms }",
+        ],
+        ..HONEST_CLUSTER
+    };
+    // The crash of its owner starts a new epoch of `dominant`.
+    let stale_epoch = Cluster {
+        byzantine: &[(0, "stale_epoch")],
+        faults: &["{ node: 2, kind: crash, at: 100 ms }", "{ node: 3, kind: crash, at: 500 ms }"],
+        ..HONEST_CLUSTER
+    };
+
+    for (cluster, detail) in
+        [(second_system, "two different systems"), (stale_epoch, "a stale epoch")]
+    {
+        let scenario = Scenario::from_yaml(&cluster.to_yaml()).unwrap();
+        assert_eq!(runner::run(&scenario, SEED).unwrap().findings.violations, []);
+
+        let without_ledger = runner::run_with_bug(&scenario, SEED, Some(SeededBug::SkipsLedger));
+        assert_violation(&without_ledger.unwrap(), detail);
     }
 }
 
 #[test]
 fn checker_reports_violations_with_two_byzantine_nodes_of_four() {
-    assert_violation(
-        &run(&scenario_with(4, &[(0, "equivocation"), (1, "stale_epoch")], ""), 1),
-        "two different systems were certified",
-    );
-    assert_violation(
-        &run(&scenario_with(4, &[(0, "withheld_votes"), (1, "withheld_votes")], ""), 1),
-        "has no certificate",
-    );
+    let lying = Cluster { byzantine: &[(0, "equivocation"), (1, "stale_epoch")], ..HONEST_CLUSTER };
+    assert_violation(&lying.run(), "two different systems were certified");
+
+    let silent =
+        Cluster { byzantine: &[(0, "withheld_votes"), (1, "withheld_votes")], ..HONEST_CLUSTER };
+    assert_violation(&silent.run(), "has no certificate");
 }
 
 /// Asserts that a session missed its quorum and began a new epoch, and that each of the two sessions
@@ -143,50 +220,64 @@ fn assert_certified_in_new_epoch(outcome: &RunOutcome) {
     assert_eq!(findings.violations, []);
     let (_, after_missed_quorum) = trace.split_once("quorum_missed").unwrap();
     assert!(after_missed_quorum.contains("session_evicted grid"), "{trace}");
-    assert_eq!(trace.matches("idle session certified").count(), 4, "{trace}");
+    assert_eq!(trace.matches("idle session certified").count(), IDLE_CERTIFICATES, "{trace}");
 }
 
 #[test]
 fn session_is_certified_in_new_epoch_after_owner_equivocates() {
-    let fault = "{ kind: equivocation, at: 0 s, duration: 2 s }";
-    assert_certified_in_new_epoch(&run(
-        &scenario_with(4, &[], fault).replacen("updates: 12", "updates: 7", 1),
-        1,
-    ));
+    let cluster = Cluster {
+        faults: &["{ kind: equivocation, at: 0 s, duration: 2 s }"],
+        grid_updates: 7,
+        ..HONEST_CLUSTER
+    };
+    assert_certified_in_new_epoch(&cluster.run());
 }
 
+/// The owner of `grid` crashes. The store's primary fails at a time at which its replica lacks the
+/// takeover, and another node crashes 0.1 ms later.
 #[test]
 fn session_is_certified_in_new_epoch_after_store_loses_takeover() {
-    let faults = "{ at: 200 ms, kind: crash }, { at: 380 ms, kind: primary_fails }, \
-                  { at: 380100us, kind: crash, node: 2 }";
-    assert_certified_in_new_epoch(&run(
-        &scenario_with(4, &[], faults).replace("every: 70", "every: 20"),
-        1,
-    ));
+    let cluster = Cluster {
+        faults: &[
+            "{ at: 200 ms, kind: crash }",
+            "{ at: 380 ms, kind: primary_fails }",
+            "{ at: 380100us, kind: crash, node: 2 }",
+        ],
+        grid_interval_ms: 20,
+        ..HONEST_CLUSTER
+    };
+    assert_certified_in_new_epoch(&cluster.run());
 }
 
 /// The update waits for a checkpoint. The worker panics while the session is publishing votes, and
-/// the checkpoint then turns out to be lost.
+/// the checkpoint then turns out to be lost. The times serve only to produce that order of events.
 #[test]
 fn update_gets_reply_when_store_fails_after_session_ends() {
-    let losses = [377, 613, 804, 904]
-        .map(|at| format!("{{ at: {at} ms, kind: store_loses_all }}, "))
-        .concat();
-    let faults = losses
-        + "{ at: 255 ms, kind: store_down, node: 0, duration: 248 ms }, { at: 742 ms, kind: worker_panic }";
-    assert_eq!(run(&scenario_with(4, &[], &faults), 1).findings.violations, []);
+    let cluster = Cluster {
+        faults: &[
+            "{ at: 377 ms, kind: store_loses_all }",
+            "{ at: 613 ms, kind: store_loses_all }",
+            "{ at: 804 ms, kind: store_loses_all }",
+            "{ at: 904 ms, kind: store_loses_all }",
+            "{ at: 255 ms, kind: store_down, node: 0, duration: 248 ms }",
+            "{ at: 742 ms, kind: worker_panic }",
+        ],
+        ..HONEST_CLUSTER
+    };
+    assert_eq!(cluster.run().findings.violations, []);
 }
 
 #[test]
 fn scenario_with_uncheckable_certificates_is_rejected() {
-    for (from, to, expected) in [
+    for (valid_yaml, invalid_yaml, expected) in [
         ("validators: true", "", "Byzantine faults require `validators: true`"),
         ("nodes: 4", "nodes: 3", "at least 4 nodes"),
         ("  store:", "  # store:", "`validators` requires"),
         ("burst: 2", "unkeyed_every: 2", "session `dominant`: with `validators`"),
         ("max_count: 12", "max_count: 0", "random_byzantine_faults.max_count"),
     ] {
-        let error = Scenario::from_yaml(&BYZANTINE.replace(from, to)).unwrap_err().to_string();
+        let text = BYZANTINE.replace(valid_yaml, invalid_yaml);
+        let error = Scenario::from_yaml(&text).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
 }

@@ -48,6 +48,7 @@ fn replay(name: &str, options: &[&str]) -> String {
     text
 }
 
+/// Runs a scenario, and returns the lines that its `replay` settings select.
 fn trace(scenario: &Scenario, seed: u64, bug: Option<SeededBug>) -> Vec<Line> {
     let outcome = runner::run_with_detail(scenario, seed, bug, Detail::Full).unwrap();
     let granularity = if scenario.replay.actors { Granularity::Actors } else { Granularity::Nodes };
@@ -87,6 +88,7 @@ fn traces_do_not_depend_on_delays_or_values() {
             for fault in faults.iter_mut().filter(|fault| fault.storm().is_none()) {
                 fault.duration.0 += Duration::from_millis(seed);
             }
+
             let seed = if name == "drift" { 1 } else { seed };
             let found = to_text(&trace(&scenario, seed, None));
             assert!(found == expected, "{name} at {factor}:\n{found}\nexpected:\n{expected}");
@@ -140,14 +142,15 @@ fn tracing_messages_does_not_change_a_run() {
 #[test]
 fn replay_filters_and_times_messages() {
     let text = replay("takeover", &["--format", "timed", "--kind", "FAULT"]);
-    assert_eq!(text.split_whitespace().collect::<Vec<_>>().join(" "), {
-        "530.000 ms node-0 ! fault: crash [for 5 s]"
-    });
+    let words: Vec<&str> = text.split_whitespace().collect();
+    assert_eq!(words.join(" "), "530.000 ms node-0 ! fault: crash [for 5 s]");
+
     let text = replay("takeover", &["--source", "store", "--from", "0 s", "--to", "400 ms"]);
     assert!(
         text.contains("checkpoint") && text.lines().all(|line| line.contains("store")),
         "{text}"
     );
+
     assert!(replay("takeover", &["--show", "actors"]).contains("node-1/worker"));
     assert!(!replay("update", &["--show", "nodes"]).contains("worker"));
 }

@@ -10,11 +10,12 @@ use weir_session::solve::SourcedUpdate;
 use weir_simulation::runner::with_nodes;
 use weir_simulation::scenario::Scenario;
 use weir_solver::advanced::LinearSystem;
-use weir_solver::{Change, MethodName, Update, gallery};
+use weir_solver::{MethodName, Update, gallery};
 use weir_stream::frame_channel::ClientSocket;
 
 use crate::support::live_sessions::live_session;
 
+/// Runs `test` against a simulated node with one worker.
 fn with_node(test: impl AsyncFnOnce(Node) + 'static) {
     let text = "
 name: one worker
@@ -31,15 +32,17 @@ async fn open(node: &Node, system: LinearSystem, method: MethodName) -> SessionI
         .session
 }
 
-/// Returns the longest time in milliseconds that one of several reads and probes takes.
+/// Returns the longest time in milliseconds that one of several reads and probes takes. Asserts that
+/// the session is still unsolved after them.
 async fn slowest_request(node: &Node, session: SessionId) -> f64 {
     let now = async || node.status(session).await.unwrap().elapsed_ms;
     let mut slowest = 0.0;
     for request in 0..6 {
         let start = now().await;
-        match request % 2 {
-            0 => drop(node.verify(session, Challenge::Rows(vec![0])).await.unwrap()),
-            _ => drop(node.read(session, None, Unknowns::NONE).await.unwrap()),
+        if request % 2 == 0 {
+            drop(node.verify(session, Challenge::Rows(vec![0])).await.unwrap());
+        } else {
+            drop(node.read(session, None, Unknowns::NONE).await.unwrap());
         }
         slowest = f64::max(slowest, now().await - start);
     }
@@ -67,6 +70,7 @@ fn long_iterations_and_their_readers_do_not_wait_for_factorizations() {
         let iterating = open(&node, gallery::poisson_2d(700, 1).unwrap(), MethodName::Jacobi).await;
         slowest_request(&node, iterating).await;
         let alone = slowest_request(&node, iterating).await;
+
         let system = gallery::diagonally_dominant(3_000, 15_000, 1).unwrap();
         let direct = open(&node, system, MethodName::Direct).await;
         while !node.status(direct).await.unwrap().settled {
@@ -77,69 +81,95 @@ fn long_iterations_and_their_readers_do_not_wait_for_factorizations() {
     });
 }
 
-/// Each update adds columns of `A` to `b`, without rounding, so the exact solution is known.
-#[test]
-fn followed_entries_are_estimated_within_their_bounds_before_x_is_settled() {
-    const N: usize = 100_000;
-    const STRIDE: usize = 10;
-    let exact = |version: u64, row: usize| {
-        if row % STRIDE == 5 && version > 0 { 64f64.powi(version as i32) } else { 0.0 }
-    };
+/// A tridiagonal system whose updates cause no rounding, so that every version has a known solution.
+mod tridiagonal {
+    use weir_solver::advanced::LinearSystem;
+    use weir_solver::{Change, Update};
 
-    let update = move |version: u64| {
+    const ORDER: usize = 100_000;
+    const DIAGONAL: f64 = 2.125;
+    /// The solution is zero except in the rows `FIRST_ROW + k * STRIDE`.
+    const FIRST_ROW: usize = 5;
+    const STRIDE: usize = 10;
+    /// One of those rows.
+    pub(super) const NONZERO_ROW: usize = 505;
+    pub(super) const LAST_VERSION: u64 = 4;
+
+    /// Returns version 0, in which `b` is zero.
+    pub(super) fn system() -> LinearSystem {
+        let mut a = sprs::TriMatI::<f64, u32>::new((ORDER, ORDER));
+        for row in 0..ORDER {
+            a.add_triplet(row, row, DIAGONAL);
+        }
+        for row in 1..ORDER {
+            a.add_triplet(row, row - 1, -1.0);
+            a.add_triplet(row - 1, row, -1.0);
+        }
+        LinearSystem::new(a.to_csr(), vec![0.0; ORDER]).unwrap()
+    }
+
+    /// Returns `x[row]` in `version`.
+    pub(super) fn exact(version: u64, row: usize) -> f64 {
+        if row % STRIDE == FIRST_ROW && version > 0 { 64f64.powi(version as i32) } else { 0.0 }
+    }
+
+    /// Returns the update that leads to `version`. It adds multiples of columns of `A` to `b`. The last
+    /// one also changes `A`, and compensates for that in `b`.
+    pub(super) fn update_to(version: u64) -> Update {
         let mut update = Update::new();
-        let step = exact(version, 5) - exact(version - 1, 5);
-        for col in (5..N).step_by(STRIDE) {
-            for (row, value) in [(col - 1, -1.0), (col, 2.125), (col + 1, -1.0)] {
+        let step = exact(version, FIRST_ROW) - exact(version - 1, FIRST_ROW);
+        for col in (FIRST_ROW..ORDER).step_by(STRIDE) {
+            for (row, value) in [(col - 1, -1.0), (col, DIAGONAL), (col + 1, -1.0)] {
                 update.edit_b(row, Change::Add(value * step), None);
             }
         }
-        if version == 4 {
-            update.edit_entry(505, 505, Change::Add(1.0), None);
-            update.edit_b(505, Change::Add(exact(version, 505)), None);
+        if version == LAST_VERSION {
+            update.edit_entry(NONZERO_ROW, NONZERO_ROW, Change::Add(1.0), None);
+            update.edit_b(NONZERO_ROW, Change::Add(exact(version, NONZERO_ROW)), None);
         }
-        vec![SourcedUpdate::new(update, None)]
-    };
+        update
+    }
+}
 
-    with_node(async move |node| {
-        let mut a = sprs::TriMatI::<f64, u32>::new((N, N));
-        for row in 0..N {
-            a.add_triplet(row, row, 2.125);
-        }
-        for (row, col) in (1..N).flat_map(|row| [(row, row - 1), (row - 1, row)]) {
-            a.add_triplet(row, col, -1.0);
-        }
-        let system = LinearSystem::new(a.to_csr(), vec![0.0; N]).unwrap();
-        let session = open(&node, system, MethodName::Jacobi).await;
+#[test]
+fn followed_entries_are_estimated_within_their_bounds_before_x_is_settled() {
+    with_node(async |node| {
+        let session = open(&node, tridiagonal::system(), MethodName::Jacobi).await;
         node.read(session, Some(SystemVersion(0)), Unknowns::ALL).await.unwrap();
 
         let subscribe = async |follow| {
             node.subscribe(session, follow, None, &ClientSocket::default()).await.unwrap()
         };
+        // The exact solution is zero in row 504, and nonzero in row 505.
         let mut frames = subscribe(Follow::Entries([504, 505].into())).await;
         let _other = subscribe(Follow::Entries([7, 505].into())).await;
 
-        let mut previous = None;
-        let mut latest = 0;
-        for version in 1..=4 {
+        let mut last_sequence = None;
+        let mut estimated_version = 0;
+        for version in 1..=tridiagonal::LAST_VERSION {
             let node = node.clone();
-            let update = update(version);
-            actix_rt::spawn(async move { node.apply_updates(session, update).await.unwrap() });
-            while latest < version {
+            let updates = vec![SourcedUpdate::new(tridiagonal::update_to(version), None)];
+            actix_rt::spawn(async move { node.apply_updates(session, updates).await.unwrap() });
+
+            while estimated_version < version {
                 for frame in frames.next().await.unwrap().frames() {
                     let settled = frame.update().and_then(|update| update.live?.settled);
                     assert!(settled.is_none_or(|settled| settled.version.0 < version), "{version}");
-                    let previous = previous.replace(frame.sequence);
-                    let FrameBody::Estimates(found) = &frame.body else { continue };
-                    latest = frame.system_version.0;
-                    assert_eq!(
-                        (&*found.indices, Some(frame.sequence)),
-                        (&[504, 505][..], previous)
-                    );
-                    for k in 0..2 {
-                        let error = (found.values[k] - exact(latest, 504 + k)).abs();
-                        let is_tight = found.error_bounds[k] < 1e-2 * exact(latest, 505);
-                        assert!(error <= found.error_bounds[k] && is_tight, "{frame:?}");
+
+                    let previous_sequence = last_sequence.replace(frame.sequence);
+                    let FrameBody::Estimates(estimates) = &frame.body else { continue };
+                    estimated_version = frame.system_version.0;
+                    // Estimates take no sequence number of their own.
+                    assert_eq!(Some(frame.sequence), previous_sequence);
+                    assert_eq!(&*estimates.indices, &[504, 505][..]);
+
+                    let largest_entry =
+                        tridiagonal::exact(estimated_version, tridiagonal::NONZERO_ROW);
+                    for (position, row) in [504, 505].into_iter().enumerate() {
+                        let exact = tridiagonal::exact(estimated_version, row);
+                        let bound = estimates.error_bounds[position];
+                        assert!((estimates.values[position] - exact).abs() <= bound, "{frame:?}");
+                        assert!(bound < 1e-2 * largest_entry, "{frame:?}");
                     }
                 }
             }
@@ -159,10 +189,10 @@ fn estimates_change_no_bit_of_the_solution() {
             read(0).await.unwrap();
             let _frames = node.subscribe(session, follow, None, &ClientSocket::default()).await;
             for version in 1..=4 {
-                let rows = 0..6usize.pow(version);
-                let update = rows
-                    .fold(&mut Update::new(), |update, k| update.set_b(37 * k, version.into()))
-                    .clone();
+                let mut update = Update::new();
+                for k in 0..6usize.pow(version) {
+                    update.set_b(37 * k, version.into());
+                }
                 node.apply_updates(session, vec![SourcedUpdate::new(update, None)]).await.unwrap();
                 read(version.into()).await.unwrap();
             }

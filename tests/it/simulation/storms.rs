@@ -1,5 +1,5 @@
-//! Cost storms: their load, their account of every update, and what the checker and the minimizer make of
-//! them.
+//! Cost storms: the load that they offer, the outcome of each update, and how the checker and the
+//! minimizer treat them.
 
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ fn cluster(faults: &str) -> String {
     )
 }
 
-fn updates(outcome: &RunOutcome) -> Vec<&ClientRequest> {
+/// Asserts that the run has no violations, and returns its update requests.
+fn checked_updates(outcome: &RunOutcome) -> Vec<&ClientRequest> {
     assert_eq!(outcome.findings.violations, []);
     outcome.requests.iter().filter(|request| request.is_update()).collect()
 }
@@ -52,7 +53,7 @@ fn overload_delays_only_the_sessions_that_cause_it() {
     let outcome = run(NOISY_NEIGHBOR, 1);
     assert_eq!(outcome.missed_objectives, Vec::<String>::new());
 
-    let updates = updates(&outcome);
+    let updates = checked_updates(&outcome);
     assert_eq!(count(&updates, RequestOutcome::Completed), updates.len());
 
     let heavy = updates.iter().filter(|update| update.session.starts_with("heavy"));
@@ -64,7 +65,7 @@ fn overload_delays_only_the_sessions_that_cause_it() {
 #[test]
 fn storm_offers_every_update_on_time_and_is_deterministic() {
     let outcome = run(STORM, 1);
-    let updates = updates(&outcome);
+    let updates = checked_updates(&outcome);
     assert_eq!(count(&updates, RequestOutcome::Completed), 10_000);
     assert_eq!(applied(&outcome, "grid"), 10_000);
 
@@ -83,12 +84,13 @@ fn frozen_owner_does_not_slow_the_offered_load() {
         ),
         1,
     );
-    let updates = updates(&outcome);
+    let updates = checked_updates(&outcome);
     assert_eq!(count(&updates, RequestOutcome::Completed), 200);
 
     // Each update that is due during the freeze waits for its end, for the backlog and for a few commits.
+    let freeze_end = Duration::from_micros(649_500);
     for update in &updates[50..149] {
-        let after_freeze = update.ended - Duration::from_micros(649_500);
+        let after_freeze = update.ended - freeze_end;
         assert!(after_freeze < Duration::from_millis(10), "{update:?}");
     }
 }
@@ -98,7 +100,7 @@ fn storm_without_a_session_updates_all_of_them_through_all_nodes() {
     let storm =
         "{ at: 500 ms, kind: cost_storm, rate: 1000, senders: 3, entries: 2, duration: 100 ms }";
     let outcome = run(&cluster(storm), 1);
-    assert_eq!(updates(&outcome).len(), 100);
+    assert_eq!(checked_updates(&outcome).len(), 100);
     assert!(outcome.trace.contains("relayed"));
     assert!(outcome.trace.contains(": 0 costs, 2 entries"));
 
@@ -118,15 +120,16 @@ fn rejected_updates_are_counted_and_not_applied() {
         ),
         1,
     );
-    let updates = updates(&outcome);
+    let updates = checked_updates(&outcome);
     let rejected = count(&updates, RequestOutcome::Rejected);
     assert!((30..=50).contains(&rejected), "{rejected}");
     assert_eq!(count(&updates, RequestOutcome::Completed), 100 - rejected);
     assert_eq!(applied(&outcome, "grid-1"), 100 - rejected);
 }
 
-/// Returns a node without a store, with a storm at 100 ms, this `fault`, and another storm at 1 s.
-fn volatile(fault: &str) -> RunOutcome {
+/// Runs a node without a store, with a storm at 100 ms, this `fault`, and another storm at 1 s. Each
+/// storm has 20 updates.
+fn run_without_store(fault: &str) -> RunOutcome {
     let storm = "kind: cost_storm, rate: 100, timeout: 100 ms, duration: 200 ms";
     let text = format!(
         "name: no store\ntime_limit: 60 s\nsessions: [{{ name: grid, system: {{ kind: resistor_grid, side: 3 }} }}]\n\
@@ -137,14 +140,14 @@ fn volatile(fault: &str) -> RunOutcome {
 
 #[test]
 fn storm_continues_in_the_session_that_replaces_a_lost_one() {
-    let outcome = volatile("kind: crash, duration: 10 ms");
-    assert_eq!(count(&updates(&outcome)[20..], RequestOutcome::Completed), 20);
+    let outcome = run_without_store("kind: crash, duration: 10 ms");
+    assert_eq!(count(&checked_updates(&outcome)[20..], RequestOutcome::Completed), 20);
 }
 
 #[test]
 fn storm_on_an_ended_session_is_rejected_without_a_violation() {
-    let outcome = volatile("kind: worker_panic");
-    assert_eq!(count(&updates(&outcome)[20..], RequestOutcome::Rejected), 20);
+    let outcome = run_without_store("kind: worker_panic");
+    assert_eq!(count(&checked_updates(&outcome)[20..], RequestOutcome::Rejected), 20);
 }
 
 #[test]
@@ -161,8 +164,8 @@ fn backlog_that_does_not_drain_in_time_is_a_violation() {
 #[test]
 fn invariants_hold_under_random_storms_and_faults() {
     let sync = STORM_DAY.replace("durability: interval", "durability: sync");
-    for (text, seeds) in [(STORM_DAY, 8), (&sync, 8)] {
-        for seed in 1..=sample_or_full(seeds, 10 * seeds) {
+    for text in [STORM_DAY, sync.as_str()] {
+        for seed in 1..=sample_or_full(8, 80) {
             let outcome = run(text, seed);
             assert_eq!(outcome.findings.violations, [], "seed {seed}");
             assert!(outcome.faults.contains_key(&FaultKind::CostStorm), "seed {seed}");

@@ -17,6 +17,8 @@ use super::{SUBSCRIBERS, SWARM_DAY, SWARM_OWNERS, events_of, frames_of, run};
 use crate::support::live_sessions::live_session;
 use crate::support::sweep::sample_or_full;
 
+/// Runs the scenario with seeds 1 to `seeds`. Asserts that nothing is violated, and that the runs
+/// together cover every kind of fault and the invariants of a cluster.
 fn check_sweep(text: &str, seeds: u64) {
     let scenario = Scenario::from_yaml(text).unwrap();
     let mut injected = BTreeSet::new();
@@ -27,6 +29,7 @@ fn check_sweep(text: &str, seeds: u64) {
         injected.extend(outcome.faults.into_keys());
         checked.extend(outcome.findings.check_counts.into_keys());
     }
+
     assert_eq!(injected, scenario.fault_kinds(), "every fault kind must be injected at least once");
     for invariant in [
         Invariant::SessionsHaveOneOwner,
@@ -85,6 +88,7 @@ fn networks_are_watched_and_queried_correctly_during_evictions_and_failovers() {
         let outcome = run(include_str!("../../../scenarios/randomized/networks.yaml"), seed);
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
         checked.extend(outcome.findings.check_counts.into_keys());
+
         let events = events_of(&outcome.trace, "small");
         evictions +=
             events.filter(|record| matches!(record.event, Event::SessionEvicted { .. })).count();
@@ -93,8 +97,10 @@ fn networks_are_watched_and_queried_correctly_during_evictions_and_failovers() {
             states.extend(watched.outputs.iter().map(|output| output.state.as_str()));
         }
     }
-    use Invariant::{OutputsAreCorrect, WatchesAreCurrent, WhatIfsAreCorrect};
-    assert!(checked.is_superset(&[OutputsAreCorrect, WhatIfsAreCorrect, WatchesAreCurrent].into()));
+
+    let required =
+        [Invariant::OutputsAreCorrect, Invariant::WhatIfsAreCorrect, Invariant::WatchesAreCurrent];
+    assert!(checked.is_superset(&required.into()));
     assert!(states.is_superset(&["within", "violated", "undetermined"].into()), "{states:?}");
     assert!(evictions > 0);
 }
@@ -122,7 +128,9 @@ fn cluster_invariants_hold_while_systems_are_replaced() {
             for (_, frame) in frames_of(&outcome.trace, "grid") {
                 match frame.body {
                     FrameBody::Restored(_) => restores += 1,
-                    FrameBody::SystemReplaced(replaced) => _ = sizes.insert(replaced.unknowns),
+                    FrameBody::SystemReplaced(replaced) => {
+                        sizes.insert(replaced.unknowns);
+                    }
                     _ => {}
                 }
             }
@@ -147,6 +155,7 @@ fn reused_name_stands_for_its_latest_session_under_random_faults() {
 #[test]
 fn growing_sessions_survive_faults_without_thrashing() {
     let mut total_evictions = 0;
+    // The three extra seeds are regression cases.
     for seed in (1..=30).chain([196, 269, 389]) {
         let outcome = run(include_str!("../../../scenarios/randomized/crowded_nodes.yaml"), seed);
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
@@ -329,7 +338,8 @@ fn check_failover(kind: &str, times_ms: impl Iterator<Item = u64>, limit: Durati
         let failed_at = Moment::default().after(Duration::from_millis(at_ms));
         let frames = frames_of(&outcome.trace, "grid");
         let mut restored = frames.filter(|(_, frame)| matches!(frame.body, FrameBody::Restored(_)));
-        let waited = restored.next().expect("the client reconnects").0.since(failed_at);
+        let (restored_at, _) = restored.next().expect("the client reconnects");
+        let waited = restored_at.since(failed_at);
         assert!(waited < limit, "at {at_ms} ms: {waited:?}");
     }
 }
@@ -357,6 +367,7 @@ fn peers_are_discovered_before_first_lease_renewal() {
         matches!(entry, TraceEntry::Event(Record { event: Event::PeerFound { .. }, .. }))
             && entry.at() < deadline
     });
+    // Each of the three nodes finds the other two.
     assert_eq!(found.count(), 3 * 2, "{}", outcome.trace);
 }
 
@@ -383,12 +394,13 @@ fn relayed_update_p99_latency_is_within_2_ms() {
     let mut latencies = Vec::from_iter(updates.map(|update| update.latency()));
     latencies.sort();
     assert_eq!(latencies.len(), 300);
-    println!("median {:?}, p99 {:?}, max {:?}", latencies[150], latencies[296], latencies[299]);
+    let p99 = latencies[296];
+    println!("median {:?}, p99 {p99:?}, max {:?}", latencies[150], latencies[299]);
     assert!(
         latencies[0] >= Duration::from_micros(250 + 400),
         "each update needs a round trip to a node, and one between nodes: {latencies:?}"
     );
-    assert!(latencies[296] <= Duration::from_millis(2), "{latencies:?}");
+    assert!(p99 <= Duration::from_millis(2), "{latencies:?}");
 }
 
 #[test]
@@ -405,12 +417,17 @@ fn unused_routes_expire_and_are_found_again() {
         let mut heartbeats = used.frames.unwrap();
         let mut unread = unused.frames.unwrap();
         actix_rt::spawn(async move { while unread.next().await.is_some() {} });
+
+        // A request gives node 1 a route to the session.
         nodes[1].status(unused.session).await.unwrap();
         assert!(nodes[1].can_locate(unused.session.into()).await);
+
+        // Waiting for the heartbeats of `used` lets time pass.
         while nodes[1].can_locate(unused.session.into()).await {
             assert!(nodes[1].status(used.session).await.unwrap().elapsed_ms < 15e3);
             heartbeats.next().await.unwrap();
         }
+
         assert!(nodes[1].can_locate(used.session.into()).await);
         nodes[1].status(unused.session).await.unwrap();
     });

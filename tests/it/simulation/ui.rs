@@ -18,8 +18,14 @@ use crate::support::sweep::sample_or_full;
 
 const SWARM: &str = include_str!("../../../scenarios/cluster/swarm.yaml");
 
-/// Sends a request with exactly these `headers`, and returns its status and its body.
-fn send(page: &SimulatorPage, target: &str, headers: &str, body: &str) -> (u16, String) {
+#[derive(Debug, PartialEq)]
+struct Reply {
+    status: u16,
+    body: String,
+}
+
+/// Sends a request with exactly these `headers`.
+fn send(page: &SimulatorPage, target: &str, headers: &str, body: &str) -> Reply {
     let mut stream = TcpStream::connect(page.address).unwrap();
     let head = format!("{target} HTTP/1.1\r\n{headers}connection: close\r\n");
     write!(stream, "{head}content-length: {}\r\n\r\n{body}", body.len()).unwrap();
@@ -27,10 +33,11 @@ fn send(page: &SimulatorPage, target: &str, headers: &str, body: &str) -> (u16, 
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
     let (head, body) = response.split_once("\r\n\r\n").unwrap();
-    (head[9..12].parse().unwrap(), body.to_owned())
+    let status = head.split(' ').nth(1).unwrap().parse().unwrap();
+    Reply { status, body: body.to_owned() }
 }
 
-fn post_run(page: &SimulatorPage, scenario: &str) -> (u16, String) {
+fn post_run(page: &SimulatorPage, scenario: &str) -> Reply {
     let headers = "host: localhost\r\ncontent-type: application/json\r\n";
     send(page, "POST /run", headers, &json!({"scenario": scenario, "seed": "1"}).to_string())
 }
@@ -44,22 +51,22 @@ fn other_hosts_and_origins_are_rejected() {
     let page = SimulatorPage::start(&[]);
     assert!(page.address.ip().is_loopback());
 
-    let own = format!("host: {}\r\n", page.address);
+    let host = format!("host: {}\r\n", page.address);
     let cases = [
-        (own.clone(), 200),
-        (format!("{own}origin: http://{}\r\n", page.address), 200),
-        (format!("{own}origin: http://127.0.0.1:1\r\n"), 403),
-        (format!("{own}origin: null\r\n"), 403),
+        (host.clone(), 200),
+        (format!("{host}origin: http://{}\r\n", page.address), 200),
+        (format!("{host}origin: http://127.0.0.1:1\r\n"), 403),
+        (format!("{host}origin: null\r\n"), 403),
         ("host: 127.0.0.1.example.com\r\n".to_owned(), 403),
         ("host: example.com:80\r\norigin: http://example.com:80\r\n".to_owned(), 403),
     ];
     for (headers, status) in cases {
-        assert_eq!(send(&page, "GET /", &headers, "").0, status, "{headers}");
+        assert_eq!(send(&page, "GET /", &headers, "").status, status, "{headers}");
     }
 
     // A form of another site can send this without a preflight request.
-    let form = format!("{own}content-type: text/plain\r\n");
-    assert_eq!(send(&page, "POST /run", &form, "{}").0, 400);
+    let form = format!("{host}content-type: text/plain\r\n");
+    assert_eq!(send(&page, "POST /run", &form, "{}").status, 400);
 }
 
 #[test]
@@ -71,14 +78,15 @@ fn only_the_files_of_the_command_line_are_read() {
     fs::write(&path, with_file("ieee118.mtx")).unwrap();
     let page = SimulatorPage::start(&[path.to_str().unwrap()]);
 
-    let (status, body) = post_run(&page, &with_file("ieee118.mtx"));
+    let Reply { status, body } = post_run(&page, &with_file("ieee118.mtx"));
     assert_eq!(status, 200, "{body}");
     let response: Value = serde_json::from_str(&body).unwrap();
     let expected = run(&with_file("ieee118.mtx"), 1).trace.fingerprint();
     assert_eq!(response["report"]["simulation"]["trace"], expected);
 
+    // The response does not reveal whether another file exists.
     let existing = post_run(&page, &with_file("case300.mtx"));
-    assert_eq!(existing.0, 422);
+    assert_eq!(existing.status, 422);
     assert_eq!(existing, post_run(&page, &with_file("missing.mtx")));
 }
 
@@ -87,17 +95,17 @@ fn run_is_stopped_at_its_limits() {
     let page = SimulatorPage::start(&["--cpu-limit", "1"]);
     let endless = SWARM.replace("rounds: 60", "rounds: 60000").replace("60 s", "6000 s");
 
-    let (status, message) = post_run(&page, &endless);
+    let Reply { status, body: message } = post_run(&page, &endless);
     assert!(status == 422 && message.contains("1 s of CPU time"), "{message}");
 
     // Validation is limited too. Each fault is checked against each user.
     let faults = "{ at: 0 s, kind: false_reports, duration: 1 s }, ".repeat(4_000);
     let crowded = SWARM.replace("    system:", "    users: 20000\n    system:");
-    let (_, message) = post_run(&page, &format!("{crowded}faults: [{faults}]\n"));
+    let message = post_run(&page, &format!("{crowded}faults: [{faults}]\n")).body;
     assert!(message.contains("1 s of CPU time"), "{message}");
 
-    assert_eq!(post_run(&page, &with_system("{ kind: poisson_3d, side: 400 }")).0, 422);
-    assert_eq!(post_run(&page, &with_system("{ kind: cycle, unknowns: 3 }")).0, 200);
+    assert_eq!(post_run(&page, &with_system("{ kind: poisson_3d, side: 400 }")).status, 422);
+    assert_eq!(post_run(&page, &with_system("{ kind: cycle, unknowns: 3 }")).status, 200);
 
     let headers = "host: localhost\r\ncontent-type: application/json\r\ncontent-length: 300000";
     let mut stream = TcpStream::connect(page.address).unwrap();
@@ -107,7 +115,7 @@ fn run_is_stopped_at_its_limits() {
     assert_eq!(&status_line, b"HTTP/1.1 413");
 }
 
-/// Returns the lines of a trace from before `milliseconds`.
+/// Returns the lines of a trace from before `milliseconds`. Each starts with its time in microseconds.
 fn lines_before(trace: &str, milliseconds: u32) -> Vec<&str> {
     let time = |line: &str| line.split_whitespace().next().unwrap().parse::<f64>().unwrap();
     trace.lines().take_while(|line| time(line) < f64::from(1000 * milliseconds)).collect()
@@ -167,8 +175,8 @@ fn storm_at_its_deadline_changes_nothing_before_it() {
 
 #[test]
 fn agent_that_begins_to_lie_is_outvoted_only_in_a_minority() {
-    let violated = |agents: &[u8]| {
-        let faults = agents.iter().map(|agent| {
+    let first_violation = |liars: &[u8]| {
+        let faults = liars.iter().map(|agent| {
             format!("  - {{ at: 200 ms, kind: false_reports, agent: {agent}, duration: 1 s }}\n")
         });
         let scenario = SWARM.replace("rounds: 60", "rounds: 6") + "faults:\n";
@@ -178,6 +186,6 @@ fn agent_that_begins_to_lie_is_outvoted_only_in_a_minority() {
         findings.violations.iter().map(|violation| violation.invariant).next()
     };
 
-    assert_eq!(violated(&[0, 3]), None);
-    assert_eq!(violated(&[0, 3, 4]), Some(Invariant::FalseReportsAreMasked));
+    assert_eq!(first_violation(&[0, 3]), None);
+    assert_eq!(first_violation(&[0, 3, 4]), Some(Invariant::FalseReportsAreMasked));
 }

@@ -3,6 +3,7 @@
 
 mod command_line;
 mod edits;
+mod example_frames;
 mod frames;
 mod openapi;
 pub(crate) mod reference;

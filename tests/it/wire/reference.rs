@@ -52,25 +52,37 @@ fn metrics() -> String {
 }
 
 fn endpoints() -> String {
-    let section = |tag: &Value| {
-        let operations = fields(&OPENAPI_DOCUMENT["paths"]).flat_map(|(path, methods)| {
-            fields(methods).map(move |(method, operation)| (method.to_uppercase(), path, operation))
-        });
-        let tagged = operations.filter(|(_, _, operation)| operation["tags"][0] == *tag);
-        let rows = tagged.map(|(method, path, operation)| {
-            let permission = match operation["security"][0]["key"].as_array().map(Vec::as_slice) {
-                None => "None".to_owned(),
-                Some([]) => "Any credential".to_owned(),
-                Some(permissions) if operation["security"][1] == serde_json::json!({}) => {
-                    format!("None; {} for details", code_list(permissions))
+    let mut page = String::new();
+    for tag in OPENAPI_DOCUMENT["tags"].as_array().unwrap() {
+        let mut rows = vec![];
+        for (path, methods) in fields(&OPENAPI_DOCUMENT["paths"]) {
+            for (method, operation) in fields(methods) {
+                if operation["tags"][0] == tag["name"] {
+                    let endpoint = format!("`{} {path}`", method.to_uppercase());
+                    rows.push([endpoint, text(&operation["summary"]), permission(operation)]);
                 }
-                Some(permissions) => code_list(permissions),
-            };
-            [format!("`{method} {path}`"), text(&operation["summary"]), permission]
-        });
-        format!("\n## {}\n{}", text(tag), table(["Endpoint", "Purpose", "Permission"], rows))
+            }
+        }
+        let listing = table(["Endpoint", "Purpose", "Permission"], rows);
+        write!(page, "\n## {}\n{listing}", text(&tag["name"])).unwrap();
+    }
+    page
+}
+
+/// Describes the permission that an operation requires.
+fn permission(operation: &Value) -> String {
+    let Some(permissions) = operation["security"][0]["key"].as_array() else {
+        return "None".to_owned();
     };
-    OPENAPI_DOCUMENT["tags"].as_array().unwrap().iter().map(|tag| section(&tag["name"])).collect()
+    // An empty alternative makes the credential optional.
+    let is_optional = operation["security"][1] == serde_json::json!({});
+    if permissions.is_empty() {
+        "Any credential".to_owned()
+    } else if is_optional {
+        format!("None; {} for details", code_list(permissions))
+    } else {
+        code_list(permissions)
+    }
 }
 
 fn frames() -> String {
@@ -85,8 +97,8 @@ fn frames() -> String {
     // A field is not described again if its nearest description above is the same.
     let mut nearest = BTreeMap::new();
     for (name, frame) in &frames {
-        let own = fields(&frame["properties"]).filter(|(name, _)| !is_common(name));
-        let (new, repeated): (Vec<_>, Vec<_>) = own.partition(|&(name, field)| {
+        let specific = fields(&frame["properties"]).filter(|(name, _)| !is_common(name));
+        let (new, repeated): (Vec<_>, Vec<_>) = specific.partition(|&(name, field)| {
             let previous = nearest.insert(name, describe(field));
             previous != Some(describe(field))
         });
@@ -130,13 +142,15 @@ fn field_table<'a>(fields: impl Iterator<Item = (&'a String, &'a Value)>) -> Str
     let rows = fields.map(|(name, field)| [format!("`{name}`"), describe(field)]);
     let (rest, rows): (Vec<_>, Vec<_>) = rows.partition(|[_, description]| description.is_empty());
     let rest = Vec::from_iter(rest.into_iter().map(|[name, _]| name)).join(", ");
-    match (rows.is_empty(), rest.is_empty()) {
-        (true, _) => format!("\nFields: {rest}.\n"),
-        (false, true) => table(["Field", "Description"], rows),
-        (false, false) => {
-            table(["Field", "Description"], rows) + &format!("\nOther fields: {rest}.\n")
-        }
+    if rows.is_empty() {
+        return format!("\nFields: {rest}.\n");
     }
+
+    let mut section = table(["Field", "Description"], rows);
+    if !rest.is_empty() {
+        writeln!(section, "\nOther fields: {rest}.").unwrap();
+    }
+    section
 }
 
 fn describe(field: &Value) -> String {

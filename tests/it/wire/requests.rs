@@ -61,6 +61,11 @@ fn prepare(body: &str) -> Result<PreparedSession, Problem> {
     SolveRequest::from_json(body.as_bytes())?.assemble()?.try_into()
 }
 
+#[track_caller]
+fn accepted(body: &str) -> PreparedSession {
+    prepare(body).unwrap_or_else(|problem| panic!("{}", problem.detail))
+}
+
 fn problem(body: &str) -> Problem {
     match prepare(body) {
         Ok(_) => panic!("unexpectedly accepted: {body}"),
@@ -82,7 +87,7 @@ fn invalid_example_reports_every_error() {
 
 #[test]
 fn full_example_is_accepted_with_warnings() {
-    let session = prepare(FULL_EXAMPLE).map_err(|problem| problem.detail).unwrap();
+    let session = accepted(FULL_EXAMPLE);
     let warnings: Vec<String> = session
         .warnings
         .iter()
@@ -124,11 +129,9 @@ fn every_matrix_format_yields_the_same_system() {
         r#"{"rows": 2, "cols": 2, "format": "coo",
             "data": {"values": [3, 1, 3, 1], "row_indices": [1, 0, 0, 0], "col_indices": [1, 1, 0, 0]}}"#,
     ];
-    let expected =
-        prepare(&request_with_matrix(forms[0])).unwrap_or_else(|p| panic!("{}", p.detail));
+    let expected = accepted(&request_with_matrix(forms[0]));
     for form in forms {
-        let session =
-            prepare(&request_with_matrix(form)).unwrap_or_else(|p| panic!("{}", p.detail));
+        let session = accepted(&request_with_matrix(form));
         assert_eq!(session.solver.matrix(), expected.solver.matrix(), "{form}");
         assert_eq!(session.solver.b(), expected.solver.b(), "{form}");
         assert_eq!(session.warnings, [], "{form}");
@@ -228,8 +231,8 @@ fn out_of_range_options_are_all_reported() {
 #[test]
 fn misspelled_option_is_ignored_with_a_hint() {
     let body = r#"{"matrix": [[1]], "vector": [1], "options": {"tolerence": 0.5, "colour": 1}}"#;
-    let session = prepare(body).unwrap_or_else(|p| panic!("{}", p.detail));
-    let details: Vec<_> = session.warnings.iter().map(|w| w.detail.as_str()).collect();
+    let session = accepted(body);
+    let details: Vec<_> = session.warnings.iter().map(|warning| warning.detail.as_str()).collect();
     assert_eq!(
         details,
         ["unknown field, ignored; did you mean `tolerance`?", "unknown field, ignored"]
@@ -324,7 +327,9 @@ proptest! {
 
     #[test]
     fn mutated_request_never_panics(position in 0usize..FULL_EXAMPLE.len(), replacement in "\\PC{0,4}") {
-        let body = format!("{}{replacement}{}", &FULL_EXAMPLE[..position], &FULL_EXAMPLE[(position + 1).min(FULL_EXAMPLE.len())..]);
+        let before = &FULL_EXAMPLE[..position];
+        let after = &FULL_EXAMPLE[position + 1..];
+        let body = format!("{before}{replacement}{after}");
         let _ = prepare(&body);
     }
 }

@@ -22,7 +22,7 @@ use weir_solver::advanced::entries::{
     AccuracyTarget, BoundKind, EntryMethod, EntryOutcome, EntryResult, EntrySetup,
 };
 
-use crate::wire::frames::verification_result;
+use super::example_frames::verification_result;
 
 fn session() -> SessionId {
     SessionId::from_random_bits(7)

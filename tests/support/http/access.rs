@@ -11,7 +11,7 @@ use weir_http::access::{Authenticator, KeySource};
 use weir_protocol::access_file::KeyHash;
 use weir_runtime::clock::Clock;
 
-use crate::support::http::client::{Response, request};
+use crate::support::http::client::{Response, request_as};
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::poisson;
 
@@ -89,10 +89,7 @@ impl AuthServer {
         authorization: Option<&str>,
         body: &str,
     ) -> Response {
-        let mut headers = vec![];
-        headers.extend(authorization.map(|value| ("authorization", value)));
-        headers.extend((!body.is_empty()).then_some(("content-type", "application/json")));
-        request(self.inner.address, request_line, &headers, body.as_bytes())
+        request_as(self.inner.address, request_line, authorization, body)
     }
 
     /// Sends a `HEAD` request and returns the status, without expecting the body that the response
@@ -107,7 +104,7 @@ impl AuthServer {
         socket.write_all(head.as_bytes()).unwrap();
         let mut response = String::new();
         socket.read_to_string(&mut response).unwrap();
-        response[9..12].parse().unwrap()
+        response.split(' ').nth(1).unwrap().parse().unwrap()
     }
 
     /// Opens a live session with 36 unknowns and returns its ID.

@@ -31,6 +31,7 @@ pub(crate) struct Response {
 enum Framing {
     /// Chunked transfer encoding, with the number of bytes left in the current chunk.
     Chunked(usize),
+    /// A known length, with the number of bytes left in the body.
     Length(usize),
 }
 
@@ -48,6 +49,23 @@ pub(crate) fn request(
         contract::check_accepted_body(line, body);
     }
     response
+}
+
+/// Sends a request with an optional `Authorization` header. The body is JSON, unless it is empty.
+pub(crate) fn request_as(
+    address: SocketAddr,
+    line: &str,
+    authorization: Option<&str>,
+    body: &str,
+) -> Response {
+    let mut headers = vec![];
+    if let Some(value) = authorization {
+        headers.push(("authorization", value));
+    }
+    if !body.is_empty() {
+        headers.push(("content-type", "application/json"));
+    }
+    request(address, line, &headers, body.as_bytes())
 }
 
 /// Requests a path that is not in the OpenAPI document, such as a configured alias.
@@ -121,6 +139,7 @@ impl Response {
         let encoding = response.header("content-encoding");
         let media_type = response.header("content-type");
         let checker = contract::check_response_head(request, response.status, media_type);
+        // A compressed body cannot be validated.
         Self { checker: checker.filter(|_| encoding.is_none()), ..response }
     }
 
@@ -146,7 +165,8 @@ impl Response {
             .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))
             .collect();
 
-        let find = |name: &str| headers.iter().find(|(found, _)| found == name).map(|(_, v)| v);
+        let find =
+            |name: &str| headers.iter().find(|(found, _)| found == name).map(|(_, value)| value);
         let framing = match find("content-length") {
             Some(length) => Framing::Length(length.parse().unwrap()),
             None if status == 204 => Framing::Length(0),
@@ -217,24 +237,10 @@ impl Read for Response {
 
 impl Response {
     fn read_body(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let remaining = match &mut self.framing {
-            Framing::Length(remaining) => remaining,
-            Framing::Chunked(remaining) => {
-                if *remaining == 0 {
-                    let mut line = String::new();
-                    self.reader.read_line(&mut line)?;
-                    *remaining = usize::from_str_radix(line.trim_end(), 16).map_err(|_| {
-                        std::io::Error::other(format!("invalid chunk size `{line}`"))
-                    })?;
-                    if *remaining == 0 {
-                        self.reader.read_line(&mut line)?;
-                        self.framing = Framing::Length(0);
-                        return Ok(0);
-                    }
-                }
-                remaining
-            }
-        };
+        if let Framing::Chunked(0) = self.framing {
+            self.start_chunk()?;
+        }
+        let (Framing::Chunked(remaining) | Framing::Length(remaining)) = &mut self.framing;
 
         let limit = buffer.len().min(*remaining);
         if limit == 0 {
@@ -251,5 +257,21 @@ impl Response {
             self.reader.read_line(&mut end)?;
         }
         Ok(bytes_read)
+    }
+
+    /// Reads the size of the next chunk. A size of zero and an empty line end the body.
+    fn start_chunk(&mut self) -> std::io::Result<()> {
+        let mut line = String::new();
+        self.reader.read_line(&mut line)?;
+        let size = usize::from_str_radix(line.trim_end(), 16)
+            .map_err(|_| std::io::Error::other(format!("invalid chunk size `{line}`")))?;
+
+        if size == 0 {
+            self.reader.read_line(&mut line)?;
+            self.framing = Framing::Length(0);
+        } else {
+            self.framing = Framing::Chunked(size);
+        }
+        Ok(())
     }
 }

@@ -16,9 +16,9 @@ pub(crate) struct BodyChecker {
 }
 
 enum BodyFormat {
-    /// A single JSON document. `Problem` also lists the problem types that are documented for the
-    /// status code.
+    /// A single JSON document.
     Document(Arc<Validator>),
+    /// A problem document, with the problem types that are documented for the status code.
     Problem(Arc<Validator>, Vec<String>),
     /// NDJSON: one document per line.
     Lines(Arc<Validator>),
@@ -148,20 +148,26 @@ impl BodyChecker {
 fn find_operation(request: &str) -> Option<&'static Value> {
     let (method, path) = request.split_once(' ')?;
     let path = path.split('?').next()?;
-    let matches_template = |template: &str| {
-        let mut found = path.split('/');
-        let mut parts = template.split('/');
-        let segments_match = parts
-            .by_ref()
-            .zip(found.by_ref())
-            .all(|(part, found)| part == found || part.starts_with('{') && !found.is_empty());
-        let found = path.split('/').count();
-        let expected = template.split('/').count();
-        segments_match && (found == expected || found > expected && template.ends_with("{path}"))
-    };
     let paths = ALL_ROUTES_DOCUMENT["paths"].as_object().unwrap();
-    let (_, methods) = paths.iter().find(|(template, _)| matches_template(template))?;
+    let (_, methods) = paths.iter().find(|(template, _)| matches_template(path, template))?;
     methods.get(method.to_ascii_lowercase())
+}
+
+/// Returns whether `path` is an instance of `template`. A parameter such as `{id}` stands for one
+/// segment that is not empty, and a final `{path}` for one or more.
+fn matches_template(path: &str, template: &str) -> bool {
+    let segments: Vec<&str> = path.split('/').collect();
+    let patterns: Vec<&str> = template.split('/').collect();
+    let has_matching_length = if template.ends_with("{path}") {
+        segments.len() >= patterns.len()
+    } else {
+        segments.len() == patterns.len()
+    };
+
+    has_matching_length
+        && segments.iter().zip(&patterns).all(|(segment, pattern)| {
+            segment == pattern || (pattern.starts_with('{') && !segment.is_empty())
+        })
 }
 
 fn validator(name: &str) -> Arc<Validator> {

@@ -42,11 +42,12 @@ impl ReferenceSystem {
         let residual = self.dense.iter().zip(&self.b).map(|(row, b)| {
             b - row.iter().zip(x).map(|(value, unknown)| value * unknown).sum::<f64>()
         });
-        let norm = |values: &mut dyn Iterator<Item = f64>| {
-            values.map(|value| value * value).sum::<f64>().sqrt()
-        };
-        norm(&mut residual.into_iter()) / norm(&mut self.b.iter().copied())
+        norm(residual) / norm(self.b.iter().copied())
     }
+}
+
+fn norm(values: impl Iterator<Item = f64>) -> f64 {
+    values.map(|value| value * value).sum::<f64>().sqrt()
 }
 
 /// An update whose loss or duplication would show in the solution.
@@ -68,7 +69,8 @@ pub(crate) struct Sender {
     acknowledged: Vec<Update>,
     /// The update that was sent but not acknowledged.
     in_flight: Option<Update>,
-    last: Option<Update>,
+    last_acknowledged: Option<Update>,
+    /// The version that `last_acknowledged` has produced.
     system_version: u64,
 }
 
@@ -82,7 +84,7 @@ impl Sender {
             sequence: 0,
             acknowledged: vec![],
             in_flight: None,
-            last: None,
+            last_acknowledged: None,
             system_version: 0,
         }
     }
@@ -137,7 +139,7 @@ impl Sender {
         );
         self.system_version = version;
         self.acknowledged.push(update.clone());
-        self.last = Some(update);
+        self.last_acknowledged = Some(update);
     }
 
     /// Resends the last acknowledged update, which must be a duplicate, and the in-flight update,
@@ -148,7 +150,7 @@ impl Sender {
         session: &str,
         reference: &mut ReferenceSystem,
     ) {
-        if let Some(last) = &self.last {
+        if let Some(last) = &self.last_acknowledged {
             let text = self.request_body(session, last);
             let response = post_json(address, "/api/v1/swarm/costs", &text).json();
             assert_eq!(response["status"], "duplicate", "{response}");
@@ -189,6 +191,8 @@ fn sequence_and_version(address: SocketAddr, session: &str) -> (u64, u64) {
     (status["sequence"].as_u64().unwrap(), status["system_version"].as_u64().unwrap())
 }
 
+/// Repeatedly kills a server with the arguments `args` while senders update its session. After each
+/// restart, the numbering must have advanced, and every update must have been applied exactly once.
 #[allow(
     clippy::disallowed_methods,
     reason = "the server is killed after a random wall-clock delay"
@@ -200,6 +204,7 @@ pub(crate) fn kill_under_load(args: &[&str]) {
     let mut server = Process::start(args);
     let opened = post_json(server.address, "/api/v1/sessions", &open_request(&system)).json();
     let session = opened["session_id"].as_str().unwrap().to_owned();
+
     // The session is only guaranteed to be durable once its first update is acknowledged.
     let mut senders: Vec<Sender> = (0..SENDERS).map(Sender::new).collect();
     let first = senders[0].random_update();
@@ -228,6 +233,7 @@ pub(crate) fn kill_under_load(args: &[&str]) {
             stop.store(true, Ordering::Relaxed);
         });
         acknowledged += senders.iter().map(|sender| sender.acknowledged.len()).sum::<usize>();
+
         server = Process::start(args);
         let (current, version) = sequence_and_version(server.address, session);
         assert!(
@@ -237,6 +243,7 @@ pub(crate) fn kill_under_load(args: &[&str]) {
         sequence = current;
         let newest = senders.iter().map(|sender| sender.system_version).max().unwrap();
         assert!(version > newest, "version {version} does not exceed {newest} after kill {kill}");
+
         for sender in senders.iter_mut() {
             sender.resend_and_check(server.address, session, &mut reference);
         }

@@ -77,21 +77,21 @@ impl Process {
         self.owner.as_ref().map_or(self.address, |owner| owner.address())
     }
 
-    fn spawn(address: SocketAddr, arguments: &[&str], log: Option<&str>) -> Self {
-        Self::run(Command::new(env!("CARGO_BIN_EXE_weir")), address, arguments, log)
+    fn spawn(address: SocketAddr, arguments: &[&str], log_level: Option<&str>) -> Self {
+        Self::run(Command::new(env!("CARGO_BIN_EXE_weir")), address, arguments, log_level)
     }
 
     fn run(
         mut command: Command,
         address: SocketAddr,
         arguments: &[&str],
-        log: Option<&str>,
+        log_level: Option<&str>,
     ) -> Self {
-        command.envs(log.map(|level| ("WEIR_LOG_LEVEL", level))).args([
-            "serve",
-            "--bind",
-            &address.to_string(),
-        ]);
+        if let Some(level) = log_level {
+            command.env("WEIR_LOG_LEVEL", level);
+        }
+        command.args(["serve", "--bind", &address.to_string()]);
+
         let (store, other_args) = take_flag("--store", arguments);
         match store {
             None | Some("none") if is_relayed() => Self::start_relay(command, &other_args),
@@ -103,9 +103,13 @@ impl Process {
     /// `--record`.
     fn start_relay(mut command: Command, arguments: &[&str]) -> Self {
         let owner = Owner::start(arguments);
-        command.args(take_flag("--record", arguments).1);
+        let (_, relay_arguments) = take_flag("--record", arguments);
+        command.args(relay_arguments);
         command.args(["--store", &owner.store_url(), "--max-sessions", "0"]);
-        command.envs(arguments.contains(&"--access").then_some(("WEIR_KEY", OPERATOR_KEY)));
+        if arguments.contains(&"--access") {
+            command.env("WEIR_KEY", OPERATOR_KEY);
+        }
+
         let mut relay = Self::spawn_and_await_listening(&mut command);
         relay.owner = Some(Box::new(owner));
         relay

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};
-use crate::support::http::client::{Response, request};
+use crate::support::http::client::{Response, request_as};
 use crate::support::http::monitoring::Scrape;
 use crate::support::http::process::Process;
 use crate::support::http::systems::poisson;
@@ -66,10 +66,7 @@ pub(crate) fn clients(address: SocketAddr) -> [Client; 2] {
 
 impl Client {
     pub(crate) fn send(&self, line: &str, body: &str) -> Response {
-        let mut headers = vec![("content-type", "application/json")];
-        headers.retain(|_| !body.is_empty());
-        headers.extend(self.authorization.as_deref().map(|value| ("authorization", value)));
-        request(self.address, line, &headers, body.as_bytes())
+        request_as(self.address, line, self.authorization.as_deref(), body)
     }
 
     pub(crate) fn try_open(&self, body: &str) -> Response {

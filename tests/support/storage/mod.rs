@@ -12,12 +12,25 @@ use weir_policy::roster::{Roster, RosterChange};
 use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::{AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession};
 
+pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
+
+// The values of `allow_takeover` in `Storage::acquire`.
+pub(crate) const ALLOW_TAKEOVER: bool = true;
+pub(crate) const NO_TAKEOVER: bool = false;
+
+/// Returns a checkpoint at version 0 whose record is `[9; 4]`.
 pub(crate) fn checkpoint_write(session: SessionId, epoch: u64) -> StorageWrite {
-    let version = SystemVersion(0);
-    StorageWrite::Checkpoint { session, epoch, version, is_persistent: false, record: vec![9; 4] }
+    checkpoint_with(session, epoch, vec![9; 4])
 }
 
-/// Returns the update that produces version `number`.
+/// Returns a checkpoint at version 0 of a session that is not persistent.
+pub(crate) fn checkpoint_with(session: SessionId, epoch: u64, record: Vec<u8>) -> StorageWrite {
+    let version = SystemVersion(0);
+    StorageWrite::Checkpoint { session, epoch, version, is_persistent: false, record }
+}
+
+/// Returns the update that produces version `number`. Its record is the low byte of `number`, three
+/// times.
 pub(crate) fn update_write(session: SessionId, number: u64) -> StorageWrite {
     let version = Some(SystemVersion(number));
     StorageWrite::Updates { session, number, version, record: vec![number as u8; 3] }
@@ -45,48 +58,33 @@ fn check_rosters(mut open: impl FnMut() -> Box<dyn Storage>) {
 /// Checks the `Storage` contract. Every call to `open` must reopen the same store.
 pub(crate) fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<dyn Storage>) {
     check_rosters(&mut open);
+
     let [first, second] = [1, 2].map(SessionId::from_random_bits);
     let record: Vec<u8> = (0..chunk_bytes / 2 * 3).map(|offset| (offset / 7) as u8).collect();
     let mut storage = open();
     assert_eq!(storage.sessions().unwrap(), []);
-    let large = StorageWrite::Checkpoint {
-        session: first,
-        epoch: 0,
-        version: SystemVersion(0),
-        is_persistent: false,
-        record: record.clone(),
-    };
-    let small = StorageWrite::Checkpoint {
-        session: second,
-        epoch: 0,
-        version: SystemVersion(0),
-        is_persistent: false,
-        record: vec![9],
-    };
+    let large = checkpoint_with(first, 0, record.clone());
+    let small = checkpoint_with(second, 0, vec![9]);
     storage.commit(&[large, small, update_write(first, 2), update_write(first, 300)]).unwrap();
     storage.commit(&[update_write(second, 1), StorageWrite::Delete(second)]).unwrap();
     drop(storage);
 
+    // The records survive restarts, and each acquisition starts a new epoch.
     for epoch in 1..3 {
         let mut storage = open();
         assert_eq!(storage.sessions().unwrap(), [first]);
-        let stored = storage.acquire(first, false).unwrap().acquired().unwrap();
+        let stored = storage.acquire(first, NO_TAKEOVER).unwrap().acquired().unwrap();
         let expected = vec![vec![2; 3], vec![44; 3]];
         assert!(stored.checkpoint == record, "{} bytes", stored.checkpoint.len());
         assert_eq!((stored.epoch, stored.updates), (epoch, expected));
-        assert_eq!(storage.acquire(second, true).unwrap(), AcquireOutcome::Missing);
+        assert_eq!(storage.acquire(second, ALLOW_TAKEOVER).unwrap(), AcquireOutcome::Missing);
     }
+
+    // A checkpoint replaces the updates before it.
     let mut storage = open();
-    storage.acquire(first, false).unwrap();
-    let checkpoint = StorageWrite::Checkpoint {
-        session: first,
-        epoch: 3,
-        version: SystemVersion(0),
-        is_persistent: false,
-        record: vec![5; 4],
-    };
-    storage.commit(&[checkpoint]).unwrap();
-    let stored = storage.acquire(first, false).unwrap().acquired().unwrap();
+    storage.acquire(first, NO_TAKEOVER).unwrap();
+    storage.commit(&[checkpoint_with(first, 3, vec![5; 4])]).unwrap();
+    let stored = storage.acquire(first, NO_TAKEOVER).unwrap().acquired().unwrap();
     let expected = StoredSession {
         epoch: 4,
         checkpoint: vec![5; 4],
@@ -96,8 +94,9 @@ pub(crate) fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<d
         previous_owner: None,
     };
     assert_eq!(stored, expected);
+
     storage.commit(&[StorageWrite::Delete(first)]).unwrap();
-    let found = storage.acquire(first, true).unwrap();
+    let found = storage.acquire(first, ALLOW_TAKEOVER).unwrap();
     assert_eq!((storage.sessions().unwrap(), found), (vec![], AcquireOutcome::Missing));
 }
 
@@ -105,5 +104,3 @@ pub(crate) fn check_contract(chunk_bytes: usize, mut open: impl FnMut() -> Box<d
 pub(crate) fn compact_folder(folder: &Path) {
     drop(FolderStorage::open(folder).unwrap());
 }
-
-pub(crate) const HOUR: Duration = Duration::from_secs(3_600);

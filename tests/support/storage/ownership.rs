@@ -1,4 +1,7 @@
 //! The ownership rules of a shared store. Redis and the simulated store run the same tests.
+//!
+//! [`weir_policy::ownership`] states the rules. Rule 1: a change of authority takes effect only once
+//! the replicas have it. Rule 2: a node writes a session only if that extends the stored history.
 
 use std::ops::{Deref, DerefMut};
 
@@ -12,7 +15,7 @@ use weir_runtime::storage::{
     StoredSession,
 };
 
-use super::{checkpoint_write, update_write, write_error};
+use super::{ALLOW_TAKEOVER, NO_TAKEOVER, checkpoint_write, update_write, write_error};
 
 /// A primary with a replica. Leases do not expire during a test.
 pub(crate) trait ReplicatedStore {
@@ -88,9 +91,11 @@ impl Member {
         self.revoke(owner);
         // A call that reconnects takes over nothing.
         self.sessions().unwrap();
-        self.acquire(session(), true).unwrap().acquired().unwrap()
+        self.acquire(session(), ALLOW_TAKEOVER).unwrap().acquired().unwrap()
     }
 
+    /// Commits `write`. Like the next two methods, returns the error for the session, or `None` on
+    /// success.
     fn write(&mut self, write: StorageWrite) -> Option<StorageError> {
         write_error(&mut *self.storage, write)
     }
@@ -151,10 +156,10 @@ pub(crate) fn takeover_fences_the_previous_owner<S: ReplicatedStore>() {
     let other = SessionId::from_random_bits(2);
     first.commit(&[checkpoint_write(other, 0)]).unwrap();
     let owner = first.contact.address;
-    assert_eq!(second.acquire(session(), true), Ok(AcquireOutcome::OwnedBy(owner)));
+    assert_eq!(second.acquire(session(), ALLOW_TAKEOVER), Ok(AcquireOutcome::OwnedBy(owner)));
 
     second.revoke(&first);
-    assert_eq!(second.acquire(session(), false), Ok(AcquireOutcome::RetryLater));
+    assert_eq!(second.acquire(session(), NO_TAKEOVER), Ok(AcquireOutcome::RetryLater));
     let mut orphans = second.orphans(8).unwrap().stored;
     orphans.sort_unstable();
     assert_eq!(orphans, [session(), other]);
@@ -175,8 +180,8 @@ pub(crate) fn takeover_fences_the_previous_owner<S: ReplicatedStore>() {
 
     let mut restarted = Member::join(&mut store, 2);
     assert_eq!(restarted.sessions().unwrap(), [session()]);
-    assert_eq!(restarted.acquire(session(), false), Ok(AcquireOutcome::RetryLater));
-    let stored = restarted.acquire(session(), true).unwrap().acquired().unwrap();
+    assert_eq!(restarted.acquire(session(), NO_TAKEOVER), Ok(AcquireOutcome::RetryLater));
+    let stored = restarted.acquire(session(), ALLOW_TAKEOVER).unwrap().acquired().unwrap();
     assert_eq!((stored.epoch, stored.updates), (2, vec![vec![1; 3], vec![3; 3]]));
 }
 
@@ -184,7 +189,10 @@ pub(crate) fn only_one_node_takes_a_session_over<S: ReplicatedStore>() {
     let (mut store, [first, mut second]) = start_with_session::<S>(1);
     let mut third = Member::join(&mut store, 3);
     second.take_over_from(&first);
-    assert_eq!(third.acquire(session(), true), Ok(AcquireOutcome::OwnedBy(second.contact.address)));
+    assert_eq!(
+        third.acquire(session(), ALLOW_TAKEOVER),
+        Ok(AcquireOutcome::OwnedBy(second.contact.address))
+    );
 }
 
 pub(crate) fn lease_is_revoked_only_if_its_key_matches<S: ReplicatedStore>() {
@@ -211,7 +219,7 @@ pub(crate) fn nothing_counts_before_a_replica_has_it<S: ReplicatedStore>() {
     assert!(first.commit(&[checkpoint_write(created, 0), StorageWrite::Delete(deleted)]).is_err());
     assert!(first.names(&[(name.clone(), Some(NameChange::Release(session())))]).is_err());
     second.revoke(&first);
-    assert!(second.acquire(session(), true).is_err());
+    assert!(second.acquire(session(), ALLOW_TAKEOVER).is_err());
 
     // All that has counted is still true.
     store.fail_over();
@@ -249,7 +257,10 @@ pub(crate) fn owner_reclaims_a_lost_takeover_although_the_store_is_full<S: Repli
     store.fill();
     assert_eq!(owner.verify(Ownership::Confirmed), LOST);
     assert_eq!(former.verify(Ownership::Confirmed), FENCED);
-    assert_eq!(former.acquire(session(), true), Ok(AcquireOutcome::OwnedBy(owner.contact.address)));
+    assert_eq!(
+        former.acquire(session(), ALLOW_TAKEOVER),
+        Ok(AcquireOutcome::OwnedBy(owner.contact.address))
+    );
 
     store.make_room();
     assert_eq!(owner.update(2), LOST);
@@ -332,7 +343,7 @@ pub(crate) fn repeated_deletion_succeeds_although_the_takeover_was_lost<S: Repli
     assert_eq!(second.write(delete_again(Deletion::default())), FENCED);
     assert_eq!(second.write(delete_again(Deletion { history, is_final: false })), None);
     assert_eq!(first.update(2), FENCED);
-    assert_eq!(first.acquire(session(), true), Ok(AcquireOutcome::Missing));
+    assert_eq!(first.acquire(session(), ALLOW_TAKEOVER), Ok(AcquireOutcome::Missing));
 }
 
 pub(crate) fn only_a_final_deletion_ends_a_diverged_history<S: ReplicatedStore>() {
@@ -356,13 +367,13 @@ pub(crate) fn only_a_final_deletion_ends_a_diverged_history<S: ReplicatedStore>(
 pub(crate) fn failed_acquisition_does_not_fence_the_owner_itself<S: ReplicatedStore>() {
     let (mut store, [mut owner, _]) = start_with_session::<S>(1);
     store.stall_replica();
-    assert!(owner.acquire(session(), false).is_err());
+    assert!(owner.acquire(session(), NO_TAKEOVER).is_err());
     store.resume_replica();
 
     assert_eq!(owner.verify(Ownership::Confirmed), None);
     assert_eq!(owner.verify(Ownership::Confirmed), None);
     assert_eq!(owner.sessions().unwrap(), [session()]);
-    let stored = owner.acquire(session(), false).unwrap().acquired().unwrap();
+    let stored = owner.acquire(session(), NO_TAKEOVER).unwrap().acquired().unwrap();
     assert_eq!(stored.updates, [vec![1; 3]]);
 }
 

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::support::deploy::{WORKFLOW, run_workflow, stdout, weir};
-use crate::support::http::client::{get, request};
+use crate::support::http::client::{get, request_as};
 use crate::support::http::process::Process;
 use crate::support::http::systems::poisson;
 use crate::support::redis::Redis;
@@ -31,7 +31,14 @@ fn secrets(directory: &Path) -> String {
     stdout(run_workflow(WORKFLOW, &["--secrets", directory.to_str().unwrap()]))
 }
 
+/// The Kubernetes objects of the manifests.
 struct Objects(Vec<Value>);
+
+/// What the process of a container is started with.
+struct Launch {
+    arguments: Vec<String>,
+    variables: BTreeMap<String, String>,
+}
 
 impl Objects {
     fn get(&self, kind: &str, name: &str) -> &Value {
@@ -42,36 +49,44 @@ impl Objects {
         found.unwrap_or_else(|| panic!("there is no {kind} {name}"))
     }
 
-    /// Creates the volumes of a pod below `root`, and returns its arguments and variables.
-    fn prepare(
-        &self,
-        workload: &Value,
-        pod: &str,
-        root: &Path,
-    ) -> (Vec<String>, BTreeMap<String, String>) {
-        let spec = &workload["spec"]["template"]["spec"];
-        let container = &spec["containers"][0];
-        let mut variables = BTreeMap::new();
+    /// Creates the volumes of the pod named `pod` below `root`, and returns how to start it.
+    fn prepare(&self, workload: &Value, pod: &str, root: &Path) -> Launch {
+        let variables = self.variables(workload, pod);
+        self.mount_volumes(workload, root, &variables);
 
-        for variable in items(&container["env"]) {
+        let relocate = |argument: String| argument.replace("=/", &format!("={}/", root.display()));
+        let arguments = items(&container(workload)["args"])
+            .map(|argument| relocate(expand(text(argument), &variables)))
+            .collect();
+        Launch { arguments, variables }
+    }
+
+    /// Returns the environment of a pod. Each variable is a literal, the pod's name or a secret.
+    fn variables(&self, workload: &Value, pod: &str) -> BTreeMap<String, String> {
+        let mut variables = BTreeMap::new();
+        for variable in items(&container(workload)["env"]) {
             let source = &variable["valueFrom"];
-            let secret = &variable["valueFrom"]["secretKeyRef"];
-            let value = match source {
-                Value::Null => text(&variable["value"]),
-                _ if source["fieldRef"]["fieldPath"] == "metadata.name" => pod,
-                _ => text(
-                    &self.get("Secret", text(&secret["name"]))["stringData"][text(&secret["key"])],
-                ),
+            let value = if source.is_null() {
+                text(&variable["value"])
+            } else if source["fieldRef"]["fieldPath"] == "metadata.name" {
+                pod
+            } else {
+                let reference = &source["secretKeyRef"];
+                let secret = self.get("Secret", text(&reference["name"]));
+                text(&secret["stringData"][text(&reference["key"])])
             };
             variables.insert(text(&variable["name"]).to_owned(), expand(value, &variables));
         }
+        variables
+    }
 
-        for mount in items(&container["volumeMounts"]) {
+    fn mount_volumes(&self, workload: &Value, root: &Path, variables: &BTreeMap<String, String>) {
+        for mount in items(&container(workload)["volumeMounts"]) {
             let path = root.join(&text(&mount["mountPath"])[1..]);
             let files = self.volume(workload, &mount["name"]);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             if let Some(file) = mount.get("subPath").or(mount.get("subPathExpr")) {
-                fs::write(path, text(&files[expand(text(file), &variables)])).unwrap();
+                fs::write(path, text(&files[expand(text(file), variables)])).unwrap();
                 continue;
             }
             fs::create_dir_all(&path).unwrap();
@@ -79,11 +94,6 @@ impl Objects {
                 fs::write(path.join(file), text(contents)).unwrap();
             }
         }
-
-        let relocate = |argument: String| argument.replace("=/", &format!("={}/", root.display()));
-        let arguments =
-            items(&container["args"]).map(|argument| relocate(expand(text(argument), &variables)));
-        (arguments.collect(), variables)
     }
 
     /// Returns the files of a workload's volume, by name.
@@ -100,11 +110,43 @@ impl Objects {
     }
 }
 
+fn container(workload: &Value) -> &Value {
+    &workload["spec"]["template"]["spec"]["containers"][0]
+}
+
 /// Replaces each `$(NAME)` in `text` with the value of that variable.
 fn expand(text: &str, variables: &BTreeMap<String, String>) -> String {
     variables
         .iter()
         .fold(text.to_owned(), |text, (name, value)| text.replace(&format!("$({name})"), value))
+}
+
+/// Starts the pods of all agents below `root`, the solvers first, and checks their probes. `redis`
+/// stands in for the address `redis_service`.
+fn start_pods(objects: &Objects, root: &Path, redis_service: &str, redis: &Redis) -> Vec<Process> {
+    let mut nodes = vec![];
+    for agent in ["primary-solver", "verifier", "cost-aggregator"] {
+        let workload = objects.get("StatefulSet", &format!("{NAME}-{agent}"));
+        for index in 0..workload["spec"]["replicas"].as_u64().unwrap() {
+            let pod = format!("{NAME}-{agent}-{index}");
+            let Launch { arguments, mut variables } =
+                objects.prepare(workload, &pod, &root.join(&pod));
+            for value in variables.values_mut() {
+                *value = value.replace(redis_service, &redis.socket().to_string());
+            }
+
+            // The image sets WEIR_BIND.
+            let node = Process::spawn_and_await_listening(
+                weir().env("WEIR_BIND", "127.0.0.1:0").envs(variables).args(arguments),
+            );
+            for probe in ["readinessProbe", "livenessProbe"] {
+                let path = text(&container(workload)[probe]["httpGet"]["path"]);
+                assert_eq!(get(node.address, path).status, 200);
+            }
+            nodes.push(node);
+        }
+    }
+    nodes
 }
 
 #[test]
@@ -120,47 +162,30 @@ fn pods_form_a_cluster_that_certifies_and_fails_over() {
 
     let redis_name = format!("{NAME}-redis");
     let redis = Redis::with_settings(
-        objects.prepare(objects.get("StatefulSet", &redis_name), "", &path("redis")).0,
+        objects.prepare(objects.get("StatefulSet", &redis_name), "", &path("redis")).arguments,
     );
     assert!(redis.command(&["ping"]).starts_with("NOAUTH"));
     let service =
         format!("{redis_name}:{}", objects.get("Service", &redis_name)["spec"]["ports"][0]["port"]);
-    let mut nodes = vec![];
-    for agent in ["primary-solver", "verifier", "cost-aggregator"] {
-        let workload = objects.get("StatefulSet", &format!("{NAME}-{agent}"));
-        for index in 0..workload["spec"]["replicas"].as_u64().unwrap() {
-            let pod = format!("{NAME}-{agent}-{index}");
-            let (arguments, mut variables) = objects.prepare(workload, &pod, &path(&pod));
-            for value in variables.values_mut() {
-                *value = value.replace(&service, &redis.socket().to_string());
-            }
-            // The image sets WEIR_BIND.
-            let node = Process::spawn_and_await_listening(
-                weir().env("WEIR_BIND", "127.0.0.1:0").envs(variables).args(arguments),
-            );
-            for probe in ["readinessProbe", "livenessProbe"] {
-                let probe = &workload["spec"]["template"]["spec"]["containers"][0][probe];
-                assert_eq!(get(node.address, text(&probe["httpGet"]["path"])).status, 200);
-            }
-            nodes.push(node);
-        }
-    }
+    let nodes = start_pods(&objects, dir.path(), &service, &redis);
 
+    // The last pod is not a solver, so it owns no session.
     let relay = nodes[5].address;
     let send = |key: &str, line: &str, body: &str| {
-        let bearer = format!("Bearer {}", key.trim());
-        let headers = [("authorization", &*bearer), ("content-type", "application/json")];
-        request(relay, line, &headers[..if body.is_empty() { 1 } else { 2 }], body.as_bytes())
+        request_as(relay, line, Some(&format!("Bearer {}", key.trim())), body)
     };
     let metrics = text(&objects.get("Secret", &format!("{NAME}-metrics"))["stringData"]["key"]);
     assert_eq!(
         ["GET /metrics", "GET /api/v1/sessions"].map(|line| send(metrics, line, "").status),
         [200, 403]
     );
+
     let admin = fs::read_to_string(path("secrets/admin.key")).unwrap();
     let opened =
         send(&admin, "POST /api/v1/sessions", &poisson(4, "cg", json!({"swarm_enabled": true})));
     let session = opened.header("location").unwrap().to_owned();
+
+    // Verifies a new certificate offline, and returns the index of the session's owner.
     let certify = || {
         let request = json!({"session_id": session.rsplit('/').next(), "certificate": true});
         let response = eventually("a certificate is issued", || {
@@ -175,6 +200,7 @@ fn pods_form_a_cluster_that_certifies_and_fails_over() {
         nodes[..3].iter().position(|node| owner == node.origin).expect("only solvers own sessions")
     };
     let owner = certify();
+
     let update =
         r#"{"source_node": "a", "sequence": 1, "delta_costs": {"indices": [0], "values": [1]}}"#;
     let send_update = || send(&admin, &format!("POST {session}/costs"), update).json();

@@ -5,11 +5,10 @@
 //! others, and `…` matches any text. A `python` block that does not start with `import` continues
 //! in the interpreter of the one before it.
 
-use std::fmt::Write as _;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use crate::http::browser::run_script;
 use crate::support::http::docs::{MANUAL_DIR, ROOT, pages};
@@ -48,10 +47,18 @@ const CLUSTER_ON_FREE_PORTS: &str = ": > cluster; timeout 60 weir cluster --node
 
 /// Marks a block whose stream stays open. Readers run the next block, an update, in another terminal.
 const LIVE_STREAM: &str = "solve-stream?live=true&session_id=";
+/// Follows that block: runs its command in the background, and waits for the first solution.
 const IN_BACKGROUND: &str = " > stream & STREAM=$!\n\
     until grep -qs convergence_signal stream; do kill -0 $STREAM; done";
+/// Follows the update: waits until the stream has reported it, and prints the stream.
 const SHOW_STREAM: &str = "\nuntil grep -q 'convergence_signal.*settled_version.:1' stream; do kill -0 $STREAM; done\n\
     kill $STREAM; cat stream";
+
+/// Follows a `weir serve` with flags, which readers run in a second terminal. Runs it in the
+/// background until the shell exits, and sets `PORT` to the port on which it listens.
+const SERVE_IN_BACKGROUND: &str = " > served & trap \"kill $!\" EXIT\n\
+    until grep -q listening served; do :; done\n\
+    PORT=$(head -1 served | grep -o '[0-9]*$')";
 
 /// Separator printed after the output of each block.
 const END_OF_BLOCK: char = '\u{1e}';
@@ -97,85 +104,136 @@ fn check_commands(path: &str, server: &Process) {
     check_blocks(path, &blocks, server);
 }
 
-/// Runs blocks of the document at `path` in one shell and checks their output. The working directory
-/// is a temporary one that contains only `scenarios/`.
+/// Runs blocks of the document at `path` in one shell and checks their output.
 fn check_blocks(path: &str, blocks: &[Block], server: &Process) {
-    let dir = tempfile::tempdir().unwrap();
-    symlink(Path::new(ROOT).join("scenarios"), dir.path().join("scenarios")).unwrap();
+    let output = run_in_shell(&shell_script(blocks, server));
 
-    let mut script = SHELL_PRELUDE.to_owned();
-    let mut is_in_python = false;
-    let mut is_streaming = false;
-    for (index, Block { language, text }) in blocks.iter().enumerate() {
-        let text = text.replace("127.0.0.1:3000", &server.address.to_string());
-        let text =
-            text.replace("127.0.0.1:3100", "$CLUSTER").replace(CLUSTER, CLUSTER_ON_FREE_PORTS);
-        match language.as_str() {
-            // A server is already running, on another port.
-            "sh" if text == "weir serve" => {}
-            // Readers run this in a second terminal, so run it in the background.
-            "sh" if text.starts_with("weir serve ") => {
-                script += &text.replace("$HOST:3000", "$HOST:0 --store none");
-                script += " > served & trap \"kill $!\" EXIT\nuntil grep -q listening served; do :; done\n\
-                           PORT=$(head -1 served | grep -o '[0-9]*$')";
-            }
-            "sh" if text.contains(LIVE_STREAM) => {
-                write!(script, "{text}{IN_BACKGROUND}").unwrap();
-                is_streaming = true;
-            }
-            "sh" if std::mem::take(&mut is_streaming) => {
-                write!(script, "{text}{SHOW_STREAM}").unwrap()
-            }
-            "sh" => script += &text.replace("$HOST:3000", "$HOST:$PORT"),
-            "python" if is_in_python => script += &text,
-            "python" => {
-                write!(script, "{PYTHON} - <<'END OF PYTHON'\n{text}").unwrap();
-                is_in_python = true;
-            }
-            _ => {}
-        }
-        let next = blocks[index + 1..].iter().find(|block| block.language != "text");
-        if is_in_python && !next.is_some_and(Block::continues_python) {
-            script += "\nEND OF PYTHON";
-            is_in_python = false;
-        }
-        if is_in_python {
-            write!(script, "\nprint(end='{END_OF_BLOCK}')\n").unwrap();
-        } else {
-            write!(script, "\nprintf '{END_OF_BLOCK}'\n").unwrap();
-        }
-    }
-
-    let binary = Path::new(env!("CARGO_BIN_EXE_weir"));
-    let system_path = std::env::var("PATH").unwrap();
-    let output = Command::new("sh")
-        .args(["-c", &script])
-        .current_dir(dir.path())
-        .env("PATH", format!("{}:{system_path}", binary.parent().unwrap().display()))
-        .output()
-        .unwrap();
-
-    let output_text = String::from_utf8_lossy(&output.stdout);
-    let printed: Vec<&str> = output_text.split(END_OF_BLOCK).collect();
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let printed_by_block: Vec<&str> = stdout.split(END_OF_BLOCK).collect();
     let errors = String::from_utf8_lossy(&output.stderr);
-    let last_block = blocks.get(printed.len() - 1);
+    let last_block = blocks.get(printed_by_block.len() - 1);
     assert!(output.status.success(), "{path}: this block failed: {last_block:#?}\n{errors}");
 
-    for (index, block) in blocks.iter().enumerate().filter(|(_, block)| block.language == "text") {
+    for (index, block) in blocks.iter().enumerate() {
+        if block.language != "text" {
+            continue;
+        }
         assert!(
             ["sh", "python"].contains(&blocks[index - 1].language.as_str()),
             "{path}: a `text` block must follow an `sh` or `python` block:\n{}",
             block.text
         );
-        let mut lines = printed[index - 1].lines();
-        for expected in block.text.lines() {
-            let is_printed = lines.any(|line| matches(line.trim(), expected.trim()));
-            assert!(
-                is_printed,
-                "{path}: expected the line\n{expected}\nin the output\n{}",
-                printed[index - 1]
-            );
+        assert_lines_in_order(path, &block.text, printed_by_block[index - 1]);
+    }
+}
+
+/// Returns a script that runs `blocks` against `server`. It prints [`END_OF_BLOCK`] after every
+/// block, also after those that it does not run, so that the parts of its output match the blocks.
+fn shell_script(blocks: &[Block], server: &Process) -> String {
+    let mut script = Script::new();
+    for (index, block) in blocks.iter().enumerate() {
+        let text = block
+            .text
+            .replace("127.0.0.1:3000", &server.address.to_string())
+            .replace("127.0.0.1:3100", "$CLUSTER")
+            .replace(CLUSTER, CLUSTER_ON_FREE_PORTS);
+        match block.language.as_str() {
+            "sh" => script.push_shell(&text),
+            "python" => script.push_python(&text),
+            _ => {}
         }
+
+        let next = blocks[index + 1..].iter().find(|later| later.language != "text");
+        if !next.is_some_and(Block::continues_python) {
+            script.leave_python();
+        }
+        script.end_block();
+    }
+    script.text
+}
+
+/// A shell script under construction.
+struct Script {
+    text: String,
+    /// Whether the text ends inside the here-document that a Python interpreter reads.
+    is_in_python: bool,
+    /// Whether a [`LIVE_STREAM`] runs in the background and waits for its update.
+    is_streaming: bool,
+}
+
+impl Script {
+    fn new() -> Self {
+        Self { text: SHELL_PRELUDE.to_owned(), is_in_python: false, is_streaming: false }
+    }
+
+    fn push_shell(&mut self, commands: &str) {
+        if commands == "weir serve" {
+            // A server is already running, on another port.
+            return;
+        }
+
+        if commands.starts_with("weir serve ") {
+            self.text += &commands.replace("$HOST:3000", "$HOST:0 --store none");
+            self.text += SERVE_IN_BACKGROUND;
+        } else if commands.contains(LIVE_STREAM) {
+            self.text += commands;
+            self.text += IN_BACKGROUND;
+            self.is_streaming = true;
+        } else if self.is_streaming {
+            self.text += commands;
+            self.text += SHOW_STREAM;
+            self.is_streaming = false;
+        } else {
+            self.text += &commands.replace("$HOST:3000", "$HOST:$PORT");
+        }
+    }
+
+    fn push_python(&mut self, code: &str) {
+        if !self.is_in_python {
+            self.text += &format!("{PYTHON} - <<'END OF PYTHON'\n");
+            self.is_in_python = true;
+        }
+        self.text += code;
+    }
+
+    fn leave_python(&mut self) {
+        if self.is_in_python {
+            self.text += "\nEND OF PYTHON";
+            self.is_in_python = false;
+        }
+    }
+
+    fn end_block(&mut self) {
+        if self.is_in_python {
+            self.text += &format!("\nprint(end='{END_OF_BLOCK}')\n");
+        } else {
+            self.text += &format!("\nprintf '{END_OF_BLOCK}'\n");
+        }
+    }
+}
+
+/// Runs `script` with the binary under test on the `PATH`, in a temporary directory that contains
+/// only `scenarios/`.
+fn run_in_shell(script: &str) -> Output {
+    let dir = tempfile::tempdir().unwrap();
+    symlink(Path::new(ROOT).join("scenarios"), dir.path().join("scenarios")).unwrap();
+
+    let binary = Path::new(env!("CARGO_BIN_EXE_weir"));
+    let system_path = std::env::var("PATH").unwrap();
+    Command::new("sh")
+        .args(["-c", script])
+        .current_dir(dir.path())
+        .env("PATH", format!("{}:{system_path}", binary.parent().unwrap().display()))
+        .output()
+        .unwrap()
+}
+
+/// Asserts that the lines of `expected_lines` appear in `printed` in order, possibly among others.
+fn assert_lines_in_order(path: &str, expected_lines: &str, printed: &str) {
+    let mut remaining = printed.lines();
+    for expected in expected_lines.lines() {
+        let is_printed = remaining.any(|line| matches(line.trim(), expected.trim()));
+        assert!(is_printed, "{path}: expected the line\n{expected}\nin the output\n{printed}");
     }
 }
 

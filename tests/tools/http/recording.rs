@@ -39,6 +39,7 @@ fn record() -> Recording {
     let page = dir.path().join("today.html");
     let path = file.to_str().unwrap();
     let mut server = Process::start(&["--record", path, "--store", "none"]);
+
     let body = json!({
         "matrix": [[4, -1, 0], [-1, 4, -1], [0, -1, 4]],
         "vector": [1, 2, 3],
@@ -54,6 +55,7 @@ fn record() -> Recording {
     }
     let status = get(server.address, &format!("/api/v1/sessions/{session}")).json();
     assert_eq!(status["system_version"], 5, "{status}");
+
     let solved = format!("/api/v1/sessions/{session}/solution?settled=1");
     assert_eq!(get(server.address, &solved).status, 200);
     let verify = json!({ "session_id": session }).to_string();
@@ -64,6 +66,7 @@ fn record() -> Recording {
             .text()
             .contains("end")
     );
+
     let metrics = get(server.owner_address(), "/metrics").text();
     server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());

@@ -98,7 +98,8 @@ fn agents_are_isolated_by_tenant() {
     }
 }
 
-/// Signs a report with PyNaCl, using the code example in the manual.
+/// Signs a report with PyNaCl, using the code example in the manual. The secret key is the byte
+/// `secret`, repeated 32 times, as in [`agent`].
 pub(crate) fn signed(session: &Session, report: Value, secret: u8) -> Value {
     let manual = include_str!("../../../docs/server/agent-reports.md");
     let (_, section) = manual.split_once("## Signed reports").unwrap();

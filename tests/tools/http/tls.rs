@@ -35,23 +35,9 @@ impl Certificate {
 
     pub(crate) fn renew_for_days(&self, days: u32) {
         let output = Command::new("openssl")
-            .args([
-                "req",
-                "-x509",
-                "-newkey",
-                "ec",
-                "-pkeyopt",
-                "ec_paramgen_curve:P-256",
-                "-nodes",
-            ])
-            .args([
-                "-days",
-                &days.to_string(),
-                "-subj",
-                "/CN=weir",
-                "-addext",
-                "subjectAltName=IP:127.0.0.1",
-            ])
+            .args("req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes".split(' '))
+            .args(["-days", &days.to_string()])
+            .args(["-subj", "/CN=weir", "-addext", "subjectAltName=IP:127.0.0.1"])
             .args(["-addext", "basicConstraints=critical,CA:FALSE"])
             .args(["-keyout".as_ref(), self.key.as_os_str()])
             .args(["-out".as_ref(), self.path.as_os_str()])
@@ -148,6 +134,7 @@ fn large_bodies_arrive_intact_in_both_directions() {
     fs::write(&body, poisson(300, "hybrid", json!({"tolerance": 1e-10}))).unwrap();
     assert!(fs::metadata(&body).unwrap().len() > 5 << 20);
     let upload = format!("@{}", body.to_str().unwrap());
+
     for version in ["--http1.1", "--http2"] {
         let url = server.url("/api/v1/solve-stream");
         let text = certificate.curl(&[version, "-H", JSON, "--data-binary", &upload, &url]);
@@ -194,12 +181,14 @@ fn streams_survive_repeated_certificate_rotation() {
 
     for mut frames in streams {
         let mut sequence = last_sequence;
-        let mut is_last = |frame: &Value| {
+        loop {
+            let frame = frames.next().expect("the stream reaches the last version");
             sequence += 1 + frame["skipped"].as_u64().unwrap_or(0);
             assert_eq!(frame["sequence"], sequence, "gap in the sequence numbers before {frame}");
-            frame["settled_version"] == 100
-        };
-        assert!(frames.any(|frame| is_last(&frame)));
+            if frame["settled_version"] == 100 {
+                break;
+            }
+        }
     }
 }
 
@@ -212,8 +201,12 @@ fn failed_reload_keeps_old_certificate_and_warns_once() {
     let old = fs::read(&certificate.path).unwrap();
     let trusted = certificate.dir.path().join("old.pem");
     fs::write(&trusted, &old).unwrap();
-    let check_health =
-        || (0..3).for_each(|_| drop(curl(&["--cacert", trusted.to_str().unwrap(), &url])));
+    // There are several requests for each failure, which must still be logged only once.
+    let check_health = || {
+        for _ in 0..3 {
+            curl(&["--cacert", trusted.to_str().unwrap(), &url]);
+        }
+    };
     check_health();
 
     fs::copy(&other.path, &certificate.path).unwrap();
@@ -282,19 +275,21 @@ fn https_nodes_relay_on_the_same_port_and_advertise_https() {
     let redis = Redis::start();
     let store = redis.address();
     let flags = [&["--store", &store], &certificate.args()[..]].concat();
-    let [first, second] = [0, 1].map(|_| Process::start(&flags));
-    let [first, second] = [&first, &second].map(|server| format!("https://{}", server.address));
+    let servers = [(); 2].map(|()| Process::start(&flags));
+    let [owner, relay] = servers.each_ref().map(|server| format!("https://{}", server.address));
+
     let options = json!({"live": true});
     let body = poisson(6, "hybrid", options);
-    let open = format!("{first}/api/v1/sessions");
+    let open = format!("{owner}/api/v1/sessions");
     let opened: Value =
         serde_json::from_str(&certificate.curl(&["-H", JSON, "-d", &body, &open])).unwrap();
-    let session = format!("{second}/api/v1/sessions/{}", opened["session_id"].as_str().unwrap());
+
+    let session = format!("{relay}/api/v1/sessions/{}", opened["session_id"].as_str().unwrap());
     let update = r#"{"b_updates": [{"index": 0, "new_value": 3}]}"#;
     let response = certificate.curl(&["-H", JSON, "-d", update, &format!("{session}/costs")]);
     assert!(response.contains(r#""status":"accepted""#), "{response}");
     let status: Value = serde_json::from_str(&certificate.curl(&[&session])).unwrap();
-    assert_eq!((&status["owner"], &status["system_version"]), (&json!(first), &json!(1)));
+    assert_eq!((&status["owner"], &status["system_version"]), (&json!(owner), &json!(1)));
 }
 
 mod heavy {

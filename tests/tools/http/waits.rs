@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::http::swarm::certificates::ValidatorDir;
 use crate::http::swarm::node::{LONG_LEASE, Node};
+use crate::http::swarm::validators::ValidatorDir;
 use crate::support::http::systems::IDENTITY;
 use crate::support::http::waits::{await_idle_timeout, send_get};
 use crate::support::http::websocket::client::Socket;

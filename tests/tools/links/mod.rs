@@ -52,6 +52,7 @@ impl Fixture {
         let hour = Duration::from_secs(3_600);
         let flags = format!("--store {} {flags}", redis.address());
         let node = Process::start(&Vec::from_iter(flags.split(' ')));
+
         let address = ([127, 0, 0, 1], 1).into();
         let host = "test".to_owned();
         let identity = NodeIdentity {
@@ -75,6 +76,7 @@ impl Fixture {
     /// connection before sending its own version.
     async fn connect(&self, peer: &TlsLinks, version: u32) -> Option<PeerConnection> {
         let mut stream = peer.connect(self.node.address, self.node_key).await.unwrap();
+        // The version is the upper half of the first eight bytes that each side sends.
         stream.write_u64(u64::from(version) << 32).await.ok()?;
         stream.flush().await.ok()?;
         assert_eq!(stream.read_u64().await.ok()? >> 32, u64::from(VERSION));
@@ -116,7 +118,10 @@ impl PeerConnection {
                 let Ok(Message::Reply(call, reply)) = Message::from_bytes(&bytes) else { panic!() };
                 return Some((call.0, reply));
             }
-            self.stream.read_buf(&mut self.buffer).await.ok().filter(|read| *read > 0)?;
+            let bytes_read = self.stream.read_buf(&mut self.buffer).await.ok()?;
+            if bytes_read == 0 {
+                return None;
+            }
         }
     }
 }
@@ -126,6 +131,10 @@ fn request_message(call: u64, operation: Operation) -> Message {
         CallId(call),
         Request { caller: Caller::anonymous(), hops: 1, at_least: None, origin: None, operation },
     )
+}
+
+fn get_status(session: SessionId) -> Operation {
+    Operation::Session(session, SessionRequest::Query(Query::Status(GetStatus)))
 }
 
 fn chunk(bytes: &[u8]) -> Vec<u8> {
@@ -171,6 +180,7 @@ async fn only_adjacent_protocol_versions_are_accepted() {
     let mut extended: Value =
         serde_json::to_value(request_message(7, Operation::GetCapacity)).unwrap();
     extended["Request"][1]["added_later"] = json!([{ "any": "thing" }]);
+
     for version in [VERSION - 1, VERSION + 1, VERSION + 2] {
         let mut link = fixture.connect(&fixture.peer, version).await.unwrap();
         link.write(&chunk(&rmp_serde::to_vec(&extended).unwrap())).await;
@@ -179,6 +189,7 @@ async fn only_adjacent_protocol_versions_are_accepted() {
             version != VERSION + 2
         );
     }
+
     fixture.wait_for_rejections("version_mismatch", 1);
     let mut log = std::io::BufRead::lines(fixture.node.stderr()).map(Result::unwrap);
     let message = log.find(|line| line.contains("link_rejected")).unwrap();
@@ -195,16 +206,22 @@ async fn malformed_message_closes_connection_and_discards_later_messages() {
     let fixture = Fixture::start("10s");
     let session = open(&fixture.node, 2);
     let deletion = encode(&request_message(1, Operation::Session(session, SessionRequest::Delete)));
+
+    // The header of a chunk has one byte for its kind, and three for its length.
     let too_long = vec![0, 0xff, 0xff, 0xff];
+    let unknown_kind = vec![9, 0, 0, 0];
     let truncated = chunk(&deletion[4..deletion.len() - 1]);
+    // MessagePack for `{"Request": [1, {"x": [[[…`, with 60,000 nested arrays.
     let nested = chunk(&[b"\x81\xa7Request\x92\x01\x81\xa1x", &[0x91; 60_000][..]].concat());
-    let malformed = [too_long, vec![9, 0, 0, 0], truncated, nested, encode(&Message::ShuttingDown)];
+    let malformed = [too_long, unknown_kind, truncated, nested, encode(&Message::ShuttingDown)];
+
     for (index, bytes) in malformed.iter().enumerate() {
         let mut link = fixture.link().await;
         link.write(&[bytes, &deletion[..]].concat()).await;
         assert_eq!(link.reply().await, None);
         fixture.wait_for_rejections("malformed_message", index + 1);
     }
+
     let mut link = fixture.link().await;
     link.write(&deletion).await;
     assert_eq!(link.reply().await, Some((1, Ok(Response::Deleted))));
@@ -229,11 +246,7 @@ async fn relayed_request_is_not_relayed_again() {
     let session = open(&owner_node, 2);
     send_update(&fixture.node, session);
     let mut link = fixture.link().await;
-    link.send_request(
-        1,
-        Operation::Session(session, SessionRequest::Query(Query::Status(GetStatus))),
-    )
-    .await;
+    link.send_request(1, get_status(session)).await;
     let (_, reply) = link.reply().await.unwrap();
     assert!(
         matches!(reply, Err(NodeError::OwnedElsewhere { owner, .. }) if owner.socket == owner_node.address),
@@ -252,16 +265,14 @@ async fn stream_sends_one_batch_per_credit() {
     )
     .await;
     assert_eq!(link.reply().await, Some((1, Ok(Response::Session(session)))));
+
     for version in 0..3 {
         let Some((1, Ok(Response::Frames(frames)))) = link.reply().await else { panic!() };
         assert_eq!(frames.last().unwrap().system_version.0, version);
         send_update(&fixture.node, session);
-        link.send_request(
-            2 + version,
-            Operation::Session(session, SessionRequest::Query(Query::Status(GetStatus))),
-        )
-        .await;
-        assert_eq!(link.reply().await.unwrap().0, 2 + version, "frames must wait for credit");
+        link.send_request(2 + version, get_status(session)).await;
+        let (call, _) = link.reply().await.unwrap();
+        assert_eq!(call, 2 + version, "frames must wait for credit");
         link.write(&encode(&Message::Credit(CallId(1)))).await;
     }
 }

@@ -18,7 +18,8 @@ use weir_swarm::validator_message::{
 };
 
 use super::{Fixture, PeerConnection};
-use crate::http::swarm::certificates::ValidatorDir;
+use crate::http::swarm::node::NUMBERS_PER_EPOCH;
+use crate::http::swarm::validators::ValidatorDir;
 use crate::support::http::client::get;
 
 /// Returns the 1 × 1 system `2 x = b`.
@@ -30,6 +31,7 @@ fn install_replica(version: u64, b: f64) -> ValidatorRequest {
     ValidatorRequest::InstallReplica(SystemVersion(version), system(b).into())
 }
 
+/// Returns the update that adds `value` to `b` in the version that follows `after`.
 fn add(after: u64, value: f64) -> ValidatorRequest {
     let mut update = Update::default();
     update.edit_b(0, Change::Add(value), None);
@@ -41,7 +43,7 @@ fn add(after: u64, value: f64) -> ValidatorRequest {
 
 /// Builds a proposal, signed by validator `v1`, that claims that `x` solves `2 x = b`.
 fn propose(keys: &ValidatorDir, version: u64, b: f64, x: f64) -> ValidatorRequest {
-    let read = |name| fs::read_to_string(keys.0.path().join(name)).unwrap();
+    let read = |name| fs::read_to_string(keys.path().join(name)).unwrap();
     let statement = Statement {
         validators_digest: ValidatorSet::from_json(read("validators.json").as_bytes())
             .unwrap()
@@ -69,10 +71,11 @@ fn propose(keys: &ValidatorDir, version: u64, b: f64, x: f64) -> ValidatorReques
     }))
 }
 
-async fn run_steps(
-    mut link: PeerConnection,
-    steps: Vec<(ValidatorRequest, Result<Option<VoteKind>, DeclineReason>)>,
-) {
+/// A validator's reply: its vote, `None` for a request that needs no vote, or why it declines.
+type Verdict = Result<Option<VoteKind>, DeclineReason>;
+
+/// Sends each request, and compares the reply with the verdict beside it.
+async fn run_steps(mut link: PeerConnection, steps: Vec<(ValidatorRequest, Verdict)>) {
     for (step, (request, expected)) in (1..).zip(steps) {
         link.send_request(step, Operation::Validator(SessionId::from_random_bits(1), request))
             .await;
@@ -90,7 +93,6 @@ async fn run_steps(
 
 #[tokio::test]
 async fn validator_never_equivocates_across_restarts_and_reports_byzantine_owner() {
-    const NUMBERS_PER_EPOCH: u64 = 10_000_000_000;
     let keys = ValidatorDir::new(2);
     let confirmed = Ok(Some(VoteKind::Confirmed));
     let superseded = Err(DeclineReason::Superseded);
@@ -116,6 +118,7 @@ async fn validator_never_equivocates_across_restarts_and_reports_byzantine_owner
         (propose(&keys, 2, 6.0, 3.0), superseded),
     ];
 
+    // Each run is a new process of validator `v0`, with the same key and ledger.
     for (steps, second_vote) in [(first_run, "refuted"), (second_run, "proposed")] {
         let fixture = Fixture::start_with(&format!("--lease 10s {}", keys.flags(0)));
         run_steps(fixture.link().await, steps).await;

@@ -20,10 +20,16 @@ use crate::http::swarm::proxy::{PartitionMode, Proxy};
 use crate::support::TestRng;
 use crate::support::redis::Redis;
 use crate::support::storage::feeds::check_feed_contract;
-use crate::support::storage::{HOUR, check_contract, checkpoint_write, update_write, write_error};
+use crate::support::storage::{
+    ALLOW_TAKEOVER, HOUR, NO_TAKEOVER, check_contract, checkpoint_with, checkpoint_write,
+    update_write, write_error,
+};
 use crate::support::wait::eventually;
 
 const LEASE: Duration = Duration::from_millis(300);
+
+/// The contract test writes a record that is larger than this.
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// Returns the identity of a node on `port`. `run` distinguishes restarts of the same node.
 fn identity(port: u16, run: u64) -> NodeIdentity {
@@ -49,7 +55,7 @@ fn open_storage(redis: &Redis, port: u16, run: u64) -> RedisStorage {
 fn redis_satisfies_storage_contract() {
     let redis = Redis::start();
     let mut run = 0;
-    check_contract(1 << 20, || {
+    check_contract(CHUNK_BYTES, || {
         run += 1;
         Box::new(open_storage(&redis, 1, run))
     });
@@ -60,24 +66,18 @@ fn redis_reconnects_and_abandoned_sessions_expire() {
     let mut redis = Redis::start();
     let mut storage = open_storage(&redis, 1, 1);
     let session = SessionId::from_random_bits(1);
-    storage
-        .commit(&[StorageWrite::Checkpoint {
-            session,
-            epoch: 0,
-            version: SystemVersion(0),
-            is_persistent: false,
-            record: vec![1],
-        }])
-        .unwrap();
+    storage.commit(&[checkpoint_with(session, 0, vec![1])]).unwrap();
+
     redis.kill();
     assert!(storage.commit(&[update_write(session, 1)]).is_err());
     redis.restart();
     storage.commit(&[checkpoint_write(session, 0), update_write(session, 2)]).unwrap();
+
     // The next request detects the broken connection, reconnects and succeeds.
     redis.kill();
     redis.restart();
     assert_eq!(storage.sessions().unwrap(), [session]);
-    let stored = storage.acquire(session, false).unwrap().acquired().unwrap();
+    let stored = storage.acquire(session, NO_TAKEOVER).unwrap().acquired().unwrap();
     assert_eq!((stored.checkpoint, stored.updates), (vec![9; 4], vec![vec![2; 3]]));
 
     let short_ttl = Duration::from_millis(1);
@@ -85,7 +85,7 @@ fn redis_reconnects_and_abandoned_sessions_expire() {
     let session = SessionId::from_random_bits(2);
     storage.commit(&[checkpoint_write(session, 0)]).unwrap();
     eventually("the session expires", || {
-        (storage.acquire(session, true).unwrap() == AcquireOutcome::Missing).then_some(())
+        (storage.acquire(session, ALLOW_TAKEOVER).unwrap() == AcquireOutcome::Missing).then_some(())
     });
     assert_eq!(storage.sessions().unwrap(), []);
 }
@@ -145,20 +145,21 @@ fn large_write_is_invisible_until_it_is_complete() {
     let session = SessionId::from_random_bits(1);
     let limit = redis.statistic("used_memory:") + 3_000_000;
     redis.command(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
-    let large = StorageWrite::Checkpoint {
-        session,
-        epoch: 0,
-        version: SystemVersion(0),
-        is_persistent: false,
-        record: vec![1; 8 << 20],
-    };
+    let large = checkpoint_with(session, 0, vec![1; 8 << 20]);
     assert_eq!(write_error(&mut storage, large.clone()), Some(StorageError::Full));
     assert!(redis.statistic("cmdstat_rpush:calls=") > 1, "some parts were written");
-    assert_eq!(open_storage(&redis, 2, 1).acquire(session, true), Ok(AcquireOutcome::Missing));
+    assert_eq!(
+        open_storage(&redis, 2, 1).acquire(session, ALLOW_TAKEOVER),
+        Ok(AcquireOutcome::Missing)
+    );
+
     // The other node has not fenced the session, and a failed write leaves the stored one intact.
     storage.commit(&[checkpoint_write(session, 0)]).unwrap();
     assert_eq!(write_error(&mut storage, large), Some(StorageError::Full));
-    assert_eq!(storage.acquire(session, false).unwrap().acquired().unwrap().checkpoint, [9; 4]);
+    assert_eq!(
+        storage.acquire(session, NO_TAKEOVER).unwrap().acquired().unwrap().checkpoint,
+        [9; 4]
+    );
 }
 
 #[test]
@@ -202,6 +203,7 @@ fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
 
     let url = format!("{}?replicas=1", servers[0].address());
     let mut storage = RedisStorage::open(&url, HOUR, identity(1, 1)).unwrap();
+
     // Only the second primary, which has the leases, has a replica.
     for is_replicated in [true, false] {
         let is_suitable = |session: &SessionId| {
@@ -214,6 +216,7 @@ fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
             is_replicated
         );
     }
+
     // The key that makes a write wait must not be that of a name.
     let session = SessionId::from_random_bits(1);
     let binding = Binding { session, request_digest: 0, is_persistent: false, token: 0 };
@@ -312,6 +315,7 @@ fn silent_request_moves_to_the_new_primary_with_the_other_connections() {
     let has_session = |redis: &Redis| {
         redis.command(&["EXISTS", &Redis::session_key(&session.to_string())]) == "1\n"
     };
+
     proxy.partition(std::process::id(), PartitionMode::HoldResponses);
     std::thread::scope(|scope| {
         let write = scope.spawn(|| write_error(&mut storage, checkpoint_write(session, 0)));
@@ -341,8 +345,8 @@ fn released_session_is_listed_for_a_backup_and_needs_a_takeover() {
     let redis = Redis::start();
     let ([mut node, _], session) = released_session(&redis);
     assert_eq!(node.all_sessions(), Ok(vec![session]));
-    assert_eq!(node.acquire(session, false), Ok(AcquireOutcome::RetryLater));
-    assert!(node.acquire(session, true).unwrap().acquired().is_some());
+    assert_eq!(node.acquire(session, NO_TAKEOVER), Ok(AcquireOutcome::RetryLater));
+    assert!(node.acquire(session, ALLOW_TAKEOVER).unwrap().acquired().is_some());
     assert_eq!(redis.command(&["EXISTS", "weir:owned:none"]).trim(), "0");
 }
 
@@ -357,12 +361,14 @@ fn nodes_share_a_secret_that_survives_data_loss() {
     let (first, mut first_leases) = start(1);
     let (second, _) = start(2);
     assert_eq!([first.get(), second.get()], [[1; 32]; 2]);
+
     redis.command(&["FLUSHALL"]);
     // This node starts before a running one has stored the secret again.
     let (early, mut early_leases) = start(3);
     assert!(first_leases.renew(None).unwrap().was_erased);
     early_leases.renew(None).unwrap();
-    assert_eq!([first.get(), early.get(), start(4).0.get()], [[1; 32]; 3]);
+    let (late, _) = start(4);
+    assert_eq!([first.get(), early.get(), late.get()], [[1; 32]; 3]);
 }
 
 #[test]
@@ -372,7 +378,7 @@ fn concurrent_takeover_has_one_winner() {
     open_storage(&redis, 9, 1).commit(&[checkpoint_write(session, 0)]).unwrap();
 
     let is_acquired = &AtomicBool::new(false);
-    let epochs = std::thread::scope(|scope| {
+    let acquired_epochs = std::thread::scope(|scope| {
         let contender = |port| {
             let redis = &redis;
             move || {
@@ -380,12 +386,12 @@ fn concurrent_takeover_has_one_winner() {
                 let mut leases = storage.take_leases().unwrap();
                 loop {
                     leases.renew(None).unwrap();
-                    match storage.acquire(session, true).unwrap() {
+                    match storage.acquire(session, ALLOW_TAKEOVER).unwrap() {
                         AcquireOutcome::Acquired(stored) => {
                             is_acquired.store(true, Ordering::Relaxed);
-                            break stored.epoch;
+                            break Some(stored.epoch);
                         }
-                        _ if is_acquired.load(Ordering::Relaxed) => break 0,
+                        _ if is_acquired.load(Ordering::Relaxed) => break None,
                         AcquireOutcome::OwnedBy(_) | AcquireOutcome::RetryLater => {}
                         AcquireOutcome::Missing => panic!("the session is missing from the store"),
                     }
@@ -393,10 +399,10 @@ fn concurrent_takeover_has_one_winner() {
             }
         };
         let nodes: Vec<_> = (1..5).map(|port| scope.spawn(contender(port))).collect();
-        nodes.into_iter().map(|handle| handle.join().unwrap()).collect::<Vec<_>>()
+        nodes.into_iter().filter_map(|handle| handle.join().unwrap()).collect::<Vec<_>>()
     });
 
-    assert_eq!(epochs.iter().sum::<u64>(), 1, "{epochs:?}");
+    assert_eq!(acquired_epochs, [1]);
 }
 
 #[test]
@@ -430,7 +436,7 @@ fn redis_data_loss_is_detected() {
 fn redis_cluster_satisfies_storage_contract() {
     let servers = Redis::start_cluster(None);
     let mut run = 0;
-    check_contract(1 << 20, || {
+    check_contract(CHUNK_BYTES, || {
         run += 1;
         Box::new(open_storage(&servers[1], 1, run))
     });
@@ -473,7 +479,7 @@ fn the_manuals_acl_suffices() {
         run += 1;
         RedisStorage::open(&url, HOUR, identity(1, run)).unwrap()
     };
-    check_contract(1 << 20, || Box::new(open()));
+    check_contract(CHUNK_BYTES, || Box::new(open()));
     let storage = open();
     check_feed_contract(|| storage.feeds(&Clock::system(), HOUR).unwrap());
 }
@@ -485,7 +491,9 @@ fn redis_tls_trusts_only_system_certificates() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
         // `--parent 0` is not the real parent process, so the server exits right after startup.
         command.args(["serve", "--port", "0", "--parent", "0", "--store", &redis.address()]);
-        authority.map(|path| command.env("SSL_CERT_FILE", path));
+        if let Some(path) = authority {
+            command.env("SSL_CERT_FILE", path);
+        }
         let output = command.output().unwrap();
         (output.status.code(), String::from_utf8(output.stderr).unwrap())
     };

@@ -18,6 +18,7 @@ fn assert_closed(mut socket: &TcpStream) {
     assert!(matches!(read, Ok(_) | Err(ErrorKind::ConnectionReset)), "{read:?}");
 }
 
+/// Checks that connections with incomplete headers are closed, but not idle ones or streams.
 fn check_header_timeout(server: SocketAddr) {
     let session = post_json(server, "/api/v1/sessions", IDENTITY).json();
     let session = format!("/api/v1/sessions/{}", session["session_id"].as_str().unwrap());
@@ -53,6 +54,7 @@ fn incomplete_headers_and_handshakes_time_out_with_tls() {
     let flags = ["--store", "none", "--header-timeout", "1s"];
     let server = Process::start(&[flags, certificate.args()].concat());
     let mut handshake = connect(server.address);
+    // The start of a TLS handshake record.
     handshake.write_all(&[22, 3, 1]).unwrap();
     check_header_timeout(tunnel(server.address, &certificate));
     assert_closed(&handshake);
@@ -66,35 +68,55 @@ fn incomplete_pipelined_headers_time_out() {
     assert_closed(&socket);
 }
 
+/// The parts of HTTP/2 (RFC 9113) that the next test needs.
+mod http2 {
+    pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+    /// The headers of `GET http://localhost/livez`, encoded with HPACK.
+    pub(super) const GET_LIVEZ: &[u8] = b"\x82\x86\x04\x06/livez\x01\x09localhost";
+
+    // Frame types.
+    pub(super) const DATA: u8 = 0;
+    pub(super) const HEADERS: u8 = 1;
+    pub(super) const SETTINGS: u8 = 4;
+    pub(super) const PING: u8 = 6;
+
+    // Flags.
+    pub(super) const ACK: u8 = 0b001;
+    pub(super) const END_STREAM: u8 = 0b001;
+    pub(super) const END_HEADERS: u8 = 0b100;
+
+    /// Encodes a frame of fewer than 256 bytes. Stream 0 is the connection itself.
+    pub(super) fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
+        let head = [0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream];
+        [&head[..], payload].concat()
+    }
+}
+
 #[test]
 fn http2_pings_do_not_keep_a_connection_without_requests_open() {
     let server = Process::start(&["--store", "none", "--keep-alive", "1s"]);
-    let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
-        [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream], payload].concat()
-    };
-    let data = 0;
-    let headers = 1;
-    let settings = 4;
-    let ping = 6;
-
     let mut socket = connect(server.address);
-    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
-    let get_livez = frame(headers, 0b101, 1, b"\x82\x86\x04\x06/livez\x01\x09localhost");
-    socket.write_all(&[preface, frame(settings, 0, 0, b""), get_livez].concat()).unwrap();
+    let settings = http2::frame(http2::SETTINGS, 0, 0, b"");
+    let flags = http2::END_STREAM | http2::END_HEADERS;
+    let request = http2::frame(http2::HEADERS, flags, 1, http2::GET_LIVEZ);
+    socket.write_all(&[http2::PREFACE.to_vec(), settings, request].concat()).unwrap();
 
-    let mut head = [0; 9];
+    let mut head = [0_u8; 9];
     let mut pings = 0;
     let mut body = vec![];
     while socket.read_exact(&mut head).is_ok() {
-        let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+        let length = u16::from_be_bytes([head[1], head[2]]);
+        let kind = head[3];
+        let mut payload = vec![0; usize::from(length)];
         socket.read_exact(&mut payload).unwrap();
-        if head[3] == data {
+
+        if kind == http2::DATA {
             body.extend(payload);
-        } else if head[3] == ping {
+        } else if kind == http2::PING {
             pings += 1;
             assert!(pings < 10, "the connection should have been closed");
             // The server may be closing the connection.
-            let _ = socket.write_all(&frame(ping, 1, 0, &payload));
+            let _ = socket.write_all(&http2::frame(http2::PING, http2::ACK, 0, &payload));
         }
     }
 
@@ -109,11 +131,15 @@ fn connections_per_address_are_limited_except_for_trusted_proxies() {
         &["--store", "none", "--header-timeout", "60s", "--trusted-proxy", "127.0.0.3"],
     );
     let from = |host: u8| connect_from([127, 0, 0, host], server.address);
+
+    // The stalled connections of an address give way to its new ones.
     let strangers = [(); 3].map(|()| stalled(from(2)));
     let clients = [(); 3].map(|()| authenticated(from(2)));
     for stranger in &strangers {
         assert_closed(stranger);
     }
+
+    // The trusted proxy has no limit, and another address has a limit of its own.
     let _proxied = [(); 10].map(|()| authenticated(from(3))).map(authenticated);
     authenticated(from(4));
 

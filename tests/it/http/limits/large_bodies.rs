@@ -41,6 +41,8 @@ fn send_large(socket: &mut TcpStream) -> usize {
                 content-type: application/json\r\ntransfer-encoding: chunked\r\n\r\n";
     socket.write_all(head.as_bytes()).unwrap();
 
+    // Entry `k` is in row `k / 2`: on the diagonal if `k` is even, and otherwise left of it. Both
+    // entries of row 0 are on the diagonal.
     let entries = 2 * ROWS;
     let mut sent = send(
         socket,
@@ -49,9 +51,9 @@ fn send_large(socket: &mut TcpStream) -> usize {
                 "matrix": {{"rows": {ROWS}, "cols": {ROWS}, "data": {{"values": "#
         ),
     );
-    sent += send_array(socket, entries, |k| match k % 2 {
-        0 => "2.7182818284590451".to_owned(),
-        _ => "-0.57721566490153287".to_owned(),
+    sent += send_array(socket, entries, |k| {
+        let value = if k % 2 == 0 { "2.7182818284590451" } else { "-0.57721566490153287" };
+        value.to_owned()
     });
     sent += send(socket, r#", "row_indices": "#);
     sent += send_array(socket, entries, |k| (k / 2).to_string());
@@ -146,8 +148,10 @@ fn densest_json_body_stays_within_the_memory_bound() {
     let server = measured_server();
     let body = dense_ones(2_000);
     let before = peak_bytes(server.id());
-    let first = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
-    assert_eq!(first["analysis"]["nonzeros"], 4_000_000);
+
+    let opened = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
+    assert_eq!(opened["analysis"]["nonzeros"], 4_000_000);
+
     let growth = peak_bytes(server.id()) - before;
     let sent = body.len() as u64;
     eprintln!("sent {sent} bytes, peak memory grew by {growth} bytes");
@@ -182,8 +186,10 @@ fn zeros_in_dense_rows_use_no_memory() {
         vec!["1"; rows].join(",")
     );
     let before = peak_bytes(server.id());
-    let first = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
-    assert_eq!(first["analysis"]["nonzeros"], rows);
+
+    let opened = post_json(server.address, "/api/v1/solve-stream", &body).frames().next().unwrap();
+    assert_eq!(opened["analysis"]["nonzeros"], rows);
+
     let growth = peak_bytes(server.id()) - before;
     let sent = body.len() as u64;
     eprintln!("sent {sent} bytes, peak memory grew by {growth} bytes");

@@ -13,6 +13,9 @@ use crate::support::http::server::TestServer;
 use crate::support::http::systems::poisson;
 use crate::support::wait::eventually;
 
+/// The JSON-RPC error code for invalid JSON.
+const PARSE_ERROR: i32 = -32700;
+
 pub(super) fn call(id: u64, name: &str, arguments: Value) -> Value {
     let params = json!({ "name": name, "arguments": arguments, "_meta": { "progressToken": id } });
     json!({ "jsonrpc": "2.0", "id": id, "method": "tools/call", "params": params })
@@ -20,7 +23,12 @@ pub(super) fn call(id: u64, name: &str, arguments: Value) -> Value {
 
 /// Returns a call whose solve takes hours.
 fn endless_call(id: u64) -> Value {
-    let options = json!({ "tolerance": 1e-12, "max_iterations": 10_000_000_000u64, "damping": 1e-5, "auto_correction": false });
+    let options = json!({
+        "tolerance": 1e-12,
+        "max_iterations": 10_000_000_000u64,
+        "damping": 1e-5,
+        "auto_correction": false,
+    });
     call(id, SOLVE, serde_json::from_str(&poisson(8, "jacobi", options)).unwrap())
 }
 
@@ -44,7 +52,11 @@ impl Wire {
             lines: JsonLines::spawn(configure(Command::new(WEIR).arg("mcp"))),
             unanswered: BTreeSet::new(),
         };
-        let params = json!({ "protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": { "name": "t", "version": "1" } });
+        let params = json!({
+            "protocolVersion": "2025-11-25",
+            "capabilities": {},
+            "clientInfo": { "name": "t", "version": "1" },
+        });
         wire.request(
             json!({ "jsonrpc": "2.0", "id": 0, "method": "initialize", "params": params }),
         );
@@ -66,6 +78,7 @@ impl Wire {
     fn receive_until(&mut self, is_awaited: impl Fn(&Value) -> bool) -> Value {
         loop {
             let message = self.lines.receive().expect("the server is running");
+            // A message is exactly one of a result, an error and a notification.
             let kinds = ["result", "error", "method"]
                 .iter()
                 .filter(|field| message.get(field).is_some())
@@ -89,11 +102,14 @@ fn a_thousand_calls_are_answered_or_cancelled_and_leave_no_solve_running() {
     let add = json!({ "session_id": "s", "delta_costs": { "indices": [0], "values": [1] } });
     for id in 1..=1_000 {
         match id % 10 {
-            0 | 5 => {
+            // One solve is cancelled after it has reported progress, and another at once.
+            0 => {
                 wire.lines.send(endless_call(id));
-                if id % 10 == 0 {
-                    wire.receive_until(|message| message["params"]["progressToken"] == id);
-                }
+                wire.receive_until(|message| message["params"]["progressToken"] == id);
+                wire.lines.send(cancel(id));
+            }
+            5 => {
+                wire.lines.send(endless_call(id));
                 wire.lines.send(cancel(id));
             }
             1 | 6 => wire.send(call(id, "update_session", add.clone())),
@@ -103,7 +119,8 @@ fn a_thousand_calls_are_answered_or_cancelled_and_leave_no_solve_running() {
             7 => wire.send(call(id, "solver_verification", json!({ "session_id": "s" }))),
             8 => wire.send(call(id, SOLVE, json!("not an object"))),
             _ => {
-                wire.lines.send(["", "not JSON", "{}", "[1"][id as usize / 10 % 4]);
+                let garbage = ["", "not JSON", "{}", "[1"];
+                wire.lines.send(garbage[id as usize / 10 % garbage.len()]);
                 wire.send(call(id, "read_entries", json!({ "session_id": "s" })));
             }
         }
@@ -123,11 +140,14 @@ fn a_thousand_calls_are_answered_or_cancelled_and_leave_no_solve_running() {
 #[test]
 fn request_that_cannot_be_represented_is_answered() {
     let mut wire = Wire::start();
-    for (id, value) in (1..).zip(["1e999", r#""\ud800""#, &("[".repeat(200) + &"]".repeat(200))]) {
+    let overflow = "1e999";
+    let lone_surrogate = r#""\ud800""#;
+    let deep_nesting = "[".repeat(200) + &"]".repeat(200);
+    for (id, value) in (1..).zip([overflow, lone_surrogate, deep_nesting.as_str()]) {
         wire.unanswered.insert(id);
         let request = call(id, SOLVE, json!({ "vector": "VALUE" })).to_string();
         wire.lines.send(request.replace(r#""VALUE""#, value));
-        assert_eq!(wire.receive_until(|message| message["id"] == id)["error"]["code"], -32700);
+        assert_eq!(wire.receive_until(|message| message["id"] == id)["error"]["code"], PARSE_ERROR);
     }
 }
 
@@ -158,8 +178,11 @@ fn closing_the_http_request_cancels_its_solve() {
             "POST /mcp HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n{accept}"
         );
         write!(socket, "{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+
         let mut lines = BufReader::new(socket).lines();
-        assert!(!wants_progress || lines.any(|line| line.unwrap().contains("relative residual")));
+        if wants_progress {
+            assert!(lines.any(|line| line.unwrap().contains("relative residual")));
+        }
         eventually("the solve has started", || (session_count() == 1).then_some(()));
         drop(lines);
         eventually("the solve is cancelled", || (session_count() == 0).then_some(()));

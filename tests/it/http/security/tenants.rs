@@ -52,12 +52,15 @@ fn solves_and_probes_succeed_while_a_tenant_exhausts_its_quotas_and_connections_
     let problem =
         expect_quota(greedy.try_open(&poisson(220, "cg", json!({}))), "memory", 3_000_000);
     assert!(problem["retry_after_s"].is_null(), "{problem}");
+
     let grid = poisson(40, "cg", json!({ "live": true }));
     let stored = greedy.open(&grid);
     expect_quota(greedy.try_open(&grid), "stored_bytes", 200_000);
+
     let _sessions = [IDENTITY; 2].map(|body| greedy.open(body));
     let problem = expect_quota(greedy.try_open(IDENTITY), "sessions", 3);
     assert!(problem["retry_after_s"].is_number(), "{problem}");
+
     let mut uploads = vec![];
     let rejected = eventually("the uploads quota is exhausted", || {
         uploads.push(greedy.stall("/api/v1/sessions", 100_000));
@@ -95,6 +98,7 @@ fn stored_bytes_include_labels_and_outputs() {
     };
     expect_quota(put(30), "stored_bytes", 4_000);
     assert_eq!(put(1).status, 200);
+
     let mut large: Value = serde_json::from_str(IDENTITY).unwrap();
     large["outputs"] = (0..30).map(output).collect();
     let large = large.to_string();
@@ -116,6 +120,7 @@ fn stored_bytes_limit_updates_and_replacements_and_include_evicted_sessions() {
     });
     assert_eq!(greedy.state(&first), "evicted");
     expect_quota(greedy.try_open(IDENTITY), "stored_bytes", limit);
+
     assert_eq!(greedy.add_entry(&second, 0, 1).status, 200);
     expect_quota(greedy.add_entry(&second, 1, 0), "stored_bytes", limit);
     expect_quota(greedy.replace(&second, 2), "stored_bytes", limit);
@@ -157,6 +162,7 @@ fn session_that_outgrows_the_memory_quota_is_evicted_or_ends() {
     let expected = polite.x(&polite.open(&grid));
     eventually("the session is evicted", || (greedy.state(&grown) == "evicted").then_some(()));
     expect_quota(greedy.read(&grown), "memory", 550_000);
+
     settings.set_quotas("memory: off");
     let found = greedy.x(&grown)[820].as_f64().unwrap();
     let expected = expected[820].as_f64().unwrap();
@@ -172,7 +178,7 @@ fn unfinished_bodies_of_a_link_or_a_tenant_leave_room_for_others() {
     let sessions = [&greedy, &polite].map(|client| client.open(IDENTITY));
     let link = greedy.send(&format!("POST {}/link", sessions[0]), "").json()["link"].take();
     let query = format!("?link={}", link.as_str().unwrap());
-    let holder = Client { address: server.address, authorization: None };
+    let link_holder = Client { address: server.address, authorization: None };
 
     let id = |session: &str| session.rsplit('/').next().unwrap().to_owned();
     let verify = |client: &Client, query: &str, session: &str| {
@@ -197,7 +203,7 @@ fn unfinished_bodies_of_a_link_or_a_tenant_leave_room_for_others() {
         assert_eq!(client.send("POST /api/v1/entries", &entries).status, 200);
     };
 
-    exhaust(&holder, &query);
+    exhaust(&link_holder, &query);
     check_served(&greedy, &sessions[0]);
     exhaust(&greedy, "");
     check_served(&polite, &sessions[1]);
@@ -234,10 +240,11 @@ fn stored_bytes_quota_limits_a_tenants_feeds() {
         });
         client.send("POST /api/v1/swarm/costs", &update.to_string()).status
     };
-    let accepted = |client| (1..=20).take_while(|number| append(client, *number) == 200).count();
+    let append_until_rejected =
+        |client| (1..=20).take_while(|number| append(client, *number) == 200).count();
     let [greedy, polite] = clients(server.address);
-    assert!((1..6).contains(&accepted(&greedy)));
-    assert_eq!((append(&greedy, 21), accepted(&polite)), (409, 20));
+    assert!((1..6).contains(&append_until_rejected(&greedy)));
+    assert_eq!((append(&greedy, 21), append_until_rejected(&polite)), (409, 20));
 }
 
 #[test]

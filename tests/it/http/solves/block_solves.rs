@@ -26,7 +26,8 @@ fn solve(server: &TestServer, session: &str, query: &str, vectors: Value) -> Res
     post_json(server.address, &format!("{session}/solve{query}"), &body)
 }
 
-/// Asserts that the session finds eleven integer solutions from their exact products with `entry`.
+/// Asserts that the session finds eleven integer solutions from their exact products with the matrix
+/// whose entries are `entry(row, col)`. Returns the response.
 fn assert_solves(
     server: &TestServer,
     session: &str,
@@ -54,10 +55,12 @@ fn solves_use_the_current_matrix_and_leave_the_session_unchanged() {
     let server = TestServer::start();
     let session = open_live(&server, MATRIX);
     assert_eq!(assert_solves(&server, &session, "", |i, j| MATRIX[i][j])["system_version"], 0);
+
     let update = r#"{"matrix_updates": [{"row": 1, "col": 2, "new_value": 9}]}"#;
     assert_eq!(post_json(server.address, &format!("{session}/costs"), update).status, 200);
     let mut changed = MATRIX;
     changed[1][2] = 9;
+
     let read = |path: &str| get(server.address, &format!("{session}/{path}")).json();
     let state = || (read("system"), read("solution?settled=1")["x"].take());
     let before = state();
@@ -110,6 +113,7 @@ fn full_queue_rejects_solves_and_entries_but_not_updates_until_clients_disconnec
     let unread = [(); 16]
         .map(|()| post_json(server.address, &format!("{session}/what-if"), &query.to_string()));
     assert!(unread.iter().all(|response| response.status == 200));
+
     let entries = r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "entries": [0]}"#;
     let statuses = || {
         let solved = solve(&server, &session, "", json!([[1, 2, 3]]));
@@ -118,6 +122,7 @@ fn full_queue_rejects_solves_and_entries_but_not_updates_until_clients_disconnec
     assert_eq!(statuses(), [503; 2]);
     let update = r#"{"delta_costs": {"indices": [0], "values": [1]}}"#;
     assert_eq!(post_json(server.address, &format!("{session}/costs"), update).status, 200);
+
     drop(unread);
     eventually("the queue has room again", || (statuses() == [200; 2]).then_some(()));
 }
@@ -132,17 +137,22 @@ fn queries_factorize_again_only_after_the_matrix_has_changed() {
         assert!(response.status == 200, "{}", response.text());
         response
     };
-    let check = |matrix: [[i32; 3]; 3], first: f64, factorizations: f64| {
+    // These three queries need two factorizations for each new matrix.
+    let check = |matrix: [[i32; 3]; 3], x_0: f64, total_factorizations: f64| {
         assert_solves(&server, &session, "", |i, j| matrix[i][j]);
         assert_solves(&server, &session, "?transposed=1", |i, j| matrix[j][i]);
         let query = json!({ "cases": [{}], "report": { "entries": [0] } });
         let case = post("what-if", query).unchecked().frames().nth(1).unwrap();
-        assert!((case["values"][0]["value"].as_f64().unwrap() - first).abs() < 1e-9, "{case}");
-        await_metric(server.address, "weir_query_factorizations_total", factorizations);
+        assert!((case["values"][0]["value"].as_f64().unwrap() - x_0).abs() < 1e-9, "{case}");
+        await_metric(server.address, "weir_query_factorizations_total", total_factorizations);
     };
     check(matrix, 1.0, 2.0);
+
+    // Adding the first column of `A` to `b` adds 1 to `x[0]`, and needs no factorization.
     post("costs", json!({ "delta_costs": { "indices": [1, 2], "values": [3, 1] } }));
     check(matrix, 2.0, 2.0);
+
+    // Multiplying that column by 4 divides `x[0]` by 4.
     matrix[1][0] = 12;
     matrix[2][0] = 4;
     post("costs", json!({ "delta_matrix": { "rows": [1, 2], "cols": [0, 0], "values": [9, 3] } }));

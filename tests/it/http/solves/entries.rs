@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 use weir_protocol::solve::request_encoder::json_request;
-use weir_solver::advanced::{LinearSystem, Rows};
+use weir_solver::advanced::LinearSystem;
 use weir_solver::gallery;
 
-use crate::support::dense_solution;
 use crate::support::http::client::{get, post_json};
 use crate::support::http::server::TestServer;
+use crate::support::{dense_solution, to_dense};
 
 /// Posts the system and the additional `fields`.
 fn query_entries(server: &TestServer, system: &LinearSystem, fields: Value) -> Value {
@@ -19,16 +19,7 @@ fn query_entries(server: &TestServer, system: &LinearSystem, fields: Value) -> V
 }
 
 fn oracle(system: &LinearSystem) -> Vec<f64> {
-    let rows: Rows = system.rows();
-    let dense = (0..system.order()).map(|row| {
-        let mut entries = vec![0.0; system.order()];
-        let (cols, values) = rows.row(row);
-        for (&col, value) in cols.iter().zip(values) {
-            entries[col as usize] = *value;
-        }
-        entries
-    });
-    dense_solution(&dense.collect(), system.b()).unwrap()
+    dense_solution(&to_dense(system), system.b()).unwrap()
 }
 
 /// Checks that the entries are in the requested order, lie within their error bounds and meet the
@@ -71,20 +62,25 @@ fn confidence_allows_probabilistic_bounds_reproducible_by_seed() {
     let (matrix, _) = gallery::diagonally_dominant(20_000, 100_000, 4).unwrap().into_parts();
     let b = matrix.diag().to_dense().iter().map(|d| d * (3.0 * d).sin()).collect();
     let system = LinearSystem::new(matrix, b).unwrap();
-    let fields = |confidence: Value, seed: u64| json!({"entries": [77], "accuracy": 0.05, "confidence": confidence, "seed": seed});
-    let reference = query_entries(&server, &system, json!({"entries": [77], "accuracy": 1e-9}));
-    let reference = reference["entries"][0]["value"].as_f64().unwrap();
-    let first_entry = |response: Value| response["entries"][0].clone();
-    let first = first_entry(query_entries(&server, &system, fields(json!(0.999), 1)));
-    assert_eq!(first["error_bound"]["kind"], "probabilistic", "{first}");
-    assert_eq!(first["error_bound"]["confidence"], 0.999);
-    let bound = first["error_bound"]["absolute"].as_f64().unwrap();
-    assert!((first["value"].as_f64().unwrap() - reference).abs() <= bound, "{first}, {reference}");
-    let again = first_entry(query_entries(&server, &system, fields(json!(0.999), 1)));
-    let other = first_entry(query_entries(&server, &system, fields(json!(0.999), 2)));
-    assert_eq!(first["value"], again["value"]);
-    assert_ne!(first["value"], other["value"]);
-    let proven = first_entry(query_entries(&server, &system, fields(Value::Null, 1)));
+
+    let query = |fields: Value| query_entries(&server, &system, fields)["entries"][0].clone();
+    let estimate = |confidence: Option<f64>, seed: u64| {
+        query(json!({"entries": [77], "accuracy": 0.05, "confidence": confidence, "seed": seed}))
+    };
+    let reference = query(json!({"entries": [77], "accuracy": 1e-9}))["value"].as_f64().unwrap();
+
+    let entry = estimate(Some(0.999), 1);
+    assert_eq!(entry["error_bound"]["kind"], "probabilistic", "{entry}");
+    assert_eq!(entry["error_bound"]["confidence"], 0.999);
+    let bound = entry["error_bound"]["absolute"].as_f64().unwrap();
+    assert!((entry["value"].as_f64().unwrap() - reference).abs() <= bound, "{entry}, {reference}");
+
+    let same_seed = estimate(Some(0.999), 1);
+    let other_seed = estimate(Some(0.999), 2);
+    assert_eq!(entry["value"], same_seed["value"]);
+    assert_ne!(entry["value"], other_seed["value"]);
+
+    let proven = estimate(None, 1);
     assert_eq!(proven["error_bound"]["kind"], "proven", "{proven}");
 }
 
@@ -145,6 +141,7 @@ fn exhausted_budget_returns_a_partial_result() {
         (&json!("over_budget"), &json!("proven"))
     );
     assert!(response["touched_entries"].as_u64().unwrap() <= 90_000, "{response}");
+
     // This system has no error bound without a full solve, which does not fit in the time budget.
     let system = gallery::poisson_2d(300, 3).unwrap();
     let response =

@@ -26,23 +26,27 @@ fn chain(edges: usize) -> Value {
     json!({ "vector": vec![1; edges], "edges": edges_json })
 }
 
-struct Session<'s>(&'s TestServer, String);
+struct Session<'s> {
+    server: &'s TestServer,
+    path: String,
+}
 
 impl<'s> Session<'s> {
     fn open(server: &'s TestServer, system: &Value) -> Self {
         let path = "/api/v1/sessions?live=true&tolerance=1e-12";
         let created = post_json(server.address, path, &system.to_string());
-        Self(server, created.header("location").unwrap().to_owned())
+        Self { server, path: created.header("location").unwrap().to_owned() }
     }
 
     fn post(&self, path: &str, body: &Value) -> Response {
-        post_json(self.0.address, &format!("{}/{path}", self.1), &body.to_string())
+        post_json(self.server.address, &format!("{}/{path}", self.path), &body.to_string())
     }
 
     fn read(&self, path: &str) -> Value {
-        get(self.0.address, &format!("{}/{path}", self.1)).json()
+        get(self.server.address, &format!("{}/{path}", self.path)).json()
     }
 
+    /// Returns the lines of the response: a header, one line for each case, and a summary.
     fn what_if(&self, body: &Value) -> Vec<Value> {
         let response = self.post("what-if", body);
         assert!(response.status == 200, "{}", response.text());
@@ -54,8 +58,9 @@ impl<'s> Session<'s> {
         self.post("what-if", &json!({ "cases": "each_edge", "report": { "outputs": "all" } }))
     }
 
-    fn can_query(&self) -> bool {
-        self.stall().status == 200
+    /// Repeats the query of [`Self::stall`] until the server has the memory for it.
+    fn await_free_memory(&self) {
+        eventually("the memory is released", || (self.stall().status == 200).then_some(()));
     }
 }
 
@@ -97,6 +102,7 @@ fn case_equals_the_same_update_and_changes_nothing() {
         let before = session.read("system");
         let lines = session.what_if(&json!({ "cases": cases, "report": { "outputs": "all" } }));
         assert_eq!((lines.len(), &lines[0]["system_version"]), (cases.len() + 2, &json!(0)));
+
         let base = numbers(&session.read("outputs?settled=1")["outputs"], "value");
         for (case, line) in cases.iter().zip(&lines[1..]) {
             let expected = outputs_after(&server, &system, case);
@@ -112,16 +118,20 @@ fn each_edge_reports_violations_and_islands_of_the_current_version() {
     let server = TestServer::start();
     let session = Session::open(&server, &grid());
     let lines = session.what_if(&json!({ "cases": "each_edge" }));
+
     let expected = outputs_after(&server, &grid(), &outage("L1"));
     assert_eq!((&lines[1]["name"], &lines[1]["values"][0]["name"]), (&json!("L1"), &json!("L2")));
     assert_close(&numbers(&lines[1]["values"], "loading"), &[expected[1] / 0.4], 1e-9);
+
     assert_eq!(lines[4], json!({ "type": "case", "index": 3, "name": "L4" }));
     let island = json!({ "unknowns": ["town"], "count": 1, "imbalance": -0.25, "balanced": false });
     assert_eq!(lines[5]["islands"], json!([island]));
+
     let counts = json!({
         "type": "what_if_ended", "cases": 6, "with_violations": 1, "with_islands": 2, "failed": 0,
     });
     assert_eq!(lines[7], counts);
+
     assert_eq!(session.post("costs", &outage("L1")).status, 200);
     let started = &session.what_if(&json!({ "cases": "each_edge" }))[0];
     assert_eq!(
@@ -157,7 +167,7 @@ fn invalid_cases_keep_their_place_across_chunks() {
     let body = json!({ "cases": cases, "report": { "outputs": ["spur"] } }).to_string();
     // With a charset, the test client does not require that the body matches its schema.
     let headers = [("content-type", "application/json; charset=utf-8")];
-    let line = format!("POST {}/what-if", session.1);
+    let line = format!("POST {}/what-if", session.path);
     let lines = Vec::from_iter(request(server.address, &line, &headers, body.as_bytes()).frames());
 
     for (index, line) in lines[1..=300].iter().enumerate() {
@@ -207,10 +217,12 @@ fn stalled_response_holds_its_memory_but_delays_no_update_until_its_client_leave
     let session = Session::open(&server, &chain(2_000));
     let stalled = session.stall();
     assert_eq!((stalled.status, session.stall().status), (200, 503));
+
     // This body is large enough to need the memory for decoded bodies.
     let update =
         json!({ "delta_costs": { "indices": vec![7; 20_000], "values": vec![1; 20_000] } });
     assert_eq!(session.post("costs", &update).status, 200);
+    // The edge to ground carries all injections: 2,000 and the 20,000 of the update.
     assert_close(
         &numbers(&session.read("outputs?names=0&settled=1")["outputs"], "value"),
         &[22e3],
@@ -219,7 +231,7 @@ fn stalled_response_holds_its_memory_but_delays_no_update_until_its_client_leave
     // The compute slot is free too.
     assert_eq!(session.post("solve", &json!({ "vectors": [vec![1; 2_000]] })).status, 200);
     drop(stalled);
-    eventually("the memory is released", || session.can_query().then_some(()));
+    session.await_free_memory();
 }
 
 #[test]
@@ -230,44 +242,52 @@ fn response_is_aborted_when_its_client_stalls_for_too_long() {
     });
     let session = Session::open(&server, &chain(2_000));
     let stalled = session.stall();
-    eventually("the memory is released", || session.can_query().then_some(()));
+    session.await_free_memory();
     assert_eq!(stalled.status, 200);
     assert!(stalled.discard_unchecked().is_err());
 }
 
+/// The step of the finite differences.
+const STEP: f64 = 1e-5;
+
+/// Returns the update that scales the weight and the offset of an edge by `1 + STEP`.
+fn scale_edge(system: &Value, name: &Value) -> Value {
+    let edges = &system["edges"];
+    let names = edges["name"].as_array().unwrap();
+    let edge = names.iter().position(|candidate| candidate == name).unwrap();
+    let scaled = |field: &str| edges[field][edge].as_f64().unwrap() * (1.0 + STEP);
+    let edit = json!({ "edge": edge, "weight": scaled("weight"), "offset": scaled("offset") });
+    json!({ "edge_updates": [edit] })
+}
+
 #[test]
 fn sensitivities_match_finite_differences() {
-    const STEP: f64 = 1e-5;
     let server = TestServer::start();
-    for (system, name, position) in [(grid(), "L2", 1), (matrix(), "spread", 0)] {
+    for (system, output_name, output_index) in [(grid(), "L2", 1), (matrix(), "spread", 0)] {
         let session = Session::open(&server, &system);
-        let result = session.post("sensitivities", &json!({ "output": name, "largest": 2 })).json();
-        let edges = &result["edges"][0];
-        let entries = &result["entries"][0];
-        let b = json!({ "indices": [result["b"][0]["unknown"]], "values": [STEP] });
-        let mut changes = vec![(&result["b"], json!({ "delta_costs": b }))];
-        changes.push(match system["edges"]["name"].as_array() {
-            Some(names) => {
-                let edge = names.iter().position(|name| *name == edges["edge"]).unwrap();
-                let scaled =
-                    |field: &str| system["edges"][field][edge].as_f64().unwrap() * (1.0 + STEP);
-                let update =
-                    json!({ "edge": edge, "weight": scaled("weight"), "offset": scaled("offset") });
-                (&result["edges"], json!({ "edge_updates": [update] }))
-            }
-            None => {
-                let delta =
-                    json!({ "rows": [entries["row"]], "cols": [entries["col"]], "values": [STEP] });
-                (&result["entries"], json!({ "delta_matrix": delta }))
-            }
-        });
-        for (list, update) in changes {
-            let derivatives = numbers(list, "derivative");
-            let after = outputs_after(&server, &system, &update)[position];
-            let slope = (after - result["output"]["value"].as_f64().unwrap()) / STEP;
-            assert_close(&derivatives[..1], &[slope], 1e-4);
+        let query = json!({ "output": output_name, "largest": 2 });
+        let result = session.post("sensitivities", &query).json();
+        let before = result["output"]["value"].as_f64().unwrap();
+
+        // `update` moves the first item of the list `field` by one step.
+        let check = |field: &str, update: Value| {
+            let derivatives = numbers(&result[field], "derivative");
+            let after = outputs_after(&server, &system, &update)[output_index];
+            assert_close(&derivatives[..1], &[(after - before) / STEP], 1e-4);
             assert_eq!(derivatives.len(), 2);
             assert!(derivatives[0].abs() >= derivatives[1].abs().max(0.01));
+        };
+
+        let costs = json!({ "indices": [result["b"][0]["unknown"]], "values": [STEP] });
+        check("b", json!({ "delta_costs": costs }));
+
+        let is_network = system["edges"]["name"].is_array();
+        if is_network {
+            check("edges", scale_edge(&system, &result["edges"][0]["edge"]));
+        } else {
+            let entry = &result["entries"][0];
+            let delta = json!({ "rows": [entry["row"]], "cols": [entry["col"]], "values": [STEP] });
+            check("entries", json!({ "delta_matrix": delta }));
         }
     }
 }
@@ -333,8 +353,8 @@ fn command_reports_what_it_could_not_check() {
         (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
     };
 
-    let sound = "what-if limit.csv --ground a --ground c --inject b=-7";
-    let (_, text) = run(sound);
+    let valid_command = "what-if limit.csv --ground a --ground c --inject b=-7";
+    let (_, text) = run(valid_command);
     assert!(text.contains("-7.0000"));
     assert!(!text.contains("warning"));
     assert!(!text.contains("not counted"));
@@ -343,7 +363,7 @@ fn command_reports_what_it_could_not_check() {
         ("what-if limit.csv --inject b=-1", 2, "--ground"),
         ("what-if limit.csv --ground a --inject d=-1", 0, "1 undetermined output"),
         ("what-if limit.csv --ground a --ground c", 0, "all injections are 0"),
-        (&format!("{sound} --cases all.json"), 0, "violations not counted"),
+        (&format!("{valid_command} --cases all.json"), 0, "violations not counted"),
         ("what-if rating.csv --ground a --inject b=-9", 0, "no edge or output has a limit"),
         ("what-if rating.csv --ground a --inject b=-9", 0, "`rating`"),
         ("solve rating.csv --ground a --inject b=-9", 0, "`rating`"),

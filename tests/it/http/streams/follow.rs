@@ -16,7 +16,7 @@ const PATH: &str = "/api/v1/sessions/mesh";
 /// The entries of `x` that a subscriber holds, by index.
 type Entries = BTreeMap<usize, f64>;
 
-fn list<T: serde::de::DeserializeOwned>(value: &Value) -> Vec<T> {
+fn to_vec<T: serde::de::DeserializeOwned>(value: &Value) -> Vec<T> {
     serde_json::from_value(value.clone()).unwrap()
 }
 
@@ -26,7 +26,7 @@ fn open(address: SocketAddr, method: &str) {
 }
 
 fn read_x(address: SocketAddr) -> Vec<f64> {
-    list(&get(address, &format!("{PATH}/solution?settled=1")).json()["x"])
+    to_vec(&get(address, &format!("{PATH}/solution?settled=1")).json()["x"])
 }
 
 /// Adds to one entry of `b`, and returns the solution.
@@ -36,14 +36,15 @@ fn add(address: SocketAddr, index: usize, value: f64) -> Vec<f64> {
     read_x(address)
 }
 
+/// Applies the entries of `x` that a frame carries.
 fn apply(entries: &mut Entries, frame: &Value) {
     if frame["x"].is_array() {
-        let indices = frame.get("indices").map_or_else(|| (0..SIDE * SIDE).collect(), list);
-        *entries = std::iter::zip(indices, list(&frame["x"])).collect();
+        let indices = frame.get("indices").map_or_else(|| (0..SIDE * SIDE).collect(), to_vec);
+        *entries = std::iter::zip(indices, to_vec(&frame["x"])).collect();
     } else if let Some(changes) = frame.get("x_partial") {
         entries.extend(std::iter::zip(
-            list::<usize>(&changes["indices"]),
-            list::<f64>(&changes["values"]),
+            to_vec::<usize>(&changes["indices"]),
+            to_vec::<f64>(&changes["values"]),
         ));
     }
 }
@@ -83,7 +84,8 @@ fn early_and_late_subscribers_hold_exactly_what_they_follow() {
                 );
             }
             // Every other update undoes the previous one, so that entries return to earlier values.
-            x = add(server.address, 17 * (version / 2), [1.0, -1.0][version % 2]);
+            let change = if version % 2 == 0 { 1.0 } else { -1.0 };
+            x = add(server.address, 17 * (version / 2), change);
         }
     }
 }
@@ -95,10 +97,12 @@ fn truncated_update_says_so_and_carries_the_entries_that_moved_most() {
     let before = read_x(server.address);
     let mut frames = get(server.address, &format!("{PATH}/stream?follow=largest")).frames();
     read_until_settled(&mut frames, &mut Entries::new(), 0);
+
     let after = add(server.address, 100, 1e-3);
     let mut received = Entries::new();
     let frame = read_until_settled(&mut frames, &mut received, 1);
     assert_eq!(frame["x_partial"]["truncated"], true);
+
     let moved = |index: &usize| (after[*index] - before[*index]).abs();
     let mut indices: Vec<usize> = (0..SIDE * SIDE).collect();
     indices.sort_by(|a, b| moved(b).total_cmp(&moved(a)));
@@ -110,8 +114,10 @@ fn truncated_update_says_so_and_carries_the_entries_that_moved_most() {
 fn subscriber_that_is_interrupted_anywhere_in_its_catch_up_resumes_exactly() {
     let server = TestServer::start();
     open(server.address, "direct");
-    let states: Vec<Vec<f64>> = (0..3).map(|index| add(server.address, index, 1.0)).collect();
-    let expected: Entries = states[2].iter().copied().enumerate().collect();
+    add(server.address, 0, 1.0);
+    add(server.address, 1, 1.0);
+    let expected: Entries = add(server.address, 2, 1.0).into_iter().enumerate().collect();
+
     for received in 1.. {
         let mut entries = Entries::new();
         let mut next = 0;
@@ -119,9 +125,12 @@ fn subscriber_that_is_interrupted_anywhere_in_its_catch_up_resumes_exactly() {
             apply(&mut entries, &frame);
             next = frame["sequence"].as_u64().unwrap() + 1;
             if frame.get("settled_version").is_some() {
-                return assert_eq!(entries, expected);
+                // The whole catch-up was received, so every interruption has been tried.
+                assert_eq!(entries, expected);
+                return;
             }
         }
+
         let mut frames =
             get(server.address, &format!("{PATH}/stream?from_sequence={next}")).frames();
         let settled = frames

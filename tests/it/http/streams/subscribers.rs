@@ -4,12 +4,12 @@ use std::io::Read;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::http::client::{get, post_json, request};
 use crate::support::http::process::Process;
 use crate::support::http::server::TestServer;
-use crate::support::http::systems::{SPEC_EXAMPLE, long_running};
+use crate::support::http::systems::{SPEC_EXAMPLE, long_running, poisson};
 
 /// Polls a session's status until `predicate` holds, and returns that status. Panics after
 /// `timeout`.
@@ -58,13 +58,14 @@ fn client_disconnect_cancels_its_solve() {
 fn lingering_session_ends_unless_its_subscriber_reconnects() {
     let server = TestServer::start();
     for (linger_ms, reconnects) in [(60_000, true), (50, false)] {
-        let options = serde_json::json!({ "live": true, "linger_ms": linger_ms });
-        let body = crate::support::http::systems::poisson(6, "hybrid", options);
+        let options = json!({ "live": true, "linger_ms": linger_ms });
+        let body = poisson(6, "hybrid", options);
         let response = post_json(server.address, "/api/v1/solve-stream", &body);
         let session = response.header("weir-session-id").unwrap().to_owned();
         let mut frames = response.frames();
         let solution = frames.find(|frame| frame["type"] == "solution").unwrap();
         drop(frames);
+
         let timeout = Duration::from_secs(5);
         if reconnects {
             await_status(server.address, &session, timeout, |status| status["subscribers"] == 0);
@@ -191,76 +192,111 @@ fn resumed_stream_sends_only_missed_frames() {
     }
 }
 
-#[test]
-fn resumed_stream_replays_history_or_reports_a_gap() {
-    let options = serde_json::json!({"live": true, "tolerance": 1e-9});
-    let body = crate::support::http::systems::poisson(6, "hybrid", options);
-    let send_update = |server: &TestServer, session: &str, value: usize| {
-        let update = format!(r#"{{"b_updates": [{{"index": 3, "new_value": {value}}}]}}"#);
-        let path = format!("/api/v1/sessions/{session}/costs");
-        assert_eq!(post_json(server.address, &path, &update).status, 200);
-    };
-    for (history, is_retained) in [(512 << 10, true), (4_000, false)] {
-        let server = TestServer::with_config(|_, node| node.max_history_bytes = history);
+/// A live session whose subscriber has disconnected after the first solution, and missed 20 updates.
+struct Interrupted {
+    server: TestServer,
+    session: String,
+    /// The sequence numbers of the first and the last frame that the subscriber has missed.
+    first_missed: u64,
+    last_missed: u64,
+}
+
+impl Interrupted {
+    const UPDATES: u64 = 20;
+
+    fn start(max_history_bytes: usize) -> Self {
+        let server = TestServer::with_config(|_, node| node.max_history_bytes = max_history_bytes);
+        let body = poisson(6, "hybrid", json!({"live": true, "tolerance": 1e-9}));
         let opened = post_json(server.address, "/api/v1/sessions", &body).json();
         let session = opened["session_id"].as_str().unwrap().to_owned();
-        let stream = format!("/api/v1/sessions/{session}/stream");
-        let mut frames = get(server.address, &stream).frames();
-        let solved = frames.find(|frame| frame["type"] == "solution").unwrap();
-        let last_received = solved["sequence"].as_u64().unwrap();
+
+        let mut frames =
+            get(server.address, &format!("/api/v1/sessions/{session}/stream")).frames();
+        let solution = frames.find(|frame| frame["type"] == "solution").unwrap();
         drop(frames);
-        for value in 1..=20 {
-            send_update(&server, &session, value);
+
+        let costs = format!("/api/v1/sessions/{session}/costs");
+        for value in 1..=Self::UPDATES {
+            let update = json!({"b_updates": [{"index": 3, "new_value": value}]});
+            assert_eq!(post_json(server.address, &costs, &update.to_string()).status, 200);
         }
         let status = await_status(server.address, &session, Duration::from_secs(20), |status| {
-            status["state"] == "live" && status["system_version"] == 20
+            status["state"] == "live" && status["system_version"] == Self::UPDATES
         });
-        let last = status["sequence"].as_u64().unwrap();
 
-        let id = format!("{session}:{last_received}");
-        let resumed =
-            request(server.address, &format!("GET {stream}"), &[("last-event-id", &id)], b"");
-        let resumed_by_sequence =
-            get(server.address, &format!("{stream}?from_sequence={}", last_received + 1));
+        let first_missed = sequence_of(&solution) + 1;
+        Self { server, session, first_missed, last_missed: sequence_of(&status) }
+    }
+
+    /// Resumes the stream both by event ID and by sequence number, and asserts that the frames are the
+    /// same. Returns them, up to the first for which `is_last` holds.
+    fn resume_until(&self, is_last: impl Fn(&Value) -> bool) -> Vec<Value> {
+        let address = self.server.address;
+        let stream = format!("/api/v1/sessions/{}/stream", self.session);
+        let event_id = format!("{}:{}", self.session, self.first_missed - 1);
+        let headers = [("last-event-id", event_id.as_str())];
+        let mut by_event_id = request(address, &format!("GET {stream}"), &headers, b"").frames();
+        let mut by_sequence =
+            get(address, &format!("{stream}?from_sequence={}", self.first_missed)).frames();
+
         let mut received = vec![];
-        for (mut by_event_id, mut by_sequence) in [(resumed.frames(), resumed_by_sequence.frames())]
-        {
-            while received.last().is_none_or(|frame: &Value| {
-                frame["sequence"].as_u64() < Some(last) || !is_retained && frame["type"] != "gap"
-            }) {
-                let mut frame = by_event_id.next().unwrap();
-                let mut other_frame = by_sequence.next().unwrap();
-                if ["snapshot", "gap"].iter().any(|name| frame["type"] == *name) {
-                    // These frames are generated per subscriber, so their timestamps differ.
-                    frame["timestamp"] = Value::Null;
-                    other_frame["timestamp"] = Value::Null;
-                }
-                assert_eq!(frame, other_frame);
-                received.push(frame);
+        loop {
+            let mut frame = by_event_id.next().unwrap();
+            let mut other_frame = by_sequence.next().unwrap();
+            if frame["type"] == "snapshot" || frame["type"] == "gap" {
+                // These frames are generated per subscriber, so their timestamps differ.
+                frame["timestamp"] = Value::Null;
+                other_frame["timestamp"] = Value::Null;
+            }
+            assert_eq!(frame, other_frame);
+
+            let is_complete = is_last(&frame);
+            received.push(frame);
+            if is_complete {
+                return received;
             }
         }
-        let sequences: Vec<u64> =
-            received.iter().map(|frame| frame["sequence"].as_u64().unwrap()).collect();
-        if is_retained {
-            assert!(sequences.into_iter().eq(last_received + 1..=last), "no frame is missing");
-            continue;
-        }
-        assert!(sequences.is_sorted());
-        assert!(sequences[0] > last_received);
-        let gap = received.last().unwrap();
-        let snapshot = received.iter().find(|frame| frame["type"] == "snapshot").unwrap();
-        assert_eq!(
-            (&gap["from_sequence"], &gap["continues_after"]),
-            (&(last_received + 1).into(), &last.into())
-        );
-        assert_eq!(snapshot["system_version"], 20);
-        let solution = get(server.address, &format!("/api/v1/sessions/{session}/solution")).json();
-        assert_eq!(snapshot["x"], solution["x"]);
     }
+}
+
+fn sequence_of(frame_or_status: &Value) -> u64 {
+    frame_or_status["sequence"].as_u64().unwrap()
+}
+
+#[test]
+fn resumed_stream_replays_history() {
+    let interrupted = Interrupted::start(512 << 10);
+    let missed = interrupted.first_missed..=interrupted.last_missed;
+
+    let received = interrupted.resume_until(|frame| sequence_of(frame) >= interrupted.last_missed);
+
+    assert!(received.iter().map(sequence_of).eq(missed), "no frame is missing");
+}
+
+#[test]
+fn resumed_stream_reports_a_gap_if_the_history_is_too_short() {
+    let interrupted = Interrupted::start(4_000);
+
+    let received = interrupted.resume_until(|frame| {
+        frame["type"] == "gap" && sequence_of(frame) >= interrupted.last_missed
+    });
+
+    let sequences: Vec<u64> = received.iter().map(sequence_of).collect();
+    assert!(sequences.is_sorted());
+    assert!(sequences[0] >= interrupted.first_missed);
+    let gap = received.last().unwrap();
+    assert_eq!(gap["from_sequence"], interrupted.first_missed);
+    assert_eq!(gap["continues_after"], interrupted.last_missed);
+
+    let snapshot = received.iter().find(|frame| frame["type"] == "snapshot").unwrap();
+    assert_eq!(snapshot["system_version"], Interrupted::UPDATES);
+    let path = format!("/api/v1/sessions/{}/solution", interrupted.session);
+    assert_eq!(snapshot["x"], get(interrupted.server.address, &path).json()["x"]);
+}
+
+#[test]
+fn invalid_sequence_to_resume_from_is_rejected() {
     let server = TestServer::start();
-    let invalid = get(
-        server.address,
-        "/api/v1/sessions/01234567-89ab-4def-8123-456789abcdef/stream?from_sequence=x",
-    );
-    assert_eq!(invalid.json()["errors"][0]["pointer"], "?from_sequence");
+    let path = "/api/v1/sessions/01234567-89ab-4def-8123-456789abcdef/stream?from_sequence=x";
+    assert_eq!(get(server.address, path).json()["errors"][0]["pointer"], "?from_sequence");
 }

@@ -232,6 +232,7 @@ fn membership_survives_a_crash_an_eviction_and_a_backup() {
     // A session is evicted only once none of its agents can expire.
     session.send(&json!([withdrawal("north"), withdrawal("idle")]));
     let expected = agents(&session);
+    // There is room for one session, so another can be opened only after the eviction.
     eventually("the session is evicted", || {
         Session::open(server.address, None).id.is_string().then_some(())
     });

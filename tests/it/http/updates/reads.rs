@@ -86,9 +86,8 @@ fn settled_read_of_a_large_system_includes_prior_updates() {
             };
             b[row] - cols.iter().zip(values).map(entry).sum::<f64>()
         });
-        let norm = |squares: f64| squares.sqrt();
-        let residual = norm(residual.map(|r| r * r).sum());
-        let threshold = 1e-8 * norm(b.iter().map(|b| b * b).sum());
+        let residual = residual.map(|r| r * r).sum::<f64>().sqrt();
+        let threshold = 1e-8 * b.iter().map(|b| b * b).sum::<f64>().sqrt();
         assert!(
             residual <= threshold * (1.0 + 1e-6),
             "residual {residual:e} exceeds {threshold:e}"
@@ -112,6 +111,7 @@ fn unsolved_x_is_always_marked_unsettled() {
         // slowly.
         assert!(state["residual_norm"].as_f64().unwrap() > 1e-3, "{state}");
     }
+
     let unknown = get(server.address, &format!("{session}/solution?indices=3600"));
     assert_eq!(unknown.status, 404);
     let line = format!("GET {session}/solution?settled=1&wait_ms=1");
@@ -174,6 +174,7 @@ fn read_waits_for_a_future_version() {
         assert_eq!((&state["settled"], &state["settled_version"]), (&json!(true), &json!(2)));
         assert_close(&state["x"], &[1.0, 3.0]);
     });
+
     let line = format!("GET {session}/solution?at_least=2");
     let binary = request(server.address, &line, &[("accept", "application/octet-stream")], b"");
     let headers = ["weir-settled", "weir-settled-version", "weir-system-version"];
@@ -282,6 +283,7 @@ fn solve_returns_a_single_json_document_for_any_outcome() {
     assert_eq!((&bound["kind"], &solved["method"]), (&json!("proven"), &json!("gauss_seidel")));
     assert!(error <= absolute && absolute <= residual / 2.0 + 1e-14, "{error:e}, {solved}");
     assert_eq!(solved["warnings"][0]["pointer"], "/options/live");
+
     for (option, value) in [("swarm_enabled", "true"), ("feeds", r#"["prices"]"#)] {
         let body = dominant.replace(r#""live": true"#, &format!(r#""{option}": {value}"#));
         let warnings = solve(&server, &body)["warnings"].take();
@@ -329,15 +331,16 @@ fn selected_entries_after_a_local_change_carry_a_labeled_residual_bound() {
         |query: &str| get(server.address, &format!("{session}/solution?settled=1{query}")).json();
 
     let mut b = vec![1.0; system.order()];
-    let mut reads = (0..50).map(|step| {
+    // Only some reads have a bound, so update until one does.
+    let selected = (0..50).find_map(|step: usize| {
         b[700 * step] += 0.5;
         let update = json!({ "delta_costs": { "indices": [700 * step], "values": [0.5] } });
         post_json(server.address, &format!("{session}/costs"), &update.to_string()).json();
-        read("&indices=701,0")
+        let selected = read("&indices=701,0");
+        (selected["residual_is_bound"] == true).then_some(selected)
     });
+    let selected = selected.expect("a read has a bound");
 
-    let selected =
-        reads.find(|read| read["residual_is_bound"] == true).expect("a read has a bound");
     let whole = read("");
     assert_eq!(selected["x"], json!([whole["x"][701], whole["x"][0]]));
     assert_eq!(whole["residual_is_bound"], json!(null));

@@ -165,10 +165,10 @@ fn rejected_replacement_leaves_the_session_unchanged() {
     assert_solution(server.address, &session, &[1.0, 2.0]);
     assert_eq!(put(server.address, &session, key, &diagonal(&[5.0])).json()["system_version"], 1);
 
-    let once = post_json(server.address, "/api/v1/sessions?wait_ms=15000", &before.to_string());
-    let once = format!("/api/v1/sessions/{}", once.json()["session_id"].as_str().unwrap());
-    assert_eq!(put(server.address, &once, "", &before).json()["type"], "/problems/not-live");
-    assert_eq!(system(server.address, &once), before);
+    let opened = post_json(server.address, "/api/v1/sessions?wait_ms=15000", &before.to_string());
+    let not_live = format!("/api/v1/sessions/{}", opened.json()["session_id"].as_str().unwrap());
+    assert_eq!(put(server.address, &not_live, "", &before).json()["type"], "/problems/not-live");
+    assert_eq!(system(server.address, &not_live), before);
 }
 
 #[test]
@@ -262,6 +262,7 @@ fn replacement_and_later_additions_survive_a_kill() {
 
     let server = Process::start(&flags);
     assert_eq!(put(server.address, &session, key, &larger).json()["status"], "duplicate");
+    // The last equation has changed from 3 x = 12 to 4 x = 12.
     assert_solution(server.address, &session, &[1.0, 2.0, 3.0]);
 }
 

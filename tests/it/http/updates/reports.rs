@@ -14,6 +14,16 @@ use crate::support::http::server::TestServer;
 #[test]
 fn latest_reports_are_merged_by_the_session_aggregation() {
     let server = TestServer::start();
+    // The last report replaces the first, which leaves the values 90, 9, 2, −7 and 1. By default, they
+    // are averaged with their confidences as weights.
+    let reports = [
+        ("0", 500.0, 1.0),
+        ("1", 90.0, 0.25),
+        ("2", 9.0, 0.0),
+        ("3", 2.0, 0.75),
+        ("4", -7.0, 0.25),
+        ("0", 1.0, 0.75),
+    ];
     for (aggregation, merged) in [
         (None, 11.5),
         (Some("sum"), 95.0),
@@ -22,20 +32,9 @@ fn latest_reports_are_merged_by_the_session_aggregation() {
         (Some("last"), 1.0),
     ] {
         let session = Session::open(server.address, aggregation);
-        let reports = [
-            (0, 500.0, 1.0),
-            (1, 90.0, 0.25),
-            (2, 9.0, 0.0),
-            (3, 2.0, 0.75),
-            (4, -7.0, 0.25),
-            (0, 1.0, 0.75),
-        ];
         for (agent, value, confidence) in reports {
-            session.assert_accepted(&with_field(
-                report(&agent.to_string(), 1, value),
-                "computation_confidence",
-                confidence,
-            ));
+            let report = with_field(report(agent, 1, value), "computation_confidence", confidence);
+            session.assert_accepted(&report);
         }
         session.assert_first_cost(merged);
     }
@@ -104,12 +103,15 @@ fn withdrawal_frees_the_agent_slot_and_its_entries() {
         "409 too-many-agents /node_id"
     );
     session.assert_first_cost(64.0);
+
     session.send(&names[1..64].iter().map(|name| withdrawal(name)).collect());
     session.assert_accepted(&report("meter-64", 1, 5.0));
+
     let update = json!({"delta_costs": {"indices": [1, 0], "values": [1, 2]}});
     let problem = session.send(&update);
     assert_eq!(problem_summary(&problem), "409 reported-costs /delta_costs/indices/1");
     assert_eq!(problem["errors"][0]["found"], "entry 0, reported by `meter-0`, `meter-64`");
+
     session.send(&json!([withdrawal("meter-0"), withdrawal("meter-64"), update]));
     session.assert_first_cost(7.0);
 }

@@ -13,6 +13,20 @@ use crate::support::http::contract::check_message;
 const TIMEOUT: Duration = Duration::from_secs(20);
 const MASK: [u8; 4] = [0x12, 0x34, 0x56, 0x78];
 
+// The bits of the first byte of a frame.
+const FIN_BIT: u8 = 0x80;
+const RESERVED_BITS: u8 = 0x70;
+const OPCODE_BITS: u8 = 0x0F;
+
+// The second byte has the mask bit, and either the length or one of these two markers.
+const MASK_BIT: u8 = 0x80;
+const LENGTH_IN_U16: u8 = 126;
+const LENGTH_IN_U64: u8 = 127;
+
+/// The code that stands for a close frame without a code.
+const NO_STATUS_RECEIVED: u16 = 1005;
+
+// Opcodes.
 pub(crate) const CONTINUE: u8 = 0;
 pub(crate) const TEXT: u8 = 1;
 pub(crate) const BINARY: u8 = 2;
@@ -57,13 +71,13 @@ pub(crate) fn upgrade(address: SocketAddr, path: &str, headers: &str) -> (String
 pub(crate) fn masked(first_byte: u8, payload: &[u8]) -> Vec<u8> {
     let mut frame = vec![first_byte];
     match payload.len() {
-        length @ 0..=125 => frame.push(0x80 | length as u8),
+        length @ 0..=125 => frame.push(MASK_BIT | length as u8),
         length @ 126..=0xFFFF => {
-            frame.push(0x80 | 126);
+            frame.push(MASK_BIT | LENGTH_IN_U16);
             frame.extend((length as u16).to_be_bytes());
         }
         length => {
-            frame.push(0x80 | 127);
+            frame.push(MASK_BIT | LENGTH_IN_U64);
             frame.extend((length as u64).to_be_bytes());
         }
     }
@@ -97,7 +111,7 @@ impl Socket {
     }
 
     pub(crate) fn send(&mut self, text: &str) {
-        self.send_bytes(&masked(0x80 | TEXT, text.as_bytes()));
+        self.send_bytes(&masked(FIN_BIT | TEXT, text.as_bytes()));
     }
 
     pub(crate) fn send_json(&mut self, message: &Value) {
@@ -108,27 +122,29 @@ impl Socket {
     /// middle of a frame.
     pub(crate) fn frame(&mut self) -> Option<WireFrame> {
         let mut head = [0; 2];
-        match self.reader.read_exact(&mut head) {
-            Ok(()) => {}
-            Err(error) => {
-                assert_ne!(
-                    error.kind(),
-                    std::io::ErrorKind::WouldBlock,
-                    "timed out waiting for a frame"
-                );
-                return None;
-            }
+        if let Err(error) = self.reader.read_exact(&mut head) {
+            assert_ne!(
+                error.kind(),
+                std::io::ErrorKind::WouldBlock,
+                "timed out waiting for a frame"
+            );
+            return None;
         }
-        assert_eq!(head[0] & 0x70, 0, "reserved bits are set, but no extension was negotiated");
-        assert_eq!(head[1] & 0x80, 0, "a server must not mask its frames");
+        assert_eq!(
+            head[0] & RESERVED_BITS,
+            0,
+            "reserved bits are set, but no extension was negotiated"
+        );
+        assert_eq!(head[1] & MASK_BIT, 0, "a server must not mask its frames");
+
         let length = match head[1] {
-            126 => u64::from(u16::from_be_bytes(self.read_array()?)),
-            127 => u64::from_be_bytes(self.read_array()?),
+            LENGTH_IN_U16 => u64::from(u16::from_be_bytes(self.read_array()?)),
+            LENGTH_IN_U64 => u64::from_be_bytes(self.read_array()?),
             short => u64::from(short),
         };
         let mut payload = vec![0; length as usize];
         self.reader.read_exact(&mut payload).ok()?;
-        Some(WireFrame { is_final: head[0] & 0x80 != 0, opcode: head[0] & 0x0F, payload })
+        Some(WireFrame { is_final: head[0] & FIN_BIT != 0, opcode: head[0] & OPCODE_BITS, payload })
     }
 
     fn read_array<const N: usize>(&mut self) -> Option<[u8; N]> {
@@ -144,7 +160,7 @@ impl Socket {
             let frame =
                 self.frame().expect("the connection should stay open until a message arrives");
             match frame.opcode {
-                PING => self.send_bytes(&masked(0x80 | PONG, &frame.payload)),
+                PING => self.send_bytes(&masked(FIN_BIT | PONG, &frame.payload)),
                 TEXT | CONTINUE => {
                     assert_eq!(
                         frame.opcode == TEXT,
@@ -199,9 +215,9 @@ impl Socket {
             let frame = self.frame().expect("the server should send a close frame");
             if frame.opcode == CLOSE {
                 let (code, reason) = frame.payload.split_at(2.min(frame.payload.len()));
-                let code = code.try_into().map_or(1005, u16::from_be_bytes);
+                let code = code.try_into().map_or(NO_STATUS_RECEIVED, u16::from_be_bytes);
                 // Complete the closing handshake.
-                let _ = self.reader.get_mut().write_all(&masked(0x80 | CLOSE, &frame.payload));
+                let _ = self.reader.get_mut().write_all(&masked(FIN_BIT | CLOSE, &frame.payload));
                 assert_eq!(self.frame(), None, "no frame may follow a close frame");
                 return (code, String::from_utf8(reason.to_vec()).unwrap());
             }

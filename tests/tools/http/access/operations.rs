@@ -19,36 +19,86 @@ use crate::support::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
 use crate::support::http::systems::poisson;
 use crate::support::http::websocket::client::upgrade;
 
+const PERMISSIONS: [&str; 5] = ["read", "change", "solve", "metrics", "admin"];
+
+/// Stands for the permission of an operation that requires authentication but no particular
+/// permission. A WebSocket handshake is such an operation: permissions are checked per message.
+const ANY_PERMISSION: &str = "any";
+
 /// An API operation and the permission that the OpenAPI document requires for it.
 struct Operation {
     method: String,
     path: String,
+    /// `None` if the operation requires no authentication.
     permission: Option<String>,
 }
 
+/// What the server has responded.
+#[derive(Debug)]
+struct Outcome {
+    status: u16,
+    /// The problem code, which is empty if there is none.
+    code: String,
+}
+
+/// A response in the table above.
+#[derive(Debug, Clone, Copy)]
+enum Expected {
+    Success,
+    Problem { status: u16, code: &'static str },
+}
+
+const UNAUTHENTICATED: Expected =
+    Expected::Problem { status: 401, code: "authentication-required" };
+const INVALID: Expected = Expected::Problem { status: 401, code: "invalid-credentials" };
+const FORBIDDEN: Expected = Expected::Problem { status: 403, code: "insufficient-permissions" };
+const HIDDEN: Expected = Expected::Problem { status: 404, code: "unknown-session" };
+
+/// A credential, and the response that it must get.
+#[derive(Clone)]
+struct Case {
+    description: &'static str,
+    /// The value of the `Authorization` header.
+    authorization: Option<String>,
+    expected: Expected,
+}
+
+impl Case {
+    fn new(description: &'static str, authorization: String, expected: Expected) -> Self {
+        Self { description, authorization: Some(authorization), expected }
+    }
+
+    fn anonymous(expected: Expected) -> Self {
+        Self { description: "nothing", authorization: None, expected }
+    }
+}
+
 fn operations() -> Vec<Operation> {
-    let paths = ALL_ROUTES_DOCUMENT["paths"].as_object().unwrap();
-    let operations = paths.iter().flat_map(|(path, methods)| {
-        let methods = methods.as_object().unwrap();
-        methods.iter().map(move |(method, operation)| {
-            let keys = operation["security"].as_array().map(|schemes| &schemes[0]["key"]);
-            // A WebSocket handshake requires authentication but no particular permission.
-            // Permissions are checked per message.
-            let permission =
-                keys.map(|permissions| permissions[0].as_str().unwrap_or("any").to_owned());
-            Operation { method: method.to_uppercase(), path: path.clone(), permission }
-        })
-    });
-    operations.collect()
+    let mut operations = vec![];
+    for (path, methods) in ALL_ROUTES_DOCUMENT["paths"].as_object().unwrap() {
+        for (method, description) in methods.as_object().unwrap() {
+            let permission = required_permission(description);
+            operations.push(Operation {
+                method: method.to_uppercase(),
+                path: path.clone(),
+                permission,
+            });
+        }
+    }
+    operations
+}
+
+fn required_permission(description: &Value) -> Option<String> {
+    let schemes = description["security"].as_array()?;
+    Some(schemes[0]["key"][0].as_str().unwrap_or(ANY_PERMISSION).to_owned())
 }
 
 impl Operation {
-    /// Returns the request line and body of a valid request for `session`.
-    fn request(&self, session: &str) -> (String, String) {
-        let session_body = json!({ "session_id": session });
+    /// Returns the body of a valid request for `session`.
+    fn body(&self, session: &str) -> String {
         let update =
             json!({ "session_id": session, "delta_costs": { "indices": [3], "values": [0.5] } });
-        let body = match (self.method.as_str(), self.path.as_str()) {
+        match (self.method.as_str(), self.path.as_str()) {
             ("POST", "/api/v1/solve-stream" | "/api/v1/sessions") => poisson(4, "cg", json!({})),
             ("PUT", "/api/v1/sessions/{id}/system") => poisson(4, "cg", json!({})),
             ("PUT", "/api/v1/sessions/{id}/outputs") => json!({ "outputs": [] }).to_string(),
@@ -65,20 +115,22 @@ impl Operation {
                     .to_string()
             }
             ("POST", "/api/v1/sessions/{id}/stream") => "[0]".to_owned(),
-            ("POST", "/api/v1/verify") => session_body.to_string(),
+            ("POST", "/api/v1/verify") => json!({ "session_id": session }).to_string(),
             ("POST", "/api/v1/swarm/costs" | "/api/v1/sessions/{id}/costs") => update.to_string(),
             _ => String::new(),
-        };
+        }
+    }
 
-        let path = self
-            .path
+    /// Returns the path with a valid value for each of its parameters.
+    fn concrete_path(&self, session: &str) -> String {
+        self.path
             .replace("/pages/{path}", "/pages/start/main.js")
             .replace("{id}", session)
             .replace("{node_id}", "meter-7")
             .replace("{name}", "prices")
-            .replace("{path}", "index.js");
-        let path = path.replace("{file}", "ieee118.json").replace("{code}", "not-found");
-        (format!("{} {path}", self.method), body)
+            .replace("{path}", "index.js")
+            .replace("{file}", "ieee118.json")
+            .replace("{code}", "not-found")
     }
 
     fn is_socket(&self) -> bool {
@@ -91,44 +143,85 @@ impl Operation {
                 .contains(&self.path.as_str())
     }
 
-    /// Sends the request. Returns the status and the problem code, which is empty if there is none.
-    fn send(
-        &self,
-        server: &AuthServer,
-        session: &str,
-        authorization: Option<&str>,
-    ) -> (u16, String) {
-        let (request_line, body) = self.request(session);
+    /// Opens a session with all that the operation needs to succeed, and returns its ID.
+    fn prepare_session(&self, server: &AuthServer, owner: &ApiKey) -> String {
+        let session = server.open(owner);
+        if self.path.ends_with("/sensitivities") {
+            let outputs = r#"{"outputs": [{"name": "first", "indices": [0], "values": [1]}]}"#;
+            let line = format!("PUT /api/v1/sessions/{session}/outputs");
+            assert_eq!(server.request(&line, Some(&owner.header()), outputs).status, 200);
+        }
+        if self.path.ends_with("/{id}/agents/{node_id}") {
+            let join = json!({ "session_id": session, "node_id": "meter-7" }).to_string();
+            let joined = server.request("POST /api/v1/swarm/join", Some(&owner.header()), &join);
+            assert_eq!(joined.status, 200);
+        }
+        session
+    }
+
+    fn send(&self, server: &AuthServer, session: &str, authorization: Option<&str>) -> Outcome {
+        let path = self.concrete_path(session);
         if self.is_socket() {
-            let header = authorization.map(|value| format!("authorization: {value}\r\n"));
-            let path = request_line.trim_start_matches("GET ");
-            let (head, _) = upgrade(server.inner.address, path, &header.unwrap_or_default());
-            let code = if !head.contains("www-authenticate: Bearer") {
-                ""
-            } else if head.contains("error=\"invalid_token\"") {
-                "invalid-credentials"
-            } else {
-                "authentication-required"
-            };
-            return (head[9..12].parse().unwrap(), code.to_owned());
+            return send_handshake(server, &path, authorization);
         }
+
+        let request_line = format!("{} {path}", self.method);
         if self.method == "HEAD" {
-            return (server.head(&request_line, authorization), String::new());
+            return Outcome {
+                status: server.head(&request_line, authorization),
+                code: String::new(),
+            };
         }
-        let response = server.request(&request_line, authorization, &body);
+
+        let response = server.request(&request_line, authorization, &self.body(session));
         let is_problem = response.header("content-type") == Some("application/problem+json");
         let status = response.status;
-        (status, if is_problem { problem_code(&response.json()) } else { String::new() })
+        let code = if is_problem { problem_code(&response.json()) } else { String::new() };
+        Outcome { status, code }
+    }
+
+    fn is_as_expected(&self, found: &Outcome, expected: Expected) -> bool {
+        match expected {
+            Expected::Success => self.has_passed_access_control(found),
+            // A response to HEAD has no body, and thus no problem code.
+            Expected::Problem { status, .. } if self.method == "HEAD" => found.status == status,
+            Expected::Problem { status, code } => found.status == status && found.code == code,
+        }
+    }
+
+    fn has_passed_access_control(&self, found: &Outcome) -> bool {
+        if self.path.ends_with("/certificate") {
+            // This server has no validators. Only a caller who may read the session gets that error.
+            found.code == "not-certified"
+        } else if self.path.ends_with("/import") {
+            // The request has no body. The tests of backups send real imports.
+            found.status == 415
+        } else {
+            found.status < 400 && found.code.is_empty()
+        }
     }
 }
 
-/// Returns a permission that satisfies `required`, and another that does not include it.
-fn sufficient_and_insufficient(required: &str) -> (&str, &str) {
-    match required {
-        "any" => ("metrics", "read"),
-        "read" => ("read", "change"),
-        other => (other, "read"),
-    }
+/// Sends a WebSocket handshake. Only the head of the response is read, so the problem code is
+/// inferred from its challenge.
+fn send_handshake(server: &AuthServer, path: &str, authorization: Option<&str>) -> Outcome {
+    let header = authorization.map(|value| format!("authorization: {value}\r\n"));
+    let (head, _) = upgrade(server.inner.address, path, &header.unwrap_or_default());
+
+    let status = head.split(' ').nth(1).unwrap().parse().unwrap();
+    let code = if !head.contains("www-authenticate: Bearer") {
+        ""
+    } else if head.contains("error=\"invalid_token\"") {
+        "invalid-credentials"
+    } else {
+        "authentication-required"
+    };
+    Outcome { status, code: code.to_owned() }
+}
+
+/// Returns the key of `tenant` that has only `permission`.
+fn key_with(tenant: &str, permission: &str) -> ApiKey {
+    ApiKey::new(permission, tenant, permission)
 }
 
 /// Returns tokens that resemble the provider's but must be rejected, each with a description of its
@@ -167,109 +260,92 @@ fn invalid_tokens(provider: &OpenIdProvider) -> Vec<(&'static str, String)> {
     ]
 }
 
-#[test]
-fn every_operation_enforces_the_credential_table() {
-    let provider = OpenIdProvider::start();
-    let owner = ApiKey::new("owner", "grid", "solve, change");
-    let permissions = ["read", "change", "solve", "metrics", "admin"];
-    let keys_for_tenant = |tenant: &'static str| {
-        permissions.map(|permission| ApiKey::new(permission, tenant, permission))
+/// Returns the credentials that every operation with authentication must reject.
+fn invalid_cases(provider: &OpenIdProvider, valid_key: &ApiKey) -> Vec<Case> {
+    let secret = &valid_key.secret;
+    let mut cases = vec![
+        Case::new("another scheme", "Basic YTpi".to_owned(), INVALID),
+        Case::new("no key", "Bearer ".to_owned(), INVALID),
+        Case::new("two keys", format!("Bearer {secret} {secret}"), INVALID),
+        Case::new("an unknown key", format!("Bearer {secret}x"), INVALID),
+    ];
+    for (description, token) in invalid_tokens(provider) {
+        cases.push(Case::new(description, format!("Bearer {token}"), INVALID));
+    }
+    cases
+}
+
+/// Returns the rows of the table for `operation`, in the order in which they must be sent. The
+/// session and `token` belong to the tenant `grid`. The token has every permission but `admin`.
+fn cases_for(operation: &Operation, invalid: &[Case], token: &str) -> Vec<Case> {
+    let Some(required) = operation.permission.as_deref() else {
+        return vec![
+            Case::anonymous(Expected::Success),
+            Case::new("an unknown key", "Bearer x".to_owned(), Expected::Success),
+        ];
     };
-    let grid = keys_for_tenant("grid");
-    let heat = keys_for_tenant("heat");
-    let keys: Vec<&ApiKey> = [&owner].into_iter().chain(&grid).chain(&heat).collect();
+
+    let is_health_check = operation.path.ends_with("/health");
+    let without_credentials = if is_health_check { Expected::Success } else { UNAUTHENTICATED };
+    let mut cases = vec![Case::anonymous(without_credentials)];
+    cases.extend_from_slice(invalid);
+
+    if required != ANY_PERMISSION {
+        let insufficient = if required == "read" { "change" } else { "read" };
+        let key = key_with("grid", insufficient);
+        cases.push(Case::new("an insufficient permission", key.header(), FORBIDDEN));
+    }
+
+    let sufficient = if required == ANY_PERMISSION { "metrics" } else { required };
+    // An administrator can access the sessions of all tenants.
+    let is_hidden = operation.targets_session() && required != "admin";
+    let for_other_tenant = if is_hidden { HIDDEN } else { Expected::Success };
+    let foreign_key = key_with("heat", sufficient);
+    cases.push(Case::new("another tenant's key", foreign_key.header(), for_other_tenant));
+
+    // This request may delete the session, in which case the token cannot be checked.
+    cases.push(Case::new("a key", key_with("grid", sufficient).header(), Expected::Success));
+    if operation.method != "DELETE" && required != "admin" {
+        cases.push(Case::new("a token", format!("Bearer {token}"), Expected::Success));
+    }
+    cases
+}
+
+/// Starts a server that accepts `owner`, a key for each permission of the tenants `grid` and `heat`,
+/// and the provider's tokens.
+fn start_server(provider: &OpenIdProvider, owner: &ApiKey) -> AuthServer {
+    let grid = PERMISSIONS.map(|permission| key_with("grid", permission));
+    let heat = PERMISSIONS.map(|permission| key_with("heat", permission));
+    let keys: Vec<&ApiKey> = [owner].into_iter().chain(&grid).chain(&heat).collect();
 
     let issuer = &provider.issuer;
     let extra_config = format!(
         "issuers: [{{issuer: \"{issuer}\", audience: weir, tenant: grid, permissions: [read, change, solve, metrics]}}]\n{UNLIMITED}"
     );
-    let server = AuthServer::start(&keys, &extra_config);
+    AuthServer::start(&keys, &extra_config)
+}
+
+#[test]
+fn every_operation_enforces_the_credential_table() {
+    let provider = OpenIdProvider::start();
+    let owner = ApiKey::new("owner", "grid", "solve, change");
+    let server = start_server(&provider, &owner);
     let token = provider
         .token(&TokenRequest { algorithm: Some(Algorithm::Rs256), ..TokenRequest::default() });
-
-    let rejected: Vec<(&str, Option<String>, &str)> = [
-        ("nothing", None, "authentication-required"),
-        ("another scheme", Some("Basic YTpi".to_owned()), "invalid-credentials"),
-        ("no key", Some("Bearer ".to_owned()), "invalid-credentials"),
-        (
-            "two keys",
-            Some(format!("Bearer {} {}", owner.secret, owner.secret)),
-            "invalid-credentials",
-        ),
-        ("an unknown key", Some(format!("{}x", owner.header())), "invalid-credentials"),
-    ]
-    .into_iter()
-    .chain(
-        invalid_tokens(&provider)
-            .into_iter()
-            .map(|(name, token)| (name, Some(format!("Bearer {token}")), "invalid-credentials")),
-    )
-    .collect();
+    let invalid = invalid_cases(&provider, &owner);
 
     let mut failures = vec![];
     for operation in operations() {
-        let session = server.open(&owner);
-        if operation.path.ends_with("/sensitivities") {
-            let outputs = r#"{"outputs": [{"name": "first", "indices": [0], "values": [1]}]}"#;
-            let line = format!("PUT /api/v1/sessions/{session}/outputs");
-            assert_eq!(server.request(&line, Some(&owner.header()), outputs).status, 200);
-        }
-        if operation.path.ends_with("/{id}/agents/{node_id}") {
-            let join = json!({ "session_id": session, "node_id": "meter-7" }).to_string();
-            let joined = server.request("POST /api/v1/swarm/join", Some(&owner.header()), &join);
-            assert_eq!(joined.status, 200);
-        }
-
-        let mut check = |name: &str, authorization: Option<&str>, expected: (u16, &str)| {
-            let found = operation.send(&server, &session, authorization);
-            let is_as_expected = match expected {
-                // This server has no validators. Only a caller who may read the session gets that
-                // error.
-                (200, _) if operation.path.ends_with("/certificate") => found.1 == "not-certified",
-                // The request has no body. `backup.rs` tests real imports.
-                (200, _) if operation.path.ends_with("/import") => found.0 == 415,
-                (200, _) => found.0 < 400 && found.1.is_empty(),
-                // A response to HEAD has no body, and thus no problem code.
-                (status, _) if operation.method == "HEAD" => found.0 == status,
-                (status, code) => found == (status, code.to_owned()),
-            };
-            if !is_as_expected {
+        let session = operation.prepare_session(&server, &owner);
+        for Case { description, authorization, expected } in cases_for(&operation, &invalid, &token)
+        {
+            let found = operation.send(&server, &session, authorization.as_deref());
+            if !operation.is_as_expected(&found, expected) {
                 let Operation { method, path, .. } = &operation;
                 failures.push(format!(
-                    "{method} {path} with {name}: expected {expected:?}, found {found:?}"
+                    "{method} {path} with {description}: expected {expected:?}, found {found:?}"
                 ));
             }
-        };
-
-        let Some(required) = &operation.permission else {
-            check("nothing", None, (200, ""));
-            check("an unknown key", Some("Bearer x"), (200, ""));
-            continue;
-        };
-        for (name, authorization, code) in &rejected {
-            let is_public = authorization.is_none() && operation.path.ends_with("/health");
-            check(name, authorization.as_deref(), if is_public { (200, "") } else { (401, code) });
-        }
-
-        let (permission, insufficient) = sufficient_and_insufficient(required);
-        let header_for = |keys: &[ApiKey; 5], permission: &str| {
-            keys[permissions.iter().position(|name| *name == permission).unwrap()].header()
-        };
-        if required != "any" {
-            check(
-                "an insufficient permission",
-                Some(&header_for(&grid, insufficient)),
-                (403, "insufficient-permissions"),
-            );
-        }
-        // An administrator can access the sessions of all tenants.
-        let is_hidden = operation.targets_session() && required != "admin";
-        let other = if is_hidden { (404, "unknown-session") } else { (200, "") };
-        check("another tenant's key", Some(&header_for(&heat, permission)), other);
-        // This request may delete the session, in which case the token cannot be checked.
-        check("a key", Some(&header_for(&grid, permission)), (200, ""));
-        if operation.method != "DELETE" && required != "admin" {
-            check("a token", Some(&format!("Bearer {token}")), (200, ""));
         }
     }
 

@@ -85,18 +85,19 @@ fn permissions_and_tenant_come_from_token_claims() {
         let token =
             provider.token(&TokenRequest { algorithm, tenant, scope, ..TokenRequest::default() });
         let response = server.request(&request_line, Some(&format!("Bearer {token}")), "");
-        if response.status < 300 { String::new() } else { problem_code(&response.json()) }
+        if response.status < 300 { "ok".to_owned() } else { problem_code(&response.json()) }
     };
+
     let read = format!("GET /api/v1/sessions/{session}");
     let delete = format!("DELETE /api/v1/sessions/{session}");
     assert_eq!(send(read.clone(), Some("heat"), None), "unknown-session");
     assert_eq!(send(read.clone(), None, None), "invalid-credentials");
     assert_eq!(send(delete.clone(), Some("grid"), Some("weir:read")), "insufficient-permissions");
-    assert_eq!(send(read.clone(), Some("grid"), Some("weir:read weir:admin")), "");
+    assert_eq!(send(read.clone(), Some("grid"), Some("weir:read weir:admin")), "ok");
     // A token's scope cannot grant a permission that `access.yaml` does not give its issuer.
     let costs = format!("POST /api/v1/sessions/{session}/costs");
     assert_eq!(send(costs, Some("grid"), Some("weir:change")), "insufficient-permissions");
-    assert_eq!(send(delete, Some("grid"), None), "");
+    assert_eq!(send(delete, Some("grid"), None), "ok");
 }
 
 #[test]
@@ -109,6 +110,7 @@ fn token_expiry_ends_stream_and_revoked_token_is_rejected() {
     let frames = server.request(&request_line, Some(&format!("Bearer {short_lived}")), "").frames();
     assert_eq!(frames.last().unwrap()["reason"], "access_ended");
     assert_eq!(status(&server, &short_lived), 401);
+
     let revoked = provider.token(&TokenRequest::default());
     provider.revoke(&revoked);
     assert_eq!(status(&server, &revoked), 401);
@@ -130,12 +132,12 @@ limits: {{address: {{requests: 2/1h}}}}",
 }
 
 /// A server process that has the given `access.yaml`.
-struct Server {
+struct ServerProcess {
     process: Process,
     _dir: TempDir,
 }
 
-impl Server {
+impl ServerProcess {
     fn start(access_yaml: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("access.yaml");
@@ -179,7 +181,7 @@ fn trusting(provider: &OpenIdProvider, limits: &str) -> String {
 #[test]
 fn strangers_cannot_lock_out_new_tokens_or_flood_the_issuer() {
     let provider = OpenIdProvider::start();
-    let server = Server::start(&trusting(&provider, "limits: {address: {requests: 5/1h}}"));
+    let server = ServerProcess::start(&trusting(&provider, "limits: {address: {requests: 5/1h}}"));
     let anonymous = || request(server.process.address, "GET /api/v1/status", &[], b"").status;
     assert_eq!([(); 6].map(|()| anonymous()), [401, 401, 401, 401, 401, 429]);
     let check_new_tokens = || {
@@ -202,7 +204,7 @@ fn strangers_cannot_lock_out_new_tokens_or_flood_the_issuer() {
 #[test]
 fn unknown_key_ids_neither_hide_a_new_key_nor_flood_the_issuer() {
     let provider = OpenIdProvider::start();
-    let server = Server::start(&trusting(&provider, UNLIMITED));
+    let server = ServerProcess::start(&trusting(&provider, UNLIMITED));
     let forge = |index: u32| {
         let header = json!({ "kid": format!("unknown-{index}") });
         provider.forge(Signature::Valid(Algorithm::Es256), &header, &json!({}))
@@ -214,6 +216,7 @@ fn unknown_key_ids_neither_hide_a_new_key_nor_flood_the_issuer() {
         assert_eq!(server.status(token), 401);
     }
     assert_eq!(server.statuses(&forged[6..]), [401; 50]);
+
     provider.rotate_keys(KeyRotation { retain_old_keys: false, include_alg: true });
     assert_eq!(server.status(&signed_token(&provider, Algorithm::Es256)), 200);
     let fetches = f64::from(provider.request_counts().jwks);
@@ -224,7 +227,7 @@ fn unknown_key_ids_neither_hide_a_new_key_nor_flood_the_issuer() {
 #[test]
 fn only_bearer_access_tokens_with_a_tenant_are_accepted() {
     let provider = OpenIdProvider::start();
-    let server = Server::start(&trusting(&provider, UNLIMITED));
+    let server = ServerProcess::start(&trusting(&provider, UNLIMITED));
 
     let logout = json!({ "http://schemas.openid.net/event/backchannel-logout": {} });
     for (typ, claims, expected) in [
@@ -263,7 +266,7 @@ fn only_bearer_access_tokens_with_a_tenant_are_accepted() {
 #[test]
 fn audience_selects_among_the_entries_of_one_issuer() {
     let provider = OpenIdProvider::start();
-    let server = Server::start(&format!(
+    let server = ServerProcess::start(&format!(
         "issuers:\n{}{}",
         issuer_entry(&provider, "audience: weir, permissions: [read]"),
         issuer_entry(&provider, "audience: monitor, permissions: [metrics]"),

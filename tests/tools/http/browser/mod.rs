@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use crate::http::swarm::node::NUMBERS_PER_EPOCH;
 use crate::support::http::client::post_json;
 use crate::support::http::file_formats::{EXAMPLE_POTENTIALS, example_edges};
 use crate::support::http::process::Process;
@@ -104,28 +105,24 @@ pub(crate) fn check_restart(
     let observed: Value = serde_json::from_str(&lines.next().unwrap()).unwrap();
     assert!(node.wait().unwrap().success());
     for transport in ["source", "socket"] {
-        let observed = &observed[transport];
-        let kinds: Vec<&str> = observed["kinds"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|kind| kind.as_str().unwrap())
-            .collect();
-        assert_eq!(observed["connections"], 2, "{transport}: {observed}");
-        assert!(kinds.contains(&"end"), "{transport}: {kinds:?}");
-        // No frame of the first epoch is missing. The next epoch's sequence numbers start at 10¹⁰.
-        let mut gaps = observed["gaps"].as_array().unwrap().iter();
-        assert!(gaps.all(|from| from.as_u64() > Some(10_000_000_000)), "{transport}: {observed}");
-        let sequences: Vec<u64> = observed["sequences"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|sequence| sequence.as_u64().unwrap())
-            .collect();
-        assert!(sequences.is_sorted(), "{transport}: {sequences:?}");
-        for (found, expected) in observed["x"].as_array().unwrap().iter().zip([3.0, 5.0, 2.0]) {
-            assert!((found.as_f64().unwrap() - expected).abs() < 1e-6, "{transport}: {observed}");
-        }
+        assert_resumed(transport, &observed[transport]);
+    }
+}
+
+/// Checks what one client of [`check_restart`] has observed.
+fn assert_resumed(transport: &str, observed: &Value) {
+    let kinds: Vec<String> = serde_json::from_value(observed["kinds"].clone()).unwrap();
+    assert_eq!(observed["connections"], 2, "{transport}: {observed}");
+    assert!(kinds.iter().any(|kind| kind == "end"), "{transport}: {kinds:?}");
+
+    // No frame of the first epoch is missing.
+    let mut gaps = observed["gaps"].as_array().unwrap().iter();
+    assert!(gaps.all(|from| from.as_u64() > Some(NUMBERS_PER_EPOCH)), "{transport}: {observed}");
+    let sequences: Vec<u64> = serde_json::from_value(observed["sequences"].clone()).unwrap();
+    assert!(sequences.is_sorted(), "{transport}: {sequences:?}");
+
+    for (found, expected) in observed["x"].as_array().unwrap().iter().zip([3.0, 5.0, 2.0]) {
+        assert!((number(found) - expected).abs() < 1e-6, "{transport}: {observed}");
     }
 }
 

@@ -38,6 +38,7 @@ fn permissions_decide_the_tools_and_tenants_are_separate() {
     let server = AuthServer::start(&keys.each_ref(), UNLIMITED);
     let [mut owner, mut reader, mut meter, mut stranger] =
         keys.each_ref().map(|key| Client::http(&server.inner.url("/mcp"), &key.secret));
+
     let names =
         |client: &Client| Value::from_iter(client.tools.iter().map(|tool| tool["name"].clone()));
     assert_eq!(
@@ -64,7 +65,7 @@ fn permissions_decide_the_tools_and_tenants_are_separate() {
     );
     reader.fails("update_session", update(&solved["session_id"]), &["`change`"]);
     reader.fails("analyze_matrix", json!({ "matrix": [[1]] }), &["`solve`"]);
-    assert!(meter.request(json!({ "uri": solved["resource"] }))["error"].is_object());
+    assert!(meter.read_resource(&solved["resource"])["error"].is_object());
     owner.fails(SOLVE, json!({ "matrix_file": "Cargo.toml" }), &["cannot be read over HTTP"]);
 
     let status = server.request("GET /api/v1/sessions/grid", Some(&keys[0].header()), "").json();
@@ -81,7 +82,7 @@ fn permissions_decide_the_tools_and_tenants_are_separate() {
         }
         stranger.fails("update_session", update(name), &["not found"]);
         let uri = format!("weir://sessions/{}/x", name.as_str().unwrap());
-        assert!(stranger.request(json!({ "uri": uri }))["error"].is_object());
+        assert!(stranger.read_resource(&json!(uri))["error"].is_object());
     }
     assert_eq!(stranger.ok("list_sessions", json!({}))["sessions"], json!([]));
     assert_eq!(reader.ok("read_entries", json!({ "session_id": "grid" }))["system_version"], 1);

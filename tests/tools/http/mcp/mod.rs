@@ -1,4 +1,7 @@
 //! Tests of the MCP server with the official clients.
+//!
+//! Each client runs as a script of `tests/mcp/`. The script first prints the negotiated revision
+//! and the tools. It then reads one request per line, and prints one result per line.
 
 mod access;
 mod heavy;
@@ -15,8 +18,12 @@ use crate::support::http::mcp::{JsonLines, WEIR};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-const REVISIONS: [&str; 2] = ["2026-07-28", "2025-11-25"];
+const LATEST_REVISION: &str = "2026-07-28";
 
+/// The revisions of the protocol that the server supports.
+const REVISIONS: [&str; 2] = [LATEST_REVISION, "2025-11-25"];
+
+/// The limit on the size of a result that the manual promises (`docs/server/mcp.md`).
 const MAX_RESULT_CHARS: usize = 20_000;
 
 #[derive(Debug, Clone, Copy)]
@@ -32,6 +39,8 @@ struct Client {
 }
 
 impl Client {
+    /// Connects to `target`, which is a URL or the path of `weir`. `configure` sets the directory
+    /// or the environment of the client's process.
     fn connect(
         sdk: Sdk,
         revision: &str,
@@ -45,31 +54,42 @@ impl Client {
         let mut command = Command::new(program);
         command.args([&format!("{ROOT}/tests/mcp/{script}"), revision, target]);
         configure(&mut command);
+
         let mut lines = JsonLines::spawn(&mut command);
         let listing = lines.receive().expect("the client connects");
         assert_eq!(listing["revision"], revision);
         Self { lines, tools: listing["tools"].as_array().unwrap().clone() }
     }
 
+    /// Connects to a new `weir mcp` that runs in `directory`.
     fn stdio(directory: impl AsRef<Path>) -> Self {
-        Self::connect(Sdk::TypeScript, REVISIONS[0], WEIR, |command| command.current_dir(directory))
+        Self::connect(Sdk::TypeScript, LATEST_REVISION, WEIR, |command| {
+            command.current_dir(directory)
+        })
     }
 
+    /// Connects to `url` with an API key, or without authentication if `key` is empty.
     fn http(url: &str, key: &str) -> Self {
-        Self::connect(Sdk::TypeScript, REVISIONS[0], url, |command| command.env("BEARER", key))
+        Self::connect(Sdk::TypeScript, LATEST_REVISION, url, |command| command.env("BEARER", key))
     }
 
-    fn request(&mut self, request: Value) -> Value {
+    /// Sends a tool call or the `uri` of a resource. Every request of every test passes through
+    /// here, so this is where the size of the result is checked.
+    fn checked_request(&mut self, request: Value) -> Value {
         self.lines.send(&request);
-        let mut result = self.lines.receive().unwrap_or_else(|| panic!("no result for {request}"));
-        let progress = result["progress"].take();
-        assert!(result.to_string().chars().count() <= MAX_RESULT_CHARS, "{request}");
-        result["progress"] = progress;
+        let result = self.lines.receive().unwrap_or_else(|| panic!("no result for {request}"));
+        assert!(result_chars(&result) <= MAX_RESULT_CHARS, "{request}");
         result
     }
 
+    /// Reads one page of a resource. The result has the field `error` if the read fails.
+    fn read_resource(&mut self, uri: &Value) -> Value {
+        self.checked_request(json!({ "uri": uri }))
+    }
+
+    /// Calls a tool and returns the whole result, whether or not the call succeeds.
     fn call(&mut self, name: &str, arguments: Value) -> Value {
-        self.request(json!({ "name": name, "arguments": arguments }))
+        self.checked_request(json!({ "name": name, "arguments": arguments }))
     }
 
     /// Returns the structured content of a call that must succeed.
@@ -103,7 +123,7 @@ impl Client {
         let mut x = vec![];
         let mut uri = uri.clone();
         while !uri.is_null() {
-            let result = self.request(json!({ "uri": uri }));
+            let result = self.read_resource(&uri);
             let text = result["contents"][0]["text"].as_str().unwrap_or_else(|| panic!("{result}"));
             let mut page: Value = serde_json::from_str(text).unwrap();
             x.extend(page["x"].as_array().unwrap().iter().map(|value| value.as_f64().unwrap()));
@@ -111,6 +131,13 @@ impl Client {
         }
         x
     }
+}
+
+/// Returns the size of a result, without the progress notifications that the script adds to it.
+fn result_chars(result: &Value) -> usize {
+    let mut result = result.clone();
+    result["progress"] = Value::Null;
+    result.to_string().chars().count()
 }
 
 /// Returns the values of a summary's entries.

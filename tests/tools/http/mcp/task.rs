@@ -8,8 +8,8 @@ use weir_runtime::system_files::read_system;
 
 use super::{Client, REVISIONS, ROOT, Sdk, values};
 use crate::http::nginx::Nginx;
-use crate::http::swarm::certificates::ValidatorDir;
 use crate::http::swarm::node::{LONG_LEASE, Node};
+use crate::http::swarm::validators::ValidatorDir;
 use crate::support::http::client::{get, post_json};
 use crate::support::http::mcp::{SOLVE, WEIR, small_system};
 use crate::support::http::monitoring::Scrape;
@@ -46,10 +46,12 @@ fn run_task(client: &mut Client, mut system: Value, name: &str, compare: impl Fn
         json!([9_240, true])
     );
     compare(solved);
+
     let updated =
         client.ok("update_session", json!({ "session_id": name, "delta_costs": loads() }));
     assert_eq!(updated["system_version"], 1);
     compare(&client.ok("read_entries", json!({ "session_id": name, "entries": ENTRIES })));
+
     let verified =
         client.ok("solver_verification", json!({ "session_id": name, "probe_count": 20 }));
     assert_eq!(json!([verified["verified"], verified["checked_version"]]), json!([true, 1]));
@@ -68,9 +70,11 @@ fn check_over_http(sdk: Sdk) {
     }
     let proxy = Nginx::round_robin(&nodes.each_ref().map(|node| node.address));
 
-    for name in REVISIONS {
-        let mut client =
-            Client::connect(sdk, name, &format!("http://{}/mcp", proxy.address), |command| command);
+    let url = format!("http://{}/mcp", proxy.address);
+    for revision in REVISIONS {
+        let mut client = Client::connect(sdk, revision, &url, |command| command);
+        // Each revision gets a session of its own.
+        let name = revision;
         let system = grid_request();
         let system = json!({ "matrix": system["matrix"], "vector": system["vector"] });
         run_task(&mut client, system, name, |summary| {
@@ -171,7 +175,7 @@ fn swarm_coordination_returns_a_certificate_that_verifies_offline() {
 fn exchange_in_the_manual_is_real() {
     let manual = include_str!("../../../../docs/server/mcp.md");
     let exchange = manual.split("```mcp\n").nth(1).unwrap().split("```").next().unwrap();
-    let words = |text: &str| {
+    let without_numbers = |text: &str| {
         text.replace(|symbol: char| symbol.is_ascii_digit() || "-.".contains(symbol), "")
             .trim()
             .to_owned()
@@ -182,6 +186,6 @@ fn exchange_in_the_manual_is_real() {
         let (name, arguments) = call.split_once(' ').unwrap();
         let result = client.call(name, serde_json::from_str(arguments).unwrap());
         let text = result["content"][0]["text"].as_str().unwrap();
-        assert_eq!(words(text), words(expected), "{text}");
+        assert_eq!(without_numbers(text), without_numbers(expected), "{text}");
     }
 }

@@ -21,6 +21,8 @@ fn assert_solution(summary: &Value, expected: &[f64]) {
     assert!(is_close && found.len() == expected.len() && bound < 1e-6, "{summary}");
 }
 
+/// Asserts that `schema` and all its subschemas are nonempty objects without a keyword such as
+/// `$ref`.
 fn check_schema(schema: &Value) {
     let keywords =
         schema.as_object().unwrap_or_else(|| panic!("the schema `{schema}` is not an object"));
@@ -28,6 +30,7 @@ fn check_schema(schema: &Value) {
         !keywords.is_empty() && !keywords.keys().any(|keyword| keyword.starts_with('$')),
         "{schema}"
     );
+
     let fields =
         schema["properties"].as_object().into_iter().flat_map(|properties| properties.values());
     let choices = ["anyOf", "oneOf", "allOf"]
@@ -35,6 +38,7 @@ fn check_schema(schema: &Value) {
         .filter_map(|keyword| schema[keyword].as_array())
         .flatten();
     let others = schema.get("additionalProperties").filter(|additional| **additional != false);
+
     for subschema in fields.chain(choices).chain(schema.get("items")).chain(others) {
         check_schema(subschema);
     }
@@ -58,12 +62,15 @@ fn tools_have_a_stable_order_and_self_contained_schemas() {
         ["delete_session", false],
     ]);
     assert_eq!(listed, expected);
+
     for schema in tools.iter().flat_map(|tool| [&tool["inputSchema"], &tool["outputSchema"]]) {
         check_schema(schema);
         assert!(schema["type"] == "object" && schema["anyOf"].is_null(), "{schema}");
     }
+
     let size = json!(tools).to_string().chars().count();
-    assert!(size + 200 <= MAX_RESULT_CHARS, "{size}");
+    let envelope_chars = 200;
+    assert!(size + envelope_chars <= MAX_RESULT_CHARS, "{size}");
 }
 
 #[test]
@@ -87,7 +94,8 @@ fn network_is_screened_and_updated_by_name() {
     let [flow, predicted] = flows.map(|flow| flow["value"].as_f64().unwrap());
     assert!((flow - predicted).abs() < 1e-12 && found["b"][0]["unknown"] == "north", "{found}");
 
-    let load = |k: usize| json!({ "delta_costs": { "indices": ["town"], "values": [k] } });
+    let load =
+        |amount: usize| json!({ "delta_costs": { "indices": ["town"], "values": [amount] } });
     let cases = Vec::from_iter((0..300).map(load));
     let many = json!({ "session_id": "s", "cases": cases, "report": { "outputs": "all" } });
     let screened = client.ok("what_if", many);
@@ -108,12 +116,15 @@ fn session_is_solved_updated_analyzed_listed_and_deleted() {
         &[1.0, 2.0],
     );
     assert_eq!(client.ok(SOLVE, name.clone())["method"], "cg");
-    let update = json!({ "session_id": "s", "update_id": "once", "delta_costs": { "indices": [0, 1], "values": [5, 4] } });
+
+    let delta = json!({ "indices": [0, 1], "values": [5, 4] });
+    let update = json!({ "session_id": "s", "update_id": "once", "delta_costs": delta });
     for duplicate in [false, true] {
         let updated = client.ok("update_session", update.clone());
         assert_eq!(updated["duplicate"], duplicate);
         assert_solution(&updated["solution"], &[2.0, 3.0]);
     }
+
     let stiffer =
         json!({ "session_id": "s", "matrix_updates": [{ "row": 0, "col": 0, "new_value": 8 }] });
     assert_eq!(client.ok("update_session", stiffer)["system_version"], 2);
@@ -122,7 +133,8 @@ fn session_is_solved_updated_analyzed_listed_and_deleted() {
         client.ok("analyze_matrix", json!({ "matrix": [[1, 2], [0, 1]] }))["symmetry"]["values"],
         false
     );
-    let stale = client.request(json!({ "uri": "weir://sessions/s/x?version=1" }));
+
+    let stale = client.read_resource(&json!("weir://sessions/s/x?version=1"));
     assert!(stale["error"]["message"].as_str().unwrap().contains("now at version 2"), "{stale}");
 
     let once = json!({ "real_time": false, "verification_enabled": false });
@@ -132,9 +144,11 @@ fn session_is_solved_updated_analyzed_listed_and_deleted() {
             small_system(json!({ "session_id": format!("{number:064}"), "stream_options": once })),
         );
     }
+
     let first = client.ok("list_sessions", json!({}));
     let second = client.ok("list_sessions", json!({ "after": first["next"] }));
     assert_eq!([&first, &second].map(|page| page["sessions"].as_array().unwrap().len()), [40, 6]);
+
     client.ok("delete_session", name.clone());
     client.fails("read_entries", name, &["list_sessions"]);
 }
@@ -210,6 +224,7 @@ fn bad_arguments_and_unsolvable_systems_are_results_that_explain() {
     client.fails("read_entries", json!({ "session_id": "s" }), &["singular", "update_session"]);
     client.fails("solver_verification", json!({ "session_id": "s", "probe_count": 101 }), &["100"]);
 
+    // An unknown tool is an error of JSON-RPC, with the code for invalid parameters.
     assert_eq!(client.call("solve", json!({}))["error"]["code"], -32602);
     assert_eq!(client.ok("list_sessions", json!({}))["sessions"].as_array().unwrap().len(), 1);
 }
@@ -295,11 +310,16 @@ fn results_stay_small_with_a_million_unknowns() {
     );
     let header = "%%MatrixMarket matrix coordinate real general\n1000000 1000000 1000000\n";
     fs::write(dir.path().join("a.mtx"), header.to_owned() + &entries).unwrap();
+
     let mut client = Client::stdio(dir.path());
-    let solved = client.ok(SOLVE, json!({ "session_id": "s", "matrix_file": "a.mtx", "stream_options": { "real_time": false } }));
+    let once = json!({ "real_time": false });
+    let system = json!({ "session_id": "s", "matrix_file": "a.mtx", "stream_options": once });
+    let solved = client.ok(SOLVE, system);
     let indices =
         solved["entries"].as_array().unwrap().iter().map(|entry| entry["index"].as_u64().unwrap());
     assert!(indices.eq((999_990..1_000_000).rev()), "{solved}");
+
+    // The client asserts that each result is within `MAX_RESULT_CHARS`.
     client.ok(
         "read_entries",
         json!({ "session_id": "s", "entries": Vec::from_iter(999_900..1_000_000) }),
@@ -314,7 +334,11 @@ fn results_stay_small_with_a_million_unknowns() {
 fn graph_is_grounded_changed_and_read_by_label() {
     let mut client = Client::stdio(ROOT);
     let edges = json!({ "from": ["b"], "to": ["a"], "weight": [1], "limit": [2] });
-    client.ok(SOLVE, json!({ "session_id": "s", "labels": ["a", "b"], "vector": [0, 1], "edges": edges, "ground": ["a"] }));
+    let graph = json!({
+        "session_id": "s", "labels": ["a", "b"], "vector": [0, 1], "edges": edges, "ground": ["a"],
+    });
+    client.ok(SOLVE, graph);
+
     let updated = client.ok(
         "update_session",
         json!({
@@ -325,11 +349,13 @@ fn graph_is_grounded_changed_and_read_by_label() {
     );
     assert_solution(&updated["solution"], &[5.0, 3.0]);
     assert_eq!(updated["violations"][0]["state"], "violated");
+
     let updated = client.ok("update_session", json!({ "session_id": "s", "remove_nodes": ["z"] }));
     assert_solution(&updated["solution"], &[0.0, 1.0]);
     assert!(updated["violations"].is_null());
     assert_eq!(updated["solution"]["entries"][1]["label"], "b");
     client.fails("read_entries", json!({ "session_id": "s", "entries": ["z"] }), &["`z`"]);
+
     let file = json!({ "matrix_file": "scenarios/systems/ieee118.json", "entries": ["bus59"] });
     assert_eq!(client.ok(SOLVE, file)["entries"][0]["label"], "bus59");
 }

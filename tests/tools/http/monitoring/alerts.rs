@@ -6,8 +6,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::start_service;
-use crate::http::swarm::certificates::ValidatorDir;
 use crate::http::swarm::node::SHORT_LEASE;
+use crate::http::swarm::validators::ValidatorDir;
 use crate::support::http::client::post_json;
 use crate::support::http::curl::curl;
 use crate::support::http::monitoring::{ADD_ONE, Scrape, await_metric, open, start};

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{check_with_promtool, start_service};
-use crate::http::swarm::certificates::{ValidatorDir, request_certificate};
 use crate::http::swarm::node::{LONG_LEASE, Node};
+use crate::http::swarm::validators::{ValidatorDir, request_certificate};
 use crate::support::http::client::{get, post_json};
 use crate::support::http::curl::curl;
 use crate::support::http::monitoring::{ADD_ONE, DASHBOARD, RULES};
@@ -63,7 +63,7 @@ fn every_dashboard_query_has_samples_after_a_cost_storm_with_a_failover() {
         "scrape_configs": [{ "job_name": "weir", "static_configs": targets }],
     });
     dir.write("prometheus.yml", config);
-    let path = dir.0.path().display();
+    let path = dir.path().display();
     let arguments = [
         format!("--config.file={path}/prometheus.yml"),
         format!("--storage.tsdb.path={path}/data"),

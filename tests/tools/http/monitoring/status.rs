@@ -3,8 +3,8 @@
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::http::swarm::certificates::ValidatorDir;
 use crate::http::swarm::node::LONG_LEASE;
+use crate::http::swarm::validators::ValidatorDir;
 use crate::support::http::monitoring::{open, status};
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::http::swarm::certificates::ValidatorDir;
 use crate::http::swarm::node::{LONG_LEASE, Node};
+use crate::http::swarm::validators::ValidatorDir;
 use crate::support::http::access::problem_code;
 use crate::support::http::client::get;
 use crate::support::http::request_memory::{assert_lacks_memory, chains, entries_of_diagonal};

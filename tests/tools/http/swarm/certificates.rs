@@ -1,81 +1,42 @@
 //! Tests of validators running as real processes, and of offline verification of their quorum
-//! certificates.
+//! certificates. `replicas.rs` tests the validators' copies of a system.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::io::BufRead;
 use std::process::Command;
 
-use rand::{RngExt, SeedableRng};
-use rand_chacha::ChaCha8Rng;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
-use super::node::{LONG_LEASE, Node};
-use crate::support::http::client::{get, post_json};
+use super::node::{LONG_LEASE, NUMBERS_PER_EPOCH, Node};
+use super::validators::{SYSTEM, ValidatorDir, WEIR, request_certificate, validator_fields};
+use crate::support::http::client::{get, post_json, try_post_json};
 use crate::support::http::systems::IDENTITY;
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const WEIR: &str = env!("CARGO_BIN_EXE_weir");
-/// Size of the range of version numbers reserved for each epoch of a session.
-const NUMBERS_PER_EPOCH: u64 = 10_000_000_000;
-const SYSTEM: &str =
-    r#"{"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"swarm_enabled": true}}"#;
 
-/// A temporary directory with the signing keys of validators `v0`, `v1`, … and their validator
-/// list.
-pub(crate) struct ValidatorDir(pub TempDir);
-
-impl ValidatorDir {
-    pub(crate) fn new(validators: usize) -> Self {
-        let dir = Self(tempfile::tempdir().unwrap());
-        for index in 0..validators {
-            dir.assert_command(&format!("keygen v{index}.key --add validators.json"), 0, "");
-        }
-        dir
+/// Writes files to compare a certificate of [`SYSTEM`] with. `A`, `b`, `request.json` and `rows.json`
+/// match the system, and `x.bin` matches the solution. `B`, `c` and `wrong.json` match nothing.
+fn write_operands(dir: &ValidatorDir, certificate: &Value) {
+    let array = "%%MatrixMarket matrix array real general\n";
+    for (name, numbers) in [
+        ("A", "2 2\n4\n1\n1\n3"),
+        ("B", "2 2\n4\n1\n1\n4"),
+        ("b", "2 1\n1\n2"),
+        ("c", "3 1\n1\n2\n3"),
+    ] {
+        dir.write(name, format!("{array}{numbers}\n"));
     }
 
-    /// Returns the server flags for the validator with the given index.
-    pub(crate) fn flags(&self, index: usize) -> String {
-        format!("--validators {0}/validators.json --key {0}/v{index}.key", self.0.path().display())
-    }
+    dir.write("request.json", SYSTEM);
+    dir.write("rows.json", "[[4, 1], [1, 3]]");
+    dir.write("wrong.json", "[[4, 1], [1]]");
 
-    pub(crate) fn start(&self, redis: &Redis, index: usize, flags: &str) -> Node {
-        Node::start(redis, &format!("{} {flags}", self.flags(index)))
-    }
-
-    /// Runs `weir` in this directory, and asserts that it exits with `code` and prints `text`.
-    #[track_caller]
-    pub(crate) fn assert_command(&self, args: &str, code: i32, text: &str) {
-        let output =
-            Command::new(WEIR).args(args.split_whitespace()).current_dir(&self.0).output().unwrap();
-        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert!(
-            output.status.code() == Some(code) && printed.contains(text),
-            "{args}: {}: {printed}",
-            output.status
-        );
-    }
-
-    pub(crate) fn write(&self, name: &str, text: impl ToString) {
-        fs::write(self.0.path().join(name), text.to_string()).unwrap();
-    }
-}
-
-/// Requests a new certificate through `POST /api/v1/verify`, adding `extra_fields` to the body.
-pub(crate) fn request_certificate(node: &Node, session: &str, extra_fields: Value) -> Value {
-    let mut body =
-        json!({ "session_id": session.rsplit('/').next(), "certificate": true, "wait_ms": 15_000 });
-    body.as_object_mut().unwrap().extend(extra_fields.as_object().unwrap().clone());
-    node.retry_on_503(|| post_json(node.address, "/api/v1/verify", &body.to_string())).json()
-}
-
-fn validator_fields(response: &Value, field: &str) -> Value {
-    let validators = response["validators"].as_array().unwrap_or_else(|| panic!("{response}"));
-    validators.iter().map(|validator| validator[field].clone()).collect()
+    let x = certificate["x"].as_array().unwrap().iter();
+    let x: Vec<u8> = x.flat_map(|value| value.as_f64().unwrap().to_le_bytes()).collect();
+    fs::write(dir.path().join("x.bin"), x).unwrap();
 }
 
 #[test]
@@ -94,21 +55,7 @@ fn certificate_verifies_offline_and_both_verifiers_detect_tampering() {
     dir.write("solution.json", nodes[3].get(&format!("{session}/solution")).text());
     drop((nodes, redis));
 
-    let array = "%%MatrixMarket matrix array real general\n";
-    for (name, numbers) in [
-        ("A", "2 2\n4\n1\n1\n3"),
-        ("B", "2 2\n4\n1\n1\n4"),
-        ("b", "2 1\n1\n2"),
-        ("c", "3 1\n1\n2\n3"),
-    ] {
-        dir.write(name, format!("{array}{numbers}\n"));
-    }
-    dir.write("request.json", SYSTEM);
-    dir.write("rows.json", "[[4, 1], [1, 3]]");
-    dir.write("wrong.json", "[[4, 1], [1]]");
-    let x = response["certificate"]["x"].as_array().unwrap().iter();
-    let x: Vec<u8> = x.flat_map(|value| value.as_f64().unwrap().to_le_bytes()).collect();
-    fs::write(dir.0.path().join("x.bin"), x).unwrap();
+    write_operands(&dir, &response["certificate"]);
     dir.write("altered.json", response.to_string().replace("käse", "wurst"));
     for (args, code, text) in [
         ("answer.json --matrix request.json --vector request.json", 0, "vector      matches"),
@@ -140,16 +87,14 @@ fn certificate_verifies_offline_and_both_verifiers_detect_tampering() {
             text,
         );
     }
-    let mut python = Command::new(format!("{ROOT}/.tools/python/bin/python"));
-    python.args(["-B", &format!("{ROOT}/tests/tools/http/swarm/altered_certificates.py"), WEIR]);
-    assert!(
-        python
-            .env("PYTHONPATH", format!("{ROOT}/clients"))
-            .current_dir(&dir.0)
-            .status()
-            .unwrap()
-            .success()
-    );
+
+    let tampering = Command::new(format!("{ROOT}/.tools/python/bin/python"))
+        .args(["-B", &format!("{ROOT}/tests/tools/http/swarm/altered_certificates.py"), WEIR])
+        .env("PYTHONPATH", format!("{ROOT}/clients"))
+        .current_dir(dir.path())
+        .status()
+        .unwrap();
+    assert!(tampering.success());
 }
 
 #[test]
@@ -209,16 +154,28 @@ fn certification_waits_for_a_quorum() {
     );
 }
 
-/// Reads up to the next convergence signal. Returns its version, its required and actual agreement,
-/// and whether it converged.
+/// What a `convergence_signal` reports about the vote on one version.
+#[derive(Debug, PartialEq)]
+struct Vote {
+    version: u64,
+    /// The fraction of the validators that must agree, and the fraction that does.
+    required: f64,
+    agreement: f64,
+    converged: bool,
+}
+
 fn next_signal(frames: &mut impl Iterator<Item = Value>) -> Value {
-    let signal = frames.find(|frame| frame["type"] == "convergence_signal").unwrap();
-    json!([
-        signal["settled_version"],
-        signal["criteria"]["swarm_agreement"],
-        signal["current_state"]["swarm_consensus"],
-        signal["converged"]
-    ])
+    frames.find(|frame| frame["type"] == "convergence_signal").unwrap()
+}
+
+fn next_vote(frames: &mut impl Iterator<Item = Value>) -> Vote {
+    let signal = next_signal(frames);
+    Vote {
+        version: signal["settled_version"].as_u64().unwrap(),
+        required: signal["criteria"]["swarm_agreement"].as_f64().unwrap(),
+        agreement: signal["current_state"]["swarm_consensus"].as_f64().unwrap(),
+        converged: signal["converged"].as_bool().unwrap(),
+    }
 }
 
 /// Starts four validators that know each other.
@@ -235,7 +192,7 @@ fn signal_reports_the_agreement_of_its_own_version_with_two_of_four_validators_d
     let [owner, _other, mut third, mut fourth] = start_four(&redis, &dir);
     let session = owner.open(SYSTEM);
     let mut frames = owner.get(&format!("{session}/stream")).frames();
-    assert_eq!(next_signal(&mut frames)[3], true);
+    assert_eq!(next_signal(&mut frames)["converged"], true);
 
     third.kill();
     fourth.kill();
@@ -247,14 +204,20 @@ fn signal_reports_the_agreement_of_its_own_version_with_two_of_four_validators_d
         settled["swarm_consensus"],
         json!({ "participating_nodes": null, "agreement_level": null, "certified_version": 0 })
     );
-    assert_eq!(next_signal(&mut frames), json!([1, 0.75, 0.5, false]));
+    assert_eq!(
+        next_vote(&mut frames),
+        Vote { version: 1, required: 0.75, agreement: 0.5, converged: false }
+    );
     assert_eq!(
         frames.find(is_update).unwrap()["swarm_consensus"],
         json!({ "participating_nodes": 2, "agreement_level": 0.5, "certified_version": 0 })
     );
 
     third.restart();
-    assert_eq!(next_signal(&mut frames), json!([1, 0.75, 0.75, true]));
+    assert_eq!(
+        next_vote(&mut frames),
+        Vote { version: 1, required: 0.75, agreement: 0.75, converged: true }
+    );
 }
 
 #[test]
@@ -268,7 +231,7 @@ fn subscriber_that_joins_after_the_vote_gets_its_signal() {
 
     let catch_up = owner.get(&stream).frames().take_while(|frame| !has_tally(frame));
     let mut after_snapshot = catch_up.skip_while(|frame| frame["type"] != "snapshot");
-    assert_eq!(next_signal(&mut after_snapshot)[3], true);
+    assert_eq!(next_signal(&mut after_snapshot)["converged"], true);
 }
 
 #[test]
@@ -278,7 +241,10 @@ fn vote_that_times_out_is_signaled_and_delays_no_read() {
     let [owner, .., paused] = &start_four(&redis, &dir);
     let session = owner.open(&SYSTEM.replace("true}", r#"true, "swarm_agreement": 0.95}"#));
     let mut frames = owner.get(&format!("{session}/stream")).frames();
-    assert_eq!(next_signal(&mut frames), json!([0, 0.95, 1.0, true]));
+    assert_eq!(
+        next_vote(&mut frames),
+        Vote { version: 0, required: 0.95, agreement: 1.0, converged: true }
+    );
 
     paused.process.signal(Signal::STOP);
     owner.add(&session, json!({}));
@@ -291,146 +257,10 @@ fn vote_that_times_out_is_signaled_and_delays_no_read() {
     assert!(
         frames.any(|frame| frame["type"] == "iteration_update" && frame["settled_version"] == 2)
     );
-    assert_eq!(next_signal(&mut frames), json!([1, 0.95, 0.75, false]));
-}
-
-/// The client's own copy of `A` and `b`. Column `ORDER` holds `b`.
-struct ReferenceSystem(BTreeMap<(u32, u32), f64>, ChaCha8Rng);
-
-impl ReferenceSystem {
-    const ORDER: u32 = 40;
-
-    /// Generates an update, applies it to this copy and returns its JSON.
-    ///
-    /// The update either adds to an entry of `b`, or sets, inserts or deletes an entry of `A`.
-    /// Magnitudes vary widely, so that the rounded sums depend on the order of the updates.
-    fn random_update(&mut self) -> String {
-        let Self(values, rng) = self;
-        let row = rng.random_range(0..Self::ORDER);
-        let col = rng.random_range(0..Self::ORDER);
-        let value = rng.random_range(-1.0..1.0) * 0.1f64.powi(rng.random_range(0..9));
-        if row == col || rng.random_bool(0.8) {
-            *values.entry((row, Self::ORDER)).or_default() += value;
-            return format!(r#"{{"delta_costs":{{"indices":[{row}],"values":[{value:e}]}}}}"#);
-        }
-        let value = value * f64::from(rng.random_bool(0.3));
-        values.insert((row, col), value);
-        format!(r#"{{"matrix_updates":[{{"row":{row},"col":{col},"new_value":{value:e}}}]}}"#)
-    }
-
-    fn send(&mut self, node: &Node, session: &str, updates: usize) {
-        for _ in 0..updates / 1_000 {
-            let updates: Vec<_> = (0..1_000).map(|_| self.random_update()).collect();
-            let mut curl = Command::new("curl");
-            curl.args([
-                "-s",
-                "-H",
-                "content-type: application/x-ndjson",
-                "--data-binary",
-                &updates.join("\n"),
-            ]);
-            let response = curl
-                .arg(format!("http://{}{session}/costs", node.address))
-                .output()
-                .unwrap()
-                .stdout;
-            assert_eq!(
-                String::from_utf8(response).unwrap().matches(r#""status":"accepted""#).count(),
-                1_000
-            );
-        }
-    }
-
-    /// Asserts that all four validators sign the digests of this system.
-    #[track_caller]
-    fn check(&self, node: &Node, session: &str) {
-        let response = request_certificate(node, session, json!({}));
-        assert_eq!(response["signed"], 4, "{response}");
-        let [mut matrix, mut vector] = [vec![], vec![]];
-        for (&(row, col), value) in self.0.iter().filter(|(_, value)| **value != 0.0) {
-            match col {
-                Self::ORDER => vector.extend(value.to_le_bytes()),
-                _ => matrix.extend(
-                    [&row.to_le_bytes()[..], &col.to_le_bytes(), &value.to_le_bytes()].concat(),
-                ),
-            }
-        }
-        for (name, bytes) in [("matrix_digest", matrix), ("vector_digest", vector)] {
-            assert_eq!(
-                response["certificate"]["statement"][name],
-                blake3::hash(&bytes).to_string()
-            );
-        }
-    }
-}
-
-#[test]
-fn replicas_agree_after_many_updates_and_restarts() {
-    let redis = Redis::start();
-    let dir = ValidatorDir::new(4);
-    let mut nodes = [0, 1, 2, 3].map(|index| dir.start(&redis, index, LONG_LEASE));
-
-    let indices = Vec::from_iter(0..ReferenceSystem::ORDER);
-    let values = vec![50.0; ReferenceSystem::ORDER as usize];
-    let entries = indices
-        .iter()
-        .flat_map(|row| [((*row, *row), 50.0), ((*row, ReferenceSystem::ORDER), 50.0)]);
-    let mut reference = ReferenceSystem(entries.collect(), ChaCha8Rng::seed_from_u64(1));
-    let data = json!({ "row_indices": indices, "col_indices": indices, "values": values });
-    let matrix =
-        json!({ "rows": ReferenceSystem::ORDER, "cols": ReferenceSystem::ORDER, "data": data });
-    let session = nodes[0].open(
-        &json!({ "matrix": matrix, "vector": values, "options": { "swarm_enabled": true } })
-            .to_string(),
-    );
-    reference.check(&nodes[0], &session);
-
-    reference.send(&nodes[0], &session, 45_000);
-    nodes[3].kill();
-    reference.send(&nodes[0], &session, 5_000);
-    nodes[3].restart();
-    reference.check(&nodes[0], &session);
-
-    reference.send(&nodes[0], &session, 50_000);
-    reference.check(&nodes[0], &session);
-    // Rule out that the replicas only agree because they were fetched repeatedly.
-    for node in &nodes {
-        assert_eq!(node.get("/api/v1/health").json()["node"]["replicas_fetched_total"], 1);
-    }
-
-    nodes[0].kill();
-    nodes[0].restart();
-    reference.check(&nodes[1], &session);
-}
-
-#[test]
-fn validator_evicts_replicas_and_reports_out_of_memory() {
-    let redis = Redis::start();
-    let dir = ValidatorDir::new(1);
-    let node = dir.start(&redis, 0, "--max-replica-memory 2KiB");
-    let sessions = [SYSTEM; 2].map(|system| node.open(system));
-    for session in sessions.iter() {
-        assert_eq!(node.get(&format!("{session}/certificate")).status, 200);
-    }
-    let fetched = [1, 0, 0, 1].map(|index| {
-        validator_fields(
-            &request_certificate(&node, &sessions[index], json!({})),
-            "replica_fetched",
-        )[0]
-        .clone()
-    });
-    assert_eq!(fetched[1..], [true, false, true]);
-    let large = node.open(&crate::support::http::systems::poisson(
-        10,
-        "cg",
-        json!({ "swarm_enabled": true }),
-    ));
     assert_eq!(
-        validator_fields(&request_certificate(&node, &large, json!({})), "outcome"),
-        json!(["out_of_memory"])
+        next_vote(&mut frames),
+        Vote { version: 1, required: 0.95, agreement: 0.75, converged: false }
     );
-
-    assert_eq!(node.get(&format!("{}/certificate", node.open(IDENTITY))).status, 409);
 }
 
 #[test]
@@ -440,7 +270,7 @@ fn feed_updates_are_certified_when_owner_is_not_a_validator() {
     let validator = dir.start(&redis, 0, LONG_LEASE);
     let owner = Node::start(
         &redis,
-        &format!("{LONG_LEASE} --validators {}/validators.json", dir.0.path().display()),
+        &format!("{LONG_LEASE} --validators {}/validators.json", dir.path().display()),
     );
     let session = owner.open(&SYSTEM.replace("true}", r#"true}, "feeds": ["prices"]"#));
     for version in 1..10 {
@@ -461,9 +291,7 @@ fn pending_certificate_request_prevents_idle_timeout() {
     let dir = ValidatorDir::new(1);
     let node = dir.start(&redis, 0, "--max-idle 2s");
     // Bypass the regular test client, whose first request is slow.
-    let opened =
-        crate::support::http::client::try_post_json(node.address, "/api/v1/sessions", SYSTEM)
-            .unwrap();
+    let opened = try_post_json(node.address, "/api/v1/sessions", SYSTEM).unwrap();
     let path = format!(
         "/api/v1/sessions/{}/certificate?at_least=1&wait_ms=2500",
         opened["session_id"].as_str().unwrap()
@@ -500,38 +328,48 @@ fn evicted_session_is_certified_after_restore() {
     assert!(restored.json()["statement"]["system_version"].as_u64() >= Some(NUMBERS_PER_EPOCH));
 }
 
+/// A validator and the path of its session, with what must outlive them.
+struct AfterDataLoss {
+    node: Node,
+    session: String,
+    _redis: Redis,
+    _dir: ValidatorDir,
+}
+
 /// Starts a validator whose Redis has lost everything written after its session was opened.
 ///
-/// The validator has signed a version in `epoch`, but the session is now back in epoch 1. Also
-/// returns the session's path.
-fn node_after_data_loss(epoch: u64) -> (Node, String, Redis, ValidatorDir) {
+/// The validator has signed a version in `epoch`, but the session is now back in epoch 1.
+fn node_after_data_loss(epoch: u64) -> AfterDataLoss {
     let redis = Redis::start();
     let dir = ValidatorDir::new(1);
     let mut node = dir.start(&redis, 0, LONG_LEASE);
     let session = node.open(SYSTEM);
+
     let key = Redis::session_key(&session);
     let keys = [(key.clone(), "state"), (format!("{key}:log"), "log")];
     node.kill();
     for (key, copy) in keys.iter() {
         assert_eq!(redis.command(&["COPY", key, copy]), "1\n");
     }
+
     // Simulate earlier takeovers, ending with a release in the previous epoch.
     redis.command(&["HSET", &key, "epoch", &(epoch - 1).to_string(), "owner", ""]);
     node.restart();
     node.add(&session, json!({}));
     let signed = node.get(&format!("{session}/certificate?settled=1")).json();
     assert_eq!(signed["statement"]["system_version"], epoch * NUMBERS_PER_EPOCH + 1);
+
     node.kill();
     for (key, copy) in keys.iter() {
         assert_eq!(redis.command(&["RENAME", copy, key]), "OK\n");
     }
     node.restart();
-    (node, session, redis, dir)
+    AfterDataLoss { node, session, _redis: redis, _dir: dir }
 }
 
 #[test]
 fn session_that_repeats_signed_versions_is_certified_in_a_new_epoch() {
-    let (node, session, _redis, _dir) = node_after_data_loss(2);
+    let AfterDataLoss { node, session, _redis, _dir } = node_after_data_loss(2);
     let mut frames = node.get(&format!("{session}/stream")).frames();
     let certified = frames.find_map(|frame| frame["swarm_consensus"]["certified_version"].as_u64());
     assert_eq!(certified, Some(3 * NUMBERS_PER_EPOCH));
@@ -539,7 +377,7 @@ fn session_that_repeats_signed_versions_is_certified_in_a_new_epoch() {
 
 #[test]
 fn certificate_wait_times_out_across_many_epochs() {
-    let (node, session, _redis, _dir) = node_after_data_loss(1_000);
+    let AfterDataLoss { node, session, _redis, _dir } = node_after_data_loss(1_000);
     let response = get(node.address, &format!("{session}/certificate?wait_ms=1500")).json();
     let kind = response["type"].as_str().unwrap_or_else(|| panic!("{response}"));
     assert!(["/problems/no-quorum", "/problems/solution-not-ready"].contains(&kind), "{response}");
@@ -568,7 +406,7 @@ fn invalid_validator_list_or_key_prevents_startup() {
     };
 
     let list: Value =
-        serde_json::from_slice(&fs::read(dir.0.path().join("validators.json")).unwrap()).unwrap();
+        serde_json::from_slice(&fs::read(dir.path().join("validators.json")).unwrap()).unwrap();
     for (field, value, text) in [
         ("public_key", list["validators"][0]["public_key"].clone(), "/validators/1/public_key"),
         ("name", json!("v0"), "/validators/1/name"),

@@ -8,16 +8,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use serde_json::{Value, json};
 
-use crate::http::swarm::node::idempotency_key;
+use crate::http::swarm::node::{NUMBERS_PER_EPOCH, idempotency_key};
 use crate::http::swarm::outcomes::{Addition, Outcomes};
 use crate::support::TestRng;
 use crate::support::http::access::problem_code;
 use crate::support::http::client::try_post_json;
 use crate::support::http::persistence::ORDER;
 use crate::support::wait::pause;
-
-/// Size of the range of frame sequence numbers reserved for each epoch of a session.
-const NUMBERS_PER_EPOCH: u64 = 10_000_000_000;
 
 /// Picks a random running node. It knows which nodes the test has stopped, but not about any other
 /// fault.
@@ -150,17 +147,22 @@ impl Client<'_> {
             let path = format!("{}/stream?from_sequence={}", self.session.path, checker.last + 1);
             let Some(lines) = open_stream(address, &path) else { continue };
             self.session.stream_stats.lock().unwrap().streams += 1;
-            let mut last = Value::Null;
+
+            let mut last_frame = Value::Null;
             for frame in lines.map_while(|line| serde_json::from_str(&line.ok()?).ok()) {
                 checker.check(&frame);
                 self.record_frame(&frame);
-                last = frame;
+                last_frame = frame;
             }
-            if last["reason"] == "deleted" {
+
+            if last_frame["reason"] == "deleted" {
                 return;
             }
-            assert!(was_stopped(), "the stream from a running node ended after {last}");
-            assert!(last["type"] != "end" || last["reason"] == "draining", "{last}");
+            assert!(was_stopped(), "the stream from a running node ended after {last_frame}");
+            assert!(
+                last_frame["type"] != "end" || last_frame["reason"] == "draining",
+                "{last_frame}"
+            );
             // The frame that accounts for skipped frames may have been lost with the connection.
             checker = SequenceChecker { last: checker.last, ..SequenceChecker::default() };
         }
@@ -178,7 +180,9 @@ impl Client<'_> {
 /// Checks that no frame is delivered twice, and that every missing frame is accounted for.
 #[derive(Default)]
 struct SequenceChecker {
+    /// The sequence number of the previous frame.
     last: u64,
+    /// The number of frames that were left out, and that no later frame has accounted for.
     missing: u64,
     /// Whether frames were missing at the last `costs_accepted`. The frame that replaces them must
     /// arrive before the next `costs_accepted`.
@@ -189,8 +193,10 @@ impl SequenceChecker {
     fn check(&mut self, frame: &Value) {
         let kind = frame["type"].as_str().unwrap();
         let sequence = frame["sequence"].as_u64().unwrap();
+        // These frames take no sequence number of their own, so they may repeat the last one.
         let is_numbered = !["snapshot", "gap", "heartbeat", "end"].contains(&kind);
         assert!(sequence >= self.last + u64::from(is_numbered), "after {}: {frame}", self.last);
+
         self.missing += sequence.saturating_sub(self.last + 1);
         self.missing = match kind {
             "snapshot" | "gap" => 0,
@@ -198,7 +204,10 @@ impl SequenceChecker {
             "session_opened" if sequence / NUMBERS_PER_EPOCH > self.last / NUMBERS_PER_EPOCH => 0,
             _ => self.missing.saturating_sub(frame["skipped"].as_u64().unwrap_or(0)),
         };
-        self.is_overdue &= self.missing > 0;
+
+        if self.missing == 0 {
+            self.is_overdue = false;
+        }
         if kind == "costs_accepted" {
             assert!(!self.is_overdue, "missing frames: {}, before {frame}", self.missing);
             self.is_overdue = self.missing > 0;

@@ -4,9 +4,9 @@ use std::net::{SocketAddr, TcpListener};
 
 use serde_json::{Value, json};
 
-use crate::http::swarm::certificates::ValidatorDir;
 use crate::http::swarm::node::{LONG_LEASE, Node, SHORT_LEASE, idempotency_key};
 use crate::http::swarm::proxy::{PartitionMode, Proxy};
+use crate::http::swarm::validators::ValidatorDir;
 use crate::support::http::client::{Response, get, post_json};
 use crate::support::http::systems::IDENTITY;
 use crate::support::http::websocket::client::Socket;
@@ -84,6 +84,7 @@ fn lost_update_fails_every_request_that_requires_it() {
     let session = owner.open(&IDENTITY.replace("live", "swarm_enabled"));
     owner.retry_on_503(|| owner.add(&session, idempotency_key(1)));
     await_durable(&owner, &session);
+
     proxy.partition(owner.process.id(), PartitionMode::Disconnect);
     let lost = owner.add(&session, idempotency_key(2)).json();
     assert_eq!(

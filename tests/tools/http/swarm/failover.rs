@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::http::swarm::node::{LONG_LEASE, Node, SHORT_LEASE, idempotency_key};
+use crate::http::swarm::node::{LONG_LEASE, NUMBERS_PER_EPOCH, Node, SHORT_LEASE, idempotency_key};
 use crate::support::http::client::{get, post_json, request};
 use crate::support::http::process::Process;
 use crate::support::http::systems::IDENTITY;
@@ -47,12 +47,15 @@ fn refused_connection_triggers_takeover_before_lease_expires() {
     let session = owner.open(IDENTITY);
     let frames = subscribe(&other, &session);
     add(&other, &session, 1);
-    // Extend the owner's lease, so that it cannot expire during the test.
+
+    // Extend the owner's lease, so that it cannot expire during the test. Its entry starts with the
+    // time of expiry, which gets one more digit.
     owner.process.signal(Signal::STOP);
     let nodes = "weir:{nodes}";
     let address = owner.advertised.to_string();
     let lease = format!("9{}", redis.command(&["HGET", nodes, &address]).trim());
     assert_eq!(redis.command(&["HSET", nodes, &address, &lease]).trim(), "0");
+
     owner.kill();
     await_restore(frames, add(&other, &session, 2));
     assert_eq!(other.get(&session).json()["owner"], other.name());
@@ -68,11 +71,13 @@ fn drain_leaves_no_gap_for_relayed_or_reconnecting_subscribers() {
     let [local, relayed @ ..] = [&owner, &second, &third].map(|node| subscribe(node, &session));
     add(&second, &session, 1);
     assert_eq!(owner.drain(), Some(0));
+
     // The session advances before the old owner's subscriber reconnects.
     for sequence in 2..5 {
         add(&third, &session, sequence);
     }
-    let path = resume_path(&session, local);
+
+    let path = resume_path(&session, &local.last().unwrap());
     let resumed = [&second, &third].map(|node| node.get(&path).frames());
     let version = add(&second, &session, 5);
     assert_eq!(relayed.map(|frames| await_restore(frames, version)), [0, 0]);
@@ -80,9 +85,8 @@ fn drain_leaves_no_gap_for_relayed_or_reconnecting_subscribers() {
     assert_eq!(third.additions(&session), 5);
 }
 
-/// Returns the path that resumes a stream that ends with `draining`.
-fn resume_path(session: &str, frames: impl Iterator<Item = Value>) -> String {
-    let end = frames.last().unwrap();
+/// Returns the path that resumes a stream whose last frame, `end`, has the reason `draining`.
+fn resume_path(session: &str, end: &Value) -> String {
     assert_eq!(end["reason"], "draining", "{end}");
     format!("{session}/stream?from_sequence={}", end["sequence"].as_u64().unwrap() + 1)
 }
@@ -97,10 +101,12 @@ fn subscriber_of_draining_relay_resumes_at_next_frame() {
     let is_accepted = |frame: Value| frame["type"] == "costs_accepted";
     assert!(local.any(is_accepted));
     assert!(relayed.any(is_accepted));
+
     assert_eq!(relay.drain(), Some(0));
     add(&owner, &session, 2);
     let mut received: Vec<Value> = relayed.collect();
-    let resumed = third.get(&resume_path(&session, received.pop().into_iter())).frames();
+    let end = received.pop().unwrap();
+    let resumed = third.get(&resume_path(&session, &end)).frames();
     assert_eq!(request(third.address, &format!("DELETE {session}"), &[], b"").status, 204);
     received.extend(resumed);
     assert_eq!(received, local.collect::<Vec<_>>());
@@ -119,11 +125,13 @@ fn unfrozen_node_relays_to_new_owner() {
             let is_durable = || first.get(session).json()["durability"] == "durable";
             eventually("the session is durable", || is_durable().then_some(()));
         }
+
         first.process.signal(Signal::STOP);
         for session in [&subscribed, &deleted] {
             let has_moved = || second.get(session).json()["owner"] == second.name();
             eventually("the session fails over", || has_moved().then_some(()));
         }
+
         first.process.signal(Signal::CONT);
         // The old owner must delete the session at the new owner, not just its own stale copy.
         let response =
@@ -208,7 +216,7 @@ fn orphaned_session_is_not_reloaded_per_request_when_cluster_is_full() {
         204
     );
     owner.restart();
-    let epochs = add(&full, &retained, 1) / 10_000_000_000;
+    let epochs = add(&full, &retained, 1) / NUMBERS_PER_EPOCH;
     assert!(epochs < 10, "{epochs}");
 }
 

@@ -30,6 +30,9 @@ const LEASE: Duration = Duration::from_millis(500);
 const KINDS: [Fault; 5] =
     [Fault::Kill, Fault::Freeze, Fault::Partition, Fault::RollingRestart, Fault::RedisRestart];
 
+const PARTITION_MODES: [PartitionMode; 3] =
+    [PartitionMode::Blackhole, PartitionMode::HoldResponses, PartitionMode::Disconnect];
+
 #[derive(Debug, Clone, Copy)]
 enum Fault {
     /// An owner gets `kill -9`. It restarts either immediately or after all clients have made
@@ -53,6 +56,7 @@ fn durable_updates_apply_once_and_streams_survive_faults() {
     for (kind, count) in KINDS.into_iter().zip(counts.split(',')) {
         faults.extend((0..count.parse().unwrap()).map(|number| (kind, number)));
     }
+
     let mut cluster = Cluster::start();
     cluster.clients.await_progress();
     while !faults.is_empty() {
@@ -62,6 +66,7 @@ fn durable_updates_apply_once_and_streams_survive_faults() {
         cluster.clients.await_progress();
         cluster.await_health();
     }
+
     cluster.finish();
     println!("{counts} of {KINDS:?}");
     cluster.report();
@@ -154,11 +159,7 @@ impl Cluster {
             Fault::Partition => {
                 let other = &self.nodes[(owner + 1 + self.rng.below(NODES - 1)) % NODES];
                 let owner = &self.nodes[owner];
-                let mode = [
-                    PartitionMode::Blackhole,
-                    PartitionMode::HoldResponses,
-                    PartitionMode::Disconnect,
-                ][number % 3];
+                let mode = PARTITION_MODES[number % PARTITION_MODES.len()];
                 owner.partition_from(other, mode);
                 other.partition_from(owner, mode);
                 std::thread::sleep(3 * LEASE);

@@ -24,6 +24,7 @@ fn send(node: &Node, update: &Value) -> Value {
 
 #[test]
 fn feed_updates_apply_once_and_in_order_across_failovers() {
+    const STEPS_BEFORE_KILL: usize = 20;
     let redis = Redis::start();
     // Without `sync`, a killed owner has applied more updates than it has persisted.
     let mut nodes = ["--lease 500ms", "--lease 500ms", "--lease 500ms --durability sync"]
@@ -38,7 +39,9 @@ fn feed_updates_apply_once_and_in_order_across_failovers() {
         for node in nodes.iter() {
             node.await_nodes(3);
         }
-        let body = json!({"matrix": [[1, 0], [0, 1]], "vector": [0, sequence], "options": {"feeds": ["a", "b"]}});
+        // `x[0]` sums the amounts, and `x[1]` counts the keyed updates.
+        let options = json!({"feeds": ["a", "b"]});
+        let body = json!({"matrix": [[1, 0], [0, 1]], "vector": [0, sequence], "options": options});
         let session = nodes[victim].open(&body.to_string());
         eventually("the session is durable", || {
             (nodes[victim].get(&session).json()["durability"] == "durable").then_some(())
@@ -46,12 +49,14 @@ fn feed_updates_apply_once_and_in_order_across_failovers() {
         sessions.push((session, total));
 
         for step in 0..30 {
-            if step == 20 {
+            if step == STEPS_BEFORE_KILL {
                 nodes[victim].kill();
             }
             let amounts = [0; 2].map(|_| 1 + rng.below(1_000) as i64);
-            let mut any_node =
-                || &nodes[(victim + 1 + rng.below(if step < 20 { 3 } else { 2 })) % 3];
+            // Counted from the node after the victim, the victim is the third.
+            let running = if step < STEPS_BEFORE_KILL { 3 } else { 2 };
+            let mut any_node = || &nodes[(victim + 1 + rng.below(running)) % 3];
+
             // `old_value` makes this update valid only directly after its predecessor.
             let mut keyed = increment("a", amounts[0], Some(sequence));
             keyed["b_updates"] =
@@ -100,7 +105,9 @@ fn evicted_session_catches_up_and_reports_feed_gaps() {
         let opened = post_json(node.address, "/api/v1/sessions", &body).json();
         Some(format!("/api/v1/sessions/{}", opened["session_id"].as_str()?))
     });
-    let fetch = |session: &str| {
+
+    // Reading one session evicts the other.
+    let restore_and_read = |session: &str| {
         eventually("the node has capacity to restore the session", || {
             Some(
                 node.get(&format!("{session}/solution?settled=1")).json()["x"][0].as_f64()?.round(),
@@ -109,19 +116,20 @@ fn evicted_session_catches_up_and_reports_feed_gaps() {
     };
     let add = |amount| send(&node, &increment("prices", amount, None));
     add(1);
-    assert_eq!(fetch(&session), 1.0);
-    fetch(&other);
+    assert_eq!(restore_and_read(&session), 1.0);
+    restore_and_read(&other);
+
     // Enough updates to fill more than one page of the feed log.
     assert_eq!(send(&node, &vec![increment("prices", 2, None); 2_000].into())["accepted"], 2_000);
     assert_eq!(node.get(&session).json()["state"], "evicted");
-    assert_eq!(fetch(&session), 4_001.0);
+    assert_eq!(restore_and_read(&session), 4_001.0);
 
-    fetch(&other);
+    restore_and_read(&other);
     add(4);
     add(8);
     let keys = redis.command(&["KEYS", "weir:feeds:*:log"]);
     redis.command(&["XTRIM", keys.trim(), "MAXLEN", "1"]);
-    assert_eq!(fetch(&session), 4_009.0);
+    assert_eq!(restore_and_read(&session), 4_009.0);
     assert_eq!(node.get(&session).json()["feeds"][0]["gaps"], 1);
 }
 
@@ -195,6 +203,7 @@ fn deleting_a_feed_empties_a_full_redis() {
     for _ in 0..30 {
         assert_eq!(send(&other, &bulk)["status"], "accepted");
     }
+
     // The limit is exceeded for as long as at least half of the large feed exists.
     let feed_bytes = owner.get("/api/v1/feeds").json()["feeds"][0]["bytes"].as_u64().unwrap();
     let memory = redis.command(&["INFO", "memory"]);
@@ -216,54 +225,62 @@ fn deleting_a_feed_empties_a_full_redis() {
     assert_eq!(owner.get(&session).json()["feeds"][0]["gaps"], 0);
 }
 
+/// Asserts that `missed_feed_updates` has the value `expected`, or is absent, in the solution, the
+/// entries, the status and a frame of a session. Then waits until the session is durable.
+fn assert_missed_updates_marker(node: &Node, session: &str, expected: Option<bool>) {
+    const MARKER: &str = "missed_feed_updates";
+    let solution = node.get(&format!("{session}/solution?settled=1"));
+    let expected_header = expected.map(|value| value.to_string());
+    assert_eq!(solution.header("weir-missed-feed-updates"), expected_header.as_deref());
+
+    let query = json!({"session_id": session.rsplit('/').next(), "entries": [0]}).to_string();
+    let entries = node.retry_on_503(|| post_json(node.address, "/api/v1/entries", &query));
+    assert_eq!(entries.status, 200);
+
+    let frames = node.get(&format!("{session}/stream")).frames();
+    let frame = frames
+        .take_while(|frame| frame["type"] != "heartbeat")
+        .find(|frame| frame["converged"] == true && (frame[MARKER] == true || expected.is_none()));
+
+    let expected_field = expected.map(Value::Bool);
+    for document in [solution.json(), entries.json(), node.get(session).json(), frame.unwrap()] {
+        assert_eq!(document.get(MARKER), expected_field.as_ref(), "{document}");
+    }
+
+    eventually("the session is durable", || {
+        (node.get(session).json()["durability"] == "durable").then_some(())
+    });
+}
+
 #[test]
 fn missed_feed_updates_are_reported_until_the_system_is_replaced() {
-    const MARKER: &str = "missed_feed_updates";
     let redis = Redis::start();
     let mut owner = Node::start(&redis, LONG_LEASE);
     let other = Node::start(&redis, LONG_LEASE);
     let session = owner.open(&system_with_feeds(json!(["prices"])));
     send(&other, &increment("prices", 1, None));
     assert_eq!(owner.additions(&session), 1);
-    let assert_marker = |node: &Node, is_expected: bool| {
-        let solution = node.get(&format!("{session}/solution?settled=1"));
-        assert_eq!(solution.header("weir-missed-feed-updates"), is_expected.then_some("true"));
-        let query = json!({"session_id": session.rsplit('/').next(), "entries": [0]}).to_string();
-        let entries = node.retry_on_503(|| post_json(node.address, "/api/v1/entries", &query));
-        assert_eq!(entries.status, 200);
-        let frames = node.get(&format!("{session}/stream")).frames();
-        let frame = frames
-            .take_while(|frame| frame["type"] != "heartbeat")
-            .find(|frame| frame["converged"] == true && (frame[MARKER] == true || !is_expected));
-        for document in [solution.json(), entries.json(), node.get(&session).json(), frame.unwrap()]
-        {
-            assert_eq!(document.get(MARKER), is_expected.then_some(&json!(true)), "{document}");
-        }
-        eventually("the session is durable", || {
-            (node.get(&session).json()["durability"] == "durable").then_some(())
-        });
-    };
-    assert_marker(&other, false);
+    assert_missed_updates_marker(&other, &session, None);
 
     // The update is discarded before the session can read it.
     owner.process.signal(Signal::STOP);
     send(&other, &increment("prices", 2, None));
     assert_eq!(delete_feed(other.address, "prices"), 204);
     owner.process.signal(Signal::CONT);
-    assert_marker(&other, true);
+    assert_missed_updates_marker(&other, &session, Some(true));
     assert_eq!(other.additions(&session), 1);
     drop(other);
     owner.kill();
     owner.restart();
-    assert_marker(&owner, true);
+    assert_missed_updates_marker(&owner, &session, Some(true));
 
     let system = br#"{"matrix": [[1, 0], [0, 1]], "vector": [3, 1]}"#;
     let line = format!("PUT {session}/system");
     let headers = [("content-type", "application/json")];
     assert_eq!(owner.retry_on_503(|| request(owner.address, &line, &headers, system)).status, 200);
-    assert_marker(&owner, false);
+    assert_missed_updates_marker(&owner, &session, None);
     owner.kill();
     owner.restart();
-    assert_marker(&owner, false);
+    assert_missed_updates_marker(&owner, &session, None);
     assert_eq!(owner.additions(&session), 3);
 }

@@ -22,20 +22,26 @@ fn node_with_memory(redis: &Redis, flags: &str, memory: &str) -> Node {
     Node::start(redis, &format!("{flags} --max-memory {memory} --evictable-after 1h"))
 }
 
-/// Opens a grid session and applies one update. Returns the session's path and its solution.
-fn open_updated_grid(node: &Node, method: &str) -> (String, Vec<f64>) {
-    let session = node.open(&grid(method));
-    let response = node.retry_on_503(|| node.add(&session, idempotency_key(1))).json();
+/// A session, and the solution that it must have on every node.
+struct SolvedSession {
+    path: String,
+    x: Vec<f64>,
+}
+
+/// Opens a grid session and applies one update.
+fn open_updated_grid(node: &Node, method: &str) -> SolvedSession {
+    let path = node.open(&grid(method));
+    let response = node.retry_on_503(|| node.add(&path, idempotency_key(1))).json();
     assert_eq!(response["durability"], "durable", "{response}");
-    let x = node.solution(&session);
-    (session, x)
+    let x = node.solution(&path);
+    SolvedSession { path, x }
 }
 
 #[track_caller]
-fn check_solution(node: &Node, (session, x): &(String, Vec<f64>)) {
-    let found = node.solution(session);
-    assert_eq!(found.len(), x.len());
-    assert!(found.iter().zip(x).all(|(a, b)| (a - b).abs() < 1e-4));
+fn check_solution(node: &Node, session: &SolvedSession) {
+    let found = node.solution(&session.path);
+    assert_eq!(found.len(), session.x.len());
+    assert!(found.iter().zip(&session.x).all(|(found, expected)| (found - expected).abs() < 1e-4));
 }
 
 #[test]
@@ -43,13 +49,14 @@ fn sessions_that_outgrow_their_node_move_to_one_with_capacity() {
     let redis = Redis::start();
     let small = node_with_memory(&redis, LONG_LEASE, "1000KiB");
     let large = Node::start(&redis, LONG_LEASE);
-    let (_, x) = open_updated_grid(&large, "direct");
-    let sessions = [(); 4].map(|()| (open_updated_grid(&small, "direct").0, x.clone()));
+    let x = open_updated_grid(&large, "direct").x;
+    let sessions = [(); 4]
+        .map(|()| SolvedSession { path: open_updated_grid(&small, "direct").path, x: x.clone() });
     eventually("a session moves to the large node", || {
         for session in sessions.iter() {
             check_solution(&small, session);
         }
-        let mut statuses = sessions.iter().map(|(session, _)| small.get(session).json());
+        let mut statuses = sessions.iter().map(|session| small.get(&session.path).json());
         statuses.find(|status| status["owner"] == large.name() && status["system_version"] != 1)
     });
 }
@@ -66,9 +73,9 @@ fn drain_loses_no_session_when_successor_is_short_of_memory() {
         .map(|method| open_updated_grid(&owner, method))
         .collect();
     owner.drain();
-    for (session, _) in &sessions {
+    for session in &sessions {
         assert_eq!(
-            small.retry_on_503(|| small.add(session, idempotency_key(1))).json()["status"],
+            small.retry_on_503(|| small.add(&session.path, idempotency_key(1))).json()["status"],
             "duplicate"
         );
     }
@@ -83,10 +90,10 @@ fn oversized_session_reports_error_and_waits_for_a_larger_node() {
     let mut owner = Node::start(&redis, LONG_LEASE);
     let tiny = node_with_memory(&redis, SHORT_LEASE, "400KiB");
     let session = open_updated_grid(&owner, "hybrid");
-    let frames = tiny.get(&format!("{}/stream", session.0)).frames();
+    let frames = tiny.get(&format!("{}/stream", session.path)).frames();
     owner.drain();
     assert_eq!(frames.last().unwrap()["reason"], "memory_budget");
-    let problem = get(tiny.address, &format!("{}/solution", session.0)).json();
+    let problem = get(tiny.address, &format!("{}/solution", session.path)).json();
     assert_eq!(problem["type"], "/problems/insufficient-memory");
     assert!(problem["detail"].as_str().unwrap().contains("400 KiB"), "{problem}");
     assert!(problem["retry_after_s"].is_null() && problem["hint"].is_string(), "{problem}");
@@ -106,7 +113,7 @@ fn oversized_session_reports_error_and_waits_for_a_larger_node() {
         .unwrap();
     let mut lines = curl.stdin.take().unwrap();
     for count in 1..=3 {
-        lines.write_all((line(&session.0) + &line(&other)).as_bytes()).unwrap();
+        lines.write_all((line(&session.path) + &line(&other)).as_bytes()).unwrap();
         eventually("the next line is applied", || (tiny.additions(&other) == count).then_some(()));
     }
     drop(lines);
@@ -120,7 +127,7 @@ fn oversized_session_reports_error_and_waits_for_a_larger_node() {
 fn oversized_session_is_restored_when_memory_is_freed() {
     let redis = Redis::start();
     let node = node_with_memory(&redis, LONG_LEASE, "1000KiB");
-    let (first, x) = open_updated_grid(&node, "direct");
+    let SolvedSession { path: first, x } = open_updated_grid(&node, "direct");
     let second = node.open(&grid("direct"));
     let (waiting, staying) = eventually("one session is out of memory", || {
         [(&first, &second), (&second, &first)].into_iter().find(|(session, _)| {
@@ -133,5 +140,5 @@ fn oversized_session_is_restored_when_memory_is_freed() {
     assert_eq!(request(node.address, &format!("GET {waiting}/stream"), &headers, b"").status, 200);
     assert_eq!(request(node.address, &format!("DELETE {staying}"), &[], b"").status, 204);
     assert_eq!(node.retry_on_503(|| node.add(waiting, idempotency_key(1))).status, 200);
-    check_solution(&node, &(waiting.clone(), x));
+    check_solution(&node, &SolvedSession { path: waiting.clone(), x });
 }

@@ -1,7 +1,7 @@
 //! Cluster tests with real server processes that share a Redis store. This file covers Redis
 //! outages and misconfiguration.
 
-pub(crate) mod certificates;
+mod certificates;
 mod clients;
 mod consistency;
 mod failover;
@@ -18,9 +18,11 @@ pub(crate) mod proxy;
 mod redis;
 mod relay;
 mod replacements;
+mod replicas;
 mod reports;
 mod sentinel;
 mod session_status;
+pub(crate) mod validators;
 mod zones;
 
 use std::process::Command;

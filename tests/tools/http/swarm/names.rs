@@ -3,9 +3,10 @@
 use std::sync::Barrier;
 
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::http::swarm::node::Node;
+use crate::support::http::client::get;
 use crate::support::http::names::{add, create, delete, first_entry, list_names, persistent};
 use crate::support::http::systems::IDENTITY;
 use crate::support::redis::Redis;
@@ -19,6 +20,14 @@ fn cluster<const N: usize>(redis: &Redis, flags: &str) -> [Node; N] {
     nodes
 }
 
+/// One node's attempt to create a session.
+struct Attempt {
+    /// The value of `x[0]` in the system that the node was sent.
+    first_entry: i64,
+    status: u16,
+    internal_id: Value,
+}
+
 #[test]
 fn nodes_that_create_one_name_at_once_produce_one_session() {
     let redis = Redis::start();
@@ -26,27 +35,36 @@ fn nodes_that_create_one_name_at_once_produce_one_session() {
     let names: Vec<String> = (0..30).map(|round| format!("s{round:02}")).collect();
 
     for (round, name) in names.iter().enumerate() {
-        // In every other round the two systems differ.
+        let is_same_system = round.is_multiple_of(2);
+        let first_entries: [i64; 2] = if is_same_system { [0, 0] } else { [0, 1] };
         let barrier = Barrier::new(2);
-        let firsts = [0, round as i64 % 2];
         let race = |index: usize| {
             barrier.wait();
-            let send = || create(nodes[index].address, name, firsts[index], persistent());
+            let send = || create(nodes[index].address, name, first_entries[index], persistent());
             let response = nodes[index].retry_on_503(send);
-            (response.status, firsts[index], response.json()["internal_id"].clone())
+            Attempt {
+                first_entry: first_entries[index],
+                status: response.status,
+                internal_id: response.json()["internal_id"].clone(),
+            }
         };
-        let mut outcomes = std::thread::scope(|scope| {
+        let mut attempts = std::thread::scope(|scope| {
             [0, 1]
                 .map(|index| scope.spawn(move || race(index)))
                 .map(|thread| thread.join().unwrap())
         });
 
-        outcomes.sort_by_key(|outcome| outcome.0 != 201);
-        let [(created, first, winner), (other, _, loser)] = outcomes;
-        assert_eq!((created, other), (201, [200, 409][round % 2]));
-        assert!(other == 409 || winner == loser);
+        attempts.sort_by_key(|attempt| attempt.status != 201);
+        let [winner, loser] = attempts;
+        assert_eq!(winner.status, 201);
+        if is_same_system {
+            assert_eq!(loser.status, 200);
+            assert_eq!(loser.internal_id, winner.internal_id);
+        } else {
+            assert_eq!(loser.status, 409);
+        }
         for node in nodes.iter() {
-            assert_eq!(first_entry(node.address, name), first as f64);
+            assert_eq!(first_entry(node.address, name), winner.first_entry as f64);
         }
     }
 
@@ -190,15 +208,17 @@ fn recreated_name_survives_a_failover_to_a_lagging_and_full_replica() {
     assert_eq!(create(first.address, "grid", 5, persistent()).status, 201);
     let has_key = |pattern| !replica.command(&["KEYS", pattern]).trim().is_empty();
     eventually("the replica has the name", || has_key("weir:names:*").then_some(()));
+
+    // Nothing listens on port 1, so the replica misses all further writes.
     replica.command(&["REPLICAOF", "127.0.0.1", "1"]);
     assert_eq!(delete(first.address, "grid"), 204);
     let created = create(second.address, "grid", 7, persistent()).json();
+
     primary.kill();
     replica.command(&["CONFIG", "SET", "maxmemory", "1"]);
     replica.command(&["REPLICAOF", "NO", "ONE"]);
     eventually("the name stands for the new session", || {
-        let status =
-            crate::support::http::client::get(first.address, "/api/v1/sessions/grid").json();
+        let status = get(first.address, "/api/v1/sessions/grid").json();
         (status["internal_id"] == created["internal_id"]).then_some(())
     });
 }

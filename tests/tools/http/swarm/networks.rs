@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use super::certificates::{ValidatorDir, request_certificate};
 use super::node::{LONG_LEASE, Node};
+use super::validators::{ValidatorDir, request_certificate};
 use crate::support::http::networks::{Session, grid, set_edge};
 use crate::support::redis::Redis;
 

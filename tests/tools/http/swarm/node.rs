@@ -17,6 +17,9 @@ pub(crate) const LONG_LEASE: &str = "--durability sync --lease 10s";
 /// Flags for a node with a short lease, which detects changes in the cluster quickly.
 pub(crate) const SHORT_LEASE: &str = "--durability sync --lease 300ms";
 
+/// Size of the range of versions, and of frame sequence numbers, that each epoch of a session has.
+pub(crate) const NUMBERS_PER_EPOCH: u64 = 10_000_000_000;
+
 /// A server process that other nodes reach through a [`Proxy`].
 pub(crate) struct Node {
     pub process: Process,

@@ -36,9 +36,17 @@ pub(crate) struct Proxy {
     gate: Arc<Gate>,
 }
 
+#[derive(Clone, PartialEq, Eq)]
+struct Partition {
+    sources: Sources,
+    mode: PartitionMode,
+}
+
+/// The state that a proxy shares with its threads. All data passes through it.
 #[derive(Default)]
 struct Gate {
-    partition: Mutex<Option<(Sources, PartitionMode)>>,
+    partition: Mutex<Option<Partition>>,
+    /// Notified when `partition` changes.
     changed: Condvar,
     connections: Mutex<Vec<Weak<Connection>>>,
     forwarded_bytes: AtomicU64,
@@ -66,6 +74,7 @@ struct Connection {
 
 #[derive(Clone, Copy)]
 enum Direction {
+    /// From the client to the node.
     Upstream,
     Downstream,
 }
@@ -96,12 +105,12 @@ impl Proxy {
         proxy
     }
 
-    pub(crate) fn partition(&self, pid: u32, partition: PartitionMode) {
-        self.partition_sources(Sources::Only(vec![pid]), partition);
+    pub(crate) fn partition(&self, pid: u32, mode: PartitionMode) {
+        self.partition_sources(Sources::Only(vec![pid]), mode);
     }
 
-    pub(crate) fn partition_sources(&self, sources: Sources, partition: PartitionMode) {
-        self.gate.set(Some((sources, partition)));
+    pub(crate) fn partition_sources(&self, sources: Sources, mode: PartitionMode) {
+        self.gate.set(Some(Partition { sources, mode }));
     }
 
     /// Drops all further data of the open connections, like a firewall that has forgotten them.
@@ -158,7 +167,7 @@ impl Drop for Proxy {
 }
 
 impl Gate {
-    fn set(&self, partition: Option<(Sources, PartitionMode)>) {
+    fn set(&self, partition: Option<Partition>) {
         *self.partition.lock().unwrap() = partition;
         self.changed.notify_all();
     }
@@ -182,16 +191,16 @@ impl Gate {
     fn wait_to_forward(&self, connection: &Connection, direction: Direction) -> bool {
         loop {
             let partition = self.partition.lock().unwrap().clone();
-            match (partition.as_ref().filter(|(sources, _)| connection.is_from(sources)), direction)
-            {
-                (None, _) | (Some((_, PartitionMode::HoldResponses)), Direction::Upstream) => {
-                    return true;
-                }
-                (Some((_, PartitionMode::Disconnect)), _) => return false,
-                (Some((_, PartitionMode::Blackhole | PartitionMode::HoldResponses)), _) => {
-                    drop(self.changed.wait_while(self.partition.lock().unwrap(), |current| {
-                        *current == partition
-                    }));
+            let mode = match &partition {
+                Some(Partition { sources, mode }) if connection.is_from(sources) => *mode,
+                _ => return true,
+            };
+            match (mode, direction) {
+                (PartitionMode::HoldResponses, Direction::Upstream) => return true,
+                (PartitionMode::Disconnect, _) => return false,
+                (PartitionMode::Blackhole | PartitionMode::HoldResponses, _) => {
+                    let guard = self.partition.lock().unwrap();
+                    drop(self.changed.wait_while(guard, |current| *current == partition));
                 }
             }
         }
@@ -213,11 +222,10 @@ impl Connection {
             }
             gate.delay(count, direction);
             // A partition also delays the end of the stream.
-            if !gate.wait_to_forward(self, direction)
-                || count == 0
-                || to.write_all(&bytes[..count]).is_err()
-            {
-                return self.close();
+            let may_forward = gate.wait_to_forward(self, direction);
+            if !may_forward || count == 0 || to.write_all(&bytes[..count]).is_err() {
+                self.close();
+                return;
             }
             gate.forwarded_bytes.fetch_add(count as u64, Ordering::Relaxed);
         }
@@ -248,6 +256,8 @@ impl Connection {
             .any(|target| target.to_str() == Some(socket_name))
     }
 
+    /// Looks up the client's socket in `/proc/net/tcp`. A line of that table has the local and the
+    /// remote address in hexadecimal, and the inode in its tenth column.
     fn find_socket_name(&self) -> Option<String> {
         let endpoints = [self.client.peer_addr().ok()?, self.client.local_addr().ok()?];
         let endpoints =

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::http::swarm::node::{Node, idempotency_key, reserve_port};
 use crate::http::swarm::proxy::Proxy;
 use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml};
-use crate::support::http::client::{get, post_json, request};
+use crate::support::http::client::{get, post_json, request, request_as};
 use crate::support::http::systems::IDENTITY;
 use crate::support::redis::Redis;
 use crate::support::wait::{eventually, pause};
@@ -157,6 +157,7 @@ fn restarted_node_leaves_a_session_to_the_owner_whose_takeover_was_lost() {
     let is_replicated = || replica.command(&["EXISTS", &Redis::session_key(&session)]) == "1\n";
     eventually("the replica has the session", || is_replicated().then_some(()));
 
+    // Nothing listens on port 1, so the replica misses the takeover.
     replica.command(&["REPLICAOF", "127.0.0.1", "1"]);
     first.kill();
     for sequence in 1..=10 {
@@ -234,6 +235,7 @@ fn full_redis_rejects_writes_and_can_be_emptied() {
     let [mut owner, other] = start_nodes(&redis.address());
     let large = owner.open(&diagonal_system(100_000));
     let small = owner.open(IDENTITY);
+
     let limit = redis.statistic("used_memory:") - 1_000_000;
     redis.command(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
     let is_full = |problem: Value| (problem["type"] == "/problems/store-full").then_some(());
@@ -241,6 +243,7 @@ fn full_redis_rejects_writes_and_can_be_emptied() {
     eventually("a session is rejected", || {
         is_full(post_json(other.address, "/api/v1/sessions", IDENTITY).json())
     });
+
     // Leases, takeovers and deletions still work.
     owner.kill();
     assert_eq!(other.get(&small).json()["owner"], other.name());
@@ -275,6 +278,7 @@ fn node_that_was_alone_accepts_no_write_without_its_lease() {
     eventually("the session is durable", || {
         (former.get(&session).json()["durability"] == "durable").then_some(())
     });
+
     link.refuse();
     link.break_connections();
     let other = Node::start(&redis, "--lease 1s");
@@ -311,12 +315,11 @@ fn signed_link_works_on_a_node_that_starts_after_redis_was_erased() {
     let key = ApiKey::new("maker", "ours", "solve, read");
     let file = dir.path().join("access.yaml");
     std::fs::write(&file, access_yaml(&[&key], UNLIMITED)).unwrap();
+
     let start = || Node::start(&redis, &format!("{FLAGS} --access {}", file.display()));
     let owner = start();
     let post = |path: &str, body: &str| {
-        let headers = [("authorization", &*key.header()), ("content-type", "application/json")];
-        let headers = &headers[..if body.is_empty() { 1 } else { 2 }];
-        request(owner.address, &format!("POST {path}"), headers, body.as_bytes()).json()
+        request_as(owner.address, &format!("POST {path}"), Some(&key.header()), body).json()
     };
     let id = post("/api/v1/sessions", IDENTITY)["session_id"].clone();
     let session = format!("/api/v1/sessions/{}", id.as_str().unwrap());

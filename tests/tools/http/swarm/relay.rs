@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::http::swarm::node::{LONG_LEASE, Node, SHORT_LEASE, idempotency_key};
 use crate::http::swarm::proxy::PartitionMode;
 use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml, problem_code};
-use crate::support::http::client::{get, request};
+use crate::support::http::client::{get, request, request_as};
 use crate::support::http::systems::IDENTITY;
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;
@@ -66,11 +66,13 @@ fn unreachable_live_owner_is_reported_and_keeps_its_session() {
             assert_eq!(problem_code(&problem), "owner-unreachable", "{problem}");
             assert_eq!(problem["owner"], owner.name(), "{problem}");
         }
+
         // A browser's `EventSource` does not reconnect after a 503.
         let last_event_id = format!("{}:1", session.rsplit('/').next().unwrap());
         let headers = [("accept", "text/event-stream"), ("last-event-id", &last_event_id)];
         let reconnect = request(isolated.address, &format!("GET {session}/stream"), &headers, b"");
         assert_eq!((reconnect.status, reconnect.text().contains("data:")), (200, false));
+
         assert_eq!(third.get(&session).json()["owner"], owner.name());
         owner.proxy().heal();
         assert_eq!(isolated.additions(&session), 0);
@@ -137,10 +139,9 @@ fn relay_enforces_tenants_permissions_and_signed_links() {
     let [owner, other] = [LONG_LEASE, &format!("{SHORT_LEASE} --max-sessions 0")]
         .map(|flags| Node::start(&redis, &format!("{flags} --access {}", file.display())));
     let send = |node: &Node, key: &ApiKey, request_line: &str, body: &str| {
-        let headers = [("authorization", &*key.header()), ("content-type", "application/json")];
-        let headers = &headers[..if body.is_empty() { 1 } else { 2 }];
-        node.retry_on_503(|| request(node.address, request_line, headers, body.as_bytes()))
+        node.retry_on_503(|| request_as(node.address, request_line, Some(&key.header()), body))
     };
+
     // The second session also opens at `owner`, because `other` has no capacity.
     let [session, second] = [&owner, &other].map(|node| {
         let opened = send(node, &creator, "POST /api/v1/sessions", IDENTITY).json();

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use super::certificates::{ValidatorDir, request_certificate};
 use super::node::{LONG_LEASE, Node, SHORT_LEASE};
+use super::validators::{ValidatorDir, request_certificate};
 use crate::support::http::client::post_json;
 use crate::support::http::replacements::{diagonal, put};
 use crate::support::http::systems::IDENTITY;

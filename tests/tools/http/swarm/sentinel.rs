@@ -95,7 +95,9 @@ fn deleted_session_neither_stays_nor_takes_the_name_of_its_successor() {
     eventually("the deleted session has returned", || {
         (get(cluster.others[1].address, &deleted).status == 200).then_some(())
     });
-    cluster.others.iter().for_each(|node| assert_eq!(node.additions(GRID), 210));
+    for node in &cluster.others {
+        assert_eq!(node.additions(GRID), 210);
+    }
     eventually("it has another name", || {
         (list_names(cluster.others[0].address, 10)[0].starts_with("displaced-")).then_some(())
     });
@@ -129,7 +131,9 @@ fn repeated_creation_waits_for_an_owner_that_still_has_its_lease() {
         other.retry_on_503(|| create(other.address, "grid", 100, persistent()))
     });
     assert_eq!(repeated.status, 200);
-    cluster.nodes().for_each(|node| assert_eq!(node.additions(GRID), 110));
+    for node in cluster.nodes() {
+        assert_eq!(node.additions(GRID), 110);
+    }
 }
 
 #[test]

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::certificates::ValidatorDir;
 use super::node::{LONG_LEASE, Node};
+use super::validators::ValidatorDir;
 use crate::support::http::systems::IDENTITY;
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;

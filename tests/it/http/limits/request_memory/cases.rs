@@ -1,4 +1,5 @@
-//! The most amplifying request of each endpoint and MCP tool.
+//! The most amplifying request of each endpoint and MCP tool: the one that makes the server use the
+//! most memory for its size.
 
 use std::fmt::Display;
 
@@ -53,12 +54,14 @@ const WITHOUT_AMPLIFICATION: &[&str] = &[
 pub(crate) struct Case {
     /// The method and the path template, or the name of a tool.
     pub operation: String,
+    /// The method and the actual path, with its query.
     pub line: String,
     /// With `GET`, a WebSocket message.
     pub body: String,
     pub content_type: &'static str,
     /// The text in the response that shows that the server has done the work, or refused it.
     pub expected: &'static str,
+    /// The number of clients that send the request.
     pub clients: usize,
 }
 
@@ -82,6 +85,7 @@ impl Case {
         }
     }
 
+    /// Redirects the request to the session `star`.
     fn for_star(self) -> Self {
         Self { line: self.line.replace("grid", "star"), ..self }
     }
@@ -99,6 +103,7 @@ fn array(item: &str, count: usize) -> String {
     format!("[{}{item}]", format!("{item},").repeat(count - 1))
 }
 
+/// Returns this many what-if cases, each of which cuts one edge of each of the 20 chains.
 pub(crate) fn cut_all_chains(cases: usize) -> Value {
     let outages = Vec::from_iter((0..20).map(|chain| json!({ "edge": 100 * chain, "weight": 0 })));
     json!(vec![json!({ "edge_updates": outages }); cases])

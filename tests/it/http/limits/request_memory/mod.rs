@@ -29,7 +29,8 @@ const MARGIN: u64 = 8 * MIB;
 /// The number of clients that send the same request, and then stop reading.
 const CLIENTS: usize = 12;
 
-/// A small server. Its tenant `greedy` has a quota and the session `grid`.
+/// A small server. Its tenant `greedy` has a quota and the session `grid`. The tenant `polite` has
+/// neither.
 struct Server {
     process: Process,
     _directory: TempDir,
@@ -39,6 +40,34 @@ fn key(tenant: &str) -> ApiKey {
     ApiKey::new("user", tenant, "solve, change, metrics")
 }
 
+/// Returns the bytes that the tenant `greedy` sends for `case`: an HTTP request, or a WebSocket
+/// handshake and one message.
+fn encode_request(case: &Case) -> Vec<u8> {
+    const FINAL_TEXT_FRAME: u8 = 0x81;
+    let Case { line, body, content_type, .. } = case;
+    let accept = if line == "POST /mcp" { "application/json, text/event-stream" } else { "*/*" };
+    let start = format!(
+        "{line} HTTP/1.1\r\nhost: localhost\r\naccept: {accept}\r\nauthorization: {}\r\n",
+        key("greedy").header()
+    );
+
+    let is_websocket = line.starts_with("GET") && !body.is_empty();
+    if is_websocket {
+        let head = format!(
+            "{start}connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
+             sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
+        );
+        [head.into_bytes(), masked(FINAL_TEXT_FRAME, body.as_bytes())].concat()
+    } else {
+        let length = body.len();
+        let request = format!(
+            "{start}connection: close\r\ncontent-type: {content_type}\r\n\
+             content-length: {length}\r\n\r\n{body}"
+        );
+        request.into_bytes()
+    }
+}
+
 impl Server {
     fn start(grid: &Value) -> Self {
         let directory = tempfile::tempdir().unwrap();
@@ -46,6 +75,7 @@ impl Server {
         let settings = "limits: {user: {requests: off, streams: off}, address: {requests: off}}\n\
                         quotas: {tenants: {greedy: {memory: 16MiB}}}";
         std::fs::write(&file, access_yaml(&[&key("greedy"), &key("polite")], settings)).unwrap();
+
         let flags = format!(
             "--store none --memory-limit 256MiB --workers 2 --http-threads 2 --access {}",
             file.display()
@@ -81,40 +111,14 @@ impl Server {
     fn stall(&self, case: &Case) -> (TcpStream, String) {
         let mut socket = TcpStream::connect(self.process.address).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        socket.write_all(&encode_request(case)).unwrap();
 
-        let Case { line, body, content_type, expected, .. } = case;
-        let is_socket = line.starts_with("GET") && !body.is_empty();
-        let (headers, body) = if is_socket {
-            (
-                "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
-                 sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ=="
-                    .to_owned(),
-                masked(0x81, body.as_bytes()),
-            )
-        } else {
-            (
-                format!(
-                    "connection: close\r\ncontent-type: {content_type}\r\ncontent-length: {}",
-                    body.len()
-                ),
-                body.clone().into_bytes(),
-            )
-        };
-        let accept =
-            if line == "POST /mcp" { "application/json, text/event-stream" } else { "*/*" };
-        let head = format!(
-            "{line} HTTP/1.1\r\nhost: localhost\r\naccept: {accept}\r\nauthorization: {}\r\n{headers}\r\n\r\n",
-            key("greedy").header()
-        );
-        socket.write_all(&[head.as_bytes(), &body].concat()).unwrap();
-
+        // The second marker matches with an uppercase or a lowercase first letter.
+        let markers = [case.expected, "nsufficient", "/problems/busy"];
         let mut text = String::new();
         let mut buffer = vec![0; 1 << 16];
-        while ![expected, "nsufficient", "/problems/busy"]
-            .iter()
-            .any(|marker| text.contains(*marker))
-            && let Ok(count @ 1..) = socket.read(&mut buffer)
-        {
+        while !markers.iter().any(|marker| text.contains(*marker)) {
+            let Ok(count @ 1..) = socket.read(&mut buffer) else { break };
             text += &String::from_utf8_lossy(&buffer[..count]);
         }
         (socket, text)
@@ -142,6 +146,7 @@ impl Server {
                 .keys()
                 .map(move |method| format!("{} {path}", method.to_uppercase()))
         });
+
         let list = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/list" });
         let (socket, start) = self.stall(&Case::new("POST /mcp", list, "HTTP/1.1 200"));
         let mut lines = BufReader::new(start.as_bytes().chain(socket)).lines();
@@ -160,6 +165,7 @@ fn every_endpoint_and_tool_stays_within_the_budget() {
     let operations = server.operations();
     let different = Vec::from_iter(operations.symmetric_difference(&covered));
     assert!(different.is_empty(), "add or remove the most amplifying request of {different:?}");
+
     server.open("greedy", "star", &cases::star(1_000, 0.5));
     for case in &cases {
         let before = server.reset_peak();
@@ -170,6 +176,7 @@ fn every_endpoint_and_tool_stays_within_the_budget() {
         });
         server.assert_within_budget(before, &case.operation);
         assert!(text.contains(case.expected), "{}: {text:.900}", case.operation);
+
         let mut stalled = vec![first];
         while stalled.len() < case.clients {
             stalled.push(server.stall(case).0);
@@ -187,6 +194,7 @@ fn what_if_is_charged_for_the_labels_of_its_islands() {
     let mut lines = send().unchecked().frames();
     assert_eq!(lines.nth(1).unwrap()["island_count"], 20);
     server.assert_within_budget(before, "what-if");
+
     let others = [send(), send()];
     assert_eq!((others[1].status, others[1].header("retry-after")), (503, Some("1")));
 }
@@ -199,7 +207,8 @@ fn watches_of_links_leave_memory_for_their_tenant_and_tenants_for_each_other() {
     let path = "/api/v1/sessions/grid/stream?outputs=limits";
     let link = server.link();
     let before = server.reset_peak();
-    let fill = |watch: &dyn Fn() -> Response| {
+
+    let open_until_rejected = |watch: &dyn Fn() -> Response| {
         let watches = Vec::from_iter(
             (0..CLIENTS).map(|_| watch()).take_while(|response| response.status == 200),
         );
@@ -207,12 +216,16 @@ fn watches_of_links_leave_memory_for_their_tenant_and_tenants_for_each_other() {
         watches
     };
     let watch = |tenant| server.send(tenant, &format!("GET {path}"), "");
-    let by_link = fill(&|| get(server.process.address, &format!("{path}&link={link}")));
-    let by_key = fill(&|| watch("greedy"));
+
+    // A link exhausts only its own share, and so does its tenant.
+    let by_link =
+        open_until_rejected(&|| get(server.process.address, &format!("{path}&link={link}")));
+    let by_key = open_until_rejected(&|| watch("greedy"));
     let frame =
         watch("polite").unchecked().frames().find(|frame| frame["type"] == "outputs").unwrap();
     assert_eq!(frame["outputs"].as_array().unwrap().len(), 3_000);
     server.assert_within_budget(before, "watches");
+
     drop((by_link, by_key));
     eventually("the memory is released", || (watch("greedy").status == 200).then_some(()));
 }
@@ -229,10 +242,13 @@ fn watch_reports_a_lack_of_memory_and_then_catches_up() {
         .frames()
         .filter(|frame| frame["type"] == "outputs" || frame["type"] == "error");
     assert_eq!(reports.next().unwrap()["outputs"], json!([]));
+
     let others = Vec::from_iter((0..64).map(|_| watch("violated")));
+    // This doubles every flow, which violates all 3,000 limits.
     let update = r#"{"delta_costs": {"indices": [0], "values": [3000]}}"#;
     assert_eq!(server.send("greedy", "POST /api/v1/sessions/grid/costs", update).status, 200);
     assert_eq!(problem_code(&reports.next().unwrap()["problem"]), "insufficient-memory");
+
     drop(others);
     assert_eq!(reports.next().unwrap()["outputs"].as_array().unwrap().len(), 3_000);
 }
@@ -251,12 +267,15 @@ fn entries_of_an_uploaded_system_count_toward_the_quota() {
 #[test]
 fn outputs_of_a_network_with_an_island_build_no_large_factor() {
     const NODES: u64 = 4_800;
+    // Each node has three edges to pseudorandom neighbors. Of the last two edges, one grounds node 0,
+    // and the other forms an island of two more nodes.
     let neighbor = |edge: u64| (edge + 1 + edge.pow(3) % 1_000_003 % (NODES - 1)) % NODES;
     let from = (0..3 * NODES).map(|edge| edge % NODES).chain([0, NODES]);
     let to = (0..3 * NODES).map(|edge| Some(neighbor(edge))).chain([None, Some(NODES + 1)]);
     let from = Vec::from_iter(from);
     let to = Vec::from_iter(to);
     let edges = json!({ "weight": vec![1; from.len()], "from": from, "to": to });
+
     let server = Server::start(&cases::star(1, 2.0));
     server.open(
         "polite",
@@ -264,9 +283,10 @@ fn outputs_of_a_network_with_an_island_build_no_large_factor() {
         &json!({ "edges": edges, "vector": vec![1; NODES as usize + 2] }),
     );
     let before = server.reset_peak();
-    let ground = 3 * NODES;
+
+    let ground_edge = 3 * NODES;
     let read = server
-        .send("polite", &format!("GET /api/v1/sessions/grid/outputs?names={ground}"), "")
+        .send("polite", &format!("GET /api/v1/sessions/grid/outputs?names={ground_edge}"), "")
         .json();
     assert!((read["outputs"][0]["value"].as_f64().unwrap() - NODES as f64).abs() < 1e-3, "{read}");
     server.assert_within_budget(before, "outputs");

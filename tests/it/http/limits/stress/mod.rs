@@ -1,20 +1,21 @@
-//! Tests of the server against well-known failure modes: hostile clients, resource exhaustion and
-//! storage failures.
+//! Tests of the server against well-known failure modes: hostile clients and resource exhaustion.
 
 mod randomized;
+mod store_failures;
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Barrier;
 use std::time::Duration;
 
-use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
+use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use serde_json::{Value, json};
 use weir_runtime::clock::Clock;
 
-use crate::support::http::client::{get, post_json, request};
+use crate::support::http::client::{get, post_json};
 use crate::support::http::process::Process;
 use crate::support::http::server::TestServer;
+use crate::support::http::systems::poisson;
 use crate::support::http::websocket::client::Socket;
 
 /// Returns the resident set size of a process, in bytes.
@@ -31,14 +32,11 @@ fn open(address: SocketAddr, system: &Value) -> String {
     opened.header("location").unwrap().to_owned()
 }
 
-fn post_update(address: SocketAddr, session: &str, update: &Value) -> (u16, Value) {
-    let path = format!("{session}/costs?wait_ms=10000");
-    let response = post_json(address, &path, &update.to_string());
-    (response.status, response.json())
-}
-
-fn solution(address: SocketAddr, session: &str) -> Value {
-    get(address, &format!("{session}/solution?settled=1")).json()
+/// Limits the size of the files that the server writes. `None` restores the hard limit.
+fn limit_file_size(server: &Process, bytes: Option<u64>) {
+    let pid = Pid::from_raw(server.id().cast_signed()).unwrap();
+    let maximum = getrlimit(Resource::Fsize).maximum;
+    prlimit(Some(pid), Resource::Fsize, Rlimit { current: bytes.or(maximum), maximum }).unwrap();
 }
 
 #[test]
@@ -72,15 +70,15 @@ fn declared_but_unsent_body_uses_no_memory() {
     drop(connections);
 }
 
-/// Sends `first`, then `more` at short intervals until the response contains `code`.
-fn trickle(mut socket: TcpStream, first: &[u8], more: &[u8], code: &[u8]) {
+/// Sends `first`, then `more` at short intervals until the response contains `expected`.
+fn trickle(mut socket: TcpStream, first: &[u8], more: &[u8], expected: &[u8]) {
     socket.write_all(first).unwrap();
     socket.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
     let clock = Clock::system();
     let mut buffer = vec![0; 4_096];
     let mut received = vec![];
     let start = clock.now();
-    while memchr::memmem::find(&received, code).is_none() {
+    while memchr::memmem::find(&received, expected).is_none() {
         // Writes may fail once the server has responded.
         let _ = socket.write_all(more);
         if let Ok(bytes) = socket.read(&mut buffer) {
@@ -109,58 +107,20 @@ fn trickled_input_times_out_on_every_transport() {
     let padding = [b' '; 40_000];
     let lines = "content-type: application/x-ndjson\r\ntransfer-encoding: chunked";
     let mut first = request("/api/v1/swarm/costs", lines).into_bytes();
-    first.extend([b"9c40\r\n", &padding[..], b"\r\n"].concat());
+    first.extend(format!("{:x}\r\n", padding.len()).into_bytes());
+    first.extend(padding);
+    first.extend(b"\r\n");
     trickle(connect(), &first, b"1\r\n \r\n", timeout);
 
     // Header of a 1,000,000-byte text frame with a zero mask.
     let head = [0x81, 0xFF, 0, 0, 0, 0, 0, 0x0F, 0x42, 0x40, 0, 0, 0, 0];
+    let policy_violation: u16 = 1008;
     trickle(
         Socket::open(server.address).into_stream(),
         &[&head, &padding[..]].concat(),
         b" ",
-        &1008_u16.to_be_bytes(),
+        &policy_violation.to_be_bytes(),
     );
-}
-
-#[test]
-fn temporarily_singular_session_survives_restart() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = dir.path().join("store");
-    let args = ["--durability", "sync", "--store", store.to_str().unwrap()];
-    let mut server = Process::start(&args);
-    let system = json!({
-        "matrix": [[4, 1, 0], [1, 3, 0], [0, 0, 5]], "vector": [1, 2, 10], "options": {"live": true}
-    });
-    let sessions: Vec<String> = (0..3).map(|_| open(server.address, &system)).collect();
-    let set = |value: f64| json!({"matrix_updates": [{"row": 2, "col": 2, "new_value": value}]});
-    assert_eq!(post_update(server.address, &sessions[0], &set(0.0)).0, 200);
-    // Set the whole matrix to zero in one session, and to nearly zero in another.
-    let set_all = |value: f64| {
-        let positions = [(0, 0), (0, 1), (1, 0), (1, 1), (2, 2)];
-        let updates =
-            positions.map(|(row, col)| json!({"row": row, "col": col, "new_value": value}));
-        json!({"matrix_updates": updates, "b_updates": [{"index": 0, "new_value": value}]})
-    };
-    assert_eq!(post_update(server.address, &sessions[1], &set_all(0.0)).0, 200);
-    assert_eq!(post_update(server.address, &sessions[2], &set_all(1e-200)).0, 200);
-    // A value that is invalid in a new session is also invalid in an update, which is rejected as a
-    // whole.
-    let (status, problem) = post_update(
-        server.address,
-        &sessions[0],
-        &json!({"b_updates": [{"index": 0, "new_value": 1e101}]}),
-    );
-    assert_eq!((status, &problem["errors"][0]["pointer"]), (422, &json!("/b_updates/0/new_value")));
-    server.signal(Signal::TERM);
-    assert!(server.wait().unwrap().success());
-
-    let server = Process::start(&args);
-    for session in &sessions {
-        let (status, response) = post_update(server.address, session, &set(5.0));
-        assert_eq!(status, 200, "{response}");
-    }
-    let found = solution(server.address, &sessions[0]);
-    assert_eq!((&found["settled"], &found["x"][2]), (&json!(true), &json!(2.0)), "{found}");
 }
 
 #[test]
@@ -182,181 +142,6 @@ fn verify_succeeds_right_after_b_becomes_zero() {
         let check = json!({"session_id": id, "exhaustive": true}).to_string();
         assert_eq!(post_json(server.address, "/api/v1/verify", &check).status, 200);
     }
-}
-
-/// Limits the size of the files that the server writes. `None` restores the hard limit.
-fn limit_file_size(server: &Process, bytes: Option<u64>) {
-    let pid = Pid::from_raw(server.id().cast_signed()).unwrap();
-    let maximum = getrlimit(Resource::Fsize).maximum;
-    prlimit(Some(pid), Resource::Fsize, Rlimit { current: bytes.or(maximum), maximum }).unwrap();
-}
-
-#[test]
-fn durability_recovers_after_full_disk() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = dir.path().join("store");
-    let args = ["--durability", "sync", "--store", store.to_str().unwrap()];
-    let mut server = Process::start(&args);
-    let system = |size: f64| json!({"matrix": [[size, -1], [-1, size]], "vector": [1, 1], "options": {"live": true}});
-    let session = open(server.address, &system(2.0));
-    let add = json!({"delta_costs": {"indices": [0], "values": [1.0]}});
-    let mut update_count = 0.0;
-    let durability =
-        |response: &Value| response["durability"].as_str().unwrap_or_default().to_owned();
-
-    // A session that is too large to persist must not affect the others.
-    limit_file_size(&server, Some(100_000));
-    let large = crate::support::http::systems::poisson(120, "hybrid", json!({"live": true}));
-    assert_eq!(post_json(server.address, "/api/v1/sessions", &large).status, 201);
-    for _ in 0..20 {
-        assert_eq!(durability(&post_update(server.address, &session, &add).1), "durable");
-        update_count += 1.0;
-    }
-
-    limit_file_size(&server, Some(0));
-    for _ in 0..20 {
-        let (status, response) = post_update(server.address, &session, &add);
-        assert_eq!((status, durability(&response).as_str()), (200, "not_durable"), "{response}");
-        update_count += 1.0;
-    }
-
-    limit_file_size(&server, None);
-    let clock = Clock::system();
-    let start = clock.now();
-    loop {
-        let (_, response) = post_update(server.address, &session, &add);
-        update_count += 1.0;
-        if durability(&response) == "durable" {
-            break;
-        }
-        assert!(
-            clock.now().since(start) < Duration::from_secs(60),
-            "durability did not recover: {response}"
-        );
-    }
-
-    server.signal(Signal::TERM);
-    assert!(server.wait().unwrap().success());
-    let server = Process::start(&args);
-    let found = solution(server.address, &session);
-    // x = [2 1; 1 2] b / 3
-    let expected = (2.0 * (1.0 + update_count) + 1.0) / 3.0;
-    assert!(
-        (found["x"][0].as_f64().unwrap() - expected).abs() < 1e-6,
-        "expected {expected}, found {found}"
-    );
-}
-
-#[test]
-fn removed_store_files_are_reported_and_rewritten() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = dir.path().join("store");
-    let server = Process::start(&["--durability", "sync", "--store", store.to_str().unwrap()]);
-    let system = json!({"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"live": true}});
-    let session = open(server.address, &system);
-    let add = json!({"delta_costs": {"indices": [0], "values": [1]}});
-    let durability = || post_update(server.address, &session, &add).1["durability"].clone();
-    assert_eq!(durability(), "durable");
-    let clock = Clock::system();
-    let limit = Duration::from_secs(60);
-    let await_durable = || {
-        let start = clock.now();
-        while durability() != "durable" {
-            assert!(clock.now().since(start) < limit, "durability did not recover");
-        }
-    };
-    std::fs::remove_file(store.join("journal-0")).unwrap();
-    assert_eq!(durability(), "not_durable");
-    await_durable();
-
-    // Unlike a removal, this is atomic, and so cannot collide with a compaction.
-    std::fs::rename(&store, dir.path().join("moved")).unwrap();
-    assert_eq!(durability(), "not_durable");
-    assert_eq!(get(server.address, "/api/v1/health").json()["status"], "degraded");
-    std::fs::create_dir(&store).unwrap();
-    await_durable();
-
-    drop(server);
-    let server = Process::start(&["--store", store.to_str().unwrap()]);
-    assert_eq!(get(server.address, &session).status, 200);
-}
-
-#[test]
-fn idle_connections_leave_file_descriptors_for_the_store() {
-    const FILES: usize = 200;
-    let dir = tempfile::tempdir().unwrap();
-    let store = dir.path().to_str().unwrap();
-    let server = Process::start_with_shell_prelude(
-        &format!("ulimit -n {FILES}"),
-        &["--durability", "sync", "--store", store],
-    );
-    let system = json!({"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"live": true}});
-    let session = open(server.address, &system);
-
-    let mut sender = TcpStream::connect(server.address).unwrap();
-    let body = r#"{"delta_costs": {"indices": [0], "values": [1]}}"#;
-    let request = format!(
-        "POST {session}/costs HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
-         content-length: {}\r\n\r\n{body}",
-        body.len()
-    );
-
-    let mut idle = vec![];
-    for _ in 0..20 {
-        idle.extend((0..2 * FILES / 20).map(|_| TcpStream::connect(server.address).unwrap()));
-        sender.write_all(request.as_bytes()).unwrap();
-        let mut response = vec![0; 4_096];
-        let read = sender.read(&mut response).unwrap();
-        let response = String::from_utf8_lossy(&response[..read]);
-        assert!(
-            response.contains(r#""durability":"durable""#),
-            "{response} (idle connections: {})",
-            idle.len()
-        );
-    }
-}
-
-#[test]
-fn subscriber_reconnecting_after_restart_receives_gap() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = dir.path().join("store");
-    // The history is too small to hold all frames since the restart.
-    let args = ["--store", store.to_str().unwrap(), "--history-size", "1KiB"];
-    let mut server = Process::start(&args);
-    let system = json!({"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"live": true}});
-    let session = open(server.address, &system);
-    let stream = get(server.address, &format!("{session}/stream"));
-    server.signal(Signal::TERM);
-    let last = stream.frames().last().unwrap();
-    assert_eq!(last["reason"], "draining");
-    assert!(server.wait().unwrap().success());
-
-    let server = Process::start(&args);
-    let add = json!({"delta_costs": {"indices": [0], "values": [1]}});
-    let update_count = 3;
-    for _ in 0..update_count {
-        assert_eq!(post_update(server.address, &session, &add).0, 200);
-    }
-    let id = format!("{}:{}", session.rsplit('/').next().unwrap(), last["sequence"]);
-    let request_line = format!("GET {session}/stream");
-    let mut frames =
-        request(server.address, &request_line, &[("last-event-id", &id)], b"").frames();
-    // Every sequence number belongs either to a frame or to a gap.
-    let mut seen = vec![];
-    let mut snapshot = Value::Null;
-    let gap = loop {
-        let frame = frames.next().unwrap();
-        match frame["type"].as_str().unwrap() {
-            "gap" => break frame,
-            "snapshot" => snapshot = frame,
-            _ => seen.push(frame["sequence"].as_u64().unwrap()),
-        }
-    };
-    assert_eq!(gap["from_sequence"], seen[0], "{gap}");
-    assert!(gap["continues_after"].as_u64() >= seen.last().copied(), "{gap}");
-    // x = [3 -1; -1 4] b / 11
-    let expected = (3.0 * f64::from(1 + update_count) - 2.0) / 11.0;
-    assert!((snapshot["x"][0].as_f64().unwrap() - expected).abs() < 1e-6, "{snapshot}");
 }
 
 #[test]
@@ -448,7 +233,7 @@ fn large_solutions_do_not_block_other_requests() {
 
     let server = Process::start(&["--store", "none"]);
     let options = json!({"live": true, "max_x_partial_entries": "all"});
-    let system = crate::support::http::systems::poisson(300, "hybrid", options);
+    let system = poisson(300, "hybrid", options);
     let opened = post_json(server.address, "/api/v1/sessions?wait_ms=20000", &system);
     let request = format!(
         "GET {}/stream HTTP/1.1\r\nhost: localhost\r\n\r\n",

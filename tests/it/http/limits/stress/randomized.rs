@@ -24,6 +24,8 @@ use crate::support::wait::eventually;
 use crate::support::{Dense, TestRng, dense_solution};
 
 const ORDER: usize = 5;
+/// The largest magnitude that the server accepts in `A` and `b`.
+const MAX_VALUE: f64 = 1e100;
 const STEPS: usize = 60;
 const SESSIONS: usize = 4;
 /// Maximum time to wait for a session to be restored.
@@ -33,8 +35,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 struct SessionModel {
     /// The session's URL path.
     session: String,
-    matrix: Dense,
-    b: Vec<f64>,
+    system: System,
     /// Number of updates sent, used as the `sequence` of the idempotency key.
     sent: u64,
 }
@@ -43,7 +44,13 @@ struct SessionModel {
 /// rejection.
 struct TestUpdate {
     body: Value,
-    outcome: Result<(Dense, Vec<f64>), u64>,
+    outcome: Result<System, u64>,
+}
+
+#[derive(Clone)]
+struct System {
+    matrix: Dense,
+    b: Vec<f64>,
 }
 
 /// The fault injected while an update is sent.
@@ -77,10 +84,20 @@ fn random_value(rng: &mut TestRng) -> f64 {
     match rng.below(16) {
         0 | 1 => 0.0,
         2 => 1e-200,
-        3 => 1e100,
-        4 => -1e100,
+        3 => MAX_VALUE,
+        4 => -MAX_VALUE,
         5 => 1e101,
         _ => rng.eighths() * [-1.0, 1.0][rng.below(2)],
+    }
+}
+
+/// Returns the `old_value` of an assignment: usually none, and otherwise a correct or a stale one.
+fn random_old_value(rng: &mut TestRng, current: f64) -> Option<f64> {
+    let stale = if current == 7.5 { 1.5 } else { 7.5 };
+    match rng.below(8) {
+        0 => Some(current),
+        1 => Some(stale),
+        _ => None,
     }
 }
 
@@ -96,7 +113,8 @@ impl SessionModel {
         let opened = post_json(address, "/api/v1/sessions", &system.to_string());
         match opened.status {
             201 => {
-                Some(Self { session: opened.header("location")?.to_owned(), matrix, b, sent: 0 })
+                let session = opened.header("location")?.to_owned();
+                Some(Self { session, system: System { matrix, b }, sent: 0 })
             }
             // All slots are taken, and no session is idle enough to evict yet.
             503 | 429 => None,
@@ -106,56 +124,60 @@ impl SessionModel {
 
     /// Generates an update of one to three distinct entries.
     fn random_update(&self, rng: &mut TestRng) -> TestUpdate {
-        let mut matrix = self.matrix.clone();
-        let mut b = self.b.clone();
-        let mut entries = vec![];
+        let mut system = self.system.clone();
+        let mut matrix_updates = vec![];
         let mut b_updates = vec![];
-        let mut rows = vec![];
-        let mut values = vec![];
-        let mut stale = 0;
-        let mut too_large = 0;
+        let mut delta_rows = vec![];
+        let mut delta_values = vec![];
+        let mut is_stale = false;
+        let mut is_too_large = false;
 
+        // Positions count down the columns of the augmented matrix `[A | b]`.
+        let count = 1 + rng.below(3);
         let positions: BTreeSet<usize> =
-            (0..1 + rng.below(3)).map(|_| rng.below(ORDER * (ORDER + 1))).collect();
+            (0..count).map(|_| rng.below(ORDER * (ORDER + 1))).collect();
         for position in positions {
             let row = position % ORDER;
             let col = position / ORDER;
+            let is_in_b = col == ORDER;
             let new = random_value(rng);
-            let current = if col == ORDER { &mut b[row] } else { &mut matrix[row][col] };
-            if col == ORDER && rng.below(2) == 0 {
+            let current = if is_in_b { &mut system.b[row] } else { &mut system.matrix[row][col] };
+
+            // Half of the edits of `b` are additions. All other edits are assignments.
+            if is_in_b && rng.below(2) == 0 {
                 *current += new;
-                too_large += usize::from(current.abs() > 1e100);
-                rows.push(row);
-                values.push(new);
+                is_too_large |= current.abs() > MAX_VALUE;
+                delta_rows.push(row);
+                delta_values.push(new);
                 continue;
             }
 
-            let old = match rng.below(8) {
-                0 => Some(*current),
-                1 => Some(if *current == 7.5 { 1.5 } else { 7.5 }),
-                _ => None,
-            };
-            match old {
-                Some(old) if old != *current => stale += 1,
-                _ => too_large += usize::from(new.abs() > 1e100),
+            let old = random_old_value(rng, *current);
+            if old.is_some_and(|old| old != *current) {
+                is_stale = true;
+            } else {
+                is_too_large |= new.abs() > MAX_VALUE;
             }
             *current = new;
-            match col {
-                ORDER => b_updates.push(json!({"index": row, "new_value": new, "old_value": old})),
-                _ => entries
-                    .push(json!({"row": row, "col": col, "new_value": new, "old_value": old})),
+            if is_in_b {
+                b_updates.push(json!({"index": row, "new_value": new, "old_value": old}));
+            } else {
+                matrix_updates
+                    .push(json!({"row": row, "col": col, "new_value": new, "old_value": old}));
             }
         }
 
         let body = json!({
-            "delta_costs": {"indices": rows, "values": values},
+            "delta_costs": {"indices": delta_rows, "values": delta_values},
             "b_updates": b_updates,
-            "matrix_updates": entries,
+            "matrix_updates": matrix_updates,
         });
-        let outcome = match (stale, too_large) {
-            (0, 0) => Ok((matrix, b)),
-            (_, 0) => Err(409),
-            _ => Err(422),
+        let outcome = if is_too_large {
+            Err(422)
+        } else if is_stale {
+            Err(409)
+        } else {
+            Ok(system)
         };
         TestUpdate { body, outcome }
     }
@@ -163,30 +185,68 @@ impl SessionModel {
     /// Returns an update that sets every entry to its modeled value, with `old_value` as a
     /// precondition. The server rejects it unless its system matches the model.
     fn audit_update(&self) -> TestUpdate {
-        self.replacement(&self.matrix, &self.b)
+        self.replacement(self.system.clone())
     }
 
-    fn replacement(&self, matrix: &Dense, b: &[f64]) -> TestUpdate {
-        let changes = matrix.iter().flatten().zip(self.matrix.iter().flatten()).enumerate();
-        let entries = changes.map(|(index, (new, old))| {
-            json!({"row": index / ORDER, "col": index % ORDER, "new_value": new, "old_value": old})
-        });
-        let entries: Vec<Value> = entries.collect();
-        let b_updates = b.iter().zip(&self.b).enumerate();
-        let b_updates = b_updates
-            .map(|(row, (new, old))| json!({"index": row, "new_value": new, "old_value": old}));
-        let b_updates: Vec<Value> = b_updates.collect();
-        let body = json!({"b_updates": b_updates, "matrix_updates": entries});
-        TestUpdate { body, outcome: Ok((matrix.clone(), b.to_vec())) }
+    /// Returns an update that assigns every entry of `system`, with the modeled one as `old_value`.
+    fn replacement(&self, system: System) -> TestUpdate {
+        let mut matrix_updates = vec![];
+        let mut b_updates = vec![];
+        for (row, entries) in system.matrix.iter().enumerate() {
+            for (col, new) in entries.iter().enumerate() {
+                let old = self.system.matrix[row][col];
+                matrix_updates
+                    .push(json!({"row": row, "col": col, "new_value": new, "old_value": old}));
+            }
+            let new = system.b[row];
+            let old = self.system.b[row];
+            b_updates.push(json!({"index": row, "new_value": new, "old_value": old}));
+        }
+        let body = json!({"b_updates": b_updates, "matrix_updates": matrix_updates});
+        TestUpdate { body, outcome: Ok(system) }
     }
+}
+
+/// The well-formed requests from which mutated ones are derived.
+const REQUESTS: [&[u8]; 5] = [
+    b"POST /api/v1/solve-stream HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
+     content-length: 46\r\n\r\n{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}",
+    b"POST /api/v1/swarm/costs HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-ndjson\r\n\
+     transfer-encoding: chunked\r\n\r\n31\r\n{\"delta_costs\": {\"indices\": [0], \"values\": [1]}}\n\r\n0\r\n\r\n",
+    b"POST /api/v1/verify HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
+     content-length: 59\r\n\r\n{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2], \"x\": [0, 1]}",
+    // The handshake is followed by a complete text frame with a zero mask.
+    b"GET /ws/solver HTTP/1.1\r\nhost: localhost\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
+      sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n\
+      \x81\xc7\0\0\0\0{\"type\": \"solve_request\", \"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}",
+    b"GET /api/v1/status/00000000-0000-4000-8000-000000000000?x=%zz HTTP/1.1\r\nhost: localhost\r\n\r\n",
+];
+
+/// Returns one of [`REQUESTS`] with random bytes changed, removed or repeated.
+fn mutated_request(rng: &mut TestRng) -> Vec<u8> {
+    let mut bytes = REQUESTS[rng.below(REQUESTS.len())].to_vec();
+    for _ in 0..1 + rng.below(6) {
+        let from = rng.below(bytes.len());
+        let to = bytes.len().min(from + 1 + rng.below(8));
+        match rng.below(4) {
+            0 => bytes[from] = rng.below(256) as u8,
+            1 => bytes[from] ^= 1 << rng.below(8),
+            2 if bytes.len() > 20 => drop(bytes.drain(from..to)),
+            _ => {
+                let duplicate = bytes[from..to].to_vec();
+                bytes.splice(from..from, duplicate);
+            }
+        }
+    }
+    bytes
 }
 
 /// Starts a server with fewer session slots than the test has sessions.
 fn start(store: &Path) -> Process {
     let store = store.to_str().unwrap();
-    let [capacity, eviction] = [["--max-sessions", "2"], ["--evictable-after", "100ms"]];
+    let limits = ["--max-sessions", "2", "--evictable-after", "100ms"];
     let persistence = ["--store", store, "--durability", "sync"];
-    Process::start(&[&persistence[..], &capacity, &eviction].concat())
+    Process::start(&[persistence, limits].concat())
 }
 
 impl StressTest {
@@ -247,9 +307,7 @@ impl StressTest {
         let start = self.clock.now();
         let mut response = match fault {
             Fault::None => None,
-            Fault::Kill | Fault::Stop => {
-                self.send_during_restart(&path, &body, fault == Fault::Kill)
-            }
+            Fault::Kill | Fault::Stop => self.send_during_restart(&path, &body, fault),
             Fault::FullDisk => {
                 limit_file_size(&self.server, Some(0));
                 let response = try_post_json(self.server.address, &path, &body);
@@ -277,13 +335,12 @@ impl StressTest {
 
         let model = &mut self.models[index];
         match outcome {
-            Ok((matrix, b)) => {
+            Ok(system) => {
                 let status = response["status"].as_str().unwrap_or_default();
-                let is_applied = status == "accepted" || status == "duplicate" && may_be_applied;
+                let is_applied = status == "accepted" || (status == "duplicate" && may_be_applied);
                 assert!(is_applied, "response to {body}: {response}");
                 assert_eq!(response["durability"], "durable", "{response}");
-                model.matrix = matrix;
-                model.b = b;
+                model.system = system;
             }
             Err(status) => assert_eq!(response["status"], status, "response to {body}: {response}"),
         }
@@ -293,15 +350,15 @@ impl StressTest {
         clippy::disallowed_methods,
         reason = "the server is stopped after a random wall-clock delay"
     )]
-    fn send_during_restart(&mut self, path: &str, body: &str, is_killed: bool) -> Option<Value> {
+    fn send_during_restart(&mut self, path: &str, body: &str, fault: Fault) -> Option<Value> {
         let address = self.server.address;
-        let delay = self.rng.below(4_000) as u64;
+        let delay_us = self.rng.below(4_000) as u64;
         let server = &mut self.server;
         let response = std::thread::scope(|scope| {
             let sent = scope.spawn(move || try_post_json(address, path, body));
-            std::thread::sleep(Duration::from_micros(delay));
-            if is_killed {
-                server.kill()
+            std::thread::sleep(Duration::from_micros(delay_us));
+            if fault == Fault::Kill {
+                server.kill();
             } else {
                 server.signal(Signal::TERM);
                 assert!(server.wait().unwrap().success());
@@ -312,35 +369,17 @@ impl StressTest {
         response
     }
 
+    /// Performs a random operation. The width of each range is its weight.
     fn step(&mut self) {
         let index = self.rng.below(self.models.len());
         match self.rng.below(20) {
             0..=3 => {
-                let update = self.models[index].random_update(&mut self.rng);
                 const FAULTS: [Fault; 3] = [Fault::Kill, Fault::Stop, Fault::FullDisk];
+                let update = self.models[index].random_update(&mut self.rng);
                 let fault = FAULTS[self.rng.below(FAULTS.len())];
                 self.send(index, update, fault);
             }
-            4 => {
-                self.count("deletions");
-                let session = self.models.swap_remove(index).session;
-                let deletion = format!("DELETE {session}");
-                let delete = || request(self.server.address, &deletion, &[], b"").status;
-                // An acknowledged deletion must survive a kill.
-                match delete() {
-                    204 => {}
-                    503 if self.disk_was_full => {
-                        eventually("the session is deleted", || {
-                            matches!(delete(), 204 | 404).then_some(())
-                        });
-                    }
-                    status => panic!("unexpected status {status} when deleting a session"),
-                }
-                self.maybe_kill();
-                assert_eq!(get(self.server.address, &session).status, 404);
-                self.open_missing();
-                self.maybe_kill();
-            }
+            4 => self.delete_session(index),
             5 => self.corrupt_file(index),
             6..=8 => self.send(index, self.models[index].audit_update(), Fault::None),
             9..=11 => {
@@ -355,59 +394,57 @@ impl StressTest {
         }
     }
 
+    /// Deletes a session and opens another, and may kill the server after either step.
+    fn delete_session(&mut self, index: usize) {
+        self.count("deletions");
+        let session = self.models.swap_remove(index).session;
+        let deletion = format!("DELETE {session}");
+        let delete = || request(self.server.address, &deletion, &[], b"").status;
+        match delete() {
+            204 => {}
+            503 if self.disk_was_full => {
+                eventually("the session is deleted", || {
+                    matches!(delete(), 204 | 404).then_some(())
+                });
+            }
+            status => panic!("unexpected status {status} when deleting a session"),
+        }
+
+        // An acknowledged deletion must survive a kill.
+        self.maybe_kill();
+        assert_eq!(get(self.server.address, &session).status, 404);
+
+        self.open_missing();
+        self.maybe_kill();
+    }
+
     /// Flips one bit of a session's file while the server is down. After the restart, the session
     /// must be gone and reported as unreadable.
     fn corrupt_file(&mut self, index: usize) {
         self.count("corrupted files");
         self.server.kill();
         compact_folder(&self.store);
+
         let session = self.models.swap_remove(index).session;
         let file = self.store.join(session.rsplit('/').next().unwrap());
         let mut bytes = std::fs::read(&file).unwrap();
         let position = self.rng.below(bytes.len());
         bytes[position] ^= 1 << self.rng.below(8);
         std::fs::write(&file, bytes).unwrap();
+
         self.restart();
         let health = get(self.server.address, "/api/v1/health").json();
         assert_eq!(health["node"]["store"]["unreadable_sessions"], 1, "{health}");
         assert_eq!(get(self.server.address, &session).status, 404);
+
         std::fs::remove_file(file).unwrap();
         self.open_missing();
     }
 
-    /// Sends a request with random bytes changed, removed or repeated. It must not cause an
-    /// internal error or affect other requests.
+    /// Sends a mutated request. It must not cause an internal error or affect other requests.
     fn send_mutated_request(&mut self) {
         self.count("mutated requests");
-        const REQUESTS: [&[u8]; 5] = [
-            b"POST /api/v1/solve-stream HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
-             content-length: 46\r\n\r\n{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}",
-            b"POST /api/v1/swarm/costs HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-ndjson\r\n\
-             transfer-encoding: chunked\r\n\r\n31\r\n{\"delta_costs\": {\"indices\": [0], \"values\": [1]}}\n\r\n0\r\n\r\n",
-            b"POST /api/v1/verify HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
-             content-length: 59\r\n\r\n{\"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2], \"x\": [0, 1]}",
-            // The handshake is followed by a complete text frame with a zero mask.
-            b"GET /ws/solver HTTP/1.1\r\nhost: localhost\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
-              sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n\
-              \x81\xc7\0\0\0\0{\"type\": \"solve_request\", \"matrix\": [[4, 1], [1, 3]], \"vector\": [1, 2]}",
-            b"GET /api/v1/status/00000000-0000-4000-8000-000000000000?x=%zz HTTP/1.1\r\nhost: localhost\r\n\r\n",
-        ];
-
-        let rng = &mut self.rng;
-        let mut bytes = REQUESTS[rng.below(REQUESTS.len())].to_vec();
-        for _ in 0..1 + rng.below(6) {
-            let from = rng.below(bytes.len());
-            let to = bytes.len().min(from + 1 + rng.below(8));
-            match rng.below(4) {
-                0 => bytes[from] = rng.below(256) as u8,
-                1 => bytes[from] ^= 1 << rng.below(8),
-                2 if bytes.len() > 20 => drop(bytes.drain(from..to)),
-                _ => {
-                    let duplicate = bytes[from..to].to_vec();
-                    bytes.splice(from..from, duplicate);
-                }
-            }
-        }
+        let bytes = mutated_request(&mut self.rng);
 
         let mut socket = TcpStream::connect(self.server.address).unwrap();
         // The server may legitimately wait for more input instead of responding.
@@ -431,8 +468,10 @@ impl StressTest {
                 .map(|row| (0..ORDER).map(|col| if row == col { 9.0 } else { 0.5 }).collect())
                 .collect();
             let b: Vec<f64> = (0..ORDER).map(|row| 1.0 + row as f64).collect();
-            let update = self.models[index].replacement(&matrix, &b);
+            let update =
+                self.models[index].replacement(System { matrix: matrix.clone(), b: b.clone() });
             self.send(index, update, Fault::None);
+
             let path = format!("{}/solution?settled=1", self.models[index].session);
             let start = self.clock.now();
             let found = loop {
@@ -445,6 +484,7 @@ impl StressTest {
                     "the session did not settle: {response}"
                 );
             };
+
             let expected = dense_solution(&matrix, &b).unwrap();
             for (found, expected) in found["x"].as_array().unwrap().iter().zip(expected) {
                 assert!(
@@ -461,8 +501,9 @@ impl StressTest {
 fn seeds_from_env() -> Option<Range<u64>> {
     let text = std::env::var("STRESS_SEEDS").ok()?;
     let number = |text: &str| {
-        text.parse().unwrap_or_else(|_| panic!("invalid number {text:?} in STRESS_SEEDS; expected a seed such as 7 or a range such as \
-         1..1000"))
+        let expected = "expected a seed such as 7 or a range such as 1..1000";
+        text.parse()
+            .unwrap_or_else(|_| panic!("invalid number {text:?} in STRESS_SEEDS; {expected}"))
     };
     Some(match text.split_once("..") {
         Some((from, to)) => number(from)..number(to),
@@ -472,9 +513,12 @@ fn seeds_from_env() -> Option<Range<u64>> {
 
 #[test]
 fn sessions_match_client_model_under_random_faults() {
-    let fresh = u64::from(std::process::id());
-    let seeds = seeds_from_env()
-        .map_or_else(|| sample_or_full(vec![1], vec![1, 2, 3, 4, fresh]), Iterator::collect);
+    let varying_seed = u64::from(std::process::id());
+    let seeds: Vec<u64> = match seeds_from_env() {
+        Some(range) => range.collect(),
+        None => sample_or_full(vec![1], vec![1, 2, 3, 4, varying_seed]),
+    };
+
     let mut counts = Counts::new();
     for seed in seeds {
         println!("so far: {counts:?}; reproduce with STRESS_SEEDS={seed}");

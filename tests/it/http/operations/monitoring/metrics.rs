@@ -17,7 +17,7 @@ use crate::support::wait::eventually;
 #[test]
 fn number_of_series_does_not_depend_on_sessions_paths_or_methods() {
     let server = start("--log-level warn", &[]);
-    let series_after = |numbers: std::ops::Range<u32>| {
+    let add_sessions_and_list_series = |numbers: std::ops::Range<u32>| {
         for number in numbers.clone() {
             let session = open(server.address, &format!("grid-{number}"));
             assert_eq!(post_json(server.address, &format!("{session}/costs"), ADD_ONE).status, 200);
@@ -29,8 +29,9 @@ fn number_of_series_does_not_depend_on_sessions_paths_or_methods() {
         await_metric(server.address, "weir_sessions{", numbers.end.into());
         Vec::from_iter(Scrape::of(server.address).0.into_keys())
     };
-    let few = series_after(0..10);
-    assert_eq!(few, series_after(10..sample_or_full(100, 1_000)));
+
+    let few = add_sessions_and_list_series(0..10);
+    assert_eq!(few, add_sessions_and_list_series(10..sample_or_full(100, 1_000)));
     for series in &few {
         assert!(series.starts_with("weir_"), "{series}");
         assert!(!series.contains("grid"), "{series}");
@@ -103,17 +104,21 @@ fn scraping_needs_its_permission_is_not_rate_limited_and_counts_denials() {
     let reader = ApiKey::new("r", "grid", "read");
     let server = AuthServer::start(&[&scraper, &reader], "limits: {user: {requests: 3/1h}}");
     let status = |line: &str, header: Option<&str>| server.request(line, header, "").status;
+
     for line in ["GET /metrics", "GET /api/v1/cluster"] {
         assert_eq!(status(line, None), 401);
         assert_eq!(status(line, Some("Bearer weir_wrong")), 401);
         assert_eq!(status(line, Some(&reader.header())), 403);
     }
+
     let header = format!("authorization: {}\r\n", reader.header());
     let (_, mut socket) = upgrade(server.inner.address, "/ws/solver", &header);
-    socket.send_json(&json!({ "type": "cost_update", "session_id": "grid", "delta_costs": { "indices": [0], "values": [1] } }));
+    let costs = json!({ "indices": [0], "values": [1] });
+    socket.send_json(&json!({ "type": "cost_update", "session_id": "grid", "delta_costs": costs }));
     assert_eq!(socket.json()["status"], "rejected");
     socket.send_json(&json!({ "type": "authorize", "token": "weir_wrong" }));
     assert_eq!(socket.json()["type"], "error");
+
     let listings = (0..5).map(|_| status("GET /api/v1/sessions", Some(&scraper.header())));
     assert_eq!(listings.filter(|status| *status == 429).count(), 2);
 
@@ -121,7 +126,11 @@ fn scraping_needs_its_permission_is_not_rate_limited_and_counts_denials() {
     let scrape = Scrape::parse(&text);
     let failures =
         |code| scrape.sum(&format!("weir_authentication_failures_total{{reason=\"{code}"));
-    assert_eq!(["authentication", "invalid", "insufficient"].map(failures), [2.0, 3.0, 6.0]);
+    assert_eq!(failures("authentication"), 2.0);
+    // Two requests and the `authorize` message.
+    assert_eq!(failures("invalid"), 3.0);
+    // Two requests and the update of the reader, and the three listings within the rate limit.
+    assert_eq!(failures("insufficient"), 6.0);
     assert_eq!(scrape.sum("weir_rate_limited_total"), 2.0);
 }
 
@@ -131,11 +140,13 @@ fn hanging_disk_is_a_failing_store_and_an_abandoned_request_is_counted() {
     let server = start(&format!("--store {} --durability sync", dir.path().display()), &[]);
     let address = server.address;
     let session = open(server.address, "grid");
+
     // Without its lock, the store reads its format again. Opening a pipe that has no writer blocks.
     let format = dir.path().join("format");
     std::fs::remove_file(&format).unwrap();
     assert!(Command::new("mkfifo").arg(format).status().unwrap().success());
     std::fs::remove_file(dir.path().join("lock")).unwrap();
+
     let body = r#"{"matrix": [[2]], "vector": [1]}"#;
     let mut socket = TcpStream::connect(address).unwrap();
     let head = format!("PUT {session}/system HTTP/1.1\r\ncontent-type: application/json");
@@ -143,6 +154,7 @@ fn hanging_disk_is_a_failing_store_and_an_abandoned_request_is_counted() {
         .unwrap();
     await_metric(address, "weir_store_failing", 1.0);
     assert_eq!(get(address, "/health").json()["status"], "degraded");
+
     drop(socket);
     let is_abandoned = |series: &String| series.contains(r#"/system",status="499""#);
     eventually("the request is counted", || {

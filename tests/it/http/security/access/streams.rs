@@ -9,6 +9,9 @@ use crate::support::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
 use crate::support::http::client::Response;
 use crate::support::http::websocket::client::{CLOSE, Socket, TEXT, masked, upgrade};
 
+/// The WebSocket close code for a credential that is no longer valid.
+const UNAUTHORIZED: u16 = 3000;
+
 fn stream(server: &AuthServer, session: &str, key: &ApiKey, from: u64) -> Response {
     let request_line = format!("GET /api/v1/sessions/{session}/stream?from_sequence={from}");
     let opened = server.request(&request_line, Some(&key.header()), "");
@@ -60,20 +63,21 @@ fn stream_ends_on_key_revocation_and_resumes_with_new_key() {
 
 #[test]
 fn socket_closes_on_key_revocation_unless_reauthorized() {
-    let [first, second] = ["first", "second"].map(|name| ApiKey::new(name, "grid", "solve"));
-    let other = ApiKey::new("first", "heat", "solve");
-    let next = ApiKey::with_secret("weir_next", "first", "grid", "solve");
-    let server = AuthServer::start(&[&first, &second, &other, &next], UNLIMITED);
-    let authorization = format!("authorization: {}\r\n", first.header());
+    let original = ApiKey::new("first", "grid", "solve");
+    let other_user = ApiKey::new("second", "grid", "solve");
+    let other_tenant = ApiKey::new("first", "heat", "solve");
+    let renewed = ApiKey::with_secret("weir_next", "first", "grid", "solve");
+    let server = AuthServer::start(&[&original, &other_user, &other_tenant, &renewed], UNLIMITED);
+    let authorization = format!("authorization: {}\r\n", original.header());
     let (response, mut socket) = upgrade(server.inner.address, "/ws/solver", &authorization);
     assert!(response.starts_with("HTTP/1.1 101 "), "{response}");
 
     for (token, expected) in [
-        (first.secret.as_str(), "authorized"),
+        (original.secret.as_str(), "authorized"),
         ("weir_unknown", "invalid-credentials"),
-        (other.secret.as_str(), "invalid-credentials"),
-        (second.secret.as_str(), "invalid-credentials"),
-        (next.secret.as_str(), "authorized"),
+        (other_tenant.secret.as_str(), "invalid-credentials"),
+        (other_user.secret.as_str(), "invalid-credentials"),
+        (renewed.secret.as_str(), "authorized"),
     ] {
         socket.send_json(&json!({"type": "authorize", "token": token}));
         let response = socket.json();
@@ -86,10 +90,10 @@ fn socket_closes_on_key_revocation_unless_reauthorized() {
 
     // The reauthorized socket survives the revocation of the user's old key, and closes when the
     // new key is revoked.
-    server.set_keys(&[&next]);
+    server.set_keys(&[&renewed]);
     assert_eq!(socket.request(&json!({"type": "ping"}))["type"], "pong");
     server.set_keys(&[]);
-    assert_eq!(close_code(&mut socket), 3000);
+    assert_eq!(close_code(&mut socket), UNAUTHORIZED);
 }
 
 /// Revocation must also be noticed on a socket that is never idle.
@@ -112,7 +116,7 @@ fn busy_socket_closes_on_key_revocation() {
             break code;
         }
     };
-    assert_eq!(code, 3000);
+    assert_eq!(code, UNAUTHORIZED);
 }
 
 fn close_code(socket: &mut Socket) -> u16 {
@@ -130,6 +134,7 @@ fn update_stream_ends_on_key_revocation_and_reports_accepted_count() {
     let server = AuthServer::start(&[&meter, &other], UNLIMITED);
     let session = server.open(&other);
     let update = json!({"delta_costs": {"indices": [3], "values": [0.25]}}).to_string() + "\n";
+
     let mut socket = std::net::TcpStream::connect(server.inner.address).unwrap();
     let head = format!(
         "POST /api/v1/sessions/{session}/costs HTTP/1.1\r\nhost: localhost\r\nauthorization: {}\r\n\
@@ -141,6 +146,7 @@ fn update_stream_ends_on_key_revocation_and_reports_accepted_count() {
     let request_line = format!("POST /api/v1/sessions/{session}/costs");
     let mut responses = Response::read_from(&request_line, socket).frames();
     assert_eq!(responses.next().unwrap()["status"], "accepted");
+
     server.set_keys(&[&other]);
     let end = responses.next().unwrap();
     assert_eq!(end["accepted"], 1, "{end}");
@@ -185,27 +191,27 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
         .map(|(name, permissions)| ApiKey::new(name, "grid", permissions));
     let extra_config = "limits: {user: {requests: 5/1h}, address: {requests: 8/1h}}";
     let server = AuthServer::start(&[&meter, &other, &root], extra_config);
-    let status = |key: &ApiKey| server.request("GET /api/v1/status", Some(&key.header()), "");
+    let get_status = |key: &ApiKey| server.request("GET /api/v1/status", Some(&key.header()), "");
 
     for remaining in (0..5).rev() {
-        let response = status(&meter);
+        let response = get_status(&meter);
         assert_eq!(response.status, 200);
         assert_eq!(response.header("ratelimit-policy"), Some("\"user\";q=5;w=3600"));
         let rate_limit = response.header("ratelimit").unwrap();
         assert!(rate_limit.starts_with(&format!("\"user\";r={remaining};t=")), "{rate_limit}");
     }
-    let rejected = status(&meter);
+    let rejected = get_status(&meter);
     assert_eq!((rejected.status, rejected.header("retry-after")), (429, Some("720")));
     assert_eq!(rejected.json()["violated-policies"], json!(["user"]));
 
     // The quota of the address counts only unauthenticated requests, and limits no others.
-    let credentials = [None, Some("Bearer weir_wrong"), Some("Basic YTpi")].into_iter().cycle();
-    for (expected, credential) in
-        [[401; 8].as_slice(), &[429; 2]].concat().into_iter().zip(credentials)
-    {
+    let credentials = [None, Some("Bearer weir_wrong"), Some("Basic YTpi")];
+    for attempt in 0..10 {
+        let credential = credentials[attempt % credentials.len()];
+        let expected = if attempt < 8 { 401 } else { 429 };
         assert_eq!(server.request("GET /api/v1/status", credential, "").status, expected);
     }
-    assert_eq!(status(&other).status, 200);
+    assert_eq!(get_status(&other).status, 200);
 
     // Updates and solution reads are exempt from the rate limit, unless they fail authentication.
     let session = server.open(&root);
@@ -221,9 +227,9 @@ fn rate_limits_are_enforced_and_reported_except_for_admins() {
         "limits: {user: {requests: 50/1h}, address: {requests: off}}",
         &[&meter, &root],
     );
-    assert_eq!(status(&meter).status, 200);
+    assert_eq!(get_status(&meter).status, 200);
     for _ in 0..20 {
-        let response = status(&root);
+        let response = get_status(&root);
         assert_eq!((response.status, response.header("ratelimit")), (200, None));
     }
     assert_eq!(server.request("GET /livez", None, "").text(), "yes\n");
@@ -242,6 +248,7 @@ fn signed_link_reads_one_session_until_its_key_is_revoked() {
     let link = create_link("", Some(&creator));
     // A signed link can be used to create another link, but that does not extend its validity.
     let derived_link = create_link(&format!("?link={link}"), None);
+
     let status = |method: &str, session: &str, link: &str| {
         server.request(&format!("{method} /api/v1/sessions/{session}?link={link}"), None, "").status
     };
@@ -250,6 +257,7 @@ fn signed_link_reads_one_session_until_its_key_is_revoked() {
         assert_eq!(status("GET", &another, link), 404);
         assert_eq!(status("DELETE", &session, link), 403);
     }
+
     server.set_keys(&[&other]);
     for link in [&link, &derived_link] {
         assert_eq!(status("GET", &session, link), 401);

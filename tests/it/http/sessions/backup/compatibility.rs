@@ -40,6 +40,7 @@ impl Restored {
         fs::write(&access, access_yaml(&keys.each_ref(), UNLIMITED)).unwrap();
         let flags = ["--store", store.to_str().unwrap(), "--access", access.to_str().unwrap()];
         let server = Process::start(&flags);
+
         let mut restore = command("restore", Path::new(BACKUP), server.address);
         let output = restore.env("WEIR_KEY", key("operations").secret).output().unwrap();
         assert!(output.status.success(), "{output:?}");
@@ -89,6 +90,7 @@ fn version_1_restores_systems_and_networks() {
     restored.assert_solution("power", &POWER);
     assert_eq!(restored.read("power", "/system")["labels"], json!(["earth", "a", "b", ""]));
     assert_eq!(restored.read("power", "")["persistent"], true);
+
     let outputs = restored.read("power", "/outputs?names=G,L,spread&settled=1");
     let expected = [(8.0, 20.0, "within"), (-4.3, 3.0, "violated"), (0.65, 2.0, "within")];
     for (index, (value, max, state)) in expected.into_iter().enumerate() {
@@ -110,6 +112,7 @@ fn version_1_recognizes_the_retry_of_every_request() {
         restored.assert_solution(tenant, solution);
         assert_eq!(restored.read(tenant, "")["system_version"], 0);
     }
+
     let delta = json!({"indices": [0], "values": [1]});
     let expired =
         json!({"session_id": "model", "source_node": "old", "sequence": 40, "delta_costs": delta});

@@ -6,6 +6,7 @@ use std::{fs, thread};
 
 use serde_json::{Value, json};
 
+use super::{INCOMPLETE, SUCCESS};
 use crate::support::http::access::{ApiKey, UNLIMITED, access_yaml};
 use crate::support::http::backup::{
     command, create, delete, import, listed_names, read, run, session_count,
@@ -33,12 +34,12 @@ fn restore_fails_and_leaves_no_session_if_the_disk_rejects_it() {
     let file = dir.path().join("backup");
     create(source.address, "", &large_identity("large"));
     create(source.address, "?session_id=small", IDENTITY);
-    run("backup", &file, source.address, 0);
+    run("backup", &file, source.address, SUCCESS);
     for durability in ["sync", "interval"] {
         let store = dir.path().join(durability);
         let flags = ["--store", store.to_str().unwrap(), "--durability", durability];
         let target = Process::start_with_shell_prelude("ulimit -f 200", &flags);
-        assert!(run("restore", &file, target.address, 1).contains("default/large"));
+        assert!(run("restore", &file, target.address, INCOMPLETE).contains("default/large"));
         assert_eq!(get(target.address, "/api/v1/sessions/large").status, 404);
         assert_eq!(session_count(target.address), 1);
     }
@@ -67,11 +68,13 @@ fn backup_has_the_sessions_that_exceed_their_tenants_quota() {
         create(server.address, &format!("?session_id={name}"), IDENTITY);
     }
     server.kill();
+
     let quotas = format!("{UNLIMITED}\nquotas: {{tenants: {{default: {{sessions: 1}}}}}}");
     fs::write(&access, access_yaml(&[&admin], &quotas)).unwrap();
     let flags = format!("--store {} --access {}", store.display(), access.display());
     let flags = flags + " --evictable-after 10m";
     let server = Process::start(&Vec::from_iter(flags.split(' ')));
+
     let mut backup = command("backup", &file, server.address);
     let output = backup.env("WEIR_KEY", &admin.secret).output().unwrap();
     assert!(output.status.success(), "{output:?}");
@@ -87,10 +90,12 @@ fn only_an_administrator_deletes_an_unreadable_session_file() {
     let mut server = Process::start(&["--store", store.to_str().unwrap(), "--durability", "sync"]);
     let session = create(server.address, "", IDENTITY);
     server.kill();
+
     compact_folder(&store);
     fs::write(store.join(&session), [1; 100]).unwrap();
     let flags = ["--store", store.to_str().unwrap(), "--access", access.to_str().unwrap()];
     let server = Process::start(&flags);
+
     let outcomes = keys.map(|key| {
         let line = format!("DELETE /api/v1/sessions/{session}");
         let response = request(server.address, &line, &[("authorization", &key.header())], b"");
@@ -131,6 +136,7 @@ fn back_up_while_replacing(replacements: usize) -> Option<Value> {
         assert_eq!(post_json(server, "/api/v1/sessions?live=true", &body.to_string()).status, 201);
     };
     open(0);
+
     let mut values = 1..=replacements;
     let address = proxy(server, move || {
         if let Some(value) = values.next() {
@@ -140,11 +146,14 @@ fn back_up_while_replacing(replacements: usize) -> Option<Value> {
     });
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("backup");
-    command("backup", &file, address).output().unwrap().status.success().then(|| {
-        let target = TestServer::start();
-        run("restore", &file, target.address, 0);
-        read(target.address, "/pump/solution?settled=1").json()["x"].take()
-    })
+    let backup = command("backup", &file, address).output().unwrap();
+    if !backup.status.success() {
+        return None;
+    }
+
+    let target = TestServer::start();
+    run("restore", &file, target.address, SUCCESS);
+    Some(read(target.address, "/pump/solution?settled=1").json()["x"].take())
 }
 
 #[test]

@@ -24,6 +24,11 @@ use crate::support::http::process::{Process, peak_bytes};
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::IDENTITY;
 
+// The exit codes of `weir backup` and `weir restore`.
+const SUCCESS: i32 = 0;
+const INCOMPLETE: i32 = 1;
+const REJECTED: i32 = 2;
+
 #[test]
 fn damaged_backup_is_rejected_before_anything_changes() {
     let source = TestServer::start();
@@ -32,36 +37,40 @@ fn damaged_backup_is_rejected_before_anything_changes() {
     let file = dir.path().join("backup");
     create(source.address, "", GRID);
     create(source.address, "?session_id=other", IDENTITY);
-    run("backup", &file, source.address, 0);
+    run("backup", &file, source.address, SUCCESS);
     let intact = fs::read(&file).unwrap();
 
-    let restore = |bytes: &[u8], code| {
+    let restore = |bytes: &[u8], exit_code| {
         fs::write(&file, bytes).unwrap();
-        run("restore", &file, target.address, code)
+        run("restore", &file, target.address, exit_code)
     };
 
+    // The file has a header line, a line for each session, and one with the checksum. These are the
+    // offsets at which the lines after the header start.
     let starts = Vec::from_iter(memchr::memchr_iter(b'\n', &intact).map(|end| end + 1));
     let [first, second, checksum, end] = starts[..] else { panic!("{starts:?}") };
     for position in [0, first - 5, first, first + 60, second - 1, second, checksum, end - 1] {
-        restore(&intact[..position], 2);
-        restore(
-            &[&intact[..position], &[intact[position] ^ 1], &intact[position + 1..]].concat(),
-            2,
-        );
+        let truncated = &intact[..position];
+        restore(truncated, REJECTED);
+
+        let mut flipped = intact.clone();
+        flipped[position] ^= 1;
+        restore(&flipped, REJECTED);
     }
-    restore(&[&intact[..first], &intact[second..]].concat(), 2);
-    restore(&intact.repeat(2), 2);
+    let without_first_session = [&intact[..first], &intact[second..]].concat();
+    restore(&without_first_session, REJECTED);
+    restore(&intact.repeat(2), REJECTED);
 
     let mut future = BackupHeader::new(Timestamp::default());
     future.version += 1;
     let versions = format!("expected {BACKUP_VERSION}, found {}", future.version);
-    assert!(restore(&to_export(&future, b"unknown layout"), 2).contains(&versions));
+    assert!(restore(&to_export(&future, b"unknown layout"), REJECTED).contains(&versions));
     assert_eq!(import(target.address, "", &intact).status, 400);
     assert_eq!(session_count(target.address), 0);
 
     // An existing session is reported and left alone, and the other one is restored.
     let existing = create(target.address, "", GRID);
-    assert!(restore(&intact, 1).contains("default/grid"));
+    assert!(restore(&intact, INCOMPLETE).contains("default/grid"));
     assert_eq!(read(target.address, "/grid").json()["internal_id"], existing);
     assert_eq!(session_count(target.address), 2);
 }
@@ -75,9 +84,9 @@ fn incomplete_backup_does_not_replace_the_previous_one() {
     let server = Process::start(&["--store", dir.path().to_str().unwrap()]);
     fs::write(dir.path().join(unreadable), [1; 100]).unwrap();
     create(server.address, "", IDENTITY);
-    assert!(run("backup", &file, server.address, 1).contains(unreadable));
+    assert!(run("backup", &file, server.address, INCOMPLETE).contains(unreadable));
     assert_eq!(fs::read(&file).unwrap(), b"previous");
-    run("restore", &file.with_extension("partial"), server.address, 0);
+    run("restore", &file.with_extension("partial"), server.address, SUCCESS);
     assert_eq!(session_count(server.address), 2);
 }
 
@@ -89,9 +98,9 @@ fn single_sessions_are_restored_and_an_empty_server_replaces_no_backup() {
     let file = dir.path().join("backup");
     create(source.address, "", GRID);
     create(source.address, "", IDENTITY);
-    run("backup", &file, source.address, 0);
-    run("backup", &file, target.address, 2);
-    for (name, code, count) in [("default/grit", 1, 0), ("default/grid", 0, 1)] {
+    run("backup", &file, source.address, SUCCESS);
+    run("backup", &file, target.address, REJECTED);
+    for (name, code, count) in [("default/grit", INCOMPLETE, 0), ("default/grid", SUCCESS, 1)] {
         let output = command("restore", &file, target.address).args(["--only", name]).output();
         assert_eq!(
             (output.unwrap().status.code(), session_count(target.address)),
@@ -120,10 +129,12 @@ fn import_respects_tenants_and_their_quotas() {
     let access = tempfile::NamedTempFile::new().unwrap();
     fs::write(&access, access_yaml(&[&grid, &heat, &admin], &quotas)).unwrap();
     let server = Process::start(&["--access", access.path().to_str().unwrap()]);
+
     let headers = [("content-type", "application/json"), ("authorization", &grid.header())];
     let created = request(server.address, "POST /api/v1/sessions", &headers, IDENTITY.as_bytes());
     let export = format!("GET {}/export", created.header("location").unwrap());
     let record = request(server.address, &export, &headers, b"").bytes();
+
     let import = |key: &ApiKey, query: &str| {
         let headers = [("content-type", EXPORT_MEDIA_TYPE), ("authorization", &key.header())];
         request(server.address, &format!("POST /api/v1/import{query}"), &headers, &record).json()
@@ -227,6 +238,7 @@ fn forged_session_stays_within_the_memory_that_it_reserves() {
         let start = format!(r#""{list}":["#);
         let forged =
             unnamed_grid(server.address).to_string().replace(&start, &(start.clone() + &items));
+
         let before = peak_bytes(server.id());
         assert_eq!(import_forged(server.address, &forged).status, 400);
         let growth = peak_bytes(server.id()) - before;
@@ -244,10 +256,11 @@ fn session_that_exceeds_the_body_limit_is_restored_under_the_same_limits() {
     let edges = json!({"from": Vec::from_iter(0..NODES), "to": to, "weight": vec![1; NODES]});
     let chain = json!({"edges": edges, "vector": vec![0; NODES]});
     create(source.address, "?live=true", &chain.to_string());
+
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("backup");
-    run("backup", &file, source.address, 0);
+    run("backup", &file, source.address, SUCCESS);
     assert!(fs::metadata(&file).unwrap().len() > (200 << 20) / 32);
-    run("restore", &file, target.address, 0);
+    run("restore", &file, target.address, SUCCESS);
     assert_eq!(session_count(target.address), 1);
 }

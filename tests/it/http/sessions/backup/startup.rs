@@ -9,6 +9,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::SUCCESS;
 use crate::support::http::backup::{create, delete, read, run, session_count, update};
 use crate::support::http::client::get;
 use crate::support::http::process::Process;
@@ -36,7 +37,7 @@ fn back_up() -> TempDir {
     create(source.address, "?live=true", r#"{"matrix": [[1]], "vector": [1]}"#);
 
     let directory = tempfile::tempdir().unwrap();
-    run("backup", &directory.path().join("backup"), source.address, 0);
+    run("backup", &directory.path().join("backup"), source.address, SUCCESS);
     directory
 }
 

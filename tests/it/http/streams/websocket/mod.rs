@@ -14,6 +14,8 @@ use crate::support::http::websocket::client::{self, CONTINUE, PING, PONG, Socket
 use crate::support::http::websocket::{live_session, solve_request};
 
 const UNKNOWN_SESSION: &str = "4dbb51a1-2f0c-4d33-9a3f-0d2f6f2a7a11";
+/// The bit in the first byte of a frame that marks the last fragment of a message.
+const FIN: u8 = 0x80;
 
 fn cost_update(session: &str, index: usize, value: f64) -> Value {
     json!({
@@ -102,6 +104,7 @@ fn one_socket_subscribes_to_and_updates_many_sessions() {
         update["request_id"] = json!(index);
         socket.send_json(&update);
     }
+
     // Acknowledgements and states of different sessions may arrive in any order.
     let mut acknowledged = vec![];
     let mut versions = std::collections::BTreeMap::new();
@@ -141,6 +144,7 @@ fn one_socket_subscribes_to_and_updates_many_sessions() {
         is_acknowledged |= message["in_reply_to"] == "cost_update";
         is_solved |= message["type"] == "convergence_signal" && message["system_version"] == 2;
     }
+
     // Resubscribing delivers the state that the session has reached in the meantime.
     assert_eq!(socket.request(&session_message("subscribe", &one))["type"], "subscribed");
     loop {
@@ -160,11 +164,11 @@ fn updates_are_applied_before_later_queries() {
     let mut bytes = vec![];
     for index in 0..1_000 {
         let update = cost_update(&session, index % 36, index as f64);
-        bytes.extend(masked(0x80 | TEXT, update.to_string().as_bytes()));
+        bytes.extend(masked(FIN | TEXT, update.to_string().as_bytes()));
     }
     let verify =
         json!({"type": "verify", "session_id": session, "request_id": "v", "exhaustive": true});
-    bytes.extend(masked(0x80 | TEXT, verify.to_string().as_bytes()));
+    bytes.extend(masked(FIN | TEXT, verify.to_string().as_bytes()));
     socket.send_bytes(&bytes);
 
     for version in 1..=1_000 {
@@ -202,19 +206,14 @@ fn errors_are_reported_and_socket_stays_open() {
             "invalid-system",
         ),
     ];
-    for (message, status, code) in cases {
-        let mut message = message;
+    for (mut message, status, code) in cases {
         message["request_id"] = json!(code);
         let response = socket.request(&message);
         assert_eq!(response["type"], "error", "{response}");
         assert_eq!(response["request_id"], code);
         let problem = &response["problem"];
-        let expected = (json!(status), json!(format!("/problems/{code}")));
-        assert_eq!(
-            (&problem["status"], &problem["type"]),
-            (&expected.0, &expected.1),
-            "{response}"
-        );
+        assert_eq!(problem["status"], status, "{response}");
+        assert_eq!(problem["type"], format!("/problems/{code}"), "{response}");
     }
 
     for text in ["nonsense", r#"{"type": "subscrbe"}"#, "[]", r#"{"type": "ping"} x"#] {
@@ -325,9 +324,9 @@ fn fragmented_message_may_be_interleaved_with_pings() {
     // Split inside a two-byte UTF-8 character.
     let split = 1 + text.iter().position(|&byte| byte >= 0x80).unwrap();
     let mut bytes = masked(TEXT, &text[..split]);
-    bytes.extend(masked(0x80 | PING, b"between"));
+    bytes.extend(masked(FIN | PING, b"between"));
     bytes.extend(masked(CONTINUE, b""));
-    bytes.extend(masked(0x80 | CONTINUE, &text[split..]));
+    bytes.extend(masked(FIN | CONTINUE, &text[split..]));
     for byte in bytes {
         socket.send_bytes(&[byte]);
     }
@@ -344,6 +343,7 @@ fn json_split_across_messages_is_reassembled() {
         socket.send(line);
     }
     assert_eq!(socket.json()["type"], "pong");
+
     // An unfinished message is rejected when the next message arrives, which is processed normally.
     socket.send(r#"{"type": "subscribe","#);
     socket.send(r#"{"type": "ping", "request_id": 2}"#);
@@ -351,6 +351,7 @@ fn json_split_across_messages_is_reassembled() {
     assert_eq!(rejected["problem"]["type"], "/problems/malformed-body", "{rejected}");
     assert_eq!(rejected["in_reply_to"], "subscribe");
     assert_eq!(socket.json()["request_id"], 2);
+
     // If no message follows, it is rejected after a timeout.
     socket.send(r#"{"request_id": 3,"#);
     assert_eq!(socket.json()["request_id"], 3);
@@ -363,6 +364,7 @@ fn invalid_handshakes_are_rejected() {
     assert_eq!(plain.status, 426);
     assert_eq!(plain.header("upgrade"), Some("websocket"));
     assert_eq!(plain.json()["type"], "/problems/upgrade-required");
+
     let no_key =
         [("connection", "upgrade"), ("upgrade", "websocket"), ("sec-websocket-version", "13")];
     assert_eq!(request(server.address, "GET /ws/solver", &no_key, b"").status, 426);
@@ -373,6 +375,7 @@ fn invalid_handshakes_are_rejected() {
     assert_eq!(post_json(server.address, "/ws/solver", "{}").status, 405);
     let (response, _) = client::upgrade(server.address, "/ws/solver?flush=1", "");
     assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
+
     let foreign = "origin: http://evil.example\r\n";
     for path in ["/ws/solver", "/api/v1/solve-stream"] {
         let (response, _) = client::upgrade(server.address, path, foreign);

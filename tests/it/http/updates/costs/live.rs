@@ -38,14 +38,11 @@ fn post_update(server: &TestServer, session: &str, update: &Value) -> Value {
 
 #[test]
 fn spec_example_update_is_applied_at_the_acknowledged_version() {
+    // `A` is 10 times the identity, plus the entry that the example changes.
     let order = 1_400;
-    let mut rows = (0..order).collect::<Vec<_>>();
-    let mut cols = vec![];
-    let mut values = vec![];
-    cols.extend(0..order);
-    values.extend(vec![10.0; order]);
-    rows.push(100);
-    cols.push(205);
+    let rows = Vec::from_iter((0..order).chain([100]));
+    let cols = Vec::from_iter((0..order).chain([205]));
+    let mut values = vec![10.0; order];
     values.push(1.5);
     let data = json!({"values": values, "row_indices": rows, "col_indices": cols});
     let body = json!({
@@ -56,6 +53,7 @@ fn spec_example_update_is_applied_at_the_acknowledged_version() {
     let server = TestServer::start();
     let created = post_json(server.address, "/api/v1/sessions", &body.to_string()).json();
     let session = created["session_id"].as_str().unwrap();
+
     let update = SPEC_UPDATE_EXAMPLE.replace("uuid-v4", session);
     let response = post_json(server.address, "/api/v1/swarm/costs", &update);
     let status = response.status;
@@ -74,6 +72,7 @@ fn spec_example_update_is_applied_at_the_acknowledged_version() {
     for (row, (found, expected)) in x.iter().zip(&expected).enumerate() {
         assert!((found - expected).abs() < 1e-11, "row {row}: expected {expected}, found {found}");
     }
+
     // The update's `old_value` is now stale.
     let problem = post_rejected(&server, "/api/v1/swarm/costs", &update, 409, "stale-costs");
     assert_eq!(pointers(&problem), ["/matrix_updates/0/old_value"]);
@@ -209,19 +208,12 @@ fn reused_idempotency_key_with_different_changes_is_a_conflict() {
     for (idempotency_key, pointer) in
         [(r#""sequence": 1"#, "/sequence"), (r#""update_id": "x""#, "/update_id")]
     {
-        post_update(
-            &server,
-            &session,
-            &serde_json::from_str(&keyed_update(idempotency_key, 1.0)).unwrap(),
-        );
+        let original = serde_json::from_str(&keyed_update(idempotency_key, 1.0)).unwrap();
+        post_update(&server, &session, &original);
+
         let path = costs_path(&session);
-        let problem = post_rejected(
-            &server,
-            &path,
-            &keyed_update(idempotency_key, 2.0),
-            409,
-            "idempotency-conflict",
-        );
+        let different = keyed_update(idempotency_key, 2.0);
+        let problem = post_rejected(&server, &path, &different, 409, "idempotency-conflict");
         assert_eq!(pointers(&problem), [pointer]);
     }
 
@@ -306,6 +298,7 @@ fn bulk_updates_are_applied_and_their_errors_are_located() {
         for value in oracle.b.iter_mut() {
             *value += 1.0;
         }
+
         let mut update = json!({
             "set_matrix": {"rows": rows, "cols": cols, "values": values},
             "set_costs": {"indices": Vec::from_iter(0..64), "values": oracle.b},

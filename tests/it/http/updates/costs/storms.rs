@@ -138,15 +138,18 @@ fn sender_that_does_not_read_gets_backpressure_and_loses_nothing() {
         write_half.write_all(b"0\r\n\r\n").unwrap();
     });
 
-    let mut expected = 0;
+    let mut acknowledged = 0_u64;
     let mut last = String::new();
     for ack in Response::read_from(POST_COSTS, socket).lines() {
-        expected += u64::from(ack.contains(&format!("\"line\":{},", expected + 1)));
+        let next_line = format!("\"line\":{},", acknowledged + 1);
+        if ack.contains(&next_line) {
+            acknowledged += 1;
+        }
         last = ack;
     }
     writer.join().unwrap();
 
-    assert_eq!(expected, sent, "{last}");
+    assert_eq!(acknowledged, sent, "{last}");
     let end: Value = serde_json::from_str(&last).unwrap();
     assert_eq!((&end["accepted"], &end["rejected"]), (&json!(sent), &json!(0)));
 }
@@ -202,11 +205,13 @@ fn update_stream_ends_with_its_session() {
     let mut write_half = socket.try_clone().unwrap();
     let mut acks = Response::read_from(POST_COSTS, socket).lines();
     assert!(acks.next().unwrap().contains("accepted"));
+
     let deleted = request(server.address, &format!("DELETE /api/v1/sessions/{session}"), &[], b"");
     assert_eq!(deleted.status, 204);
     write_half.write_all(chunk(&line(0, 1.0, 2)).as_bytes()).unwrap();
     let rejected: Value = serde_json::from_str(&acks.next().unwrap()).unwrap();
     assert_eq!((&rejected["line"], &rejected["status"]), (&json!(2), &json!("rejected")));
+
     let end: Value = serde_json::from_str(&acks.next().unwrap()).unwrap();
     assert_eq!((&end["type"], &end["accepted"]), (&json!("end"), &json!(1)));
     assert_eq!(end["problem"]["type"], rejected["problem"]["type"], "{end}");

@@ -48,9 +48,11 @@ fn verification_of_a_settled_state_matches_client_residuals() {
             oracle.dense[version][40 + version] = 0.125;
             post_json(server.address, &costs_path(&session), &update.to_string());
         }
+
         let x = settled_solution(&server, &session, version as u64);
         let residuals = residuals(&oracle, &x);
         let threshold = 1e-10 * oracle.b.iter().map(|b| b * b).sum::<f64>().sqrt();
+
         let sampled = verify(server.address, &session, json!({}));
         assert_eq!(
             (&sampled["type"], &sampled["session_id"]),
@@ -107,10 +109,12 @@ fn ended_session_can_be_verified_while_its_solution_is_readable() {
             let status = get(server.address, &path).json();
             (!status["end_reason"].is_null()).then_some(())
         });
+
         let solution = get(server.address, &format!("{path}/solution")).json();
         let x: Vec<f64> =
             solution["x"].as_array().unwrap().iter().map(|x| x.as_f64().unwrap()).collect();
         let norm = residuals(&Oracle::new(&system), &x).iter().map(|r| r * r).sum::<f64>().sqrt();
+
         // The same session can be verified repeatedly.
         for _ in 0..3 {
             let all = verify(server.address, &session, json!({"exhaustive": true}));
@@ -126,6 +130,7 @@ fn ended_session_can_be_verified_while_its_solution_is_readable() {
                 (&json!(100), &json!(false))
             );
         }
+
         let query = json!({"session_id": session, "entries": [0]});
         post_rejected(&server, "/api/v1/entries", &query.to_string(), 409, "not-live");
     }
