@@ -36,6 +36,8 @@ pub enum LossCause {
     /// Two primaries have acknowledged different histories of a session, which requires `replicas: 0`.
     /// The store then lost its own, and had no means to reject the other.
     TwoPrimaries,
+    /// Two primaries have given one name to different sessions, which requires `replicas: 0`.
+    NameGivenTwice,
 }
 
 impl LossCause {
@@ -51,6 +53,7 @@ impl LossCause {
             Self::TwoPrimaries => {
                 "the store lost data, and a node from a former primary rewrote it first"
             }
+            Self::NameGivenTwice => "two primaries gave one name to different sessions",
         }
     }
 }

@@ -286,6 +286,10 @@ impl MachinePool {
         sent_at: Moment,
     ) -> Option<LossCause> {
         let store = self.machines[0].store()?;
+        if kind == ChangeKind::Binding && store.is_displaced(session) {
+            return Some(LossCause::NameGivenTwice);
+        }
+
         let margin = store.lease()? + self.clock.now().since(sent_at);
         let is_valid = |excuse: &Excuse| {
             excuse.repeated_at.is_none_or(|at| self.healthy_time_since(at) <= margin)

@@ -224,6 +224,7 @@ fn regression_scenarios_pass() {
         (135, include_str!("../cases/simulations/name-read-from-former-primary-135.yaml")),
         (2466, include_str!("../cases/simulations/superseded-in-two-epochs-2466.yaml")),
         (1, include_str!("../cases/simulations/deletion-with-a-failed-write-1.yaml")),
+        (8352, include_str!("../cases/simulations/deletion-lost-in-a-partition-8352.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();
         assert_eq!(outcome.findings.violations, [], "seed {seed}");
@@ -298,6 +299,40 @@ fn missed_durable_data_is_reported_by_cause() {
     check("at: 510 ms, kind: crash, duration: 1 s", &[]);
     check("node: 2, at: 300 ms, kind: crash, duration: 130 ms", &[]);
     check("at: 420 ms, kind: freeze, duration: 1 s", &[LossCause::OwnerCutOff]);
+}
+
+#[test]
+fn documented_losses_are_attributed_to_their_causes() {
+    let cases = [
+        (
+            18929,
+            include_str!("../cases/simulations/corrupt-session-dropped-before-shutdown-18929.yaml"),
+            LossCause::Corrupted,
+        ),
+        (
+            17247,
+            include_str!("../cases/simulations/confirmation-lost-in-second-failover-17247.yaml"),
+            LossCause::TwoPrimaries,
+        ),
+        (
+            19536,
+            include_str!("../cases/simulations/name-given-by-two-primaries-19536.yaml"),
+            LossCause::NameGivenTwice,
+        ),
+    ];
+    for (seed, text, cause) in cases {
+        let findings = run(text, seed).findings;
+        assert_eq!(findings.violations, [], "seed {seed}");
+        assert!(findings.losses.contains(&cause), "seed {seed}: {:?}", findings.losses);
+    }
+}
+
+#[test]
+fn name_is_not_given_twice_with_replicas() {
+    let text = include_str!("../cases/simulations/name-given-by-two-primaries-19536.yaml");
+    let findings = run(&text.replace("replicas: 0", "replicas: 1"), 19536).findings;
+    assert_eq!(findings.violations, []);
+    assert!(!findings.losses.contains(&LossCause::NameGivenTwice));
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod stream;
 
 use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
@@ -43,6 +44,9 @@ use crate::trace::request_log::{RequestId, RequestLog};
 
 /// The sequence number of the first frame of a session.
 const FIRST_FRAME: u64 = 1;
+
+/// The shortest time before a request that got no response is repeated.
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(1);
 
 /// A simulated client that opens one session, sends its updates, reads its stream and checks every
 /// frame against the invariants.
@@ -276,11 +280,15 @@ impl Client {
                 matches!(error, NodeError::UnknownSession(_))
                     && machines.absence_cause(session).is_none()
             };
-            while let Some(Err(error)) =
-                machines.request(&process, Some(session), label, delete()).await
-                && !is_gone(&error)
-            {
-                clock.sleep(delay).await;
+            loop {
+                match machines.request(&process, Some(session), label, delete()).await {
+                    Some(Ok(())) => return,
+                    Some(Err(error)) if is_gone(&error) => return,
+                    Some(Err(_)) => clock.sleep(delay).await,
+                    None if machines.machine(&process).has_exited(&process) => return,
+                    // A broken link fails at once, so the client must wait before it tries again.
+                    None => clock.sleep(delay.max(MIN_RETRY_DELAY)).await,
+                }
             }
         });
     }

@@ -400,6 +400,10 @@ impl Machine {
         self.clock().skew() != 0
     }
 
+    pub(crate) fn has_exited(&self, process: &Process) -> bool {
+        self.running().is_none_or(|current| current.incarnation != process.incarnation)
+    }
+
     /// Waits until `process` has exited.
     pub(crate) async fn wait_for_exit(&self, process: &Process) {
         let is_same = |current: &Process| current.incarnation == process.incarnation;

@@ -107,6 +107,7 @@ impl Claims {
             let claimed = self.claimed(entry, claim);
             store
                 .change_owner(session, SessionEntry { history: stored_history, writes, ..claimed });
+            store.confirm_versions(session, ownership);
             verified.push((session, Claim { history, ..claim.clone() }));
         }
         store.replicate_authority()?;
@@ -158,6 +159,7 @@ impl Claims {
         };
 
         if outcome.is_ok() {
+            store.confirm_versions(session, ownership);
             store.record_accepted_history(session, self.writer);
         }
         if store.has_enough_replicas() {
@@ -192,7 +194,10 @@ impl Claims {
             StorageWrite::Updates { number, .. } if self.is_intact(&entry, &claim) => {
                 entry.updates.insert(*number, record);
             }
-            _ if is_checkpoint => entry = SessionEntry { snapshot: record, ..Default::default() },
+            _ if is_checkpoint => {
+                let confirmed_version = entry.confirmed_version;
+                entry = SessionEntry { snapshot: record, confirmed_version, ..Default::default() };
+            }
             _ => return Err(StorageError::DataLost),
         }
         claim.writes += 1;
@@ -309,6 +314,17 @@ impl Claims {
     /// Returns whether `entry` has all writes of `claim`.
     fn is_intact(&self, entry: &SessionEntry, claim: &Claim) -> bool {
         self.is_own(entry, claim) && entry.writes == Some(claim.writes)
+    }
+}
+
+impl Contents {
+    /// Records that all stored versions of `session` are confirmed, unless `ownership` is in doubt.
+    fn confirm_versions(&mut self, session: SessionId, ownership: Ownership) {
+        if let Some(entry) = self.sessions.get_mut(&session)
+            && ownership == Ownership::Confirmed
+        {
+            entry.confirmed_version = entry.version;
+        }
     }
 }
 

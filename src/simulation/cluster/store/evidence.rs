@@ -31,6 +31,10 @@ pub(super) struct Evidence {
     /// The process that last bound each session's name, or deleted the session.
     pub authors: BTreeMap<(SessionId, ChangeKind), Writer>,
     pub lost_changes: Vec<LostChange>,
+    /// The sessions whose name only a former primary had when its partition healed.
+    pub named_by_former_primary: BTreeSet<SessionId>,
+    /// The sessions that have lost their name because the two primaries gave it to different ones.
+    pub displaced: BTreeSet<SessionId>,
 
     /// The sessions that a node has dropped in a worker panic, and not restored since.
     pub dropped: BTreeSet<(NodeId, SessionId)>,

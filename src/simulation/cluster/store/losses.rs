@@ -25,6 +25,8 @@ pub(super) struct Loss {
     pub owner: Writer,
     pub epoch: u64,
     versions: RangeInclusive<u64>,
+    /// The start of `versions`, or an earlier version if the store has also lost its confirmation.
+    first_unconfirmed: u64,
     at: Moment,
     /// Whether the records ended with a close marker, so that the owner no longer has the session.
     was_closed: bool,
@@ -132,11 +134,16 @@ impl Contents {
                 || self.evidence.losses.iter().any(|loss| {
                     loss.was_closed && loss.session == session && loss.epoch >= entry.epoch
                 });
+            let first_lost = surviving.map_or(0, |survivor| survivor.version + 1);
+            let first_unconfirmed = surviving
+                .filter(|survivor| survivor.confirmed_version < entry.confirmed_version)
+                .map_or(first_lost, |survivor| survivor.confirmed_version + 1);
             self.evidence.losses.push(Loss {
                 session,
                 owner: entry.owner,
                 epoch: entry.epoch,
-                versions: surviving.map_or(0, |survivor| survivor.version + 1)..=entry.version,
+                versions: first_lost..=entry.version,
+                first_unconfirmed,
                 at: self.clock.now(),
                 was_closed,
                 first_reply_at: None,
@@ -229,8 +236,9 @@ impl Contents {
         }
 
         let is_overruled = |loss: &mut Loss| loss.session == session && loss.owner != writer;
-        for Loss { versions, at, .. } in self.evidence.losses.extract_if(.., is_overruled) {
-            let rollback = Rollback { versions, at, cause: LossCause::TwoPrimaries };
+        for loss in self.evidence.losses.extract_if(.., is_overruled) {
+            let versions = loss.first_unconfirmed..=*loss.versions.end();
+            let rollback = Rollback { versions, at: loss.at, cause: LossCause::TwoPrimaries };
             self.evidence.rollbacks.entry(session).or_default().push(rollback);
         }
     }

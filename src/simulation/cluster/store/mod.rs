@@ -137,6 +137,9 @@ struct SessionEntry {
     writes: Option<u64>,
     /// The latest system version in the records.
     version: u64,
+    /// The latest version that an owner has confirmed. Later ones were written in doubt, and do not
+    /// fence a node from a former primary.
+    confirmed_version: u64,
     /// The checkpoint record. It is empty if the session has no records.
     snapshot: Arc<Vec<u8>>,
     /// The update records after the checkpoint, by number.

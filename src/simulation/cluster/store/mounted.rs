@@ -166,11 +166,11 @@ impl Storage for MountedStore {
 
         let epoch = self.claims.acquire(contents, session, entry.clone())?;
         contents.supersede(session, self.writer, None);
-        contents.evidence.dropped.remove(&(node, session));
-        contents.evidence.given_up.remove(&(self.writer, session));
         if entry.is_damaged && !contents.has_omitted_checkpoint(session, &entry) {
             contents.evidence.corrupted.insert(session);
         }
+        contents.evidence.dropped.remove(&(node, session));
+        contents.evidence.given_up.remove(&(self.writer, session));
         contents.evidence.issued_epochs.entry(session).or_default().push(epoch);
 
         Ok(AcquireOutcome::Acquired(StoredSession {
@@ -242,7 +242,11 @@ impl Storage for MountedStore {
 
         let token = contents.clock.now().since(Moment::default()).as_micros() as u64;
         let apply = |(key, change): &(NameKey, Option<NameChange>)| {
+            let earlier = contents.names.0.get(key).copied();
             let bound = contents.names.apply(key, *change, token);
+            if let Some((earlier, later)) = earlier.zip(bound) {
+                contents.record_rebinding(earlier.session, later.session);
+            }
             if let Some(NameChange::Bind { binding, .. } | NameChange::Rebind(binding)) = change {
                 contents.record_attempt(binding.session, ChangeKind::Binding, self.writer);
                 if bound.is_some_and(|bound| bound.session == binding.session) {

@@ -49,6 +49,12 @@ impl Store {
             .filter_map(excuse)
             .collect()
     }
+
+    /// Returns whether `session` has lost its name to one that the other of two primaries has given
+    /// it to. Both creations may have been acknowledged, so no rule can preserve both names.
+    pub(crate) fn is_displaced(&self, session: SessionId) -> bool {
+        self.contents().evidence.displaced.contains(&session)
+    }
 }
 
 impl Contents {
@@ -72,6 +78,23 @@ impl Contents {
         let has_expired = self.has_lease_expired(author);
         for lost in self.evidence.lost_changes.iter_mut().filter(|lost| lost.author == author) {
             lost.was_cut_off |= has_expired && lost.repeated_at.is_none();
+        }
+    }
+
+    /// Records which `names` of a former primary the current one lacks.
+    pub(super) fn record_former_names(&mut self, names: &NameTable) {
+        for (key, binding) in &names.0 {
+            if self.names.0.get(key).is_none_or(|current| current.session != binding.session) {
+                self.evidence.named_by_former_primary.insert(binding.session);
+            }
+        }
+    }
+
+    /// Records that a name which was bound to `earlier` is now bound to `later`.
+    pub(super) fn record_rebinding(&mut self, earlier: SessionId, later: SessionId) {
+        let former = &self.evidence.named_by_former_primary;
+        if earlier != later && (former.contains(&earlier) || former.contains(&later)) {
+            self.evidence.displaced.insert(earlier);
         }
     }
 

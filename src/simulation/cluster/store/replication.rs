@@ -166,6 +166,7 @@ impl Store {
                 .evidence
                 .diverged
                 .extend(owners.filter(|(owner, _)| owner.node == partition.node));
+            contents.record_former_names(&former_primary.names);
         }
     }
 
