@@ -61,7 +61,7 @@ struct Arguments {
     /// Each is {"edge": name, "weight"?, "shift"?, "offset"?}. Weight 0 is an outage.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     edge_updates: Option<Value>,
-    /// Each is {"output": name, "limit"?} or has "min"?, "max"?. It replaces both limits.
+    /// Each is {"output": name, "limit"?, "min"?, "max"?}.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     limits: Option<Value>,
     #[schemars(with = "Option<Vec<String>>")]
@@ -72,7 +72,7 @@ struct Arguments {
     /// New labels, which the other fields can use.
     #[schemars(with = "Option<Vec<String>>")]
     add_nodes: Option<Value>,
-    /// The labels in `add_nodes` that are at potential 0.
+    /// New labels at potential 0.
     #[schemars(with = "Option<Vec<String>>")]
     ground: Option<Value>,
     /// Each is {"from", "to", "weight", "name"?, "shift"?, "offset"?, "limit"?}. Or an array per field.

@@ -1,4 +1,4 @@
-//! Tests that data of an unknown format in Redis is refused and left as it is. `links.rs` covers
+//! Tests that data of an unknown format in Redis is refused and left as it is. `links/` covers
 //! the messages between nodes.
 
 use std::fs;

@@ -28,7 +28,7 @@ class ErrorBound(_ErrorBound, total=False):
     absolute: float
 
 
-# Frames: `stream/frame.rs`.
+# Frames: `stream/frame/`.
 
 
 class _Envelope(TypedDict):
