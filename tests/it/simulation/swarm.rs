@@ -319,6 +319,16 @@ fn documented_losses_are_attributed_to_their_causes() {
             include_str!("../cases/simulations/name-given-by-two-primaries-19536.yaml"),
             LossCause::NameGivenTwice,
         ),
+        (
+            5061,
+            include_str!("../cases/simulations/evicted-on-a-former-primary-5061.yaml"),
+            LossCause::NotInMemory,
+        ),
+        (
+            14614,
+            include_str!("../cases/simulations/claim-without-data-14614.yaml"),
+            LossCause::OwnerFailed,
+        ),
     ];
     for (seed, text, cause) in cases {
         let findings = run(text, seed).findings;

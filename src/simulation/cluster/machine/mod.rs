@@ -176,6 +176,7 @@ enum RunState {
 struct ProcessSink {
     trace: Trace,
     phases: Arc<Mutex<PhaseTracker>>,
+    store: Option<Store>,
     is_alive: Arc<AtomicBool>,
 }
 
@@ -183,6 +184,9 @@ impl EventSink for ProcessSink {
     fn accept(&self, record: Record, scope: &Scope) {
         if self.is_alive.load(Ordering::Relaxed) {
             self.phases.lock().unwrap_or_else(PoisonError::into_inner).observe(&record.event);
+            if let Some(store) = &self.store {
+                store.observe_residence(record.node, &record.event);
+            }
             self.trace.accept(record, scope);
         }
     }
@@ -255,7 +259,12 @@ impl Machine {
 
         let trace = trace.clone();
         let phases = Arc::clone(phases);
-        let sink = Arc::new(ProcessSink { trace, phases, is_alive: Arc::clone(&is_alive) });
+        let sink = Arc::new(ProcessSink {
+            store: self.0.store.clone(),
+            trace,
+            phases,
+            is_alive: Arc::clone(&is_alive),
+        });
         let cpu = self.0.cpu.for_process(&is_alive);
         let mounted = store.as_ref().map(|store| store.mount(environment.node).on_cpu(cpu.clone()));
         let key = mounted.as_ref().filter(|_| !self.0.is_single_node).map(|mounted| mounted.key());

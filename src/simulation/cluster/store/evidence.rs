@@ -38,6 +38,8 @@ pub(super) struct Evidence {
 
     /// The sessions that a node has dropped in a worker panic, and not restored since.
     pub dropped: BTreeSet<(NodeId, SessionId)>,
+    /// The sessions that a process has evicted, and not restored since.
+    pub evicted: BTreeSet<(Writer, SessionId)>,
     /// The sessions that a process has given up after a takeover, and has not acquired since.
     pub given_up: BTreeSet<(Writer, SessionId)>,
     /// The sessions that a process has owned on a former primary, and has not written or given up since.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use weir_policy::ids::{NodeId, SessionId, SystemVersion};
 use weir_policy::names::NameTable;
+use weir_runtime::event::Event;
 use weir_runtime::moment::Moment;
 
 use super::{Contents, SessionEntry, Store, Writer};
@@ -28,7 +29,7 @@ pub(super) struct Loss {
     /// The start of `versions`, or an earlier version if the store has also lost its confirmation.
     first_unconfirmed: u64,
     at: Moment,
-    /// Whether the records ended with a close marker, so that the owner no longer has the session.
+    /// Whether the owner had closed the session before the loss, and so no longer has it.
     was_closed: bool,
     /// Time of the store's first reply to the owner after the latest loss of data or failed call.
     first_reply_at: Option<Moment>,
@@ -72,6 +73,23 @@ impl Store {
     /// Records that a worker of `node` panics while it has the only copy of `session` in memory.
     pub(crate) fn record_worker_failure(&self, node: NodeId, session: SessionId) {
         self.contents().evidence.dropped.insert((node, session));
+    }
+
+    /// Records which sessions `node` evicts and restores. The records do not always show that: the
+    /// close marker may have gone to a former primary.
+    pub(crate) fn observe_residence(&self, node: NodeId, event: &Event) {
+        let (Event::SessionOpened { session, .. } | Event::SessionEvicted { session, .. }) = *event
+        else {
+            return;
+        };
+
+        let mut contents = self.contents();
+        let writer = Writer { node, process: contents.processes[&node] };
+        if matches!(event, Event::SessionEvicted { .. }) {
+            contents.evidence.evicted.insert((writer, session));
+        } else {
+            contents.evidence.evicted.remove(&(writer, session));
+        }
     }
 
     /// Returns the rollbacks of a session, oldest first.
@@ -131,6 +149,7 @@ impl Contents {
                 self.sessions.get(&session).filter(|survivor| !survivor.snapshot.is_empty());
             // An earlier loss may have removed the close marker.
             let was_closed = entry.is_closed()
+                || self.evidence.evicted.contains(&(entry.owner, session))
                 || self.evidence.losses.iter().any(|loss| {
                     loss.was_closed && loss.session == session && loss.epoch >= entry.epoch
                 });
@@ -231,7 +250,9 @@ impl Contents {
     /// Records that the store has accepted the history of `writer` for `session`. If that comes from a
     /// former primary, it now wins over the history that the new primary has lost.
     pub(super) fn record_accepted_history(&mut self, session: SessionId, writer: Writer) {
-        if !self.evidence.diverged.remove(&(writer, session)) {
+        // A writer that has evicted the session has no data to put in place of the lost history.
+        let was_diverged = self.evidence.diverged.remove(&(writer, session));
+        if !was_diverged || self.evidence.evicted.contains(&(writer, session)) {
             return;
         }
 

@@ -170,6 +170,7 @@ impl Storage for MountedStore {
             contents.evidence.corrupted.insert(session);
         }
         contents.evidence.dropped.remove(&(node, session));
+        contents.evidence.evicted.remove(&(self.writer, session));
         contents.evidence.given_up.remove(&(self.writer, session));
         contents.evidence.issued_epochs.entry(session).or_default().push(epoch);
 
