@@ -34,31 +34,54 @@ const alertsOf = nodes =>
 
 const countReachable = validators => validators.filter(({ address }) => address).length;
 
-/** Returns the headline, detail and severity of the verdict. Latencies do not count: large systems exceed the targets. */
-export function summarizeCluster({ nodes, departed_nodes, validators, quorum }) {
+/**
+ * Returns the `text` and the `severity` of each problem with the nodes, the validators and the alerts. Latencies are no
+ * problem, because large systems exceed the targets.
+ */
+function findProblems({ nodes, validators, quorum }) {
   const problems = [];
-  const alerts = alertsOf(nodes);
-  const missing = validators.length - countReachable(validators);
-  for (const [status, [label, severity]] of Object.entries(NODE_STATES).reverse()) {
+
+  const statesWorstFirst = Object.entries(NODE_STATES).reverse();
+  for (const [status, [label, severity]] of statesWorstFirst) {
     const count = nodes.filter(node => statusOf(node) === status).length;
-    if (count && status !== 'ok') problems.push([`${countOf(count, 'node')} ${label.toLowerCase()}`, severity]);
+    if (count && status !== 'ok') problems.push({ text: `${countOf(count, 'node')} ${label.toLowerCase()}`, severity });
   }
-  if (countReachable(validators) < quorum) problems.push(['no quorum', 'error']);
-  else if (missing) problems.push([`${countOf(missing, 'validator')} unreachable`, 'warning']);
-  if (alerts.length) problems.push([countOf(alerts.length, 'alert'), severityOf(alerts[0])]);
 
-  const down = departed_nodes.length ? ` Down: ${departed_nodes.map(({ name }) => name).join(', ')}.` : '';
-  const subject = nodes[0].address ? 'Cluster' : 'Server';
-  if (!problems.length)
-    return [
-      `${subject} healthy.`,
-      nodes[0].address ? `${countOf(nodes.length, 'node')}, no alerts.${down}` : 'No alerts.',
-      'ok',
-    ];
+  const reachable = countReachable(validators);
+  const unreachable = validators.length - reachable;
+  if (reachable < quorum) {
+    problems.push({ text: 'no quorum', severity: 'error' });
+  } else if (unreachable) {
+    problems.push({ text: `${countOf(unreachable, 'validator')} unreachable`, severity: 'warning' });
+  }
 
-  const detail = toSentence(problems.map(([text]) => text).join(', ')) + down;
-  const isCritical = problems.some(([, severity]) => severity === 'error');
-  return isCritical ? [`${subject} unhealthy.`, detail, 'error'] : [`${subject} needs attention.`, detail, 'warning'];
+  const alerts = alertsOf(nodes);
+  if (alerts.length) {
+    const [worstAlert] = alerts;
+    problems.push({ text: countOf(alerts.length, 'alert'), severity: severityOf(worstAlert) });
+  }
+  return problems;
+}
+
+/** Returns the health of the cluster as the arguments of `showStatus`: a headline, a detail and a severity. */
+export function summarizeCluster(cluster) {
+  const { nodes, departed_nodes } = cluster;
+  // A server that is not part of a cluster has no address.
+  const isCluster = Boolean(nodes[0].address);
+  const subject = isCluster ? 'Cluster' : 'Server';
+  const departedNames = departed_nodes.map(({ name }) => name);
+  const departedNote = departedNames.length ? ` Down: ${departedNames.join(', ')}.` : '';
+
+  const problems = findProblems(cluster);
+  if (!problems.length) {
+    const detail = isCluster ? `${countOf(nodes.length, 'node')}, no alerts.${departedNote}` : 'No alerts.';
+    return [`${subject} healthy.`, detail, 'ok'];
+  }
+
+  const detail = toSentence(problems.map(({ text }) => text).join(', ')) + departedNote;
+  const hasError = problems.some(({ severity }) => severity === 'error');
+  if (hasError) return [`${subject} unhealthy.`, detail, 'error'];
+  return [`${subject} needs attention.`, detail, 'warning'];
 }
 
 export function renderCluster(cluster) {

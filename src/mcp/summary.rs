@@ -76,27 +76,40 @@ pub(crate) struct Entry {
 }
 
 /// Returns the selected entries of `x`, or else the largest ones. O(n).
+///
+/// With a selection, `x` and `labels` have only the selected entries, and `indices` has their indices in
+/// the whole solution. Without one, a position in `x` is that index.
 fn entries(ReadResult { indices, labels, .. }: &ReadResult, x: &[f64]) -> Vec<Entry> {
-    // With a selection, `x` and `labels` have one item for each of `indices`.
-    let label = |place: usize| labels.as_ref().map(|labels| &labels[place]);
-    let entry = |(place, index)| Entry { index, label: label(place).cloned(), value: x[place] };
+    let label = |position: usize| labels.as_ref().map(|labels| &labels[position]);
+    let entry = |position: usize, index: u32| Entry {
+        index,
+        label: label(position).cloned(),
+        value: x[position],
+    };
     if let Some(indices) = indices {
-        return indices.iter().copied().enumerate().map(entry).collect();
+        return indices
+            .iter()
+            .enumerate()
+            .map(|(position, &index)| entry(position, index))
+            .collect();
     }
 
     // An empty label marks a vacant position.
-    let occupied = (0..x.len()).filter(|&index| label(index).is_none_or(|label| !label.is_empty()));
-    let mut largest = largest_entries(x, occupied);
+    let is_occupied = |&position: &usize| label(position).is_none_or(|label| !label.is_empty());
+    let mut shown = largest_entries(x, (0..x.len()).filter(is_occupied));
 
-    let mut label_bytes = 0;
-    largest.retain(|&index| {
-        label_bytes += label(index).map_or(0, |label| string_bytes(label));
-        label_bytes <= MAX_LABEL_BYTES
+    // Keep the largest entries whose labels fit together.
+    let mut total_label_bytes = 0;
+    shown.retain(|&position| {
+        total_label_bytes += label(position).map_or(0, |label| string_bytes(label));
+        total_label_bytes <= MAX_LABEL_BYTES
     });
+
+    // A system that is small enough to be shown in full is listed by index.
     if x.len() <= LARGEST_ENTRIES {
-        largest.sort_unstable();
+        shown.sort_unstable();
     }
-    largest.into_iter().map(|index| entry((index, index as u32))).collect()
+    shown.into_iter().map(|position| entry(position, position as u32)).collect()
 }
 
 /// Returns the [`LARGEST_ENTRIES`] of `candidates` at which `|x|` is largest, in descending order.

@@ -1,5 +1,9 @@
 //! The inputs and effects of the session state machine, which are its only interface to the
 //! outside.
+//!
+//! The session's actor turns each message into an [`Input`], and performs the resulting [`Effect`]s in
+//! order. A *quantum* is one time slice of the session's solver on a worker. The *directory* is the actor
+//! that holds the sessions of a node, and the *store* persists them.
 
 use std::time::Duration;
 
@@ -27,6 +31,7 @@ use crate::solve::{FinishedSetup, Quantum, QuantumReport, Solve, SourcedUpdate, 
 /// An event that a session's state machine handles: a client request, a result from a worker, the
 /// store or another actor, or an expired timer.
 pub enum Input {
+    /// The actor has started. This is the first input.
     Started,
     /// A client's batch of updates to `A` or `b`, each to be applied atomically.
     Updates {
@@ -34,6 +39,7 @@ pub enum Input {
         span: Option<SpanIds>,
         reply_to: oneshot::Sender<UpdateReply>,
     },
+    /// A request to read the session.
     Query {
         query: Query,
         reply_to: oneshot::Sender<QueryReply>,
@@ -46,9 +52,11 @@ pub enum Input {
     /// The results of a quantum have been published. The session now continues, or ends if that was
     /// requested during the quantum.
     QuantumPublished {
+        /// How the solve ended, if it did so in this quantum.
         outcome: Option<Outcome>,
+        /// The reason for an end that was requested during the quantum.
         end_reason: Option<EndReason>,
-        /// How long the worker spent on the solver time slice (quantum) that just ended.
+        /// How long the worker spent on the quantum.
         elapsed: Duration,
     },
     /// A background setup, such as a factorization, completed on a worker; `None` if it was
@@ -63,30 +71,35 @@ pub enum Input {
     /// The result of a verification that the session requested itself; `None` if it could not be
     /// run.
     Verified(Option<Verification>),
+    /// The drift detector has found that the solve needs a correction.
     DriftDetected(Drift),
+    /// A client requests a certificate: a solution that a quorum of validators has signed.
     Certificate(RequestCertificate),
+    /// The consensus coordinator asks for a state to certify, or reports the result of a vote.
     Coordinator(FromCoordinator),
     Subscribe(Subscribe),
+    /// A subscriber has finished, disconnected or stalled.
     SubscriberGone(SubscriptionId, LeaveReason),
     /// The session is about to be stopped, because it has outgrown this quota.
     OverQuota(QuotaError),
+    /// The directory ends the session.
     Stop {
         reason: EndReason,
         /// Notified once every subscriber has received the `end` frame or left.
         reply_to: oneshot::Sender<()>,
     },
+    /// The directory asks the session to leave memory, which it does if it is still idle.
     Evict,
-    /// For how many milliseconds another node may have owned the session; `None` once ownership is
-    /// confirmed again. See [`Outdated`](crate::messages::Outdated).
+    /// Another node may have owned the session for this many milliseconds. `None` means that the
+    /// ownership of this node is confirmed again.
     Outdated(Option<u32>),
-    /// One of the session's timers expired: its deadline, heartbeat, idle check, wait for a
-    /// subscriber, or store retry.
+    /// A timer other than [`Timer::AgentExpiry`] has expired.
     TimerFired(Timer),
-    /// [`Timer::AgentExpiry`] has fired.
+    /// [`Timer::AgentExpiry`] has expired. The actor adds whether agents can reach the session.
     ExpiryCheck(Reachability),
 }
 
-/// Whether the node lets updates through to a session. It does not without a lease, or while the
+/// Whether updates can reach a session. The node rejects them while it has no lease, or while the
 /// store is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reachability {
@@ -142,10 +155,13 @@ pub enum Effect {
     /// Asks the directory to evict the session, which is persistent and has reached its idle
     /// timeout.
     RequestEviction,
-    /// Marks the session as leaving this node because it is evicting itself or was taken over, so
-    /// that lookups go to the directory. Precedes every effect that would reveal the departure.
+    /// Marks the session as leaving this node, so that lookups go to the directory. The session is
+    /// being evicted, or another node has taken it over. This precedes every effect from which a client
+    /// could learn that.
     MarkDeparted,
+    /// Reports to the directory that the session has ended.
     Ended(SessionEnded),
+    /// Passes an event to the recorder of the environment.
     Record(Event),
     /// Schedules [`Input::TimerFired`] after the delay, replacing any pending timer of the same
     /// kind.
@@ -163,13 +179,14 @@ pub enum Effect {
 /// or why the whole batch failed.
 pub(crate) type UpdateReply = Result<UpdateVerdicts, NodeError>;
 
-/// What a session's timer is for: its deadline, a heartbeat, an idle check, the wait for a
-/// subscriber, a store retry, or the expiry of agents. At most one of each kind is pending.
+/// The timers of a session. At most one of each kind is pending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
     /// The session's time budget or maximum duration has elapsed.
     Deadline,
+    /// A heartbeat for the subscribers may be due.
     Heartbeat,
+    /// The session checks whether it has become idle.
     IdleCheck,
     /// The grace period for a subscriber to reconnect has elapsed without one, so the session ends.
     Linger,
@@ -188,7 +205,7 @@ pub struct ResidualSamples {
     /// Largest relative gap between the residual that the solver maintains incrementally and the
     /// recomputed `b − A x`.
     pub residual_gap: f64,
-    /// Whether the method was switched or a correction was applied since the previous samples,
-    /// which makes them irrelevant.
+    /// Whether the method was switched or a correction was applied since the previous samples. These
+    /// samples must then not be compared with the earlier ones.
     pub is_new_run: bool,
 }

@@ -1,4 +1,4 @@
-//! Numbers a session's frames and fans them out to its subscribers.
+//! Fans out a session's frames to its subscribers. The session has already numbered them.
 //!
 //! Frames that a late subscriber needs, such as setups, method changes and errors, are retained.
 //! Recent frames are also stored for replay after a reconnect.

@@ -17,7 +17,27 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Destination {
     /// The URL without credentials.
     url: Uri,
-    credentials: Option<(String, String)>,
+    credentials: Option<Credentials>,
+}
+
+/// The credentials of a URL. They do not implement `Debug`, so that the password cannot reach a log.
+#[derive(Clone)]
+struct Credentials {
+    user: String,
+    password: String,
+}
+
+impl Credentials {
+    /// Parses the percent-encoded `user:password` or `user` of a URL. Returns `None` if it is empty.
+    fn parse(user_info: &str) -> Option<Self> {
+        if user_info.is_empty() {
+            return None;
+        }
+
+        let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+        let (user, password) = user_info.split_once(':').unwrap_or((user_info, ""));
+        Some(Self { user: decode(user), password: decode(password) })
+    }
 }
 
 /// Why a URL is not a [`Destination`]. It does not quote the URL, which may contain a password.
@@ -30,30 +50,38 @@ pub enum InvalidUrl {
 }
 
 impl Destination {
-    /// Parses `url`, and appends `path` unless the URL already ends with it.
+    /// Parses `url`, and appends the `endpoint` path unless the URL already ends with it. With an empty
+    /// `endpoint`, the path of the URL is used as it is.
     ///
     /// # Errors
     /// See [`InvalidUrl`].
-    pub fn parse(url: &str, path: &str) -> Result<Self, InvalidUrl> {
-        let parts = url.split_once("://").filter(|(scheme, _)| ["http", "https"].contains(scheme));
-        let (scheme, rest) = parts.ok_or(InvalidUrl::Scheme)?;
-        let (authority, base) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let (user_info, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+    pub fn parse(url: &str, endpoint: &str) -> Result<Self, InvalidUrl> {
+        // The form is `scheme://[user_info@]host[:port][path]`.
+        let (scheme, after_scheme) = url.split_once("://").ok_or(InvalidUrl::Scheme)?;
+        if !["http", "https"].contains(&scheme) {
+            return Err(InvalidUrl::Scheme);
+        }
+        let path_start = after_scheme.find('/').unwrap_or(after_scheme.len());
+        let (authority, path) = after_scheme.split_at(path_start);
+        let (user_info, host_and_port) = authority.rsplit_once('@').unwrap_or(("", authority));
 
-        let base = if path.is_empty() { base } else { base.trim_end_matches('/') };
-        let url = format!("{scheme}://{host}{}{path}", base.trim_end_matches(path));
+        let prefix = if endpoint.is_empty() {
+            path
+        } else {
+            path.trim_end_matches('/').trim_end_matches(endpoint)
+        };
+        let url = format!("{scheme}://{host_and_port}{prefix}{endpoint}");
         let url: Uri = url.parse().map_err(|_| InvalidUrl::Syntax)?;
 
-        let name = url.host().unwrap_or_default();
-        let has_invalid_port = name != host && url.port().is_none();
-        if name.is_empty() || has_invalid_port || rest.contains(['?', '#']) {
+        // `Uri` accepts an invalid port, such as 99999, and then reports that there is none.
+        let host = url.host().unwrap_or_default();
+        let has_invalid_port = host != host_and_port && url.port().is_none();
+        let has_query_or_fragment = after_scheme.contains(['?', '#']);
+        if host.is_empty() || has_invalid_port || has_query_or_fragment {
             return Err(InvalidUrl::Syntax);
         }
 
-        let decode = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
-        let (user, password) = user_info.split_once(':').unwrap_or((user_info, ""));
-        let credentials = (!user_info.is_empty()).then(|| (decode(user), decode(password)));
-        Ok(Self { url, credentials })
+        Ok(Self { url, credentials: Credentials::parse(user_info) })
     }
 
     /// Returns the URL without its credentials.
@@ -77,7 +105,7 @@ impl Destination {
         for header in headers {
             request = request.insert_header(header);
         }
-        if let Some((user, password)) = &self.credentials {
+        if let Some(Credentials { user, password }) = &self.credentials {
             request = request.basic_auth(user, password);
         }
 
@@ -95,7 +123,7 @@ impl std::fmt::Debug for Destination {
     }
 }
 
-/// The counters of one destination.
+/// The metrics that count the failed deliveries to one destination.
 #[derive(Debug, Clone)]
 pub(crate) struct Delivery {
     /// Alerts or spans that never arrived.
@@ -111,9 +139,10 @@ pub(crate) struct OutageLog {
 }
 
 impl OutageLog {
+    /// Records the `result` of a post. `payload` names what was sent, such as `alerts`.
     pub(crate) fn record(
         &mut self,
-        what: &str,
+        payload: &str,
         destination: &Destination,
         result: &Result<(), String>,
     ) {
@@ -123,10 +152,13 @@ impl OutageLog {
         match result {
             Err(error) if !was_failing => tracing::warn!(
                 event = "export_failing",
-                "cannot send {what} to {url}: {error}; check the URL and the service behind it"
+                "cannot send {payload} to {url}: {error}; check the URL and the service behind it"
             ),
             Ok(()) if was_failing => {
-                tracing::info!(event = "export_recovered", "sending {what} to {url} works again");
+                tracing::info!(
+                    event = "export_recovered",
+                    "sending {payload} to {url} works again"
+                );
             }
             Err(_) | Ok(()) => {}
         }
@@ -153,6 +185,8 @@ mod tests {
             assert_eq!(parse(url), Err(InvalidUrl::Syntax), "{url}");
         }
         let credentials = Destination::parse("http://me:p%40ss@am", "").unwrap().credentials;
-        assert_eq!(credentials, Some(("me".to_owned(), "p@ss".to_owned())));
+        let Credentials { user, password } = credentials.unwrap();
+        assert_eq!(user, "me");
+        assert_eq!(password, "p@ss");
     }
 }

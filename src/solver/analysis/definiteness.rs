@@ -50,15 +50,18 @@ impl Definiteness {
         if !symmetry.holds_up_to_rounding() {
             return Self::NotSymmetric;
         }
+
+        // A symmetric H-matrix is definite if its diagonal has one sign.
         let n = stats.diagonals.len();
-        let proven = symmetry.values && h_matrix.is_some();
+        let is_symmetric_h_matrix = symmetry.values && h_matrix.is_some();
         let all_negative = stats.diagonal.negatives == n;
-        if proven && stats.diagonal.smallest > 0.0 {
+        if is_symmetric_h_matrix && stats.diagonal.smallest > 0.0 {
             return Self::Positive;
         }
-        if proven && all_negative {
+        if is_symmetric_h_matrix && all_negative {
             return Self::Negative;
         }
+
         let nonpositive_row =
             stats.diagonal.first_zero.into_iter().chain(stats.diagonal.first_negative).min();
         if let Some(row) = nonpositive_row

@@ -1,8 +1,13 @@
 //! The number of negative eigenvalues of a real symmetric matrix.
 //!
-//! A factor `F = L D Lᵀ` has as many as `D` (Sylvester's law of inertia). So has `A`, if no matrix
-//! between `F` and `A` is singular. That holds if iterative refinement with `F` converges, so `F` may be
-//! inaccurate, or the factor of a perturbed `A`.
+//! Let `F = L D Lᵀ` be a computed factorization of `A`. By Sylvester's law of inertia, `F` has as many
+//! negative eigenvalues as `D`. But `F` differs from `A` by rounding errors, and by any perturbation of
+//! the pivots, so the count is verified by iterative refinement:
+//!
+//! 1. A step of refinement multiplies the error by `G = I − F⁻¹ A`. If that converges, all eigenvalues of
+//!    `G` are less than 1 in magnitude.
+//! 2. The symmetric matrix `F + t (A − F) = F (I − t G)` is then nonsingular for all `t` from 0 to 1.
+//! 3. No eigenvalue therefore passes through 0 on the way from `F` to `A`, and both have the same count.
 
 use super::assessment::TestWorkspace;
 use super::condition::random_values;
@@ -18,14 +23,18 @@ use crate::types::cancel::CancelToken;
 /// limits the rounding errors of the factor, and a smaller one admits a larger condition number.
 const PERTURBATIONS: [f64; 4] = [1e-8, 1e-11, 1e-14, 1e-5];
 
-/// Refinement converges if it reduces a random error to this size within so many steps. An
-/// eigenvector that it does not reduce would have to be nearly orthogonal to that error.
+/// Refinement is taken to converge if it reduces a random error of size 1 to this size within
+/// [`MAX_STEPS`]. That misleads only if the error has almost no component along an eigenvector of `G` that
+/// does not decay.
 const CONVERGED_ERROR: f64 = 1e-18;
 const MAX_STEPS: usize = 60;
 
 impl Factor {
     /// Returns the number of negative eigenvalues of the symmetric `rows`, or `None` if it cannot be
-    /// verified. This ready factor is used if it is a symmetric factor of `rows`.
+    /// verified.
+    ///
+    /// It tries this factor, which must be complete, then the test for a quasidefinite matrix, and then
+    /// factors of perturbed copies.
     ///
     /// # Errors
     /// Fails if another factor would exceed the memory limit of this one, or on cancellation.
@@ -37,6 +46,7 @@ impl Factor {
         if let Some(count) = self.verified_count(rows.into(), cancel)? {
             return Ok(Some(count));
         }
+
         let options = FactorOptions {
             max_memory_bytes: self.options.max_memory_bytes.saturating_sub(self.memory_bytes()),
             max_work: f64::INFINITY,
@@ -45,10 +55,13 @@ impl Factor {
         if let Some(count) = count_if_quasidefinite(rows, options, cancel)? {
             return Ok(Some(count));
         }
+
         let scaling = Scaling::new(rows.into(), cancel);
-        let units = Vec::from_iter((0..rows.count()).map(|row| scaling.unit(row, row)));
-        for amount in PERTURBATIONS {
-            let Some(perturbed) = symmetrized(rows, &units, amount) else { continue };
+        let diagonal_scales = Vec::from_iter((0..rows.count()).map(|row| scaling.unit(row, row)));
+        for perturbation in PERTURBATIONS {
+            let Some(perturbed) = perturbed_copy(rows, &diagonal_scales, perturbation) else {
+                continue;
+            };
             let mut factor = Self::new(options);
             if factor.compute_static(Rows::from_matrix(&perturbed).into(), cancel)?
                 && let Some(count) = factor.verified_count(rows.into(), cancel)?
@@ -59,8 +72,8 @@ impl Factor {
         Ok(None)
     }
 
-    /// Returns the number of negative pivots, if this factor is symmetric and refines solutions of
-    /// `matrix`.
+    /// Returns the number of negative eigenvalues of `D`. Returns `None` unless this factor has the form
+    /// `L D Lᵀ`, and refinement with it converges for `matrix`.
     fn verified_count(
         &self,
         matrix: MatrixView,
@@ -69,9 +82,11 @@ impl Factor {
         let Some(count) = self.static_lu().and_then(StaticLu::negative_eigenvalues) else {
             return Ok(None);
         };
-        let units = vec![1.0; matrix.order()];
+
+        let initial_error_sizes = vec![1.0; matrix.order()];
         let workspace = &mut TestWorkspace::default();
-        for error in self.refinement_errors(matrix, &units, workspace).take(MAX_STEPS) {
+        let errors = self.refinement_errors(matrix, &initial_error_sizes, workspace);
+        for error in errors.take(MAX_STEPS) {
             if cancel.is_cancelled() {
                 return Err(FactorError::Cancelled);
             }
@@ -83,9 +98,11 @@ impl Factor {
     }
 }
 
-/// Returns the number of negative diagonal entries, if they form a negative definite block and the
-/// others a positive definite one. That is the number of negative eigenvalues, however ill-conditioned
-/// the whole matrix is.
+/// Returns the number of negative eigenvalues if the matrix is quasidefinite, and otherwise `None`.
+///
+/// It is quasidefinite if the unknowns with a negative diagonal entry form a negative definite block, and
+/// the others a positive definite one. The count is then the order of the first block, however
+/// ill-conditioned the whole matrix is.
 ///
 /// Source: Vanderbei, *Symmetric quasidefinite matrices*, SIAM J. Optim. 5 (1995).
 fn count_if_quasidefinite(
@@ -95,10 +112,13 @@ fn count_if_quasidefinite(
 ) -> Result<Option<usize>, FactorError> {
     let signs =
         Vec::from_iter((0..rows.count()).map(|row| rows.diagonal(row).unwrap_or(0.0).signum()));
+
+    // Both blocks, with the negative one negated. This has a Cholesky factor if both are definite.
     let blocks = triplets(rows)
         .filter(|&(row, col, _)| signs[row as usize] == signs[col as usize])
         .map(|(row, col, value)| (row, col, signs[row as usize] * value));
     let Some(blocks) = from_triplets(rows.count(), blocks) else { return Ok(None) };
+
     let mut factor = Factor { options, ..Factor::cholesky(EliminationOrder::Auto) };
     let workspace = &mut FactorWorkspace::default();
     match factor.complete_cholesky(Rows::from_matrix(&blocks).into(), workspace, cancel) {
@@ -108,12 +128,16 @@ fn count_if_quasidefinite(
     }
 }
 
-/// Returns `(A + Aᵀ) / 2`, with each diagonal entry moved away from 0 by about `amount` of its unit.
-fn symmetrized(rows: Rows, units: &[f64], amount: f64) -> Option<CsrMatrix> {
+/// Returns `(A + Aᵀ) / 2` with each diagonal entry moved away from 0, or `None` on overflow. A zero
+/// becomes negative.
+///
+/// `diagonal_scales` has the size of each diagonal entry that equilibration would scale to 1. An entry
+/// moves by `perturbation` times that size, times a pseudorandom factor from 0.5 to 1.5.
+fn perturbed_copy(rows: Rows, diagonal_scales: &[f64], perturbation: f64) -> Option<CsrMatrix> {
     let halves = triplets(rows)
         .flat_map(|(row, col, value)| [(row, col, value / 2.0), (col, row, value / 2.0)]);
-    let shifts = (0..).zip(units).zip(random_values()).map(|((row, unit), random)| {
-        let shift = amount * unit * (1.0 + random / 2.0);
+    let shifts = (0..).zip(diagonal_scales).zip(random_values()).map(|((row, scale), random)| {
+        let shift = perturbation * scale * (1.0 + random / 2.0);
         let is_positive = rows.diagonal(row as usize).is_some_and(|diagonal| diagonal > 0.0);
         (row, row, if is_positive { shift } else { -shift })
     });

@@ -10,8 +10,8 @@ use super::condition::NEARLY_SINGULAR;
 use super::{Condition, Factor, Kernel};
 use crate::sparse::kernel::larger;
 
-/// The largest quotient of the ratios by which two pivots have changed, and the largest growth of the
-/// solution.
+/// The limit on two measures of change since the last test: the largest ratio of a new pivot to its old
+/// value over the smallest such ratio, and the growth of the solution for the probe.
 const MAX_CHANGE: f64 = 16.0;
 
 #[derive(Debug, Clone, Default)]
@@ -20,6 +20,7 @@ pub(super) struct LastTest {
     condition: Option<Condition>,
     /// The magnitude of the inverse of each pivot.
     inverses: Vec<f64>,
+    /// The right-hand side of the test.
     probe: Vec<f64>,
 }
 
@@ -45,27 +46,41 @@ impl LastTest {
         workspace: &mut TestWorkspace,
     ) -> Option<Condition> {
         let tested = self.condition.filter(|condition| !condition.is_nearly_singular())?;
-        let mut inverses = self.inverses.iter();
-        let mut smallest = f64::INFINITY;
-        let mut largest = 0.0;
-        factor.kernel().for_each_inverse_pivot(|inverse| {
-            let ratio = inverses.next().map_or(f64::INFINITY, |tested| inverse.l1_norm() / tested);
-            smallest = if ratio < smallest { ratio } else { smallest };
-            largest = larger(largest, ratio);
-        });
-        if !(1.0..=MAX_CHANGE).contains(&(largest / smallest)) {
+
+        let ratios = self.inverse_pivot_ratios(factor.kernel());
+        // This also rejects NaN.
+        if !(1.0..=MAX_CHANGE).contains(&(ratios.largest / ratios.smallest)) {
             return None;
         }
-        // The probe has the scale of the old rows, from which the pivots have moved by `smallest`.
-        let scale = smallest.powf(factor.kernel().pivot_size().recip());
+
+        // The probe has the scale of the old rows, so its solution grows with the inverse pivots even if
+        // the condition stays the same. The ratio for a block pivot is that of its determinant.
+        let scale = ratios.smallest.powf(factor.kernel().pivot_size().recip());
         let sensitivity = f64::EPSILON * workspace.largest_entry(factor, &self.probe) / scale;
         let growth = sensitivity / tested.sensitivity;
         let typical = growth * tested.typical;
-        (growth <= MAX_CHANGE && typical <= NEARLY_SINGULAR).then_some(Condition {
-            skeel: None,
-            typical,
-            sensitivity,
-            ..tested
-        })
+
+        let is_similar = growth <= MAX_CHANGE && typical <= NEARLY_SINGULAR;
+        is_similar.then_some(Condition { skeel: None, typical, sensitivity, ..tested })
     }
+
+    /// Compares the inverse pivots of `kernel` with those that were tested.
+    fn inverse_pivot_ratios(&self, kernel: &Kernel) -> Ratios {
+        let mut tested_inverses = self.inverses.iter();
+        let mut smallest = f64::INFINITY;
+        let mut largest = 0.0;
+        kernel.for_each_inverse_pivot(|inverse| {
+            let tested = tested_inverses.next();
+            let ratio = tested.map_or(f64::INFINITY, |tested| inverse.l1_norm() / tested);
+            smallest = if ratio < smallest { ratio } else { smallest };
+            largest = larger(largest, ratio);
+        });
+        Ratios { smallest, largest }
+    }
+}
+
+/// The extremes of the magnitude of a new inverse pivot, divided by that of the tested one.
+struct Ratios {
+    smallest: f64,
+    largest: f64,
 }

@@ -29,17 +29,20 @@ impl Driver {
     fn solve_directly(&mut self) -> Step {
         let costs = self.costs();
         self.report_strategy(Strategy::FactorUpdate, costs.factor.solve as u64);
+
         self.direct.spend_credit(costs.update);
         let mut work = Work::from_entries(costs.update as u64);
         // If the update fails, the next task is a refactorization.
         let Some(factor) = self.direct.update(&mut self.system) else {
             return Step::Continued(work);
         };
+
         let edited = (self.knowledge.origin() == Origin::Stable).then(|| self.push.waiting());
         let solves =
             self.direct.solve(&factor, &mut self.system, &mut self.attempt, &self.settings, edited);
         self.knowledge.x_moves();
         work += Work::from_entries(costs.factor.solve as u64) * solves;
+
         let residual_norm = self.system.measure().norm;
         if !residual_norm.is_finite() {
             self.system.x_mut().fill(0.0);
@@ -57,12 +60,14 @@ impl Driver {
             Strategy::Iteration
         };
         self.report_strategy(strategy, self.iterative.cost().unwrap_or(0));
+
         let step = self.iterative.improve(
             &mut self.system,
             &mut self.attempt,
             &self.settings,
             &self.selector,
         );
+
         if self.iterative.is_from_zero() {
             self.knowledge.x_moves();
         }

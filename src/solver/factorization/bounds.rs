@@ -42,6 +42,7 @@ impl Bounds {
     pub(crate) fn new(matrix: MatrixView, factor: &Factor, orientation: Orientation) -> Self {
         let mut norms = vec![0.0; matrix.real_order()];
         matrix.row_norms(orientation, &mut norms);
+
         let is_normal = orientation == Orientation::Normal;
         let solve = |x: &mut [f64], side: Orientation| {
             factor.solve(x.as_chunks_mut::<1>().0, if is_normal { side } else { side.flipped() });
@@ -49,6 +50,7 @@ impl Bounds {
         let known = factor.condition().skeel.filter(|_| is_normal);
         let skeel =
             known.unwrap_or_else(|| InverseNorm::estimate(&norms, ESTIMATE_STEPS, solve).value);
+
         for norm in &mut norms {
             *norm = norm.recip().min(f64::MAX);
         }
@@ -61,34 +63,49 @@ impl Bounds {
             #[inline(always)]
             || {
                 let x_max = column_maxima(solved.x);
-                let mut scaled = [0.0; K];
+
+                // For each solution, `s` and `‖r‖₂²`.
+                let mut scaled_max = [0.0; K];
                 let mut squares = [0.0; K];
                 for (residual, inverse_norm) in solved.residual.iter().zip(&self.inverse_norms) {
                     for (lane, residual) in residual.iter().enumerate() {
-                        scaled[lane] = larger(scaled[lane], residual.abs() * inverse_norm);
+                        scaled_max[lane] = larger(scaled_max[lane], residual.abs() * inverse_norm);
                         squares[lane] += residual * residual;
                     }
                 }
+
                 std::array::from_fn(|lane| {
-                    // `norm2` rescales to avoid overflow and underflow.
-                    let column = || Vec::from_iter(solved.residual.iter().map(|row| row[lane]));
-                    let norm = if squares[lane].is_normal() {
-                        squares[lane].sqrt()
-                    } else {
-                        kernel::norm2(&column())
-                    };
-                    let error = estimated_error(self.skeel, scaled[lane], x_max[lane]);
-                    if error.is_finite() {
-                        (norm, ErrorBound::new(BoundKind::Estimated, error, x_max[lane]))
-                    } else {
-                        (norm, ErrorBound::NONE)
-                    }
+                    let norm = column_norm(solved.residual, lane, squares[lane]);
+                    (norm, self.error_bound(scaled_max[lane], x_max[lane]))
                 })
             },
         )
     }
 
+    /// Returns the bound for a solution with `s = scaled_residual` and `‖x‖∞ = x_max`.
+    #[inline(always)]
+    fn error_bound(&self, scaled_residual: f64, x_max: f64) -> ErrorBound {
+        let error = estimated_error(self.skeel, scaled_residual, x_max);
+        if error.is_finite() {
+            ErrorBound::new(BoundKind::Estimated, error, x_max)
+        } else {
+            ErrorBound::NONE
+        }
+    }
+
     pub(crate) fn memory_bytes(&self) -> u64 {
         size_of_val(&self.inverse_norms[..]) as u64
     }
+}
+
+/// Returns the 2-norm of the column `lane` of `block`, given its computed `sum_of_squares`.
+#[inline(always)]
+fn column_norm<const K: usize>(block: &[[f64; K]], lane: usize, sum_of_squares: f64) -> f64 {
+    if sum_of_squares.is_normal() {
+        return sum_of_squares.sqrt();
+    }
+
+    // The sum may have overflowed or underflowed, which `norm2` avoids by rescaling.
+    let column = Vec::from_iter(block.iter().map(|row| row[lane]));
+    kernel::norm2(&column)
 }

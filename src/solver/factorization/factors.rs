@@ -45,24 +45,42 @@ impl Factors {
         self.next.get()?.as_deref()
     }
 
-    fn next(&self, matrix: MatrixView, cancel: &CancelToken) -> Result<Option<&Self>, FactorError> {
+    /// Returns the factors with better pivots, and computes the first of them if no solve has yet.
+    fn next_or_compute(
+        &self,
+        matrix: MatrixView,
+        cancel: &CancelToken,
+    ) -> Result<Option<&Self>, FactorError> {
         // It is computed outside the lock, for which a process forked meanwhile would wait forever.
         if self.next.get().is_none() {
-            let factorize = |mut factor: Factor| {
-                factor.options.max_work = f64::INFINITY;
-                factor.options.max_memory_bytes =
-                    self.first.options.max_memory_bytes.saturating_sub(self.first.memory_bytes());
-                match factor.complete(matrix, &mut FactorWorkspace::default(), cancel) {
-                    Ok(_) => Ok(Some(Box::new(Self::new(Arc::new(factor))))),
-                    Err(FactorError::Cancelled) => Err(FactorError::Cancelled),
-                    Err(_) => Ok(None),
-                }
-            };
-            let better =
-                self.first.with_better_pivots(matrix).or_else(|| self.first.with_skipped_pivots());
-            let _ = self.next.set(better.map_or(Ok(None), factorize)?);
+            let next = self.compute_next(matrix, cancel)?;
+            // If another thread was faster, its result stays.
+            let _ = self.next.set(next);
         }
         Ok(self.known_next())
+    }
+
+    /// Factorizes `matrix` with better pivots than those of `first`, in the memory that this leaves.
+    ///
+    /// # Errors
+    /// Fails only if `cancel` is triggered. Any other failure gives `None`.
+    fn compute_next(
+        &self,
+        matrix: MatrixView,
+        cancel: &CancelToken,
+    ) -> Result<Option<Box<Self>>, FactorError> {
+        let first = &self.first;
+        let better = first.with_better_pivots(matrix).or_else(|| first.with_skipped_pivots());
+        let Some(mut factor) = better else { return Ok(None) };
+
+        factor.options.max_work = f64::INFINITY;
+        factor.options.max_memory_bytes =
+            first.options.max_memory_bytes.saturating_sub(first.memory_bytes());
+        match factor.complete(matrix, &mut FactorWorkspace::default(), cancel) {
+            Ok(_) => Ok(Some(Box::new(Self::new(Arc::new(factor))))),
+            Err(FactorError::Cancelled) => Err(FactorError::Cancelled),
+            Err(_) => Ok(None),
+        }
     }
 
     /// Solves `block` with one factor after another, until each column has passed its check or no
@@ -81,16 +99,18 @@ impl Factors {
         let solved = block.solve(&self.first, refine, workspace);
         accept(&solved, [true; K]);
         let mut best = solved.checks;
-        let mut current = self;
+
         // No pivots help a column whose right-hand side is not finite.
         let needs_pivots = |(check, b): (&Check, &[f64])| {
             !check.has_passed() && b.iter().all(|entry| entry.is_finite())
         };
+        let mut current = self;
         while best.iter().zip(block.b).any(needs_pivots)
-            && let Some(next) = current.next(block.matrix, cancel)?
+            && let Some(next) = current.next_or_compute(block.matrix, cancel)?
         {
             current = next;
             let solved = block.solve(&current.first, refine, workspace);
+
             let is_better = std::array::from_fn(|lane| {
                 !best[lane].has_passed()
                     && solved.checks[lane].backward_error < best[lane].backward_error

@@ -53,8 +53,11 @@ pub fn solve_triangular<'a, T: Scalar>(
     let view = stored.view();
     check_lengths(view, parts(b).len(), parts(x).len())?;
     check_finite(SystemField::B, parts(b), view.field()).map_err(Diagnosis::System)?;
+
     let values = bytemuck::cast_slice(view.values());
     let matrix = Triangular { lists: view.lists(), values, triangle, diagonal };
+
+    // An empty matrix has no right-hand sides, but chunks cannot have length 0.
     let n = view.order().max(1);
     for (b, x) in b.chunks(n).zip(x.chunks_mut(n)) {
         if cancel.is_cancelled() {
@@ -92,6 +95,7 @@ impl<T: Scalar> Triangular<'_, T> {
                 return Err(misplaced_entry(row, col));
             }
         }
+
         x[row] = match self.diagonal {
             DiagonalKind::Stored => rest.divide(pivot),
             DiagonalKind::Unit => rest,

@@ -16,16 +16,21 @@ impl ComplexMatrix {
         let mut pointers = vec![0];
         let mut indices = vec![];
         let mut values = vec![];
-        for row in (1..rows.count()).step_by(2) {
-            let (cols, first) = rows.row(row - 1);
-            let (same_cols, second) = rows.row(row);
-            let (pairs, unpaired) = cols.as_chunks::<2>();
-            if !unpaired.is_empty() || cols != same_cols {
+
+        for lower_row in (1..rows.count()).step_by(2) {
+            let (cols, upper_values) = rows.row(lower_row - 1);
+            let (lower_cols, lower_values) = rows.row(lower_row);
+            let (col_pairs, unpaired) = cols.as_chunks::<2>();
+            if !unpaired.is_empty() || cols != lower_cols {
                 return None;
             }
-            let blocks = first.as_chunks::<2>().0.iter().zip(second.as_chunks::<2>().0);
-            for (&[col, next], (&first, &[q, p])) in pairs.iter().zip(blocks) {
-                if next != col ^ 1 || first != [p, -q] {
+
+            // `p + qi` is the block `[[p, −q], [q, p]]`, in an even column and the next one.
+            let (upper_pairs, _) = upper_values.as_chunks::<2>();
+            let (lower_pairs, _) = lower_values.as_chunks::<2>();
+            let blocks = upper_pairs.iter().zip(lower_pairs);
+            for (&[col, next_col], (&upper_pair, &[q, p])) in col_pairs.iter().zip(blocks) {
+                if next_col != col ^ 1 || upper_pair != [p, -q] {
                     return None;
                 }
                 indices.push(col / 2);
@@ -33,6 +38,7 @@ impl ComplexMatrix {
             }
             pointers.push(indices.len() as u32);
         }
+
         let n = rows.count() / 2;
         rows.count().is_multiple_of(2).then(|| Self(CsMatI::new((n, n), pointers, indices, values)))
     }

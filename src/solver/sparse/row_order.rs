@@ -15,16 +15,24 @@ impl RowOrder {
     /// Sorts the rows of each batch by length. O(n).
     pub(crate) fn by_length(pointers: &[u32]) -> Self {
         let mut order = vec![0; pointers.len() - 1];
-        for (first, order) in (0..).step_by(BATCH_ROWS).zip(order.chunks_mut(BATCH_ROWS)) {
-            let lengths = pointers[first..=first + order.len()]
+        for (first_row, batch) in (0..).step_by(BATCH_ROWS).zip(order.chunks_mut(BATCH_ROWS)) {
+            let lengths = pointers[first_row..=first_row + batch.len()]
                 .windows(2)
                 .map(|ends| (ends[1] - ends[0]).min(MAX_SORTED_LEN) as usize);
-            let mut next = [0; MAX_SORTED_LEN as usize + 2];
-            lengths.clone().for_each(|length| next[length + 1] += 1);
-            (1..next.len()).for_each(|length| next[length] += next[length - 1]);
+
+            // A counting sort. The counts are shifted by one, so that their prefix sum is the position
+            // of the first row of each length.
+            let mut positions = [0_usize; MAX_SORTED_LEN as usize + 2];
+            for length in lengths.clone() {
+                positions[length + 1] += 1;
+            }
+            for length in 1..positions.len() {
+                positions[length] += positions[length - 1];
+            }
+
             for (offset, length) in lengths.enumerate() {
-                order[next[length]] = offset as u8;
-                next[length] += 1;
+                batch[positions[length]] = offset as u8;
+                positions[length] += 1;
             }
         }
         Self(order)

@@ -23,6 +23,7 @@ pub(crate) struct Profile {
 
 pub(super) struct Scan {
     pub profile: Profile,
+    /// `1 / ‖aᵢ‖₁` for each row.
     pub inverse_norms: Vec<f64>,
     /// The proof that the rows are strictly dominant.
     pub scaling: Option<ScalingVector>,
@@ -43,44 +44,52 @@ pub(super) enum Columns {
     Skip,
 }
 
+/// Scans the rows of `A`, and its columns as `columns` says. O(nnz).
 pub(super) fn scan(rows: Rows, columns: Columns) -> Scan {
     let n = rows.count();
-    let mut inverse_norms = vec![0.0; n];
+    let mut off_diagonal_sums = vec![0.0; n];
     let mut diagonal = vec![0.0; n];
     rows.for_each_row(0..n, |row, cols, values| {
         let sum = LineSum::new(row as u32, cols, values);
         diagonal[row] = sum.diagonal;
-        inverse_norms[row] = sum.off_diagonal;
+        off_diagonal_sums[row] = sum.off_diagonal;
     });
 
-    let (row_margins, mut gap) =
-        margins((0..n).map(|row| {
-            LineSum::from_parts(diagonal[row], inverse_norms[row], rows.cols(row).len())
-        }));
-    inverse_norms
-        .iter_mut()
-        .zip(&diagonal)
-        .for_each(|(sum, diagonal)| *sum = inverse_norm(diagonal.abs() + *sum));
+    let row_sum = |row: usize| {
+        LineSum::from_parts(diagonal[row], off_diagonal_sums[row], rows.cols(row).len())
+    };
+    let by_rows = Margins::of((0..n).map(row_sum));
+    let inverse_norms = into_inverse_norms(off_diagonal_sums, &diagonal);
 
+    let mut dominance_gap = by_rows.gap;
     let mut column_margins = vec![];
-    if columns == Columns::Scan && gap < STRONG_DOMINANCE_GAP && !diagonal.contains(&0.0) {
+    if columns == Columns::Scan && by_rows.gap < STRONG_DOMINANCE_GAP && !diagonal.contains(&0.0) {
         let sums = columns::sums(rows).into_iter().zip(&diagonal);
-        let (margins, column_gap) = margins(sums.map(|(sum, &diagonal)| sum.to_line_sum(diagonal)));
-        column_margins = margins;
-        gap = gap.max(column_gap);
+        let by_columns = Margins::of(sums.map(|(sum, &diagonal)| sum.to_line_sum(diagonal)));
+        dominance_gap = dominance_gap.max(by_columns.gap);
+        column_margins = by_columns.values;
     }
 
     let has_positive_diagonal = diagonal.iter().all(|value| *value > 0.0);
     let is_z_matrix =
         has_positive_diagonal && rows.values().iter().filter(|value| **value > 0.0).count() == n;
-    diagonal.fill(1.0);
-    Scan {
-        profile: Profile { dominance_gap: gap, has_positive_diagonal, is_z_matrix },
-        inverse_norms,
-        scaling: (!row_margins.is_empty())
-            .then(|| ScalingVector::from_parts(diagonal, row_margins)),
-        column_margins,
+    let profile = Profile { dominance_gap, has_positive_diagonal, is_z_matrix };
+
+    // If the rows are strictly dominant, a vector of ones is a scaling vector. It reuses a buffer.
+    let mut ones = diagonal;
+    ones.fill(1.0);
+    let is_row_dominant = !by_rows.values.is_empty();
+    let scaling = is_row_dominant.then(|| ScalingVector::from_parts(ones, by_rows.values));
+
+    Scan { profile, inverse_norms, scaling, column_margins }
+}
+
+/// Turns the sums `Σⱼ≠ᵢ |aᵢⱼ|` into `1 / ‖aᵢ‖₁`, in place.
+fn into_inverse_norms(mut sums: Vec<f64>, diagonal: &[f64]) -> Vec<f64> {
+    for (sum, diagonal) in sums.iter_mut().zip(diagonal) {
+        *sum = inverse_norm(diagonal.abs() + *sum);
     }
+    sums
 }
 
 pub(super) fn inverse_norm(norm: f64) -> f64 {
@@ -92,19 +101,28 @@ pub(super) fn margin(sum: &LineSum) -> f64 {
     sum.gap() - sum.rounding
 }
 
-/// Returns the margins, or none unless all are positive, and the smallest relative one.
-fn margins(sums: impl ExactSizeIterator<Item = LineSum>) -> (Vec<f64>, f64) {
-    let mut margins = Vec::with_capacity(sums.len());
-    let mut gap = 1.0;
-    for sum in sums {
-        let margin = margin(&sum);
-        // A margin that is not positive, or NaN, gives a gap of 0.
-        let relative = if margin > 0.0 { margin / sum.diagonal.abs() } else { 0.0 };
-        gap = if relative < gap { relative } else { gap };
-        if gap == 0.0 {
-            return (vec![], 0.0);
+/// The margins of dominance of all rows, or of all columns.
+struct Margins {
+    /// The [`margin`] of each. Empty unless all are positive.
+    values: Vec<f64>,
+    /// The smallest margin relative to its diagonal entry, or 0 unless all are positive.
+    gap: f64,
+}
+
+impl Margins {
+    fn of(sums: impl ExactSizeIterator<Item = LineSum>) -> Self {
+        let mut values = Vec::with_capacity(sums.len());
+        let mut gap = 1.0;
+        for sum in sums {
+            let margin = margin(&sum);
+            // A margin that is not positive, or NaN, gives a gap of 0.
+            let relative = if margin > 0.0 { margin / sum.diagonal.abs() } else { 0.0 };
+            gap = if relative < gap { relative } else { gap };
+            if gap == 0.0 {
+                return Self { values: vec![], gap: 0.0 };
+            }
+            values.push(margin);
         }
-        margins.push(margin);
+        Self { values, gap }
     }
-    (margins, gap)
 }

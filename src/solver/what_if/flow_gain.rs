@@ -4,6 +4,10 @@
 //! between higher and lower potentials carries at most one unit, and its positive edges all carry
 //! their share in one direction. No flow therefore exceeds 1 plus the sum of the magnitudes of the
 //! flows in the negative edges.
+//!
+//! That sum is estimated for an injection at every node at once. The negative edges are combined into a
+//! few groups, and the *combined flow* of a group is a linear function `cᵀ x`. Because `A` is symmetric,
+//! entry k of the *response* `A⁻¹ c` is that flow for a unit injection at node k.
 
 use crate::error::Error;
 use crate::factorization::Factorization;
@@ -27,41 +31,65 @@ pub(super) struct FlowGain {
 impl FlowGain {
     pub(crate) fn new(
         edges: &Edges,
-        inverse: &Factorization,
+        factorization: &Factorization,
         cancel: &CancelToken,
     ) -> Result<Self, Error> {
         let n = edges.injection.len();
-        let mut gradients = vec![0.0; n * edges.negative_count().min(GROUPS)];
-        let all = edges.values.iter().zip(&edges.topology.ends);
-        let negative = all.filter(|(values, _)| values.weight < 0.0);
-        for (index, (values, ends)) in negative.enumerate() {
-            // Unequal multiples keep the equal flows of edges in series from cancelling.
-            let weight = values.weight * (1.0 + (MULTIPLE_STEP * (index / GROUPS) as f64).fract());
-            for (node, term) in ends.map(|end| end as usize).into_iter().zip([weight, -weight]) {
-                if node < n {
-                    gradients[index % GROUPS * n + node] += term;
-                }
-            }
-        }
-        let solutions = inverse.solve_with_bounds(&gradients, Orientation::Normal, cancel)?.x;
-        let responses = Vec::from_iter(solutions.chunks(n).map(<[f64]>::to_vec));
-        let total = |node: usize| responses.iter().map(|response| response[node].abs()).sum();
-        Ok(Self { value: 1.0 + (0..n).map(total).fold(0.0, f64::max), responses })
+        let coefficients = group_coefficients(edges);
+        let solved = factorization.solve_with_bounds(&coefficients, Orientation::Normal, cancel)?;
+        let responses = Vec::from_iter(solved.x.chunks(n).map(<[f64]>::to_vec));
+
+        let total_flow =
+            |node: usize| responses.iter().map(|response| response[node].abs()).sum::<f64>();
+        let largest_flow = (0..n).map(total_flow).fold(0.0, f64::max);
+        Ok(Self { value: 1.0 + largest_flow, responses })
     }
 
-    /// Returns the estimate after a change of `A` on `unknowns`, given its `(I + Δ Z)⁻¹` by rows. The
-    /// responses change most at those unknowns.
-    pub(crate) fn after(&self, unknowns: &[u32], inverse: &[f64]) -> f64 {
+    /// Returns the estimate after a change of `A` on `unknowns`. `inverse_capacitance` is the
+    /// `(I + Δ Z)⁻¹` of its [compensation](super::compensation), by rows.
+    ///
+    /// The responses change most at those unknowns, so only they are examined.
+    pub(crate) fn after(&self, unknowns: &[u32], inverse_capacitance: &[f64]) -> f64 {
+        // The change of one response at `unknowns[col]`.
         let change = |response: &[f64], col: usize| {
-            let rows = unknowns.iter().zip(inverse.chunks(unknowns.len()));
+            let rows = unknowns.iter().zip(inverse_capacitance.chunks(unknowns.len()));
             let new: f64 = rows.map(|(&node, row)| response[node as usize] * row[col]).sum();
-            (new - response[unknowns[col] as usize]).abs()
+            let old = response[unknowns[col] as usize];
+            (new - old).abs()
         };
-        let total = |col| self.responses.iter().map(|response| change(response, col)).sum();
-        self.value + (0..unknowns.len()).map(total).fold(0.0, f64::max)
+
+        let total_change =
+            |col: usize| self.responses.iter().map(|response| change(response, col)).sum::<f64>();
+        let largest_change = (0..unknowns.len()).map(total_change).fold(0.0, f64::max);
+        self.value + largest_change
     }
 
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.responses.iter().map(|response| size_of_val(&response[..]) as u64).sum()
     }
+}
+
+/// Returns the n coefficients `c` of each group, one group after another. The negative edges are dealt
+/// to the groups in turn, and each contributes its flow times a multiple from 1 to 2.
+fn group_coefficients(edges: &Edges) -> Vec<f64> {
+    let n = edges.injection.len();
+    let mut coefficients = vec![0.0; n * edges.negative_count().min(GROUPS)];
+
+    let all_edges = edges.values.iter().zip(&edges.topology.ends);
+    let negative_edges = all_edges.filter(|(values, _)| values.weight < 0.0);
+    for (index, (values, &[from, to])) in negative_edges.enumerate() {
+        let group = index % GROUPS;
+        let position_in_group = index / GROUPS;
+        // Unequal multiples keep the equal flows of edges in series from cancelling.
+        let multiple = 1.0 + (MULTIPLE_STEP * position_in_group as f64).fract();
+        let weight = values.weight * multiple;
+
+        for (node, term) in [(from as usize, weight), (to as usize, -weight)] {
+            let is_ground = node >= n;
+            if !is_ground {
+                coefficients[group * n + node] += term;
+            }
+        }
+    }
+    coefficients
 }

@@ -1,13 +1,19 @@
 //! [`WhatIf`]: evaluates changes of a system without applying them.
 //!
-//! `base.rs` solves the unchanged system, `cases.rs` the changed ones, and `report.rs` selects what is
-//! returned for each.
+//! `base.rs` solves the unchanged system, which is the *base case*, and `cases.rs` the changed ones.
+//! `comparison.rs` builds the result of each case, whose types are in `report.rs`. For a report of
+//! limits, `screen.rs` picks the outputs to examine, and `baseline.rs` decides which are reported.
 
 mod base;
+mod baseline;
 mod cases;
+mod comparison;
 mod compensation;
 mod flow_gain;
+mod ranking;
 pub(crate) mod report;
+mod screen;
+mod selected;
 pub(crate) mod sensitivities;
 
 use std::sync::Arc;
@@ -24,8 +30,12 @@ use crate::types::update::Update;
 
 use base::Base;
 pub(crate) use base::Inverse;
+use baseline::Baseline;
 use cases::{Solved, Visitor};
-use report::{CaseResult, Report, Screen, Selected};
+use comparison::Comparison;
+use report::{CaseResult, Report};
+use screen::Screen;
+use selected::Selected;
 
 /// A factorized snapshot of a system, which answers what-if and sensitivity queries.
 ///
@@ -54,6 +64,7 @@ use report::{CaseResult, Report, Screen, Selected};
 #[derive(Debug)]
 pub struct WhatIf {
     base: Base,
+    baseline: Baseline,
     screen: Screen,
     options: Options,
 }
@@ -118,7 +129,9 @@ impl WhatIf {
     ) -> Result<Self, Error> {
         let base = Base::new(system, network.clone(), previous, shared, options, cancel);
         let base = base.map_err(|error| error.with_labels(Some(&network)))?;
-        Ok(Self { screen: Screen::new(&base), base, options: options.clone() })
+        let baseline = Baseline::new(&base);
+        let screen = Screen::new(&base, &baseline);
+        Ok(Self { base, baseline, screen, options: options.clone() })
     }
 
     /// Returns whether both snapshots use one factorization.
@@ -203,18 +216,23 @@ impl WhatIf {
     ) -> Result<Vec<Result<CaseResult, Error>>, Error> {
         let selected = Selected::new(report, self.network())?;
         let mut results = vec![Ok(CaseResult::default()); cases.len()];
-        let describe = |case: Solved| {
-            if case.is_restructured {
-                let screen = self.screen.reindexed(self.network(), case.reading.network);
-                let selected = selected.reindexed(self.network(), case.reading.network)?;
-                Ok(screen.report(&self.base, &case, &selected))
-            } else {
-                Ok(self.screen.report(&self.base, &case, &selected))
-            }
-        };
+        let describe = |case: Solved| self.case_result(&case, &selected);
         let visit: &mut Visitor = &mut |index, case| results[index] = case.and_then(describe);
         self.solve_cases(cases, &self.screen.quiet_ranges, cancel, visit)?;
         Ok(results)
+    }
+
+    /// Returns the result of a solved `case`. `selected` has the indices of the base case.
+    fn case_result(&self, case: &Solved, selected: &Selected) -> Result<CaseResult, Error> {
+        let Self { base, baseline, screen, .. } = self;
+        if !case.is_restructured {
+            return Ok(Comparison { base, baseline, screen, case }.result(selected));
+        }
+
+        let changed = case.reading.network;
+        let baseline = &baseline.reindexed(&base.network, changed);
+        let selected = selected.reindexed(&base.network, changed)?;
+        Ok(Comparison { base, baseline, screen, case }.result(&selected))
     }
 
     /// Works like [`evaluate`](Self::evaluate), but returns the flows that are not strictly inside
@@ -247,7 +265,7 @@ impl WhatIf {
                     && edges.values_after(reading.changes, index as u32).is_in_service();
                 (!is_cut_off && (value <= low || value >= high)).then_some((edge, value))
             };
-            let edges = report::candidates(suspects, reading)
+            let edges = screen::candidates(suspects, reading)
                 .into_iter()
                 .filter(|&index| index < reading.network.edge_count());
             let island_count = reading.islands.new_since(&self.base.islands).count();

@@ -1,7 +1,7 @@
 //! The derivatives of an output, from one transposed solve.
 
 use super::WhatIf;
-use super::report::largest;
+use super::ranking::largest;
 use crate::error::Error;
 use crate::network::outputs::OutputValue;
 use crate::types::cancel::CancelToken;

@@ -1,8 +1,10 @@
-//! Runs the server binary as a child process. In relayed mode, a server without a store becomes the
-//! relay node of an [`Owner`].
+//! Runs the server binary as a child process.
+//!
+//! In [relayed mode](super::owner), a request for a server without a store starts two processes. The test
+//! connects to a *relay node*, which forwards its requests to the [`Owner`] that runs the sessions.
 
 use std::io::{BufRead, BufReader, Read};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 
@@ -16,6 +18,9 @@ use crate::support::wait::eventually;
 /// API key for reading the health statistics of a relay node that requires authentication.
 pub(crate) const OPERATOR_KEY: &str = "weir_operator-of-the-front";
 
+/// With port 0, the operating system chooses a free port.
+const ANY_LOCAL_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
 /// A child process, usually a server. Killed on drop.
 pub(crate) struct Process {
     child: Child,
@@ -23,23 +28,26 @@ pub(crate) struct Process {
     pub address: SocketAddr,
     /// Base URL from the startup line, including the scheme.
     pub origin: String,
+    /// The node that runs the sessions, if this process is a relay node.
     owner: Option<Box<Owner>>,
 }
 
 impl Process {
     /// Starts a server on a free port, with additional `weir serve` arguments.
     pub(crate) fn start(arguments: &[&str]) -> Self {
-        Self::start_at("127.0.0.1:0".parse().unwrap(), arguments)
+        Self::start_at(ANY_LOCAL_PORT, arguments)
     }
 
     /// Starts a server on `address`, with additional `weir serve` arguments.
     pub(crate) fn start_at(address: SocketAddr, arguments: &[&str]) -> Self {
-        Self::spawn(address, arguments, None)
+        Self::serve(weir_command(), address, arguments)
     }
 
     /// Starts a server that logs at trace level, and closes the read end of its stderr pipe.
     pub(crate) fn start_with_closed_stderr(arguments: &[&str]) -> Self {
-        let mut process = Self::spawn("127.0.0.1:0".parse().unwrap(), arguments, Some("trace"));
+        let mut command = weir_command();
+        command.env("WEIR_LOG_LEVEL", "trace");
+        let mut process = Self::serve(command, ANY_LOCAL_PORT, arguments);
         drop(process.stderr());
         process
     }
@@ -48,13 +56,14 @@ impl Process {
     pub(crate) fn start_with_shell_prelude(prelude: &str, arguments: &[&str]) -> Self {
         let mut command = Command::new("sh");
         let server = env!("CARGO_BIN_EXE_weir");
+        // The shell replaces itself with the server, which is its `$0`.
         command.args(["-c", &format!("{prelude}; exec \"$0\" \"$@\""), server]);
-        Self::run(command, "127.0.0.1:0".parse().unwrap(), arguments, None)
+        Self::serve(command, ANY_LOCAL_PORT, arguments)
     }
 
-    /// Starts a server on `address`, and does not wait until it is ready.
+    /// Starts a server on `address`. Waits until it accepts connections, but not for its startup line.
     pub(crate) fn start_without_waiting(address: SocketAddr, arguments: &[&str]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
+        let mut command = weir_command();
         command.args(["serve", "--bind", &address.to_string()]).args(arguments);
         let mut process =
             Self::from_child(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
@@ -77,25 +86,17 @@ impl Process {
         self.owner.as_ref().map_or(self.address, |owner| owner.address())
     }
 
-    fn spawn(address: SocketAddr, arguments: &[&str], log_level: Option<&str>) -> Self {
-        Self::run(Command::new(env!("CARGO_BIN_EXE_weir")), address, arguments, log_level)
-    }
-
-    fn run(
-        mut command: Command,
-        address: SocketAddr,
-        arguments: &[&str],
-        log_level: Option<&str>,
-    ) -> Self {
-        if let Some(level) = log_level {
-            command.env("WEIR_LOG_LEVEL", level);
-        }
+    /// Adds `serve` and its arguments to a `command` that runs `weir`, and starts the server. In relayed
+    /// mode, it becomes a relay node unless it has a store of its own.
+    fn serve(mut command: Command, address: SocketAddr, arguments: &[&str]) -> Self {
         command.args(["serve", "--bind", &address.to_string()]);
 
-        let (store, other_args) = take_flag("--store", arguments);
-        match store {
-            None | Some("none") if is_relayed() => Self::start_relay(command, &other_args),
-            _ => Self::spawn_and_await_listening(command.args(arguments)),
+        let (store, arguments_without_store) = take_flag("--store", arguments);
+        let has_store = store.is_some_and(|store| store != "none");
+        if !has_store && is_relayed() {
+            Self::start_relay(command, &arguments_without_store)
+        } else {
+            Self::spawn_and_await_listening(command.args(arguments))
         }
     }
 
@@ -115,9 +116,9 @@ impl Process {
         relay
     }
 
-    /// Checks that a relay node has opened no sessions itself. Must be called before the process
-    /// exits.
-    fn check_relay(&self) {
+    /// Asserts that a relay node has opened no sessions itself. It asks the node, so everything that
+    /// may end the process calls this first.
+    fn assert_relay_ran_no_session(&self) {
         if self.owner.is_some() && !std::thread::panicking() {
             let url = format!("{}/api/v1/health", self.origin);
             let health = curl(&["--insecure", "--oauth2-bearer", OPERATOR_KEY, &url]);
@@ -129,35 +130,41 @@ impl Process {
     /// Runs a command that starts a server, and waits until the server is listening.
     pub(crate) fn spawn_and_await_listening(command: &mut Command) -> Self {
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        let origin = line.trim().strip_prefix("weir is listening on ");
-        let origin = origin.unwrap_or_else(|| panic!("{line:?}")).to_owned();
-        let address = origin.split_once("://").unwrap().1.parse().unwrap();
+        let mut startup_line = String::new();
+        BufReader::new(child.stdout.take().unwrap()).read_line(&mut startup_line).unwrap();
+
+        let origin = startup_line.trim().strip_prefix("weir is listening on ");
+        let origin = origin.unwrap_or_else(|| panic!("{startup_line:?}")).to_owned();
+        let (_scheme, address) = origin.split_once("://").unwrap();
+        let address = address.parse().unwrap();
         Self { child, address, origin, owner: None }
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
-        self.check_relay();
+        self.assert_relay_ran_no_session();
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
     /// Kills the process with SIGKILL and waits for it to exit.
     pub(crate) fn kill(&mut self) {
-        self.check_relay();
+        self.assert_relay_ran_no_session();
         self.child.kill().unwrap();
         self.wait().unwrap();
     }
 
-    /// Waits for the process to exit, and checks its stderr for panics.
+    /// Waits for the process to exit, stops its owner if it has one, and checks its stderr for panics.
     pub(crate) fn wait(&mut self) -> std::io::Result<ExitStatus> {
         let status = self.child.wait();
         self.owner = None;
+
         let mut stderr_text = String::new();
         if let Some(mut stderr) = self.child.stderr.take() {
             let _ = stderr.read_to_string(&mut stderr_text);
         }
-        assert!(std::thread::panicking() || !stderr_text.contains("panicked at"), "{stderr_text}");
+        // A second panic would abort the test executable.
+        if !std::thread::panicking() {
+            assert!(!stderr_text.contains("panicked at"), "{stderr_text}");
+        }
         status
     }
 
@@ -170,26 +177,32 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         // A failed check must not leave the process running.
-        let checked = catch_unwind(AssertUnwindSafe(|| self.check_relay()));
+        let checked = catch_unwind(AssertUnwindSafe(|| self.assert_relay_ran_no_session()));
         let _ = self.child.kill();
         let _ = self.wait();
         checked.unwrap_or_else(|panic| resume_unwind(panic));
     }
 }
 
+fn weir_command() -> Command {
+    Command::new(env!("CARGO_BIN_EXE_weir"))
+}
+
 /// Returns the value of `flag`, and the arguments without the flag and its value.
 fn take_flag<'a>(flag: &str, arguments: &[&'a str]) -> (Option<&'a str>, Vec<&'a str>) {
-    match arguments.iter().position(|argument| *argument == flag) {
-        Some(index) => {
-            (Some(arguments[index + 1]), [&arguments[..index], &arguments[index + 2..]].concat())
-        }
-        None => (None, arguments.to_vec()),
-    }
+    let Some(index) = arguments.iter().position(|argument| *argument == flag) else {
+        return (None, arguments.to_vec());
+    };
+    let value = arguments[index + 1];
+    let other_arguments = [&arguments[..index], &arguments[index + 2..]].concat();
+    (Some(value), other_arguments)
 }
 
 /// Returns the peak resident memory of a process, in bytes.
 pub(crate) fn peak_bytes(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    // The line of the high-water mark has the form `VmHWM:   1234 kB`.
     let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
-    1_024 * line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
+    let kibibytes: u64 = line.split_whitespace().nth(1).unwrap().parse().unwrap();
+    1_024 * kibibytes
 }

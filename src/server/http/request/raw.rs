@@ -1,6 +1,10 @@
 //! Decompressed request bodies before parsing, and upper bounds on the memory that parsing needs.
+//!
+//! The bounds are known before a body is parsed, so that its memory can be reserved first. Each counts
+//! something that is cheap to find, such as lines, commas or the sizes in a header, and multiplies it by
+//! the memory that one such item can take.
 
-use weir_formats::matrix_file::declared_entries;
+use weir_formats::matrix_file;
 use weir_formats::numpy::{self, DeclaredSize};
 use weir_protocol::costs::{MAX_EDITS, MAX_INVALID_UPDATES, ReportBody, UpdateBody};
 use weir_protocol::json::MAX_ERRORS;
@@ -36,18 +40,29 @@ const BYTES_PER_UPDATE_NUMBER: u64 = 64;
 const BYTES_PER_NUMPY_LABEL: u64 = 256;
 /// Memory per error or warning that is reported for an item of an array.
 pub(crate) const BYTES_PER_ERROR: u64 = 512;
+/// Memory per byte of the text that names are read from, in an edge table or a NumPy archive.
+const BYTES_PER_NAME_BYTE: u64 = 4;
+
+/// Memory for a JSON text as a tree of values: per item of an array or field of an object, per array or
+/// object, per string, and per byte of the text.
+const TREE_BYTES_PER_ITEM: u64 = 256;
+const TREE_BYTES_PER_CONTAINER: u64 = 1_024;
+const TREE_BYTES_PER_STRING: u64 = 192;
+const TREE_BYTES_PER_TEXT_BYTE: u64 = 3;
 
 /// The unparsed contents of a solve request.
 #[derive(Debug)]
 pub enum RawRequest {
     /// A JSON body, with the options from the query string.
     Json(Vec<u8>, RequestOptions),
+    /// A matrix file, and any files with `b` and the initial guess.
     Files {
         matrix: Vec<u8>,
         vector: Option<Vec<u8>>,
         initial_guess: Option<Vec<u8>>,
         options: RequestOptions,
     },
+    /// A table of edges, with the parts that accompany it.
     Network(NetworkParts, RequestOptions),
 }
 
@@ -87,12 +102,13 @@ impl RawRequest {
 
 /// Returns an upper bound on the memory for a decoded JSON solve request, in bytes.
 pub fn estimate_system_bytes(text: &[u8]) -> u64 {
-    let fields = decoded_field_bytes::<SolveBody>(text);
+    let bytes_by_field = decoded_field_bytes::<SolveBody>(text);
 
     // In a system of edges, each entry of `vector` also becomes a node.
-    let vector_bytes = fields.get("vector").filter(|_| fields.contains_key("edges"));
-    let nodes = vector_bytes.map_or(0, |bytes| bytes / BYTES_PER_NUMBER);
-    fields.values().sum::<u64>() + BYTES_PER_NODE * nodes
+    let has_edges = bytes_by_field.contains_key("edges");
+    let vector_len = bytes_by_field.get("vector").map_or(0, |bytes| bytes / BYTES_PER_NUMBER);
+    let node_count = if has_edges { vector_len } else { 0 };
+    bytes_by_field.values().sum::<u64>() + BYTES_PER_NODE * node_count
 }
 
 /// Returns an upper bound on the memory for a decoded update, report or array of them, in bytes.
@@ -113,11 +129,12 @@ pub(crate) fn estimate_what_if_bytes(text: &[u8]) -> u64 {
     copy + decoded_bytes::<WhatIfBody>(text) + estimate_error_bytes(text, MAX_MALFORMED_CASES)
 }
 
-/// Returns an upper bound on the memory for the errors in an array, if each of up to `max_invalid`
-/// objects has a list of its own.
+/// Returns an upper bound on the memory for the errors in a JSON array of objects, in bytes. The array
+/// may have `max_invalid` invalid objects, each of which stores up to [`MAX_ERRORS`] errors.
 fn estimate_error_bytes(text: &[u8], max_invalid: usize) -> u64 {
-    let lists = count_byte(text, b'{').min(max_invalid as u64 + 1);
-    BYTES_PER_ERROR * max_json_items(text).min(MAX_ERRORS as u64 * lists)
+    let max_invalid_objects = count_byte(text, b'{').min(max_invalid as u64 + 1);
+    let max_errors = max_json_items(text).min(MAX_ERRORS as u64 * max_invalid_objects);
+    BYTES_PER_ERROR * max_errors
 }
 
 /// Returns an upper bound on the number of array items in a JSON text.
@@ -127,18 +144,26 @@ pub(crate) fn max_json_items(text: &[u8]) -> u64 {
 
 /// Returns an upper bound on the memory for a decoded matrix file and vector file, in bytes.
 pub fn estimate_file_bytes(matrix: &[u8], vector: Option<&[u8]>) -> u64 {
-    let matrix_bytes = match (numpy::declared_entries(matrix), declared_entries(matrix)) {
-        (Some(entries), _) => BYTES_PER_NUMPY_ENTRY
-            .saturating_mul(entries)
-            .saturating_add(estimate_numpy_bytes(matrix)),
-        (None, Some(entries)) => BYTES_PER_MATRIX_LINE * entries,
-        (None, None) => BYTES_PER_MATRIX_LINE * (1 + count_byte(matrix, b'\n')),
-    };
-    matrix_bytes.saturating_add(estimate_vector_bytes(vector))
+    estimate_matrix_bytes(matrix).saturating_add(estimate_vector_bytes(vector))
 }
 
-/// Returns an upper bound on the memory for building a solver that the rows beyond the number of
-/// entries take, in bytes. A file declares them without any data.
+fn estimate_matrix_bytes(file: &[u8]) -> u64 {
+    if let Some(entries) = numpy::declared_entries(file) {
+        let entry_bytes = BYTES_PER_NUMPY_ENTRY.saturating_mul(entries);
+        return entry_bytes.saturating_add(estimate_numpy_bytes(file));
+    }
+
+    // Only a Harwell-Boeing file declares its entries here. The other formats have one per line.
+    let entries = matrix_file::declared_entries(file).unwrap_or_else(|| count_lines(file));
+    BYTES_PER_MATRIX_LINE * entries
+}
+
+fn count_lines(file: &[u8]) -> u64 {
+    1 + count_byte(file, b'\n')
+}
+
+/// Returns an upper bound on the memory that a solver needs for the excess of rows over entries, in
+/// bytes. A file can declare such empty rows without any data, so its own estimate does not cover them.
 pub(crate) fn estimate_empty_row_bytes(matrix: &CsrMatrix) -> u64 {
     BYTES_PER_NODE * matrix.rows().saturating_sub(matrix.nnz()) as u64
 }
@@ -160,21 +185,22 @@ pub(crate) fn estimate_npz_update_bytes(archive: &[u8]) -> u64 {
     estimate_array_bytes(archive, size, BYTES_PER_UPDATE_NUMBER)
 }
 
+/// Returns an upper bound on the memory for the arrays of a NumPy `file` that declares this `size`.
 fn estimate_array_bytes(file: &[u8], size: DeclaredSize, bytes_per_number: u64) -> u64 {
     // The buffer for a decompressed array grows by doubling. A reader may also copy the file.
     let buffers = size.bytes.saturating_mul(2).saturating_add(file.len() as u64);
     let numbers = size.numbers.saturating_mul(bytes_per_number);
     let labels = size.strings.saturating_mul(BYTES_PER_NUMPY_LABEL);
-    let text = size.string_bytes.saturating_mul(4);
+    let text = size.string_bytes.saturating_mul(BYTES_PER_NAME_BYTE);
     [buffers, numbers, labels, text].into_iter().fold(0, u64::saturating_add)
 }
 
 /// Returns an upper bound on the memory for a decoded table of edges, in bytes.
 pub fn estimate_table_bytes(edges: &[u8]) -> u64 {
     // A CSV record can also end with a carriage return alone.
-    let pairs = memchr::memmem::find_iter(edges, b"\r\n").count() as u64;
-    let lines = 1 + count_byte(edges, b'\n') + count_byte(edges, b'\r') - pairs;
-    BYTES_PER_EDGE * lines + 4 * edges.len() as u64
+    let crlf_count = memchr::memmem::find_iter(edges, b"\r\n").count() as u64;
+    let lines = 1 + count_byte(edges, b'\n') + count_byte(edges, b'\r') - crlf_count;
+    BYTES_PER_EDGE * lines + BYTES_PER_NAME_BYTE * edges.len() as u64
 }
 
 /// Returns an upper bound on the memory for a JSON text as a tree of values, which the MCP SDK
@@ -182,13 +208,16 @@ pub fn estimate_table_bytes(edges: &[u8]) -> u64 {
 pub fn estimate_tree_bytes(text: &[u8]) -> u64 {
     let containers = count_byte(text, b'[') + count_byte(text, b'{');
     let strings = count_byte(text, b'"') / 2;
-    256 * max_json_items(text) + 1_024 * containers + 192 * strings + 3 * text.len() as u64
+    TREE_BYTES_PER_ITEM * max_json_items(text)
+        + TREE_BYTES_PER_CONTAINER * containers
+        + TREE_BYTES_PER_STRING * strings
+        + TREE_BYTES_PER_TEXT_BYTE * text.len() as u64
 }
 
 fn estimate_vector_bytes(file: Option<&[u8]>) -> u64 {
     match file {
         Some(file) if numpy::is_numpy(file) => estimate_numpy_bytes(file),
-        Some(file) => BYTES_PER_VECTOR_LINE * (1 + count_byte(file, b'\n')),
+        Some(file) => BYTES_PER_VECTOR_LINE * count_lines(file),
         None => 0,
     }
 }
@@ -217,11 +246,12 @@ mod tests {
             }
     }
 
+    /// Asserts that the estimate is an upper bound, and at most four times the actual memory.
     fn check(raw: RawRequest) {
-        let expected = raw.max_decoded_bytes();
+        let estimate = raw.max_decoded_bytes();
         let actual = actual_bytes(&raw.decode().unwrap()) as u64;
-        assert!(actual <= expected, "used {actual} bytes, estimated {expected}");
-        assert!(expected <= 4 * actual, "used {actual} bytes, estimated {expected}");
+        assert!(actual <= estimate, "used {actual} bytes, estimated {estimate}");
+        assert!(estimate <= 4 * actual, "used {actual} bytes, estimated {estimate}");
     }
 
     #[test]

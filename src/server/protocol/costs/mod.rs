@@ -1,8 +1,8 @@
 //! Parsing of cost updates (a single update, an array, or a line of a stream) and their
 //! acknowledgements.
 //!
-//! The solver defines what an edit does (`solver::live`), and the session decides whether and when
-//! it is applied.
+//! The solver defines what an edit does ([`weir_solver::Update`]), and the session decides whether
+//! and when it is applied.
 
 mod edits;
 mod lines;

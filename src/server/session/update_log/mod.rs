@@ -2,15 +2,16 @@
 //! through four stages:
 //!
 //! 1. It is **pending** while a worker holds the solve.
-//! 2. It is **dispatched** with the next quantum, unless that would restart a nearly finished run.
-//!    The worker checks it against the system and earlier idempotency keys; if accepted, it
-//!    produces the next version (`solve/updates.rs`). Replaying the accepted updates in order
-//!    reproduces `A` and `b` bit for bit.
+//! 2. It is **dispatched** with the next quantum that has room for its batch. The worker checks it
+//!    against the system and earlier idempotency keys; if accepted, it produces the next version
+//!    (`solve/updates.rs`). Replaying the accepted updates in order reproduces `A` and `b` bit for
+//!    bit.
 //! 3. It returns with a **verdict**. An accepted update is sent to the store under a ticket.
 //! 4. It is **acknowledged**: immediately, or with `sync` durability once it is persisted.
 //!
 //! A replacement of the whole system goes through the same stages, in a quantum of its own, and is
-//! sent to the store as a checkpoint.
+//! sent to the store as a checkpoint. It is not dispatched until the queries that arrived before it
+//! have been, so that they see the old system.
 //!
 //! This file has the queue and the replies. `persistence` has the writes to the store.
 

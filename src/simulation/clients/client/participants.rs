@@ -1,5 +1,9 @@
-//! What runs beside a client on its session: further subscribers, the sender of updates, the agents
-//! and the requests for certificates.
+//! Builds the other participants in the session that a client has opened:
+//!
+//! - *followers*, which are further subscribers;
+//! - the *cost sender*, which sends updates and checks that they were applied;
+//! - the *agents*, which report values for `b`;
+//! - the *certificate client*, which requests certificates.
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -19,36 +23,42 @@ use crate::clients::unkeyed::UnkeyedUpdates;
 use crate::scenario::agents_plan::AgentsPlan;
 use crate::scenario::session_plan::{ClientPlan, CostsPlan};
 
-/// The quantile of the link's latency that the sender of updates has.
+/// The cost sender has a constant latency, which is this quantile of the link's distribution.
 const MEDIAN: f64 = 0.5;
 
 impl Client {
-    /// Returns a future that runs the session's further subscribers, and never resolves.
+    /// Returns a future that runs the session's followers. It never resolves, even if they all end, so
+    /// the caller can race it with the client itself.
     pub(super) fn followers(
         &mut self,
         session: SessionId,
     ) -> impl Future<Output = ClientOutcome> + use<> {
+        // The followers alternate between all of `x` and a few of its entries.
         let selections = [Selection::All, Selection::Listed].into_iter().cycle();
-        let followers =
-            (0..self.plan.client.followers).zip(selections).map(|(index, selection)| {
-                let label = format!("{}/follower-{index}", self.label);
-                let follower = Follower {
-                    session,
-                    selection,
-                    rng: ChaCha8Rng::from_rng(&mut self.rng),
-                    clock: self.clock.clone(),
-                    trace: self.trace.clone(),
-                    machines: self
-                        .machines
-                        .for_client(&label)
-                        .starting_at(0)
-                        .load_balanced(ChaCha8Rng::from_rng(&mut self.rng)),
-                    findings: self.findings.clone(),
-                    label,
-                };
-                follower.run()
-            });
-        join_all(followers).then(|_| std::future::pending())
+        let mut runs = vec![];
+        for (index, selection) in (0..self.plan.client.followers).zip(selections) {
+            let label = format!("{}/follower-{index}", self.label);
+            runs.push(self.follower(label, session, selection).run());
+        }
+        join_all(runs).then(|_| std::future::pending())
+    }
+
+    /// Creates a follower that sends each request to a random machine.
+    fn follower(&mut self, label: String, session: SessionId, selection: Selection) -> Follower {
+        let rng = ChaCha8Rng::from_rng(&mut self.rng);
+        let balancer_rng = ChaCha8Rng::from_rng(&mut self.rng);
+        let machines = self.machines.for_client(&label).starting_at(0).load_balanced(balancer_rng);
+
+        Follower {
+            label,
+            session,
+            selection,
+            rng,
+            clock: self.clock.clone(),
+            trace: self.trace.clone(),
+            machines,
+            findings: self.findings.clone(),
+        }
     }
 
     /// Returns a future that runs the session's agents, and then the final checks.
@@ -74,25 +84,32 @@ impl Client {
             certificates: certificates.clone(),
             histories: Default::default(),
         };
+
+        // The updates of cost storms are checked by a cost sender that sends none of its own.
         let has_storms = self.storm_target.is_some();
         let storm_checker = has_storms.then(|| self.cost_sender(machines.clone(), session, model));
 
         let rng = self.cost_rng.clone();
         let ClientPlan { sender_node, load_balanced, .. } = self.plan.client;
-        let has_chosen_nodes = sender_node.is_some() || load_balanced;
-        let connect = move |index: u8| {
-            if has_chosen_nodes { machines.clone() } else { machines.spread(index.into()) }
+        // Unless the scenario says where requests go, the agents are spread over the machines.
+        let is_routing_planned = sender_node.is_some() || load_balanced;
+        let machines_of_agent = move |index: u8| {
+            if is_routing_planned { machines.clone() } else { machines.spread(index.into()) }
         };
+
         async move {
-            agents.run(rng, connect).await;
-            match (storm_checker, certificates) {
-                (Some(checker), _) => checker.run(CostsPlan::IDLE).await,
-                (None, Some(certificates)) => certificates.final_check().await,
-                (None, None) => {}
+            agents.run(rng, machines_of_agent).await;
+
+            // A cost sender ends with the final check of the certificates.
+            if let Some(checker) = storm_checker {
+                checker.run(CostsPlan::IDLE).await;
+            } else if let Some(certificates) = certificates {
+                certificates.final_check().await;
             }
         }
     }
 
+    /// Creates the sender of updates to a `session` whose system is still that of `model`.
     pub(super) fn cost_sender(
         &self,
         machines: MachinePool,
@@ -126,6 +143,8 @@ impl Client {
         }
     }
 
+    /// Registers `session` and its `initial` system with the auditor, and creates the client that requests
+    /// its certificates. Returns `None` if the run has no auditor.
     fn certificate_client(
         &self,
         session: SessionId,
@@ -134,16 +153,14 @@ impl Client {
         let auditor = self.auditor.clone()?;
         let label = format!("{}/certificates", self.label);
         auditor.register_session(&label, session, initial.clone());
-        let machines = self.machines.clone();
-        let clock = self.clock.clone();
-        let trace = self.trace.clone();
+
         Some(CertificateClient {
             label,
             session,
             auditor,
-            machines,
-            clock,
-            trace,
+            machines: self.machines.clone(),
+            clock: self.clock.clone(),
+            trace: self.trace.clone(),
             findings: self.findings.clone(),
             session_name: self.plan.name.clone(),
             requests: self.requests.clone(),

@@ -11,68 +11,114 @@ use crate::sparse::pattern::Adjacency;
 /// Neither side of a separator may have more than this many quarters of the nodes.
 const MAX_SIDE_QUARTERS: usize = 3;
 
+/// The mark of a node that is in the order. It is above the number of any search.
+const ORDERED: u32 = NONE;
+/// A mark below the number of any search.
+const UNVISITED: u32 = 0;
+
 /// Returns an elimination order for an undirected graph. O(nnz log n).
 pub(super) fn order(graph: Adjacency) -> Vec<u32> {
     let n = graph.count();
-    let mut search =
-        Search { graph, marks: vec![0; n], mark: 0, nodes: vec![0; n + 1], levels: vec![] };
-    // Nodes of the components that remain, the peripheral ones on top.
+    let mut search = Search::new(graph);
+    // A stack with nodes of all components that remain. The peripheral ones are on top.
     let mut starts = Vec::from_iter(0..n as u32);
+    // It is built backward, because a separator is found before the parts that it separates.
     let mut order = Vec::with_capacity(n);
 
     while let Some(&start) = starts.last() {
-        if search.marks[start as usize] == NONE {
+        if search.marks[start as usize] == ORDERED {
             starts.pop();
             continue;
         }
 
+        // A search from the periphery of a component has many levels, which are therefore small.
         let peripheral = search.run(start);
-        starts.push(search.run(peripheral));
-        let Search { marks, nodes, levels, .. } = &mut search;
-        let first = order.len();
-        let count = levels[levels.len() - 1];
+        let opposite = search.run(peripheral);
+        starts.push(opposite);
 
-        let balanced = levels.windows(3).filter(|bounds| {
-            let before = bounds[0];
-            let after = count - bounds[1];
-            before > 0 && 4 * before.max(after) <= MAX_SIDE_QUARTERS * count
-        });
-        let cost = |bounds: &[usize]| {
-            let before = bounds[0];
-            let separator = bounds[1] - bounds[0];
-            let after = count - bounds[1];
-            separator as f64 / (before as f64 * after as f64)
-        };
-
-        match balanced.min_by(|a, b| cost(a).total_cmp(&cost(b))) {
-            Some(&[begin, end, next]) => {
-                // A node without a neighbor in the next level separates nothing.
-                nodes[end..next].iter().for_each(|&node| marks[node as usize] = 0);
-                let separates = |node: &&u32| {
-                    graph.cols(**node as usize).iter().any(|&other| marks[other as usize] == 0)
-                };
-                order.extend(nodes[begin..end].iter().filter(separates));
-            }
-            _ => order.extend(&nodes[..count]),
+        let previous_len = order.len();
+        match search.best_cut() {
+            Some(cut) => search.append_separator(cut, &mut order),
+            None => order.extend(search.component()),
         }
-        order[first..].iter().for_each(|&node| marks[node as usize] = NONE);
+        for &node in &order[previous_len..] {
+            search.marks[node as usize] = ORDERED;
+        }
     }
 
     order.reverse();
     order
 }
 
+/// A level at which a component may be cut, as positions in [`Search::nodes`].
+#[derive(Clone, Copy)]
+struct Cut {
+    start: usize,
+    end: usize,
+    /// The end of the next level.
+    next_end: usize,
+}
+
+/// A breadth-first search among the nodes that are not yet ordered.
 struct Search<'a> {
     graph: Adjacency<'a>,
-    /// The last search that has visited each node, or [`NONE`] once it is ordered.
+    /// The number of the last search that has visited each node, [`UNVISITED`] or [`ORDERED`].
     marks: Vec<u32>,
+    /// The number of the last search, counting from 1.
     mark: u32,
-    /// The nodes in the order of the last search, and the boundaries of its levels.
+    /// The nodes in the order of the last search, with room for one more.
     nodes: Vec<u32>,
+    /// Where each level starts in `nodes`, and where the last one ends.
     levels: Vec<usize>,
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
+    fn new(graph: Adjacency<'a>) -> Self {
+        let n = graph.count();
+        Self { graph, marks: vec![UNVISITED; n], mark: 0, nodes: vec![0; n + 1], levels: vec![] }
+    }
+
+    /// Returns the nodes that the last search has visited.
+    fn component(&self) -> &[u32] {
+        &self.nodes[..self.levels[self.levels.len() - 1]]
+    }
+
+    /// Returns the level of the last search that is smallest relative to the product of the sizes of
+    /// its two sides, or `None` if no level has balanced sides.
+    fn best_cut(&self) -> Option<Cut> {
+        let count = self.component().len();
+        let is_balanced = |cut: &Cut| {
+            let larger_side = cut.start.max(count - cut.end);
+            cut.start > 0 && 4 * larger_side <= MAX_SIDE_QUARTERS * count
+        };
+        let cost = |cut: &Cut| {
+            let before = cut.start as f64;
+            let after = (count - cut.end) as f64;
+            (cut.end - cut.start) as f64 / (before * after)
+        };
+
+        let to_cut =
+            |bounds: &[usize]| Cut { start: bounds[0], end: bounds[1], next_end: bounds[2] };
+        let cuts = self.levels.windows(3).map(to_cut);
+        cuts.filter(is_balanced).min_by(|one, other| cost(one).total_cmp(&cost(other)))
+    }
+
+    /// Appends the nodes of the level `cut` that have a neighbor in the next level. The others
+    /// separate nothing.
+    fn append_separator(&mut self, cut: Cut, order: &mut Vec<u32>) {
+        // No other node of the component has this mark, so it identifies the next level.
+        for &node in &self.nodes[cut.end..cut.next_end] {
+            self.marks[node as usize] = UNVISITED;
+        }
+
+        for &node in &self.nodes[cut.start..cut.end] {
+            let neighbors = self.graph.cols(node as usize);
+            if neighbors.iter().any(|&neighbor| self.marks[neighbor as usize] == UNVISITED) {
+                order.push(node);
+            }
+        }
+    }
+
     /// Visits the component of `start`, and returns a node of the last level with the fewest
     /// remaining neighbors.
     fn run(&mut self, start: u32) -> u32 {
@@ -93,22 +139,20 @@ impl Search<'_> {
             self.levels.push(level.start);
             for index in level.clone() {
                 for &other in graph.cols(nodes[index] as usize) {
-                    // There is no branch, because it would be mispredicted.
-                    let old = marks[other as usize];
+                    // Every neighbor is written, but only a new one is counted. A branch would be
+                    // mispredicted.
+                    let old_mark = marks[other as usize];
                     nodes[count] = other;
-                    marks[other as usize] = old.max(mark);
-                    count += usize::from(old < mark);
+                    marks[other as usize] = old_mark.max(mark);
+                    count += usize::from(old_mark < mark);
                 }
             }
         }
         self.levels.push(count);
 
         let degree = |node: &u32| {
-            graph
-                .cols(*node as usize)
-                .iter()
-                .filter(|&&other| marks[other as usize] != NONE)
-                .count()
+            let neighbors = graph.cols(*node as usize);
+            neighbors.iter().filter(|&&other| marks[other as usize] != ORDERED).count()
         };
         nodes[level].iter().copied().min_by_key(degree).unwrap_or(start)
     }

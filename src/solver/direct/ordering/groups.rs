@@ -32,7 +32,7 @@ pub(super) fn find(rows: Adjacency) -> Option<(Graph, Graph)> {
         return None;
     }
 
-    let groups = match BLOCK_SIZES.into_iter().find(|&size| has_blocks(rows, size)) {
+    let groups: Vec<u32> = match BLOCK_SIZES.into_iter().find(|&size| has_blocks(rows, size)) {
         Some(size) => (0..n).map(|row| (row / size) as u32).collect(),
         None if may_have_equal_rows(rows) => equal_rows(rows),
         None => return None,
@@ -43,23 +43,38 @@ pub(super) fn find(rows: Adjacency) -> Option<(Graph, Graph)> {
     }
 
     let members = Graph::from_edges(count, &groups, 0..n as u32);
-    let mut marks = vec![NONE; count];
-    let quotient = Graph::from_lists(count, |group, list| {
-        let mut previous = &[][..];
-        for cols in members.lists().cols(group).iter().map(|&row| rows.cols(row as usize)) {
-            if std::mem::replace(&mut previous, cols) != cols {
-                let mut end = list.len();
-                list.resize(end + cols.len(), 0);
-                for other in cols.iter().map(|&col| groups[col as usize]) {
-                    list[end] = other;
-                    let mark = std::mem::replace(&mut marks[other as usize], group as u32);
-                    end += usize::from(mark != group as u32);
-                }
-                list.truncate(end);
-            }
-        }
-    });
+    let quotient = quotient_graph(rows, &groups, members.lists());
     Some((members, quotient))
+}
+
+/// Returns the graph that has an edge between two groups if `rows` has one between their `members`.
+/// `groups` has the group of each row.
+fn quotient_graph(rows: Adjacency, groups: &[u32], members: Adjacency) -> Graph {
+    // For each group, the last group that has listed it as a neighbor.
+    let mut listed_by = vec![NONE; members.count()];
+
+    Graph::from_lists(members.count(), |group, neighbors| {
+        let mut previous_cols: &[u32] = &[];
+        for &row in members.cols(group) {
+            let cols = rows.cols(row as usize);
+            if cols == previous_cols {
+                continue;
+            }
+            previous_cols = cols;
+
+            // Every neighbor is written, but only a new one is counted, which takes no branch.
+            let mut end = neighbors.len();
+            neighbors.resize(end + cols.len(), 0);
+            for &col in cols {
+                let neighbor = groups[col as usize];
+                let is_new = listed_by[neighbor as usize] != group as u32;
+                listed_by[neighbor as usize] = group as u32;
+                neighbors[end] = neighbor;
+                end += usize::from(is_new);
+            }
+            neighbors.truncate(end);
+        }
+    })
 }
 
 /// Tests on a sample whether the matrix consists of `size` × `size` blocks. Assembly often drops
@@ -68,18 +83,21 @@ fn has_blocks(rows: Adjacency, size: usize) -> bool {
     if !rows.count().is_multiple_of(size) {
         return false;
     }
-    let mut stored = 0;
-    let mut filled = 0;
-    for first in (0..rows.count()).step_by(size * (rows.count() / MIN_ORDER)) {
-        let cols =
-            &rows.indices[rows.pointers[first] as usize..rows.pointers[first + size] as usize];
-        let mut blocks = Vec::from_iter(cols.iter().map(|col| col / size as u32));
-        blocks.sort_unstable();
-        blocks.dedup();
-        stored += cols.len();
-        filled += size * size * blocks.len();
+
+    let mut stored_entries = 0;
+    let mut block_entries = 0;
+    let sample_stride = size * (rows.count() / MIN_ORDER);
+    for first_row in (0..rows.count()).step_by(sample_stride) {
+        let entries = rows.pointers[first_row] as usize..rows.pointers[first_row + size] as usize;
+        let cols = &rows.indices[entries];
+        let mut block_cols = Vec::from_iter(cols.iter().map(|col| col / size as u32));
+        block_cols.sort_unstable();
+        block_cols.dedup();
+
+        stored_entries += cols.len();
+        block_entries += size * size * block_cols.len();
     }
-    stored as f64 > MIN_BLOCK_DENSITY * filled as f64
+    stored_entries as f64 > MIN_BLOCK_DENSITY * block_entries as f64
 }
 
 /// Returns whether a tenth of a sample of rows equal an adjacent one. A grouping needs a quarter.
@@ -93,10 +111,12 @@ fn may_have_equal_rows(rows: Adjacency) -> bool {
     MAX_ROWS_PER_TWIN * sample.clone().filter(has_twin).count() >= sample.len()
 }
 
-/// Numbers the sets of adjacent rows whose patterns have the same hash.
+/// Returns the group of each row. A group is a row and those of its neighbors in the graph whose patterns
+/// have the same hash.
 fn equal_rows(rows: Adjacency) -> Vec<u32> {
     let mix = |sum: u32, col: &u32| (sum ^ col).wrapping_mul(0x9E37_79B1);
     let hashes = Vec::from_iter((0..rows.count()).map(|row| rows.cols(row).iter().fold(NONE, mix)));
+
     let mut groups = vec![NONE; rows.count()];
     let mut count = 0;
     for row in 0..rows.count() {

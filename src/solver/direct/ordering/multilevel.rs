@@ -10,9 +10,10 @@ use super::{Graph, leaves, select};
 use crate::direct::FactorError;
 use crate::sparse::pattern::Adjacency;
 
-/// The initial bisections and the passes of refinement. The defaults, 7 and 10, take a quarter longer
-/// and give no less fill.
+/// The number of bisections that are tried on the coarsest graph. The library's defaults for this and
+/// for [`REFINEMENT_PASSES`], 7 and 10, take a quarter longer and give no less fill.
 const BISECTIONS: u32 = 2;
+/// The number of passes that improve the separator on each finer graph.
 const REFINEMENT_PASSES: u32 = 4;
 
 /// Returns an elimination order for an undirected graph with sorted lists.
@@ -20,21 +21,29 @@ const REFINEMENT_PASSES: u32 = 4;
 /// # Errors
 /// Fails if the graph has 2³¹ edges or more.
 pub(super) fn order(graph: Adjacency) -> Result<Vec<u32>, FactorError> {
-    // The library makes a pass over the graph for each component, such as an isolated node.
+    // The trees that hang from the graph cause no fill, so only its core is dissected. That also
+    // removes the isolated nodes, for each of which the library would make a pass over the graph.
     let leaves::Split { leaves, core, core_edges } = leaves::split(graph);
-    let earlier_edges = Graph::transposed(core_edges.lists());
-    let edges = Graph::from_lists(core.len(), |node, list| {
-        list.extend(earlier_edges.lists().cols(node));
-        list.extend(core_edges.lists().cols(node));
-    });
+    let core_graph = with_both_directions(core_edges.lists());
 
-    let pointers = bytemuck::cast_slice(&edges.pointers);
-    let neighbors = bytemuck::cast_slice(&edges.neighbors);
+    // The library takes and returns its indices as `i32`.
+    let pointers = bytemuck::cast_slice(&core_graph.pointers);
+    let neighbors = bytemuck::cast_slice(&core_graph.neighbors);
     let pattern = CscPattern::new(core.len(), pointers, neighbors).ok_or(FactorError::TOO_LARGE)?;
     let options =
         MetisOptions { niparts: BISECTIONS, fm_passes: REFINEMENT_PASSES, ..Default::default() };
-    let (core_order, ..) =
+    let (positions_in_core, ..) =
         metis_order_full(&pattern, &options).map_err(|_| FactorError::TOO_LARGE)?;
 
-    Ok([leaves, select(&core, bytemuck::cast_slice(&core_order))].concat())
+    let core_order = select(&core, bytemuck::cast_slice(&positions_in_core));
+    Ok([leaves, core_order].concat())
+}
+
+/// Returns the sorted lists of all neighbors, given those of the `later` neighbors of each node.
+fn with_both_directions(later: Adjacency) -> Graph {
+    let earlier = Graph::transposed(later);
+    Graph::from_lists(later.count(), |node, neighbors| {
+        neighbors.extend(earlier.lists().cols(node));
+        neighbors.extend(later.cols(node));
+    })
 }

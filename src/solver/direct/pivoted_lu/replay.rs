@@ -1,4 +1,8 @@
 //! The refactorization with the previous pivots, which needs no search.
+//!
+//! It is left-looking: each step scatters one column of `A` into a dense vector, applies the earlier
+//! columns of `L` to it, and gathers one column of `U` and one of `L`. A value has `P` parts: 1 if it is
+//! real, and 2 if it is complex.
 
 use super::{Factors, PivotedLu, invert};
 use crate::sparse::kernel::lanes::{self, aligned_block};
@@ -21,6 +25,7 @@ impl PivotedLu {
     ) -> bool {
         let Factors { lower, upper, pivot_rows, inverse_pivots, steps, row_scales, .. } =
             &mut self.factors;
+        // Each entry is reset to 0 when it is gathered.
         let column = aligned_block::<P>(scratch, self.columns.count());
         column.fill([0.0; P]);
 
@@ -28,6 +33,8 @@ impl PivotedLu {
             for (row, value) in self.columns.entries(step, matrix.values().as_chunks().0) {
                 column[row] = value;
             }
+
+            // The column of `U`, by forward substitution.
             let range = upper.range(step);
             let values = &mut upper.values.as_chunks_mut::<P>().0[range.clone()];
             for (&row, value) in upper.rows[range].iter().zip(values) {
@@ -43,17 +50,20 @@ impl PivotedLu {
             let Some(inverse) = invert(pivot) else { return false };
             inverse_pivots.as_chunks_mut().0[step] = inverse;
 
+            // The column of `L`.
             let range = lower.range(step);
             let values = &mut lower.values.as_chunks_mut::<P>().0[range.clone()];
-            let mut largest = 0.0;
+            let mut largest_multiplier = 0.0;
             for (&row, value) in lower.rows[range].iter().zip(values) {
                 let entry = std::mem::replace(&mut column[row as usize], [0.0; P]);
                 *value = lanes::product(inverse, entry);
-                largest = larger(largest, lanes::magnitude(*value) * row_scales[row as usize]);
+                let scaled = lanes::magnitude(*value) * row_scales[row as usize];
+                largest_multiplier = larger(largest_multiplier, scaled);
             }
 
-            if REPLAY_THRESHOLD * largest > row_scales[pivot_row as usize] || cancel.is_cancelled()
-            {
+            let is_pivot_small =
+                REPLAY_THRESHOLD * largest_multiplier > row_scales[pivot_row as usize];
+            if is_pivot_small || cancel.is_cancelled() {
                 return false;
             }
         }

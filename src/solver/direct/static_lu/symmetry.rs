@@ -27,10 +27,15 @@ pub(crate) fn find_asymmetry(matrix: MatrixView, cursors: &mut Vec<u32>) -> Opti
     }
 }
 
+/// Compares each entry above the diagonal with its mirror image, and each entry without one with 0. A
+/// value has `P` parts.
+///
+/// The rows are visited in order, so the mirror images in any one row are looked up in order too.
+/// `cursors` therefore takes the place of a search.
 fn scan<const P: usize>(matrix: MatrixView, cursors: &mut [u32]) -> Option<Asymmetry> {
     let lists = matrix.lists();
     let values = matrix.values().as_chunks::<P>().0;
-    let equals = |entry: usize, mirror: [f64; P]| {
+    let is_close = |entry: usize, mirror: [f64; P]| {
         values[entry].into_iter().zip(mirror).all(|(part, mirrored)| {
             let difference = (part - mirrored).abs();
             difference <= SYMMETRY_ROUNDING * part.abs()
@@ -39,23 +44,29 @@ fn scan<const P: usize>(matrix: MatrixView, cursors: &mut [u32]) -> Option<Asymm
     };
 
     for row in 0..lists.count() {
+        // An entry below the diagonal that is still ahead of the cursor has no mirror image.
         for entry in cursors[row] as usize..lists.pointers[row + 1] as usize {
             let col = lists.indices[entry] as usize;
             let mut mirror = if col == row { values[entry] } else { [0.0; P] };
+
+            // Advance in row `col` up to column `row`. The entries on the way have no mirror image.
             while col > row
                 && cursors[col] < lists.pointers[col + 1]
                 && lists.indices[cursors[col] as usize] as usize <= row
             {
-                let other = cursors[col] as usize;
+                let candidate = cursors[col] as usize;
+                let candidate_col = lists.indices[candidate] as usize;
                 cursors[col] += 1;
-                if lists.indices[other] as usize == row {
-                    mirror = values[other];
+                if candidate_col == row {
+                    mirror = values[candidate];
                     break;
-                } else if !equals(other, [0.0; P]) {
-                    return Some(Asymmetry { row: col, col: lists.indices[other] as usize });
+                }
+                if !is_close(candidate, [0.0; P]) {
+                    return Some(Asymmetry { row: col, col: candidate_col });
                 }
             }
-            if !equals(entry, mirror) {
+
+            if !is_close(entry, mirror) {
                 return Some(Asymmetry { row, col });
             }
         }

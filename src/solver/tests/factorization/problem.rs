@@ -96,23 +96,32 @@ impl<T: Number> Problem<T> {
 
     /// Returns the largest componentwise backward error of the columns of `x`.
     pub(crate) fn backward_error(&self, orientation: Orientation, b: &[T], x: &[T]) -> f64 {
-        let mut by_rows = vec![vec![]; self.n];
+        let mut by_rows: Vec<Vec<(usize, Complex64)>> = vec![vec![]; self.n];
         for ((&row, &col), &value) in self.rows.iter().zip(&self.cols).zip(&self.values) {
             let (row, col) =
                 if orientation == Orientation::Normal { (row, col) } else { (col, row) };
             by_rows[row].push((col, value.into()));
         }
-        let row_error = |entries: &[(usize, Complex64)], b: Complex64, x: &[T]| {
-            let pairs = || entries.iter().map(|&(col, a)| (a, x[col].into()));
-            let real = pairs().flat_map(|(a, x)| [(a.re, x.re), (-a.im, x.im)]);
-            let imaginary = pairs().flat_map(|(a, x)| [(a.re, x.im), (a.im, x.re)]);
-            let residual = subtract_products(b.re, real).hypot(subtract_products(b.im, imaginary));
-            let size = b.norm() + pairs().map(|(a, x)| (a * x).norm()).sum::<f64>();
-            if residual == 0.0 { 0.0 } else { residual / size }
-        };
+
         let errors = b.chunks(self.n).zip(x.chunks(self.n)).flat_map(|(b, x)| {
-            by_rows.iter().zip(b).map(move |(entries, &b)| row_error(entries, b.into(), x))
+            by_rows.iter().zip(b).map(move |(entries, &b)| row_backward_error(entries, b.into(), x))
         });
         errors.max_by(f64::total_cmp).unwrap_or(0.0).abs()
     }
+}
+
+/// Returns `|b − aᵀ x| / (|a|ᵀ |x| + |b|)` for the row `a` with these columns and values.
+fn row_backward_error<T: Number>(entries: &[(usize, Complex64)], b: Complex64, x: &[T]) -> f64 {
+    let to_factors =
+        |&(col, a): &(usize, Complex64)| -> (Complex64, Complex64) { (a, x[col].into()) };
+    let factors = Vec::from_iter(entries.iter().map(to_factors));
+
+    let real_terms = factors.iter().flat_map(|(a, x)| [(a.re, x.re), (-a.im, x.im)]);
+    let imaginary_terms = factors.iter().flat_map(|(a, x)| [(a.re, x.im), (a.im, x.re)]);
+    let real_residual = subtract_products(b.re, real_terms);
+    let imaginary_residual = subtract_products(b.im, imaginary_terms);
+    let residual = real_residual.hypot(imaginary_residual);
+
+    let size = b.norm() + factors.iter().map(|&(a, x)| (a * x).norm()).sum::<f64>();
+    if residual == 0.0 { 0.0 } else { residual / size }
 }

@@ -6,6 +6,9 @@ use crate::{
     solve_triangular,
 };
 
+/// The largest magnitude of a random entry. It is small, so that all arithmetic is exact.
+const MAX_INTEGER: usize = 9;
+
 fn solve<T: Scalar>(
     entries: &[(usize, usize, T)],
     triangle: Triangle,
@@ -13,39 +16,61 @@ fn solve<T: Scalar>(
     b: &[T],
     n: usize,
 ) -> Result<Vec<T>, Error> {
-    let rows = Vec::from_iter(entries.iter().map(|entry| entry.0));
-    let cols = Vec::from_iter(entries.iter().map(|entry| entry.1));
-    let values = Vec::from_iter(entries.iter().map(|entry| entry.2));
+    let rows = Vec::from_iter(entries.iter().map(|&(row, _, _)| row));
+    let cols = Vec::from_iter(entries.iter().map(|&(_, col, _)| col));
+    let values = Vec::from_iter(entries.iter().map(|&(_, _, value)| value));
     let a = MatrixRef::from_coo(n, &rows, &cols, &values);
     let mut x = vec![T::default(); b.len()];
     solve_triangular(a, triangle, diagonal, b, &mut x, &CancelToken::new()).map(|()| x)
 }
 
+/// Returns the entries of a random triangular matrix of integers. Its diagonal is positive, and some of
+/// its other positions occur more than once.
+fn random_entries(rng: &mut TestRng, n: usize, triangle: Triangle) -> Vec<(usize, usize, f64)> {
+    let mut entries = Vec::from_iter((0..n).map(|row| (row, row, 1.0 + rng.below(5) as f64)));
+    for _ in 0..3 * (n - 1) {
+        let later = 1 + rng.below(n - 1);
+        let earlier = rng.below(later);
+        let value = rng.integer(MAX_INTEGER);
+        entries.push(match triangle {
+            Triangle::Lower => (later, earlier, value),
+            Triangle::Upper => (earlier, later, value),
+        });
+    }
+    entries
+}
+
+/// Returns `A X`, where `x` holds the columns of length `n` one after another.
+fn product(
+    entries: &[(usize, usize, f64)],
+    diagonal: DiagonalKind,
+    x: &[f64],
+    n: usize,
+) -> Vec<f64> {
+    let mut b = vec![0.0; x.len()];
+    for (b, x) in b.chunks_mut(n).zip(x.chunks(n)) {
+        for &(row, col, value) in entries {
+            let is_unit = row == col && diagonal == DiagonalKind::Unit;
+            b[row] += if is_unit { x[col] } else { value * x[col] };
+        }
+    }
+    b
+}
+
 #[test]
 fn integer_solutions_are_exact() {
+    const RIGHT_HAND_SIDES: usize = 3;
+
     for seed in 0..200 {
         let mut rng = TestRng::seeded(seed);
         let n = 1 + rng.below(12);
         let triangle = [Triangle::Lower, Triangle::Upper][rng.below(2)];
         let diagonal = [DiagonalKind::Stored, DiagonalKind::Unit][rng.below(2)];
-        let mut entries = Vec::from_iter((0..n).map(|row| (row, row, 1.0 + rng.below(5) as f64)));
-        // Some of these are duplicates.
-        for _ in 0..3 * (n - 1) {
-            let later = 1 + rng.below(n - 1);
-            let earlier = rng.below(later);
-            entries.push(match triangle {
-                Triangle::Lower => (later, earlier, rng.integer(9)),
-                Triangle::Upper => (earlier, later, rng.integer(9)),
-            });
-        }
-        let exact = Vec::from_iter((0..3 * n).map(|_| rng.integer(9)));
-        let mut b = vec![0.0; exact.len()];
-        for (b, x) in b.chunks_mut(n).zip(exact.chunks(n)) {
-            for &(row, col, value) in &entries {
-                let is_unit = row == col && diagonal == DiagonalKind::Unit;
-                b[row] += if is_unit { x[col] } else { value * x[col] };
-            }
-        }
+        let entries = random_entries(&mut rng, n, triangle);
+
+        let exact = Vec::from_iter((0..RIGHT_HAND_SIDES * n).map(|_| rng.integer(MAX_INTEGER)));
+        let b = product(&entries, diagonal, &exact, n);
+
         assert_eq!(solve(&entries, triangle, diagonal, &b, n).unwrap(), exact, "seed {seed}");
     }
 }
