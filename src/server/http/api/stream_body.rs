@@ -30,7 +30,6 @@ use crate::transport::chunk_source::{
 };
 use crate::transport::connection::{Connection, StreamGuard};
 use crate::transport::flush::FlushTimer;
-use crate::transport::socket_writer::Framing;
 
 /// A [`ChunkSource`] that encodes a session's frames as NDJSON or server-sent events, optionally
 /// gzip-compressed, for one subscriber's HTTP response.
@@ -112,7 +111,7 @@ pub(crate) fn stream_response(
         session,
         name,
     };
-    let body = AbortableBody::new(source, socket, request, Framing::Chunked);
+    let body = AbortableBody::new(source, socket, request);
 
     let mut response = HttpResponse::Ok();
     if let Some(coding) = coding {

@@ -1,10 +1,6 @@
 //! A response body that can be aborted when its client stalls. actix polls a body only while the
 //! socket is writable, so the body shares its state with a watchdog task.
 //!
-//! Over plain HTTP/1.1, the body writes directly to the socket (`socket_writer`). It goes through
-//! actix's dispatcher over HTTP/2, which multiplexes streams on one socket, and over TLS, where all
-//! bytes pass through one cipher.
-//!
 //! Aborting frees the stream's resources immediately, and shuts down the connection unless other
 //! streams use it. In that case the stream is reset when the client resumes reading, because actix
 //! does not poll the body until then.
@@ -25,34 +21,23 @@ use weir_stream::frame_channel::ClientSocket;
 
 use crate::transport::chunk_source::ChunkSource;
 use crate::transport::connection::Connection;
-use crate::transport::socket_writer::{Framing, SocketWriter};
-
-/// A shared handle to the [`ChunkSource`] of a streamed response, through which a watchdog task can
-/// drop the source and free its memory when a stalled client is disconnected.
-#[derive(Debug)]
-pub(crate) struct Abortable<P>(Rc<RefCell<Option<P>>>);
 
 /// A response body that frees its resources when its client stalls.
 pub(crate) struct AbortableBody<P> {
-    source: Abortable<P>,
-    mode: WriteMode,
+    /// Shared with the watchdog, which takes it if the client stalls.
+    source: Rc<RefCell<Option<P>>>,
+    /// Records write progress, so that a slow client is not mistaken for a stalled one.
+    socket: ClientSocket,
+    /// Present over HTTP/1, where actix's dispatcher would otherwise buffer chunks ahead. Over HTTP/2,
+    /// it polls for a chunk only when the client has consumed the previous ones.
+    lockstep: Option<Lockstep>,
     _watchdog: Option<AbortOnDrop<()>>,
 }
 
-/// How the chunks of a streamed response reach the socket: through actix's dispatcher, either on
-/// demand or one at a time, or directly from a separate task.
-enum WriteMode {
-    /// Through actix's dispatcher, which polls for a chunk only when the client has consumed the
-    /// previous ones (HTTP/2).
-    Dispatcher(ClientSocket),
-    /// Through actix's dispatcher, one chunk at a time (HTTP/1.1 over TLS, and HTTP/1.0). Each
-    /// chunk is withheld until the kernel has accepted the previous one, because the dispatcher
-    /// would otherwise buffer chunks ahead.
-    Lockstep(Connection, ClientSocket, Option<oneshot::Receiver<()>>),
-    /// Directly to the socket, from a task that has not started yet. Becomes `Direct` when actix's
-    /// dispatcher first polls the body.
-    DirectPending(Connection, ClientSocket, Framing),
-    Direct(AbortOnDrop<io::Result<()>>),
+/// Withholds each chunk until the kernel has accepted the previous one.
+struct Lockstep {
+    connection: Connection,
+    pending_flush: Option<oneshot::Receiver<()>>,
 }
 
 /// A task handle that aborts the task when dropped.
@@ -84,55 +69,32 @@ impl<P: ChunkSource + 'static> AbortableBody<P> {
     /// `socket`, the source is dropped and the connection is shut down. If other HTTP/2 streams
     /// share the connection, they continue, and this stream is reset once the client resumes
     /// reading.
-    pub(crate) fn new(
-        source: P,
-        socket: ClientSocket,
-        request: &HttpRequest,
-        framing: Framing,
-    ) -> Self {
-        let source = Abortable(Rc::new(RefCell::new(Some(source))));
+    pub(crate) fn new(source: P, socket: ClientSocket, request: &HttpRequest) -> Self {
+        let source = Rc::new(RefCell::new(Some(source)));
         let connection = request.conn_data::<Connection>();
         let watchdog = connection.map(|connection| {
             let connection = connection.clone();
-            let source = source.clone();
+            let source = Rc::clone(&source);
             let socket = socket.clone();
             AbortOnDrop(actix_web::rt::spawn(async move {
                 socket.aborted().await;
-                drop(source.0.take());
+                drop(source.take());
                 connection.shut_down_if_unused();
             }))
         });
-        let mode = match (request.version(), connection.cloned()) {
-            (Version::HTTP_11, Some(connection)) if !connection.is_encrypted() => {
-                WriteMode::DirectPending(connection, socket, framing)
-            }
-            (Version::HTTP_2, _) | (_, None) => WriteMode::Dispatcher(socket),
-            (_, Some(connection)) => WriteMode::Lockstep(connection, socket, None),
-        };
-        Self { source, mode, _watchdog: watchdog }
+
+        let lockstep = connection
+            .filter(|_| request.version() != Version::HTTP_2)
+            .map(|connection| Lockstep { connection: connection.clone(), pending_flush: None });
+        Self { source, socket, lockstep, _watchdog: watchdog }
     }
 }
 
 impl<P> Drop for AbortableBody<P> {
     fn drop(&mut self) {
-        // Drop the source now, so that the session notices at once. The aborted tasks hold their
-        // references a little longer.
-        drop(self.source.0.take());
-    }
-}
-
-impl<P> Clone for Abortable<P> {
-    fn clone(&self) -> Self {
-        Self(Rc::clone(&self.0))
-    }
-}
-
-impl<P: ChunkSource> ChunkSource for Abortable<P> {
-    fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
-        match &mut *self.0.borrow_mut() {
-            Some(source) => source.poll_chunk(context),
-            None => Poll::Ready(Some(Err(io::Error::other(ClientStalled)))),
-        }
+        // Drop the source now, so that the session notices at once. The aborted watchdog holds its
+        // reference a little longer.
+        drop(self.source.take());
     }
 }
 
@@ -140,44 +102,32 @@ impl<P: ChunkSource + 'static> Stream for AbortableBody<P> {
     type Item = io::Result<Bytes>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let Self { source, mode, .. } = &mut *self;
-        if let WriteMode::DirectPending(connection, socket, framing) = mode {
-            let head_flushed = connection.flushed();
-            let connection = connection.clone();
-            let writer = SocketWriter::new(source.clone(), connection, socket.clone(), *framing);
-            *mode = WriteMode::Direct(AbortOnDrop(actix_web::rt::spawn(async move {
-                match head_flushed.await {
-                    Ok(()) => writer.await,
-                    // The connection has closed, so this task is about to be aborted.
-                    Err(_) => Ok(()),
-                }
-            })));
+        let Self { source, socket, lockstep, .. } = &mut *self;
+        match lockstep {
+            Some(lockstep) => ready!(lockstep.poll_flush(context, socket)),
+            None => socket.record_write(),
         }
-        match mode {
-            WriteMode::Direct(task) => match ready!(task.0.poll_unpin(context)) {
-                Ok(Ok(())) => Poll::Ready(None),
-                Ok(Err(error)) => Poll::Ready(Some(Err(error))),
-                Err(failure) => Poll::Ready(Some(Err(io::Error::other(failure)))),
-            },
-            WriteMode::Dispatcher(socket) => {
-                socket.record_write();
-                source.poll_chunk(context)
-            }
-            WriteMode::Lockstep(connection, socket, pending_flush) => {
-                if let Some(flushed) = pending_flush {
-                    // Fails only if the connection has closed, in which case this body is about to
-                    // be dropped.
-                    let _ = ready!(flushed.poll_unpin(context));
-                    *pending_flush = None;
-                    socket.record_write();
-                }
-                let chunk = ready!(source.poll_chunk(context));
-                *pending_flush = Some(connection.flushed());
-                Poll::Ready(chunk)
-            }
-            WriteMode::DirectPending(..) => {
-                unreachable!("`DirectPending` was replaced by `Direct` above")
-            }
+
+        let chunk = match &mut *source.borrow_mut() {
+            Some(source) => ready!(source.poll_chunk(context)),
+            None => Some(Err(io::Error::other(ClientStalled))),
+        };
+        if let Some(lockstep) = lockstep {
+            lockstep.pending_flush = Some(lockstep.connection.flushed());
         }
+        Poll::Ready(chunk)
+    }
+}
+
+impl Lockstep {
+    /// Waits until the previous chunk is flushed, and records that as progress of `socket`.
+    fn poll_flush(&mut self, context: &mut Context<'_>, socket: &ClientSocket) -> Poll<()> {
+        if let Some(flushed) = &mut self.pending_flush {
+            // Fails only if the connection has closed, in which case the body is about to be dropped.
+            let _ = ready!(flushed.poll_unpin(context));
+            self.pending_flush = None;
+            socket.record_write();
+        }
+        Poll::Ready(())
     }
 }

@@ -1,6 +1,6 @@
-//! A TCP connection shared between the HTTP dispatcher and response streams. Sharing lets a stream
-//! write directly to the socket, and lets a watchdog close the connection of a stalled client. A
-//! response body cannot do that, because it is polled only while the socket is writable.
+//! A TCP connection shared between the HTTP dispatcher and response streams. Sharing lets a watchdog
+//! close the connection of a stalled client. A response body cannot do that, because it is polled only
+//! while the socket is writable.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -71,8 +71,7 @@ pub(crate) struct StreamGuard {
 }
 
 impl Connection {
-    /// Returns the socket. Only one writer may use it at a time (see [`flushed`](Self::flushed)),
-    /// and only the dispatcher may write to an encrypted connection.
+    /// Returns the socket. Only the dispatcher may write to it.
     pub fn socket(&self) -> &TcpStream {
         &self.inner.socket
     }
@@ -81,8 +80,7 @@ impl Connection {
         self.inner.is_encrypted.get()
     }
 
-    /// Marks the connection as carrying TLS, so that responses are never written to the socket
-    /// directly.
+    /// Marks the connection as carrying TLS.
     pub(crate) fn mark_encrypted(&self) {
         self.inner.is_encrypted.set(true);
     }

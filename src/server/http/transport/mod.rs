@@ -8,6 +8,5 @@ pub(super) mod connection_limits;
 pub(super) mod flush;
 pub(crate) mod listener;
 pub(super) mod request_timer;
-pub(super) mod socket_writer;
 pub(super) mod text_body;
 pub mod tls;

@@ -36,7 +36,6 @@ use crate::request::params::params;
 use crate::transport::abortable_body::AbortableBody;
 use crate::transport::connection::Connection;
 use crate::transport::flush::FlushTimer;
-use crate::transport::socket_writer::Framing;
 use crate::websocket::context::SocketContext;
 use crate::websocket::outbound::{ControlFrames, MessageEncoder};
 use crate::websocket::reader::SocketReader;
@@ -120,7 +119,7 @@ async fn open(
     let stream_guard = connection.map(Connection::track_stream);
     let source = MessageEncoder::new(receiver, reader, control_frames, flush, stream_guard);
 
-    let body = BodyStream::new(AbortableBody::new(source, socket, &request, Framing::Raw));
+    let body = BodyStream::new(AbortableBody::new(source, socket, &request));
     let response = response.message_body(body).map_err(|error| {
         Problem::new(
             ProblemKind::Internal,
