@@ -239,7 +239,11 @@ def assert_same(found: Outcome, expected: Outcome, tolerance: float, context: st
         assert_allclose(values, reference, rtol=0, atol=tolerance * scale, err_msg=context)
 
 
-@pytest.mark.parametrize("seed", range(sample_or_full(60, 2_000)))
+REGRESSION_SEEDS = [440, 1046, 1726]
+"""A batch after a singular matrix, the entry that an error names, and the warning after a badly scaled matrix."""
+
+
+@pytest.mark.parametrize("seed", sorted({*range(sample_or_full(60, 2_000)), *REGRESSION_SEEDS}))
 def test_results_do_not_depend_on_earlier_calls(seed: int) -> None:
     calls = list(random_calls(seed, 12))
     weir.config.clear_cache()

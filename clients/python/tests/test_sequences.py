@@ -21,7 +21,7 @@ Rng = np.random.Generator
 STEPS = 30
 SEEDS_PER_TEST = sample_or_full(4, 300)
 MAX_ERROR = 1e-13
-"""The limit of 1e-14, with the allowance for the rounding errors of the longest rows."""
+"""The limit of 1e-14, with room for the rounding errors of the residual by which the solver checks it."""
 
 
 def grid(*sides: int) -> Any:
@@ -144,6 +144,12 @@ class EarlierSolve(NamedTuple):
         return np.array_equal(self.lu.solve(self.b, self.trans), self.x)
 
 
+def long_row_allowance(A: Any) -> float:
+    """Return the backward error that the manual permits in the longest row of `A`."""
+    parts = 2 if A.dtype.kind == "c" else 1
+    return parts * np.diff(A.tocsr().indptr).max() * np.finfo(float).eps
+
+
 def check_sequence(family: str, seed: int) -> int:
     """Check one sequence, and return the number of systems that were compared."""
     rng = np.random.default_rng(seed)
@@ -179,7 +185,8 @@ def check_sequence(family: str, seed: int) -> int:
             scipy_error = max(scipy_error, backward_error(A, b, expected))
 
         error = backward_error(oriented, b, x)
-        assert error <= max(MAX_ERROR, 2 * scipy_error), f"seed {seed}, step {step}: {error:.1e}, {scipy_error:.1e}"
+        limit = max(MAX_ERROR, long_row_allowance(oriented), 2 * scipy_error)
+        assert error <= limit, f"seed {seed}, step {step}: {error:.1e}, {scipy_error:.1e}"
 
         if earlier:
             assert earlier.is_unchanged(), f"seed {seed}, step {step}: a result has changed"

@@ -60,7 +60,9 @@ impl LastTest {
         let growth = sensitivity / tested.sensitivity;
         let typical = growth * tested.typical;
 
-        let is_similar = growth <= MAX_CHANGE && typical <= NEARLY_SINGULAR;
+        // A huge solution is harmless only if the scales of the unknowns explain it, which takes a test.
+        let is_huge = typical.max(sensitivity / f64::EPSILON) > NEARLY_SINGULAR;
+        let is_similar = growth <= MAX_CHANGE && !is_huge;
         is_similar.then_some(Condition { skeel: None, typical, sensitivity, ..tested })
     }
 

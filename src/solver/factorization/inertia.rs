@@ -53,7 +53,8 @@ impl<T: Scalar> Factorization<T> {
         let rows = real_form.as_ref().map(Rows::from_matrix).or(matrix.real_rows());
         let rows = rows.expect("a matrix is real or has a real form");
         if let Some(Asymmetry { row, col }) = find_asymmetry(rows.into(), &mut vec![]) {
-            return Err(not_self_adjoint::<T>(row / parts, col / parts));
+            // Which of the two entries is found first depends on the zeros that the cache has added.
+            return Err(not_self_adjoint::<T>(row.min(col) / parts, row.max(col) / parts));
         }
         let count = self.factored.require_factor(cancel)?.negative_eigenvalues(rows, cancel)?;
         let negative = count.ok_or(Diagnosis::Unverified { result: "the inertia" })? / parts;

@@ -84,8 +84,17 @@ impl<'a, T: Number> Sequence<'a, T> {
                 lu
             }
             current @ None => {
-                let matrix = self.pattern.clone().with_values(values);
-                let cached = self.cache.factorize(matrix, self.options, self.cancel)?;
+                let factorize = |cache: &FactorizationCache| {
+                    let matrix = self.pattern.clone().with_values(values);
+                    cache.factorize(matrix, self.options, self.cancel)
+                };
+                let cached = match factorize(self.cache) {
+                    // The cache also rejects a matrix that is merely close to an earlier singular one.
+                    Err(error) if has_no_solution(&error) => {
+                        factorize(&FactorizationCache::new(0))?
+                    }
+                    cached => cached?,
+                };
                 report.factorizations += usize::from(cached.reuse != Reuse::Factor);
                 current.insert(cached.value)
             }
