@@ -433,7 +433,7 @@ export interface components {
         Vector: number[];
         /** @description The quantity `Σ values[k] · x[indices[k]] + offset`. */
         Output: {
-            /** @description The label of an unknown, or the name of an edge or output. */
+            /** @description A label, or the name of an edge or output. */
             name: string;
             indices: components["schemas"]["Id"][];
             values: number[];

@@ -78,7 +78,7 @@ struct Arguments {
     /// Each is {"from", "to", "weight", "name"?, "shift"?, "offset"?, "limit"?}. Or an array per field.
     #[schemars(with = "Option<schema::ListOr<schema::AnyObject>>")]
     add_edges: Option<Value>,
-    /// A unique ID that makes a retry safe: the update is applied only once.
+    /// An idempotency key, which makes a retry safe.
     update_id: Option<String>,
     /// What to return: labels or zero-based indices of `x`, or names of edges or outputs.
     #[schemars(length(max = MAX_ENTRIES))]

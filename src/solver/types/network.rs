@@ -17,7 +17,7 @@ const BYTES_PER_TERM: usize = 16;
 pub enum Id {
     /// A zero-based index.
     Index(usize),
-    /// The label of an unknown, or the name of an edge or output.
+    /// A label, or the name of an edge or output.
     Name(String),
     /// The only edge from the first of these labels to the second. Where the direction does not
     /// matter, as for a weight or a removal, it may also be the only one in the other direction.

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, SeqAccess, Visitor};
 use weir_solver::Network;
 
-/// The label of an unknown, or the name of an edge or output.
+/// A label, or the name of an edge or output.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[schemars(inline)]
 pub struct Name(#[schemars(length(min = 1, max = Network::MAX_NAME_BYTES))] pub String);
