@@ -52,7 +52,7 @@ pub struct Trend {
     pub states: usize,
 }
 
-/// The residual norms of the last [`HISTORY_LEN`] states.
+/// The residual norms of the last `HISTORY_LEN` states.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ResidualHistory(VecDeque<Observation>);
 

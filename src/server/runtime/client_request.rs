@@ -67,7 +67,7 @@ impl ClientRequest {
     }
 }
 
-/// Returns the percentage of `requests` that completed within [`AVAILABILITY_DEADLINE`], or `None`
+/// Returns the percentage of `requests` that completed within `AVAILABILITY_DEADLINE`, or `None`
 /// if there are none.
 pub fn availability<'r>(requests: impl IntoIterator<Item = &'r ClientRequest>) -> Option<f64> {
     let mut count = 0_u64;

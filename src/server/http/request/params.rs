@@ -108,7 +108,7 @@ pub(crate) struct WriteParams {
     wait_ms: Option<WaitMs>,
 }
 
-/// The validated [`WriteParams`] and `Idempotency-Key` of a request.
+/// The validated `WriteParams` and `Idempotency-Key` of a request.
 #[derive(Debug, Clone, Default)]
 pub struct WriteOptions {
     pub source: Option<UpdateSource>,

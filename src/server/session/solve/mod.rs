@@ -284,7 +284,7 @@ impl Solve {
     ///
     /// Stepping stops when `budget` is exhausted, no work remains, the next step belongs in another
     /// lane, `MAX_REPORTS` is reached, a background setup is ready to dispatch, or `cancel` is
-    /// triggered, or the solve [pauses](Self::pause_at). At least one step is taken, unless there is
+    /// triggered, or the solve pauses. At least one step is taken, unless there is
     /// none, it is too long for this lane, the solve is paused, or the setup or correction has ended
     /// it. A quantum that replaces the system only publishes its first state.
     pub fn run(

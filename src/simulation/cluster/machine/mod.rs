@@ -85,7 +85,7 @@ impl FaultStats {
     }
 }
 
-/// The inputs for starting a simulated [`Machine`]: its node's configuration, environment and fault
+/// The inputs for starting a simulated `Machine`: its node's configuration, environment and fault
 /// injector, and the trace, store, network and validators that all machines share.
 pub struct MachineParts {
     pub config: NodeConfig,
