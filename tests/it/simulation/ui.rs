@@ -175,8 +175,8 @@ fn storm_at_its_deadline_changes_nothing_before_it() {
 
 #[test]
 fn agent_that_begins_to_lie_is_outvoted_only_in_a_minority() {
-    let first_violation = |liars: &[u8]| {
-        let faults = liars.iter().map(|agent| {
+    let first_violation = |byzantine: &[u8]| {
+        let faults = byzantine.iter().map(|agent| {
             format!("  - {{ at: 200 ms, kind: false_reports, agent: {agent}, duration: 1 s }}\n")
         });
         let scenario = SWARM.replace("rounds: 60", "rounds: 6") + "faults:\n";

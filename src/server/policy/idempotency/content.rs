@@ -1,4 +1,4 @@
-//! Digests of updates and systems, by which a retry is told from another use of the same key.
+//! Digests of updates and systems, which distinguish a retry from another use of the same key.
 
 use serde::Serialize;
 use weir_solver::advanced::{Edit, LinearSystem, UpdateParts};
