@@ -140,7 +140,8 @@ await withPage(async page => {
   await guestPage.waitForFunction(() => picture.values?.join() === '3,2');
   const linked_name = await guestPage.textContent('#session-name');
 
-  await page.click('#sign-out');
+  // Signing out reloads the page, whose state is exposed again only when it has loaded.
+  await Promise.all([page.waitForEvent('load'), page.click('#sign-out')]);
   await waitForStatus(page, 'Authentication required');
   const key_after_sign_out = await page.evaluate(() => sessionStorage.getItem('key'));
   return {
