@@ -202,6 +202,7 @@ impl Error {
                 | NetworkField::RemoveEdges
                 | NetworkField::RemoveNodes
                 | NetworkField::AddNodes
+                | NetworkField::NewGround
                 | NetworkField::AddEdges
                 | NetworkField::LimitEdits => ErrorKind::InvalidUpdate,
                 NetworkField::Selection => ErrorKind::InvalidOptions,

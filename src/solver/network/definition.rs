@@ -43,7 +43,7 @@ impl Network {
         match edges {
             Some(edges) => network.set_edges(edges, b, &ground)?,
             // Without edges, this only rejects grounded nodes.
-            None => network.ground_nodes(&ground, |_| true)?,
+            None => network.ground_nodes(&ground, NetworkField::Ground, |_| true)?,
         }
 
         network.plain = Arc::new(network.index_outputs(&outputs, NetworkField::Outputs)?);
@@ -68,7 +68,7 @@ impl Network {
         let mut topology = Topology::default();
         topology.is_fixed = (0..=self.order).map(|node| self.is_vacant(node)).collect();
         self.edges = Some(Edges { topology: Arc::new(topology), values: vec![], injection });
-        self.ground_nodes(ground, |_| true)?;
+        self.ground_nodes(ground, NetworkField::Ground, |_| true)?;
 
         let mut names = vec![];
         let mut terminals = vec![];
@@ -91,15 +91,15 @@ impl Network {
         Ok(())
     }
 
-    /// Grounds nodes. Each must be new, so that it has no edges yet.
+    /// Grounds the nodes of the list `field`. Each must be new, so that it has no edges yet.
     pub(super) fn ground_nodes(
         &mut self,
         ground: &[Ground],
+        field: NetworkField,
         is_new: impl Fn(u32) -> bool,
     ) -> Result<(), NetworkError> {
         for (index, node) in ground.iter().enumerate() {
-            self.ground_node(node, &is_new)
-                .map_err(|error| error.at(NetworkField::Ground, index))?;
+            self.ground_node(node, &is_new).map_err(|error| error.at(field, index))?;
         }
         Ok(())
     }

@@ -113,7 +113,8 @@ impl Network {
             journal.nodes.push(self.exchange_node(NodeRecord::new(node, label.clone())));
         }
 
-        self.ground_nodes(&edits.ground, |node| positions.binary_search(&node).is_ok())?;
+        let is_new = |node| positions.binary_search(&node).is_ok();
+        self.ground_nodes(&edits.ground, NetworkField::NewGround, is_new)?;
         let added = self.new_edges(&edits.add_edges, &removed_edges)?;
         journal.edges = self.exchange_edges(self.fill_gaps(removed_edges, added));
         Ok(())

@@ -290,7 +290,7 @@ impl StructureEdits {
             (NetworkField::RemoveEdges, self.remove_edges.len()),
             (NetworkField::RemoveNodes, self.remove_nodes.len()),
             (NetworkField::AddNodes, self.add_nodes.len()),
-            (NetworkField::Ground, self.ground.len()),
+            (NetworkField::NewGround, self.ground.len()),
             (NetworkField::AddEdges, self.add_edges.len()),
         ]
     }
@@ -399,7 +399,7 @@ pub enum NetworkField {
     Edges,
     /// The `b` of a definition.
     B,
-    /// The grounded nodes of a definition or an update.
+    /// The grounded nodes of a definition.
     Ground,
     /// The outputs of a definition.
     Outputs,
@@ -421,6 +421,8 @@ pub enum NetworkField {
     RemoveNodes,
     /// The nodes that an update adds.
     AddNodes,
+    /// The nodes that an update grounds.
+    NewGround,
     /// The edges that an update adds.
     AddEdges,
 }
@@ -432,7 +434,7 @@ impl NetworkField {
             Self::Labels => "labels",
             Self::Edges => "edges",
             Self::B | Self::BEdits => "b",
-            Self::Ground => "ground",
+            Self::Ground | Self::NewGround => "ground",
             Self::Outputs | Self::NewOutputs => "outputs",
             Self::Entries => "entries",
             Self::EdgeEdits => "edge_updates",

@@ -94,8 +94,10 @@ impl Receipt {
             | NetworkField::RemoveEdges
             | NetworkField::RemoveNodes
             | NetworkField::AddNodes
-            | NetworkField::Ground => format!("/{}/{index}", error.field.as_str()),
-            NetworkField::Labels | NetworkField::Edges | NetworkField::B => String::new(),
+            | NetworkField::NewGround => format!("/{}/{index}", error.field.as_str()),
+            NetworkField::Labels | NetworkField::Ground | NetworkField::Edges | NetworkField::B => {
+                String::new()
+            }
             // The edges are given as columns, so no pointer selects one of them.
             NetworkField::AddEdges => "/add_edges".to_owned(),
             NetworkField::Selection => format!("/local_costs/indices/{index}"),

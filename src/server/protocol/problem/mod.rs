@@ -229,6 +229,7 @@ impl From<&NetworkError> for Problem {
             | NetworkField::RemoveEdges
             | NetworkField::RemoveNodes
             | NetworkField::AddNodes
+            | NetworkField::NewGround
             | NetworkField::AddEdges
             | NetworkField::LimitEdits
             | NetworkField::Selection => {

@@ -1,8 +1,8 @@
 //! Grounded nodes, shifts, and edges that are named by their ends.
 
 use super::*;
-use crate::Ground;
 use crate::tests::support;
+use crate::{ErrorKind, Ground};
 
 /// A voltage divider from 6 V to 0 V, with a source of 1 V in its upper leg.
 fn divider() -> Solver {
@@ -44,10 +44,9 @@ fn potentials_and_shifts_survive_updates() {
         let before = solver.network().cloned();
         update.remove_node("top").add_node("top").ground(Ground { node: "top".into(), potential });
         update.add_edge(Edge::new("upper", "top", "tap", 1.0));
-        assert_eq!(
-            network_error(solver.apply(update.clone().ground("tap"))).field,
-            NetworkField::Ground
-        );
+        let grounds_old_node = solver.apply(update.clone().ground("tap"));
+        assert_eq!(grounds_old_node.as_ref().unwrap_err().kind(), ErrorKind::InvalidUpdate);
+        assert_eq!(network_error(grounds_old_node).field, NetworkField::NewGround);
         assert!(solver.apply(update.clone().add_b("?", 1.0)).is_err());
         assert_eq!(solver.network(), before.as_ref());
         solver.apply(&update).unwrap();
