@@ -1,17 +1,19 @@
 //! Tests the overview of the commands, and the short help, long help and man page of each.
 
-use std::process::{Command, Output};
+use std::process::Output;
 
 use clap::{Arg, CommandFactory};
 use weir::cli::Cli;
+
+use crate::support::deploy;
 
 const SCREEN_COLUMNS: usize = 80;
 const SCREEN_LINES: usize = 30;
 
 fn weir(arguments: &[&str]) -> Output {
     // The help shows the values of environment variables.
-    let mut weir = Command::new(env!("CARGO_BIN_EXE_weir"));
-    weir.args(arguments).env_clear().env("COLUMNS", SCREEN_COLUMNS.to_string()).output().unwrap()
+    let mut weir = deploy::weir();
+    weir.args(arguments).env("COLUMNS", SCREEN_COLUMNS.to_string()).output().unwrap()
 }
 
 fn printed(arguments: &[&str]) -> String {

@@ -5,10 +5,13 @@ use std::process::{Command, Output};
 
 pub(crate) const WORKFLOW: &str = include_str!("../../deploy/workflow.yaml");
 
-/// Returns the command `weir`, without any environment variables.
+/// Returns the command `weir`, without any environment variables but that of a coverage run.
 pub(crate) fn weir() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
     command.env_clear();
+    if let Some(profile) = std::env::var_os("LLVM_PROFILE_FILE") {
+        command.env("LLVM_PROFILE_FILE", profile);
+    }
     command
 }
 
