@@ -238,3 +238,25 @@ async fn summarize(
     }
     Ok((summary, violations))
 }
+
+#[cfg(test)]
+mod tests {
+    use weir_protocol::costs::Edits;
+
+    use super::*;
+
+    fn fields<T: JsonSchema>() -> Vec<String> {
+        let schema = schemars::schema_for!(T);
+        schema.as_value()["properties"].as_object().unwrap().keys().cloned().collect()
+    }
+
+    #[test]
+    fn tool_accepts_every_kind_of_edit_that_the_server_does() {
+        let accepted = fields::<Arguments>();
+        let mut omitted = fields::<Edits<()>>();
+        omitted.retain(|field| !accepted.contains(field));
+
+        // These are the column forms of `b_updates` and `matrix_updates`.
+        assert_eq!(omitted, ["set_costs", "set_matrix"]);
+    }
+}

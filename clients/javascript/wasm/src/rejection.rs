@@ -21,7 +21,7 @@ impl Rejection {
 impl From<Error> for Rejection {
     fn from(error: Error) -> Self {
         let is_unknown_name =
-            matches!(error.diagnosis(), Diagnosis::Network(it) if it.is_unknown_name);
+            matches!(error.diagnosis(), Diagnosis::Network(cause) if cause.is_unknown_name);
         let code = match error.kind() {
             _ if is_unknown_name => "unknown-name",
             ErrorKind::InvalidOptions => "invalid-request",

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any, cast
 import numpy as np
 
 from weir._api import network
-from weir._arrays import Array, DenseLike, Vector, VectorLike
+from weir._arrays import Array, DenseLike, IndexLike, Vector, VectorLike
 from weir._errors import InvalidOption, InvalidSystem, warn
 from weir._grid import envelope, plans
 from weir._grid.actions import Action, DeviceMethods, as_devices
 from weir._grid.balances import Selection
-from weir._grid.devices import BRANCHES, TABLES, Devices, Slack, is_device_pair
+from weir._grid.devices import BRANCHES, TABLES, Devices, DevicesLike, Slack, is_device_pair
 from weir._grid.names import ByDevice
 from weir._grid.plans import CaseLike, CasesLike, as_case, as_cases
 from weir._grid.profiles import read_profiles
@@ -151,11 +151,11 @@ class Grid(DeviceMethods, Live):
         self._topology, self._known_version = new, self._known_version + bool(update)
         return update
 
-    def add(self, index: Any, value: DenseLike) -> None:
+    def add(self, index: IndexLike | DevicesLike, value: DenseLike) -> None:
         """Add to the injections at buses, in MW. They stay with their buses when couplers open."""
         self._inject(index, value, is_assigned=False)
 
-    def set(self, index: Any, value: DenseLike) -> None:
+    def set(self, index: IndexLike | DevicesLike, value: DenseLike) -> None:
         """Set the injections at the nodes of buses, in MW. The differences stay with these buses when couplers open."""
         self._inject(index, value, is_assigned=True)
 

@@ -108,9 +108,9 @@ if #added > 0 and total > max_bytes then return {'over_quota', 0, {}} end
 if is_new or #added > 0 then store() else store_even_if_full() end
 if is_new then redis.call('DEL', log, index) end
 for _, other in ipairs(all.expired) do redis.call('HDEL', feeds, other.name) end
-for _, it in ipairs(added) do
-  redis.call('XADD', log, it.position .. '-0', 'previous', it.previous, 'key', it.key, 'record', it.record)
-  redis.call('HSET', index, it.key, seen[it.key])
+for _, entry in ipairs(added) do
+  redis.call('XADD', log, entry.position .. '-0', 'previous', entry.previous, 'key', entry.key, 'record', entry.record)
+  redis.call('HSET', index, entry.key, seen[entry.key])
 end
 while bytes > max_feed_bytes do
   local oldest = redis.call('XRANGE', log, '-', '+', 'COUNT', 1)[1]
