@@ -10,4 +10,5 @@ pub mod outbound_queue;
 
 pub mod position;
 pub mod publisher;
+mod retained_frames;
 mod selection;

@@ -23,11 +23,8 @@ use weir_runtime::seeded_bug::SeededBug;
 use crate::frame_channel::FrameSender;
 use crate::frame_history::FrameHistory;
 use crate::latest_state::LatestState;
+use crate::retained_frames::RetainedFrames;
 use crate::selection::{locate, new_labels, select_frame};
-
-/// Maximum number of frames retained for late subscribers. A single solve has few setups and method
-/// changes, but a live session can have any number, so the oldest are dropped.
-const MAX_RETAINED_FRAMES: usize = 256;
 
 /// Maximum number of entries that are estimated for all subscribers of a session together.
 const MAX_ESTIMATED_ENTRIES: usize = 1_000;
@@ -48,7 +45,7 @@ pub struct Publisher {
     /// The number of the latest frame.
     sequence: FrameSequence,
     system_version: SystemVersion,
-    retained: Vec<Arc<Frame>>,
+    retained: RetainedFrames,
     history: FrameHistory,
     /// Present if the session was restored after it had been closed cleanly.
     sequence_jump: Option<SequenceJump>,
@@ -104,7 +101,7 @@ impl Publisher {
             environment,
             sequence: FrameSequence::default(),
             system_version: SystemVersion::default(),
-            retained: Vec::new(),
+            retained: RetainedFrames::default(),
             history: FrameHistory::new(max_history_bytes),
             sequence_jump: None,
             latest: LatestState::default(),
@@ -161,8 +158,9 @@ impl Publisher {
         from: FrameSequence,
         follow: &Follow,
     ) -> Option<Vec<Arc<PublishedFrames>>> {
-        let is_last_received = |frame: &Arc<Frame>| frame.sequence.next() == from;
-        let may_lack_x = from <= self.skipped_through && self.retained.iter().any(is_last_received);
+        let last_received = FrameSequence(from.0.saturating_sub(1));
+        let may_lack_x =
+            from <= self.skipped_through && self.retained.may_have_included(last_received);
         let may_have_moved =
             matches!(follow, Follow::Labeled { .. }) && from <= self.last_relabeled;
         if (may_lack_x && follow.includes_solution()) || may_have_moved {
@@ -194,7 +192,7 @@ impl Publisher {
     }
 
     fn end_frame(&self) -> Option<&Arc<Frame>> {
-        self.retained.last().filter(|last| is_end(last))
+        self.retained.frames().last().filter(|last| is_end(last))
     }
 
     /// Returns the backlog for a subscriber whose frames from `from_sequence` onward cannot be
@@ -216,7 +214,7 @@ impl Publisher {
 
     /// Returns the retained frames and the latest state, in order, from sequence `since` onward.
     fn backlog(&self, since: FrameSequence, follow: &Follow) -> Vec<Arc<Frame>> {
-        let mut backlog = self.retained.clone();
+        let mut backlog = self.retained.frames().to_vec();
         backlog.retain(|frame| frame.sequence >= since);
         let omits_snapshot = self.environment.has_seeded_bug(SeededBug::OmitsSnapshot);
         backlog.extend(self.latest.frames(since, follow.includes_solution() && !omits_snapshot));
@@ -308,9 +306,7 @@ impl Publisher {
     /// of it.
     fn add_frame(&mut self, body: FrameBody, timestamp: Timestamp) -> Arc<Frame> {
         let frame = Arc::new(self.frame(body, timestamp));
-        if is_retained(&frame.body) {
-            retain_frame(&mut self.retained, Arc::clone(&frame));
-        }
+        self.retained.offer(&frame);
         if frame.update().is_some_and(|update| update.live.is_some()) {
             self.last_live_update = self.sequence;
         }
@@ -395,106 +391,4 @@ fn select(
         }
     };
     batch.iter().flat_map(select_group).collect()
-}
-
-fn retain_frame(retained: &mut Vec<Arc<Frame>>, frame: Arc<Frame>) {
-    let is_replacement = |frame: &Frame| matches!(frame.body, FrameBody::SystemReplaced(_));
-    if is_replacement(&frame) {
-        retained.retain(|earlier| !is_replacement(earlier));
-    }
-    if retained.len() >= MAX_RETAINED_FRAMES {
-        let oldest = retained.iter().position(|frame| is_transient(&frame.body));
-        retained.remove(oldest.unwrap_or(0));
-    }
-    retained.push(frame);
-}
-
-/// Returns whether a retained frame loses relevance with age, so that it can be dropped first.
-fn is_transient(body: &FrameBody) -> bool {
-    matches!(
-        body,
-        FrameBody::Prepared(_)
-            | FrameBody::MethodChanged(_)
-            | FrameBody::Correction(_)
-            | FrameBody::Durability(_)
-            | FrameBody::Error { .. }
-    )
-}
-
-/// Returns whether a frame must be stored for subscribers that join late, as setups and errors are.
-/// `LatestState` has the progress frames and the solution.
-fn is_retained(body: &FrameBody) -> bool {
-    match body {
-        FrameBody::SessionOpened(_)
-        | FrameBody::Prepared(_)
-        | FrameBody::MethodChanged(_)
-        | FrameBody::Correction(_)
-        | FrameBody::SystemReplaced(_)
-        | FrameBody::Restored(_)
-        | FrameBody::Durability(_)
-        | FrameBody::Error { .. }
-        | FrameBody::End(_) => true,
-        FrameBody::Solution(_)
-        | FrameBody::Snapshot(_)
-        | FrameBody::Outputs(_)
-        | FrameBody::Estimates(_)
-        | FrameBody::Gap(_)
-        | FrameBody::IterationUpdate(_)
-        | FrameBody::CostsAccepted(_)
-        | FrameBody::AgentChanged(_)
-        | FrameBody::ConvergenceSignal(_)
-        | FrameBody::VerificationResult(_)
-        | FrameBody::Heartbeat(_) => false,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use weir_protocol::stream::frame::{End, EndReason, Prepared};
-    use weir_protocol::values::timestamp::Timestamp;
-    use weir_solver::{MethodName, PreconditionerName};
-
-    use super::*;
-
-    fn frame(sequence: u64, body: FrameBody) -> Arc<Frame> {
-        Arc::new(Frame {
-            name: None,
-            session_id: SessionId::from_random_bits(1),
-            sequence: FrameSequence(sequence),
-            timestamp: Timestamp::default(),
-            system_version: SystemVersion::default(),
-            body,
-        })
-    }
-
-    #[test]
-    fn retention_drops_oldest_transient_frames_first() {
-        let end = End {
-            reason: EndReason::Deleted,
-            detail: String::new(),
-            iterations: 0,
-            residual_norm: None,
-            residual_is_bound: false,
-            relative_residual: None,
-            elapsed_ms: 0.0,
-            flops: 0,
-        };
-        let mut retained = vec![];
-        retain_frame(&mut retained, frame(1, FrameBody::End(end)));
-
-        for sequence in 2..1_000 {
-            let prepared = FrameBody::Prepared(Prepared {
-                method: MethodName::Direct,
-                preconditioner: PreconditionerName::None,
-                description: String::new(),
-                preparation_time_ms: 0.0,
-                memory_usage_mb: 0.0,
-            });
-            retain_frame(&mut retained, frame(sequence, prepared));
-        }
-
-        let numbers: Vec<u64> = retained.iter().map(|frame| frame.sequence.0).collect();
-        let newest = 1_000 - (MAX_RETAINED_FRAMES as u64 - 1);
-        assert!(numbers.into_iter().eq([1].into_iter().chain(newest..1_000)));
-    }
 }

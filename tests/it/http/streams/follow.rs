@@ -142,6 +142,42 @@ fn subscriber_that_is_interrupted_anywhere_in_its_catch_up_resumes_exactly() {
 }
 
 #[test]
+fn subscriber_that_is_interrupted_at_a_frame_that_is_no_longer_retained_resumes_exactly() {
+    let server = TestServer::with_config(|_, node| node.max_history_bytes = 16 << 20);
+    let system = r#"{"matrix": [[2, 0], [0, 2]], "vector": [2, 4]}"#;
+    let creation = "/api/v1/sessions?live=true&session_id=mesh&wait_ms=60000";
+    assert_eq!(post_json(server.address, creation, system).status, 201);
+    let stream = format!("{PATH}/stream");
+    let _standing_subscriber = get(server.address, &stream);
+
+    // Each call causes an `error` frame, and leaves `x[1]` as it is.
+    let mut version = 0;
+    let mut make_singular_and_repair = || {
+        for value in [0, 2] {
+            let update = json!({"matrix_updates": [{"row": 0, "col": 0, "new_value": value}]});
+            post_json(server.address, &format!("{PATH}/costs"), &update.to_string());
+            get(server.address, &format!("{PATH}/solution?settled=1"));
+            version += 1;
+        }
+    };
+    let oldest_retained_error = || {
+        let mut catch_up = get(server.address, &stream).frames();
+        catch_up.find(|frame| frame["type"] == "error").unwrap()["sequence"].as_u64().unwrap()
+    };
+
+    make_singular_and_repair();
+    let last_received = oldest_retained_error();
+    while oldest_retained_error() == last_received {
+        make_singular_and_repair();
+    }
+
+    let mut entries = Entries::new();
+    let resumed = get(server.address, &format!("{stream}?from_sequence={}", last_received + 1));
+    read_until_settled(&mut resumed.frames(), &mut entries, version);
+    assert_eq!(entries, Entries::from([(0, 1.0), (1, 2.0)]));
+}
+
+#[test]
 fn websocket_subscriber_follows_a_list() {
     let server = TestServer::start();
     open(server.address, "direct");
