@@ -144,6 +144,18 @@ fn resumed_event_stream_starts_with_the_current_outputs() {
 }
 
 #[test]
+fn watch_that_resumes_after_an_unknown_frame_starts_over() {
+    let server = open();
+    let path = format!("{PATH}/stream?outputs=L1&from_sequence=999999");
+    let mut frames = get(server.address, &path).frames();
+
+    assert_eq!(frames.next().unwrap()["type"], "session_opened");
+    let outputs = frames.find(|frame| frame["type"] == "outputs").unwrap();
+    let status = get(server.address, PATH).json();
+    assert!(outputs["sequence"].as_u64().unwrap() <= status["sequence"].as_u64().unwrap());
+}
+
+#[test]
 fn websocket_watch_reports_a_removed_output_and_continues() {
     let server = open();
     let define = |name: &str| {

@@ -60,7 +60,11 @@ impl Node {
         let frames = self.subscribe(session, follow, from, socket).await?;
         let Some(watch) = watch else { return Ok(frames) };
 
-        let name = Box::pin(self.status(session)).await?.session_id;
+        let status = Box::pin(self.status(session)).await?;
+        let name = status.session_id;
+        // A stream starts over if the session has never issued the number before `from`.
+        let from = from.filter(|&from| from <= status.sequence.next());
+
         let reader = self.inner.output_readers.get(self, session, &watch.outputs)?;
         let first_read = reader.read(self).await?;
         let mut states = LimitStates::new(&watch, self.reservation(Purpose::Response));
