@@ -15,6 +15,19 @@ use weir_protocol::solve::options::Options;
 #[derive(JsonSchema)]
 pub(crate) struct AnyObject {}
 
+/// The schema of a string, or of an object whose fields the argument's description lists.
+pub(crate) struct NameOrObject;
+
+impl JsonSchema for NameOrObject {
+    fn schema_name() -> Cow<'static, str> {
+        "NameOrObject".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "anyOf": [{ "type": "string" }, { "type": "object" }] })
+    }
+}
+
 /// The schema of an argument that is either a list of `Item`s or an `Object`.
 pub(crate) struct ListOr<Item, Object = AnyObject>(PhantomData<(Item, Object)>);
 

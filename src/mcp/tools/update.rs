@@ -31,7 +31,7 @@ const MAX_VIOLATIONS: usize = 5;
 pub(crate) const TOOL: Tool = Tool {
     name: "update_session",
     title: "Change a system",
-    description: "Changes entries of b or A, edges or nodes in a live session, atomically, and \
+    description: "Atomically changes b, A, edges or nodes in a live session, and \
         returns the new solution and its violations of limits. Other clients see the change. \
         A symmetric change needs both triangles.",
     permission: Permission::Change,
@@ -46,13 +46,13 @@ pub(crate) const TOOL: Tool = Tool {
 #[serde(deny_unknown_fields)]
 struct Arguments {
     session_id: String,
-    /// Amounts to add to entries of `b`, the injections of a network.
+    /// Amounts to add to `b`, the injections of a network.
     #[schemars(with = "Option<schema::ListOr<Injection, SparseVector>>")]
     delta_costs: Option<Value>,
     /// Each is {"index", "new_value", "old_value"?}, and sets an entry of `b`.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     b_updates: Option<Value>,
-    /// Values to add to entries of `A`.
+    /// Values to add to `A`.
     #[schemars(with = "Option<SparseMatrix>")]
     delta_matrix: Option<Value>,
     /// Each is {"row", "col", "new_value", "old_value"?}, and sets an entry of `A`.
@@ -69,11 +69,11 @@ struct Arguments {
     /// Their edges are removed too.
     #[schemars(with = "Option<Vec<String>>")]
     remove_nodes: Option<Value>,
-    /// New labels, which the other fields can use.
+    /// Labels that other fields can use.
     #[schemars(with = "Option<Vec<String>>")]
     add_nodes: Option<Value>,
-    /// New labels at potential 0.
-    #[schemars(with = "Option<Vec<String>>")]
+    /// Labels from `add_nodes`, at potential 0, or {"node", "potential"}.
+    #[schemars(with = "Option<Vec<schema::NameOrObject>>")]
     ground: Option<Value>,
     /// Each is {"from", "to", "weight", "name"?, "shift"?, "offset"?, "limit"?}. Or an array per field.
     #[schemars(with = "Option<schema::ListOr<schema::AnyObject>>")]
@@ -83,6 +83,15 @@ struct Arguments {
     /// What to return: labels or zero-based indices of `x`, or names of edges or outputs.
     #[schemars(length(max = MAX_ENTRIES))]
     entries: Option<Vec<Id>>,
+}
+
+impl Arguments {
+    /// Returns whether the names in the session differ before and after the update. `entries` cannot be
+    /// checked in advance then, and a retry would fail that check.
+    fn changes_names(&self) -> bool {
+        let lists = [&self.add_nodes, &self.add_edges, &self.remove_nodes, &self.remove_edges];
+        lists.into_iter().any(Option::is_some)
+    }
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -111,8 +120,7 @@ async fn run(mut call: Call) -> Outcome {
     let mut arguments: Arguments = call.parse()?;
     let name = session_name(&arguments.session_id)?;
     let selection = Selection::new(arguments.entries.take())?;
-    let adds_names = arguments.add_nodes.is_some() || arguments.add_edges.is_some();
-    if selection.unknowns.ids.is_some() && !adds_names {
+    if selection.unknowns.ids.is_some() && !arguments.changes_names() {
         check_selection(&call, name, &selection).await?;
     }
 

@@ -111,17 +111,29 @@ fn update_sets_limits_and_adds_a_grounded_node() {
     let mut client = Client::stdio(ROOT);
     client.ok(SOLVE, network());
 
-    // The new edge is parallel to `main`, and takes half of its flow of 5.
+    // The new edge has the weight of `main`, but starts 0.5 lower, so it carries 1 less of the 5.
     let edits = json!({
         "session_id": "s",
         "add_nodes": ["reserve"],
-        "ground": ["reserve"],
+        "ground": [{ "node": "reserve", "potential": -0.5 }],
         "add_edges": [{ "name": "spare", "from": "reserve", "to": "town", "weight": 2 }],
         "limits": [{ "output": "main", "limit": 2 }],
     });
     let updated = client.ok("update_session", edits);
 
-    assert_flows(&updated["violations"], &[("main", 2.5)]);
+    assert_flows(&updated["violations"], &[("main", 3.0)]);
+}
+
+#[test]
+fn retry_that_selects_a_removed_edge_reports_that_the_update_was_applied() {
+    let mut client = Client::stdio(ROOT);
+    client.ok(SOLVE, network());
+    let edits = json!({
+        "session_id": "s", "update_id": "once", "remove_nodes": ["farm"], "entries": ["spur"],
+    });
+
+    client.fails("update_session", edits.clone(), &["was applied as version 1", "spur"]);
+    client.fails("update_session", edits, &["had already been applied", "spur"]);
 }
 
 #[test]
