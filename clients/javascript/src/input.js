@@ -55,6 +55,7 @@ export const MAX_FOLLOWED_ENTRIES = 10_000;
 export function describe(value) {
   if (typeof value === 'string') return JSON.stringify(value);
   if (typeof value === 'bigint') return `the BigInt ${value}n`;
+  if (isList(value)) return `an array of length ${value.length}`;
   if (typeof value === 'object' && value)
     return `an object with ${Object.keys(value).slice(0, 6).join(', ') || 'no fields'}`;
   return typeof value === 'function' ? 'a function' : String(value);
