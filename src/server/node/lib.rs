@@ -92,6 +92,7 @@ struct NodeInner {
     relay: Option<Arc<Relay>>,
     environment: Environment,
     max_session_duration: Duration,
+    stall_timeout: Duration,
     stream_limit: StreamLimit,
     /// Limits the node to computing one picture (a layout for drawing `x`) at a time.
     picture_permit: Semaphore,
@@ -115,6 +116,11 @@ impl Node {
     /// Returns the threads that run the sessions, and should serve their clients' connections.
     pub fn event_loops(&self) -> &[Spawner] {
         &self.inner.event_loops
+    }
+
+    /// Returns how long a subscriber may read nothing before it is disconnected.
+    pub fn stall_timeout(&self) -> Duration {
+        self.inner.stall_timeout
     }
 
     /// Returns a handle scoped to `caller`. Other tenants' sessions are invisible through it.

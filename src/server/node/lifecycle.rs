@@ -239,6 +239,7 @@ impl NodeInner {
             store,
             environment,
             max_session_duration: config.max_session_duration,
+            stall_timeout: config.stall_timeout,
             stream_limit: StreamLimit::new(config.max_streams),
             picture_permit: Semaphore::new(1),
             output_readers: watch::SharedReaders::default(),

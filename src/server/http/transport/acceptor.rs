@@ -9,7 +9,7 @@ use std::time::Duration;
 use actix_http::Protocol;
 use actix_web::rt::net::TcpStream;
 use rustls::server::Acceptor;
-use socket2::TcpKeepalive;
+use socket2::{SockRef, TcpKeepalive};
 use tokio_rustls::LazyConfigAcceptor;
 use weir_node::Node;
 use weir_runtime::clock::Clock;
@@ -26,8 +26,12 @@ use crate::transport::tls::{TLS_HANDSHAKE_BYTE, TlsAcceptor, Transport, reject_p
 #[cfg(target_os = "linux")]
 const MAX_UNSENT_BYTES: u32 = 128 << 10;
 
-/// TCP keepalive time, and the timeout for unacknowledged data (`TCP_USER_TIMEOUT`).
+/// TCP keepalive time, and the minimum timeout for unacknowledged data (`TCP_USER_TIMEOUT`).
 const TCP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The largest `TCP_USER_TIMEOUT` that the kernel accepts, about 25 days.
+#[cfg(target_os = "linux")]
+const MAX_USER_TIMEOUT: Duration = Duration::from_millis(i32::MAX as u64);
 
 /// Admits incoming connections, detects their protocol and performs TLS handshakes.
 pub(crate) struct PortAcceptor {
@@ -63,16 +67,7 @@ impl PortAcceptor {
         let socket = connection.socket();
         let mut first = [0; PREFACE.len()];
         socket.peek(&mut first).await?;
-        socket.set_nodelay(true)?;
-
-        // Drop dead and stalled peers to free their connection slots.
-        let options = socket2::SockRef::from(socket);
-        options.set_tcp_keepalive(&TcpKeepalive::new().with_time(TCP_TIMEOUT))?;
-        #[cfg(target_os = "linux")]
-        {
-            options.set_tcp_user_timeout(Some(TCP_TIMEOUT))?;
-            options.set_tcp_notsent_lowat(MAX_UNSENT_BYTES)?;
-        }
+        set_options(socket.into(), self.node.stall_timeout())?;
 
         let supports_tls = self.tls.is_some() || self.links.is_some();
         let (transport, protocol) = match self.tls {
@@ -104,6 +99,42 @@ impl PortAcceptor {
             }
             (_, Some(tls)) => tls.accept(handshake).await,
             (_, None) => Err(io::Error::other("the client sent TLS to a plain HTTP port")),
+        }
+    }
+}
+
+/// Makes a socket send without delay, and drop a dead or stalled peer to free its connection slot.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+fn set_options(socket: SockRef<'_>, stall_timeout: Duration) -> io::Result<()> {
+    socket.set_tcp_nodelay(true)?;
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(TCP_TIMEOUT))?;
+    #[cfg(target_os = "linux")]
+    {
+        // The kernel also applies this timeout to a live peer that does not read.
+        socket.set_tcp_user_timeout(Some(TCP_TIMEOUT.max(stall_timeout.min(MAX_USER_TIMEOUT))))?;
+        socket.set_tcp_notsent_lowat(MAX_UNSENT_BYTES)?;
+    }
+    Ok(())
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use socket2::{Domain, Socket, Type};
+
+    use super::*;
+
+    #[test]
+    fn kernel_waits_for_a_stalled_subscriber_as_long_as_the_node_does() {
+        let long = Duration::from_secs(200);
+        let cases = [
+            (Duration::from_secs(1), TCP_TIMEOUT),
+            (long, long),
+            (Duration::MAX, MAX_USER_TIMEOUT),
+        ];
+        for (stall_timeout, expected) in cases {
+            let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+            set_options(SockRef::from(&socket), stall_timeout).unwrap();
+            assert_eq!(socket.tcp_user_timeout().unwrap(), Some(expected));
         }
     }
 }
