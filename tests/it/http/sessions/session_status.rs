@@ -54,7 +54,8 @@ fn session_without_validators_or_checks_lists_only_its_owner() {
     post_json(server.address, path, IDENTITY);
     let status = get(server.address, "/api/v1/sessions/a").json();
     let owner = if is_relayed() {
-        json!({ "role": "owner", "address": status["owner"] })
+        let address = status["owner"].as_str().unwrap();
+        json!({ "role": "owner", "name": address.strip_prefix("http://"), "address": address })
     } else {
         json!({ "role": "owner" })
     };
