@@ -329,6 +329,11 @@ fn documented_losses_are_attributed_to_their_causes() {
             include_str!("../cases/simulations/claim-without-data-14614.yaml"),
             LossCause::OwnerFailed,
         ),
+        (
+            14501,
+            include_str!("../cases/simulations/store-returns-after-the-final-commit-14501.yaml"),
+            LossCause::UnavailableAtShutdown,
+        ),
     ];
     for (seed, text, cause) in cases {
         let findings = run(text, seed).findings;

@@ -111,13 +111,17 @@ impl Contents {
         self.outages.get(&node).copied().unwrap_or_default()
     }
 
+    pub(super) fn is_running(&self, writer: Writer) -> bool {
+        self.processes.get(&writer.node) == Some(&writer.process)
+    }
+
     /// Returns the primary that `writer` reaches, if it is alive and its `connection` works.
     pub(super) fn connect(
         &mut self,
         writer: Writer,
         connection: Connection,
     ) -> Result<&mut Self, StorageError> {
-        if self.processes.get(&writer.node) != Some(&writer.process) {
+        if !self.is_running(writer) {
             return Err(StorageError::new("the process has crashed"));
         }
         let now = self.clock.now();

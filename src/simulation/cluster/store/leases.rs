@@ -79,11 +79,15 @@ impl LeaseStore for MountedLeases {
 
     fn end(&mut self, address: SocketAddr, key: PublicKey) -> Result<(), StorageError> {
         let mut store = self.store.contents();
+        let is_own = key == self.writer.key();
+        if is_own && store.is_running(self.writer) {
+            store.finish_shutdown(self.writer);
+        }
+
         let contents = store.connect(self.writer, Connection::Lease)?;
-        if key == self.writer.key() {
+        if is_own {
             // A real commit blocks, so a node releases its lease only after its last one.
             contents.complete_commits(self.writer.node);
-            contents.finish_shutdown(self.writer);
         }
 
         let is_addressed = |&node: &NodeId, &mut Lease { process, .. }: &mut Lease| {

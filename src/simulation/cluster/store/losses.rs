@@ -174,6 +174,12 @@ impl Contents {
 
     /// Records that the store has replied to a process whose connections both work.
     pub(super) fn record_reply(&mut self, writer: Writer) {
+        // After its final commit, a process only completes its peers' calls, and can rewrite nothing.
+        let shutdown = self.evidence.shutdowns.get(&writer);
+        if shutdown.is_some_and(|shutdown| shutdown.finished_at.is_some()) {
+            return;
+        }
+
         let now = self.clock.now();
         self.evidence.last_reply_at.insert(writer, now);
         for loss in self.evidence.losses.iter_mut().filter(|loss| loss.owner == writer) {
@@ -208,7 +214,7 @@ impl Contents {
     /// Returns why other nodes no longer wait for `writer` to repair what was lost at `lost_at`, unless
     /// it has shut down without a repair that it could have made.
     pub(super) fn absence(&self, writer: Writer, lost_at: Moment) -> Option<LossCause> {
-        let has_exited = self.processes.get(&writer.node) != Some(&writer.process);
+        let has_exited = !self.is_running(writer);
         let shutdown = self.evidence.shutdowns.get(&writer);
         match shutdown.filter(|shutdown| has_exited || shutdown.finished_at.is_some()) {
             Some(shutdown) if shutdown.was_hindered => Some(LossCause::UnavailableAtShutdown),

@@ -12,7 +12,8 @@ const CLOSE_MARKER_NUMBER: u64 = u64::MAX;
 pub(super) struct Shutdown {
     /// Whether the store was unreachable or full for any call since the shutdown began.
     pub was_hindered: bool,
-    /// Time at which the process released its lease, or else exited.
+    /// Time at which the process tried to release its lease, which follows its final commit, or else
+    /// exited.
     pub finished_at: Option<Moment>,
 }
 
