@@ -262,6 +262,7 @@ impl Contents {
             return;
         }
 
+        self.overrule_deletions(session, writer);
         let is_overruled = |loss: &mut Loss| loss.session == session && loss.owner != writer;
         for loss in self.evidence.losses.extract_if(.., is_overruled) {
             let versions = loss.first_unconfirmed..=*loss.versions.end();

@@ -21,6 +21,8 @@ pub(super) struct LostChange {
     at: Moment,
     /// Whether the author's lease has expired before the repetition.
     was_cut_off: bool,
+    /// Whether a node has rewritten the deleted session, which it took over on a former primary.
+    was_overruled: bool,
     repeated_at: Option<Moment>,
 }
 
@@ -40,7 +42,9 @@ impl Store {
         let excuse = |lost: &LostChange| {
             let pending = lost.repeated_at.is_none().then_some(lost.author);
             let absence = pending.and_then(|author| contents.absence(author, lost.at));
-            let cause = absence.or(lost.was_cut_off.then_some(LossCause::OwnerCutOff))?;
+            let cut_off = lost.was_cut_off.then_some(LossCause::OwnerCutOff);
+            let overruled = lost.was_overruled.then_some(LossCause::TwoPrimaries);
+            let cause = absence.or(cut_off).or(overruled)?;
             Some(Excuse { cause, repeated_at: lost.repeated_at })
         };
         let changes = contents.evidence.lost_changes.iter();
@@ -78,6 +82,16 @@ impl Contents {
         let has_expired = self.has_lease_expired(author);
         for lost in self.evidence.lost_changes.iter_mut().filter(|lost| lost.author == author) {
             lost.was_cut_off |= has_expired && lost.repeated_at.is_none();
+        }
+    }
+
+    /// Marks the deletions of `session` that nodes other than `writer` have yet to repeat. `writer` could
+    /// not know of them, because their leases had expired on its former primary.
+    pub(super) fn overrule_deletions(&mut self, session: SessionId, writer: Writer) {
+        for lost in &mut self.evidence.lost_changes {
+            let is_pending = lost.repeated_at.is_none() && lost.author != writer;
+            lost.was_overruled |=
+                is_pending && (lost.session, lost.kind) == (session, ChangeKind::Deletion);
         }
     }
 
@@ -121,6 +135,7 @@ impl Contents {
             author: self.evidence.authors[&(session, kind)],
             at: self.clock.now(),
             was_cut_off: false,
+            was_overruled: false,
             repeated_at: None,
         });
     }
