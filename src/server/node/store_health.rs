@@ -182,9 +182,9 @@ impl StoreHealth {
             Some(Membership { lease_state, others, .. }) => (lease_state, others),
             None => (LeaseState::new(lease, received, run), vec![]),
         };
-        let has_repaired = |peer: &Peer| peer.repaired_run.is_none_or(|repaired| repaired == run);
+        let has_repaired = |peer: &Peer| peer.repair.is_none_or(|repair| repair.run == run);
         let is_new_repair = |peer: &Peer| {
-            peer.repaired_run == Some(run)
+            peer.repair.is_some_and(|repair| repair.run == run)
                 && !previous.iter().any(|known| known.key == peer.key && has_repaired(known))
         };
         let view = StoreView {

@@ -22,6 +22,10 @@
 //! names the current run, and one lease period has passed, because leases can be lost too. Until then
 //! a node takes over no session, reports none as missing and gives no name to a new one. If its own
 //! lease has expired, it is also in *quarantine*, and confirms nothing.
+//!
+//! A node that returns after the store has become complete may repeat the deletion of a session that
+//! another node has taken over. That owner notices it at its next renewal, and serves the session
+//! under its name until then. So no node gives a name to a new session while a peer is in quarantine.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -43,6 +47,15 @@ pub fn renewal_interval(lease: Duration) -> Duration {
 /// each begin a new one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreRun(pub u64);
+
+/// What a node's lease states about its repair of the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepairStatus {
+    /// The run that the node has repaired.
+    pub run: StoreRun,
+    /// Whether the node is in quarantine, or may enter it with this renewal.
+    pub is_quarantined: bool,
+}
 
 /// What a lease renewal has found.
 #[derive(Debug, Clone, Copy)]
@@ -158,9 +171,11 @@ impl LeaseState {
         self.run
     }
 
-    /// Returns the run that this node's lease must state.
-    pub fn repaired_run(&self) -> StoreRun {
-        self.repaired_run
+    /// Returns what a renewal at `now` must state.
+    pub fn repair_status(&self, now: Duration) -> RepairStatus {
+        // Only the response tells whether an expiry leads to a quarantine, and the repair follows at once.
+        let is_quarantined = self.has_expired(now) || self.is_quarantined(now);
+        RepairStatus { run: self.repaired_run, is_quarantined }
     }
 
     /// Records a repair that began during `run`. Returns whether the lease states another run so far.
@@ -332,6 +347,19 @@ mod tests {
             assert!(!state.is_store_complete(at(8)));
             assert!(state.is_store_complete(at(9)));
         }
+    }
+
+    #[test]
+    fn lease_states_a_quarantine_from_before_the_repair_until_one_lease_after_the_return() {
+        let mut state = established();
+        assert!(!state.repair_status(at(4)).is_quarantined);
+
+        for now in 8..=10 {
+            assert!(state.repair_status(at(now)).is_quarantined, "at {now} s");
+            renew(&mut state, now, if now == 8 { LOST_WRITES } else { FAILED_OVER });
+            state.record_repair(FAILED_OVER.run);
+        }
+        assert!(!state.repair_status(at(11)).is_quarantined);
     }
 
     #[test]

@@ -302,6 +302,12 @@ fn missed_durable_data_is_reported_by_cause() {
 }
 
 #[test]
+fn name_is_not_reused_until_the_owner_of_a_returned_session_has_noticed_its_deletion() {
+    let case = include_str!("../cases/simulations/name-reused-during-a-late-repair-8288.yaml");
+    assert_eq!(run(case, 8288).findings.violations, []);
+}
+
+#[test]
 fn documented_losses_are_attributed_to_their_causes() {
     let cases = [
         (
@@ -333,6 +339,13 @@ fn documented_losses_are_attributed_to_their_causes() {
             14501,
             include_str!("../cases/simulations/store-returns-after-the-final-commit-14501.yaml"),
             LossCause::UnavailableAtShutdown,
+        ),
+        (
+            7391,
+            include_str!(
+                "../cases/simulations/deleted-session-taken-over-on-a-former-primary-7391.yaml"
+            ),
+            LossCause::TwoPrimaries,
         ),
     ];
     for (seed, text, cause) in cases {

@@ -70,12 +70,13 @@ impl Lease {
             return false;
         }
 
-        let mut renewal = store.renew(self.health.with_lease(|state| state.repaired_run()));
+        let now = sent.since(Moment::default());
+        let mut renewal = store.renew(self.health.with_lease(|state| state.repair_status(now)));
         if let Ok(renewal) = &mut renewal
             && self.environment.has_seeded_bug(SeededBug::IgnoresUnrepairedPeers)
         {
             for peer in &mut renewal.peers {
-                peer.repaired_run = None;
+                peer.repair = None;
             }
         }
 

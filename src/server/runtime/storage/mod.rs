@@ -16,7 +16,7 @@ use weir_policy::access::Tenant;
 use weir_policy::history::{History, VersionRange};
 use weir_policy::ids::{PublicKey, SessionId, SessionName, SystemVersion};
 use weir_policy::names::{Binding, NameChange, NameKey};
-use weir_policy::ownership::{Ownership, StoreRun};
+use weir_policy::ownership::{Ownership, RepairStatus, StoreRun};
 use weir_policy::roster::{Roster, RosterChange};
 use weir_protocol::storage::record::FORMAT_VERSION;
 
@@ -162,8 +162,8 @@ pub struct Peer {
     /// The public key that authenticates connections to this node from other nodes, or `None` if it
     /// runs a version of weir that predates such connections.
     pub key: Option<PublicKey>,
-    /// The run of the store that the node has repaired, or `None` if it has just started.
-    pub repaired_run: Option<StoreRun>,
+    /// The state of the node's repair of the store, or `None` if it has just started.
+    pub repair: Option<RepairStatus>,
 }
 
 impl Peer {
@@ -205,11 +205,11 @@ pub struct LeaseRenewal {
 
 /// The leases in a shared store, reached independently of its data. Calls block on network I/O.
 pub trait LeaseStore: Send {
-    /// Renews this node's lease, which then states `repaired_run`, and returns the current cluster membership.
+    /// Renews this node's lease, which then states `repair`, and returns the current cluster membership.
     ///
     /// # Errors
     /// Fails if the store, or the replicas that it waits for, are unreachable.
-    fn renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError>;
+    fn renew(&mut self, repair: Option<RepairStatus>) -> Result<LeaseRenewal, StorageError>;
 
     /// Ends the lease of the node at `address` early, provided that the lease still contains `key`.
     ///

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use weir_policy::ids::{NodeId, PublicKey};
-use weir_policy::ownership::StoreRun;
+use weir_policy::ownership::{RepairStatus, StoreRun};
 use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::storage::{LeaseRenewal, LeaseStore, Peer, StorageError};
 
@@ -20,7 +20,7 @@ pub(super) struct MountedLeases {
 }
 
 impl LeaseStore for MountedLeases {
-    fn renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError> {
+    fn renew(&mut self, repair: Option<RepairStatus>) -> Result<LeaseRenewal, StorageError> {
         let mut store = self.store.contents();
         let contents = store.connect(self.writer, Connection::Lease)?;
         let now = contents.clock.now();
@@ -41,8 +41,7 @@ impl LeaseStore for MountedLeases {
             .sessions
             .values()
             .filter(|entry| entry.owner == self.writer && !entry.has_ended);
-        let lease =
-            Lease { process, until: now.after(length), sessions: owned.count(), repaired_run };
+        let lease = Lease { process, until: now.after(length), sessions: owned.count(), repair };
         let previous = contents.leases.insert(node, lease);
         contents.log(Undo::Lease(node, previous));
         contents.replicate_authority()?;
@@ -58,7 +57,7 @@ impl LeaseStore for MountedLeases {
             sessions: lease.sessions,
             lease_remaining: lease.until.since(now),
             key: Some(Writer { node: *node, process: lease.process }.key()),
-            repaired_run: lease.repaired_run,
+            repair: lease.repair,
         };
         let others =
             contents.leases.iter().filter(|(other, lease)| **other != node && lease.until > now);

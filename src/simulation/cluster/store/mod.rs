@@ -42,7 +42,7 @@ use weir_policy::access::Tenant;
 use weir_policy::history::History;
 use weir_policy::ids::{NodeId, PublicKey, SessionId};
 use weir_policy::names::NameTable;
-use weir_policy::ownership::StoreRun;
+use weir_policy::ownership::RepairStatus;
 use weir_policy::roster::Roster;
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
@@ -101,7 +101,7 @@ struct Lease {
     until: Moment,
     /// Number of sessions that the process owned at the renewal.
     sessions: usize,
-    repaired_run: Option<StoreRun>,
+    repair: Option<RepairStatus>,
 }
 
 /// Identifies a writer to the simulated store by its node and process number, so that writes from

@@ -34,6 +34,12 @@ impl SessionStore {
         Ok(())
     }
 
+    /// Returns whether a peer may have just deleted a session that its owner still serves by name.
+    fn has_quarantined_peer(&self) -> bool {
+        let peers = self.health.membership().map_or_else(Vec::new, |membership| membership.others);
+        peers.iter().filter_map(|peer| peer.repair).any(|repair| repair.is_quarantined)
+    }
+
     fn apply_names(
         &mut self,
         mut changes: Vec<(NameKey, Option<NameChange>)>,
@@ -67,10 +73,13 @@ impl Handler<SyncName> for SessionStore {
         let SyncName { key, change } = message;
         let names =
             self.names.upgrade().ok_or_else(|| StorageError::new("the node has stopped"))?;
-        let period_before = self.complete_period();
 
         // No other session can have an internal ID as its name.
         let is_unique = key.name.as_internal_id().is_some();
+        let is_new_name = !is_unique && matches!(change, Some(NameChange::Bind { .. }));
+        let awaits_peer = |store: &Self| is_new_name && store.has_quarantined_peer();
+        let period_before = self.complete_period().filter(|_| !awaits_peer(self));
+
         // A node that has handed its sessions over would undo the binding of their new owner.
         let has_lease =
             || period_before.is_some() && !self.lease.as_ref().is_some_and(Lease::is_released);
@@ -93,7 +102,7 @@ impl Handler<SyncName> for SessionStore {
         } else if is_found && is_renewing && !self.poll_new_connection() {
             period_before.is_some() && self.complete_period() == period_before
         } else {
-            self.confirm_complete_since(period_before, ctx)
+            self.confirm_complete_since(period_before, ctx) && !awaits_peer(self)
         };
 
         // The name may have been free only because the store has just lost it.

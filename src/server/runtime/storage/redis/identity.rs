@@ -6,7 +6,7 @@ use std::time::Duration;
 use ::redis::ConnectionAddr;
 use serde::{Deserialize, Serialize};
 use weir_policy::ids::PublicKey;
-use weir_policy::ownership::StoreRun;
+use weir_policy::ownership::RepairStatus;
 
 use super::url::RedisUrl;
 use crate::storage::{NodeAddress, Peer};
@@ -42,7 +42,7 @@ pub(crate) struct Lease {
 
     pub is_encrypted: bool,
     pub key: PublicKey,
-    pub repaired_run: Option<StoreRun>,
+    pub repair: Option<RepairStatus>,
 }
 
 /// The server process that owns a session in Redis: the node's address and a random ID that changes
@@ -78,7 +78,7 @@ impl NodeIdentity {
         }
     }
 
-    pub(crate) fn to_lease(&self, sessions: usize, repaired_run: Option<StoreRun>) -> Lease {
+    pub(crate) fn to_lease(&self, sessions: usize, repair: Option<RepairStatus>) -> Lease {
         Lease {
             run: self.run,
             name: self.name.clone(),
@@ -87,7 +87,7 @@ impl NodeIdentity {
             lease_ms: self.lease.as_millis() as u64,
             is_encrypted: self.is_encrypted,
             key: self.key,
-            repaired_run,
+            repair,
         }
     }
 
@@ -105,7 +105,7 @@ impl Lease {
             sessions: self.sessions,
             lease_remaining,
             key: Some(self.key),
-            repaired_run: self.repaired_run,
+            repair: self.repair,
         }
     }
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use ::redis::Cmd;
 use weir_policy::ids::PublicKey;
-use weir_policy::ownership::StoreRun;
+use weir_policy::ownership::RepairStatus;
 
 use super::connection::{RedisConnection, Reply, parse_reply, script};
 use super::identity::{Lease, NodeIdentity};
@@ -220,11 +220,11 @@ impl RedisLeases {
     }
 
     /// Renews the lease, and compares the primaries with those of the previous renewal.
-    fn try_renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError> {
+    fn try_renew(&mut self, repair: Option<RepairStatus>) -> Result<LeaseRenewal, StorageError> {
         let identified_first =
             if self.is_identification_due { Some(self.identify()?) } else { None };
         let sessions = self.published.sessions.load(Ordering::Relaxed);
-        let lease = self.identity.to_lease(sessions, repaired_run);
+        let lease = self.identity.to_lease(sessions, repair);
         let nodes = self.store_lease(&lease)?;
 
         let identified = match self.identify() {
@@ -250,7 +250,7 @@ impl RedisLeases {
 
         let run = self.primaries.run();
         let peers = nodes.peers_of(self.identity.address);
-        let disagrees = |peer: &Peer| peer.repaired_run.is_some_and(|stated| stated != run);
+        let disagrees = |peer: &Peer| peer.repair.is_some_and(|stated| stated.run != run);
         self.is_identification_due = !is_identified && peers.iter().any(disagrees);
 
         let was_held = nodes
@@ -277,10 +277,10 @@ fn timeout(identity: &NodeIdentity) -> Duration {
 }
 
 impl LeaseStore for RedisLeases {
-    fn renew(&mut self, repaired_run: Option<StoreRun>) -> Result<LeaseRenewal, StorageError> {
+    fn renew(&mut self, repair: Option<RepairStatus>) -> Result<LeaseRenewal, StorageError> {
         let were_identified = self.primaries.infos().next().is_some();
         let previous_run = were_identified.then(|| self.primaries.run());
-        let renewal = self.try_renew(repaired_run);
+        let renewal = self.try_renew(repair);
         let had_failed = std::mem::replace(&mut self.has_failed, renewal.is_err());
         let renewal = renewal?;
 
