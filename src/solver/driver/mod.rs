@@ -21,6 +21,7 @@ mod backlog;
 mod bulk;
 mod correction;
 mod costs;
+mod current;
 mod engines;
 mod escalation;
 mod estimate;
@@ -51,9 +52,9 @@ use crate::types::outcome::{MethodError, StopReason, Work};
 
 pub(crate) use alternatives::AlternativeMethod;
 use attempt::{Attempt, IterationCount, Requirements};
-pub(crate) use backlog::CurrentSystem;
-use backlog::{Backlog, View};
+use backlog::Backlog;
 pub(crate) use bulk::count_changes;
+pub(crate) use current::CurrentSystem;
 use engines::{DirectEngine, IterativeEngine, PushEngine};
 use estimate::Knowledge;
 use ladder::{Engine, RungOutcome};
@@ -80,10 +81,11 @@ const MAX_GUESS_RESIDUAL: f64 = 1e100;
 pub(crate) struct Driver {
     settings: Settings,
 
-    /// The version that is being solved, unless `view` says that it shows the current one.
+    /// The version that is being solved, unless a reader has had the backlog shown in it.
     system: System,
     backlog: Backlog,
-    view: View,
+    /// The iterate, while the system holds a preview of the result of the engine.
+    hidden_iterate: Option<Vec<f64>>,
     ledger: Ledger,
     /// The analysis of the current `A`, on demand.
     analysis: OnceLock<Analysis>,
@@ -253,7 +255,7 @@ impl Driver {
             settings,
             system: System::new(system, x),
             backlog: Backlog::default(),
-            view: View::default(),
+            hidden_iterate: None,
             analysis: analysis.map(OnceLock::from).unwrap_or_default(),
             state: State::Solving,
             attempt: Attempt::new(
@@ -426,7 +428,7 @@ impl Driver {
     /// Frees what only further steps need. `x` and its accuracy can still be read.
     pub(crate) fn release_workspace(&mut self) {
         self.freeze_accuracy();
-        self.keep_view();
+        self.keep_current();
         self.discard_engines();
         self.proofs.stop();
     }
@@ -442,7 +444,7 @@ impl Driver {
     pub(crate) fn memory_bytes(&self) -> u64 {
         self.system.memory_bytes()
             + self.backlog.memory_bytes()
-            + self.view.memory_bytes()
+            + self.hidden_iterate.as_deref().map_or(0, size_of_val) as u64
             + self.push.memory_bytes()
             + self.direct.memory_bytes()
             + self.iterative.memory_bytes()
