@@ -88,8 +88,8 @@ fn start_page_respects_key_and_link_permissions_and_survives_key_revocation() {
 
     assert!(number(&observed["updates"]["moved"]) > 1e-3, "{observed}");
     assert_eq!(observed["reloaded"], json!({"same_session": true, "prompts_for_key": false}));
-    let shared =
-        json!({"controls": ["screening", "editor", "history", "figure"], "editable": false});
+    let controls = ["swarm", "screening", "editor", "history", "figure"];
+    let shared = json!({"controls": controls, "editable": false});
     assert_eq!(observed["shared"], shared, "a signed link shows only its session, read-only");
 
     let ended = &observed["revoked"];
