@@ -32,7 +32,7 @@ pub(crate) const TOOL: Tool = Tool {
     name: "update_session",
     title: "Change a system",
     description: "Atomically changes b, A, edges or nodes in a live session, and \
-        returns the new solution and its violations of limits. Other clients see the change. \
+        returns the new solution and its violations. Other clients see the change. \
         A symmetric change needs both triangles.",
     permission: Permission::Change,
     is_rate_limited: false,
@@ -69,7 +69,7 @@ struct Arguments {
     /// Their edges are removed too.
     #[schemars(with = "Option<Vec<String>>")]
     remove_nodes: Option<Value>,
-    /// Labels that other fields can use.
+    /// Labels for use in other fields.
     #[schemars(with = "Option<Vec<String>>")]
     add_nodes: Option<Value>,
     /// Labels from `add_nodes`, at potential 0, or {"node", "potential"}.
@@ -78,7 +78,7 @@ struct Arguments {
     /// Each is {"from", "to", "weight", "name"?, "shift"?, "offset"?, "limit"?}. Or an array per field.
     #[schemars(with = "Option<schema::ListOr<schema::AnyObject>>")]
     add_edges: Option<Value>,
-    /// An idempotency key, which makes a retry safe.
+    /// An idempotency key, for safe retries.
     update_id: Option<String>,
     /// What to return: labels or zero-based indices of `x`, or names of edges or outputs.
     #[schemars(length(max = MAX_ENTRIES))]
