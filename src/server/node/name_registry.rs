@@ -12,7 +12,7 @@ use std::time::Duration;
 use actix::{Message, Recipient};
 use weir_policy::access::Tenant;
 use weir_policy::ids::{SessionId, SessionName};
-use weir_policy::names::{Binding, NameChange, NameKey, NameTable};
+use weir_policy::names::{Binding, NO_TOKEN, NameChange, NameKey, NameTable};
 use weir_protocol::stream::options::StreamOptions;
 use weir_session::error::NodeError;
 use weir_session::session_index::SessionIndex;
@@ -23,8 +23,6 @@ use crate::messages::{NameLookup, SyncName};
 const MAX_CACHED_NAMES: usize = 1 << 16;
 /// Number of released names to remember, in case the store loses their release.
 const MAX_RELEASED: usize = 1_000;
-/// The [`Binding::token`] of a binding that no shared store has made.
-const NO_TOKEN: u64 = 0;
 
 /// Node → SessionStore: has the names of this node's sessions bound again whenever the shared store
 /// may have lost them, and at least once per `interval`.

@@ -5,6 +5,10 @@
 //!
 //! After the store has lost writes, two sessions can claim one name. The later binding wins, by the
 //! store's clock. The other session is renamed, and keeps its history.
+//!
+//! A node that takes a session over may find its name free. It cannot tell whether the creation was
+//! interrupted or the binding was lost, so it binds the name without a token, which loses every
+//! conflict. The binding gets a token before a creation is acknowledged with that session.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +16,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::Tenant;
 use crate::ids::{SessionId, SessionName};
+
+/// The [`Binding::token`] of a binding whose time is unknown, or that no shared store has made.
+pub const NO_TOKEN: u64 = 0;
 
 /// A session name and the tenant within which it is unique.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,8 +35,8 @@ pub struct Binding {
     /// Digest of the request that created the session.
     pub request_digest: u128,
     pub is_persistent: bool,
-    /// Time at which the name was first bound to the session, in microseconds on the store's clock. It
-    /// is 0 if that is unknown, or has not happened.
+    /// Time at which the name was first bound to the session, in microseconds on the store's clock, or
+    /// [`NO_TOKEN`].
     pub token: u64,
 }
 
@@ -37,7 +44,7 @@ pub struct Binding {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameChange {
     /// Binds the name with a new token, unless it is bound already or the binding would exceed the
-    /// tenant's limit on persistent sessions.
+    /// tenant's limit on persistent sessions. A binding of this session that has no token gets one.
     Bind { binding: Binding, max_persistent: usize },
     /// Binds the name of an existing session again, unless it has a binding with at least this token.
     Rebind(Binding),
@@ -80,6 +87,11 @@ impl NameTable {
             (Some(NameChange::Bind { binding, max_persistent }), None)
                 if !binding.is_persistent
                     || self.persistent(&key.tenant).len() < max_persistent =>
+            {
+                self.0.insert(key.clone(), Binding { token, ..binding });
+            }
+            (Some(NameChange::Bind { binding, .. }), Some(bound))
+                if bound.session == binding.session && bound.token == NO_TOKEN =>
             {
                 self.0.insert(key.clone(), Binding { token, ..binding });
             }

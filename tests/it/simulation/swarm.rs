@@ -308,6 +308,17 @@ fn name_is_not_reused_until_the_owner_of_a_returned_session_has_noticed_its_dele
 }
 
 #[test]
+fn session_whose_creation_a_takeover_has_completed_keeps_its_name_against_an_earlier_one() {
+    let cases = [
+        (9701, include_str!("../cases/simulations/creation-completed-by-a-takeover-9701.yaml")),
+        (11638, include_str!("../cases/simulations/creation-completed-by-a-takeover-11638.yaml")),
+    ];
+    for (seed, case) in cases {
+        assert_eq!(run(case, seed).findings.violations, [], "seed {seed}");
+    }
+}
+
+#[test]
 fn documented_losses_are_attributed_to_their_causes() {
     let cases = [
         (

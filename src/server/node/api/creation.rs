@@ -11,11 +11,11 @@ use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::names::{Binding, NameChange, NameError, NameKey};
 use weir_protocol::storage::record::request_digest;
 use weir_protocol::stream::frame::EndReason;
-use weir_runtime::storage::StorageError;
 use weir_session::error::NodeError;
 use weir_session::messages::ImportedState;
 use weir_swarm::message::SessionRequest;
 
+use crate::api::names::lost_meanwhile;
 use crate::{NewSession, Node, OpenedSession};
 
 /// Number of named sessions that a node can create concurrently.
@@ -140,9 +140,8 @@ impl Node {
         let _ = self.request(session, cleanup).await;
 
         // The request is used up, so the client must repeat it if the other session is gone too.
-        let retry = || StorageError::new("the session of that name was lost meanwhile").into();
         let joined = Box::pin(async { join(bound?).await }).await;
-        joined.map_err(|error| if error.is_gone() { retry() } else { error })
+        joined.map_err(|error| if error.is_gone() { lost_meanwhile() } else { error })
     }
 
     /// Binds a name. Returns the session that then has it, which is another one if an equal request
@@ -200,6 +199,7 @@ impl Node {
     ) -> Result<Option<SessionId>, NodeError> {
         let removed = match self.status(bound.session).await.map(|status| status.end_reason) {
             Ok(None | Some(EndReason::Converged)) if bound.request_digest == request_digest => {
+                self.require_token(bound).await?;
                 return Ok(Some(bound.session));
             }
             Ok(None | Some(EndReason::Converged)) => return Err(NameError::Taken(key.name).into()),

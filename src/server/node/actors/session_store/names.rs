@@ -105,8 +105,12 @@ impl Handler<SyncName> for SessionStore {
             self.confirm_complete_since(period_before, ctx) && !awaits_peer(self)
         };
 
-        // The name may have been free only because the store has just lost it.
-        if !is_final && let Some(NameChange::Bind { binding: requested, .. }) = change {
+        // The name may have been free only because the store has just lost it. A session that only
+        // lacked a token had the name before.
+        if !is_final
+            && let Some(NameChange::Bind { binding: requested, .. }) = change
+            && names.confirmed(requested.session, key.name).is_none()
+        {
             change = Some(NameChange::Release(requested.session));
             binding = self.apply_name(&key, change)?;
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use actix::Addr;
 use weir_policy::access::{Caller, Permission};
 use weir_policy::ids::{SessionId, SessionName};
-use weir_policy::names::{Binding, NameChange, NameError, NameKey};
+use weir_policy::names::{Binding, NO_TOKEN, NameChange, NameError, NameKey};
 use weir_protocol::status::{SessionState, StoredSessionStatus};
 use weir_runtime::storage::StorageError;
 use weir_session::error::NodeError;
@@ -24,6 +24,11 @@ use crate::restore::{POLL_INTERVAL, TAKEOVER_TIMEOUT};
 const CACHE_LEASES: u32 = 20;
 /// Time after which a request stops waiting for the store, and uses a cached name if it has one.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns the error of a creation that must be repeated, because the session that it was to join is gone.
+pub(super) fn lost_meanwhile() -> NodeError {
+    StorageError::new("the session of that name was lost meanwhile").into()
+}
 
 impl Node {
     /// Returns the internal ID of the session that has `name` in the caller's tenant. Reads a shared
@@ -178,7 +183,7 @@ impl Node {
             loop {
                 let OwnedName { key, binding, state } =
                     names.owned(session).ok_or(NodeError::UnknownSession(session))?;
-                if state == NameState::Bound {
+                if state == NameState::Bound && binding.token != NO_TOKEN {
                     return Ok(Some(binding));
                 }
                 let lookup =
@@ -190,6 +195,21 @@ impl Node {
             }
         };
         self.within(TAKEOVER_TIMEOUT, bind).await
+    }
+
+    /// Makes sure that a binding in a shared store has a token, so that no earlier session can return
+    /// and take its name.
+    pub(crate) async fn require_token(&self, binding: Binding) -> Result<(), NodeError> {
+        if binding.token != NO_TOKEN || self.shared_store().is_none() {
+            return Ok(());
+        }
+
+        let bound = Box::pin(self.query_binding(binding.session, SessionRequest::BindName)).await;
+        match bound {
+            Ok(Some(bound)) if bound.session == binding.session => Ok(()),
+            Err(error) if !error.is_gone() => Err(error),
+            Ok(_) | Err(_) => Err(lost_meanwhile()),
+        }
     }
 
     /// Frees a name if `session`, to which it is bound, no longer exists. Returns whether it did.

@@ -40,13 +40,16 @@ local function write(token)
   if time_to_live == '' then redis.call('HSET', persistent, name, value)
   else redis.call('SET', expiring, value, 'PX', time_to_live) end
 end
+local function now()
+  local time = redis.call('TIME')
+  return string.format('%.0f', time[1] * 1e6 + time[2])
+end
 local bound = read()
 local holder, held = (bound and bound[1] or ''):match('^(%S+) (%d+) %x+$')
 if action == 'bind' and not bound then
-  local time = redis.call('TIME')
-  if time_to_live ~= '' or redis.call('HLEN', persistent) < tonumber(limit) then
-    write(string.format('%.0f', time[1] * 1e6 + time[2]))
-  end
+  if time_to_live ~= '' or redis.call('HLEN', persistent) < tonumber(limit) then write(now()) end
+elseif action == 'bind' and holder == session and held == '0' then
+  write(now())
 elseif action == 'rebind' and (not holder or tonumber(held) < tonumber(token)) then
   write(token)
 elseif action == 'rebind' and holder == session then
