@@ -266,9 +266,18 @@ pub(crate) struct Drain;
 #[rtype(result = "Result<(), StorageError>")]
 pub(crate) struct FlushStore {
     pub session: SessionId,
-    /// Whether to delete the session in this commit. If the deletion were a separate message, an
+    /// Present to delete the session in this commit. If the deletion were a separate message, an
     /// earlier commit could receive its error.
-    pub deletes: bool,
+    pub deletion: Option<DeletionCause>,
+}
+
+/// Why a session is deleted, which decides a conflict with a takeover if the store loses the deletion.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DeletionCause {
+    /// A client has asked for it, so the deletion is repeated even after a takeover.
+    Request,
+    /// Its creation has failed. A takeover wins, because a retry may have joined the session there.
+    FailedCreation,
 }
 
 /// SessionDirectory → SessionStore, during a drain: all sessions have ended, so release them for

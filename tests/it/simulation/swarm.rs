@@ -319,6 +319,12 @@ fn session_whose_creation_a_takeover_has_completed_keeps_its_name_against_an_ear
 }
 
 #[test]
+fn cleanup_of_a_failed_creation_yields_to_a_takeover_that_a_client_has_joined() {
+    let case = include_str!("../cases/simulations/abandoned-session-taken-over-2531.yaml");
+    assert_eq!(run(case, 2531).findings.violations, []);
+}
+
+#[test]
 fn documented_losses_are_attributed_to_their_causes() {
     let cases = [
         (

@@ -12,7 +12,7 @@ use weir_session::timer::run_later;
 
 use super::SessionStore;
 use super::pending::{Ack, discard_updates_after_gap};
-use crate::messages::FlushStore;
+use crate::messages::{DeletionCause, FlushStore};
 
 /// SessionStore → SessionStore: commits the pending writes, after the messages that are already
 /// queued.
@@ -210,9 +210,11 @@ impl Handler<FlushStore> for SessionStore {
     type Result = Result<(), StorageError>;
 
     fn handle(&mut self, message: FlushStore, ctx: &mut Self::Context) -> Self::Result {
-        let FlushStore { session, deletes } = message;
-        if deletes {
-            self.delete_on_request(session, ctx);
+        let FlushStore { session, deletion } = message;
+        match deletion {
+            Some(DeletionCause::Request) => self.delete_on_request(session, ctx),
+            Some(DeletionCause::FailedCreation) => self.delete(session, ctx),
+            None => {}
         }
         let mut failures = self.commit(ctx);
         failures.remove(&session).map_or(Ok(()), Err)

@@ -12,7 +12,7 @@ use super::tombstone::Tombstone;
 
 impl SessionStore {
     /// Stages the deletion of `session`.
-    fn delete(&mut self, session: SessionId, ctx: &mut Context<Self>) {
+    pub(super) fn delete(&mut self, session: SessionId, ctx: &mut Context<Self>) {
         // The storage has forgotten the history by now, and the first deletion is retried if it fails.
         if self.deleted.contains(session) {
             return;

@@ -9,7 +9,9 @@ use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::storage::{AcquireOutcome, StorageError};
 use weir_session::error::NodeError;
 
-use crate::messages::{AcquireSession, DeleteLost, DeleteOutcome, DeleteSession, FlushStore};
+use crate::messages::{
+    AcquireSession, DeleteLost, DeleteOutcome, DeleteSession, DeletionCause, FlushStore,
+};
 use crate::{Node, StoreHandle};
 
 impl Node {
@@ -28,7 +30,9 @@ impl Node {
         // Another node may own the session, and an acknowledged deletion must be final. No client
         // knows a session that is still being created.
         let is_persisted = self.inner.index.get(session).is_none_or(|handle| handle.is_persisted);
-        let needs_lease = is_persisted && !self.inner.names.is_new(session);
+        let is_new = self.inner.names.is_new(session);
+        let cause = if is_new { DeletionCause::FailedCreation } else { DeletionCause::Request };
+        let needs_lease = is_persisted && !is_new;
         let check_lease = || {
             if needs_lease && self.outdated_ms().is_some() {
                 Err(NodeError::LeaseExpired)
@@ -58,10 +62,11 @@ impl Node {
                 }
                 DeleteOutcome::Deleted => {
                     // Delete the records now, because the session may take a while to do so itself.
-                    let deletes = !self.inner.environment.has_seeded_bug(SeededBug::LeaksRecords);
+                    let leaks = self.inner.environment.has_seeded_bug(SeededBug::LeaksRecords);
+                    let flush = FlushStore { session, deletion: (!leaks).then_some(cause) };
                     // If another node has taken over the session in the meantime, loop to find the
                     // new owner.
-                    if self.flush_deletion(store_to_flush, FlushStore { session, deletes }).await? {
+                    if self.flush_deletion(store_to_flush, flush).await? {
                         // The lease may have expired while the deletion waited for the store.
                         return check_lease();
                     }
@@ -70,7 +75,7 @@ impl Node {
                 DeleteOutcome::NotFound
                     if self.inner.store.as_ref().is_some_and(|store| store.is_shared) =>
                 {
-                    self.flush_deletion(store_to_flush, FlushStore { session, deletes: false })
+                    self.flush_deletion(store_to_flush, FlushStore { session, deletion: None })
                         .await?;
                     match self.find_to_delete(session).await {
                         Err(NodeError::UnknownSession(_)) if self.delete_lost(session).await? => {
@@ -80,7 +85,7 @@ impl Node {
                     }
                 }
                 DeleteOutcome::NotFound => {
-                    self.flush_deletion(store_to_flush, FlushStore { session, deletes: false })
+                    self.flush_deletion(store_to_flush, FlushStore { session, deletion: None })
                         .await?;
                     return Err(NodeError::UnknownSession(session));
                 }
@@ -132,7 +137,8 @@ impl Node {
             }
         };
 
-        if !self.flush_deletion(Some(store), FlushStore { session, deletes: true }).await? {
+        let flush = FlushStore { session, deletion: Some(DeletionCause::Request) };
+        if !self.flush_deletion(Some(store), flush).await? {
             return Ok(false);
         }
         store.unreadable().remove(&session);
