@@ -325,6 +325,12 @@ fn cleanup_of_a_failed_creation_yields_to_a_takeover_that_a_client_has_joined() 
 }
 
 #[test]
+fn name_is_not_freed_by_a_deletion_that_a_takeover_fences() {
+    let case = include_str!("../cases/simulations/name-freed-before-a-fenced-deletion-17128.yaml");
+    assert_eq!(run(case, 17128).findings.violations, []);
+}
+
+#[test]
 fn documented_losses_are_attributed_to_their_causes() {
     let cases = [
         (

@@ -37,6 +37,12 @@ impl SessionStore {
         }
     }
 
+    /// Commits the deletion of `session` if it is pending. Returns `false` if that fails, or shows that
+    /// another node has taken the session over.
+    pub(super) fn settle_deletion(&mut self, session: SessionId, ctx: &mut Context<Self>) -> bool {
+        !self.pending.has_first_deletion(session) || !self.commit(ctx).contains_key(&session)
+    }
+
     /// Handles the result of a deletion. One that has failed is retried, so that a storage outage
     /// cannot bring back an ended session.
     pub(super) fn finish_deletion(

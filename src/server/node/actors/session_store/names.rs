@@ -74,6 +74,12 @@ impl Handler<SyncName> for SessionStore {
         let names =
             self.names.upgrade().ok_or_else(|| StorageError::new("the node has stopped"))?;
 
+        // A session that another node has taken over survives its deletion here, and keeps its name.
+        let change = match change {
+            Some(NameChange::Release(session)) if !self.settle_deletion(session, ctx) => None,
+            other => other,
+        };
+
         // No other session can have an internal ID as its name.
         let is_unique = key.name.as_internal_id().is_some();
         let is_new_name = !is_unique && matches!(change, Some(NameChange::Bind { .. }));
