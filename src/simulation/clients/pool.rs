@@ -272,6 +272,11 @@ impl MachinePool {
         self.machines[0].store().map_or(vec![], |store| store.rollbacks(session))
     }
 
+    /// Returns whether the store knows a session, and has accepted a record of it at some time.
+    pub(crate) fn has_persisted(&self, session: SessionId) -> bool {
+        self.machines[0].store().is_some_and(|store| store.has_persisted(session))
+    }
+
     /// Returns why a node may report a stored session as missing, or `None` if no node may.
     pub(crate) fn absence_cause(&self, session: SessionId) -> Option<LossCause> {
         self.machines[0].store()?.absence_cause(session)

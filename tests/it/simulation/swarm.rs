@@ -331,6 +331,13 @@ fn name_is_not_freed_by_a_deletion_that_a_takeover_fences() {
 }
 
 #[test]
+fn session_that_the_store_never_accepted_may_be_lost_although_it_was_claimed() {
+    let case =
+        include_str!("../cases/simulations/claim-of-a-session-that-was-never-stored-19903.yaml");
+    assert_eq!(run(case, 19903).findings.violations, []);
+}
+
+#[test]
 fn documented_losses_are_attributed_to_their_causes() {
     let cases = [
         (

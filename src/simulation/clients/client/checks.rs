@@ -112,8 +112,8 @@ impl Client {
         if !process.is_clustered() {
             return;
         }
-        let is_durable = self.machines.stored_epoch(session).is_some()
-            && self.machines.absence_cause(session).is_none();
+        let is_durable =
+            self.machines.has_persisted(session) && self.machines.absence_cause(session).is_none();
         let may_end = match end {
             None => process.is_draining() || self.socket.aborted().now_or_never().is_some(),
             Some(EndReason::Draining) => process.is_draining(),

@@ -217,6 +217,7 @@ impl Claims {
             return Err(StorageError::Full);
         }
         repaired.extend(store.evidence.losses.extract_if(.., |loss| is_repaired(loss)));
+        store.evidence.recorded.insert(session);
 
         let version = write.version().map_or(entry.version, |version| version.0);
         let entry = SessionEntry { history, version, ..self.claimed(entry, &claim) };

@@ -17,6 +17,8 @@ use crate::checks::findings::LossCause;
 /// The record of faults and of what the nodes did about them. It survives a loss of the data.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Evidence {
+    /// The sessions of which the store has ever accepted a record. A repair also claims the others.
+    pub recorded: BTreeSet<SessionId>,
     /// The pending losses, oldest first.
     pub losses: Vec<Loss>,
     pub rollbacks: BTreeMap<SessionId, Vec<Rollback>>,

@@ -231,6 +231,13 @@ impl Store {
         self.contents().acknowledged_entry(session).map(|entry| entry.epoch)
     }
 
+    /// Returns whether the store knows a session, and has accepted a record of it at some time.
+    pub(crate) fn has_persisted(&self, session: SessionId) -> bool {
+        let contents = self.contents();
+        contents.acknowledged_entry(session).is_some()
+            && contents.evidence.recorded.contains(&session)
+    }
+
     /// Leaves no room for new data for `duration`, or until the store loses all data.
     pub fn fill_for(&self, duration: Duration) {
         let mut contents = self.contents();
