@@ -26,7 +26,9 @@ const POSITION_BYTES: usize = 64;
 pub(crate) use batch::Batch;
 pub(crate) use cache::Cache;
 pub(crate) use cholesky::Cholesky;
-pub(crate) use shared_cache::{CURRENT_CACHE, SharedCache};
+#[cfg(unix)]
+pub(crate) use shared_cache::CURRENT_CACHE;
+pub(crate) use shared_cache::SharedCache;
 
 /// Returns an optimistic prediction of the work of a factorization, and of a solve with it.
 #[pyfunction]
