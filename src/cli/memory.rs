@@ -27,12 +27,25 @@ impl MemoryLimit {
 
     /// Makes the allocator return freed memory at once, if there is less than 1 GiB per core. By
     /// default it waits a second, in which each busy core can free several hundred megabytes.
+    ///
+    /// That also disables transparent huge pages, because they keep freed memory resident. Under overload,
+    /// they added 140 MiB to a process with a limit of 512 MiB.
     pub(crate) fn tune_allocator(self, cores: usize) {
         /// `mi_option_purge_delay`, for which the bindings have no name.
         const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
-        if self.0 >> 30 < cores as u64 {
-            // SAFETY: the option exists, and mimalloc allows it to change at any time.
-            unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, 0) };
+        if self.0 >> 30 >= cores as u64 {
+            return;
+        }
+
+        // SAFETY: the option exists, and mimalloc allows it to change at any time.
+        unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, 0) };
+
+        #[cfg(target_os = "linux")]
+        if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+            tracing::warn!(
+                event = "configuration",
+                "cannot disable transparent huge pages: {error}"
+            );
         }
     }
 

@@ -7,6 +7,7 @@ import itertools
 import json
 import os
 import random
+import re
 import resource
 import subprocess
 import tarfile
@@ -131,7 +132,14 @@ def test_image_without_a_key_names_the_variable(start):
 
 
 def test_defaults_follow_the_limits_of_the_container(start):
-    assert "workers: 1, memory: 512 MiB," in ready(start("--cpus=0.5")).log()
+    container = ready(start("--cpus=0.5"))
+    workers, mebibytes = re.search(r"workers: (\d+), memory: ([\d.]+) MiB", container.log()).groups()
+    assert workers == "1"
+    # The memory that the container already uses at startup is subtracted.
+    assert 0.9 * MEMORY_LIMIT < float(mebibytes) * 2**20 <= MEMORY_LIMIT
+
+    huge_pages = run("grep", "THP_enabled", f"/proc/{container.state()['Pid']}/status")
+    assert huge_pages.split() == ["THP_enabled:", "0"]
 
 
 def test_stop_ends_every_stream_and_another_container_continues_the_session(start):
