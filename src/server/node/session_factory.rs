@@ -119,6 +119,7 @@ impl SessionFactory {
             setups: self.queue.clone().recipient(),
             ended: self.directory.clone().recipient(),
             memory_changed: self.directory.clone().recipient(),
+            departed_work_done: self.directory.clone().recipient(),
             idle_changed: self.directory.clone().recipient(),
             eviction_requested: self.directory.clone().recipient(),
             verify: self.verifier.clone().recipient(),

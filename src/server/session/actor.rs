@@ -26,11 +26,11 @@ use crate::effect::{Effect, Input, Reachability, ResidualSamples, Timer};
 use crate::error::NodeError;
 use crate::labels;
 use crate::messages::{
-    ApplyFeed, ApplyUpdates, Ask, Challenge, DeleteStored, DriftDetected, Evict, EvictionRequested,
-    Expedite, FromCoordinator, Observe, Outdated, OverQuota, Persist, PersistDone, QuantumDone,
-    RequestCertificate, RunQuantum, RunSetup, SessionEnded, SessionGauges, SessionIdleChanged,
-    SessionMemoryChanged, SessionSeed, SetupDone, StaleSince, StopSession, StoreWrite, Subscribe,
-    SubscriberGone, ToCoordinator, Verify, WritesQueued,
+    ApplyFeed, ApplyUpdates, Ask, Challenge, DeleteStored, DepartedWorkDone, DriftDetected, Evict,
+    EvictionRequested, Expedite, FromCoordinator, Observe, Outdated, OverQuota, Persist,
+    PersistDone, QuantumDone, RequestCertificate, RunQuantum, RunSetup, SessionEnded,
+    SessionGauges, SessionIdleChanged, SessionMemoryChanged, SessionSeed, SetupDone, StaleSince,
+    StopSession, StoreWrite, Subscribe, SubscriberGone, ToCoordinator, Verify, WritesQueued,
 };
 use crate::quantum_run::QuantumRun;
 use crate::seeded_bugs::SeededBugs;
@@ -52,6 +52,7 @@ pub struct SessionLinks {
     pub setups: Recipient<RunSetup>,
     pub ended: Recipient<SessionEnded>,
     pub memory_changed: Recipient<SessionMemoryChanged>,
+    pub departed_work_done: Recipient<DepartedWorkDone>,
     pub idle_changed: Recipient<SessionIdleChanged>,
     pub eviction_requested: Recipient<EvictionRequested>,
     pub verify: Recipient<Verify>,
@@ -196,6 +197,9 @@ impl Session {
             Effect::Certify(message) => self.certify(message),
             Effect::MemoryChanged(memory_bytes) => {
                 self.links.memory_changed.do_send(SessionMemoryChanged { session, memory_bytes });
+            }
+            Effect::DepartedWorkDone => {
+                self.links.departed_work_done.do_send(DepartedWorkDone(session))
             }
             Effect::IdleChanged { is_idle } => {
                 self.links.idle_changed.do_send(SessionIdleChanged { session, is_idle });

@@ -148,6 +148,8 @@ pub enum Effect {
     Certify(ToCoordinator),
     /// Reports the session's memory usage to the directory, in bytes.
     MemoryChanged(u64),
+    /// Reports to the directory that the work of an evicted or moved session has returned.
+    DepartedWorkDone,
     /// Reports to the directory whether the session may be evicted.
     IdleChanged {
         is_idle: bool,

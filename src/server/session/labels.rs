@@ -234,6 +234,7 @@ pub(crate) fn of_effect(effect: &Effect) -> Option<(Role, Role, Label)> {
         Effect::Subscribe { .. }
         | Effect::Unsubscribe(_)
         | Effect::MemoryChanged(_)
+        | Effect::DepartedWorkDone
         | Effect::IdleChanged { .. }
         | Effect::MarkDeparted
         | Effect::Record(_)

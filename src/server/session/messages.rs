@@ -337,7 +337,7 @@ pub struct EvictedSession {
 /// purged.
 ///
 /// A solve that is still on a worker counts toward `memory_bytes`; [`SessionMemoryChanged`] follows
-/// when it returns.
+/// when it returns, or [`DepartedWorkDone`] if the session was evicted or has moved.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub struct SessionEnded {
@@ -360,6 +360,12 @@ pub struct SessionMemoryChanged {
     pub session: SessionId,
     pub memory_bytes: u64,
 }
+
+/// Session → SessionDirectory: the work that was in flight when the session was evicted or moved has
+/// returned, and its memory is freed. By then, another actor may have restored the session.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub struct DepartedWorkDone(pub SessionId);
 
 // ---- persistence ------------------------------------------------------------------------------
 

@@ -97,13 +97,15 @@ impl State {
     }
 
     /// Reports an ended session's remaining memory once no work is in flight.
-    ///
-    /// An evicted session is skipped, because it may already have been restored and be reporting
-    /// its own usage.
     pub(super) fn report_freed_memory(&mut self) {
-        if self.is_evicted() || self.lifecycle.is_on_worker() || self.setup.is_running() {
+        if self.lifecycle.is_on_worker() || self.setup.is_running() {
             return;
         }
+        if self.is_evicted() {
+            self.effects.push(Effect::DepartedWorkDone);
+            return;
+        }
+
         self.memory = MemoryUsage::reported(self.retained_bytes());
         self.effects.push(Effect::MemoryChanged(self.memory.bytes()));
     }

@@ -2,7 +2,7 @@
 //!
 //! If a limit is reached during a step, the session waits for that step so that its `x` is not
 //! lost. Only a long setup is cancelled instead, which a factorization notices within milliseconds.
-//! The setup's memory is charged to the session until it returns, unless the session was evicted.
+//! The setup's memory is charged to the session until it returns.
 
 use tokio::sync::oneshot;
 use weir_policy::ids::FrameSequence;

@@ -1,6 +1,6 @@
 //! The load of a node and of each tenant, and the enforcement of their memory limits.
 //!
-//! Under memory pressure, the directory first waits for ended sessions to release the memory held
+//! Under memory pressure, the directory first waits for ended and evicted sessions to release the memory held
 //! by their in-flight work. It then purges ended sessions, oldest first, and evicts idle ones,
 //! largest first. As a last resort it stops the session that grew most recently: a persisted
 //! session waits in the store for a node with capacity, and any other ends with the reason
@@ -18,10 +18,10 @@ use weir_policy::ids::SessionId;
 use weir_protocol::stream::frame::EndReason;
 use weir_runtime::event::RemovalReason;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_session::messages::{OverQuota, StopSession};
+use weir_session::messages::{DepartedWorkDone, OverQuota, StopSession};
 
 use super::SessionDirectory;
-use super::entry::Entry;
+use super::entry::{DepartedWork, Entry};
 use crate::messages::{GetCapacity, GetMemoryAllowance};
 
 /// A set of sessions that share a capacity. Tenants sort first, so that a tenant's own sessions
@@ -34,7 +34,7 @@ pub(super) enum Pool {
 
 impl SessionDirectory {
     pub(super) fn entries_in(&self, pool: &Pool) -> impl Iterator<Item = &Entry> {
-        self.sessions.values().filter(|entry| pool.contains(entry))
+        self.sessions.values().filter(|entry| pool.contains(&entry.handle.tenant))
     }
 
     /// Returns the sessions and memory of `pool`. O(sessions).
@@ -58,7 +58,20 @@ impl SessionDirectory {
                 load.idle_bytes += entry.memory_bytes;
             }
         }
+
+        for work in self.departed_work.iter().filter(|work| pool.contains(&work.tenant)) {
+            load.memory_bytes += work.memory_bytes;
+            load.releasing_bytes += work.memory_bytes;
+        }
         load
+    }
+
+    /// Moves the memory of a session that is about to lose its entry to the work that still holds it.
+    pub(super) fn charge_departed_work(&mut self, session: SessionId) {
+        let Some(entry) = self.sessions.get_mut(&session) else { return };
+        let tenant = entry.handle.tenant.clone();
+        let memory_bytes = std::mem::take(&mut entry.memory_bytes);
+        self.departed_work.push(DepartedWork { session, tenant, memory_bytes });
     }
 
     pub(super) fn free_capacity(&self) -> FreeCapacity {
@@ -162,6 +175,19 @@ impl SessionDirectory {
         if let Some((.., session)) = oldest {
             self.remove(session, RemovalReason::Purged);
         }
+    }
+}
+
+impl Handler<DepartedWorkDone> for SessionDirectory {
+    type Result = ();
+
+    fn handle(&mut self, DepartedWorkDone(session): DepartedWorkDone, _: &mut Self::Context) {
+        let position = self.departed_work.iter().position(|work| work.session == session);
+        let Some(position) = position else { return };
+        self.memory_bytes -= self.departed_work.remove(position).memory_bytes;
+
+        self.enforce_memory_limit();
+        self.admit_queued();
     }
 }
 

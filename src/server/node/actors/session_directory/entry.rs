@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use weir_policy::access::Tenant;
+use weir_policy::ids::SessionId;
 use weir_policy::stored_bytes::StoredBytes;
 use weir_runtime::moment::Moment;
 use weir_session::handle::SessionHandle;
@@ -31,6 +33,13 @@ pub(super) struct Entry {
     pub is_idle: bool,
     /// Present while an eviction is in progress: the requests waiting for its outcome.
     pub eviction_waiters: Option<Waiters>,
+}
+
+/// The memory that workers or their queue still hold of a session that was evicted or has moved.
+pub(super) struct DepartedWork {
+    pub session: SessionId,
+    pub tenant: Tenant,
+    pub memory_bytes: u64,
 }
 
 impl Entry {

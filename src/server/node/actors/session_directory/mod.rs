@@ -18,7 +18,7 @@ use std::time::Duration;
 use actix::{Actor, Context, Handler, MessageResult, Recipient, ResponseFuture};
 use admission_queue::AdmissionQueue;
 use capacity::Pool;
-use entry::Entry;
+use entry::{DepartedWork, Entry};
 use evicted::EvictedEntry;
 use futures_util::future::join_all;
 use rand_chacha::ChaCha8Rng;
@@ -79,11 +79,13 @@ pub(crate) struct SessionDirectory {
     index: SessionIndex,
     /// The number of those that have not ended.
     running_sessions: usize,
-    /// The sum of their `memory_bytes`.
+    /// The sum of their `memory_bytes`, and of those of `departed_work`.
     memory_bytes: u64,
     /// Sessions that have grown since their pool was last within its memory limit, most recent
     /// last.
     grown_by_pool: BTreeMap<Pool, Vec<SessionId>>,
+    /// Oldest first. A session that is restored and evicted again can occur more than once.
+    departed_work: Vec<DepartedWork>,
 
     // The sessions in the store.
     evicted: BTreeMap<SessionId, EvictedEntry>,
@@ -131,6 +133,7 @@ impl SessionDirectory {
             unreadable: BTreeSet::new(),
             admission_queue: AdmissionQueue::default(),
             grown_by_pool: BTreeMap::new(),
+            departed_work: Vec::new(),
             opened_total: 0,
             rejected_total: 0,
             running_sessions: 0,
@@ -320,6 +323,9 @@ impl Handler<SessionEnded> for SessionDirectory {
             self.running_sessions -= 1;
         }
 
+        if !is_released && (evicted.is_some() || has_moved) {
+            self.charge_departed_work(session);
+        }
         match evicted {
             Some(evicted) => self.on_evicted(session, *evicted),
             None if has_moved => self.on_moved(session),

@@ -9,14 +9,14 @@ use weir_policy::admission::{self, Admission, Capacity, Overload};
 use weir_policy::tenant_quota::{QuotaError, QuotaKind};
 use weir_runtime::measurement::Measurement;
 
-use crate::actors::session_directory::{Entry, Pool, SessionDirectory};
+use crate::actors::session_directory::{Pool, SessionDirectory};
 use crate::messages::CheckCapacity;
 
 impl Pool {
-    pub(super) fn contains(&self, entry: &Entry) -> bool {
+    pub(super) fn contains(&self, tenant: &Tenant) -> bool {
         match self {
             Self::Node => true,
-            Self::Tenant(tenant) => entry.handle.tenant == *tenant,
+            Self::Tenant(own) => own == tenant,
         }
     }
 
