@@ -1,7 +1,9 @@
 //! What clients receive while long solves occupy the workers, in virtual time.
 
+use futures_util::future::select_all;
 use weir_node::{NewSession, Node};
 use weir_policy::ids::{SessionId, SystemVersion};
+use weir_protocol::status::SessionState;
 use weir_protocol::stream::follow::Follow;
 use weir_protocol::stream::frame::FrameBody;
 use weir_session::messages::Challenge;
@@ -199,5 +201,37 @@ fn estimates_change_no_bit_of_the_solution() {
             node.solution(session).await.unwrap().x
         };
         assert!(solve(Follow::Progress).await == solve(Follow::Entries([1, 2].into())).await);
+    });
+}
+
+#[test]
+fn evicted_session_is_charged_until_its_factorization_has_returned() {
+    let text = "
+name: room for one factor
+time_limit: 1000 s
+node: { workers: 1, memory_limit: 6000000, store: { durability: sync } }
+sessions: [{ name: unused, system: { kind: poisson_2d, side: 2 } }]";
+
+    with_nodes(&Scenario::from_yaml(text).unwrap(), 1, async |nodes| {
+        let node = &nodes[0];
+        let mut endings = Vec::new();
+        let mut sessions = Vec::new();
+        for _ in 0..2 {
+            let request = live_session(gallery::poisson_2d(90, 1).unwrap(), MethodName::Direct);
+            let opened = node.open(request).await.unwrap();
+            let mut frames = opened.frames.unwrap();
+            endings.push(Box::pin(async move { while frames.next().await.is_some() {} }));
+            sessions.push(opened.session);
+        }
+
+        let ((), ended, _open_streams) = select_all(endings).await;
+        let charged_mb = node.health().await.unwrap().memory_usage_mb;
+        let evicted = node.status(sessions[ended]).await.unwrap();
+        let resident = node.status(sessions[1 - ended]).await.unwrap();
+        assert_eq!(evicted.state, SessionState::Evicted);
+
+        // The resident session can only have grown since the node's total was read.
+        let others_mb = charged_mb - resident.memory_usage_mb;
+        assert!(others_mb > 0.25 * evicted.memory_usage_mb, "{charged_mb} MB in all");
     });
 }
