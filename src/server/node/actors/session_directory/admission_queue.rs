@@ -25,6 +25,8 @@ use crate::name_registry::NameState;
 
 /// Maximum number of sessions waiting for capacity. Each one already occupies memory.
 const MAX_QUEUED: usize = 16;
+/// The waiting sessions may occupy the node's memory limit divided by this, in addition to that limit.
+const QUEUED_BYTES_DIVISOR: u64 = 4;
 /// Maximum time for which a new session waits for idle sessions to be evicted before it is
 /// rejected. An eviction takes one write of the session, limited by the speed of the storage.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,6 +38,15 @@ type OpenResult = Result<SessionId, OpenFailure>;
 pub(crate) struct AdmissionQueue {
     waiting: VecDeque<QueuedOpen>,
     last_ticket: u64,
+}
+
+impl AdmissionQueue {
+    /// Returns whether `open` may wait on a node with this memory limit. The first session always may.
+    fn has_room_for(&self, open: &OpenSession, max_memory_bytes: u64) -> bool {
+        let queued_bytes: u64 = self.waiting.iter().map(|queued| queued.open.memory_bytes()).sum();
+        let fits = queued_bytes + open.memory_bytes() <= max_memory_bytes / QUEUED_BYTES_DIVISOR;
+        self.waiting.is_empty() || (fits && self.waiting.len() < MAX_QUEUED)
+    }
 }
 
 struct QueuedOpen {
@@ -251,9 +262,12 @@ impl Handler<OpenSession> for SessionDirectory {
 
     fn handle(&mut self, open: OpenSession, ctx: &mut Self::Context) -> Self::Result {
         self.admission_queue.waiting.retain(|waiting| !waiting.reply.is_closed());
+        let max_bytes = self.capacity.max_memory_bytes;
         let result = match self.decide_admission(&open) {
             AdmissionDecision::Admit(stored) => Ok(self.open(open, stored)),
-            AdmissionDecision::Wait(pool) if self.admission_queue.waiting.len() < MAX_QUEUED => {
+            AdmissionDecision::Wait(pool)
+                if self.admission_queue.has_room_for(&open, max_bytes) =>
+            {
                 let response = self.enqueue(open, pool, ctx);
                 let stopped = OpenFailure { error: NodeError::Draining, request: None };
                 return Cancellable::new(async move { response.await.unwrap_or(Err(stopped)) });
