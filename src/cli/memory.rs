@@ -28,8 +28,8 @@ impl MemoryLimit {
     /// Makes the allocator return freed memory at once, if there is less than 1 GiB per core. By
     /// default it waits a second, in which each busy core can free several hundred megabytes.
     ///
-    /// That also disables transparent huge pages, because they keep freed memory resident. Under overload,
-    /// they added 140 MiB to a process with a limit of 512 MiB.
+    /// That also disables transparent huge pages, because they keep freed memory resident. They raised
+    /// the peak of one direct solve with 200,000 unknowns from 160 to 200 MiB.
     pub(crate) fn tune_allocator(self, cores: usize) {
         /// `mi_option_purge_delay`, for which the bindings have no name.
         const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
