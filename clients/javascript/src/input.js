@@ -47,6 +47,8 @@ export const isName = value =>
   !/\p{Surrogate}/u.test(value) &&
   (3 * value.length <= MAX_NAME_BYTES || new TextEncoder().encode(value).length <= MAX_NAME_BYTES);
 export const isId = value => isIndex(value) || isName(value);
+/** Returns the built-in type of a value, such as `Object`, `Map` or `Promise`. */
+export const typeName = value => Object.prototype.toString.call(value).slice('[object '.length, -1);
 export const listed = value => (isList(value) ? value : [value]);
 const MAX_EDITS = 2 ** 20;
 /** The server's limit. Beyond it, the client follows all entries, so the server cannot check labels. */
@@ -56,8 +58,8 @@ export function describe(value) {
   if (typeof value === 'string') return JSON.stringify(value);
   if (typeof value === 'bigint') return `the BigInt ${value}n`;
   if (isList(value)) return `an array of length ${value.length}`;
-  if (typeof value === 'object' && value)
-    return `an object with ${Object.keys(value).slice(0, 6).join(', ') || 'no fields'}`;
+  if (typeName(value) === 'Object') return `an object with ${Object.keys(value).slice(0, 6).join(', ') || 'no fields'}`;
+  if (typeof value === 'object' && value) return `an instance of ${typeName(value)}`;
   return typeof value === 'function' ? 'a function' : String(value);
 }
 

@@ -111,7 +111,7 @@ function toNodes(given, nodeRule) {
 /** Returns the IDs of edges or outputs. `path` names the argument in errors. */
 function toEdgeIds(given, path = 'edges') {
   return Array.from(listed(given), (edge, k) => {
-    if (isId(edge)) return edge;
+    if (typeof edge !== 'object') return checkedValue(edge, ID, `${path}[${k}]`, 'invalid-costs');
     const { from, to } = checked(edge, { from: NAME, to: NAME }, `${path}[${k}]`, 'invalid-costs');
     return [from, to];
   });

@@ -1,6 +1,6 @@
 // Rules for the fields of the objects that the caller passes.
 
-import { describe, invalid, isId, isIndex, isName } from './input.js';
+import { describe, invalid, isId, isIndex, isName, typeName } from './input.js';
 
 /** @typedef {{ isValid: (value: any) => boolean, expected: string }} Rule */
 
@@ -49,7 +49,8 @@ export function checkedValue(value, { isValid, expected }, path, code) {
  * @param {string} code
  */
 export function checked(object, fields, path, code) {
-  if (typeof object !== 'object' || !object) throw invalid(code, path, 'an object', describe(object));
+  // A Map or a Promise has no fields, so it would pass for `{}`.
+  if (typeName(object) !== 'Object') throw invalid(code, path, 'a plain object', describe(object));
 
   const unknown = Object.keys(object).find(name => !Object.hasOwn(fields, name));
   if (unknown) {
