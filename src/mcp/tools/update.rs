@@ -61,12 +61,12 @@ struct Arguments {
     /// Each is {"edge": name, "weight"?, "shift"?, "offset"?}. Weight 0 is an outage.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     edge_updates: Option<Value>,
-    /// Each is {"output": name, "limit"?, "min"?, "max"?}.
+    /// Each is {"output": name, "limit"?, "min"?, "max"?}. Omitted limits are removed.
     #[schemars(with = "Option<Vec<schema::AnyObject>>")]
     limits: Option<Value>,
     #[schemars(with = "Option<Vec<String>>")]
     remove_edges: Option<Value>,
-    /// Their edges are removed too.
+    /// With their edges.
     #[schemars(with = "Option<Vec<String>>")]
     remove_nodes: Option<Value>,
     /// Labels for use in other fields.
@@ -78,7 +78,7 @@ struct Arguments {
     /// Each is {"from", "to", "weight", "name"?, "shift"?, "offset"?, "limit"?}. Or an array per field.
     #[schemars(with = "Option<schema::ListOr<schema::AnyObject>>")]
     add_edges: Option<Value>,
-    /// An idempotency key, for safe retries.
+    /// An idempotency key.
     update_id: Option<String>,
     /// What to return: labels or zero-based indices of `x`, or names of edges or outputs.
     #[schemars(length(max = MAX_ENTRIES))]
