@@ -1,11 +1,13 @@
 //! What clients receive while long solves occupy the workers, in virtual time.
 
-use futures_util::future::select_all;
+use futures_util::future::{join_all, select_all};
 use weir_node::{NewSession, Node};
+use weir_policy::admission::Overload;
 use weir_policy::ids::{SessionId, SystemVersion};
 use weir_protocol::status::SessionState;
 use weir_protocol::stream::follow::Follow;
 use weir_protocol::stream::frame::FrameBody;
+use weir_session::error::NodeError;
 use weir_session::messages::Challenge;
 use weir_session::query::Unknowns;
 use weir_session::solve::SourcedUpdate;
@@ -234,4 +236,44 @@ sessions: [{ name: unused, system: { kind: poisson_2d, side: 2 } }]";
         let others_mb = charged_mb - resident.memory_usage_mb;
         assert!(others_mb > 0.25 * evicted.memory_usage_mb, "{charged_mb} MB in all");
     });
+}
+
+/// Opens two equal sessions at once, each of which must wait for an eviction. The node's memory
+/// limit is `limit_in_sessions` times the size of one. Returns the errors.
+fn errors_of_two_waiting_sessions(limit_in_sessions: u64) -> Vec<NodeError> {
+    let waiting_session = || live_session(gallery::poisson_2d(60, 1).unwrap(), MethodName::Hybrid);
+    let memory_limit = limit_in_sessions * waiting_session().solver.memory_bytes();
+    let text = format!(
+        "
+name: three slots
+time_limit: 1000 s
+node: {{ max_sessions: 3, memory_limit: {memory_limit}, store: {{ durability: sync }} }}
+sessions: [{{ name: unused, system: {{ kind: poisson_2d, side: 2 }} }}]"
+    );
+
+    with_nodes(&Scenario::from_yaml(&text).unwrap(), 1, async move |nodes| {
+        let node = &nodes[0];
+        let tiny_system = || gallery::poisson_2d(2, 1).unwrap();
+        open(node, tiny_system(), MethodName::Hybrid).await;
+        open(node, tiny_system(), MethodName::Hybrid).await;
+
+        // The heartbeats of a third session let virtual time pass, until the first two are idle.
+        let followed = node.open(live_session(tiny_system(), MethodName::Hybrid)).await.unwrap();
+        let mut frames = followed.frames.unwrap();
+        while node.status(followed.session).await.unwrap().elapsed_ms < 30_000.0 {
+            frames.next().await.unwrap();
+        }
+
+        let results = join_all([node.open(waiting_session()), node.open(waiting_session())]).await;
+        results.into_iter().filter_map(Result::err).collect()
+    })
+}
+
+#[test]
+fn sessions_that_wait_for_admission_take_at_most_a_quarter_of_the_memory_limit() {
+    let errors = errors_of_two_waiting_sessions(8);
+    assert!(errors.is_empty(), "{errors:?}");
+
+    let errors = errors_of_two_waiting_sessions(7);
+    assert!(matches!(errors[..], [NodeError::Overloaded(Overload::Sessions { .. })]), "{errors:?}");
 }
