@@ -52,6 +52,32 @@ fn rounding_error_does_not_prove_strict_dominance() {
 }
 
 #[test]
+fn report_names_the_class_of_textbook_matrices() {
+    // The entries of a matrix of order 2, by columns, and a part of its report.
+    let cases = [
+        ([2.0, -1.0, -1.0, 2.0], "nonsingular M-matrix (strictly dominant rows)"),
+        ([2.0, 1.0, 1.0, 2.0], "nonsingular H-matrix (strictly dominant rows)"),
+        ([1.0, 5.0, 0.0, 1.0], "nonsingular H-matrix (triangular)"),
+        ([1.0, 5.0, 0.0, 1.0], "pattern not symmetric, values not symmetric"),
+        ([-2.0, 1.0, 1.0, -2.0], "negative definite"),
+        ([1.0, 3.0, 3.0, 1.0], "is 3, too large for the diagonal entries 1 and 1"),
+        ([1.0, 0.0, 0.0, 1.0], "2; unknowns in the largest: 1"),
+        ([1.0, 1.0, 0.0, 0.0], "singular: structural rank 1 of 2"),
+    ];
+
+    let directory = TempDir::new().unwrap();
+    for (entries, part) in cases {
+        let lines = entries.map(|entry: f64| entry.to_string()).join("\n");
+        let file = format!("%%MatrixMarket matrix array real general\n2 2\n{lines}\n");
+        std::fs::write(directory.path().join("a.mtx"), file).unwrap();
+
+        let output = weir(&directory, &["analyze", "a.mtx"]);
+        let report = text(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(report.contains(part), "`{part}` not found for {entries:?} in:\n{report}");
+    }
+}
+
+#[test]
 fn json_report_rates_every_method() {
     let output = weir(&TempDir::new().unwrap(), &["analyze", "--json", &grid_path("ieee118")]);
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -84,6 +110,16 @@ fn sparsity_pattern_renders_as_svg_and_png() {
     assert!(frame.width > 700);
     assert!(frame.height > 700);
     assert!(pixels.iter().any(|channel| *channel < 0x30), "the image has no dark pixels");
+}
+
+#[test]
+fn picture_has_a_legend_only_if_entries_share_a_cell() {
+    let directory = TempDir::new().unwrap();
+    for (grid, has_legend) in [("ieee118", false), ("case9241pegase", true)] {
+        weir(&directory, &["analyze", &grid_path(grid), "--picture", "pattern.svg"]);
+        let svg = std::fs::read_to_string(directory.path().join("pattern.svg")).unwrap();
+        assert_eq!(svg.contains("nonzeros per cell"), has_legend, "{grid}");
+    }
 }
 
 #[test]

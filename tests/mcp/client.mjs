@@ -20,11 +20,17 @@ await client.connect(
 const print = value => console.log(JSON.stringify(value));
 // The client validates results against the output schemas that it has listed.
 print({ revision: client.getNegotiatedProtocolVersion(), ...(await client.listTools()) });
+
+function send({ uri, list, ...call }, options) {
+  if (list === 'resources') return client.listResources();
+  if (list === 'templates') return client.listResourceTemplates();
+  return uri ? client.readResource({ uri }) : client.callTool(call, options);
+}
+
 for await (const line of createInterface({ input: process.stdin })) {
-  const { uri, ...call } = JSON.parse(line);
   const progress = [];
   const options = { timeout: 120_000, onprogress: ({ message }) => progress.push(message) };
-  const result = uri ? client.readResource({ uri }) : client.callTool(call, options);
+  const result = send(JSON.parse(line), options);
   print({ ...(await result.catch(({ code, message }) => ({ error: { code, message } }))), progress });
 }
 await client.close();

@@ -7,6 +7,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::{Client, MAX_RESULT_CHARS, ROOT, values};
+use crate::support::http::client::post_json;
 use crate::support::http::mcp::{SOLVE, small_system};
 use crate::support::http::server::TestServer;
 
@@ -369,4 +370,73 @@ fn update_with_a_misspelled_field_is_rejected_with_a_suggestion() {
     client.fails("update_session", arguments, &["did you mean `old_value`?"]);
     let arguments = json!({ "session_id": "s", "b_update": [] });
     client.fails("update_session", arguments, &["did you mean `b_updates`?"]);
+}
+
+#[test]
+fn every_session_is_listed_as_a_resource() {
+    // The list has two pages, which the client joins.
+    const SESSIONS: usize = 45;
+    let mut client = Client::stdio(ROOT);
+    for number in 0..SESSIONS {
+        client.ok(SOLVE, small_system(json!({ "session_id": format!("s{number}") })));
+    }
+
+    let listing = client.checked_request(json!({ "list": "resources" }));
+    let resources = listing["resources"].as_array().unwrap();
+    assert_eq!(resources.len(), SESSIONS, "{listing}");
+    for number in 0..SESSIONS {
+        let name = format!("x of s{number}");
+        assert!(resources.iter().any(|resource| resource["name"] == name), "{name} is missing");
+    }
+
+    let x = client.read_x(&resources[0]["uri"]);
+    assert!((x[0] - 1.0).abs() < 1e-6 && (x[1] - 2.0).abs() < 1e-6, "{x:?}");
+
+    let templates = client.checked_request(json!({ "list": "templates" }));
+    let template = &templates["resourceTemplates"][0]["uriTemplate"];
+    assert_eq!(template, "weir://sessions/{session_id}/x{?start,version}");
+}
+
+#[test]
+fn update_that_asks_for_a_missing_entry_is_not_applied() {
+    let mut client = Client::stdio(ROOT);
+    client.ok(SOLVE, small_system(json!({ "session_id": "s" })));
+    let change = json!({ "indices": [0, 1], "values": [5, 4] });
+    let update =
+        |entry: u32| json!({ "session_id": "s", "delta_costs": change, "entries": [entry] });
+
+    client.fails("update_session", update(2), &["entries"]);
+
+    let updated = client.ok("update_session", update(1));
+    assert_eq!(updated["system_version"], 1);
+    assert_solution(&updated["solution"], &[3.0]);
+}
+
+#[test]
+fn most_deviating_agents_are_shown_first() {
+    let server = TestServer::start();
+    let options = json!({ "session_id": "s", "live": true, "cost_aggregation": "median" });
+    let system = json!({ "matrix": [[1]], "vector": [0], "options": options });
+    post_json(server.address, "/api/v1/sessions", &system.to_string());
+
+    // The median is 6.
+    for (number, value) in [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 30, 100].into_iter().enumerate() {
+        let costs = json!({ "indices": [0], "values": [value] });
+        let name = format!("meter-{number}");
+        let report = json!({ "type": "cost_report", "node_id": name, "local_costs": costs });
+        let response = post_json(server.address, "/api/v1/sessions/s/costs", &report.to_string());
+        assert_eq!(response.status, 200);
+    }
+
+    let mut client = Client::http(&server.url("/mcp"), "");
+    let result = client.call("read_entries", json!({ "session_id": "s" }));
+    let agents = result["structuredContent"]["agents"].as_array().unwrap();
+    assert_eq!(agents.len(), 10);
+    for (agent, (name, deviation)) in agents.iter().zip([("meter-12", 94.0), ("meter-11", 24.0)]) {
+        assert_eq!(agent["node_id"], name);
+        assert_eq!(agent["deviation"], deviation);
+    }
+
+    let text = result["content"][0]["text"].as_str().unwrap();
+    assert!(text.contains("`meter-12`: active, deviation 94"), "{text}");
 }
