@@ -45,6 +45,7 @@ pub use crate::sparse::parallel::with_thread_pool;
 pub use crate::types::correction::{AvailableCorrections, Correction, CorrectionReport};
 pub use crate::types::decimal::{ByteSize, Decimal};
 pub use crate::types::memory_fault::{FaultTarget, MemoryFault};
+pub use crate::types::network::{Coordinate, OutputEdit, StructureEdits};
 pub use crate::types::options::OptionError;
 pub use crate::types::outcome::{
     MethodError, MethodSwitch, Outcome, Preparation, Progress, StopReason, Work,

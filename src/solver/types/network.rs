@@ -252,34 +252,32 @@ pub struct EdgeChange {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct NetworkEdits {
     /// The positions that were given by label, each with the index of its edit.
-    pub(crate) labels: Vec<(Coordinate, usize, String)>,
+    pub labels: Vec<(Coordinate, usize, String)>,
     /// Edges with their new weights and offsets.
-    pub(crate) edges: Vec<(Id, Option<f64>, Option<f64>)>,
-    pub(crate) outputs: Vec<OutputEdit>,
+    pub edges: Vec<(Id, Option<f64>, Option<f64>)>,
+    /// The edits of outputs and limits, in order.
+    pub outputs: Vec<OutputEdit>,
+    /// The nodes and edges that are removed and added.
     #[cfg_attr(feature = "serde", serde(default))]
-    pub(crate) structure: StructureEdits,
-    /// New shifts, each with the index of its item in `edges`, in ascending order. They come last, so
-    /// that the digests of other updates in backups remain valid.
+    pub structure: StructureEdits,
+    /// New shifts, each with the index of its item in `edges`, in ascending order.
     #[cfg_attr(feature = "serde", serde(default))]
-    pub(crate) shifts: Vec<(u32, f64)>,
-}
-
-impl NetworkEdits {
-    /// Returns whether the shift of an edge is edited.
-    pub fn has_shifts(&self) -> bool {
-        !self.shifts.is_empty()
-    }
+    pub shifts: Vec<(u32, f64)>,
 }
 
 /// The nodes and edges that an update removes and adds, in the order of these fields.
 #[derive(Debug, Clone, Default, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) struct StructureEdits {
+pub struct StructureEdits {
+    /// The edges to remove.
     pub remove_edges: Vec<Id>,
+    /// The nodes to remove.
     pub remove_nodes: Vec<Id>,
+    /// The labels of the new nodes.
     pub add_nodes: Vec<String>,
     /// The grounded nodes among the new ones.
     pub ground: Vec<Ground>,
+    /// The new edges.
     pub add_edges: Vec<Edge>,
 }
 
@@ -335,18 +333,25 @@ impl NetworkEdits {
     }
 }
 
+/// The part of an edit's position that a label stands for.
 #[derive(Debug, Clone, Copy, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) enum Coordinate {
+pub enum Coordinate {
+    /// The row of an edit of `b`.
     B,
+    /// The row of an edit of `A`.
     Row,
+    /// The column of an edit of `A`.
     Col,
 }
 
+/// An edit of a network's outputs.
 #[derive(Debug, Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(crate) enum OutputEdit {
+pub enum OutputEdit {
+    /// Replaces all outputs that are not edges.
     Replace(Vec<Output>),
+    /// Replaces both limits of an edge or another output.
     Limits(Id, Limits),
 }
 

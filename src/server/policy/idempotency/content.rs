@@ -35,7 +35,7 @@ impl Content for Update {
         hasher.update(&buffer);
         if let Some(edits) = network {
             let mut bytes = encode(&edits);
-            if !edits.has_shifts() {
+            if edits.shifts.is_empty() {
                 // The digests in earlier backups lack the last field, which is then one byte.
                 bytes.pop();
             }
