@@ -108,9 +108,9 @@ impl SealedJournal {
         for (session, change) in self.journal.sessions().skip(already_moved) {
             if !superseded.contains(&session) {
                 self.move_session(files, session, change).map_err(|error| {
-                    io::Error::other(format!(
-                        "cannot move the journal to the file `{session}`: {error}"
-                    ))
+                    let message =
+                        format!("cannot move the journal to the file `{session}`: {error}");
+                    io::Error::new(error.kind(), message)
                 })?;
             }
             self.moved.fetch_add(1, Ordering::Relaxed);

@@ -6,6 +6,8 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use crate::storage::StorageError;
+
 /// Extension of a temporary file that is still being written.
 const TEMP_EXTENSION: &str = "new";
 
@@ -163,6 +165,15 @@ impl Disk {
     fn step(&self, _: Step) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Converts the error of a file operation. Every kind of missing room is [`StorageError::Full`].
+pub(super) fn storage_error(error: io::Error) -> StorageError {
+    let is_full = matches!(
+        error.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge
+    );
+    if is_full { StorageError::Full } else { StorageError::new(error) }
 }
 
 fn staged_name(name: &str) -> String {

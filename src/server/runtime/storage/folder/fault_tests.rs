@@ -18,7 +18,7 @@ use weir_policy::ids::{SessionId, SystemVersion};
 use super::FolderStorage;
 use super::disk::{Disk, Step};
 use super::entry::Header;
-use crate::storage::{Storage, StorageWrite, StoredSession};
+use crate::storage::{Storage, StorageError, StorageWrite, StoredSession};
 
 const SECTOR_BYTES: usize = 512;
 
@@ -398,6 +398,26 @@ fn rewrite(storage: &mut FolderStorage, action: &Action, model: &Model) {
         }
     }
     assert!(Action::Commit(writes).run(storage));
+}
+
+#[test]
+fn every_lack_of_room_is_reported_as_a_full_store() {
+    use rustix::io::Errno;
+
+    for errno in [Errno::NOSPC, Errno::DQUOT, Errno::FBIG, Errno::IO] {
+        let folder = scratch_folder();
+        let is_failing = Arc::new(AtomicBool::new(false));
+        let is_failing_now = is_failing.clone();
+        let mut storage = observed(folder.path(), move |_| {
+            if is_failing_now.load(Ordering::Relaxed) { Err(errno.into()) } else { Ok(()) }
+        });
+        storage.commit(&[checkpoint(id(1), 0)]).unwrap();
+
+        is_failing.store(true, Ordering::Relaxed);
+        let failures = storage.commit(&[updates(id(1), 1)]).unwrap_err();
+
+        assert_eq!(failures[&id(1)] == StorageError::Full, errno != Errno::IO, "{errno}");
+    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use weir_policy::ids::SessionId;
 
 use super::compaction::Compaction;
-use super::disk::{Disk, staged_for};
+use super::disk::{Disk, staged_for, storage_error};
 use super::entry::{Change, Entry, Replay};
 use super::journal::Journal;
 use super::session_files::SessionFiles;
@@ -40,7 +40,7 @@ struct CommitBatch<'r> {
     entries: Vec<Entry<'r>>,
     bytes: u64,
     /// The free space of the disk that the compaction of earlier commits does not need, in bytes.
-    spare_bytes: io::Result<u64>,
+    spare_bytes: Result<u64, StorageError>,
 }
 
 impl Sessions {
@@ -153,7 +153,7 @@ impl Sessions {
     /// Appends `writes` to the journal with one sync, and returns the sessions that failed.
     pub(super) fn commit(&mut self, writes: &[StorageWrite]) -> WriteFailures {
         let mut failures = WriteFailures::new();
-        let spare_bytes = self.make_room();
+        let spare_bytes = self.make_room().map_err(storage_error);
         let mut batch = CommitBatch { entries: vec![], bytes: 0, spare_bytes };
         for (session, entries) in entries_by_session(writes) {
             if let Err(error) = self.admit(entries, &mut batch) {
@@ -162,7 +162,7 @@ impl Sessions {
         }
 
         if let Err(error) = self.write(&batch.entries) {
-            let error = StorageError::new(error);
+            let error = storage_error(error);
             for entry in &batch.entries {
                 failures.insert(entry.header.session, error.clone());
             }
@@ -236,15 +236,13 @@ impl Sessions {
 
         // A deletion may use the journal's emergency space.
         if first.change != Change::Deletion {
-            let spare_bytes = *batch.spare_bytes.as_ref().map_err(StorageError::new)?;
+            let spare_bytes = batch.spare_bytes.clone()?;
             // The entries are stored twice while they are compacted.
             if 2 * bytes > spare_bytes {
-                return Err(StorageError::new(
-                    "the disk of the store folder is full; free some space, or delete sessions",
-                ));
+                return Err(StorageError::Full);
             }
             let count = batch.entries.len() + entries.len();
-            self.active.reserve(&self.disk, count, bytes).map_err(StorageError::new)?;
+            self.active.reserve(&self.disk, count, bytes).map_err(storage_error)?;
         }
 
         batch.entries.extend(entries);
