@@ -6,7 +6,6 @@ time_limit: 12 h
 node:
   workers: 1
   heavy_workers: 1
-  max_session_duration: 12 h
   store: { durability: interval, latency: 500us }
 sessions:
   - name: grid

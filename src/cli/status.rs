@@ -185,6 +185,7 @@ fn nodes_table(cluster: &ClusterStatus) -> Table {
         "agents",
         "subscribers",
         "memory",
+        "stored",
         "staleness",
     ]);
 
@@ -208,6 +209,7 @@ fn nodes_table(cluster: &ClusterStatus) -> Table {
             format_count(report.agents),
             format_count(report.subscribers),
             format!("{used} of {limit}"),
+            format!("{} of {}", ByteSize(report.stored_bytes), ByteSize(report.stored_limit_bytes)),
             format_ms(Some(report.staleness_ms).filter(|ms| *ms > 0.0)),
         ]);
     }

@@ -14,9 +14,7 @@ use weir_protocol::status::SessionState;
 use weir_protocol::stream::follow::Follow;
 use weir_protocol::stream::frame::{EndReason, Frame, FrameBody};
 use weir_protocol::stream::options::StreamOptions;
-use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
-use weir_runtime::moment::Moment;
 use weir_runtime::storage::Storage;
 use weir_session::error::NodeError;
 use weir_session::query::Unknowns;
@@ -265,32 +263,6 @@ async fn evicted_session_can_be_deleted() {
     node.delete(session).await.unwrap();
     assert_eq!(node.status(session).await, Err(NodeError::UnknownSession(session)));
     assert_eq!(node.delete(session).await, Err(NodeError::UnknownSession(session)));
-    node.drain().await;
-    assert!(!storage.clone().sessions().unwrap().contains(&session));
-}
-
-#[actix_rt::test(system = "TestSystem")]
-async fn session_that_expires_while_evicted_is_not_restored() {
-    let directory = tempfile::tempdir().unwrap();
-    let storage = SharedStorage::in_folder(directory.path());
-    let max_duration = Duration::from_secs(2);
-    let config =
-        NodeConfig { max_running_sessions: 2, max_session_duration: max_duration, ..config() };
-    let node = launch_node(&config, &storage);
-    let session = open_and_wait(&node, live_session(system(300, 3))).await;
-
-    let clock = Clock::system();
-    let others = force_eviction(&node, session).await;
-    eventually_async("the maximum duration has passed", async || {
-        (clock.now().since(Moment::default()) > max_duration).then_some(())
-    })
-    .await;
-
-    // Free the capacity that a restore would need.
-    for other in others {
-        let _ = node.delete(other).await;
-    }
-    assert_eq!(node.solution(session).await.unwrap_err(), NodeError::UnknownSession(session));
     node.drain().await;
     assert!(!storage.clone().sessions().unwrap().contains(&session));
 }

@@ -17,6 +17,7 @@ mod fuzz;
 mod http;
 mod isolation;
 mod layers;
+mod lifetime;
 mod live_sessions;
 mod node;
 mod numpy;

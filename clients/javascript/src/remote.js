@@ -20,6 +20,8 @@ const SESSION_OPTIONS = [
   'verification_interval',
 ];
 
+const LINGER_MS = 3_600_000;
+
 /** @type {typeof api.connect} */
 export const connect = (url, options) => new Server(new Http(url, options));
 
@@ -67,6 +69,8 @@ class Server {
       persistent,
       // A name makes the request idempotent, so every session gets one.
       session_id: name ?? randomId(),
+      // With this, the server ends an idle session whose program never closed it, in spite of that name.
+      linger_ms: persistent ? undefined : LINGER_MS,
       cost_aggregation: aggregation,
       swarm_enabled: certified,
     };

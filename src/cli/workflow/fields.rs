@@ -13,12 +13,7 @@ pub(crate) const FLAG_FIELDS: [FlagField; 17] = [
     ),
     ("streaming.compression", "compression", "", "for clients that accept it"),
     ("streaming.heartbeat_interval", "heartbeat", "", "on idle streams"),
-    (
-        "streaming.max_session_duration",
-        "max-session-duration",
-        "",
-        "except for persistent sessions",
-    ),
+    ("streaming.max_session_duration", "max-session-duration", "", "for one-time solves"),
     ("verification.enabled", "verification", "", "automatic checks, unless a session chooses"),
     ("verification.interval", "verification-interval", "", "iterations between those, at first"),
     ("verification.probe_count", "probe-count", "", "for a verification that a client requests"),

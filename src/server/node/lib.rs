@@ -83,7 +83,6 @@ struct NodeInner {
     index: SessionIndex,
     names: Arc<Names>,
     creation_locks: CreationLocks,
-    max_persistent_sessions: usize,
     feeds: Arc<FeedHub>,
     verifier: Addr<Verifier>,
     store: Option<StoreHandle>,

@@ -32,7 +32,7 @@ use weir_session::session_index::SessionIndex;
 use weir_telemetry::{Telemetry, TelemetryConfig};
 
 use crate::actors::failover_supervisor::FailoverSupervisor;
-use crate::actors::session_directory::SessionDirectory;
+use crate::actors::session_directory::{DirectoryStore, SessionDirectory};
 use crate::actors::session_store::SessionStore;
 use crate::actors::solver_worker::SolverWorker;
 use crate::actors::verifier::Verifier;
@@ -233,7 +233,6 @@ impl NodeInner {
             index,
             names,
             creation_locks: CreationLocks::default(),
-            max_persistent_sessions: config.max_persistent_sessions,
             feeds,
             verifier,
             store,
@@ -270,18 +269,13 @@ fn new_directory(
     names: Arc<Names>,
 ) -> SessionDirectory {
     let environment = factory.environment.clone();
-    let delete_stored = factory.store.as_ref().map(|store| store.address.clone().recipient());
-    let release_all = shared_store(factory.store.as_ref()).map(Addr::recipient);
+    let store = factory.store.as_ref().map(|store| DirectoryStore {
+        delete: store.address.clone().recipient(),
+        release_all: shared_store(Some(store)).map(Addr::recipient),
+        health: Arc::clone(&store.health),
+    });
     let start_session = Box::new(factory.into_fn());
-    SessionDirectory::new(
-        environment,
-        config,
-        start_session,
-        delete_stored,
-        release_all,
-        index,
-        names,
-    )
+    SessionDirectory::new(environment, config, start_session, store, index, names)
 }
 
 /// A node's event loops and solver workers.

@@ -4,7 +4,6 @@
 //! Messages to and from sessions are in `session/messages.rs`.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use actix::{Message, Recipient};
 use tokio::sync::oneshot;
@@ -188,8 +187,6 @@ pub(crate) enum RestoreError {
     Store(StorageError),
     #[error("{0}")]
     Unreadable(String),
-    #[error("the session has exceeded its maximum duration; open a new session")]
-    Expired,
     #[error("the session is not in the store; open a new session")]
     Missing,
     #[error("the session is owned by node {0}; send the request to that node")]
@@ -211,10 +208,7 @@ pub(crate) struct RestoreFailed {
 #[rtype(result = "()")]
 pub(crate) struct RegisterEvicted {
     pub session: SessionId,
-    /// Time until the evicted session reaches its maximum lifetime and is deleted from the store.
-    pub expires_after: Duration,
-    /// The session's tenant and its size in the store, if its records have been read.
-    pub stored: Option<(Tenant, u64)>,
+    pub error: RestoreError,
 }
 
 /// Node → SessionDirectory: requests an evicted session's status as of its eviction. The reply is

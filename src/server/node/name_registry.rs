@@ -114,7 +114,7 @@ impl Names {
 
     /// Updates the state of a name of this node's own after an attempt to bind it.
     fn update_state(&self, key: &NameKey, change: Option<NameChange>, lookup: NameLookup) {
-        let Some(NameChange::Bind { binding, .. } | NameChange::Rebind(binding)) = change else {
+        let Some(NameChange::Bind { binding } | NameChange::Rebind(binding)) = change else {
             return;
         };
         let mut owned = lock(&self.owned);
@@ -162,11 +162,11 @@ impl Names {
         stream: &StreamOptions,
         state: NameState,
     ) -> Option<OwnedName> {
-        let name = stream.name.or(stream.persistent.then(|| session.into()))?;
+        let is_persistent = stream.is_persistent();
+        let name = stream.name.or(is_persistent.then(|| session.into()))?;
         let key = NameKey { tenant: tenant.clone(), name };
         let request_digest = stream.request_digest;
-        let binding =
-            Binding { session, request_digest, is_persistent: stream.persistent, token: NO_TOKEN };
+        let binding = Binding { session, request_digest, is_persistent, token: NO_TOKEN };
         Some(lock(&self.owned).entry(session).or_insert(OwnedName { key, binding, state }).clone())
     }
 

@@ -8,7 +8,6 @@ use weir_runtime::event::Event;
 use weir_runtime::origin::Scope;
 use weir_runtime::storage::{AcquireOutcome, StorageError, StoredSession};
 use weir_session::error::NodeError;
-use weir_session::messages::DeleteStored;
 use weir_session::prepared::PreparedSession;
 use weir_session::restore::{self, RestoredSession};
 
@@ -25,7 +24,7 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum time to wait to take over a session from a failed node. It exceeds the longest lease.
 pub(crate) const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// How many stored sessions were restored at startup, left in the store or deleted as expired, and
+/// How many stored sessions were restored at startup or left in the store, and
 /// which were unreadable or lost their last write.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RestoreSummary {
@@ -33,7 +32,6 @@ pub struct RestoreSummary {
     /// Sessions left in the store because the node lacked capacity or the store was unavailable.
     /// They are restored on demand.
     pub evicted: usize,
-    /// Sessions deleted because they had exceeded the maximum session duration.
     pub expired: usize,
     /// Unreadable sessions, each with its error. Their records are left untouched.
     pub failed: Vec<(SessionId, String)>,
@@ -93,17 +91,12 @@ impl Node {
                         summary.truncated.push(session);
                     }
                 }
-                Err(RestoreError::Expired) => {
-                    store.address.do_send(DeleteStored(session));
-                    summary.expired += 1;
-                }
                 Err(
                     error @ (RestoreError::Rejected(_)
                     | RestoreError::NoCapacity(_)
                     | RestoreError::Store(_)),
                 ) => {
-                    let evicted = self.evicted_entry(session, error);
-                    self.inner.directory.send(evicted).await?;
+                    self.inner.directory.send(RegisterEvicted { session, error }).await?;
                     summary.evicted += 1;
                 }
                 // The session was deleted, or another node took it over first.
@@ -117,22 +110,6 @@ impl Node {
             }
         }
         Ok(summary)
-    }
-
-    /// Describes to the directory a session that `error` has left in the store.
-    fn evicted_entry(&self, session: SessionId, error: RestoreError) -> RegisterEvicted {
-        let is_unread = matches!(error, RestoreError::Store(_));
-        // An upper bound. The session's actual age is checked when it is restored.
-        let expires_after = if is_unread || self.inner.names.is_persistent(session) {
-            Duration::MAX
-        } else {
-            self.inner.max_session_duration
-        };
-        let stored = match error {
-            RestoreError::NoCapacity(shortfall) => Some((shortfall.tenant, shortfall.stored_bytes)),
-            _ => None,
-        };
-        RegisterEvicted { session, expires_after, stored }
     }
 
     fn record_unreadable(&self, store: &StoreHandle, session: SessionId, error: &str) {
@@ -226,7 +203,7 @@ impl Node {
         }
     }
 
-    /// Rebuilds a session from its records on the blocking pool. Fails if it has expired.
+    /// Rebuilds a session from its records on the blocking pool.
     async fn replay_stored(
         &self,
         session: SessionId,
@@ -235,16 +212,10 @@ impl Node {
         let environment = &self.inner.environment;
         let now = environment.clock.wall();
         let replay = environment.spawn_blocking(move || restore::restore(session, &stored, now));
-        let ready = replay
+        replay
             .await
             .map_err(|error| unreadable(format!("panic while restoring the session: {error}")))?
-            .map_err(|error| self.recovery_error(session, &error))?;
-
-        let is_too_old = ready.restored.age >= self.inner.max_session_duration;
-        if is_too_old && !ready.prepared.stream.is_long_lived() {
-            return Err(RestoreError::Expired);
-        }
-        Ok(ready)
+            .map_err(|error| self.recovery_error(session, &error))
     }
 
     /// Restores an evicted session in the background, even if the caller disconnects.

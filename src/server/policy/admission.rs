@@ -82,6 +82,11 @@ pub enum Overload {
     Memory { needed_bytes: u64, free_bytes: u64, limit_bytes: u64 },
     #[error(transparent)]
     Quota(QuotaError),
+    #[error(
+        "the session would add {} to the {} that this node has stored, but the limit is {}",
+        ByteSize(*needed_bytes), ByteSize(*stored_bytes), ByteSize(*limit_bytes)
+    )]
+    Stored { needed_bytes: u64, stored_bytes: u64, limit_bytes: u64 },
 }
 
 fn describe_session_limit(limit: usize) -> String {
@@ -103,7 +108,7 @@ impl Overload {
         match self {
             Self::Memory { needed_bytes, limit_bytes, .. } => needed_bytes > limit_bytes,
             Self::Quota(error) => error.kind == QuotaKind::Memory && error.is_permanent(),
-            Self::Sessions { .. } | Self::Streams { .. } => false,
+            Self::Sessions { .. } | Self::Streams { .. } | Self::Stored { .. } => false,
         }
     }
 }
@@ -127,7 +132,9 @@ impl FreeCapacity {
     pub fn rank(self, overload: Overload) -> (u64, u64) {
         match overload {
             Overload::Sessions { .. } | Overload::Streams { .. } => (self.sessions, self.bytes),
-            Overload::Memory { .. } | Overload::Quota(_) => (self.bytes, self.sessions),
+            Overload::Memory { .. } | Overload::Quota(_) | Overload::Stored { .. } => {
+                (self.bytes, self.sessions)
+            }
         }
     }
 }

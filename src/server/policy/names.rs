@@ -28,7 +28,7 @@ pub struct NameKey {
 }
 
 /// The session that a name stands for. A persistent session without a name is bound to its internal
-/// ID, so that it counts toward the limit.
+/// ID, so that every node can list it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Binding {
     pub session: SessionId,
@@ -43,9 +43,9 @@ pub struct Binding {
 /// An idempotent change to one name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameChange {
-    /// Binds the name with a new token, unless it is bound already or the binding would exceed the
-    /// tenant's limit on persistent sessions. A binding of this session that has no token gets one.
-    Bind { binding: Binding, max_persistent: usize },
+    /// Binds the name with a new token, unless it is bound already. A binding of this session that has
+    /// no token gets one.
+    Bind { binding: Binding },
     /// Binds the name of an existing session again, unless it has a binding with at least this token.
     Rebind(Binding),
     /// Frees the name if it is bound to this session.
@@ -57,17 +57,13 @@ pub fn displaced_name(session: SessionId) -> SessionName {
     SessionName::new(&format!("displaced-{session}")).expect("the name has 46 valid characters")
 }
 
-/// Why a name could not be resolved, or a named or persistent session could not be created.
+/// Why a name could not be resolved, or a named session could not be created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum NameError {
     #[error("session `{0}` not found; check the name, or list the sessions")]
     Unknown(SessionName),
     #[error("session `{0}` exists, and was created with a different system or different options")]
     Taken(SessionName),
-    #[error("the tenant has reached its limit of {limit} persistent sessions")]
-    TooManyPersistent { limit: usize },
-    #[error("this server has no store, so it cannot hold a persistent session")]
-    NoStore,
 }
 
 /// The bindings of names, for all tenants.
@@ -76,7 +72,7 @@ pub struct NameTable(pub BTreeMap<NameKey, Binding>);
 
 impl NameTable {
     /// Applies `change`, if any, and returns the name's binding afterward. A new binding gets `token`.
-    /// O(log names), or O(names) to bind a persistent session.
+    /// O(log names).
     pub fn apply(
         &mut self,
         key: &NameKey,
@@ -84,14 +80,10 @@ impl NameTable {
         token: u64,
     ) -> Option<Binding> {
         match (change, self.0.get(key)) {
-            (Some(NameChange::Bind { binding, max_persistent }), None)
-                if !binding.is_persistent
-                    || self.persistent(&key.tenant).len() < max_persistent =>
-            {
-                self.0.insert(key.clone(), Binding { token, ..binding });
-            }
-            (Some(NameChange::Bind { binding, .. }), Some(bound))
-                if bound.session == binding.session && bound.token == NO_TOKEN =>
+            (Some(NameChange::Bind { binding }), bound)
+                if bound.is_none_or(|bound| {
+                    bound.session == binding.session && bound.token == NO_TOKEN
+                }) =>
             {
                 self.0.insert(key.clone(), Binding { token, ..binding });
             }

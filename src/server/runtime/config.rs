@@ -21,8 +21,9 @@ pub struct NodeConfig {
     pub event_loops: u16,
     /// Maximum number of concurrently running sessions.
     pub max_running_sessions: usize,
-    /// Maximum number of persistent sessions per tenant, in the whole cluster.
     pub max_persistent_sessions: usize,
+    /// Size of this node's stored sessions beyond which it rejects new live sessions.
+    pub max_stored_bytes: u64,
     /// Maximum number of active agents per session.
     pub max_agents: usize,
     /// Maximum number of subscriber streams of session output that may be open on a node at once,
@@ -51,7 +52,7 @@ pub struct NodeConfig {
     pub max_history_bytes: usize,
     /// Time after which a subscriber that consumes no frames is disconnected.
     pub stall_timeout: Duration,
-    /// Maximum lifetime of a session that is not persistent.
+    /// Maximum duration of a one-time solve.
     pub max_session_duration: Duration,
     /// Time without activity after which a live session (one that stays open for updates) is ended,
     /// or evicted if it is persistent.
@@ -82,8 +83,9 @@ impl NodeConfig {
             workers: cores,
             heavy_workers: cores,
             event_loops: cores.div_ceil(2).min(8),
-            max_running_sessions: 1_000,
+            max_running_sessions: 2_000,
             max_persistent_sessions: 100,
+            max_stored_bytes: 10 << 30,
             max_agents: DEFAULT_MAX_AGENTS,
             max_streams: 1_000,
             max_ended_sessions: 1_000,

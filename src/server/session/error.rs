@@ -249,13 +249,6 @@ impl From<NodeError> for Problem {
                  /api/v1/sessions/{name}/system`, or `Live.replace` in Python), or delete it first \
                  to change its options"
             )),
-            Error::Name(NameError::TooManyPersistent { .. }) => problem(
-                Kind::TooManyPersistentSessions,
-            )
-            .with_hint("delete one, or start the server with a larger `--max-persistent-sessions`"),
-            Error::Name(NameError::NoStore) => problem(Kind::InvalidRequest).with_hint(
-                "start the server with `--store`, or omit `persistent` (in Python and JavaScript, `name`)",
-            ),
             Error::Version(VersionError::Lost { .. } | VersionError::Forgotten { .. }) => {
                 problem(Kind::UpdateLost).with_hint(
                     "resend the lost updates in order; those with a `sequence` or `update_id` are \
@@ -306,6 +299,10 @@ impl From<NodeError> for Problem {
                 temporary(Kind::InsufficientMemory, LONG_RETRY)
             }
             Error::Overloaded(Overload::Quota(error)) => error.into(),
+            Error::Overloaded(Overload::Stored { .. }) => problem(Kind::StoredLimitReached).with_hint(
+                "delete live sessions that are no longer needed, or start the server with a larger \
+                 `--max-stored`",
+            ),
             Error::Memory(error) => error.into(),
             Error::TooManyWaiting { .. } => temporary(Kind::Busy, SHORT_RETRY),
             Error::TooManyPending { .. } | Error::ReplacementPending => {

@@ -183,7 +183,7 @@ pub enum Response {
     /// A [backup](weir_protocol::storage::backup) with one session.
     Export(ByteBuf),
     Deleted,
-    /// Answers `BindName`, with `None` if the tenant has too many persistent sessions, and
+    /// Answers `BindName`, and
     /// `ConfirmName`, with `None` if the name is not confirmed.
     Binding(Option<Binding>),
     Joined(Box<JoinedSession>),

@@ -145,7 +145,7 @@ fn start_with_session<S: ReplicatedStore>(replicas: u8) -> (S, [Member; 2]) {
 fn bind(name: &str) -> (NameKey, Option<NameChange>) {
     let key = NameKey { tenant: Tenant::default(), name: SessionName::new(name).unwrap() };
     let binding = Binding { session: session(), request_digest: 0, is_persistent: true, token: 0 };
-    (key, Some(NameChange::Bind { binding, max_persistent: 9 }))
+    (key, Some(NameChange::Bind { binding }))
 }
 
 const FENCED: Option<StorageError> = Some(StorageError::Fenced);

@@ -62,7 +62,7 @@ fn redis_satisfies_storage_contract() {
 }
 
 #[test]
-fn redis_reconnects_and_abandoned_sessions_expire() {
+fn redis_reconnects_and_sessions_do_not_expire() {
     let mut redis = Redis::start();
     let mut storage = open_storage(&redis, 1, 1);
     let session = SessionId::from_random_bits(1);
@@ -84,10 +84,7 @@ fn redis_reconnects_and_abandoned_sessions_expire() {
     let mut storage = RedisStorage::open(&redis.address(), short_ttl, identity(2, 1)).unwrap();
     let session = SessionId::from_random_bits(2);
     storage.commit(&[checkpoint_write(session, 0)]).unwrap();
-    eventually("the session expires", || {
-        (storage.acquire(session, ALLOW_TAKEOVER).unwrap() == AcquireOutcome::Missing).then_some(())
-    });
-    assert_eq!(storage.sessions().unwrap(), []);
+    assert_eq!(redis.command(&["PTTL", &Redis::session_key(&session.to_string())]).trim(), "-1");
 }
 
 #[test]
@@ -223,7 +220,7 @@ fn write_to_a_redis_cluster_waits_for_the_replicas_of_its_primary() {
     let bind = |tenant: u8| {
         let name = SessionName::new("wait").unwrap();
         let key = NameKey { tenant: Tenant::new(&tenant.to_string()), name };
-        let change = NameChange::Bind { binding, max_persistent: 0 };
+        let change = NameChange::Bind { binding };
         storage.names(&[(key.clone(), Some(change))]).is_ok().then_some(key)
     };
     let key = (0..=u8::MAX).find_map(bind).unwrap();
@@ -284,7 +281,7 @@ fn later_binding_wins_in_redis_as_in_the_model_and_replaces_a_malformed_one() {
     for _ in 0..300 {
         let binding = binding(rng.below(3), rng.below(4));
         let change = match rng.below(5) {
-            0 => NameChange::Bind { binding, max_persistent: rng.below(2) },
+            0 => NameChange::Bind { binding },
             1 | 2 => NameChange::Rebind(binding),
             _ => NameChange::Release(binding.session),
         };

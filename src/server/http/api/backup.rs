@@ -82,12 +82,7 @@ pub(crate) const IMPORT_SESSION: Endpoint = Endpoint {
             .json::<SessionStatus>(201, "The new session")
             .header(201, "Location", "The URL of the session.", json!({ "type": "string" }))
             .problems(&[InvalidQuery, InvalidSystem, UnknownSession, SessionExists])
-            .problems(&[
-                TooManySessions,
-                InsufficientMemory,
-                TooManyFeeds,
-                TooManyPersistentSessions,
-            ])
+            .problems(&[TooManySessions, InsufficientMemory, TooManyFeeds, StoredLimitReached])
     },
 };
 

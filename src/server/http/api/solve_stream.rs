@@ -40,7 +40,7 @@ pub const SOLVE: Endpoint = Endpoint {
             .description(
                 "Streams the frames of the solve: the matrix analysis, the convergence history \
                  and `x`. The session ends with the stream, unless `linger_ms` is set or it is \
-                 a named live session. With \
+                 persistent. With \
                  `Accept: application/json`, the response is a single document, sent when the \
                  solve ends, whether or not it converged.",
             )
@@ -57,7 +57,7 @@ pub(crate) fn describe_system(operation: Operation<'_>) -> Operation<'_> {
         .typed_body::<SolveBody>("application/json")
         .body_example("application/json", SolveBody::example())
         .problems(&[InvalidQuery, InvalidSystem, UnknownName, UnsuitableMethod, TooManySessions])
-        .problems(&[InsufficientMemory, TooManyFeeds, SessionExists, TooManyPersistentSessions])
+        .problems(&[InsufficientMemory, TooManyFeeds, SessionExists, StoredLimitReached])
 }
 
 /// Adds the bodies that upload a system as files to an OpenAPI operation.

@@ -93,7 +93,7 @@ impl Node {
             imported,
         };
         let is_durable = open.checkpoint.is_some();
-        let is_persistent = open.stream.persistent;
+        let is_persistent = open.stream.is_persistent();
 
         let session = match self.inner.directory.send(open).await? {
             Ok(session) => session,

@@ -60,10 +60,7 @@ impl Node {
         imported: Option<Box<ImportedState>>,
     ) -> Result<(OpenedSession, Creation), NodeError> {
         self.require(Permission::Solve)?;
-        if request.stream.persistent && self.inner.store.is_none() {
-            return Err(NameError::NoStore.into());
-        }
-        if request.stream.name.is_none() && !request.stream.persistent {
+        if request.stream.name.is_none() && !request.stream.is_persistent() {
             return Ok((self.open_new(request, imported).await?, Creation::New));
         }
         // As a task, it also completes if the caller disconnects, and leaves no unbound session.
@@ -152,22 +149,13 @@ impl Node {
         session: SessionId,
         request_digest: u128,
     ) -> Result<SessionId, NodeError> {
-        let mut has_released_stale_names = false;
         loop {
             // A query would fail if this node has begun to drain, and leave the session unbound.
             let bound = if self.inner.names.is_owned(session) {
                 self.bind_local(session).await?
             } else {
-                Box::pin(self.query_binding(session, SessionRequest::BindName)).await?
-            };
-            let Some(bound) = bound else {
-                if !has_released_stale_names {
-                    has_released_stale_names = true;
-                    self.release_stale_names().await?;
-                    continue;
-                }
-                let limit = self.inner.max_persistent_sessions;
-                return Err(NameError::TooManyPersistent { limit }.into());
+                let bound = Box::pin(self.query_binding(session, SessionRequest::BindName)).await?;
+                bound.ok_or(NodeError::RelayFailed)?
             };
             if bound.session == session {
                 return Ok(session);
@@ -176,17 +164,6 @@ impl Node {
                 return Ok(other);
             }
         }
-    }
-
-    /// Frees the tenant's names whose sessions are gone. A store outage during a creation or a
-    /// deletion can leave such a name, which counts toward the limit.
-    async fn release_stale_names(&self) -> Result<(), NodeError> {
-        for listed in self.list_bound().await? {
-            let key = NameKey { tenant: self.caller.tenant.clone(), name: listed.session_id };
-            // A session whose owner does not respond still counts.
-            let _ = self.release_if_gone(&key, listed.internal_id).await;
-        }
-        Ok(())
     }
 
     /// Returns the session that has a name if it was created by a request with `request_digest`.

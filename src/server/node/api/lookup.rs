@@ -74,7 +74,7 @@ impl Node {
     /// Returns the error that the caller receives if `session` cannot be restored.
     fn restore_error(&self, session: SessionId, error: RestoreError) -> NodeError {
         match error {
-            RestoreError::Expired | RestoreError::Missing => NodeError::UnknownSession(session),
+            RestoreError::Missing => NodeError::UnknownSession(session),
             RestoreError::OwnedElsewhere(owner) => NodeError::OwnedElsewhere { session, owner },
             RestoreError::NoCapacity(CapacityShortfall { tenant, overload, .. }) => {
                 match self.check_visible(session, &tenant) {

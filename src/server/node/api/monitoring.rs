@@ -188,6 +188,8 @@ impl Node {
             subscribers: inner.stream_limit.open_streams(),
             memory_bytes: bytes(status.memory_usage_mb),
             memory_limit_bytes: bytes(status.memory_limit_mb),
+            stored_bytes: bytes(status.stored_mb),
+            stored_limit_bytes: bytes(status.stored_limit_mb),
             staleness_ms: staleness.as_secs_f64() * 1e3,
             alerts: self.telemetry().map(Telemetry::alerts).unwrap_or_default(),
             status: Health::new(status, self.outdated_ms()).status,

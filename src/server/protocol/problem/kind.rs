@@ -174,9 +174,9 @@ problem_kinds! {
     SessionExists, "session-exists", 409, SessionExists, "Session exists":
         "A session of this name was created with a different system or different options. Choose \
          another name, delete that session, or replace its system.";
-    TooManyPersistentSessions, "too-many-persistent-sessions", 409, Capacity, "Persistent session limit reached":
-        "The tenant has its maximum number of persistent sessions. Delete one, or increase \
-         `--max-persistent-sessions`.";
+    StoredLimitReached, "stored-limit-reached", 507, Capacity, "Limit on stored sessions reached":
+        "The server's live sessions have reached `--max-stored`, so no session was created. \
+         Existing sessions are not affected. Delete some, or increase the limit.";
     TooManyUpdates, "too-many-updates", 429, Unavailable, "Too many updates":
         "Updates are arriving faster than the session can apply them. Nothing was applied. Retry \
          after the `Retry-After` interval, or send an NDJSON stream, which is throttled by \

@@ -24,11 +24,10 @@ use crate::stream::options::{MAX_FLUSH_INTERVAL, MAX_TIME_BUDGET, StreamOptions}
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 pub struct Options {
     /// A name for the session, unique within the tenant: a UUID, or up to 64 letters, digits, `_`,
-    /// `-` or `.`. Repeating the request returns the existing session. By default, the server
-    /// assigns an ID.
+    /// `-` or `.`. Repeating the request returns the existing session. A live session with a name
+    /// is persistent, unless it has `linger_ms`. By default, the server assigns an ID.
     pub session_id: Option<SessionName>,
-    /// Whether the session is exempt from the idle and duration limits, and ends only when it is
-    /// deleted. Implies `live`, and requires a server with a store.
+    /// Whether the session lasts until it is deleted, even if it has no name. Implies `live`.
     #[schemars(extend("default" = defaults().stream.persistent))]
     pub persistent: Option<bool>,
     /// Which entries of `x` the stream contains. `all` sends every entry, and a list of indices sends
@@ -98,7 +97,7 @@ pub struct Options {
     #[schemars(length(max = MAX_FEEDS_PER_SESSION))]
     pub feeds: Option<Vec<FeedName>>,
     /// Time for which a session that was opened by a streaming request waits for its subscriber to
-    /// reconnect, in milliseconds.
+    /// reconnect, in milliseconds. With it, a named session ends like an unnamed one.
     #[schemars(range(min = 1, max = MAX_TIME_BUDGET.as_millis() as u64))]
     pub linger_ms: Option<u64>,
     /// How a live session merges the values that agents report for an entry of `b`.

@@ -66,6 +66,12 @@ pub struct NodeReport {
     /// Memory used by sessions.
     pub memory_bytes: u64,
     pub memory_limit_bytes: u64,
+    /// Size of the live sessions that this node has in the store.
+    #[serde(default)]
+    pub stored_bytes: u64,
+    /// The size at which it rejects new ones.
+    #[serde(default)]
+    pub stored_limit_bytes: u64,
     /// Age of the oldest update whose solution is not settled, or 0 if there is none.
     pub staleness_ms: f64,
     /// The node's takeovers within the last hour, most recent first.

@@ -18,6 +18,10 @@ pub struct NodeStatus {
     pub evicted_sessions: usize,
     pub memory_usage_mb: f64,
     pub memory_limit_mb: f64,
+    /// Size of the live sessions that this server has in its store. At `stored_limit_mb`, it rejects
+    /// new ones.
+    pub stored_mb: f64,
+    pub stored_limit_mb: f64,
     pub opened_sessions_total: u64,
     pub rejected_sessions_total: u64,
     /// The status of the persistent store. Absent if persistence is disabled.

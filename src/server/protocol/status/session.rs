@@ -26,7 +26,7 @@ pub struct SessionStatus {
     pub internal_id: SessionId,
     /// Whether the session was created to accept updates.
     pub live: bool,
-    /// Whether the session ends only when it is deleted.
+    /// Whether the session lasts until it is deleted, or has used up its `time_budget_ms`.
     pub persistent: bool,
     /// The tenant that owns the session. Absent for the default tenant.
     #[serde(default, skip_serializing_if = "Tenant::is_default")]
@@ -91,8 +91,8 @@ pub struct SessionStatus {
     /// Time at which a client last updated, read or subscribed to the session. Status requests do
     /// not count.
     pub last_activity: Timestamp,
-    /// Time at which the session ends by its maximum lifetime or, unless it is used, by its idle
-    /// timeout. Absent if it is persistent or has ended.
+    /// Time at which the session ends by its time limit or, unless it is used, by its idle timeout.
+    /// Absent if it has neither, or has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Timestamp>,
     pub elapsed_ms: f64,

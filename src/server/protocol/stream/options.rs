@@ -20,7 +20,8 @@ use crate::stream::follow::Follow;
 pub struct StreamOptions {
     /// The `session_id` that the client chose.
     pub name: Option<SessionName>,
-    /// Whether the session ends only when it is deleted. Implies `live`.
+    /// The option `persistent`, as the client sent it. Implies `live`. A name has the same effect,
+    /// so use [`is_persistent`](Self::is_persistent).
     pub persistent: bool,
     /// Digest of the request that created a named session, by which a retry is recognized. The node
     /// sets it.
@@ -28,7 +29,7 @@ pub struct StreamOptions {
     /// The part of `x` that the subscriber that opens the session receives, if the client chose.
     pub follow: Option<Follow>,
     /// Time after opening at which the session, including a live one, ends with reason
-    /// `time_budget`. The server's maximum session duration applies in any case.
+    /// `time_budget`. A one-time solve also has the server's maximum session duration.
     pub time_budget: Option<Duration>,
     pub max_x_partial_entries: PartialXLimit,
     pub update_every: UpdateEvery,
@@ -92,15 +93,18 @@ impl StreamOptions {
         Follow::from_options(self.follow.clone(), self.include_solution)
     }
 
-    /// Returns whether a session that is opened by a streaming request ends when its last
-    /// subscriber leaves. A named live session is meant for other clients too, so it does not.
-    pub fn ends_with_subscriber(&self) -> bool {
-        self.linger.is_some() || !self.is_long_lived()
+    /// Returns whether the session lasts until it is deleted, or has used up its `time_budget`. It
+    /// then ends neither when it is idle, nor with the stream that opened it.
+    ///
+    /// That holds for a live session with a name, unless its creator has asked for an end with
+    /// `linger`. It is derived instead of stored, because the request's digest covers the options.
+    pub fn is_persistent(&self) -> bool {
+        self.persistent || (self.live && self.name.is_some() && self.linger.is_none())
     }
 
-    /// Returns whether the session is exempt from the maximum lifetime.
+    /// Returns whether the session's records must not expire in a shared store.
     pub fn is_long_lived(&self) -> bool {
-        self.persistent || (self.live && self.name.is_some())
+        self.is_persistent()
     }
 
     /// Returns whether a feed has had a gap since the system was created or last replaced.

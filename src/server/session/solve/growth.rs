@@ -73,6 +73,7 @@ fn rejection(update: &Update, overload: Overload) -> UpdateVerdict {
         Overload::Memory { .. }
         | Overload::Quota(_)
         | Overload::Sessions { .. }
+        | Overload::Stored { .. }
         | Overload::Streams { .. } => ReplacementError::Memory(overload).into(),
     }
 }

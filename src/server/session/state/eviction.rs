@@ -25,6 +25,8 @@ pub(crate) struct EvictionState {
     evictable_after: Duration,
     max_idle: Duration,
     last_activity: Moment,
+    /// The last idle check at which the node had no lease, so that no client could use the session.
+    last_outage: Moment,
     stage: EvictionStage,
 }
 
@@ -46,6 +48,7 @@ impl EvictionState {
             evictable_after: config.evictable_after,
             max_idle: config.session_idle_timeout,
             last_activity: now,
+            last_outage: now,
             stage: EvictionStage::Active,
         }
     }
@@ -88,13 +91,13 @@ impl State {
             return;
         }
         let idle = self.idle_time();
-        let EvictionState { evictable_after, max_idle, .. } = self.eviction;
+        let evictable_after = self.eviction.evictable_after;
         let mut delay =
             if idle < evictable_after { evictable_after - idle } else { evictable_after };
+        let until_timeout = self.time_until_idle_timeout();
         // A persistent session outlives its idle timeout.
-        let is_overdue = self.stream.persistent && idle >= max_idle;
-        if !is_overdue {
-            delay = delay.min(max_idle.saturating_sub(idle));
+        if !until_timeout.is_zero() || !self.stream.is_persistent() {
+            delay = delay.min(until_timeout);
         }
         self.effects.push(Effect::SetTimer(Timer::IdleCheck, delay.max(MIN_IDLE_CHECK_DELAY)));
     }
@@ -108,18 +111,27 @@ impl State {
         }
     }
 
+    /// Returns the time for which clients could have used the session, but have not.
+    pub(super) fn unused_time(&self) -> Duration {
+        self.idle_time().min(self.now.since(self.eviction.last_outage))
+    }
+
+    pub(super) fn time_until_idle_timeout(&self) -> Duration {
+        self.eviction.max_idle.saturating_sub(self.unused_time())
+    }
+
     pub(super) fn on_idle_check(&mut self) {
         if !self.is_running() {
             return;
         }
-        let idle = self.idle_time();
-        let has_timed_out = idle >= self.eviction.max_idle;
-        if has_timed_out && !self.stream.persistent && self.is_quiescent() {
-            self.end(EndReason::Idle);
-            return;
+        if self.published.outdated_ms.is_some() {
+            self.eviction.last_outage = self.now;
+        }
+        if self.is_abandoned() {
+            return self.request_end(EndReason::Idle);
         }
 
-        if idle >= self.eviction.evictable_after
+        if self.idle_time() >= self.eviction.evictable_after
             && self.eviction.stage == EvictionStage::Active
             && self.is_evictable()
         {
@@ -127,9 +139,8 @@ impl State {
             self.effects.push(Effect::IdleChanged { is_idle: true });
         }
 
-        // An evicted session does not read its feeds, and would miss the updates that they drop.
-        let wants_eviction =
-            has_timed_out && self.stream.persistent && self.stream.feeds.is_empty();
+        let has_timed_out = self.time_until_idle_timeout().is_zero();
+        let wants_eviction = has_timed_out && self.stream.is_persistent();
         if wants_eviction && self.eviction.stage == EvictionStage::Idle {
             self.effects.push(Effect::RequestEviction);
         }
@@ -174,25 +185,11 @@ impl State {
     /// Returns the metadata that the directory holds after eviction. Its sequence number includes
     /// the `end` frame, which is not published yet.
     pub(super) fn evicted_session(&self) -> EvictedSession {
-        let expires_after = if self.eviction.is_closing() || self.stream.persistent {
-            self.expires_after()
-        } else {
-            // After a forced eviction, a session may have to wait for longer than its idle timeout.
-            let longest_wait = self.duration_limit().duration.max(self.eviction.max_idle);
-            Some(self.remaining_lifetime().unwrap_or(longest_wait))
-        };
+        let expires_after = self.expires_after();
         let sequence = self.published.sequence.next();
         let expires_at = self.wall_time_after(expires_after);
         let status = SessionStatus { sequence, expires_at, ..self.status() };
         EvictedSession { status, expires_after: expires_after.unwrap_or(Duration::MAX) }
-    }
-
-    /// Returns the time after which the running session ends unless it is used.
-    pub(super) fn expires_after(&self) -> Option<Duration> {
-        let has_idle_timeout = self.stream.live && !self.stream.persistent;
-        let until_idle_timeout =
-            has_idle_timeout.then(|| self.eviction.max_idle.saturating_sub(self.idle_time()));
-        until_idle_timeout.into_iter().chain(self.remaining_lifetime()).min()
     }
 
     pub(super) fn wall_time_after(&self, delay: Option<Duration>) -> Option<Timestamp> {

@@ -15,6 +15,7 @@ mod feeds;
 mod frames;
 mod latencies;
 mod lifecycle;
+mod lifetime;
 mod memory;
 mod quanta;
 mod queries;
@@ -144,12 +145,6 @@ pub struct State {
     must_evict: bool,
     /// Notified once the session has ended and has no subscribers.
     stop_waiters: Vec<oneshot::Sender<()>>,
-}
-
-/// The time after which a session ends, and the reason that it then reports.
-struct DurationLimit {
-    duration: Duration,
-    reason: EndReason,
 }
 
 struct Limits {
@@ -307,9 +302,7 @@ impl State {
 
         let history = match &restored {
             Some(restored) => SessionHistory::of_restored(restored, wall),
-            None => {
-                SessionHistory::of_new(wall, subscriber.is_some() && stream.ends_with_subscriber())
-            }
+            None => SessionHistory::of_new(wall, subscriber.is_some() && !stream.is_persistent()),
         };
         let subscriber = subscriber.map(|subscriber| Subscribe {
             subscriber,
@@ -394,7 +387,7 @@ impl State {
             Input::Coordinator(message) => self.on_coordinator_message(message),
             Input::Outdated(outdated_ms) => self.mark_outdated(outdated_ms),
             Input::Evict => self.on_evict(),
-            Input::TimerFired(Timer::Deadline) => self.request_end(self.duration_limit().reason),
+            Input::TimerFired(Timer::Deadline) => self.on_deadline(),
             Input::TimerFired(Timer::Heartbeat) => self.on_heartbeat_timer(),
             Input::TimerFired(Timer::IdleCheck) => self.on_idle_check(),
             Input::TimerFired(Timer::Linger) => self.request_end(EndReason::SubscriberDisconnected),
@@ -457,22 +450,6 @@ impl State {
         self.clock.wall_time_until_end(self.now)
     }
 
-    /// Returns the session's time budget if the node allows it, and otherwise the node's limit.
-    fn duration_limit(&self) -> DurationLimit {
-        let max_duration = self.limits.max_duration;
-        let is_allowed = |budget: &Duration| *budget <= max_duration || self.stream.is_long_lived();
-        match self.stream.time_budget.filter(is_allowed) {
-            Some(budget) => DurationLimit { duration: budget, reason: EndReason::TimeBudget },
-            None => DurationLimit { duration: max_duration, reason: EndReason::Expired },
-        }
-    }
-
-    /// Returns the time after which the session ends even if it is in use.
-    fn remaining_lifetime(&self) -> Option<Duration> {
-        let is_limited = !self.stream.is_long_lived() || self.stream.time_budget.is_some();
-        is_limited.then(|| self.duration_limit().duration.saturating_sub(self.uptime()))
-    }
-
     /// Numbers frames, and sends them to the subscribers. Estimates have no number of their own.
     fn publish(&mut self, bodies: Vec<FrameBody>) {
         if bodies.is_empty() {
@@ -499,7 +476,7 @@ impl State {
 
 fn new_solve(solver: Solver, stream: &StreamOptions, was_live: bool) -> Solve {
     let mut solve = Solve::new(solver, stream.max_x_partial_entries, stream.update_every);
-    if stream.persistent || was_live {
+    if stream.is_persistent() || was_live {
         solve = solve.outliving_failures();
     }
     if stream.verification_enabled {

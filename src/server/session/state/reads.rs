@@ -280,7 +280,7 @@ impl State {
             session_id: self.stream.name.unwrap_or_else(|| self.id.into()),
             internal_id: self.id,
             live: self.stream.live,
-            persistent: self.stream.persistent,
+            persistent: self.stream.is_persistent(),
             tenant: self.tenant.clone(),
             state,
             end_reason,

@@ -62,7 +62,7 @@ impl State {
                     }]);
                 }
 
-                if self.stream.persistent && self.log.is_stored() {
+                if self.stream.is_persistent() && self.log.is_stored() {
                     // The solve may be corrupted, so the session resumes from what is stored.
                     self.lifecycle = Lifecycle::Lost;
                     return self.evict_now();
@@ -85,7 +85,7 @@ impl State {
         failure: &WorkerFailure,
         pending_reason: Option<EndReason>,
     ) {
-        let may_resume = self.has_solved || self.stream.persistent;
+        let may_resume = self.has_solved || self.stream.is_persistent();
         let will_resume = pending_reason.is_none() && may_resume && self.log.is_stored();
         let hint = if will_resume {
             "reconnect to restore the session from the store, and report this as a bug"

@@ -21,7 +21,7 @@ pub struct Gauges {
 type Read = fn(&Gauges) -> f64;
 
 #[rustfmt::skip]
-const GAUGES: [(&str, Read, &str); 12] = [
+const GAUGES: [(&str, Read, &str); 14] = [
     ("weir_oldest_unsettled_update_age_seconds", |node| node.report.staleness_ms / 1e3,
         "Age of the oldest update whose solution is not settled, or 0. Unsolvable systems do not count."),
     ("weir_sessions_limit", |node| node.max_sessions as f64,
@@ -30,6 +30,10 @@ const GAUGES: [(&str, Read, &str); 12] = [
         "Memory used by sessions."),
     ("weir_session_memory_limit_bytes", |node| node.report.memory_limit_bytes as f64,
         "Memory limit for sessions."),
+    ("weir_stored_bytes", |node| node.report.stored_bytes as f64,
+        "Size of the live sessions that this node has in the store."),
+    ("weir_stored_limit_bytes", |node| node.report.stored_limit_bytes as f64,
+        "Size of the stored sessions at which this node rejects new ones."),
     ("weir_agents", |node| node.report.agents as f64,
         "Active agents of the sessions in this node's memory."),
     ("weir_subscribers", |node| node.report.subscribers as f64,

@@ -9,12 +9,12 @@ node:
   workers: 2
   heavy_workers: 1
   picoseconds_per_nonzero: 1500
-  max_session_duration: 695 ms
   retention: 0 s
   store: { durability: interval, lease: 300 ms }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 3 }
+    time_budget: 695 ms
     costs: { starts_at: 680 ms, every: 10 ms, updates: 3, costs: 1 }
 faults:
   - { at: 450 ms, kind: lease_down, duration: 400 ms }

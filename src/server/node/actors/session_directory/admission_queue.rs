@@ -96,8 +96,8 @@ impl SessionDirectory {
         Ok(AdmissionDecision::Admit(stored))
     }
 
-    /// Charges the tenant for a session that is to be persisted. The quota does not apply to a
-    /// restored session, which is already in the store.
+    /// Charges the tenant and the node for a session that is to be persisted. Their limits do not
+    /// apply to a restored session, which is already in the store.
     fn charge_stored_bytes(
         &mut self,
         open: &OpenSession,
@@ -105,11 +105,10 @@ impl SessionDirectory {
         if open.checkpoint.is_none() {
             return Ok(None);
         }
-        let stored = self.stored_totals.charge(&open.tenant, 0);
-        match open.restored {
-            Some(_) => stored.set(open.stored_bytes()),
-            None => stored.grow_to(open.stored_bytes()).map_err(Overload::Quota)?,
-        }
+        let stored = match open.restored {
+            Some(_) => self.stored_totals.charge(&open.tenant, open.stored_bytes()),
+            None => self.stored_totals.admit(&open.tenant, open.stored_bytes())?,
+        };
         Ok(Some(Arc::new(stored)))
     }
 
@@ -222,7 +221,7 @@ impl SessionDirectory {
                 AdmissionDecision::Reject(error) => self.reject(error, waiting.open),
             };
             // If the caller has disconnected, the session ends for lack of subscribers or at its
-            // maximum duration.
+            // timeout.
             let _ = waiting.reply.send(result);
         }
     }

@@ -4,6 +4,7 @@
 //! for that same restore.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix::{AsyncContext, Context, Handler, MessageResult};
 use tokio::sync::oneshot;
@@ -33,7 +34,7 @@ pub(crate) struct EvictedEntry {
     /// The session's status when it was evicted to the store; `None` if it has not been in memory
     /// since the node started.
     status: Option<Box<SessionStatus>>,
-    /// When the evicted session reaches its maximum lifetime or idle timeout and is deleted; `None`
+    /// When the evicted session reaches its time budget or idle timeout and is deleted; `None`
     /// for a placeholder, whose session may belong to another node or not exist.
     expires: Option<Moment>,
     /// Present while a restore is in progress: the requests waiting for it.
@@ -42,8 +43,8 @@ pub(crate) struct EvictedEntry {
     /// capacity caused its eviction or made its last restore fail.
     shortfall: Option<CapacityShortfall>,
     is_reported_lost: bool,
-    /// The session's part of its tenant's stored bytes, if its size is known.
-    _stored: Option<Arc<StoredBytes>>,
+    /// The session's part of the stored bytes of its tenant and its node, if its size is known.
+    stored: Option<Arc<StoredBytes>>,
 }
 
 impl EvictedEntry {
@@ -110,8 +111,8 @@ impl SessionDirectory {
         if is_deleted {
             // The session was already evicting itself when the deletion arrived, so its records
             // remain.
-            if let Some(store) = &self.delete_stored {
-                store.do_send(DeleteStored(session));
+            if let Some(store) = &self.store {
+                store.delete.do_send(DeleteStored(session));
             }
             return;
         }
@@ -142,7 +143,7 @@ impl SessionDirectory {
                 expires: Some(expires),
                 restore_waiters: None,
                 shortfall,
-                _stored: stored,
+                stored,
             },
         );
         waiters.notify(&Ok(()));
@@ -216,14 +217,39 @@ impl SessionDirectory {
         if cause != RemovalReason::Deleted {
             self.names.release(session);
         }
-        if let Some(store) = &self.delete_stored {
-            store.do_send(DeleteStored(session));
+        if let Some(store) = &self.store {
+            store.delete.do_send(DeleteStored(session));
         }
 
         self.environment.recorder.record_in(&scope, Event::SessionRemoved { session, cause });
     }
 
+    /// Records that this node has read a session that does not fit into memory. The session counts
+    /// toward the stored bytes, and the attempt to restore it starts its idle timeout again.
+    fn track_unloaded(&mut self, session: SessionId, shortfall: &CapacityShortfall) {
+        let is_persistent = self.names.is_persistent(session);
+        let timeout = if is_persistent { Duration::MAX } else { self.idle_timeout };
+        let Some(evicted) = self.evicted.get_mut(&session) else { return };
+        evicted.expires = Some(self.environment.clock.now().after(timeout));
+        evicted.stored.get_or_insert_with(|| {
+            Arc::new(self.stored_totals.charge(&shortfall.tenant, shortfall.stored_bytes))
+        });
+    }
+
+    /// Starts the idle timeouts of the evicted sessions again if this node has no lease, because no
+    /// client can use them then.
+    fn postpone_expiries_in_outage(&mut self, now: Moment) {
+        let uptime = now.since(Moment::default());
+        if self.store.as_ref().is_some_and(|store| store.health.outdated_for(uptime).is_some()) {
+            let earliest = now.after(self.idle_timeout);
+            for expires in self.evicted.values_mut().flat_map(|evicted| &mut evicted.expires) {
+                *expires = earliest.max(*expires);
+            }
+        }
+    }
+
     pub(super) fn remove_expired_evicted(&mut self, now: Moment) {
+        self.postpone_expiries_in_outage(now);
         // Drop the placeholders that no request waits for.
         self.evicted
             .retain(|_, evicted| evicted.restore_waiters.is_some() || evicted.expires.is_some());
@@ -319,13 +345,13 @@ impl Handler<RegisterEvicted> for SessionDirectory {
     type Result = ();
 
     fn handle(&mut self, message: RegisterEvicted, _: &mut Self::Context) {
-        let RegisterEvicted { session, expires_after, stored } = message;
-        let expires = self.environment.clock.now().after(expires_after);
-        let charge =
-            stored.map(|(tenant, bytes)| Arc::new(self.stored_totals.charge(&tenant, bytes)));
-        let evicted =
-            EvictedEntry { expires: Some(expires), _stored: charge, ..EvictedEntry::default() };
-        self.evicted.insert(session, evicted);
+        let RegisterEvicted { session, error } = message;
+        // A session whose records have not been read may be persistent.
+        let expires = Some(self.environment.clock.now().after(Duration::MAX));
+        self.evicted.insert(session, EvictedEntry { expires, ..EvictedEntry::default() });
+        if let RestoreError::NoCapacity(shortfall) = &error {
+            self.track_unloaded(session, shortfall);
+        }
     }
 }
 
@@ -349,9 +375,15 @@ impl Handler<RestoreFailed> for SessionDirectory {
         let waiters = evicted.restore_waiters.take();
 
         match &error {
-            RestoreError::NoCapacity(shortfall) => evicted.shortfall = Some(shortfall.clone()),
-            RestoreError::Rejected(_) | RestoreError::Store(_) => {}
-            RestoreError::Expired => self.remove_evicted(session, RemovalReason::Expired),
+            RestoreError::NoCapacity(shortfall) => {
+                evicted.shortfall = Some(shortfall.clone());
+                self.track_unloaded(session, shortfall);
+            }
+            // A client has tried to use the session.
+            RestoreError::Rejected(_) | RestoreError::Store(_) => {
+                let earliest = self.environment.clock.now().after(self.idle_timeout);
+                evicted.expires = evicted.expires.map(|expires| expires.max(earliest));
+            }
             // Leave the stored records untouched.
             RestoreError::Unreadable(_) => {
                 self.evicted.remove(&session);

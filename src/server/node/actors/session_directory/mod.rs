@@ -44,12 +44,21 @@ use crate::messages::{
     SessionLookup,
 };
 use crate::name_registry::Names;
+use crate::store_health::StoreHealth;
 
 /// Interval between scans for expired sessions.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A factory that starts a session actor and returns its handle.
 pub(crate) type StartSession = Box<dyn Fn(SessionSeed) -> SessionHandle + Send>;
+
+/// What the directory needs of the node's store.
+pub(crate) struct DirectoryStore {
+    pub delete: Recipient<DeleteStored>,
+    /// Releases this node's sessions to other nodes during a drain. Present if the store is shared.
+    pub release_all: Option<Recipient<ReleaseAll>>,
+    pub health: Arc<StoreHealth>,
+}
 
 /// The actor that tracks a node's sessions and enforces its session and memory limits.
 pub(crate) struct SessionDirectory {
@@ -62,14 +71,12 @@ pub(crate) struct SessionDirectory {
     quotas: SharedQuotas,
     /// Time for which an ended session stays readable, unless its room is needed.
     retention: Duration,
+    idle_timeout: Duration,
     drain_timeout: Duration,
 
     // The rest of the node.
     start_session: StartSession,
-    /// Deletes a session's records from the store. Present if the node has a store.
-    delete_stored: Option<Recipient<DeleteStored>>,
-    /// Releases this node's sessions to other nodes during a drain. Present if the store is shared.
-    release_all: Option<Recipient<ReleaseAll>>,
+    store: Option<DirectoryStore>,
     names: Arc<Names>,
 
     // The sessions in memory. The three fields after `sessions` are derived from it.
@@ -107,8 +114,7 @@ impl SessionDirectory {
         environment: Environment,
         config: &NodeConfig,
         start_session: StartSession,
-        delete_stored: Option<Recipient<DeleteStored>>,
-        release_all: Option<Recipient<ReleaseAll>>,
+        store: Option<DirectoryStore>,
         index: SessionIndex,
         names: Arc<Names>,
     ) -> Self {
@@ -119,12 +125,12 @@ impl SessionDirectory {
                 max_memory_bytes: config.max_memory_bytes,
             },
             quotas: config.quotas.clone(),
-            stored_totals: StoredTotals::new(config.quotas.clone()),
+            stored_totals: StoredTotals::new(config.max_stored_bytes, config.quotas.clone()),
             retention: config.ended_session_retention,
+            idle_timeout: config.session_idle_timeout,
             drain_timeout: config.drain_timeout,
             start_session,
-            delete_stored,
-            release_all,
+            store,
             session_ids: environment.entropy.stream("session_id"),
             sessions: BTreeMap::new(),
             index,
@@ -144,8 +150,12 @@ impl SessionDirectory {
         }
     }
 
+    fn shared_store(&self) -> Option<&Recipient<ReleaseAll>> {
+        self.store.as_ref()?.release_all.as_ref()
+    }
+
     fn has_shared_store(&self) -> bool {
-        self.release_all.is_some()
+        self.shared_store().is_some()
     }
 
     /// Removes an ended session, frees its name and records the removal.
@@ -198,7 +208,7 @@ impl SessionDirectory {
     /// slow subscribers.
     fn release_if_drained(&self) {
         let is_drained = self.is_draining && self.running_sessions == 0;
-        if is_drained && let Some(store) = &self.release_all {
+        if is_drained && let Some(store) = self.shared_store() {
             store.do_send(ReleaseAll);
         }
     }
@@ -354,6 +364,8 @@ impl Handler<GetNodeStatus> for SessionDirectory {
             evicted_sessions: self.evicted.len(),
             memory_usage_mb: self.memory_bytes as f64 / 1e6,
             memory_limit_mb: self.capacity.max_memory_bytes as f64 / 1e6,
+            stored_mb: self.stored_totals.bytes() as f64 / 1e6,
+            stored_limit_mb: self.stored_totals.limit_bytes() as f64 / 1e6,
             opened_sessions_total: self.opened_total,
             rejected_sessions_total: self.rejected_total,
             store: None,

@@ -23,7 +23,10 @@ impl Pool {
     /// Returns the error for a session that exceeds this pool's capacity with `overload`.
     pub(super) fn error(&self, overload: Overload) -> Overload {
         match (self, overload) {
-            (Self::Node, _) | (_, Overload::Streams { .. } | Overload::Quota(_)) => overload,
+            (Self::Node, _)
+            | (_, Overload::Streams { .. } | Overload::Quota(_) | Overload::Stored { .. }) => {
+                overload
+            }
             (Self::Tenant(_), Overload::Sessions { limit }) => {
                 let limit = limit as u64;
                 Overload::Quota(QuotaError { kind: QuotaKind::Sessions, limit, needed: 1 })

@@ -61,7 +61,7 @@ use crate::store_health::StoreHealth;
 
 /// Number of sessions taken over by other nodes that are remembered so that their late writes are
 /// not stored. It is more than can have writes in flight.
-const MAX_FENCED: usize = 1_000;
+const MAX_FENCED: usize = 2_000;
 
 /// Number of sessions offered by their owners that are remembered.
 const MAX_OFFERS: usize = 1_000;

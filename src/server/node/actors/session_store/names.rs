@@ -91,7 +91,7 @@ impl Handler<SyncName> for SessionStore {
             || period_before.is_some() && !self.lease.as_ref().is_some_and(Lease::is_released);
         let mut change = change.filter(|change| match change {
             // The name of a session that has left must not be bound after its release.
-            NameChange::Bind { binding, .. } => {
+            NameChange::Bind { binding } => {
                 names.is_owned(binding.session) && (is_unique || has_lease())
             }
             NameChange::Rebind(binding) => names.is_owned(binding.session),
@@ -114,7 +114,7 @@ impl Handler<SyncName> for SessionStore {
         // The name may have been free only because the store has just lost it. A session that only
         // lacked a token had the name before.
         if !is_final
-            && let Some(NameChange::Bind { binding: requested, .. }) = change
+            && let Some(NameChange::Bind { binding: requested }) = change
             && names.confirmed(requested.session, key.name).is_none()
         {
             change = Some(NameChange::Release(requested.session));

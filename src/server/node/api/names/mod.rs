@@ -172,24 +172,19 @@ impl Node {
     }
 
     /// Binds the name of a new session of this node, once the store is complete. Returns the binding
-    /// that the name then has, or `None` if the tenant has too many persistent sessions.
-    pub(crate) async fn bind_local(
-        &self,
-        session: SessionId,
-    ) -> Result<Option<Binding>, NodeError> {
+    /// that the name then has.
+    pub(crate) async fn bind_local(&self, session: SessionId) -> Result<Binding, NodeError> {
         let names = &self.inner.names;
-        let max_persistent = self.inner.max_persistent_sessions;
         let bind = async {
             loop {
                 let OwnedName { key, binding, state } =
                     names.owned(session).ok_or(NodeError::UnknownSession(session))?;
                 if state == NameState::Bound && binding.token != NO_TOKEN {
-                    return Ok(Some(binding));
+                    return Ok(binding);
                 }
-                let lookup =
-                    names.apply(&key, Some(NameChange::Bind { binding, max_persistent })).await?;
-                if lookup.is_final {
-                    return Ok(lookup.binding);
+                let lookup = names.apply(&key, Some(NameChange::Bind { binding })).await?;
+                if let Some(bound) = lookup.binding.filter(|_| lookup.is_final) {
+                    return Ok(bound);
                 }
                 self.inner.environment.clock.sleep(POLL_INTERVAL).await;
             }

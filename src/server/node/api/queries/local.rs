@@ -138,7 +138,7 @@ impl Node {
             // The store may have the binding, so a client could join before `Abandon` arrives.
             let _ = Box::pin(self.abandon_local(session)).await;
         }
-        Ok(Response::Binding(bound?))
+        Ok(Response::Binding(Some(bound?)))
     }
 
     async fn query_local(&self, session: SessionId, query: Query) -> QueryReply {

@@ -89,12 +89,12 @@ impl EndReason {
         let text = match self {
             Self::TimeBudget => "the time budget is exhausted; increase `time_budget_ms`",
             Self::Expired => {
-                "the session reached its maximum duration; open a new session, with `persistent` \
-                 to exempt it from this limit"
+                "the solve reached the server's maximum duration; use a live session, or increase \
+                 `--max-session-duration`"
             }
             Self::Idle => {
-                "the session reached its idle timeout; open a new session, with `persistent` to \
-                 exempt it from this limit"
+                "the session reached its idle timeout; open a new session, with a name or \
+                 `persistent` to keep it until it is deleted"
             }
             Self::Evicted => "the session was evicted to the store; reconnect to restore it",
             Self::Moved => "another node took over the session; reconnect through any node",

@@ -161,14 +161,13 @@ impl RedisStorage {
                 StorageWrite::DeleteAgain { deletion, .. } => {
                     return Ok(self.prepare_deletion(session, deletion));
                 }
-                StorageWrite::Checkpoint { epoch, is_persistent, record, .. } => {
+                StorageWrite::Checkpoint { epoch, record, .. } => {
                     // The first checkpoint of a new session claims it.
                     let history = History::new(self.next_term());
                     let claim = Claim { session, epoch: *epoch, owner, history };
                     self.owned.entry(session).or_insert(OwnedSession::new(claim));
 
-                    let time_to_live = if *is_persistent { None } else { Some(self.time_to_live) };
-                    replacement = Some(WriteKind::Replace { time_to_live });
+                    replacement = Some(WriteKind::Replace);
                     records = vec![record.as_slice()];
                 }
                 StorageWrite::Updates { record, .. } => records.push(record.as_slice()),
@@ -204,7 +203,7 @@ impl RedisStorage {
         }
 
         let mut commands = vec![commit?];
-        if let WriteKind::Replace { .. } = write.kind {
+        if let WriteKind::Replace = write.kind {
             commands.push(register(self.identity.address, write.claim.session));
         }
         Ok(PreparedWrite { commands, history: Some(write.claim.history), has_staged })

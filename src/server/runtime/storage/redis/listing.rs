@@ -60,7 +60,7 @@ impl RedisStorage {
         Ok(remaining)
     }
 
-    /// Removes expired sessions from the set of the released ones, which no node maintains.
+    /// Removes deleted sessions from the set of the released ones, which no node maintains.
     pub(super) fn prune_released(&mut self) -> Result<(), StorageError> {
         let listed = self.connection.query(cmd("SMEMBERS").arg(sessions_key(None)))?;
         let listed = parse_sessions(listed)?;

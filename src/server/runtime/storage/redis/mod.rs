@@ -73,8 +73,8 @@ const MAX_COMMANDS: usize = 128;
 pub struct RedisStorage {
     connection: RedisConnection,
     identity: NodeIdentity,
-    /// Time after which Redis deletes a session's stored data, unless a new checkpoint refreshes
-    /// the expiry.
+    /// Time after which Redis deletes the marker of a deleted or lost session, and the name of one that
+    /// is not persistent unless its node binds it again.
     time_to_live: Duration,
     /// The sessions that this process believes it owns.
     owned: BTreeMap<SessionId, OwnedSession>,
@@ -105,8 +105,8 @@ impl RedisStorage {
     /// Connects to Redis and acquires this node's lease. See [`RedisUrl::parse`] for the URL.
     ///
     /// TLS connections are verified against the system's root certificates. With `?replicas=N`, a
-    /// write or a renewal counts only once N replicas have acknowledged it. Sessions that are abandoned for
-    /// `time_to_live` expire, unless they are persistent.
+    /// write or a renewal counts only once N replicas have acknowledged it. The markers of deleted
+    /// sessions expire after `time_to_live`.
     ///
     /// # Errors
     /// [`StorageError::Partitioned`] if Redis or its replicas are not available yet. Also fails if the

@@ -23,7 +23,7 @@ use crate::storage::redis::{RedisStorage, hash_tag};
 /// A malformed binding is replaced or released, so that it cannot stop a repair.
 const APPLY: &str = "
 local persistent, expiring = KEYS[1], KEYS[2]
-local name, action, session, token, digest, time_to_live, limit = unpack(ARGV)
+local name, action, session, token, digest, time_to_live = unpack(ARGV)
 local function read()
   local bound = redis.call('HGET', persistent, name)
   if bound then return {bound, 1} end
@@ -46,9 +46,7 @@ local function now()
 end
 local bound = read()
 local holder, held = (bound and bound[1] or ''):match('^(%S+) (%d+) %x+$')
-if action == 'bind' and not bound then
-  if time_to_live ~= '' or redis.call('HLEN', persistent) < tonumber(limit) then write(now()) end
-elseif action == 'bind' and holder == session and held == '0' then
+if action == 'bind' and (not bound or holder == session and held == '0') then
   write(now())
 elseif action == 'rebind' and (not holder or tonumber(held) < tonumber(token)) then
   write(token)
@@ -93,8 +91,8 @@ impl RedisStorage {
             Some(NameChange::Rebind(binding)) => {
                 script.arg("rebind").arg(self.binding_arguments(binding))
             }
-            Some(NameChange::Bind { binding, max_persistent }) => {
-                script.arg("bind").arg(self.binding_arguments(binding)).arg(max_persistent)
+            Some(NameChange::Bind { binding }) => {
+                script.arg("bind").arg(self.binding_arguments(binding))
             }
         };
         script

@@ -82,7 +82,7 @@ redis.call('PEXPIRE', KEYS[1], 60000)
 
 /// Makes the staged parts and the last one visible: as the whole log, or after write `previous`.
 const COMMIT: &str = "
-local sequence, previous, count, time_to_live, part = unpack(ARGV, 4)
+local sequence, previous, count, part = unpack(ARGV, 4)
 if is_fenced then return fenced end
 if is_own and tonumber(found[3]) >= tonumber(sequence) then return 'ok' end
 if previous ~= '' and not (is_own and is_complete and found[3] == previous)
@@ -93,10 +93,7 @@ if previous == '' then redis.call('RENAME', KEYS[3], log)
 else while redis.call('LMOVE', KEYS[3], log, 'LEFT', 'RIGHT') do end end
 set_owner(owner, history, sequence)
 redis.call('HSET', state, 'parts', redis.call('LLEN', log))
-for key = 1, previous == '' and 2 or 0 do
-  if time_to_live == '' then redis.call('PERSIST', KEYS[key])
-  else redis.call('PEXPIRE', KEYS[key], time_to_live) end
-end
+if previous == '' then redis.call('PERSIST', state) redis.call('PERSIST', log) end
 return 'ok'
 ";
 
@@ -207,8 +204,8 @@ impl Outcome {
 /// How a write relates to the stored log.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum WriteKind {
-    /// Replaces the log, which expires after `time_to_live` unless that is `None`.
-    Replace { time_to_live: Option<Duration> },
+    /// Replaces the log. It never expires, because only a running node knows whether a session is idle.
+    Replace,
     /// Follows the write whose sequence number is `previous`.
     Append { previous: u64 },
 }
@@ -244,18 +241,12 @@ impl Write<'_> {
             }
         }
 
-        let (previous, time_to_live_ms) = match self.kind {
-            WriteKind::Replace { time_to_live } => {
-                (None, time_to_live.map(|duration| duration.as_millis() as u64))
-            }
-            WriteKind::Append { previous } => (Some(previous), None),
+        let previous = match self.kind {
+            WriteKind::Replace => String::new(),
+            WriteKind::Append { previous } => previous.to_string(),
         };
-        let or_empty =
-            |number: Option<u64>| number.map_or(String::new(), |number| number.to_string());
-
         let mut command = self.claim.script(COMMIT, Some(self.staging_key()));
-        command.arg(self.sequence).arg(or_empty(previous)).arg(staged_parts);
-        command.arg(or_empty(time_to_live_ms)).arg(part);
+        command.arg(self.sequence).arg(previous).arg(staged_parts).arg(part);
         Ok(command)
     }
 

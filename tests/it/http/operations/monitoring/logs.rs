@@ -18,7 +18,7 @@ fn lifecycle_and_denials_have_their_session_tenant_and_request() {
     let key = ApiKey::new("ada", "north", "solve");
     let reader = ApiKey::new("bo", "north", "read");
     std::fs::write(&file, access_yaml(&[&key, &reader], UNLIMITED)).unwrap();
-    let flags = format!("--log-format json --max-idle 2s --access {}", file.path().display());
+    let flags = format!("--log-format json --access {}", file.path().display());
     let mut server = start(&flags, &[]);
     let address = server.address;
     let mut lines = log_lines(&mut server);
@@ -33,7 +33,7 @@ fn lifecycle_and_denials_have_their_session_tenant_and_request() {
     };
 
     let body = IDENTITY.replacen('{', r#"{"session_id": "grid", "#, 1);
-    assert_eq!(send("POST /api/v1/sessions", &key, "job-7", &body), "job-7");
+    assert_eq!(send("POST /api/v1/sessions?time_budget_ms=1000", &key, "job-7", &body), "job-7");
     assert_eq!(
         next(&mut lines, "session_opened", &FIELDS),
         json!(["INFO", "grid", "north", "job-7"])

@@ -260,9 +260,7 @@ fn keyed_update_stays_idempotent_after_many_other_updates() {
 
 #[test]
 fn non_live_and_ended_sessions_reject_updates() {
-    let server = TestServer::with_config(|_, node| {
-        node.max_session_duration = std::time::Duration::from_millis(300);
-    });
+    let server = TestServer::start();
     let update = r#"{"delta_costs": {"indices": [0], "values": [1]}}"#;
     let system = json!({"matrix": [[2, 1], [1, 3]], "vector": [1, 2]}).to_string();
     let created = post_json(server.address, "/api/v1/sessions", &system).json();
@@ -273,7 +271,8 @@ fn non_live_and_ended_sessions_reject_updates() {
     let response = request(server.address, &format!("POST {path}"), &headers, update.as_bytes());
     assert_eq!(response.status, 409);
 
-    let session = open(&server, &dominant_system(20));
+    let options = json!({"live": true, "time_budget_ms": 300});
+    let session = crate::support::http::costs::open_with(&server, &dominant_system(20), options);
     let stream = get(server.address, &format!("/api/v1/sessions/{session}/stream"));
     assert_eq!(stream.frames().last().unwrap()["type"], "end");
     post_rejected(&server, &costs_path(&session), update, 409, "session-ended");
