@@ -58,6 +58,7 @@ function createLoad(report) {
     Staleness: formatDuration(report.staleness_ms),
     Uptime: formatPeriod(report.uptime_ms),
     Version: report.version,
+    Stored: `${formatBytes(report.stored_bytes)} of ${formatBytes(report.stored_limit_bytes)}`,
     Memory: [`${formatBytes(used)} of ${formatBytes(limit)}`, bar],
   };
   return createElement('dl', {}, ...createFacts(facts));

@@ -255,9 +255,8 @@ def test_deleted_session_has_ended_even_if_its_name_is_used_again(remote: weir.s
         remote.open("grid")
 
 
-@pytest.mark.parametrize(("flag", "reason"), [("--max-idle", "idle"), ("--max-session-duration", "expired")])
-def test_every_operation_reports_why_the_session_ended(flag: str, reason: str) -> None:
-    with SharedServer("none", flag, "2s") as server:
+def test_every_operation_reports_why_the_session_ended() -> None:
+    with SharedServer("none", "--max-idle", "2s") as server:
         private = server.client.live(A, b)
         creator = server.client.live(A, b)
         clients = {name: creator.server.open(creator.session_id) for name in OPERATIONS}
@@ -268,7 +267,7 @@ def test_every_operation_reports_why_the_session_ended(flag: str, reason: str) -
             for system in (clients[name], creator):
                 with pytest.raises(weir.errors.SessionEnded) as raised:
                     operation(system)
-                assert raised.value.reason == reason, name
+                assert raised.value.reason == "idle", name
         with pytest.raises(weir.errors.SessionEnded):
             creator.server.open(creator.session_id)
 

@@ -144,7 +144,7 @@ impl UnfinishedSession {
 impl Drop for UnfinishedSession {
     fn drop(&mut self) {
         if let Some((node, session)) = self.0.take() {
-            // If the deletion fails, the session still expires.
+            // If the store is unavailable, its actor retries the deletion.
             actix_rt::spawn(async move { drop(node.delete(session).await) });
         }
     }

@@ -99,8 +99,7 @@ class Server(Client):
             Makes the system persistent: it stays on the server until :meth:`RemoteLive.delete` is called, and other
             clients can :meth:`open` it. If the name exists and was created with the same arguments, that system is
             returned, with all of its updates. A name has up to 64 letters, digits, ``_``, ``.`` and ``-``, and begins
-            with a letter or digit. It requires a server with a store. By default the system is deleted when it is
-            closed.
+            with a letter or digit. By default the system is deleted when it is closed.
         feeds : str or iterable of str, optional
             Names of up to 8 feeds whose later updates the system applies; see :meth:`feed`. The system is then shared.
         aggregation : {"weighted_average", "sum", "median", "trimmed_mean", "last"}, optional
