@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use weir_node::{NewSession, Node, NodeParts};
 use weir_policy::durability::{Durability, Persistence};
 use weir_policy::ids::SystemVersion;
-use weir_protocol::storage::record::{SessionRecord, UpdateRecord};
+use weir_protocol::storage::record::{SessionRecord, updates_from_bytes};
 use weir_protocol::stream::frame::FrameBody;
 use weir_protocol::stream::options::StreamOptions;
 use weir_runtime::config::NodeConfig;
@@ -92,7 +92,7 @@ async fn session_survives_store_outage_and_is_fully_persisted_again() {
         "the checkpoint includes the updates from the outage"
     );
     let [update] = &stored.updates[..] else { panic!("{} records", stored.updates.len()) };
-    assert_eq!(UpdateRecord::from_bytes(session, update).unwrap()[0].version, SystemVersion(5));
+    assert_eq!(updates_from_bytes(session, update).unwrap().updates[0].version, SystemVersion(5));
     b[4] -= 1.5;
     assert_eq!(record.checkpoint.b, b);
 

@@ -17,15 +17,15 @@ const MAX_EPOCHS: usize = 1_024;
 /// The last version of each past epoch that survived the restore. An epoch is the period between
 /// two restores of a session. The history is persisted with the session and does not change within
 /// an epoch.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EpochHistory {
     /// For each past epoch (period between restores), the last system version that survived the
     /// restore, in ascending order. Epochs without a surviving update are omitted.
-    survivors: Vec<SystemVersion>,
+    pub survivors: Vec<SystemVersion>,
     /// The oldest epoch (period between restores) for which it is still known which updates
     /// survived. Earlier ones have been dropped from `survivors`.
-    oldest: u64,
-    current: u64,
+    pub oldest: u64,
+    pub current: u64,
 }
 
 /// Why a session cannot serve a request for a given system version: that update was lost in a

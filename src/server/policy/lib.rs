@@ -7,6 +7,7 @@ pub mod admission;
 pub mod convergence;
 pub mod correction;
 pub mod cost_merge;
+pub mod digest;
 pub mod durability;
 pub mod epochs;
 pub mod fair_queue;

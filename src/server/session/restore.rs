@@ -11,7 +11,8 @@ use weir_policy::ids::{FrameSequence, SessionId, SystemVersion};
 use weir_protocol::feeds::FeedCursor;
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::storage::record::{
-    Checkpoint, RecordError, SessionRecord, UpdateRecord, close_marker_from_bytes, split_cursors,
+    Checkpoint, RecordError, SessionRecord, UpdateRecord, close_marker_from_bytes,
+    updates_from_bytes,
 };
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::storage::StoredSession;
@@ -56,7 +57,7 @@ impl RecoveryError {
     /// Returns whether the records are intact, but from another version of weir.
     pub fn is_unsupported_format(&self) -> bool {
         let (Self::Session(error) | Self::Updates { error, .. }) = self else { return false };
-        matches!(error, RecordError::UnsupportedFormat { .. })
+        error.is_unsupported()
     }
 }
 
@@ -215,14 +216,12 @@ fn decode_updates(
     let mut updates = Vec::new();
     let mut after = version.0;
     for (index, record) in records.iter().enumerate() {
-        let (record, new_cursors) =
-            split_cursors(record).map_err(|error| RecoveryError::Updates { index, error })?;
-        if let Some(new_cursors) = new_cursors {
-            *cursors = new_cursors;
-        }
-        let decoded = UpdateRecord::from_bytes(session, record)
+        let logged = updates_from_bytes(session, record)
             .map_err(|error| RecoveryError::Updates { index, error })?;
-        for update in decoded {
+        if !logged.cursors.is_empty() {
+            *cursors = logged.cursors;
+        }
+        for update in logged.updates {
             let next = update.version.0;
             if after.checked_add(1) != Some(next) {
                 return Err(RecoveryError::Missing { after, next });

@@ -1,6 +1,6 @@
 //! Records in a format of a later version.
 
-use weir_protocol::storage::record::{FORMAT_VERSION, journal_to_bytes};
+use weir_protocol::storage::record::{RECORD_FORMAT, roster_to_bytes};
 
 /// Recomputes the checksum of an edited record.
 fn seal(record: &mut [u8]) {
@@ -10,7 +10,7 @@ fn seal(record: &mut [u8]) {
 
 /// Returns a record as the next version of the format would write it.
 pub(crate) fn future_record() -> Vec<u8> {
-    let mut record = journal_to_bytes(&"unknown layout");
+    let mut record = roster_to_bytes(&Default::default());
     record[0] += 1;
     seal(&mut record);
     record
@@ -18,6 +18,6 @@ pub(crate) fn future_record() -> Vec<u8> {
 
 #[track_caller]
 pub(crate) fn assert_names_both_formats(error: &str) {
-    let versions = format!("expected {FORMAT_VERSION}, found {}", FORMAT_VERSION + 1);
+    let versions = format!("expected {RECORD_FORMAT}, found {}", RECORD_FORMAT + 1);
     assert!(error.contains(&versions), "{error}");
 }

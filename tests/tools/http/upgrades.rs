@@ -5,7 +5,7 @@ use std::fs;
 use std::process::Command;
 
 use weir_policy::ids::SessionId;
-use weir_protocol::storage::record::FORMAT_VERSION;
+use weir_runtime::storage::layout::{FOLDER_LAYOUTS, REDIS_LAYOUTS};
 
 use crate::http::swarm::node::{LONG_LEASE, Node};
 use crate::support::http::client::{get, post_json, request};
@@ -31,19 +31,19 @@ fn server_marks_its_store_and_refuses_one_of_another_format() {
     };
 
     serve();
-    assert_eq!(formats(), [FORMAT_VERSION; 2]);
+    assert_eq!(formats(), [REDIS_LAYOUTS.current(), FOLDER_LAYOUTS.current()]);
 
-    let next = (FORMAT_VERSION + 1).to_string();
+    let next = "200";
     redis.command(&["FLUSHALL"]);
-    redis.command(&["SET", "weir:format", &next]);
-    fs::write(&marker, &next).unwrap();
+    redis.command(&["SET", "weir:format", next]);
+    fs::write(&marker, next).unwrap();
     fs::write(&partial, "").unwrap();
 
     for output in serve() {
         assert_eq!(output.status.code(), Some(2));
-        assert_names_both_formats(&String::from_utf8_lossy(&output.stderr));
+        assert!(String::from_utf8_lossy(&output.stderr).contains("found 200"));
     }
-    assert_eq!(formats(), [FORMAT_VERSION + 1; 2]);
+    assert_eq!(formats(), [200; 2]);
     assert_eq!(redis.command(&["KEYS", "*"]).trim(), "weir:format");
     assert!(partial.exists());
 }

@@ -1,8 +1,9 @@
 //! Digests of updates and systems, which distinguish a retry from another use of the same key.
 
-use serde::Serialize;
 use weir_solver::advanced::{Edit, LinearSystem, UpdateParts};
 use weir_solver::{Change, Network, Update};
+
+use crate::digest::DigestInput;
 
 /// Number of array items that are converted to bytes and hashed at a time.
 const CHUNK_ITEMS: usize = 1_024;
@@ -34,12 +35,7 @@ impl Content for Update {
         let EditHasher { mut hasher, buffer } = hasher;
         hasher.update(&buffer);
         if let Some(edits) = network {
-            let mut bytes = encode(&edits);
-            if edits.shifts.is_empty() {
-                // The digests in earlier backups lack the last field, which is then one byte.
-                bytes.pop();
-            }
-            hasher.update(b"N").update(&bytes);
+            hasher.update(b"N").update(DigestInput::default().add(&*edits).as_bytes());
         }
         short_digest(&hasher)
     }
@@ -48,13 +44,10 @@ impl Content for Update {
 impl Content for (&LinearSystem, Option<&Network>) {
     fn digest(&self) -> u64 {
         let &(system, network) = self;
-        let bytes = encode(&(system.digest(), network));
-        short_digest(blake3::Hasher::new().update(&bytes))
+        let mut input = DigestInput::default();
+        input.add(system.digest()).add(network);
+        short_digest(blake3::Hasher::new().update(input.as_bytes()))
     }
-}
-
-fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("writing to a Vec cannot fail")
 }
 
 impl Content for LinearSystem {

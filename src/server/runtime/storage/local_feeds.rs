@@ -7,11 +7,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use weir_policy::access::Tenant;
 use weir_policy::ids::{FeedPosition, SessionId, SystemVersion};
 use weir_protocol::feeds::FeedSummary;
-use weir_protocol::storage::record::{RecordError, journal_from_bytes, journal_to_bytes};
+use weir_protocol::storage::record::{FeedBatch, FeedEntry, RecordError};
 
 use crate::clock::Clock;
 use crate::feed_log::{
@@ -37,7 +36,7 @@ struct Feed {
     /// Time of the last write to the feed, in microseconds since the Unix epoch, from which its
     /// expiry is computed.
     written_at: u64,
-    entries: VecDeque<StoredEntry>,
+    entries: VecDeque<FeedEntry>,
     /// The position and content digest of each update in the feed, by idempotency key, to detect
     /// duplicates and reused keys.
     by_key: BTreeMap<u128, (FeedPosition, u64)>,
@@ -47,29 +46,12 @@ struct Feed {
     journaled: Option<usize>,
 }
 
-#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Status {
     #[default]
     Live,
     /// A tombstone, which has a head but no entries.
     Deleted,
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-struct StoredEntry {
-    previous: FeedPosition,
-    position: FeedPosition,
-    entry: NewEntry,
-}
-
-/// A batch of entries appended to a feed, stored as one journal record.
-#[derive(Clone, Serialize, Deserialize)]
-struct JournalRecord {
-    feed: FeedId,
-    head: FeedPosition,
-    status: Status,
-    written_at: u64,
-    entries: Vec<StoredEntry>,
 }
 
 impl LocalFeeds {
@@ -96,7 +78,7 @@ impl LocalFeeds {
                 Ok((id, feed)) => {
                     self.feeds.insert(id, feed);
                 }
-                Err(error @ RecordError::UnsupportedFormat { .. }) => {
+                Err(error) if error.is_unsupported() => {
                     return Err(StorageError::new(format!("feed file {key}: {error}")).into());
                 }
                 // Delete a corrupt feed. Its readers will detect the gap.
@@ -144,10 +126,16 @@ impl LocalFeeds {
         id: &FeedId,
         head: FeedPosition,
         status: Status,
-        entries: Vec<StoredEntry>,
+        entries: Vec<FeedEntry>,
     ) -> Result<(), FeedError> {
-        let batch =
-            JournalRecord { feed: id.clone(), head, status, written_at: self.now(), entries };
+        let batch = FeedBatch {
+            tenant: id.tenant.clone(),
+            feed: id.name.clone(),
+            head,
+            is_deleted: status == Status::Deleted,
+            written_at: self.now(),
+            entries,
+        };
         let feed = self.feeds.entry(id.clone()).or_default();
 
         if let Some(journal) = &mut self.journal {
@@ -158,7 +146,7 @@ impl LocalFeeds {
 
             let (journaled, write) = match journaled {
                 Some(before) => {
-                    let record = journal_to_bytes(&batch);
+                    let record = batch.to_bytes();
                     let journaled = before + record.len();
                     let number = before as u64;
                     (journaled, StorageWrite::Updates { session, number, version: None, record })
@@ -166,8 +154,7 @@ impl LocalFeeds {
                 None => {
                     let retained = feed.entries.iter().filter(|_| is_live);
                     let entries = retained.chain(&batch.entries).cloned().collect();
-                    let record =
-                        journal_to_bytes(&JournalRecord { entries, feed: id.clone(), ..batch });
+                    let record = FeedBatch { entries, ..batch.clone() }.to_bytes();
                     let checkpoint = StorageWrite::Checkpoint {
                         session,
                         epoch: 0,
@@ -220,14 +207,15 @@ impl FeedLog for LocalFeeds {
                 None => {
                     let position = next_position(head, now);
                     by_key.insert(entry.key, (position, entry.content_digest));
-                    added.push(StoredEntry { previous: head, position, entry });
+                    let NewEntry { key, content_digest, record } = entry;
+                    added.push(FeedEntry { previous: head, position, key, content_digest, record });
                     head = position;
                     AppendOutcome::Accepted(position)
                 }
             });
         }
 
-        let added_bytes: usize = added.iter().map(StoredEntry::bytes).sum();
+        let added_bytes: usize = added.iter().map(entry_bytes).sum();
         let bytes = MAX_FEED_BYTES.min(feed.map_or(0, |feed| feed.bytes) + added_bytes);
         let total = bytes + others().map(|(_, other)| other.bytes).sum::<usize>();
         if !added.is_empty() && total as u64 > max_bytes {
@@ -252,9 +240,9 @@ impl FeedLog for LocalFeeds {
         let mut entries = vec![];
         let mut bytes = 0;
         for stored in feed.entries.range(start..) {
-            let record = stored.entry.record.clone();
+            let record = stored.record.clone();
             entries.push(Entry { previous: stored.previous, position: stored.position, record });
-            bytes += stored.bytes();
+            bytes += entry_bytes(stored);
             if bytes >= PAGE_BYTES {
                 break;
             }
@@ -296,39 +284,37 @@ impl FeedLog for LocalFeeds {
 impl Feed {
     /// Rebuilds a feed from its journal records.
     fn restore(stored: &StoredSession) -> Result<(FeedId, Self), RecordError> {
-        let checkpoint: JournalRecord = journal_from_bytes(&stored.checkpoint)?;
-        let id = checkpoint.feed.clone();
+        let checkpoint = FeedBatch::from_bytes(&stored.checkpoint)?;
+        let id = FeedId { tenant: checkpoint.tenant.clone(), name: checkpoint.feed.clone() };
         let mut feed = Self::default();
         feed.apply(checkpoint);
         for record in &stored.updates {
-            feed.apply(journal_from_bytes(record)?);
+            feed.apply(FeedBatch::from_bytes(record)?);
         }
         Ok((id, feed))
     }
 
-    fn apply(&mut self, batch: JournalRecord) {
-        if batch.status == Status::Deleted {
+    fn apply(&mut self, batch: FeedBatch) {
+        if batch.is_deleted {
             *self = Self { journaled: self.journaled, ..Self::default() };
         }
         self.head = batch.head;
-        self.status = batch.status;
+        self.status = if batch.is_deleted { Status::Deleted } else { Status::Live };
         self.written_at = batch.written_at;
         for stored in batch.entries {
-            self.bytes += stored.bytes();
-            self.by_key.insert(stored.entry.key, (stored.position, stored.entry.content_digest));
+            self.bytes += entry_bytes(&stored);
+            self.by_key.insert(stored.key, (stored.position, stored.content_digest));
             self.entries.push_back(stored);
         }
         while let Some(oldest) = self.entries.pop_front_if(|_| self.bytes > MAX_FEED_BYTES) {
-            self.bytes -= oldest.bytes();
-            self.by_key.remove(&oldest.entry.key);
+            self.bytes -= entry_bytes(&oldest);
+            self.by_key.remove(&oldest.key);
         }
     }
 }
 
-impl StoredEntry {
-    fn bytes(&self) -> usize {
-        self.entry.record.len() + ENTRY_OVERHEAD_BYTES
-    }
+fn entry_bytes(entry: &FeedEntry) -> usize {
+    entry.record.len() + ENTRY_OVERHEAD_BYTES
 }
 
 fn next_position(position: FeedPosition, now: u64) -> FeedPosition {

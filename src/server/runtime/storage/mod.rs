@@ -2,6 +2,7 @@
 //! provide. The record format is defined in `protocol::record`.
 
 pub mod folder;
+pub mod layout;
 pub mod local_feeds;
 pub mod redis;
 
@@ -18,7 +19,6 @@ use weir_policy::ids::{PublicKey, SessionId, SessionName, SystemVersion};
 use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_policy::ownership::{Ownership, RepairStatus, StoreRun};
 use weir_policy::roster::{Roster, RosterChange};
-use weir_protocol::storage::record::FORMAT_VERSION;
 
 use crate::clock::Clock;
 use crate::feed_log::{FeedError, FeedLog};
@@ -480,16 +480,5 @@ impl From<StorageError> for FeedError {
             StorageError::Full => Self::Full,
             error => Self::Store(error.to_string()),
         }
-    }
-}
-
-/// Checks the format version with which a store is marked. Call this before writing to the store.
-fn check_format(found: &str) -> Result<(), StorageError> {
-    match found.trim() {
-        found if found.parse() == Ok(FORMAT_VERSION) => Ok(()),
-        found => Err(StorageError::new(format!(
-            "unsupported store format: expected {FORMAT_VERSION}, found {found:.20}; use the \
-             version of weir that wrote the store, or change `--store`"
-        ))),
     }
 }

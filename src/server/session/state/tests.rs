@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 use weir_policy::access::Tenant;
 use weir_policy::ids::{UpdateKey, UpdateSource};
 use weir_policy::scheduling::{QuantumBudget, QueueLength};
-use weir_protocol::storage::record::UpdateRecord;
+use weir_protocol::storage::record::updates_to_bytes;
 use weir_runtime::clock::Clock;
 use weir_runtime::stopwatch::{Stopwatch, WorkCost};
 use weir_runtime::storage::StoredSession;
@@ -190,7 +190,7 @@ impl TestSession {
                 });
             }
             (StoreWrite::Updates(updates, _), Some(stored)) => {
-                stored.updates.push(UpdateRecord::to_bytes(id(), &updates));
+                stored.updates.push(updates_to_bytes(id(), &updates, &[]));
             }
             (StoreWrite::Updates(..) | StoreWrite::Close(_), _) => {}
         }

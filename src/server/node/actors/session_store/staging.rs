@@ -4,7 +4,7 @@ use weir_policy::durability;
 use weir_policy::ids::{FrameSequence, SessionId};
 use weir_protocol::feeds::FeedCursor;
 use weir_protocol::storage::record::{
-    SessionRecord, UpdateRecord, close_marker_to_bytes, with_cursors,
+    SessionRecord, UpdateRecord, close_marker_to_bytes, updates_to_bytes,
 };
 use weir_runtime::storage::{StorageError, StorageWrite};
 use weir_session::messages::{Persist, StoreWrite};
@@ -86,8 +86,7 @@ fn encode_updates(
     updates: &[UpdateRecord],
     cursors: &[FeedCursor],
 ) -> StorageWrite {
-    let record = UpdateRecord::to_bytes(session, updates);
-    let record = if cursors.is_empty() { record } else { with_cursors(&record, cursors) };
+    let record = updates_to_bytes(session, updates, cursors);
     // Number the record by ticket, not by version: a cursor also advances past updates that create
     // no version.
     let version = updates.last().map(|update| update.version);

@@ -1,43 +1,145 @@
-//! Binary records for feeds: an entry in a feed's log, a batch in its journal, and a session's
-//! updates combined with its feed cursors.
+//! The records of feeds: an update in a feed's log, and a batch in a standalone server's journal.
+//! Also a session's position in a feed.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
-use weir_policy::ids::{SystemVersion, UpdateSource};
+use weir_policy::access::Tenant;
+use weir_policy::ids::{FeedName, FeedPosition, UpdateSource};
 use weir_solver::Update;
 
 use super::envelope::{
-    KIND_FEED_UPDATE, KIND_JOURNAL, KIND_OFFSET, KIND_WITH_CURSORS, decode_record, encode_record,
+    Header, KIND_FEED_BATCH, KIND_FEED_UPDATE, decode_record, encode_record, is_format_16,
 };
-use super::updates::EncodedUpdate;
-use super::{RecordError, UpdateRecord};
+use super::updates::StoredUpdate;
+use super::{RecordError, format_16};
 use crate::feeds::FeedCursor;
 
-/// Encodes a batch of a standalone server's feed journal.
-pub fn journal_to_bytes(batch: &impl Serialize) -> Vec<u8> {
-    encode_record(KIND_JOURNAL, batch, 0)
+/// Entries that were appended to a feed, and the feed's state after them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FeedBatch {
+    pub tenant: Tenant,
+    pub feed: FeedName,
+    pub head: FeedPosition,
+    /// Whether the feed is a tombstone, which has a head but no entries.
+    pub is_deleted: bool,
+    /// Time of the write, in microseconds since the Unix epoch.
+    pub written_at: u64,
+    pub entries: Vec<FeedEntry>,
 }
 
-/// Decodes a record written by [`journal_to_bytes`].
-///
-/// # Errors
-/// See [`RecordError`].
-pub fn journal_from_bytes<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, RecordError> {
-    decode_record(KIND_JOURNAL, bytes)
+/// An update in a [`FeedBatch`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FeedEntry {
+    pub previous: FeedPosition,
+    pub position: FeedPosition,
+    /// Digest of the update's idempotency key.
+    pub key: u128,
+    pub content_digest: u64,
+    /// The result of [`feed_update_to_bytes`].
+    pub record: Vec<u8>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredBatch<'a> {
+    tenant: &'a str,
+    feed: &'a str,
+    head: u64,
+    is_deleted: bool,
+    written_at: u64,
+    entries: Vec<StoredEntry<'a>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredEntry<'a> {
+    previous: u64,
+    position: u64,
+    key: u128,
+    digest: u64,
+    #[serde(borrow)]
+    record: &'a Bytes,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredCursor<'a> {
+    feed: &'a str,
+    position: u64,
+    rejected: u64,
+    gaps: u64,
+}
+
+impl FeedBatch {
+    /// Encodes the batch as one record. O(bytes).
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let Self { tenant, feed, head, is_deleted, written_at, entries } = self;
+        let stored = StoredBatch {
+            tenant: tenant.as_str(),
+            feed: feed.as_str(),
+            head: head.0,
+            is_deleted: *is_deleted,
+            written_at: *written_at,
+            entries: entries.iter().map(StoredEntry::new).collect(),
+        };
+        let entry_bytes: usize = entries.iter().map(|entry| entry.record.len() + 96).sum();
+        encode_record(KIND_FEED_BATCH, &Header::default(), &stored, entry_bytes + 256)
+    }
+
+    /// Decodes a record written by [`to_bytes`](Self::to_bytes). O(bytes).
+    ///
+    /// # Errors
+    /// See [`RecordError`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, RecordError> {
+        if is_format_16(bytes) {
+            return format_16::decode_feed_batch(bytes);
+        }
+        let (_, stored): (_, StoredBatch<'_>) = decode_record(KIND_FEED_BATCH, None, bytes)?;
+        Ok(Self {
+            tenant: Tenant::new(stored.tenant),
+            feed: parse_feed_name(stored.feed)?,
+            head: FeedPosition(stored.head),
+            is_deleted: stored.is_deleted,
+            written_at: stored.written_at,
+            entries: stored.entries.into_iter().map(StoredEntry::decode).collect(),
+        })
+    }
+}
+
+impl<'a> StoredEntry<'a> {
+    fn new(entry: &'a FeedEntry) -> Self {
+        let &FeedEntry { previous, position, key, content_digest, ref record } = entry;
+        let record = Bytes::new(record);
+        Self { previous: previous.0, position: position.0, key, digest: content_digest, record }
+    }
+
+    fn decode(self) -> FeedEntry {
+        FeedEntry {
+            previous: FeedPosition(self.previous),
+            position: FeedPosition(self.position),
+            key: self.key,
+            content_digest: self.digest,
+            record: self.record.to_vec(),
+        }
+    }
+}
+
+impl<'a> StoredCursor<'a> {
+    pub(super) fn new(cursor: &'a FeedCursor) -> Self {
+        let &FeedCursor { ref feed, position, rejected, gaps } = cursor;
+        Self { feed: feed.as_str(), position: position.0, rejected, gaps }
+    }
+
+    pub(super) fn decode(self) -> Result<FeedCursor, RecordError> {
+        let Self { feed, position, rejected, gaps } = self;
+        let feed = parse_feed_name(feed)?;
+        Ok(FeedCursor { feed, position: FeedPosition(position), rejected, gaps })
+    }
 }
 
 /// Encodes an update as an entry of a feed's log. O(edits).
 pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Vec<u8> {
-    let update = UpdateRecord {
-        delta: Arc::new(delta.clone()),
-        translated: None,
-        report: None,
-        source: source.cloned(),
-        version: SystemVersion(0),
-    };
-    encode_record(KIND_FEED_UPDATE, &EncodedUpdate::encode(&update), 12 * delta.len())
+    let stored = StoredUpdate::new(delta, source);
+    encode_record(KIND_FEED_UPDATE, &Header::default(), &stored, 17 * delta.len() + 128)
 }
 
 /// Decodes a record written by [`feed_update_to_bytes`]. O(edits).
@@ -45,24 +147,15 @@ pub fn feed_update_to_bytes(delta: &Update, source: Option<&UpdateSource>) -> Ve
 /// # Errors
 /// See [`RecordError`].
 pub fn feed_update_from_bytes(bytes: &[u8]) -> Result<(Update, Option<UpdateSource>), RecordError> {
-    let update = decode_record::<EncodedUpdate<'_>>(KIND_FEED_UPDATE, bytes)?.decode();
+    let update = if is_format_16(bytes) {
+        format_16::decode_feed_update(bytes)?
+    } else {
+        let (_, stored): (_, StoredUpdate<'_>) = decode_record(KIND_FEED_UPDATE, None, bytes)?;
+        stored.decode()?
+    };
     Ok((Arc::unwrap_or_clone(update.delta), update.source))
 }
 
-/// Wraps a record of updates together with the session's feed cursors as of the last of those
-/// updates, so that both are persisted atomically. O(bytes).
-pub fn with_cursors(updates: &[u8], cursors: &[FeedCursor]) -> Vec<u8> {
-    encode_record(KIND_WITH_CURSORS, &(Bytes::new(updates), cursors), updates.len() + 128)
-}
-
-/// Splits a record written by [`with_cursors`] into updates and cursors. Any other record is
-/// returned unchanged, without cursors. O(bytes).
-///
-/// # Errors
-/// See [`RecordError`].
-pub fn split_cursors(record: &[u8]) -> Result<(&[u8], Option<Vec<FeedCursor>>), RecordError> {
-    if record.get(KIND_OFFSET) != Some(&KIND_WITH_CURSORS) {
-        return Ok((record, None));
-    }
-    decode_record(KIND_WITH_CURSORS, record).map(|(updates, cursors)| (updates, Some(cursors)))
+pub(super) fn parse_feed_name(name: &str) -> Result<FeedName, RecordError> {
+    FeedName::try_from(name.to_owned()).map_err(RecordError::malformed)
 }

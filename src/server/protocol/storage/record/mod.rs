@@ -4,28 +4,48 @@
 //! Every record carries a checksum, and a session's records also carry its ID, so that corrupted,
 //! truncated or misplaced records are detected.
 //!
-//! This file defines the types that the server uses. `envelope` adds and checks the header of a
-//! record, and each other file has the layout of one kind of payload. Payloads are encoded with
-//! postcard, which stores no field names, so the order of the fields is part of the format.
+//! This file defines the types that the server uses. `envelope` adds and checks what surrounds the
+//! body of a record, and the other files have the stored types. Those belong to the format alone, and
+//! are encoded as MessagePack with the names of their fields. A long list is a table with one array
+//! of raw bytes per column.
+//!
+//! # Changing a stored type
+//!
+//! - A new field is an `Option`, or has `#[serde(default)]`. It needs no new version, because a reader
+//!   ignores the fields that it does not know.
+//! - If a reader that ignores the field would misread the record, the writer lists a feature in the
+//!   header of the records that use it, and adds it to `KNOWN_FEATURES`. The same goes for a new
+//!   variant or method name. Earlier versions then refuse those records, and name the feature.
+//! - The name of a field is never reused, and its type never changes.
 
+mod agents;
 mod close_marker;
 mod digest;
+mod edits;
 mod envelope;
 mod feeds;
+mod format_16;
+mod keys;
+mod network;
+mod network_edits;
 mod options;
+mod report;
 mod roster;
+#[cfg(test)]
+mod samples;
 mod session;
+#[cfg(test)]
+mod tests;
 mod updates;
+mod values;
 
 use std::sync::Arc;
 
 pub use close_marker::{close_marker_from_bytes, close_marker_to_bytes};
 pub use digest::request_digest;
-pub use feeds::{
-    feed_update_from_bytes, feed_update_to_bytes, journal_from_bytes, journal_to_bytes,
-    split_cursors, with_cursors,
-};
+pub use feeds::{FeedBatch, FeedEntry, feed_update_from_bytes, feed_update_to_bytes};
 pub use roster::{roster_from_bytes, roster_to_bytes};
+pub use updates::{LoggedUpdates, updates_from_bytes, updates_to_bytes};
 use weir_policy::access::Tenant;
 use weir_policy::epochs::EpochHistory;
 use weir_policy::idempotency::IdempotencyTable;
@@ -37,10 +57,8 @@ use weir_solver::{CsrMatrix, Network, Options, Solver, Update};
 use crate::stream::options::StreamOptions;
 use crate::values::timestamp::Timestamp;
 
-/// Version of everything that is stored. Increment it whenever the layout of a record or a store
-/// changes. The header of a record must stay as it is, so that any version of weir can tell
-/// an unknown format from corruption.
-pub const FORMAT_VERSION: u8 = 16;
+/// Version of the encoding of records. New fields and features do not change it.
+pub const RECORD_FORMAT: u8 = 17;
 
 /// Everything that is persisted to restore a session after a restart: its identity, its options,
 /// and a checkpoint of `A`, `b` and `x`.
@@ -116,7 +134,7 @@ pub struct UpdateRecord {
 }
 
 /// Why a binary record from the store could not be decoded: it is missing, truncated or corrupted,
-/// or has the wrong format version, kind or session.
+/// has the wrong kind or session, or is from another version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     #[error("the next record is missing or corrupted")]
@@ -124,10 +142,12 @@ pub enum RecordError {
     #[error("truncated record: length {bytes} is less than the header size")]
     TooShort { bytes: usize },
     #[error(
-        "unsupported record format: expected {FORMAT_VERSION}, found {found}; use the version of \
+        "unsupported record format: expected {RECORD_FORMAT}, found {found}; use the version of \
          weir that wrote it"
     )]
     UnsupportedFormat { found: u8 },
+    #[error("the record needs the feature `{0}`, which this version lacks; upgrade weir")]
+    UnsupportedFeature(String),
     #[error("checksum mismatch: the record is corrupted or truncated")]
     DigestMismatch,
     #[error("the record has the wrong kind or belongs to another session")]
@@ -136,155 +156,13 @@ pub enum RecordError {
     Malformed(String),
 }
 
-#[cfg(test)]
-mod tests {
-    use std::num::NonZeroU64;
-    use std::time::Duration;
-
-    use proptest::prelude::*;
-    use weir_policy::idempotency::AppliedUpdate;
-    use weir_policy::ids::{FrameSequence, UpdateKey};
-    use weir_policy::publish_interval::UpdateEvery;
-    use weir_solver::advanced::PartialXLimit;
-    use weir_solver::{Change, MethodName, PreconditionerName, gallery};
-
-    use super::envelope::{DIGEST, VERSION_OFFSET, record_digest};
-    use super::*;
-
-    fn record() -> SessionRecord {
-        let (matrix, b) = gallery::diagonally_dominant(40, 200, 3).unwrap().into_parts();
-        let mut accepted = IdempotencyTable::default();
-        let source =
-            UpdateSource { node: "meter".to_owned(), key: UpdateKey::Sequence(4), sent_at: None };
-        accepted.insert(source, AppliedUpdate::new(&Update::default(), SystemVersion(2)));
-
-        SessionRecord {
-            last_activity: Timestamp { unix_microseconds: 77 },
-            session: SessionId::from_random_bits(7),
-            tenant: Tenant::new("grid"),
-            opened_at: Timestamp { unix_microseconds: 1_700_000_000_000_001 },
-            is_attached: true,
-            options: Options {
-                method: MethodName::Cg,
-                preconditioner: Some(PreconditionerName::Amg),
-                tolerance: 1e-9,
-                ..Options::default()
-            },
-            stream: StreamOptions {
-                max_x_partial_entries: PartialXLimit::All,
-                update_every: UpdateEvery::Every(NonZeroU64::MIN),
-                live: true,
-                time_budget: Some(Duration::from_millis(1_500)),
-                linger: Some(Duration::from_secs(9)),
-                swarm_agreement: Some(0.95),
-                agent_time_to_live: Some(Duration::from_secs(5)),
-                ..StreamOptions::default()
-            },
-            epochs: EpochHistory::default(),
-            checkpoint: Checkpoint {
-                x: b.iter().map(|value| value / 3.0).collect(),
-                network: None,
-                matrix,
-                b,
-                version: SystemVersion(17),
-                accepted,
-                reports: Reports::default(),
-            },
-        }
+impl RecordError {
+    /// Returns whether the record is intact, but from a version of weir that this one cannot read.
+    pub fn is_unsupported(&self) -> bool {
+        matches!(self, Self::UnsupportedFormat { .. } | Self::UnsupportedFeature(_))
     }
 
-    fn updates() -> Vec<UpdateRecord> {
-        let mut delta = Update::default();
-        delta.edit_b(3, Change::Add(0.1), None);
-        delta.edit_b(4, Change::Set(-0.0), Some(f64::MIN_POSITIVE));
-        delta.edit_entry(1, 39, Change::Set(2.5), Some(0.0));
-        let key = UpdateKey::Id("x".into());
-        let source = UpdateSource { node: "é".to_owned(), key, sent_at: Some(i64::MAX) };
-        let version = SystemVersion(18);
-        let keyed = UpdateRecord {
-            delta: Arc::new(delta),
-            translated: None,
-            report: None,
-            source: Some(source),
-            version,
-        };
-        let empty = UpdateRecord {
-            translated: None,
-            report: None,
-            delta: Arc::new(Update::default()),
-            source: None,
-            version: SystemVersion(u64::MAX),
-        };
-        vec![keyed, empty]
-    }
-
-    #[test]
-    fn session_record_round_trips_exactly() {
-        let record = record();
-        let decoded = SessionRecord::from_bytes(record.session, &record.to_bytes()).unwrap();
-        assert_eq!((decoded.opened_at, decoded.is_attached), (record.opened_at, true));
-        assert_eq!((decoded.options, decoded.stream), (record.options, record.stream));
-        assert_eq!(decoded.tenant, record.tenant);
-        let decoded = decoded.checkpoint;
-        let original = record.checkpoint;
-        assert_eq!(
-            (decoded.matrix, decoded.b, decoded.x),
-            (original.matrix, original.b, original.x)
-        );
-        assert_eq!(decoded.version, original.version);
-        assert_eq!(decoded.accepted, original.accepted);
-    }
-
-    #[test]
-    fn other_format_versions_are_rejected() {
-        let record = record();
-        for found in [FORMAT_VERSION - 1, FORMAT_VERSION + 1] {
-            let mut bytes = record.to_bytes();
-            bytes[VERSION_OFFSET] = found;
-            let digest = record_digest(&bytes);
-            bytes[DIGEST].copy_from_slice(&digest);
-            let decoded = SessionRecord::from_bytes(record.session, &bytes);
-            assert_eq!(decoded.err(), Some(RecordError::UnsupportedFormat { found }));
-        }
-    }
-
-    #[test]
-    fn update_records_round_trip_in_order() {
-        let session = SessionId::from_random_bits(7);
-        let bytes = UpdateRecord::to_bytes(session, &updates());
-        assert_eq!(UpdateRecord::from_bytes(session, &bytes), Ok(updates()));
-        let other = SessionId::from_random_bits(8);
-        assert_eq!(UpdateRecord::from_bytes(other, &bytes), Err(RecordError::WrongKindOrSession));
-        let close_marker = close_marker_to_bytes(session, FrameSequence(5));
-        assert_eq!(close_marker_from_bytes(session, &close_marker), Ok(FrameSequence(5)));
-        assert_eq!(
-            close_marker_from_bytes(other, &close_marker),
-            Err(RecordError::WrongKindOrSession)
-        );
-        assert_eq!(close_marker_from_bytes(session, &bytes), Err(RecordError::WrongKindOrSession));
-        let as_session = SessionRecord::from_bytes(session, &bytes);
-        assert_eq!(as_session.err(), Some(RecordError::WrongKindOrSession));
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(500))]
-
-        #[test]
-        fn corrupted_or_truncated_record_is_rejected(
-            position in any::<prop::sample::Index>(),
-            mask in 1_u8..=255,
-            cut in any::<prop::sample::Index>(),
-        ) {
-            let session = record().session;
-            for bytes in [record().to_bytes(), UpdateRecord::to_bytes(session, &updates())] {
-                let mut corrupted = bytes.clone();
-                corrupted[position.index(bytes.len())] ^= mask;
-                let truncated = &bytes[..cut.index(bytes.len())];
-                for broken in [&corrupted[..], truncated] {
-                    prop_assert!(SessionRecord::from_bytes(session, broken).is_err());
-                    prop_assert!(UpdateRecord::from_bytes(session, broken).is_err());
-                }
-            }
-        }
+    fn malformed(cause: impl ToString) -> Self {
+        Self::Malformed(cause.to_string())
     }
 }

@@ -1,77 +1,85 @@
-//! The layout of a session's options, in its record and in the digest of its request.
+//! The stored form of a session's options.
 
-use std::borrow::Cow;
 use std::num::NonZeroU64;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_policy::cost_merge::CostAggregation;
 use weir_policy::ids::SessionName;
 use weir_policy::publish_interval::UpdateEvery;
-use weir_policy::verification::DEFAULT_INTERVAL;
 use weir_solver::Options;
 use weir_solver::advanced::PartialXLimit;
 
 use super::RecordError;
-use crate::feeds::FeedCursor;
+use super::feeds::StoredCursor;
+use super::values::{Array, Nanoseconds, parse_name};
 use crate::stream::follow::Follow;
 use crate::stream::options::StreamOptions;
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct EncodedOptions<'a> {
-    method: Cow<'a, str>,
-    preconditioner: Option<Cow<'a, str>>,
+pub(super) struct StoredOptions<'a> {
+    method: &'a str,
+    preconditioner: Option<&'a str>,
     tolerance: f64,
     update_tolerance: f64,
     max_iterations: u64,
+    consecutive_iterations: u64,
     damping: f64,
-    sweep: Cow<'a, str>,
-    restart: u64,
+    sweep: &'a str,
+    restart: usize,
     auto_correction: bool,
     max_memory_bytes: u64,
 }
 
+/// The session's name is in the header of the record.
 #[derive(Serialize, Deserialize)]
-pub(super) struct EncodedStreamOptions {
-    /// Must stay first, because `SessionRecord::peek_name` reads a record only up to this field.
-    name: Option<SessionName>,
+pub(super) struct StoredStreamOptions<'a> {
     persistent: bool,
     request_digest: u128,
-    follow: Option<Follow>,
-    time_budget: Option<Duration>,
-    /// Maximum number of entries of `x` per iteration update; `None` means all.
+    follow: Option<StoredFollow<'a>>,
+    time_budget: Option<Nanoseconds>,
+    /// `None` means all.
     max_x_partial_entries: Option<u32>,
+    /// `None` means automatic.
     update_every: Option<NonZeroU64>,
     include_solution: bool,
-    flush_interval: Option<Duration>,
-    linger: Option<Duration>,
+    flush_interval: Option<Nanoseconds>,
+    linger: Option<Nanoseconds>,
     live: bool,
-    feeds: Vec<FeedCursor>,
-    cost_aggregation: CostAggregation,
+    feeds: Vec<StoredCursor<'a>>,
+    cost_aggregation: &'a str,
+    agent_time_to_live: Option<Nanoseconds>,
     swarm_enabled: bool,
     swarm_agreement: Option<f64>,
     verification_enabled: bool,
-    verification_interval: NonZeroU64,
+    verification_interval: Option<NonZeroU64>,
 }
 
-/// The options that are in neither [`EncodedOptions`] nor [`EncodedStreamOptions`], whose layouts are
-/// part of [`request_digest`](super::request_digest).
 #[derive(Serialize, Deserialize)]
-pub(super) struct AdditionalOptions {
-    agent_time_to_live: Option<Duration>,
-    consecutive_iterations: u64,
-    has_explicit_verification_interval: bool,
+#[serde(rename_all = "snake_case")]
+enum StoredFollow<'a> {
+    All,
+    Entries {
+        indices: Array<'a, u32>,
+    },
+    Largest {
+        include_solution: bool,
+    },
+    Progress,
+    Labeled {
+        indices: Array<'a, u32>,
+        #[serde(borrow)]
+        labels: Vec<&'a str>,
+    },
 }
 
-impl EncodedOptions<'_> {
-    pub(super) fn encode(options: &Options) -> Self {
+impl StoredOptions<'_> {
+    pub(super) fn new(options: &Options) -> Self {
         let &Options {
             method,
             preconditioner,
             tolerance,
             update_tolerance,
             max_iterations,
-            consecutive_iterations: _,
+            consecutive_iterations,
             damping,
             sweep,
             restart,
@@ -79,44 +87,41 @@ impl EncodedOptions<'_> {
             max_memory_bytes,
         } = options;
         Self {
-            method: method.as_str().into(),
-            preconditioner: preconditioner.map(|name| name.as_str().into()),
+            method: method.as_str(),
+            preconditioner: preconditioner.map(|name| name.as_str()),
             tolerance,
             update_tolerance,
             max_iterations,
+            consecutive_iterations,
             damping,
-            sweep: sweep.as_str().into(),
-            restart: restart as u64,
+            sweep: sweep.as_str(),
+            restart,
             auto_correction,
             max_memory_bytes,
         }
     }
 
-    pub(super) fn decode(self, additional: &AdditionalOptions) -> Result<Options, RecordError> {
-        fn parse_name<T: std::str::FromStr<Err: ToString>>(name: &str) -> Result<T, RecordError> {
-            name.parse().map_err(|error: T::Err| RecordError::Malformed(error.to_string()))
-        }
-        let preconditioner = self.preconditioner.as_deref().map(parse_name).transpose()?;
+    pub(super) fn decode(self) -> Result<Options, RecordError> {
         Ok(Options {
-            method: parse_name(&self.method)?,
-            preconditioner,
+            method: parse_name(self.method)?,
+            preconditioner: self.preconditioner.map(parse_name).transpose()?,
             tolerance: self.tolerance,
             update_tolerance: self.update_tolerance,
             max_iterations: self.max_iterations,
-            consecutive_iterations: additional.consecutive_iterations,
+            consecutive_iterations: self.consecutive_iterations,
             damping: self.damping,
-            sweep: parse_name(&self.sweep)?,
-            restart: usize::try_from(self.restart).unwrap_or(usize::MAX),
+            sweep: parse_name(self.sweep)?,
+            restart: self.restart,
             auto_correction: self.auto_correction,
             max_memory_bytes: self.max_memory_bytes,
         })
     }
 }
 
-impl EncodedStreamOptions {
-    pub(super) fn encode(stream: &StreamOptions) -> Self {
+impl<'a> StoredStreamOptions<'a> {
+    pub(super) fn new(stream: &'a StreamOptions) -> Self {
         let &StreamOptions {
-            name,
+            name: _,
             persistent,
             request_digest,
             ref follow,
@@ -129,7 +134,7 @@ impl EncodedStreamOptions {
             live,
             ref feeds,
             cost_aggregation,
-            agent_time_to_live: _,
+            agent_time_to_live,
             swarm_enabled,
             swarm_agreement,
             verification_enabled,
@@ -137,11 +142,10 @@ impl EncodedStreamOptions {
         } = stream;
 
         Self {
-            name,
             persistent,
             request_digest,
-            follow: follow.clone(),
-            time_budget,
+            follow: follow.as_ref().map(StoredFollow::new),
+            time_budget: time_budget.map(Into::into),
             max_x_partial_entries: match max_x_partial_entries {
                 PartialXLimit::All => None,
                 PartialXLimit::AtMost(entries) => Some(entries),
@@ -151,52 +155,69 @@ impl EncodedStreamOptions {
                 UpdateEvery::Every(iterations) => Some(iterations),
             },
             include_solution,
-            flush_interval,
-            linger,
+            flush_interval: flush_interval.map(Into::into),
+            linger: linger.map(Into::into),
             live,
-            feeds: feeds.clone(),
-            cost_aggregation,
+            feeds: feeds.iter().map(StoredCursor::new).collect(),
+            cost_aggregation: cost_aggregation.as_str(),
+            agent_time_to_live: agent_time_to_live.map(Into::into),
             swarm_enabled,
             swarm_agreement,
             verification_enabled,
-            verification_interval: verification_interval.unwrap_or(DEFAULT_INTERVAL),
+            verification_interval,
         }
     }
 
-    pub(super) fn decode(self, additional: &AdditionalOptions) -> StreamOptions {
-        StreamOptions {
-            name: self.name,
+    pub(super) fn decode(self, name: Option<SessionName>) -> Result<StreamOptions, RecordError> {
+        Ok(StreamOptions {
+            name,
             persistent: self.persistent,
             request_digest: self.request_digest,
-            follow: self.follow,
-            time_budget: self.time_budget,
+            follow: self.follow.map(StoredFollow::decode),
+            time_budget: self.time_budget.map(Into::into),
             max_x_partial_entries: self
                 .max_x_partial_entries
                 .map_or(PartialXLimit::All, PartialXLimit::AtMost),
             update_every: self.update_every.map_or(UpdateEvery::Auto, UpdateEvery::Every),
             include_solution: self.include_solution,
-            flush_interval: self.flush_interval,
-            linger: self.linger,
+            flush_interval: self.flush_interval.map(Into::into),
+            linger: self.linger.map(Into::into),
             live: self.live,
-            feeds: self.feeds,
-            cost_aggregation: self.cost_aggregation,
-            agent_time_to_live: additional.agent_time_to_live,
+            feeds: self.feeds.into_iter().map(StoredCursor::decode).collect::<Result<_, _>>()?,
+            cost_aggregation: parse_name(self.cost_aggregation)?,
+            agent_time_to_live: self.agent_time_to_live.map(Into::into),
             swarm_enabled: self.swarm_enabled,
             swarm_agreement: self.swarm_agreement,
             verification_enabled: self.verification_enabled,
-            verification_interval: additional
-                .has_explicit_verification_interval
-                .then_some(self.verification_interval),
-        }
+            verification_interval: self.verification_interval,
+        })
     }
 }
 
-impl AdditionalOptions {
-    pub(super) fn encode(options: &Options, stream: &StreamOptions) -> Self {
-        Self {
-            agent_time_to_live: stream.agent_time_to_live,
-            consecutive_iterations: options.consecutive_iterations,
-            has_explicit_verification_interval: stream.verification_interval.is_some(),
+impl<'a> StoredFollow<'a> {
+    fn new(follow: &'a Follow) -> Self {
+        match follow {
+            Follow::All => Self::All,
+            Follow::Entries(indices) => Self::Entries { indices: Array::borrowed(indices) },
+            &Follow::Largest { include_solution } => Self::Largest { include_solution },
+            Follow::Progress => Self::Progress,
+            Follow::Labeled { indices, labels } => Self::Labeled {
+                indices: Array::borrowed(indices),
+                labels: labels.iter().map(String::as_str).collect(),
+            },
+        }
+    }
+
+    fn decode(self) -> Follow {
+        match self {
+            Self::All => Follow::All,
+            Self::Entries { indices } => Follow::Entries(indices.into_vec().into()),
+            Self::Largest { include_solution } => Follow::Largest { include_solution },
+            Self::Progress => Follow::Progress,
+            Self::Labeled { indices, labels } => Follow::Labeled {
+                indices: indices.into_vec().into(),
+                labels: labels.into_iter().map(String::from).collect(),
+            },
         }
     }
 }

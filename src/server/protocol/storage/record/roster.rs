@@ -1,14 +1,32 @@
 //! The record that holds a tenant's registered agents.
 
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteArray;
+use weir_policy::ids::PublicKey;
 use weir_policy::roster::Roster;
 
-use super::RecordError;
-use super::envelope::{KIND_ROSTER, decode_record, encode_record};
+use super::envelope::{Header, KIND_ROSTER, decode_record, encode_record, is_format_16};
+use super::{RecordError, format_16};
+
+#[derive(Serialize, Deserialize)]
+struct StoredRoster<'a> {
+    #[serde(borrow)]
+    agents: Vec<RegisteredAgent<'a>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct RegisteredAgent<'a> {
+    name: &'a str,
+    public_key: ByteArray<32>,
+}
 
 /// Encodes a tenant's roster of agents, for stores that hold it as a single record. O(agents).
 pub fn roster_to_bytes(roster: &Roster) -> Vec<u8> {
-    let size_hint = 64 * roster.0.len();
-    encode_record(KIND_ROSTER, roster, size_hint)
+    let agents =
+        roster.0.iter().map(|(name, key)| RegisteredAgent { name, public_key: key.0.into() });
+    let stored = StoredRoster { agents: agents.collect() };
+    let size_hint = 80 * roster.0.len();
+    encode_record(KIND_ROSTER, &Header::default(), &stored, size_hint)
 }
 
 /// Decodes a record written by [`roster_to_bytes`]. O(agents).
@@ -16,5 +34,12 @@ pub fn roster_to_bytes(roster: &Roster) -> Vec<u8> {
 /// # Errors
 /// See [`RecordError`].
 pub fn roster_from_bytes(bytes: &[u8]) -> Result<Roster, RecordError> {
-    decode_record(KIND_ROSTER, bytes)
+    if is_format_16(bytes) {
+        return format_16::decode_roster(bytes);
+    }
+    let (_, StoredRoster { agents }) = decode_record(KIND_ROSTER, None, bytes)?;
+    let keys = agents
+        .into_iter()
+        .map(|agent| (agent.name.to_owned(), PublicKey(agent.public_key.into_array())));
+    Ok(Roster(keys.collect()))
 }

@@ -1,57 +1,56 @@
-//! The layout of a session's record: its identity, its options and a checkpoint.
-
-use std::borrow::Cow;
+//! The record of a session: its identity, its options and a checkpoint.
 
 use serde::{Deserialize, Serialize};
 use weir_policy::access::Tenant;
 use weir_policy::epochs::EpochHistory;
-use weir_policy::idempotency::{AppliedUpdate, IdempotencyTable, RecentIds, Watermark};
 use weir_policy::ids::{SessionId, SessionName, SystemVersion};
 use weir_policy::names::NameKey;
-use weir_policy::reports::Reports;
-use weir_solver::{CsrMatrix, Network};
+use weir_solver::{CsrMatrix, Network, NetworkDefinition};
 
-use super::envelope::{KIND_SESSION, decode_record, encode_record, unchecked_payload};
-use super::options::{AdditionalOptions, EncodedOptions, EncodedStreamOptions};
-use super::{Checkpoint, RecordError, SessionRecord};
+use super::agents::StoredAgents;
+use super::envelope::{
+    Header, Identity, KIND_SESSION, decode_record, encode_record, intact_identity, is_format_16,
+};
+use super::keys::StoredKeys;
+use super::network::StoredNetwork;
+use super::options::{StoredOptions, StoredStreamOptions};
+use super::values::Array;
+use super::{Checkpoint, RecordError, SessionRecord, format_16};
 use crate::values::timestamp::Timestamp;
 
 #[derive(Serialize, Deserialize)]
-struct EncodedSession<'a> {
-    session: u128,
-    tenant: Cow<'a, str>,
+struct StoredSession<'a> {
+    /// This field and the next are in microseconds since the Unix epoch.
     opened_at: i64,
     last_activity: i64,
     is_attached: bool,
-    options: EncodedOptions<'a>,
-    stream: EncodedStreamOptions,
-    version: u64,
-    /// This field and the next two are `A` in CSR form.
-    pointers: Cow<'a, [u32]>,
-    indices: Cow<'a, [u32]>,
-    values: Cow<'a, [f64]>,
-    b: Cow<'a, [f64]>,
-    network: Option<Cow<'a, Network>>,
-    x: Cow<'a, [f64]>,
-    /// This field and the next two are the parts of the [`IdempotencyTable`].
-    sequences: Vec<(Cow<'a, str>, u64, AppliedUpdate)>,
-    watermarks: Vec<(Cow<'a, str>, Watermark)>,
-    ids: Cow<'a, RecentIds>,
-    reports: Cow<'a, Reports>,
-    epochs: Cow<'a, EpochHistory>,
-    additional_options: AdditionalOptions,
+    #[serde(borrow)]
+    options: StoredOptions<'a>,
+    stream: StoredStreamOptions<'a>,
+    epochs: StoredEpochs,
+    checkpoint: StoredCheckpoint<'a>,
 }
 
-/// The fields of an [`EncodedSession`] up to its name.
-#[derive(Deserialize)]
-struct EncodedHead<'a> {
-    session: u128,
-    tenant: Cow<'a, str>,
-    _opened_at: i64,
-    _last_activity: i64,
-    _is_attached: bool,
-    _options: EncodedOptions<'a>,
-    name: Option<SessionName>,
+#[derive(Serialize, Deserialize)]
+struct StoredEpochs {
+    survivors: Array<'static, u64>,
+    oldest: u64,
+    current: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredCheckpoint<'a> {
+    version: u64,
+    /// This field and the next two are `A` in CSR form.
+    row_pointers: Array<'a, u32>,
+    col_indices: Array<'a, u32>,
+    values: Array<'a, f64>,
+    b: Array<'a, f64>,
+    x: Array<'a, f64>,
+    #[serde(borrow)]
+    network: Option<StoredNetwork<'a>>,
+    idempotency_keys: StoredKeys<'a>,
+    agents: StoredAgents<'a>,
 }
 
 impl SessionRecord {
@@ -69,41 +68,23 @@ impl SessionRecord {
             epochs,
             checkpoint,
         } = self;
-        let Checkpoint { matrix, b, network, x, version, accepted, reports } = checkpoint;
+        let name = stream.name.as_ref().map(SessionName::as_str);
+        let identity = Some(Identity::new(*session, tenant.as_str(), name));
+        let header = Header { identity, ..Header::of_session(*session) };
 
-        let pointers = matrix.indptr().into_raw_storage().into();
-        let sequences =
-            accepted.sequences().map(|(node, sequence, applied)| (node.into(), sequence, applied));
-        let sequences = sequences.collect();
-        let watermarks =
-            accepted.watermarks().map(|(node, watermark)| (Cow::from(node), watermark));
-        let watermarks = watermarks.collect();
-
-        let encoded = EncodedSession {
-            session: session.bits(),
-            tenant: tenant.as_str().into(),
+        let network = checkpoint.network.as_ref().map(Network::definition);
+        let stored = StoredSession {
             opened_at: opened_at.unix_microseconds,
             last_activity: last_activity.unix_microseconds,
             is_attached: *is_attached,
-            options: EncodedOptions::encode(options),
-            stream: EncodedStreamOptions::encode(stream),
-            version: version.0,
-            pointers,
-            indices: matrix.indices().into(),
-            values: matrix.data().into(),
-            b: b.into(),
-            network: network.as_ref().map(Cow::Borrowed),
-            x: x.into(),
-            sequences,
-            watermarks,
-            ids: Cow::Borrowed(accepted.ids()),
-            reports: Cow::Borrowed(reports),
-            epochs: Cow::Borrowed(epochs),
-            additional_options: AdditionalOptions::encode(options, stream),
+            options: StoredOptions::new(options),
+            stream: StoredStreamOptions::new(stream),
+            epochs: StoredEpochs::new(epochs),
+            checkpoint: StoredCheckpoint::new(checkpoint, network.as_ref()),
         };
 
-        let size_hint = 16 * matrix.nnz() + 24 * b.len() + 1_024;
-        encode_record(KIND_SESSION, &encoded, size_hint)
+        let size_hint = 12 * checkpoint.matrix.nnz() + 20 * checkpoint.b.len() + 2_048;
+        encode_record(KIND_SESSION, &header, &stored, size_hint)
     }
 
     /// Decodes a record written by [`to_bytes`](Self::to_bytes), and checks that it belongs to
@@ -112,69 +93,106 @@ impl SessionRecord {
     /// # Errors
     /// See [`RecordError`].
     pub fn from_bytes(session: SessionId, bytes: &[u8]) -> Result<Self, RecordError> {
-        let encoded: EncodedSession<'_> = decode_record(KIND_SESSION, bytes)?;
-        if encoded.session != session.bits() {
-            return Err(RecordError::WrongKindOrSession);
+        if is_format_16(bytes) {
+            return format_16::decode_session(session, bytes);
         }
-        Self::decode(encoded)
-    }
-
-    /// Returns the tenant and the name, or else the internal ID, in a record that may be damaged.
-    /// The checksum is ignored, so the result may be wrong.
-    pub fn peek_name(session: SessionId, bytes: &[u8]) -> Option<NameKey> {
-        let payload = unchecked_payload(bytes)?;
-        let (head, _) = postcard::take_from_bytes::<EncodedHead<'_>>(payload).ok()?;
-        if head.session != session.bits() {
-            return None;
-        }
-        let name = head.name.unwrap_or(session.into());
-        Some(NameKey { tenant: Tenant::new(&head.tenant), name })
-    }
-
-    fn decode(encoded: EncodedSession<'_>) -> Result<Self, RecordError> {
-        // `CsrMatrix` allows an offset, which the solver's kernels do not expect.
-        if encoded.pointers.first() != Some(&0) {
-            return Err(RecordError::Malformed("the first row pointer is not 0".to_owned()));
-        }
-
-        let n = encoded.b.len();
-        let [pointers, indices] = [encoded.pointers, encoded.indices].map(Cow::into_owned);
-        let matrix = CsrMatrix::try_new((n, n), pointers, indices, encoded.values.into_owned());
-        let matrix = matrix.map_err(|(.., error)| RecordError::Malformed(error.to_string()))?;
-
-        let x = encoded.x.into_owned();
-        if x.len() != n {
-            return Err(RecordError::Malformed(format!(
-                "`x` has length {}, expected {n}",
-                x.len()
-            )));
-        }
-
-        let sequences = encoded
-            .sequences
-            .iter()
-            .map(|(node, sequence, applied)| (&**node, *sequence, *applied));
-        let watermarks = encoded.watermarks.iter().map(|(node, watermark)| (&**node, *watermark));
-        let checkpoint = Checkpoint {
-            matrix,
-            b: encoded.b.into_owned(),
-            network: encoded.network.map(Cow::into_owned),
-            x,
-            version: SystemVersion(encoded.version),
-            accepted: IdempotencyTable::from_parts(sequences, watermarks, encoded.ids.into_owned()),
-            reports: encoded.reports.into_owned(),
-        };
+        let (header, stored): (_, StoredSession<'_>) =
+            decode_record(KIND_SESSION, Some(session), bytes)?;
+        let Identity { tenant, name, .. } =
+            header.identity.ok_or_else(|| RecordError::malformed("`identity` is missing"))?;
+        let name = name.map(parse_session_name).transpose()?;
 
         Ok(Self {
-            session: SessionId::from_bits(encoded.session),
-            tenant: Tenant::new(&encoded.tenant),
-            opened_at: Timestamp { unix_microseconds: encoded.opened_at },
-            last_activity: Timestamp { unix_microseconds: encoded.last_activity },
-            is_attached: encoded.is_attached,
-            options: encoded.options.decode(&encoded.additional_options)?,
-            stream: encoded.stream.decode(&encoded.additional_options),
-            epochs: encoded.epochs.into_owned(),
-            checkpoint,
+            session,
+            tenant: Tenant::new(tenant),
+            opened_at: Timestamp { unix_microseconds: stored.opened_at },
+            last_activity: Timestamp { unix_microseconds: stored.last_activity },
+            is_attached: stored.is_attached,
+            options: stored.options.decode()?,
+            stream: stored.stream.decode(name)?,
+            epochs: stored.epochs.decode(),
+            checkpoint: stored.checkpoint.decode()?,
         })
     }
+
+    /// Returns the tenant and the name, or else the internal ID, in a record that may be damaged or
+    /// need an unknown feature. Returns `None` rather than a damaged name. O(1), except in format 16,
+    /// where only the checksum of the whole record covers the name.
+    pub fn peek_name(session: SessionId, bytes: &[u8]) -> Option<NameKey> {
+        let (tenant, name) = match intact_identity(session, bytes) {
+            Some(found) => (Tenant::new(found.tenant), found.name.and_then(SessionName::new)),
+            None => {
+                let record = format_16::decode_session(session, bytes).ok()?;
+                (record.tenant, record.stream.name)
+            }
+        };
+        Some(NameKey { tenant, name: name.unwrap_or(session.into()) })
+    }
+}
+
+impl StoredEpochs {
+    fn new(&EpochHistory { ref survivors, oldest, current }: &EpochHistory) -> Self {
+        Self { survivors: survivors.iter().map(|version| version.0).collect(), oldest, current }
+    }
+
+    fn decode(self) -> EpochHistory {
+        let Self { survivors, oldest, current } = self;
+        let survivors = survivors.into_vec().into_iter().map(SystemVersion).collect();
+        EpochHistory { survivors, oldest, current }
+    }
+}
+
+impl<'a> StoredCheckpoint<'a> {
+    /// `network` is the definition of the checkpoint's network.
+    fn new(checkpoint: &'a Checkpoint, network: Option<&'a NetworkDefinition>) -> Self {
+        let Checkpoint { matrix, b, network: _, x, version, accepted, reports } = checkpoint;
+        Self {
+            version: version.0,
+            row_pointers: Array::borrowed(matrix.indptr().into_raw_storage()),
+            col_indices: Array::borrowed(matrix.indices()),
+            values: Array::borrowed(matrix.data()),
+            b: Array::borrowed(b),
+            x: Array::borrowed(x),
+            network: network.map(StoredNetwork::new),
+            idempotency_keys: StoredKeys::new(accepted),
+            agents: StoredAgents::new(reports),
+        }
+    }
+
+    fn decode(self) -> Result<Checkpoint, RecordError> {
+        let order = self.b.len();
+        Ok(Checkpoint {
+            matrix: square_matrix(
+                order,
+                self.row_pointers.into_vec(),
+                self.col_indices.into_vec(),
+                self.values.into_vec(),
+            )?,
+            b: self.b.into_vec(),
+            network: self.network.map(|network| network.decode(order)).transpose()?,
+            x: self.x.into_column(order)?,
+            version: SystemVersion(self.version),
+            accepted: self.idempotency_keys.decode()?,
+            reports: self.agents.decode()?,
+        })
+    }
+}
+
+/// Validates the arrays of a matrix in CSR form.
+pub(super) fn square_matrix(
+    order: usize,
+    row_pointers: Vec<u32>,
+    col_indices: Vec<u32>,
+    values: Vec<f64>,
+) -> Result<CsrMatrix, RecordError> {
+    // `CsrMatrix` allows an offset, which the solver's kernels do not expect.
+    if row_pointers.first() != Some(&0) {
+        return Err(RecordError::malformed("the first row pointer is not 0"));
+    }
+    CsrMatrix::try_new((order, order), row_pointers, col_indices, values)
+        .map_err(|(.., error)| RecordError::malformed(error))
+}
+
+pub(super) fn parse_session_name(name: &str) -> Result<SessionName, RecordError> {
+    SessionName::try_from(name.to_owned()).map_err(RecordError::malformed)
 }

@@ -1,72 +1,157 @@
-//! The layout of a record of updates in a session's log.
+//! The record of updates in a session's log.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use weir_policy::ids::{SessionId, SystemVersion, UpdateSource};
-use weir_policy::reports::CostReport;
+use weir_policy::ids::{SessionId, SystemVersion, UpdateKey, UpdateSource};
+use weir_solver::Update;
 use weir_solver::advanced::UpdateParts;
 
-use super::envelope::{KIND_UPDATES, decode_record, encode_record};
-use super::{RecordError, UpdateRecord};
+use super::edits::{StoredAssignments, StoredEdits};
+use super::envelope::{Header, KIND_UPDATES, decode_record, encode_record, is_format_16};
+use super::feeds::StoredCursor;
+use super::network_edits::StoredNetworkEdits;
+use super::report::StoredReport;
+use super::{RecordError, UpdateRecord, format_16};
+use crate::feeds::FeedCursor;
 
-#[derive(Serialize, Deserialize)]
-struct EncodedUpdates<'a> {
-    session: u128,
-    updates: Vec<EncodedUpdate<'a>>,
+/// The contents of one record in a session's log.
+#[derive(Debug, Clone, PartialEq)]
+pub struct LoggedUpdates {
+    pub updates: Vec<UpdateRecord>,
+    /// The session's feed cursors as of the last update. Empty if none has moved.
+    pub cursors: Vec<FeedCursor>,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct EncodedUpdate<'a> {
+struct StoredUpdates<'a> {
+    #[serde(borrow)]
+    updates: Vec<StoredUpdate<'a>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    cursors: Vec<StoredCursor<'a>>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct StoredUpdate<'a> {
+    /// 0 in a feed.
     version: u64,
-    source: Option<UpdateSource>,
-    delta: UpdateParts<'a>,
-    report: Option<Cow<'a, CostReport>>,
+    #[serde(borrow, skip_serializing_if = "Option::is_none")]
+    source: Option<StoredSource<'a>>,
+    #[serde(skip_serializing_if = "StoredEdits::is_empty")]
+    b: StoredEdits,
+    #[serde(skip_serializing_if = "StoredEdits::is_empty")]
+    entries: StoredEdits,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    assignments: Option<Box<StoredAssignments>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    network: Option<Box<StoredNetworkEdits<'a>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    report: Option<Box<StoredReport<'a>>>,
 }
 
-impl UpdateRecord {
-    /// Encodes consecutive updates of a session as one record. O(edits).
-    pub fn to_bytes(session: SessionId, updates: &[Self]) -> Vec<u8> {
-        let edits: usize = updates.iter().map(|update| update.delta.len()).sum();
-        let updates = updates.iter().map(EncodedUpdate::encode).collect();
-        let encoded = EncodedUpdates { session: session.bits(), updates };
-        let size_hint = 24 * edits + 64;
-        encode_record(KIND_UPDATES, &encoded, size_hint)
-    }
-
-    /// Decodes a record written by [`to_bytes`](Self::to_bytes), and checks that it belongs to
-    /// `session`. O(edits).
-    ///
-    /// # Errors
-    /// See [`RecordError`].
-    pub fn from_bytes(session: SessionId, bytes: &[u8]) -> Result<Vec<Self>, RecordError> {
-        let encoded: EncodedUpdates<'_> = decode_record(KIND_UPDATES, bytes)?;
-        if encoded.session != session.bits() {
-            return Err(RecordError::WrongKindOrSession);
-        }
-        Ok(encoded.updates.into_iter().map(EncodedUpdate::decode).collect())
-    }
+/// It has either a `sequence` or an `id`.
+#[derive(Serialize, Deserialize)]
+struct StoredSource<'a> {
+    sender: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sequence: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sent_at: Option<i64>,
 }
 
-impl<'a> EncodedUpdate<'a> {
-    pub(super) fn encode(update: &'a UpdateRecord) -> Self {
-        let UpdateRecord { delta, translated: _, report, source, version } = update;
+/// Encodes consecutive updates of a session as one record. It includes the session's feed `cursors`,
+/// so that both are persisted atomically. O(edits).
+pub fn updates_to_bytes(
+    session: SessionId,
+    updates: &[UpdateRecord],
+    cursors: &[FeedCursor],
+) -> Vec<u8> {
+    let stored = StoredUpdates {
+        updates: updates.iter().map(StoredUpdate::from_record).collect(),
+        cursors: cursors.iter().map(StoredCursor::new).collect(),
+    };
+    let edits: usize = updates.iter().map(|update| update.delta.len()).sum();
+    let size_hint = 17 * edits + 128 * (updates.len() + cursors.len()) + 64;
+    encode_record(KIND_UPDATES, &Header::of_session(session), &stored, size_hint)
+}
+
+/// Decodes a record written by [`updates_to_bytes`], and checks that it belongs to `session`.
+/// O(edits).
+///
+/// # Errors
+/// See [`RecordError`].
+pub fn updates_from_bytes(session: SessionId, bytes: &[u8]) -> Result<LoggedUpdates, RecordError> {
+    if is_format_16(bytes) {
+        return format_16::decode_updates(session, bytes);
+    }
+    let (_, StoredUpdates { updates, cursors }) =
+        decode_record(KIND_UPDATES, Some(session), bytes)?;
+    Ok(LoggedUpdates {
+        updates: updates.into_iter().map(StoredUpdate::decode).collect::<Result<_, _>>()?,
+        cursors: cursors.into_iter().map(StoredCursor::decode).collect::<Result<_, _>>()?,
+    })
+}
+
+impl<'a> StoredUpdate<'a> {
+    pub(super) fn new(update: &'a Update, source: Option<&'a UpdateSource>) -> Self {
+        let UpdateParts { b, entries, assignments, network: _ } = update.parts();
         Self {
-            version: version.0,
-            source: source.clone(),
-            delta: delta.parts(),
-            report: report.as_deref().map(Cow::Borrowed),
+            version: 0,
+            source: source.map(StoredSource::new),
+            b: StoredEdits::of_b(&b),
+            entries: StoredEdits::of_entries(&entries),
+            assignments: assignments.as_deref().map(StoredAssignments::new).map(Box::new),
+            network: update.network_edits().map(StoredNetworkEdits::new).map(Box::new),
+            report: None,
         }
     }
 
-    pub(super) fn decode(self) -> UpdateRecord {
-        UpdateRecord {
-            delta: Arc::new(self.delta.into()),
+    fn from_record(record: &'a UpdateRecord) -> Self {
+        let UpdateRecord { delta, translated: _, report, source, version } = record;
+        let mut stored = Self::new(delta, source.as_ref());
+        stored.version = version.0;
+        stored.report = report.as_deref().map(StoredReport::new).map(Box::new);
+        stored
+    }
+
+    pub(super) fn decode(self) -> Result<UpdateRecord, RecordError> {
+        let network = self.network.map(|edits| edits.decode()).transpose()?;
+        let assignments = self.assignments.map(|assignments| assignments.decode()).transpose()?;
+        let parts = UpdateParts {
+            b: self.b.into_b()?.into(),
+            entries: self.entries.into_entries()?.into(),
+            network: network.map(Cow::Owned),
+            assignments: assignments.map(Cow::Owned),
+        };
+        Ok(UpdateRecord {
+            delta: Arc::new(parts.into()),
             translated: None,
-            report: self.report.map(|report| Box::new(report.into_owned())),
-            source: self.source,
+            report: self.report.map(|report| report.decode().map(Box::new)).transpose()?,
+            source: self.source.map(StoredSource::decode).transpose()?,
             version: SystemVersion(self.version),
-        }
+        })
+    }
+}
+
+impl<'a> StoredSource<'a> {
+    fn new(UpdateSource { node, key, sent_at }: &'a UpdateSource) -> Self {
+        let (sequence, id) = match key {
+            UpdateKey::Sequence(sequence) => (Some(*sequence), None),
+            UpdateKey::Id(id) => (None, Some(&**id)),
+        };
+        Self { sender: node, sequence, id, sent_at: *sent_at }
+    }
+
+    fn decode(self) -> Result<UpdateSource, RecordError> {
+        let key = match (self.sequence, self.id) {
+            (Some(sequence), None) => UpdateKey::Sequence(sequence),
+            (None, Some(id)) => UpdateKey::Id(id.into()),
+            _ => return Err(RecordError::malformed("expected either `sequence` or `id`")),
+        };
+        Ok(UpdateSource { node: self.sender.to_owned(), key, sent_at: self.sent_at })
     }
 }

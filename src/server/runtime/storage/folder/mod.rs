@@ -32,16 +32,15 @@ use sessions::Sessions;
 use weir_policy::access::Tenant;
 use weir_policy::ids::SessionId;
 use weir_policy::roster::{Roster, RosterChange};
-use weir_protocol::storage::record::{
-    FORMAT_VERSION, RecordError, roster_from_bytes, roster_to_bytes,
-};
+use weir_protocol::storage::record::{RecordError, roster_from_bytes, roster_to_bytes};
 
 use crate::clock::Clock;
 use crate::feed_log::FeedLog;
+use crate::storage::layout::FOLDER_LAYOUTS;
 use crate::storage::local_feeds::LocalFeeds;
 use crate::storage::{
     AcquireOutcome, SharedSecret, Storage, StorageError, StorageWrite, StoredSession,
-    WriteFailures, check_format, fail_all,
+    WriteFailures, fail_all,
 };
 
 // The names of the files in the folder that hold no sessions.
@@ -129,9 +128,7 @@ impl FolderStorage {
             .create(folder)
             .and_then(|()| File::open(folder.join(".."))?.sync_all())
             .map_err(StorageError::new)?;
-        if self.has_format_file {
-            self.check_format()?;
-        }
+        let needs_mark = self.has_format_file && self.layout()? != Some(FOLDER_LAYOUTS.current());
 
         let file = self.disk.open_or_create(LOCK).map_err(StorageError::new)?;
         file.try_lock().map_err(|error| match error {
@@ -142,17 +139,17 @@ impl FolderStorage {
         })?;
         let lock = LockedFile(file);
 
-        if self.has_format_file && !self.disk.path(FORMAT).exists() {
-            let version = format!("{FORMAT_VERSION}\n");
+        if needs_mark {
+            let version = format!("{}\n", FOLDER_LAYOUTS.current());
             self.disk.replace(FORMAT, version.as_bytes()).map_err(StorageError::new)?;
         }
         Ok(lock)
     }
 
-    /// Checks that the folder has the current format, or no sessions and no format yet.
-    fn check_format(&self) -> Result<(), StorageError> {
+    /// Returns the layout of the folder, or `None` if it is new. Fails for one that cannot be opened.
+    fn layout(&self) -> Result<Option<u8>, StorageError> {
         match std::fs::read_to_string(self.disk.path(FORMAT)) {
-            Ok(found) => return check_format(&found),
+            Ok(found) => return FOLDER_LAYOUTS.check(&found).map(Some),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(StorageError::new(error)),
         }
@@ -165,7 +162,7 @@ impl FolderStorage {
                  put that file back, use the version of weir that wrote them, or change `--store`",
             ));
         }
-        Ok(())
+        Ok(None)
     }
 }
 
@@ -199,8 +196,8 @@ impl Storage for FolderStorage {
         let name = format!("agents-{}", blake3::hash(tenant.as_str().as_bytes()));
         self.ensure_open()?;
 
-        let unreadable = |error| {
-            if let RecordError::UnsupportedFormat { .. } = error {
+        let unreadable = |error: RecordError| {
+            if error.is_unsupported() {
                 return StorageError::new(format!("agent list `{name}`: {error}"));
             }
             StorageError::new(format!(

@@ -4,26 +4,51 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use weir_protocol::storage::record::FORMAT_VERSION;
+use ::redis::Cmd;
 
 use super::connection::{RedisConnection, parse_reply, script};
 use super::leases::Nodes;
-use crate::storage::{StorageError, check_format};
+use crate::storage::StorageError;
+use crate::storage::layout::REDIS_LAYOUTS;
 
 /// Timeout for probing whether another server is running at this node's address.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Returns the store's format version, which is set first if there is none, even if Redis is full.
+/// Returns the store's layout. It is first set to `ARGV[1]` if there is none, or if it is `ARGV[2]`.
+/// The deletion lets that succeed even if Redis is full.
 const FORMAT: &str = "
-if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[1], ARGV[1]) end
-return redis.call('GET', KEYS[1])
+local found = redis.call('GET', KEYS[1])
+if found and found ~= ARGV[2] then return found end
+redis.call('DEL', KEYS[1])
+redis.call('SET', KEYS[1], ARGV[1])
+return ARGV[1]
 ";
 
-/// Marks an empty store with the current format, and fails if a store has another one.
+/// Marks the store with the current layout. Fails if this version cannot open it, or if a node of an
+/// earlier version still uses it, which could not take over the sessions of this one.
 pub(super) fn check_store_format(connection: &mut RedisConnection) -> Result<(), StorageError> {
-    let format =
-        connection.query(script(FORMAT, &["weir:format".to_owned()]).arg(FORMAT_VERSION))?;
-    check_format(&parse_reply::<String>(format)?)
+    let mark: String = parse_reply(connection.query(&mark_command(""))?)?;
+    if REDIS_LAYOUTS.check(&mark)? == REDIS_LAYOUTS.current() {
+        return Ok(());
+    }
+
+    let nodes = Nodes::parse(connection.query(&Nodes::read_command()))?;
+    let is_running =
+        |address: &&SocketAddr| nodes.valid(**address).is_some() && is_reachable(**address);
+    if let Some(address) = nodes.leases.keys().find(is_running) {
+        return Err(StorageError::new(format!(
+            "the node at {address} runs an earlier version of weir, with store format {mark}; stop \
+             all nodes of that version first"
+        )));
+    }
+    let mark: String = parse_reply(connection.query(&mark_command(&mark))?)?;
+    REDIS_LAYOUTS.check(&mark).map(drop)
+}
+
+fn mark_command(replaced: &str) -> Cmd {
+    let mut command = script(FORMAT, &["weir:format".to_owned()]);
+    command.arg(REDIS_LAYOUTS.current()).arg(replaced);
+    command
 }
 
 /// Fails if a running node already holds a lease for this node's address. A stale lease left by a
