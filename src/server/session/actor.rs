@@ -13,11 +13,13 @@ use tokio::sync::oneshot;
 use weir_policy::durability::{Durability, StoreActivity};
 use weir_policy::ids::{SessionId, SubscriptionId, WorkerId};
 use weir_policy::scheduling::{InlineBudget, Lane, QueueLength};
+use weir_protocol::stream::frame::EndReason;
 use weir_runtime::cancellable::Cancellable;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::environment::Environment;
 use weir_runtime::moment::Moment;
 use weir_runtime::seeded_bug::SeededBug;
+use weir_runtime::watched::Watched;
 use weir_solver::CancelToken;
 use weir_solver::advanced::SetupJob;
 use weir_stream::publisher::Publisher;
@@ -89,6 +91,8 @@ pub struct Session {
     id: SessionId,
     environment: Environment,
     stall_timeout: Duration,
+    /// Tells the watchdogs of the subscribers that the node is shutting down.
+    is_draining: Arc<Watched<bool>>,
     links: SessionLinks,
     state: State,
     publisher: Publisher,
@@ -130,6 +134,7 @@ impl Session {
         Self {
             id,
             stall_timeout: config.stall_timeout,
+            is_draining: Arc::default(),
             links,
             state: State::new(seed, context),
             publisher,
@@ -231,7 +236,9 @@ impl Session {
         let Subscribe { subscriber, audience, follow, from } = subscribe;
         let monitor = subscriber.monitor();
         let gone = ctx.address().recipient();
-        let watchdog = SubscriberWatchdog { session: self.id, subscription, monitor, gone };
+        let is_draining = Arc::clone(&self.is_draining);
+        let watchdog =
+            SubscriberWatchdog { session: self.id, subscription, monitor, gone, is_draining };
         actix_rt::spawn(watchdog.run(self.environment.clone(), self.stall_timeout));
         self.publisher.subscribe(subscription, subscriber, audience, follow, from);
     }
@@ -398,6 +405,10 @@ impl Handler<StopSession> for Session {
         StopSession(reason): StopSession,
         ctx: &mut Self::Context,
     ) -> Self::Result {
+        if reason == EndReason::Draining {
+            self.is_draining.replace(true);
+        }
+
         let (reply_to, stopped) = oneshot::channel();
         self.dispatch(Input::Stop { reason, reply_to }, ctx);
         Cancellable::new(async move {

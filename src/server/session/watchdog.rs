@@ -2,6 +2,7 @@
 //! it if it stalls.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Recipient;
@@ -10,9 +11,15 @@ use weir_policy::ids::{SessionId, SubscriptionId};
 use weir_runtime::environment::Environment;
 use weir_runtime::event::{Event, LeaveReason};
 use weir_runtime::measurement::Measurement;
+use weir_runtime::tasks::race;
+use weir_runtime::watched::Watched;
 use weir_stream::frame_channel::SubscriberMonitor;
 
 use crate::messages::SubscriberGone;
+
+/// The stall timeout while the node shuts down. It is short, because the next process waits for this
+/// one's port and store, and a subscriber of a live session can resume there.
+const DRAIN_STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Watches one subscriber's stream, disconnects it if it stalls, and notifies the session when the
 /// subscriber is gone.
@@ -21,12 +28,13 @@ pub(crate) struct SubscriberWatchdog {
     pub subscription: SubscriptionId,
     pub monitor: SubscriberMonitor,
     pub gone: Recipient<SubscriberGone>,
+    pub is_draining: Arc<Watched<bool>>,
 }
 
 impl SubscriberWatchdog {
     /// Runs until the subscriber leaves or stalls, then notifies the session.
     pub(crate) async fn run(self, environment: Environment, stall_timeout: Duration) {
-        let Self { session, subscription, monitor, gone } = self;
+        let Self { session, subscription, monitor, gone, is_draining } = self;
         let recorder = &environment.recorder;
         recorder.record(Event::SubscriberJoined { session, subscription });
 
@@ -46,7 +54,9 @@ impl SubscriberWatchdog {
                 recorder.measure(Measurement::SubscriberLag { is_slow });
             }
         };
-        let cause = wait_for_disconnect(&monitor, &environment, stall_timeout, on_check).await;
+        let drain = is_draining.wait_for(|is_draining| is_draining.then_some(()));
+        let cause =
+            wait_for_disconnect(&monitor, &environment, stall_timeout, drain, on_check).await;
 
         count_conflated();
         if was_slow {
@@ -58,8 +68,23 @@ impl SubscriberWatchdog {
 }
 
 /// Resolves when a subscriber leaves, or aborts it once it has made no progress for
-/// `stall_timeout`. Each check calls `on_check` with whether it has been blocked since the last one.
+/// `stall_timeout`, which is shortened when `drain` resolves. Each regular check calls `on_check` with
+/// whether the subscriber has been blocked since the last one.
 pub async fn wait_for_disconnect(
+    monitor: &SubscriberMonitor,
+    environment: &Environment,
+    stall_timeout: Duration,
+    drain: impl Future<Output = ()>,
+    on_check: impl FnMut(bool),
+) -> LeaveReason {
+    let during_drain = async {
+        drain.await;
+        watch_progress(monitor, environment, DRAIN_STALL_TIMEOUT, |_| {}).await
+    };
+    race(watch_progress(monitor, environment, stall_timeout, on_check), during_drain).await
+}
+
+async fn watch_progress(
     monitor: &SubscriberMonitor,
     environment: &Environment,
     stall_timeout: Duration,

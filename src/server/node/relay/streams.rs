@@ -214,11 +214,10 @@ impl Relay {
             call.detach();
             pending().await
         };
-        let cause = race(
-            forwarding,
-            wait_for_disconnect(&watch, environment, self.config.stall_timeout, |_| {}),
-        )
-        .await;
+        let drain = self.draining.started();
+        let disconnect =
+            wait_for_disconnect(&watch, environment, self.config.stall_timeout, drain, |_| {});
+        let cause = race(forwarding, disconnect).await;
         if cause == LeaveReason::Stalled {
             let subscription = SubscriptionId::RELAYED;
             environment.recorder.record(Event::SubscriberLeft { session, subscription, cause });
