@@ -8,6 +8,11 @@ function safetyVerdict() {
   const violated = simulation.invariants.find(invariant => invariant.violations);
   if (violated) return { headline: 'Invariant violated', detail: failure?.invariant ?? violated.code, style: 'error' };
 
+  if (simulation.losses) {
+    const detail = `No invariant was violated, but ${simulation.losses.summary}.`;
+    return { headline: 'Acknowledged data lost', detail, style: 'error' };
+  }
+
   const checks = simulation.invariants.reduce((sum, invariant) => sum + invariant.checks, 0);
   const detail = `${plural(simulation.invariants.length, 'invariant')}, ${plural(checks, 'check')}`;
   return { headline: 'All invariants held', detail, style: 'ok' };

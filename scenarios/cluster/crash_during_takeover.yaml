@@ -3,7 +3,7 @@
 name: a node crashes during a takeover
 time_limit: 30 s
 nodes: 3
-node: { store: { durability: sync, latency: 500us, lease: 300 ms } }
+node: { store: { latency: 500us, lease: 300 ms } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 5 }

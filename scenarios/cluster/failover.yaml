@@ -5,7 +5,7 @@ time_limit: 2 s
 nodes: 3
 node:
   workers: 1
-  store: { durability: sync, latency: 500us, lease: 300 ms }
+  store: { latency: 500us, lease: 300 ms }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 9 }

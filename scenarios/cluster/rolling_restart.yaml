@@ -3,7 +3,7 @@
 name: a rolling restart
 time_limit: 30 s
 nodes: 4
-node: { store: { durability: sync, latency: 500us, lease: 300 ms } }
+node: { store: { latency: 500us, lease: 300 ms } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 5 }

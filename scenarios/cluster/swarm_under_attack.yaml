@@ -5,7 +5,7 @@ time_limit: 60 s
 nodes: 4
 validators: true
 node:
-  store: { durability: sync, latency: 500us, lease: 300 ms }
+  store: { latency: 500us, lease: 300 ms }
 sessions:
   - name: grid
     system: { kind: ieee118 }

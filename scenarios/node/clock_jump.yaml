@@ -5,7 +5,7 @@ name: wall-clock jumps do not affect recovery
 time_limit: 20 s
 node:
   workers: 1
-  store: { durability: sync, latency: 300us }
+  store: { latency: 300us }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 9 }

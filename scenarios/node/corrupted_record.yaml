@@ -4,7 +4,7 @@ name: a corrupted record is never restored
 time_limit: 20 s
 node:
   workers: 1
-  store: { durability: sync, latency: 300us }
+  store: { latency: 300us }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 9 }

@@ -5,7 +5,7 @@ name: a temporary store outage
 time_limit: 60 s
 node:
   workers: 1
-  store: { durability: sync, latency: 300us }
+  store: { latency: 300us }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 9 }

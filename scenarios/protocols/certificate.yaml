@@ -5,7 +5,7 @@ name: A certificate
 time_limit: 10 s
 nodes: 4
 validators: true
-node: { store: { durability: sync, latency: 500us, lease: 300 ms } }
+node: { store: { latency: 500us, lease: 300 ms } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 3 }

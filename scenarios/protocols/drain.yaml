@@ -3,7 +3,7 @@
 name: A drain
 time_limit: 10 s
 nodes: 2
-node: { store: { durability: sync, latency: 500us, lease: 300 ms } }
+node: { store: { latency: 500us, lease: 300 ms } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 3 }

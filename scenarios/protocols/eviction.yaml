@@ -2,7 +2,7 @@
 # restores it in a new epoch.
 name: Eviction and restore
 time_limit: 60 s
-node: { idle_timeout: 12 s, store: { durability: sync, latency: 500us } }
+node: { idle_timeout: 12 s, store: { latency: 500us } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 3 }

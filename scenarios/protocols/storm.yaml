@@ -2,7 +2,7 @@
 # The others queue in the stream until that is durable, and then go to the session as one batch.
 name: A cost storm
 time_limit: 10 s
-node: { store: { durability: sync, latency: 10 ms } }
+node: { store: { latency: 10 ms } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 3 }

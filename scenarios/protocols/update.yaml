@@ -2,7 +2,7 @@
 # acknowledged. Subscribers receive the new state without waiting for the store.
 name: An update
 time_limit: 10 s
-node: { store: { durability: sync, latency: 500us } }
+node: { store: { latency: 500us } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 3 }

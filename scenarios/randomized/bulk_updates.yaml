@@ -9,7 +9,7 @@ node:
   workers: 2
   heavy_workers: 1
   picoseconds_per_nonzero: 100000
-  store: { durability: sync, latency: 500us, lease: 300 ms }
+  store: { latency: 500us, lease: 300 ms }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 4 }

@@ -10,7 +10,7 @@ node:
   workers: 1
   heavy_workers: 1
   picoseconds_per_nonzero: 100000
-  store: { durability: sync, latency: 500us, lease: 300 ms }
+  store: { latency: 500us, lease: 300 ms }
 sessions:
   # The first owner is Byzantine.
   - name: grid

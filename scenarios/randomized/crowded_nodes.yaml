@@ -8,7 +8,7 @@ node:
   heavy_workers: 1
   memory_limit: 42000
   picoseconds_per_nonzero: 100000
-  store: { durability: sync, latency: 500us, bandwidth: 1000000, lease: 300 ms }
+  store: { latency: 500us, bandwidth: 1000000, lease: 300 ms }
 sessions:
   - name: first
     system: { kind: diagonally_dominant, unknowns: 30, nonzeros: 120 }

@@ -6,7 +6,7 @@ nodes: 3
 node:
   workers: 1
   heavy_workers: 1
-  store: { durability: sync, latency: 500us, lease: 300 ms }
+  store: { latency: 500us, lease: 300 ms }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 4 }

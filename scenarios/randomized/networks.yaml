@@ -9,7 +9,7 @@ node:
   heavy_workers: 1
   picoseconds_per_nonzero: 100000
   idle_timeout: 10 s
-  store: { durability: sync, latency: 500us, lease: 300 ms }
+  store: { latency: 500us, lease: 300 ms }
 sessions:
   - name: small
     system: { kind: network, buses: 9 }

@@ -3,7 +3,7 @@
 name: a write takes longer than the lease
 time_limit: 20 s
 nodes: 3
-node: { store: { durability: sync, latency: 500us, bandwidth: 20000, lease: 300 ms } }
+node: { store: { latency: 500us, bandwidth: 20000, lease: 300 ms } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 15 }

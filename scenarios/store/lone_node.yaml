@@ -3,7 +3,7 @@
 name: a lone node loses its lease while another starts
 time_limit: 20 s
 nodes: 2
-node: { store: { durability: sync, latency: 500us, lease: 300 ms } }
+node: { store: { latency: 500us, lease: 300 ms } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 5 }

@@ -4,7 +4,7 @@
 name: the store loses the lease of a briefly frozen node
 time_limit: 10 s
 nodes: 3
-node: { store: { durability: sync, latency: 500us, lease: 300 ms } }
+node: { store: { latency: 500us, lease: 300 ms } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 5 }

@@ -3,7 +3,7 @@
 # node crashes once. In the end, each session's solution must match its client's reference model.
 name: bursts, hot rows, extreme magnitudes and stale updates
 time_limit: 60 s
-node: { workers: 2, store: { durability: sync, latency: 200us } }
+node: { workers: 2, store: { latency: 200us } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 10 }

@@ -2,7 +2,7 @@
 # 65,536 edits is full, so the backlog waits on the client's side, and drains after the storm.
 name: a storm meets backpressure
 time_limit: 60 s
-node: { store: { durability: sync, latency: 100 ms } }
+node: { store: { latency: 100 ms } }
 sessions:
   - name: grid
     system: { kind: poisson_2d, side: 16 }

@@ -12,7 +12,7 @@ use weir_simulation::trace::details::{Detail, MAX_STEPS};
 use weir_simulation::trace::protocol_trace::{self, Granularity, Line};
 
 use crate::cli::output::write_output;
-use crate::cli::simulate::{LoadedScenario, describe_violation, parse_bug};
+use crate::cli::simulate::{LoadedScenario, describe_losses, describe_violation, parse_bug};
 use crate::cli::text::format_count;
 
 const EXAMPLES: &str = "\
@@ -120,6 +120,9 @@ fn replay(arguments: &ReplayArguments) -> Result<bool, String> {
     let violations = &outcome.findings.violations;
     for violation in violations {
         errln!("{}", describe_violation(violation));
+    }
+    for loss in describe_losses(&outcome.findings) {
+        errln!("{loss}");
     }
     Ok(violations.is_empty())
 }

@@ -34,7 +34,7 @@ fn show_scenario(yaml: &str, screen: &mut Screen) {
     let has_failed_over = show_failover(&outcome, screen);
     let updates = outcome.requests.iter().filter(|request| request.is_update());
     let are_applied = updates.clone().all(|update| update.outcome == RequestOutcome::Completed);
-    let is_safe = outcome.has_passed() && outcome.findings.losses.is_empty();
+    let is_safe = outcome.has_passed() && !outcome.findings.has_losses();
     let count = format_count(updates.count());
     screen.check(
         has_failed_over && are_applied && is_safe,

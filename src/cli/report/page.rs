@@ -61,6 +61,8 @@ pub(crate) struct Simulation {
     /// The invariants that were checked or violated.
     pub invariants: Vec<InvariantRow>,
     pub failure: Option<Failure>,
+    /// Absent if no acknowledged data was lost or missed.
+    pub losses: Option<Losses>,
     /// Why the scenario itself may have caused the failure.
     pub exceeded_tolerances: Vec<String>,
     /// The scenario's objectives that the run has missed.
@@ -75,6 +77,17 @@ pub(crate) struct InvariantRow {
     pub description: &'static str,
     pub checks: u64,
     pub violations: usize,
+}
+
+/// The acknowledged data that a run has lost.
+#[derive(Debug, Serialize)]
+pub(crate) struct Losses {
+    pub updates: usize,
+    pub sessions: usize,
+    /// The longest time from an acknowledgement to its loss.
+    pub max_age: f64,
+    /// A clause such as `the run lost 2 acknowledged updates`.
+    pub summary: String,
 }
 
 /// The first violation of a run.

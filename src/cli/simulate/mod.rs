@@ -3,6 +3,7 @@
 
 mod coverage;
 mod loaded_scenario;
+mod losses;
 mod report;
 mod sweep;
 mod ui;
@@ -12,6 +13,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 pub(super) use loaded_scenario::{LoadedScenario, parse_bug};
+pub(super) use losses::describe_losses;
 use sweep::SeedRange;
 use weir_runtime::client_request::ClientRequest;
 use weir_runtime::seeded_bug::SeededBug;
@@ -195,8 +197,8 @@ fn print_results(loaded: &LoadedScenario, seed: u64, outcome: &RunOutcome) {
     for excess in loaded.exceeded_tolerances(&outcome.findings) {
         errln!("{excess}");
     }
-    for cause in &outcome.findings.losses {
-        errln!("A client missed durable data: {}.", cause.description());
+    for loss in describe_losses(&outcome.findings) {
+        errln!("{loss}");
     }
     errln!("{}", summary(&loaded.scenario, seed, outcome));
 }
@@ -208,7 +210,7 @@ impl SimulateArguments {
 }
 
 /// Summarizes a simulation run in one line: how many clients finished, the simulated time, the
-/// number of invariant violations, and a hash of the trace.
+/// number of invariant violations, the data that was lost, and a hash of the trace.
 fn summary(scenario: &Scenario, seed: u64, outcome: &RunOutcome) -> String {
     let done = format_count(outcome.clients_done);
     let clients = format!("{done} of {} finished", plural(outcome.clients, "client"));
@@ -220,6 +222,13 @@ fn summary(scenario: &Scenario, seed: u64, outcome: &RunOutcome) -> String {
         0 if scenario.objectives.is_empty() => invariants,
         0 => format!("{invariants}, all objectives met"),
         count => format!("{invariants}, {} missed", plural(count, "objective")),
+    };
+    let verdict = match losses::summarize_losses(&outcome.findings) {
+        None => verdict,
+        Some(losses) if outcome.findings.violations.is_empty() => {
+            format!("{verdict}, but {losses}")
+        }
+        Some(losses) => format!("{verdict}, and {losses}"),
     };
     format!(
         "{}, seed {seed}: {clients} in {} of simulated time; {verdict} (trace {}).",

@@ -6,7 +6,7 @@ use std::time::Duration;
 use weir_policy::ids::NodeId;
 use weir_policy::invariants::Invariant;
 use weir_runtime::moment::Moment;
-use weir_simulation::checks::findings::{Findings, Violation};
+use weir_simulation::checks::findings::{Findings, LossCount, Violation};
 use weir_simulation::minimize::MinimalCase;
 use weir_simulation::runner::RunOutcome;
 use weir_simulation::scenario::Scenario;
@@ -14,10 +14,11 @@ use weir_simulation::trace::details::{Activity, Detail};
 use weir_simulation::trace::protocol_trace::{self, Granularity};
 
 use crate::cli::report::latencies::Latencies;
-use crate::cli::report::page::{Failure, InvariantRow, MessageRow, Page, Simulation};
+use crate::cli::report::page::{Failure, InvariantRow, Losses, MessageRow, Page, Simulation};
 use crate::cli::report::swarm::Swarm;
 use crate::cli::report::timeline::{CLIENTS_LANE, Timeline, microseconds};
 use crate::cli::report::traffic::Traffic;
+use crate::cli::simulate::losses::{describe_losses, summarize_losses};
 use crate::cli::simulate::{LoadedScenario, describe_utilization, latency_log};
 use crate::cli::text::{format_duration, plural};
 
@@ -68,6 +69,7 @@ fn describe(
         trace: trace.fingerprint(),
         failure: violation.map(|violation| failure(violation, minimal)),
         exceeded_tolerances: loaded.exceeded_tolerances(findings),
+        losses: losses(&outcome.findings),
         swarm: Swarm::new(scenario, details),
         missed_objectives: outcome.missed_objectives.clone(),
         messages,
@@ -85,9 +87,7 @@ fn describe(
         summary.extend(loaded.fault_warning(*elapsed));
     }
     summary.extend(timeline.summary());
-    for loss in &outcome.findings.losses {
-        summary.push(format!("A client missed durable data: {}.", loss.description()));
-    }
+    summary.extend(describe_losses(&outcome.findings));
 
     Page {
         title: format!("{}, seed {seed}", scenario.name),
@@ -166,6 +166,12 @@ fn invariants(findings: &Findings) -> Vec<InvariantRow> {
             .count(),
     });
     rows.filter(|row| row.checks > 0 || row.violations > 0).collect()
+}
+
+fn losses(findings: &Findings) -> Option<Losses> {
+    let LossCount { updates, sessions, max_age } = findings.total_lost();
+    let summary = summarize_losses(findings)?;
+    Some(Losses { updates, sessions, max_age: microseconds(max_age), summary })
 }
 
 fn failure(violation: &Violation, minimal: Option<&MinimalCase>) -> Failure {

@@ -11,7 +11,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use rayon::iter::{IntoParallelIterator, ParallelIterator};
 use weir_policy::invariants::Invariant;
 use weir_runtime::clock::Clock;
-use weir_simulation::checks::findings::LossCause;
+use weir_simulation::checks::findings::{LossCause, LossCount, LossReason};
 use weir_simulation::cluster::machine::FaultStats;
 use weir_simulation::minimize::MinimalCase;
 use weir_simulation::runner::RunOutcome;
@@ -21,6 +21,7 @@ use weir_telemetry::LatencyLog;
 
 use crate::cli::output::write_file;
 use crate::cli::report::latencies::Latencies;
+use crate::cli::simulate::losses::{describe_count, describe_loss};
 use crate::cli::simulate::{
     LoadedScenario, SimulateArguments, coverage, describe_failures, latency_log, report,
 };
@@ -63,6 +64,8 @@ struct SweepSummary {
     checks: BTreeMap<Invariant, u64>,
     /// The seeds in which a client missed durable data through a fault of the store, by cause.
     losses: BTreeMap<LossCause, BTreeSet<u64>>,
+    /// The acknowledged data that all runs have lost, and their seeds, by reason.
+    lost: BTreeMap<LossReason, (LossCount, BTreeSet<u64>)>,
     /// The violations and missed objectives, as text, of each seed whose simulation failed.
     failures: BTreeMap<u64, String>,
     /// The seeds that have violated an invariant.
@@ -74,12 +77,14 @@ impl SweepSummary {
     fn from_outcome(seed: u64, outcome: &RunOutcome) -> Self {
         let failures =
             (!outcome.has_passed()).then(|| (seed, describe_failures(outcome).join("\n")));
+        let lost = outcome.findings.lost.iter();
         Self {
             runs: 1,
             simulated: outcome.elapsed,
             faults: outcome.faults.clone(),
             checks: outcome.findings.check_counts.clone(),
             losses: outcome.findings.losses.iter().map(|cause| (*cause, [seed].into())).collect(),
+            lost: lost.map(|(reason, count)| (*reason, (*count, [seed].into()))).collect(),
             failures: failures.into_iter().collect(),
             violating: outcome.findings.violations.iter().map(|_| seed).collect(),
             latencies: latency_log(outcome),
@@ -97,6 +102,11 @@ impl SweepSummary {
         }
         for (cause, seeds) in other.losses {
             self.losses.entry(cause).or_default().extend(seeds);
+        }
+        for (reason, (count, seeds)) in other.lost {
+            let (total, all_seeds) = self.lost.entry(reason).or_default();
+            *total = total.merge(count);
+            all_seeds.extend(seeds);
         }
         self.failures.extend(other.failures);
         self.violating.extend(other.violating);
@@ -136,6 +146,11 @@ impl SweepSummary {
     }
 
     fn print_losses(&self) {
+        for (reason, (count, seeds)) in &self.lost {
+            let runs = plural(seeds.len(), "run");
+            let first = seeds.first().expect("a reason has a seed");
+            outln!("  {} ({runs}, such as seed {first})", describe_loss(*reason, *count));
+        }
         for (cause, seeds) in &self.losses {
             let count = format_count(seeds.len());
             let first = seeds.first().expect("a cause has a seed");
@@ -143,6 +158,23 @@ impl SweepSummary {
                 "  runs that missed durable data because {}: {count} (seed {first})",
                 cause.description()
             );
+        }
+    }
+
+    /// Returns the last line of a sweep without violations.
+    fn verdict(&self) -> String {
+        let held = format!("All invariants held in {}", plural(self.runs, "run"));
+        let losing = self.lost.values().flat_map(|(_, seeds)| seeds);
+        let losing = BTreeSet::from_iter(losing).len();
+        let missing = BTreeSet::from_iter(self.losses.values().flatten()).len();
+        if losing > 0 {
+            let counts = self.lost.values().map(|(count, _)| *count);
+            let total = counts.fold(LossCount::default(), LossCount::merge);
+            format!("{held}, but {} of them lost {}.", format_count(losing), describe_count(total))
+        } else if missing > 0 {
+            format!("{held}, but {} of them missed durable data.", format_count(missing))
+        } else {
+            format!("{held}.")
         }
     }
 
@@ -199,7 +231,7 @@ pub(crate) fn run(
     }
 
     if summary.violating.is_empty() {
-        outln!("All invariants held in {}.", plural(summary.runs, "run"));
+        outln!("{}", summary.verdict());
     }
     Ok(summary.failures.is_empty() && missing.is_empty())
 }

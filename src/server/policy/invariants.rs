@@ -8,6 +8,7 @@ use std::fmt;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invariant {
     AcknowledgedUpdatesSurvive,
+    PendingUpdatesPersist,
     UpdatesApplyOnce,
     QuorumsAreValid,
     ReplicasAreEqual,
@@ -44,8 +45,9 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 35] = [
         Self::AcknowledgedUpdatesSurvive,
+        Self::PendingUpdatesPersist,
         Self::UpdatesApplyOnce,
         Self::QuorumsAreValid,
         Self::ReplicasAreEqual,
@@ -86,6 +88,7 @@ impl Invariant {
     pub fn code(self) -> &'static str {
         match self {
             Self::AcknowledgedUpdatesSurvive => "acknowledged-updates-survive",
+            Self::PendingUpdatesPersist => "pending-updates-persist",
             Self::UpdatesApplyOnce => "updates-apply-once",
             Self::QuorumsAreValid => "quorums-are-valid",
             Self::ReplicasAreEqual => "replicas-are-equal",
@@ -127,6 +130,10 @@ impl Invariant {
         match self {
             Self::AcknowledgedUpdatesSurvive => {
                 "An update acknowledged as durable is in every later state, despite any crash."
+            }
+            Self::PendingUpdatesPersist => {
+                "An update acknowledged as pending is durable within the promised time, unless \
+                 the store fails or the node stops first."
             }
             Self::UpdatesApplyOnce => {
                 "No update is applied twice, despite retries, replays and failovers."

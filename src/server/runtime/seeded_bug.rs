@@ -10,6 +10,8 @@
 pub enum SeededBug {
     /// An update is acknowledged as durable before it is persisted.
     AcknowledgesTooEarly,
+    /// A `pending` update is persisted later than its acknowledgement has promised.
+    PersistsTooLate,
     /// A retried update is applied a second time instead of being recognized by its
     /// idempotency key.
     SkipsDeduplication,
@@ -112,8 +114,9 @@ pub enum SeededBug {
 }
 
 impl SeededBug {
-    pub const ALL: [Self; 45] = [
+    pub const ALL: [Self; 46] = [
         Self::AcknowledgesTooEarly,
+        Self::PersistsTooLate,
         Self::SkipsDeduplication,
         Self::ResumesOneTooLate,
         Self::DropsFrames,

@@ -1,5 +1,5 @@
 //! The results of invariant checking: how often each invariant was checked, the violations found,
-//! and the losses of durable data that the store caused.
+//! and the acknowledged data that was lost.
 
 use std::cell::{RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,6 +58,57 @@ impl LossCause {
     }
 }
 
+/// Why an acknowledged update or session is in no state that survives its run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LossReason {
+    /// A `pending` update was lost before `durable_within_ms` had passed.
+    WithinWindow,
+    /// A `pending` update could not be written in time.
+    StoreFailing,
+    /// The acknowledgement did not promise durability, for example because there is no store.
+    OnlyInMemory,
+    /// The session ended with an error, such as corrupted memory, which its stream has reported.
+    SessionFailed,
+    Store(LossCause),
+    /// Nothing excuses the loss, so it is a violation too.
+    BrokenPromise,
+}
+
+impl LossReason {
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::WithinWindow => "the owner failed within the durability interval",
+            Self::StoreFailing => "the store was failing or slow, or the owner was frozen",
+            Self::OnlyInMemory => "the owner stopped, and had the only copy in its memory",
+            Self::SessionFailed => "the session ended with an error",
+            Self::Store(cause) => cause.description(),
+            Self::BrokenPromise => "no injected fault explains it",
+        }
+    }
+}
+
+/// An amount of acknowledged data that was lost.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LossCount {
+    /// Includes the updates of lost sessions, and those that a client has sent again.
+    pub updates: usize,
+    /// Number of live sessions that were lost as a whole.
+    pub sessions: usize,
+    /// The longest time from an acknowledgement until the last node that had its data lost it.
+    pub max_age: Duration,
+}
+
+impl LossCount {
+    #[must_use]
+    pub fn merge(self, other: Self) -> Self {
+        Self {
+            updates: self.updates + other.updates,
+            sessions: self.sessions + other.sessions,
+            max_age: self.max_age.max(other.max_age),
+        }
+    }
+}
+
 /// A violated invariant and a description, not yet attributed to a source.
 pub type CheckFailure = (Invariant, String);
 
@@ -70,6 +121,8 @@ pub struct Findings {
     pub violations: Vec<Violation>,
     /// The causes for which a client missed a durable update or its session.
     pub losses: BTreeSet<LossCause>,
+    /// The acknowledged updates and sessions that are in no surviving state.
+    pub lost: BTreeMap<LossReason, LossCount>,
 }
 
 /// A shared handle through which all simulated clients count their invariant checks and record
@@ -107,6 +160,24 @@ impl SharedFindings {
 }
 
 impl Findings {
+    /// Returns the acknowledged data that was lost for any reason.
+    pub fn total_lost(&self) -> LossCount {
+        self.lost.values().copied().fold(LossCount::default(), LossCount::merge)
+    }
+
+    /// Returns whether acknowledged data was lost, or a client has missed some for a while.
+    pub fn has_losses(&self) -> bool {
+        !self.lost.is_empty() || !self.losses.is_empty()
+    }
+
+    pub(crate) fn count_loss(&mut self, reason: LossReason, count: LossCount) {
+        let total = self.lost.entry(reason).or_default();
+        *total = total.merge(count);
+        if let LossReason::Store(cause) = reason {
+            self.losses.insert(cause);
+        }
+    }
+
     /// Counts one check of each of `invariants`, and records `failure` as a violation at `source`.
     pub fn record(
         &mut self,

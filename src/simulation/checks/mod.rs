@@ -5,5 +5,6 @@ pub(crate) mod checker;
 mod dense_solve;
 pub(crate) mod edge_table;
 pub mod findings;
+pub(crate) mod losses;
 pub(crate) mod reference_model;
 pub(crate) mod subscriber_copy;

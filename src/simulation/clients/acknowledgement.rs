@@ -1,7 +1,11 @@
 //! What the response to an update has promised its sender.
 
+use std::time::Duration;
+
+use serde::Deserialize;
 use weir_policy::durability::{Persistence, epoch_of};
 use weir_policy::ids::SystemVersion;
+use weir_protocol::problem::ProblemKind;
 use weir_runtime::moment::Moment;
 use weir_session::messages::UpdateVerdicts;
 use weir_session::solve::UpdateVerdict;
@@ -14,6 +18,40 @@ pub(crate) struct Acknowledgement {
     /// Time of the first attempt that may have produced `version`.
     pub sent_at: Moment,
     pub is_durable: bool,
+}
+
+/// A line of the response to an update stream. A WebSocket acknowledges updates in the same way.
+#[derive(Debug, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub(crate) enum ResponseLine {
+    CostAcknowledgement(Reply),
+    End,
+}
+
+/// The acknowledgement of one update, as JSON.
+#[derive(Debug, Deserialize)]
+#[serde(tag = "status", rename_all = "snake_case")]
+pub(crate) enum Reply {
+    Accepted(Applied),
+    Duplicate(Applied),
+    Rejected { problem: ProblemKind },
+}
+
+/// The fields that acknowledge an applied update.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Applied {
+    pub system_version: SystemVersion,
+    durability: Option<String>,
+    durable_within_ms: Option<u64>,
+}
+
+impl Applied {
+    pub(crate) fn promise(&self) -> Option<Persistence> {
+        if self.durability.as_deref() == Some("durable") {
+            return Some(Persistence::Durable);
+        }
+        self.durable_within_ms.map(Duration::from_millis).map(Persistence::DurableWithin)
+    }
 }
 
 impl Acknowledgement {

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-use weir_policy::ids::{NodeId, SessionId};
+use weir_policy::durability::Persistence;
+use weir_policy::ids::{NodeId, SessionId, SystemVersion};
 use weir_protocol::stream::frame::Frame;
 use weir_runtime::clock::Clock;
 use weir_runtime::event::Event;
@@ -17,6 +18,8 @@ use weir_runtime::measurement::Measurement;
 use weir_runtime::moment::Moment;
 use weir_runtime::origin::Scope;
 use weir_runtime::traced_message::{Label, Party, TracedMessage};
+use weir_session::messages::UpdateVerdicts;
+use weir_session::solve::UpdateVerdict;
 
 use crate::checks::findings::LossCause;
 use crate::cluster::injector::PlannedInjector;
@@ -150,6 +153,7 @@ impl MachinePool {
 
     /// Runs `request` like [`call`](Self::call), charges the node for it, and adds it and its response to
     /// the protocol trace. `label` describes the request, and the response to an update repeats its detail.
+    /// Acknowledged updates are entered in the ledger of losses.
     pub(crate) async fn request<T: ClientResponse, E: Debug>(
         &self,
         process: &Process,
@@ -169,6 +173,11 @@ impl MachinePool {
         };
 
         let response = self.call(process, served).await;
+        if let (Some(session), Some(Ok(response))) = (session, &response)
+            && let Some(verdicts) = response.verdicts()
+        {
+            self.record_verdicts(session, verdicts);
+        }
         match &response {
             Some(response) => self.trace_received(process, session, || {
                 let request = label();
@@ -183,6 +192,32 @@ impl MachinePool {
             None => self.trace_note(|| Label::new("no response").detail(label().kind)),
         }
         response
+    }
+
+    /// Enters a live session whose creation was just acknowledged in the ledger of losses.
+    pub(crate) fn record_creation(&self, session: SessionId) {
+        self.machines[0].ledger().record_creation(session, self.clock.now());
+    }
+
+    /// Enters the updates that `response` acknowledges in the ledger of losses.
+    pub(crate) fn record_verdicts(&self, session: SessionId, response: &UpdateVerdicts) {
+        for verdict in &response.verdicts {
+            if let UpdateVerdict::Accepted { system_version }
+            | UpdateVerdict::Duplicate { system_version } = *verdict
+            {
+                self.record_update(session, system_version, response.persistence);
+            }
+        }
+    }
+
+    /// Enters an update that was just acknowledged in the ledger of losses.
+    pub(crate) fn record_update(
+        &self,
+        session: SessionId,
+        version: SystemVersion,
+        promise: Option<Persistence>,
+    ) {
+        self.machines[0].ledger().record_update(session, version, promise, self.clock.now());
     }
 
     /// Records what the HTTP server measures for a stream whose request arrived at `started`.

@@ -31,6 +31,7 @@ use weir_swarm::labels;
 
 use crate::checks::checker::SequenceChecker;
 use crate::checks::findings::SharedFindings;
+use crate::clients::acknowledgement::{Reply, ResponseLine};
 use crate::clients::pool::MachinePool;
 use crate::cluster::audit::Auditor;
 use crate::cluster::machine::Process;
@@ -129,6 +130,9 @@ impl Request {
         let label = || Label::variant(&step.action);
         let opened = machines.request(process, None, label, request).await?.ok()?;
         script.trace.name_session(opened.session, &script.plan.name);
+        if script.plan.stream_options().live {
+            machines.record_creation(opened.session);
+        }
         machines.machine(process).plan_memory_faults(opened.session, &script.plan.memory_faults);
         Some((opened.session, opened.frames))
     }
@@ -263,6 +267,12 @@ impl Request {
             while let Some(Some(text)) = machines.call(process, receiver.next()).await {
                 let message = serde_json::from_slice(&text).expect("the server sends JSON objects");
                 machines.trace_received(process, Some(session), || socket_label(&message));
+                if let Ok(ResponseLine::CostAcknowledgement(
+                    Reply::Accepted(applied) | Reply::Duplicate(applied),
+                )) = serde_json::from_slice(&text)
+                {
+                    machines.record_update(session, applied.system_version, applied.promise());
+                }
             }
             client.socket.take();
             machines.trace_note(|| Label::new("WebSocket closed"));

@@ -30,6 +30,25 @@ impl Simulation {
         validators.auditor.check(log, store, &mut findings.borrow_mut());
     }
 
+    /// Counts the acknowledged data that is lost, and checks that it was not promised to survive.
+    pub(super) fn count_losses(
+        &self,
+        log: &TraceLog,
+        machines: &[Machine],
+        findings: &SharedFindings,
+    ) {
+        let store = machines[0].store();
+        self.ledger.settle(
+            self.clock().now(),
+            log.session_names(),
+            |session| store.map(|store| store.stored_state(session)).unwrap_or_default(),
+            |session, version, node| {
+                store.map(|store| store.report(session, version, node)).unwrap_or_default()
+            },
+            &mut findings.borrow_mut(),
+        );
+    }
+
     pub(super) fn check_clients_finished(
         &self,
         labels: &[String],

@@ -57,6 +57,7 @@ impl Simulation {
             environment,
             cpu: Cpu::new(self.clock(), scenario.node.cores, scenario.node.cpu_costs),
             trace: trace.clone(),
+            ledger: self.ledger.clone(),
             store: store.cloned(),
             network: network.clone(),
             validators: self.validators.clone(),

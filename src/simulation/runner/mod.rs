@@ -28,6 +28,7 @@ use weir_runtime::timeline::Timeline;
 use self::final_checks::{check_hops, check_no_loss, first_difference};
 use self::templates::{SessionTemplate, build_templates};
 use crate::checks::findings::{Findings, SharedFindings, Violation};
+use crate::checks::losses::LossLedger;
 use crate::clients::memory_checks::check_for_leaks;
 use crate::clients::storm::StormActivity;
 use crate::cluster::cpu::{Period, Utilization};
@@ -182,6 +183,7 @@ struct Simulation {
     timeline: Timeline,
     validators: Option<Rc<SimulatedValidators>>,
     requests: RequestLog,
+    ledger: LossLedger,
     storms: StormActivity,
 }
 
@@ -206,7 +208,8 @@ impl Simulation {
         });
         let requests = RequestLog::default();
         let storms = StormActivity::default();
-        Self { scenario, seed, bug, trace, timeline, validators, requests, storms }
+        let ledger = LossLedger::default();
+        Self { scenario, seed, bug, trace, timeline, validators, requests, ledger, storms }
     }
 
     /// Runs `body` to completion in virtual time.
@@ -244,6 +247,7 @@ impl Simulation {
         self.check_certificates(&log, &machines, &storm_targets, &findings);
         self.check_clients_finished(&labels, &completed, &findings);
         self.check_expectations(&log, &findings);
+        self.count_losses(&log, &machines, &findings);
         if completed.len() == labels.len() {
             let leak = check_for_leaks(&machines, &clock).await;
             findings.record(&[Invariant::NoLeaks], "the simulation", leak);

@@ -201,7 +201,7 @@ impl Default for StorePlan {
     fn default() -> Self {
         let milliseconds = |count| ScenarioDuration(Duration::from_millis(count));
         Self {
-            durability: DurabilityPlan::Interval,
+            durability: DurabilityPlan::Sync,
             latency: milliseconds(1),
             bandwidth: None,
             capacity: None,

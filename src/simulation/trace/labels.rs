@@ -19,6 +19,11 @@ pub(crate) trait ClientResponse {
     fn opens_stream(&self) -> bool {
         false
     }
+
+    /// Returns the verdicts, if this is the response to updates.
+    fn verdicts(&self) -> Option<&UpdateVerdicts> {
+        None
+    }
 }
 
 macro_rules! labeled_by_the_server {
@@ -31,8 +36,17 @@ macro_rules! labeled_by_the_server {
     )*};
 }
 
-labeled_by_the_server!(UpdateVerdicts, Verification, Certification);
-labeled_by_the_server!(ReadResult, SolutionState, SessionStatus);
+labeled_by_the_server!(Verification, Certification, ReadResult, SolutionState, SessionStatus);
+
+impl ClientResponse for UpdateVerdicts {
+    fn label(&self) -> Label {
+        Labeled::label(self)
+    }
+
+    fn verdicts(&self) -> Option<&UpdateVerdicts> {
+        Some(self)
+    }
+}
 
 impl ClientResponse for OpenedSession {
     fn label(&self) -> Label {

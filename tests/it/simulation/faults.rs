@@ -18,7 +18,7 @@ fn is_restored(event: &Event) -> bool {
 const UPDATE_BEFORE_FIRST_SOLVE: &str = "
 name: a worker panics on a session that was updated before its first solution
 time_limit: 60 s
-node: { store: { latency: 500us } }
+node: { store: { durability: interval, latency: 500us } }
 sessions:
   - name: early
     system: { kind: diagonally_dominant, unknowns: 120, nonzeros: 600 }
@@ -81,7 +81,7 @@ fn node_invariants_hold_under_random_faults() {
 const RESTART_DURING_SOLVE: &str = "
 name: restart during a solve
 time_limit: 10 s
-node: { workers: 1, picoseconds_per_nonzero: 100000, store: {} }
+node: { workers: 1, picoseconds_per_nonzero: 100000, store: { durability: interval } }
 sessions:
   - name: grid
     system: { kind: resistor_grid, side: 9 }

@@ -12,6 +12,7 @@ mod faults;
 mod html_report;
 mod latencies;
 mod long_work;
+mod losses;
 mod objectives;
 mod protocols;
 mod reference;

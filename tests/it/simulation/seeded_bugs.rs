@@ -44,6 +44,7 @@ const FULL_STORE: &str = include_str!("../../../scenarios/store/full_store.yaml"
 const REUSED_NAMES: &str = include_str!("../../../scenarios/randomized/reused_names.yaml");
 const ZONE_FAILURES: &str = include_str!("../../../scenarios/randomized/zone_failures.yaml");
 const LONE_NODE: &str = include_str!("../../../scenarios/store/lone_node.yaml");
+const INTERVAL: &str = include_str!("../../../scenarios/node/interval.yaml");
 const BACKPRESSURE: &str = include_str!("../../../scenarios/storms/backpressure.yaml");
 
 /// The outage is long enough for the session to give up the updates that wait for the store.
@@ -76,6 +77,7 @@ macro_rules! seeded_bugs {
 
 seeded_bugs! {
     acknowledges_too_early: AcknowledgesTooEarly breaks AcknowledgedUpdatesSurvive in MIXED_FAULTS at 18;
+    persists_too_late: PersistsTooLate breaks PendingUpdatesPersist in INTERVAL at 1;
     skips_deduplication: SkipsDeduplication breaks UpdatesApplyOnce in MIXED_FAULTS at 1;
     resumes_one_too_late: ResumesOneTooLate breaks FramesAreNumbered in MIXED_FAULTS at 1;
     drops_frames: DropsFrames breaks FramesAreNumbered in MIXED_FAULTS at 1;
@@ -125,7 +127,10 @@ seeded_bugs! {
 /// Tries `known_seed` first. If a change to the simulated code has moved the failure, searches for
 /// another seed and prints it.
 fn assert_detected(bug: SeededBug, invariant: Invariant, scenario: &str, known_seed: u64) {
-    let text = scenario.replace("durability: interval", "durability: sync");
+    let text = match bug {
+        SeededBug::PersistsTooLate => scenario.to_owned(),
+        _ => scenario.replace("durability: interval", "durability: sync"),
+    };
     let scenario = Scenario::from_yaml(&text).unwrap();
     let is_detected = |seed: &u64| {
         let violations = match bug {

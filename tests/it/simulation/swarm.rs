@@ -108,7 +108,7 @@ fn networks_are_watched_and_queried_correctly_during_evictions_and_failovers() {
 #[test]
 fn cluster_invariants_hold_under_bulk_updates() {
     let scenario = include_str!("../../../scenarios/randomized/bulk_updates.yaml");
-    for text in [scenario, &scenario.replace("durability: sync", "durability: interval")] {
+    for text in [scenario, &scenario.replace("store: {", "store: { durability: interval,")] {
         for seed in 1..=sample_or_full(4, 100) {
             assert_eq!(run(text, seed).findings.violations, [], "seed {seed}");
         }
@@ -119,7 +119,7 @@ fn cluster_invariants_hold_under_bulk_updates() {
 fn cluster_invariants_hold_while_systems_are_replaced() {
     let scenario = include_str!("../../../scenarios/randomized/replacements.yaml");
     // Under interval durability, a failover loses acknowledged replacements.
-    for text in [scenario, &scenario.replace("durability: sync", "durability: interval")] {
+    for text in [scenario, &scenario.replace("store: {", "store: { durability: interval,")] {
         let mut restores = 0;
         let mut sizes = BTreeSet::new();
         for seed in 1..=sample_or_full(4, 100) {

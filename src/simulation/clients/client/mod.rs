@@ -212,6 +212,9 @@ impl Client {
             target.set_session(Some(session));
         }
         self.trace.name_session(session, &self.plan.name);
+        if self.plan.stream_options().live {
+            self.machines.record_creation(session);
+        }
         self.machines.machine(&process).plan_memory_faults(session, &self.plan.memory_faults);
 
         let frames = frames.expect("the open request included a subscriber");

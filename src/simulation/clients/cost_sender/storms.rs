@@ -29,6 +29,7 @@ impl CostSender {
             let updates = batch.iter().map(|(_, update)| update.clone()).collect();
             let request = process.node.apply_updates(self.session, updates);
             let response = self.machines.call(process, request).await?.ok()?;
+            self.machines.record_verdicts(self.session, &response);
 
             for ((index, _), verdict) in batch.iter().zip(&response.verdicts) {
                 let sent_at = match (verdict, target.status(*index)) {

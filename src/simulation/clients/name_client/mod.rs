@@ -141,6 +141,7 @@ impl NameClient {
         let send = async |node: &Node| {
             let updates = vec![SourcedUpdate::new(update.clone(), Some(source.clone()))];
             let response = node.apply_updates(session, updates).await.ok()?;
+            self.machines.record_verdicts(session, &response);
             Acknowledgement::new(&response, sent_at).filter(|response| response.is_durable)
         };
         let acknowledgement = self.retry_on_session(session, send).await?;
@@ -262,6 +263,7 @@ impl NameClient {
         created.push(session);
         let label = format!("{}#{}", self.name, created.len());
         self.trace.name_session(session, &label);
+        self.machines.record_creation(session);
         self.log(format!("{verb} {label}"));
     }
 

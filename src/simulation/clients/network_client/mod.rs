@@ -143,6 +143,7 @@ impl NetworkClient {
             let request = self.machines.request(&process, None, || Label::new("Open"), open);
             if let Some(Ok(opened)) = request.await {
                 self.trace.name_session(opened.session, &self.name);
+                self.machines.record_creation(opened.session);
                 return opened.session;
             }
             self.clock.sleep(POLL_INTERVAL).await;

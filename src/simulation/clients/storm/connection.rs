@@ -8,15 +8,14 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use serde::Deserialize;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 use weir_http::server::connect_update_stream;
-use weir_policy::ids::{SessionId, SystemVersion};
-use weir_protocol::problem::ProblemKind;
+use weir_policy::ids::SessionId;
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
 
+use crate::clients::acknowledgement::ResponseLine;
 use crate::cluster::machine::Process;
 
 /// Number of lines that the server gets from one read of the socket.
@@ -27,23 +26,6 @@ pub(super) struct Connection {
     lines: UnboundedSender<(SessionId, Bytes)>,
     window: Rc<RefCell<WindowGauge>>,
     server: JoinHandle<()>,
-}
-
-/// A line of the response.
-#[derive(Debug, Deserialize)]
-#[serde(tag = "type", rename_all = "snake_case")]
-pub(super) enum ResponseLine {
-    CostAcknowledgement(Reply),
-    End,
-}
-
-/// The acknowledgement of one update.
-#[derive(Debug, Deserialize)]
-#[serde(tag = "status", rename_all = "snake_case")]
-pub(super) enum Reply {
-    Accepted { system_version: SystemVersion, durability: Option<String> },
-    Duplicate { system_version: SystemVersion, durability: Option<String> },
-    Rejected { problem: ProblemKind },
 }
 
 /// Counts the updates that the server has read and not acknowledged.

@@ -11,16 +11,17 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use futures_util::{StreamExt, stream};
-use weir_policy::ids::{SessionId, SystemVersion};
+use weir_policy::durability::Persistence;
+use weir_policy::ids::SessionId;
 use weir_policy::invariants::Invariant;
 use weir_protocol::problem::ProblemKind;
 use weir_runtime::moment::Moment;
 use weir_runtime::traced_message::Label;
 
 use super::Storm;
-use super::connection::{self, Connection, Reply, ResponseLine};
+use super::connection::{self, Connection};
 use super::target::{Status, StormTarget, UpdateIndex};
-use crate::clients::acknowledgement::Acknowledgement;
+use crate::clients::acknowledgement::{Acknowledgement, Applied, Reply, ResponseLine};
 use crate::clients::pool::MachinePool;
 use crate::cluster::machine::Process;
 use crate::trace::request_log::RequestId;
@@ -179,27 +180,22 @@ impl<'s> Sender<'s> {
             self.machines.trace_received(process, Some(sent.session), || label(&sent, &reply));
 
             match reply {
-                Reply::Accepted { system_version, durability } => {
-                    self.accept(&sent, system_version, sent.sent_at, durability.as_deref());
-                }
-                Reply::Duplicate { system_version, durability } => {
+                Reply::Accepted(applied) => self.accept(&sent, &applied, sent.sent_at),
+                Reply::Duplicate(applied) => {
                     let first_sent_at = sent.attempt.target.first_sent_at(sent.attempt.update);
-                    self.accept(&sent, system_version, first_sent_at, durability.as_deref());
+                    self.accept(&sent, &applied, first_sent_at);
                 }
                 Reply::Rejected { problem } => self.handle_error(sent, problem),
             }
         }
     }
 
-    fn accept(
-        &self,
-        sent: &InFlight,
-        version: SystemVersion,
-        sent_at: Moment,
-        durability: Option<&str>,
-    ) {
+    fn accept(&self, sent: &InFlight, applied: &Applied, sent_at: Moment) {
         let Attempt { target, update, request, .. } = &sent.attempt;
-        let is_durable = durability == Some("durable");
+        let version = applied.system_version;
+        self.machines.record_update(sent.session, version, applied.promise());
+
+        let is_durable = applied.promise() == Some(Persistence::Durable);
         target.set_status(
             *update,
             Status::Accepted(Acknowledgement { version, sent_at, is_durable }),
@@ -265,10 +261,10 @@ impl<'s> Sender<'s> {
 /// Describes an acknowledgement in the protocol trace.
 fn label(sent: &InFlight, reply: &Reply) -> Label {
     let outcome = match reply {
-        Reply::Accepted { system_version, .. } => {
+        Reply::Accepted(Applied { system_version, .. }) => {
             format!("applied at version {}", system_version.0)
         }
-        Reply::Duplicate { system_version, .. } => {
+        Reply::Duplicate(Applied { system_version, .. }) => {
             format!("duplicate of version {}", system_version.0)
         }
         Reply::Rejected { problem } => problem.code().to_owned(),

@@ -81,6 +81,9 @@ impl Machine {
             _ => unreachable!("the injector does not handle {}", kind.as_str()),
         }
 
+        if let Some(store) = &self.0.store {
+            store.record_fault(kind, node, duration);
+        }
         self.mark_unhealthy_for(duration);
         self.count_fault(kind, current_phases);
     }
@@ -226,6 +229,7 @@ impl Machine {
     }
 
     async fn reboot(&self, delay: Duration) {
+        self.0.ledger.record_exit(self.0.environment.node, self.clock().now());
         self.0.network.detach(self.0.environment.node);
         self.clock().sleep(delay).await;
         let process = self.boot();

@@ -33,6 +33,7 @@ use weir_runtime::watched::Watched;
 use weir_stream::frame_channel::FrameReceiver;
 use weir_stream::outbound_queue::FrameBatch;
 
+use crate::checks::losses::LossLedger;
 use crate::cluster::client_link::ClientLink;
 use crate::cluster::cpu::Cpu;
 use crate::cluster::injector::PlannedInjector;
@@ -53,6 +54,7 @@ struct Inner {
     environment: Environment,
     cpu: Cpu,
     trace: Trace,
+    ledger: LossLedger,
     store: Option<Store>,
     injector: Arc<PlannedInjector>,
     is_single_node: bool,
@@ -92,6 +94,7 @@ pub struct MachineParts {
     pub environment: Environment,
     pub(crate) cpu: Cpu,
     pub trace: Trace,
+    pub(crate) ledger: LossLedger,
     pub store: Option<Store>,
     pub network: Network,
     pub validators: Option<Rc<SimulatedValidators>>,
@@ -175,6 +178,7 @@ enum RunState {
 /// Forwards a process's events to the trace for as long as the process is alive.
 struct ProcessSink {
     trace: Trace,
+    ledger: LossLedger,
     phases: Arc<Mutex<PhaseTracker>>,
     store: Option<Store>,
     is_alive: Arc<AtomicBool>,
@@ -187,6 +191,7 @@ impl EventSink for ProcessSink {
             if let Some(store) = &self.store {
                 store.observe_residence(record.node, &record.event);
             }
+            self.ledger.observe(&record);
             self.trace.accept(record, scope);
         }
     }
@@ -211,6 +216,7 @@ impl Machine {
             environment,
             cpu,
             trace,
+            ledger,
             store,
             network,
             validators,
@@ -223,6 +229,7 @@ impl Machine {
             environment,
             cpu,
             trace,
+            ledger,
             store,
             injector,
             is_single_node,
@@ -261,6 +268,7 @@ impl Machine {
         let phases = Arc::clone(phases);
         let sink = Arc::new(ProcessSink {
             store: self.0.store.clone(),
+            ledger: self.0.ledger.clone(),
             trace,
             phases,
             is_alive: Arc::clone(&is_alive),
@@ -374,6 +382,10 @@ impl Machine {
 
     pub(crate) fn trace(&self) -> &Trace {
         &self.0.trace
+    }
+
+    pub(crate) fn ledger(&self) -> &LossLedger {
+        &self.0.ledger
     }
 
     pub(crate) fn injector(&self) -> &PlannedInjector {

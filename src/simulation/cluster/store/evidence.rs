@@ -10,6 +10,7 @@ use weir_runtime::moment::Moment;
 
 use super::Writer;
 use super::losses::{Loss, Rollback};
+use super::promises::WriteOutage;
 use super::repetitions::{ChangeKind, LostChange};
 use super::shutdowns::Shutdown;
 use crate::checks::findings::LossCause;
@@ -46,6 +47,8 @@ pub(super) struct Evidence {
     pub given_up: BTreeSet<(Writer, SessionId)>,
     /// The sessions that a process has owned on a former primary, and has not written or given up since.
     pub diverged: BTreeSet<(Writer, SessionId)>,
+
+    pub write_outages: Vec<WriteOutage>,
 
     pub shutdowns: BTreeMap<Writer, Shutdown>,
     /// Time of the store's last reply to each process.

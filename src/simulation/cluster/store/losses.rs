@@ -97,6 +97,28 @@ impl Store {
         self.contents().evidence.rollbacks.get(&session).cloned().unwrap_or_default()
     }
 
+    /// Returns the injected fault that has destroyed a stored `version` of a session, if any.
+    pub(super) fn loss_cause(
+        &self,
+        session: SessionId,
+        version: SystemVersion,
+    ) -> Option<LossCause> {
+        let mut rollbacks = self.rollbacks(session).into_iter();
+        let rollback = rollbacks.find(|rollback| rollback.versions.contains(&version.0));
+        // A loss is still pending if no node has restored the session since.
+        let pending = || {
+            let contents = self.contents();
+            let losses = contents.evidence.losses.iter();
+            losses
+                .filter(|loss| loss.session == session && loss.versions.contains(&version.0))
+                .find_map(|loss| contents.excuse(loss))
+        };
+        rollback
+            .map(|rollback| rollback.cause)
+            .or_else(pending)
+            .or_else(|| self.absence_cause(session))
+    }
+
     /// Returns the first epoch of a session that the store has issued twice, after a rollback.
     pub(crate) fn first_reissued_epoch(&self, session: SessionId) -> Option<u64> {
         let contents = self.contents();

@@ -19,6 +19,7 @@ mod evidence;
 mod leases;
 mod losses;
 mod mounted;
+mod promises;
 mod repetitions;
 mod replication;
 mod shutdowns;

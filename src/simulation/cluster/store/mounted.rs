@@ -111,6 +111,9 @@ impl Storage for MountedStore {
         let position = contents.replication.append(completes_at);
         contents.commits.push(Commit { node, position, undo, repaired });
         self.commit_latency = completes_at.since(now);
+        if !failures.is_empty() || contents.is_too_slow(self.commit_latency) {
+            contents.record_write_outage(Some(node), completes_at);
+        }
 
         contents.await_replicas().map_err(fail)?;
         if failures.is_empty() { Ok(()) } else { Err(failures) }

@@ -6,6 +6,7 @@ use actix::{AsyncContext, Context, Handler, Message, WrapFuture};
 use weir_policy::durability::{self, Durability};
 use weir_policy::ownership::Ownership;
 use weir_runtime::measurement::StoreOperation;
+use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::storage::{StorageError, StorageWrite, WriteFailures};
 use weir_session::messages::WritesQueued;
 use weir_session::timer::run_later;
@@ -30,6 +31,11 @@ impl SessionStore {
 
         let delay = match self.durability {
             Durability::Sync => Duration::ZERO,
+            Durability::Interval(within)
+                if self.environment.has_seeded_bug(SeededBug::PersistsTooLate) =>
+            {
+                2 * within
+            }
             // Leave half of the interval for the commit itself.
             Durability::Interval(within) => within / 2,
         };
