@@ -19,9 +19,9 @@ const PACKAGE = source('../clients/javascript/src');
 
 /** Runs `task` with a `fetch` for a temporary server, and a client of it. */
 async function withServer(binary, task) {
-  // The caller's configuration could add authentication, or a store that would persist the examples.
+  // The caller's configuration could add authentication.
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('WEIR_')));
-  const server = spawn(binary, ['serve', '--bind', '127.0.0.1:0'], {
+  const server = spawn(binary, ['serve', '--bind', '127.0.0.1:0', '--store', 'none'], {
     env: { ...env, WEIR_LOG_LEVEL: 'error' },
     stdio: ['ignore', 'pipe', 'inherit'],
   });

@@ -10,7 +10,7 @@ ARTILLERY = ROOT / ".tools/artillery/node_modules/artillery/bin/run"
 
 
 def test_every_request_of_the_load_test_succeeds(tmp_path):
-    variables = os.environ | {"WEIR_KEY": KEY, "ARTILLERY_DISABLE_TELEMETRY": "true"}
+    variables = os.environ | {"WEIR_KEY": KEY, "ARTILLERY_DISABLE_TELEMETRY": "true", "WEIR_STORE": "none"}
     overrides = json.dumps({"config": {"phases": [{"duration": 10, "arrivalRate": 10}]}})
     with subprocess.Popen([WEIR, "serve", "--port", "0"], env=variables, stdout=subprocess.PIPE, text=True) as server:
         try:

@@ -44,7 +44,7 @@ fn demo_checks_three_steps_and_fits_on_one_screen() {
 #[test]
 fn server_mentions_release_only_in_a_debug_build() {
     let mut server = Command::new(env!("CARGO_BIN_EXE_weir"))
-        .args(["serve", "--port", "0"])
+        .args(["serve", "--port", "0", "--store", "none"])
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()

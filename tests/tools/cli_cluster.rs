@@ -1,20 +1,37 @@
 //! End-to-end tests of `weir cluster` and of the example commands that it prints.
 
+use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::json;
+use tempfile::TempDir;
 
+use crate::http::swarm::node::reserve_port;
+use crate::support::http::client::{get, post_json};
 use crate::support::http::process::Process;
 use crate::support::redis::Redis;
+use crate::support::wait::eventually;
 
-/// Starts `weir cluster`. Returns the process and its output up to the point where it waits for
-/// Ctrl-C.
-fn start(arguments: &[&str]) -> (Process, String) {
+/// Returns the command `weir cluster`, with its default folder in `home`.
+fn command(home: &TempDir, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
-    command.args(["cluster", "--port", "0", "--lease", "300ms"]).args(arguments);
+    command.args(["cluster", "--lease", "300ms"]).args(arguments);
+    if !arguments.contains(&"--port") {
+        command.args(["--port", "0"]);
+    }
+    command.env("XDG_STATE_HOME", home.path());
+    command
+}
+
+/// Starts `weir cluster` in a process group of its own, as a shell does. Returns the process and its
+/// output up to the point where it waits for Ctrl-C.
+fn start(home: &TempDir, arguments: &[&str]) -> (Process, String) {
+    let mut command = command(home, arguments);
+    command.process_group(0);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut stdout = String::new();
@@ -28,11 +45,9 @@ fn start(arguments: &[&str]) -> (Process, String) {
 
 #[test]
 fn printed_commands_read_the_session_from_every_surviving_node() {
-    let (mut cluster, stdout) = start(&[]);
-    assert!(
-        stdout.starts_with("Started a cluster on a shared Redis store (nodes: 3):\n"),
-        "{stdout}"
-    );
+    let home = TempDir::new().unwrap();
+    let (mut cluster, stdout) = start(&home, &[]);
+    assert!(stdout.contains("Started a cluster on a shared Redis store (nodes: 3):\n"), "{stdout}");
     let commands: Vec<&str> =
         stdout.lines().filter(|line| line.starts_with("  ")).skip(3).collect();
     let script = format!("set -e\n{}", commands.join("\n"));
@@ -46,25 +61,74 @@ fn printed_commands_read_the_session_from_every_surviving_node() {
 #[test]
 fn cluster_uses_given_redis_and_reports_startup_errors() {
     let redis = Redis::start();
-    let (_cluster, printed) = start(&["--nodes", "2", "--store", &redis.address()]);
+    let home = TempDir::new().unwrap();
+    let (_cluster, printed) = start(&home, &["--nodes", "2", "--store", &redis.address()]);
     assert!(
         printed.starts_with("Started a cluster on a shared Redis store (nodes: 2):\n"),
         "{printed}"
     );
     // A `PATH` without `redis-server`.
     let directory = tempfile::tempdir().unwrap();
-    for program in ["sh", "cat"] {
-        symlink(Path::new("/bin").join(program), directory.path().join(program)).unwrap();
-    }
+    symlink("/bin/sh", directory.path().join("sh")).unwrap();
     for (arguments, reason) in [
         (vec![], "apt-get install redis-server"),
         (vec!["--store", "redis://127.0.0.1:1"], "cannot open the store in Redis"),
     ] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
-        command.args(["cluster", "--port", "0"]).args(arguments).env("PATH", directory.path());
-        let output = command.output().unwrap();
+        let output = command(&home, &arguments).env("PATH", directory.path()).output().unwrap();
         let printed = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(2), "{printed}");
         assert!(printed.contains(reason), "{printed}");
     }
+}
+
+#[test]
+fn sessions_survive_every_way_of_stopping_the_cluster() {
+    let home = TempDir::new().unwrap();
+    let reserved = reserve_port();
+    let address = reserved.local_addr().unwrap().as_socket().unwrap();
+    let port = address.port();
+    let flags = ["--nodes", "1", "--port", &port.to_string()];
+    let folder = home.path().join(format!("weir/cluster-{port}"));
+
+    let signals = [Signal::INT, Signal::HUP, Signal::TERM, Signal::KILL, Signal::INT];
+    for (updates, signal) in (1..).zip(signals) {
+        let (mut cluster, printed) = start(&home, &flags);
+        assert!(printed.contains(folder.to_str().unwrap()), "{printed}");
+        if updates == 1 {
+            let system = json!({ "matrix": [[1]], "vector": [0] }).to_string();
+            let path = "/api/v1/sessions?session_id=meter&persistent=true";
+            eventually("the session is created", || {
+                (post_json(address, path, &system).status < 300).then_some(())
+            });
+        }
+
+        let add_one = json!({ "source_node": "test", "sequence": updates, "delta_costs": { "indices": [0], "values": [1] } });
+        eventually("the node has taken over the session", || {
+            let response = post_json(address, "/api/v1/sessions/meter/costs", &add_one.to_string());
+            assert_ne!(response.status, 404, "after {} updates", updates - 1);
+            (response.status == 200).then_some(())
+        });
+        let solution = get(address, "/api/v1/sessions/meter/solution?settled=1").json();
+        assert_eq!(solution["x"], json!([f64::from(updates)]));
+
+        // A terminal sends its signals to the whole group.
+        kill_process_group(Pid::from_raw(cluster.id() as i32).unwrap(), signal).unwrap();
+        assert_eq!(cluster.wait().unwrap().success(), signal != Signal::KILL, "{signal:?}");
+        let log = File::open(folder.join("redis.log")).unwrap();
+        eventually("Redis has exited", || log.try_lock().ok());
+        log.unlock().unwrap();
+    }
+}
+
+#[test]
+fn two_clusters_cannot_share_a_folder() {
+    let home = TempDir::new().unwrap();
+    let folder = home.path().join("data");
+    let flags = ["--nodes", "1", "--data-dir", folder.to_str().unwrap()];
+    let _first = start(&home, &flags);
+
+    let second = command(&home, &flags).output().unwrap();
+    let printed = String::from_utf8(second.stderr).unwrap();
+    assert_eq!(second.status.code(), Some(2), "{printed}");
+    assert!(printed.contains("another cluster") && printed.contains("--data-dir"), "{printed}");
 }

@@ -52,7 +52,8 @@ async function start(program, flags, variables, ready) {
 export async function startServer(flags = [], variables = {}) {
   const bind = flags.includes('--bind') ? [] : ['--bind', '127.0.0.1:0'];
   const allFlags = ['serve', '--parent', String(process.pid), ...bind, ...flags];
-  const { match, ...server } = await start(serverBinary(), allFlags, variables, /listening on (\S+)\s/);
+  const env = { WEIR_STORE: 'none', ...variables };
+  const { match, ...server } = await start(serverBinary(), allFlags, env, /listening on (\S+)\s/);
   return { url: match[1], ...server };
 }
 

@@ -103,12 +103,7 @@ async fn serve_until_stopped(
             tracing::warn!(event = "configuration", "{warning}");
         }
 
-        let signal = pin!(signals.receive());
-        let parent_exit = pin!(wait_for_parent_exit(startup.arguments.parent));
-        if let Either::Right(_) = select(signal, parent_exit).await {
-            // The parent was the only client, so there are no streams to drain.
-            return Ok(());
-        }
+        race(signals.receive(), wait_for_parent_exit(startup.arguments.parent)).await;
     }
 
     shut_down(server, signals).await
@@ -180,12 +175,12 @@ fn print_banner(server: &RunningServer, http: &HttpConfig) {
     }
 }
 
-/// Shuts the server down gracefully. Another signal ends the shutdown immediately with a failure
+/// Shuts the server down gracefully. A second signal ends the shutdown immediately with a failure
 /// exit code.
 async fn shut_down(server: RunningServer, signals: &mut StopSignals) -> Result<(), ExitCode> {
-    tracing::info!(event = "signal", "draining; send a second signal to exit immediately");
+    tracing::info!(event = "signal", "draining; a second SIGTERM or SIGINT exits immediately");
     let drained = pin!(server.drain());
-    let second_signal = pin!(signals.receive());
+    let second_signal = pin!(signals.receive_second());
     match select(drained, second_signal).await {
         Either::Left((Ok(0), _)) => Ok(()),
         Either::Left((Ok(not_durable), _)) => {

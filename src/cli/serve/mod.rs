@@ -1,9 +1,10 @@
-//! `weir serve`: runs a node and its HTTP server until SIGTERM or SIGINT.
+//! `weir serve`: runs a node and its HTTP server until a signal stops it.
 //!
 //! This file has the flags. `startup` turns them into a node, and `lifecycle` runs it.
 
 mod access;
 mod agents;
+mod default_store;
 mod defaults;
 mod lifecycle;
 mod monitoring;
@@ -33,8 +34,9 @@ use crate::cli::address::{parse_address, parse_host};
 use crate::cli::duration::{parse_interval, parse_limit};
 use crate::cli::memory::{MemoryLimit, parse_memory_limit};
 use crate::cli::serve::access::AccessArguments;
+pub(crate) use crate::cli::serve::default_store::{create_private_folder, default_folder};
 use crate::cli::serve::persistence::PersistenceArguments;
-pub(crate) use crate::cli::serve::signals::next_signal;
+pub(crate) use crate::cli::serve::signals::StopSignals;
 use crate::cli::serve::startup::Startup;
 use crate::cli::serve::workflow::Assignment;
 use crate::cli::workflow::Requirement;
@@ -45,7 +47,8 @@ Most flags can also be set through the environment variable shown in their help.
 
 Signals:
   SIGTERM, SIGINT  shut down gracefully: reject new sessions and end every stream
-  a second signal  exit immediately
+  SIGHUP           the same, unless it is ignored, as under nohup
+  A second SIGTERM or SIGINT exits immediately.
 
 Examples:
   weir serve
@@ -198,7 +201,8 @@ struct LimitArguments {
     /// Heartbeat interval on idle streams
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = parse_interval, env = "WEIR_HEARTBEAT")]
     heartbeat: Duration,
-    /// Time that subscribers are given at shutdown to read the final frames of their streams
+    /// Time that subscribers are given at shutdown to read the final frames of their streams. One
+    /// that reads nothing for 2 seconds is disconnected earlier
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = parse_limit, env = "WEIR_DRAIN_TIMEOUT")]
     drain_timeout: Duration,
 }
@@ -323,8 +327,8 @@ fn apply_workflow(
     Ok((arguments, Some(assignment)))
 }
 
-/// Serves until SIGTERM or SIGINT. Exits with code 0 after a graceful shutdown, 1 on a runtime
-/// failure, and 2 if the configuration is invalid or the address cannot be bound.
+/// Serves until a signal stops it. Exits with code 0 after a graceful shutdown, 1 on a runtime
+/// failure, and 2 if the configuration is invalid, or the address or the store cannot be used.
 pub(crate) fn run(arguments: ServeArguments) -> ExitCode {
     // Only long steps are parallel, so their threads yield like the workers that run them.
     rayon::ThreadPoolBuilder::new()

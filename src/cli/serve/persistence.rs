@@ -19,6 +19,7 @@ use weir_runtime::storage::{Storage, StorageError};
 
 use crate::cli::address::parse_reachable;
 use crate::cli::duration::{parse_lease, parse_limit};
+use crate::cli::serve::default_store::default_folder;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Persistence and clustering")]
@@ -27,7 +28,7 @@ pub(crate) struct PersistenceArguments {
     ///
     /// The URL is redis://HOSTS, rediss://HOSTS or redis+sentinel://HOSTS/NAME. With Sentinel or
     /// Redis Cluster, append ?replicas=N
-    /// [default: weir/PORT in $XDG_STATE_HOME or ~/.local/state; none with port 0]
+    /// [default: weir/PORT in $XDG_STATE_HOME or ~/.local/state; a new folder there with port 0]
     #[arg(long, value_name = "LOCATION", env = "WEIR_STORE", hide_env_values = true)]
     store: Option<OsString>,
     /// Backup to load into an empty store before the server becomes ready
@@ -84,14 +85,14 @@ impl PersistenceArguments {
     }
 
     /// Opens the store given by `--store`, or else the default directory for the requested `port`.
-    /// Returns `None` if persistence is off.
+    /// Logs which store that is. Returns `None` for `--store none`.
     ///
     /// In Redis, sessions expire shortly after `max_duration`. Other nodes learn this node's
     /// `name`, its address (derived from `bound`, unless `--advertise` is set), whether it uses HTTPS
     /// (`is_encrypted`), and the public `key` of its node-to-node TLS connections.
     ///
     /// # Errors
-    /// Prints the error if `--store` is invalid or cannot be opened, unless Redis may become available.
+    /// Prints the error if the store is invalid or cannot be opened, unless Redis may become available.
     pub(crate) fn open_storage(
         &self,
         name: Option<&str>,
@@ -101,10 +102,13 @@ impl PersistenceArguments {
         key: PublicKey,
         max_duration: Duration,
     ) -> Result<Option<Box<dyn Storage>>, OpenError> {
-        let Some(store) = &self.store else { return Ok(default_storage(port)) };
+        let Some(store) = &self.store else { return open_default_folder(port).map(Some) };
 
         match store.to_str() {
-            Some("none") => return Ok(None),
+            Some("none") => {
+                tracing::info!(event = "store", "store: none, so sessions end with this process");
+                return Ok(None);
+            }
             Some(address) if address.contains("://") && !RedisUrl::is_supported(address) => {
                 // The rest of the URL may contain a password.
                 let scheme = address.split(':').next().unwrap_or_default();
@@ -148,7 +152,11 @@ fn open_redis(
     identity: NodeIdentity,
 ) -> Result<Box<dyn Storage>, OpenError> {
     match RedisStorage::open(url, max_duration + REDIS_GRACE, identity) {
-        Ok(storage) => Ok(Box::new(storage)),
+        Ok(storage) => {
+            let location = RedisUrl::parse(url).expect("the store has parsed this URL");
+            tracing::info!(event = "store", "store: {location}");
+            Ok(Box::new(storage))
+        }
         Err(StorageError::Partitioned(reason)) => {
             Err(OpenError::Unavailable { url: url.to_owned(), reason })
         }
@@ -159,16 +167,28 @@ fn open_redis(
     }
 }
 
-fn open_folder(path: &Path) -> Result<Box<dyn Storage>, OpenError> {
-    let storage = FolderStorage::open(path).map_err(|error| {
-        errln!("weir: cannot open the store in {}: {error}", path.display());
-        errln!(
-            "hint: choose another location with --store, or disable persistence with --store none"
-        );
+fn open_default_folder(port: u16) -> Result<Box<dyn Storage>, OpenError> {
+    let path = default_folder("", port).map_err(|error| {
+        errln!("weir: cannot open the default store: {error}");
+        errln!("{STORE_HINT}");
         OpenError::Fatal
     })?;
+    open_folder(&path)
+}
+
+fn open_folder(path: &Path) -> Result<Box<dyn Storage>, OpenError> {
+    let location = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let storage = FolderStorage::open(path).map_err(|error| {
+        errln!("weir: cannot open the store in {}: {error}", path.display());
+        errln!("{STORE_HINT}");
+        OpenError::Fatal
+    })?;
+    tracing::info!(event = "store", "store: {}", location.display());
     Ok(Box::new(storage))
 }
+
+const STORE_HINT: &str =
+    "hint: choose another location with --store, or disable persistence with --store none";
 
 /// Why the store could not be opened.
 pub(crate) enum OpenError {
@@ -199,31 +219,3 @@ pub(crate) async fn wait_for_redis(url: String, mut reason: String) {
 
 /// Time by which Redis keys outlive the maximum session duration, enough for a server restart.
 const REDIS_GRACE: Duration = Duration::from_secs(600);
-
-/// Opens the default store. The user did not ask for it, so a failure only prints a warning and
-/// disables persistence.
-fn default_storage(port: u16) -> Option<Box<dyn Storage>> {
-    let path = default_path(port)?;
-    match FolderStorage::open(&path) {
-        Ok(storage) => Some(Box::new(storage)),
-        Err(error) => {
-            tracing::warn!(
-                event = "configuration",
-                "sessions will not survive a restart, because the store in {} \
-                 cannot be opened: {error}; choose another location with --store",
-                path.display()
-            );
-            None
-        }
-    }
-}
-
-/// Returns the default store directory, `weir/PORT` in `$XDG_STATE_HOME` or `~/.local/state`.
-/// Returns `None` if neither that variable nor `HOME` is set, or for port 0, because a restarted
-/// server could not find the directory again.
-fn default_path(port: u16) -> Option<PathBuf> {
-    let env_var = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
-    let state = env_var("XDG_STATE_HOME").map(PathBuf::from);
-    let state = state.or_else(|| Some(PathBuf::from(env_var("HOME")?).join(".local/state")));
-    state.filter(|_| port != 0).map(|state| state.join(format!("weir/{port}")))
-}

@@ -1,13 +1,13 @@
-//! What stops the server: a signal, or the exit of its parent process.
+//! What stops a server or a cluster: a signal, or the exit of its parent process.
 
+use std::io;
 use std::os::unix::process::parent_id;
-use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use futures_util::future::select;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use weir_runtime::clock::Clock;
+use weir_runtime::tasks::race;
 
 /// How often `--parent` is checked, which bounds how long the server outlives its parent.
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -21,39 +21,69 @@ pub(super) async fn wait_for_parent_exit(parent: Option<u32>) {
     }
 }
 
-/// The signals that stop the server.
-pub(super) struct StopSignals {
+/// The signals that start a graceful shutdown.
+pub(crate) struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
+    /// `None` if the process was started with SIGHUP ignored, as by `nohup`.
+    hangup: Option<Signal>,
+    /// How often SIGTERM or SIGINT has been received.
+    requests: u32,
 }
 
 impl StopSignals {
     /// Installs the process's signal handlers.
-    pub(super) fn install() -> Result<Self, ExitCode> {
-        let terminate = signal(SignalKind::terminate());
-        let interrupt = signal(SignalKind::interrupt());
-        let (Ok(terminate), Ok(interrupt)) = (terminate, interrupt) else {
+    pub(crate) fn install() -> Result<Self, ExitCode> {
+        Self::try_install().map_err(|error| {
             errln!(
-                "weir: cannot install the SIGTERM and SIGINT handlers; check that the sandbox \
-                 allows signal handling"
+                "weir: cannot install the signal handlers: {error}; check that the sandbox allows \
+                 signal handling"
             );
-            return Err(ExitCode::FAILURE);
-        };
+            ExitCode::FAILURE
+        })
+    }
 
+    fn try_install() -> io::Result<Self> {
         // With SIGXFSZ handled, exceeding the file size limit fails the write instead of killing
         // the process.
         let _ = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()));
-        Ok(Self { terminate, interrupt })
+
+        Ok(Self {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            hangup: (!is_hangup_ignored()).then(|| signal(SignalKind::hangup())).transpose()?,
+            requests: 0,
+        })
     }
 
-    pub(super) async fn receive(&mut self) {
-        next_signal(&mut self.terminate, &mut self.interrupt).await;
+    /// Waits for the next SIGTERM, SIGINT or SIGHUP.
+    pub(crate) async fn receive(&mut self) {
+        let Self { terminate, interrupt, hangup, requests } = self;
+        let request = async {
+            race(terminate.recv(), interrupt.recv()).await;
+            *requests += 1;
+        };
+        match hangup {
+            Some(hangup) => race(request, async { _ = hangup.recv().await }).await,
+            None => request.await,
+        }
+    }
+
+    /// Waits for the second SIGTERM or SIGINT, with which the user cuts a shutdown short.
+    ///
+    /// SIGHUP does not count. A closed terminal sends it twice, through the shell and the kernel, and
+    /// systemd sends it together with SIGTERM at a logout.
+    pub(crate) async fn receive_second(&mut self) {
+        while self.requests < 2 {
+            self.receive().await;
+        }
     }
 }
 
-/// Waits for the next SIGTERM or SIGINT.
-pub(crate) async fn next_signal(terminate: &mut Signal, interrupt: &mut Signal) {
-    let terminate = pin!(terminate.recv());
-    let interrupt = pin!(interrupt.recv());
-    select(terminate, interrupt).await;
+fn is_hangup_ignored() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    // SIGHUP is the lowest bit.
+    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
+        .is_some_and(|mask| mask & 1 == 1)
 }

@@ -30,7 +30,7 @@ fn health_command_takes_the_port_as_the_server_does() {
 
 #[test]
 fn server_without_a_key_names_the_variable() {
-    let output = weir().args(["serve", "--bind", "0.0.0.0:0"]).output().unwrap();
+    let output = weir().args(["serve", "--bind", "0.0.0.0:0", "--store", "none"]).output().unwrap();
     assert_eq!(output.status.code(), Some(2));
     assert!(String::from_utf8(output.stderr).unwrap().contains("WEIR_KEY"));
 }

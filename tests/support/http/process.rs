@@ -3,6 +3,7 @@
 //! In [relayed mode](super::owner), a request for a server without a store starts two processes. The test
 //! connects to a *relay node*, which forwards its requests to the [`Owner`] that runs the sessions.
 
+use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -128,7 +129,16 @@ impl Process {
     }
 
     /// Runs a command that starts a server, and waits until the server is listening.
+    ///
+    /// The server has no store unless the command chooses one, or a home for the default store. No test
+    /// may write to the developer's own.
     pub(crate) fn spawn_and_await_listening(command: &mut Command) -> Self {
+        let locates_store =
+            |name| ["WEIR_STORE", "XDG_STATE_HOME", "HOME"].map(OsStr::new).contains(&name);
+        if !command.get_envs().any(|(name, _)| locates_store(name)) {
+            command.env("WEIR_STORE", "none");
+        }
+
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut startup_line = String::new();
         BufReader::new(child.stdout.take().unwrap()).read_line(&mut startup_line).unwrap();

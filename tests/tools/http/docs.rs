@@ -223,6 +223,7 @@ fn run_in_shell(script: &str) -> Output {
     Command::new("sh")
         .args(["-c", script])
         .current_dir(dir.path())
+        .env("XDG_STATE_HOME", dir.path())
         .env("PATH", format!("{}:{system_path}", binary.parent().unwrap().display()))
         .output()
         .unwrap()

@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Barrier;
 use std::time::{Duration, Instant};
@@ -10,6 +11,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::support::http::client::{get, post_json, try_post_json};
+use crate::support::http::monitoring::{ADD_ONE, open};
 use crate::support::http::owner::is_relayed;
 use crate::support::http::process::Process;
 use crate::support::http::systems::{long_running, poisson};
@@ -64,7 +66,7 @@ fn draining_server_reports_it_and_rejects_new_sessions() {
     let mut process = Process::start(&["--drain-timeout", "20s", "--stall-timeout", "15s"]);
     let address = process.address;
 
-    // A subscriber that does not read delays the drain.
+    // A subscriber that does not read delays the drain for two seconds.
     let stalled = post_json(address, "/api/v1/solve-stream", &long_running(50));
     let session = stalled.header("weir-session-id").unwrap().to_owned();
     eventually("the solve reaches iteration 1,000", || {
@@ -137,6 +139,84 @@ fn updates_during_shutdown_are_accepted_or_rejected_as_draining() {
             response["status"] == "accepted" || response["type"] == "/problems/draining";
         assert!(is_expected, "{response}");
     }
+}
+
+/// Starts a server that acknowledges updates long before it writes them, after the shell commands
+/// in `prelude`. Returns it with the path of a session whose update is pending.
+fn start_with_pending_update(prelude: &str, store: &Path) -> (Process, String) {
+    let store = ["--store", store.to_str().unwrap()];
+    let durability = ["--durability", "interval", "--durability-interval", "4s"];
+    let process = Process::start_with_shell_prelude(prelude, &[&store[..], &durability].concat());
+    let session = open(process.address, "meter");
+    let response = post_json(process.address, &format!("{session}/costs"), ADD_ONE).json();
+    assert_eq!(response["durability"], "pending", "{response}");
+    (process, session)
+}
+
+fn solution(address: SocketAddr, session: &str) -> Value {
+    get(address, &format!("{session}/solution?settled=1")).json()["x"].take()
+}
+
+fn solution_after_restart(store: &Path, session: &str) -> Value {
+    let successor = Process::start(&["--store", store.to_str().unwrap()]);
+    solution(successor.address, session)
+}
+
+#[test]
+fn hangup_persists_pending_updates_whatever_signal_follows() {
+    for next in [Signal::HUP, Signal::TERM] {
+        let store = tempfile::tempdir().unwrap();
+        // As on a closed terminal, every write to the log fails.
+        let (mut process, session) = start_with_pending_update("exec 2>/dev/full", store.path());
+        let expected = solution(process.address, &session);
+
+        process.signal(Signal::HUP);
+        process.signal(next);
+        assert_eq!(process.wait().unwrap().code(), Some(0), "{next:?}");
+        assert_eq!(solution_after_restart(store.path(), &session), expected, "{next:?}");
+    }
+}
+
+#[test]
+fn server_under_nohup_keeps_ignoring_hangups() {
+    let process = Process::start_with_shell_prelude("trap '' HUP", &["--store", "none"]);
+    process.signal(Signal::HUP);
+    assert_eq!(get(process.address, "/api/v1/health").status, 200);
+
+    // A handler could still be about to run, so ask the kernel. SIGHUP is the lowest bit.
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
+    assert_eq!(u64::from_str_radix(ignored.trim(), 16).unwrap() & 1, 1);
+}
+
+#[test]
+fn exit_of_the_parent_persists_pending_updates() {
+    let store = tempfile::tempdir().unwrap();
+    let as_child = "\"$0\" \"$@\" --parent $$ & wait; exit";
+    let (mut parent, session) = start_with_pending_update(as_child, store.path());
+    let expected = solution(parent.address, &session);
+
+    // This also waits for the server, which holds the other end of the log's pipe.
+    parent.kill();
+    assert_eq!(solution_after_restart(store.path(), &session), expected);
+}
+
+/// Both timeouts are so long that the test would fail before either expires.
+#[test]
+fn subscriber_that_does_not_read_delays_no_restart() {
+    let timeouts = ["--drain-timeout", "1h", "--stall-timeout", "1h"];
+    let mut process = Process::start(&timeouts);
+    let address = process.address;
+    let stalled = post_json(address, "/api/v1/solve-stream", &long_running(50));
+    let status = format!("/api/v1/status/{}", stalled.header("weir-session-id").unwrap());
+    eventually("the frames of the solve fill the socket", || {
+        (get(address, &status).json()["iteration"].as_u64() >= Some(1_000)).then_some(())
+    });
+
+    process.signal(Signal::TERM);
+    eventually("the port is free", || TcpStream::connect(address).err());
+    assert!(process.wait().unwrap().success());
+    drop(stalled);
 }
 
 fn await_draining(address: std::net::SocketAddr) -> Value {

@@ -49,6 +49,7 @@ impl ValidatorDir {
         let output = Command::new(WEIR)
             .args(args.split_whitespace())
             .current_dir(self.path())
+            .env("XDG_STATE_HOME", self.path())
             .output()
             .unwrap();
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();

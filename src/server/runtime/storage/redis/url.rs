@@ -1,6 +1,8 @@
 //! The URL of a Redis store. It can list several hosts, which the client library's parser does not
 //! allow. No error repeats the URL, because it may contain a password.
 
+use std::fmt;
+
 use ::redis::{ConnectionInfo, IntoConnectionInfo};
 
 use crate::storage::StorageError;
@@ -73,6 +75,25 @@ impl RedisUrl {
     }
 }
 
+/// Says where the data is, without any credentials: `Redis at a:6379, b:7000, database 0`.
+impl fmt::Display for RedisUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let hosts =
+            Vec::from_iter(self.hosts.iter().map(|host| host.addr().to_string())).join(", ");
+        let primary = match &self.sentinel {
+            Some(SentinelService { name, template }) => {
+                write!(f, "Redis `{name}` of the Sentinels at {hosts}")?;
+                template
+            }
+            None => {
+                write!(f, "Redis at {hosts}")?;
+                &self.hosts[0]
+            }
+        };
+        write!(f, ", database {}", primary.redis_settings().db())
+    }
+}
+
 /// Returns the number of replicas, and the user information of a Sentinel's URL.
 fn parse_query(query: &str) -> Result<(Option<u32>, String), StorageError> {
     let mut replicas = None;
@@ -137,6 +158,16 @@ mod tests {
         let SentinelService { name, template } = url.sentinel.unwrap();
         let settings = template.redis_settings();
         assert_eq!((name.as_str(), settings.password(), settings.db()), ("main", Some("p"), 3));
+    }
+
+    #[test]
+    fn description_has_no_credentials() {
+        let describe = |url| RedisUrl::parse(url).unwrap().to_string();
+        assert_eq!(describe("redis://u:p%40ss@a,b:7000/2"), "Redis at a:6379, b:7000, database 2");
+        assert_eq!(
+            describe("redis+sentinel://:p@a/main/3?sentinel_password=s&replicas=0"),
+            "Redis `main` of the Sentinels at a:26379, database 3"
+        );
     }
 
     #[test]

@@ -1,28 +1,28 @@
 //! `weir cluster`: runs several local servers that share a Redis store, for trying out failover and
 //! certificates.
 
-use std::io::{BufRead, BufReader};
-use std::net::{Ipv4Addr, TcpListener};
+mod child_process;
+mod redis;
+
 use std::path::{Path, PathBuf};
-use std::pin::pin;
-use std::process::{Child, ChildStdout, Command, ExitCode, Stdio};
+use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
 
 use clap::Args;
-use futures_util::future::{Either, select};
-use tokio::signal::unix::{SignalKind, signal};
+use futures_util::FutureExt;
+use futures_util::future::join_all;
 use weir_policy::quorum::quorum_size;
 use weir_runtime::clock::Clock;
 use weir_runtime::storage::redis::RedisStorage;
+use weir_runtime::tasks::race;
 
+use self::child_process::{ChildProcess, POLL_INTERVAL};
 use crate::cli::duration::parse_lease;
 use crate::cli::keygen::{
     io_error_at, load_or_create_validator, read_validators, write_validators,
 };
-use crate::cli::serve::next_signal;
+use crate::cli::serve::{StopSignals, default_folder};
 
-/// How often the child processes are checked for exit.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// File name of the validator list. The validators' signing keys are in the directory `KEY_DIR`.
 const VALIDATORS_FILE: &str = "validators.json";
 const KEY_DIR: &str = "validators";
@@ -30,8 +30,9 @@ const KEY_DIR: &str = "validators";
 /// Start a local cluster with request relaying and failover
 ///
 /// Starts Redis (which must be installed, unless you pass --store) and three nodes that share it,
-/// then prints commands that demonstrate failover. All processes stop when this command exits. For
-/// a cluster of several machines, run `weir serve --store redis://HOST` on each.
+/// then prints commands that demonstrate failover. All processes stop when this command exits, and
+/// the next run continues with the same sessions. For a cluster of several machines, run
+/// `weir serve --store redis://HOST` on each.
 #[derive(Debug, Args)]
 pub(crate) struct ClusterArguments {
     /// Number of server processes in the cluster; the default is 4 with --validators
@@ -47,17 +48,21 @@ pub(crate) struct ClusterArguments {
     /// URL of an existing Redis server, such as redis://HOST
     #[arg(long, value_name = "URL", env = "WEIR_STORE", hide_env_values = true)]
     store: Option<String>,
+    /// Folder for the data of the Redis that this command starts [default: weir/cluster-PORT in
+    /// $XDG_STATE_HOME or ~/.local/state; a new folder there with port 0]
+    #[arg(long, value_name = "FOLDER", conflicts_with = "store")]
+    data_dir: Option<PathBuf>,
     /// Lease duration: a node that does not renew its lease within this time is considered dead
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = parse_lease, env = "WEIR_LEASE")]
     lease: Duration,
 }
 
-/// A child process that is stopped on drop.
-struct ChildProcess {
-    name: String,
-    child: Child,
-    /// The child's standard output, kept open so that its writes do not fail.
-    _output: Option<BufReader<ChildStdout>>,
+/// The processes of a running cluster.
+struct Cluster {
+    // The nodes come first, so that they are dropped before their store.
+    nodes: Vec<ChildProcess>,
+    /// Absent with `--store`.
+    redis: Option<ChildProcess>,
 }
 
 /// What the printed instructions say of a running node.
@@ -66,74 +71,108 @@ struct StartedNode {
     url: String,
 }
 
-impl Drop for ChildProcess {
-    fn drop(&mut self) {
-        match self.child.stdin.take() {
-            // The shell that wraps Redis stops it when standard input closes.
-            Some(input) => drop(input),
-            // Fails harmlessly if the child has already exited.
-            None => drop(self.child.kill()),
-        }
-        let _ = self.child.wait();
-    }
-}
-
-/// Runs the cluster until SIGTERM or SIGINT. Exits with code 2 if it cannot start.
+/// Runs the cluster until it is stopped by a signal. Exits with code 2 if it cannot start.
 pub(crate) fn run(arguments: &ClusterArguments) -> ExitCode {
-    match start(arguments) {
-        Ok(children) => supervise(children),
-        Err(error) => {
-            errln!("weir: {error}");
-            ExitCode::from(2)
-        }
-    }
+    let result = actix::System::new().block_on(start_and_supervise(arguments));
+    result.err().unwrap_or(ExitCode::SUCCESS)
 }
 
-fn start(arguments: &ClusterArguments) -> Result<Vec<ChildProcess>, String> {
-    let keys = if arguments.validators { ensure_validators(arguments.nodes)? } else { vec![] };
-    let mut children = vec![];
-    let store = match &arguments.store {
-        Some(store) => {
-            // The nodes would wait for it.
-            RedisStorage::check_available(store)
-                .map_err(|error| format!("cannot open the store in Redis: {error}"))?;
-            store.clone()
-        }
-        None => {
-            let (redis, address) = start_redis()?;
-            children.push(redis);
-            address
-        }
+async fn start_and_supervise(arguments: &ClusterArguments) -> Result<(), ExitCode> {
+    let report = |error: String| {
+        errln!("weir: {error}");
+        ExitCode::from(2)
     };
+    let keys = arguments.validators.then(|| ensure_validators(arguments.nodes));
+    let keys = keys.transpose().map_err(report)?.unwrap_or_default();
+    let store = open_store(arguments).await.map_err(report)?;
 
-    let weir = std::env::current_exe().map_err(|error| error.to_string())?;
-    let mut nodes = vec![];
-    for number in 0..arguments.nodes {
-        let port = match arguments.port {
-            0 => 0,
-            first => first
-                .checked_add(number)
-                .ok_or("the node ports would exceed 65535; choose a lower --port")?,
-        };
-        let (process, url) = start_node(
-            &weir,
-            number,
-            port,
-            &store,
-            arguments.lease,
-            keys.get(usize::from(number)),
-        )?;
-        nodes.push(StartedNode { pid: process.child.id(), url });
-        children.push(process);
-    }
-
+    let mut cluster = Cluster { nodes: vec![], redis: store.redis };
+    let nodes = cluster.start_nodes(arguments, &store.url, &keys).map_err(report)?;
+    // Install the handlers before printing the instructions, so that no signal is missed.
+    let mut signals = StopSignals::install()?;
     print_nodes(&nodes);
     if arguments.validators {
         print_certificate_example(&nodes)
     } else {
         print_failover_example(&nodes)
     }
-    Ok(children)
+
+    let all_exited = cluster.report_exits().map(|()| Err(ExitCode::FAILURE));
+    race(signals.receive().map(Ok), all_exited).await?;
+    race(cluster.stop().map(Ok), signals.receive_second().map(|()| Err(ExitCode::FAILURE))).await
+}
+
+/// The Redis that the nodes share.
+struct SharedStore {
+    url: String,
+    /// Present if this command has started it.
+    redis: Option<ChildProcess>,
+}
+
+/// Checks the Redis of `--store`, or else starts one and says where its data is.
+async fn open_store(arguments: &ClusterArguments) -> Result<SharedStore, String> {
+    if let Some(url) = &arguments.store {
+        // The nodes would wait for it.
+        RedisStorage::check_available(url)
+            .map_err(|error| format!("cannot open the store in Redis: {error}"))?;
+        return Ok(SharedStore { url: url.clone(), redis: None });
+    }
+
+    let folder = match &arguments.data_dir {
+        Some(folder) => folder.clone(),
+        None => default_folder("cluster-", arguments.port).map_err(|error| {
+            format!("no folder for the cluster's data: {error}\nhint: choose one with --data-dir")
+        })?,
+    };
+    let (redis, url) = redis::start(&folder).await?;
+    outln!("The cluster's data is in {}, and stays there when it stops.", folder.display());
+    Ok(SharedStore { url, redis: Some(redis) })
+}
+
+impl Cluster {
+    /// Starts the nodes one after another. `keys` is empty unless they are validators.
+    fn start_nodes(
+        &mut self,
+        arguments: &ClusterArguments,
+        store: &str,
+        keys: &[PathBuf],
+    ) -> Result<Vec<StartedNode>, String> {
+        let weir = std::env::current_exe().map_err(|error| error.to_string())?;
+        let mut started = vec![];
+        for number in 0..arguments.nodes {
+            let port = match arguments.port {
+                0 => 0,
+                first => first
+                    .checked_add(number)
+                    .ok_or("the node ports would exceed 65535; choose a lower --port")?,
+            };
+            let key = keys.get(usize::from(number));
+            let (process, url) = start_node(&weir, number, port, store, arguments.lease, key)?;
+            started.push(StartedNode { pid: process.id(), url });
+            self.nodes.push(process);
+        }
+        Ok(started)
+    }
+
+    /// Reports each process that exits, and returns once all have.
+    async fn report_exits(&mut self) {
+        let has_exited = |process: &mut ChildProcess| process.exit_status().is_some();
+        while !self.nodes.is_empty() || self.redis.is_some() {
+            let nodes = self.nodes.extract_if(.., has_exited);
+            for process in nodes.chain(self.redis.take_if(has_exited)) {
+                outln!("{} has exited", process.name);
+            }
+            Clock::system().sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Drains the nodes, and then stops Redis.
+    async fn stop(&mut self) {
+        join_all(self.nodes.iter_mut().map(ChildProcess::stop)).await;
+        if let Some(redis) = &mut self.redis {
+            redis.stop().await;
+        }
+    }
 }
 
 /// Returns the name of a node. They count from 0, as in the simulator.
@@ -167,47 +206,6 @@ fn ensure_validators(nodes: u16) -> Result<Vec<PathBuf>, String> {
         ));
     }
     Ok(keys)
-}
-
-/// Starts Redis on a free local port with a temporary folder, and returns the process and its URL.
-fn start_redis() -> Result<(ChildProcess, String), String> {
-    let free =
-        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
-    let port = free.map_err(|error| error.to_string())?.port();
-
-    // The shell kills Redis when its standard input closes, which happens however this process
-    // exits.
-    let script = r#"
-        folder=$(mktemp -d) || exit
-        trap '' INT
-        redis-server "$@" --dir "$folder" &
-        exec >/dev/null
-        cat
-        kill $!
-        wait
-        rm -r "$folder"
-    "#;
-    let mut command = Command::new("sh");
-    command.args(["-c", script, "sh", "--bind", "127.0.0.1", "--save", ""]);
-    command.args(["--appendonly", "yes", "--appendfsync", "always"]);
-    command.args(["--port", &port.to_string()]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut child = command.spawn().map_err(|error| {
-        format!(
-            "cannot start Redis: {error}; pass a running Redis server with --store redis://HOST"
-        )
-    })?;
-
-    let mut output = child.stdout.take().map(BufReader::new);
-    let lines = output.as_mut().map(|output| output.lines()).into_iter().flatten();
-    let is_ready = lines.map_while(Result::ok).any(|line| line.contains("Ready to accept"));
-    let redis = ChildProcess { name: "Redis".to_owned(), child, _output: output };
-    if is_ready {
-        Ok((redis, format!("redis://127.0.0.1:{port}")))
-    } else {
-        Err("cannot start redis-server\nhint: install it (apt-get install redis-server), or pass \
-             a running Redis server with --store redis://HOST"
-            .to_owned())
-    }
 }
 
 /// Starts one node, and returns its process and its URL once it is listening.
@@ -246,18 +244,14 @@ fn start_node(
     }
 
     command.stdin(Stdio::null()).stdout(Stdio::piped());
-    let mut child = command.spawn().map_err(|error| {
+    let mut node = ChildProcess::spawn(&name, &mut command).map_err(|error| {
         format!("cannot start a node: {error}; check that the weir executable can be run")
     })?;
 
-    let mut output = child.stdout.take().map(BufReader::new);
-    let mut line = String::new();
     // A node that exits before printing its startup line has already reported the reason.
-    let read = output.as_mut().map(|output| output.read_line(&mut line));
-    let address = line.trim().strip_prefix("weir is listening on ").map(str::to_owned);
-    let node = ChildProcess { name, child, _output: output };
-    match address.filter(|_| read.is_some_and(|read| read.is_ok())) {
-        Some(address) => Ok((node, address)),
+    let line = node.first_line().unwrap_or_default();
+    match line.strip_prefix("weir is listening on ") {
+        Some(address) => Ok((node, address.to_owned())),
         None => {
             Err("a node failed to start; see its error above, and if its port is in use, choose \
                  another --port (0 picks free ports)"
@@ -305,38 +299,4 @@ fn print_failover_example(nodes: &[StartedNode]) {
         "\nAnother node takes over the session, and any node can serve requests for it. \
          {last}/api/v1/swarm lists the nodes. Press Ctrl-C to stop the cluster."
     );
-}
-
-/// Reports each child that exits. Returns success on SIGTERM or SIGINT, and failure once all
-/// children have exited.
-fn supervise(mut children: Vec<ChildProcess>) -> ExitCode {
-    let system = actix::System::new();
-    system.block_on(async {
-        let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
-        let (Ok(mut terminate), Ok(mut interrupt)) = signals else {
-            errln!(
-                "weir: cannot install the SIGTERM and SIGINT handlers; check that the sandbox \
-                 allows signal handling"
-            );
-            return ExitCode::FAILURE;
-        };
-        let clock = Clock::system();
-        let all_exited = async {
-            while !children.is_empty() {
-                children.retain_mut(|process| match process.child.try_wait() {
-                    Ok(None) => true,
-                    Ok(Some(_)) | Err(_) => {
-                        outln!("{} has exited", process.name);
-                        false
-                    }
-                });
-                clock.sleep(POLL_INTERVAL).await;
-            }
-        };
-        let signaled = next_signal(&mut terminate, &mut interrupt);
-        match select(pin!(all_exited), pin!(signaled)).await {
-            Either::Left(_) => ExitCode::FAILURE,
-            Either::Right(_) => ExitCode::SUCCESS,
-        }
-    })
 }

@@ -1,0 +1,44 @@
+//! Where `weir serve` and `weir cluster` store their sessions if no flag says so.
+
+use std::fs::{DirBuilder, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+/// The folders contain user data and secrets, so only their owner may read them.
+const FOLDER_MODE: u32 = 0o700;
+
+/// Returns the folder `weir/{prefix}{port}` in `$XDG_STATE_HOME` or `~/.local/state`.
+///
+/// Port 0 says nothing about which server is meant, and several may run at once. It therefore gets a
+/// new folder, whose name has a random suffix.
+///
+/// # Errors
+/// Returns the cause if there is no home directory, or the new folder cannot be created.
+pub(crate) fn default_folder(prefix: &str, port: u16) -> Result<PathBuf, String> {
+    let variable =
+        |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let state = variable("XDG_STATE_HOME")
+        .or_else(|| Some(variable("HOME")?.join(".local/state")))
+        .ok_or("neither XDG_STATE_HOME nor HOME is set")?;
+
+    let parent = state.join("weir");
+    if port != 0 {
+        return Ok(parent.join(format!("{prefix}{port}")));
+    }
+    create_unique_folder(&parent, &format!("{prefix}0-"))
+        .map_err(|error| format!("cannot create a folder in {}: {error}", parent.display()))
+}
+
+/// Creates `path` and its parents, unless they exist.
+pub(crate) fn create_private_folder(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(path)
+}
+
+fn create_unique_folder(parent: &Path, prefix: &str) -> io::Result<PathBuf> {
+    create_private_folder(parent)?;
+    let permissions = Permissions::from_mode(FOLDER_MODE);
+    let folder =
+        tempfile::Builder::new().prefix(prefix).permissions(permissions).tempdir_in(parent)?;
+    Ok(folder.keep())
+}
