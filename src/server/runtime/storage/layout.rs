@@ -9,7 +9,7 @@ use super::StorageError;
 /// The layouts that this version opens in one kind of store. It marks a store with the last.
 pub struct Layouts(RangeInclusive<u8>);
 
-/// Layout 17 has the files of layout 16, but can hold records that a reader of that does not know.
+/// Layout 17 adds the manifest, marks the start of each commit, and can hold records of format 17.
 pub const FOLDER_LAYOUTS: Layouts = Layouts(16..=17);
 /// Layout 17 has the keys of layout 16, but can hold records that a reader of that does not know.
 pub const REDIS_LAYOUTS: Layouts = Layouts(16..=17);

@@ -293,6 +293,15 @@ pub trait Storage: Send {
     /// Fails if the store cannot be read.
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError>;
 
+    /// Works like [`sessions`](Self::sessions), for a node that is about to [`acquire`](Self::acquire)
+    /// each of them. A store that is not shared can start all their epochs in one commit.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be read or the new epochs cannot be persisted.
+    fn acquire_all(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        self.sessions()
+    }
+
     /// Lists the stored sessions of all nodes, including nodes that are down. A session is listed
     /// even if the store has lost its log.
     ///

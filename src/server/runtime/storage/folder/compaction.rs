@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
 use weir_policy::ids::SessionId;
@@ -14,6 +14,7 @@ use weir_policy::ids::SessionId;
 use super::disk::Disk;
 use super::entry::Change;
 use super::journal::Journal;
+use super::manifest::Manifest;
 use super::session_files::SessionFiles;
 
 /// The journals that take no more entries, and the thread that compacts them.
@@ -22,7 +23,22 @@ pub(super) struct Compaction {
     files: Arc<SessionFiles>,
     /// Oldest first.
     sealed: Vec<Arc<SealedJournal>>,
+    superseded: Superseded,
     thread: Option<JoinHandle<io::Result<()>>>,
+}
+
+/// The sessions whose sealed entries the active journal makes obsolete, and that are not moved.
+#[derive(Clone, Default)]
+struct Superseded(Arc<Mutex<BTreeSet<SessionId>>>);
+
+impl Superseded {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn contains(&self, session: SessionId) -> bool {
+        self.lock().contains(&session)
+    }
 }
 
 struct SealedJournal {
@@ -33,7 +49,7 @@ struct SealedJournal {
 
 impl Compaction {
     pub(super) fn new(disk: Disk, files: Arc<SessionFiles>) -> Self {
-        Self { disk, files, sealed: vec![], thread: None }
+        Self { disk, files, sealed: vec![], superseded: Superseded::default(), thread: None }
     }
 
     /// Returns the journals that have not been compacted, oldest first.
@@ -63,19 +79,31 @@ impl Compaction {
             return Ok(());
         }
 
-        let superseded: BTreeSet<_> = active
+        *self.superseded.lock() = active
             .sessions()
             .filter_map(|(session, change)| change.supersedes().then_some(session))
             .collect();
-        let journals = self.sealed.clone();
+        let superseded = self.superseded.clone();
+        let sealed = self.sealed.clone();
+        let remaining = [(active.number(), active.bytes())].into();
         let disk = self.disk.clone();
         let files = self.files.clone();
 
         let compact_all = move || {
-            journals.iter().try_for_each(|sealed| sealed.compact(&disk, &files, &superseded))
+            sealed.iter().try_for_each(|sealed| sealed.move_sessions(&files, &superseded))?;
+            disk.sync_folder()?;
+
+            // From here on, a recovery ignores the sealed journals.
+            Manifest { journals: remaining, files: files.states() }.save(&disk)?;
+            sealed.iter().try_for_each(|sealed| Journal::remove(&disk, sealed.journal.number()))
         };
         self.thread = Some(thread::Builder::new().name("compaction".into()).spawn(compact_all)?);
         Ok(())
+    }
+
+    /// Keeps a running compaction from writing the file of a session that has just been deleted.
+    pub(super) fn skip(&self, session: SessionId) {
+        self.superseded.lock().insert(session);
     }
 
     /// Waits for the compaction that was started, if any. After a failure, its journals stay pending.
@@ -98,25 +126,23 @@ impl Drop for Compaction {
 }
 
 impl SealedJournal {
-    fn compact(
-        &self,
-        disk: &Disk,
-        files: &SessionFiles,
-        superseded: &BTreeSet<SessionId>,
-    ) -> io::Result<()> {
+    fn move_sessions(&self, files: &SessionFiles, superseded: &Superseded) -> io::Result<()> {
         let already_moved = self.moved.load(Ordering::Relaxed);
         for (session, change) in self.journal.sessions().skip(already_moved) {
-            if !superseded.contains(&session) {
+            if !superseded.contains(session) {
                 self.move_session(files, session, change).map_err(|error| {
                     let message =
                         format!("cannot move the journal to the file `{session}`: {error}");
                     io::Error::new(error.kind(), message)
                 })?;
+                // A deletion in the meantime may have come too early to remove the file.
+                if superseded.contains(session) {
+                    files.remove(session)?;
+                }
             }
             self.moved.fetch_add(1, Ordering::Relaxed);
         }
-
-        self.journal.retire(disk)
+        Ok(())
     }
 
     /// Applies the entries of `session`, which begin with `first_change`, to its file.

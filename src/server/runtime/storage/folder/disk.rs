@@ -110,15 +110,6 @@ impl Disk {
         }
     }
 
-    /// Renames a file if it exists.
-    pub(super) fn rename(&self, name: &str, new_name: &str) -> io::Result<()> {
-        self.step(Step::Change)?;
-        match fs::rename(self.path(name), self.path(new_name)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            renamed => renamed,
-        }
-    }
-
     pub(super) fn sync(&self, file: &File) -> io::Result<()> {
         self.step(Step::SyncFile(file))?;
         file.sync_data()
@@ -128,6 +119,16 @@ impl Disk {
     pub(super) fn sync_folder(&self) -> io::Result<()> {
         self.step(Step::SyncFolder)?;
         File::open(&self.folder)?.sync_all()
+    }
+
+    /// Makes the creation of the folder durable. A parent that cannot be listed cannot be synced either,
+    /// which is left to the administrator who has created the folder in it.
+    pub(super) fn sync_parent(&self) -> io::Result<()> {
+        match File::open(self.path("..")) {
+            Ok(parent) => parent.sync_all(),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Writes and syncs the next contents of the file `name`, for [`Self::install`].

@@ -30,8 +30,11 @@ impl Change {
 pub(super) struct Header {
     pub(super) session: SessionId,
     pub(super) change: Change,
+    /// Whether this is the first entry of a commit, which proves that all earlier entries were durable.
+    /// It is encoded as a kind in lowercase. Layout 16 marks no commits.
+    pub(super) starts_commit: bool,
     pub(super) record_bytes: u64,
-    record_checksum: [u8; CHECKSUM_BYTES],
+    pub(super) record_checksum: [u8; CHECKSUM_BYTES],
 }
 
 impl Header {
@@ -59,7 +62,7 @@ impl Header {
 
         let start = bytes.len();
         bytes.extend(self.session.bits().to_le_bytes());
-        bytes.push(kind);
+        bytes.push(if self.starts_commit { kind.to_ascii_lowercase() } else { kind });
         bytes.extend(number.to_le_bytes());
         bytes.extend(self.record_bytes.to_le_bytes());
         bytes.extend(self.record_checksum);
@@ -68,26 +71,29 @@ impl Header {
 
     /// Returns `None` if the header is damaged, or has not been written.
     pub(super) fn decode(bytes: &[u8; Self::BYTES]) -> Option<Self> {
-        let fields = verified(bytes)?;
-        let (session, fields) = fields.split_first_chunk()?;
+        let (session, fields) = bytes.split_first_chunk()?;
         let (kind, fields) = fields.split_first()?;
         let (number, fields) = fields.split_first_chunk()?;
         let (record_bytes, fields) = fields.split_first_chunk()?;
+        let (record_checksum, _) = fields.split_first_chunk()?;
 
         let number = u64::from_le_bytes(*number);
-        let change = match kind {
+        let change = match kind.to_ascii_uppercase() {
             b'C' => Change::Checkpoint { epoch: number },
             b'U' => Change::Updates { number },
             b'A' => Change::Acquisition { epoch: number },
             b'D' => Change::Deletion,
             _ => return None,
         };
+        // This comes last, because a search for headers tries every offset.
+        verified(bytes)?;
 
         Some(Self {
             session: SessionId::from_bits(u128::from_le_bytes(*session)),
             change,
+            starts_commit: kind.is_ascii_lowercase(),
             record_bytes: u64::from_le_bytes(*record_bytes),
-            record_checksum: fields.try_into().ok()?,
+            record_checksum: *record_checksum,
         })
     }
 }
@@ -101,8 +107,15 @@ pub(super) struct Entry<'r> {
 impl<'r> Entry<'r> {
     pub(super) fn new(session: SessionId, change: Change, record: &'r [u8]) -> Self {
         let record_bytes = record.len() as u64;
-        let header = Header { session, change, record_bytes, record_checksum: checksum(record) };
+        let record_checksum = checksum(record);
+        let header =
+            Header { session, change, starts_commit: false, record_bytes, record_checksum };
         Self { header, record }
+    }
+
+    /// Returns an entry that marks its session as damaged, until the next checkpoint or deletion.
+    pub(super) fn damage(session: SessionId) -> Self {
+        Self::new(session, Change::Updates { number: u64::MAX }, &[])
     }
 
     pub(super) fn from_write(write: &'r StorageWrite) -> Self {
@@ -115,7 +128,7 @@ impl<'r> Entry<'r> {
     }
 }
 
-/// The state of a session that results from its entries.
+/// The state of a session that results from its entries, up to the first damaged one.
 ///
 /// Repeating a run of entries does not change it, so an interrupted compaction can start again.
 #[derive(Default)]
@@ -133,12 +146,12 @@ impl Replay {
 
     /// Applies the encoded entries in `bytes`, in order.
     pub(super) fn apply(&mut self, mut bytes: &[u8]) {
-        while !bytes.is_empty() {
+        while !bytes.is_empty() && !self.is_damaged {
             let Some((header, record, rest)) = split_entry(bytes) else {
                 self.mark_damaged();
                 return;
             };
-            self.is_damaged |= !header.matches(record);
+            self.is_damaged = !header.matches(record);
             bytes = rest;
 
             match header.change {
@@ -163,6 +176,10 @@ impl Replay {
         self.is_damaged
     }
 
+    pub(super) fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
     /// Returns the session's records. If it is damaged, an empty one follows, which no reader accepts.
     pub(super) fn into_session(self) -> StoredSession {
         let mut updates = Vec::from_iter(self.updates.into_values());
@@ -181,11 +198,12 @@ impl Replay {
     }
 }
 
-/// Returns the header and the record of the first entry in `bytes`, and the bytes that follow it.
+/// Returns the header and the record of the first entry in `bytes`, and the bytes that follow it. The
+/// record may be cut off.
 fn split_entry(bytes: &[u8]) -> Option<(Header, &[u8], &[u8])> {
     let (header, rest) = bytes.split_first_chunk()?;
     let header = Header::decode(header)?;
-    let (record, rest) = rest.split_at_checked(usize::try_from(header.record_bytes).ok()?)?;
+    let (record, rest) = rest.split_at(header.record_bytes.min(rest.len() as u64) as usize);
     Some((header, record, rest))
 }
 

@@ -133,6 +133,7 @@ fn folder_with(image: &Image) -> TempDir {
 enum Action {
     Commit(Vec<StorageWrite>),
     Acquire(SessionId),
+    AcquireAll,
     Compact,
     Restart,
 }
@@ -151,6 +152,7 @@ fn script() -> Vec<Action> {
         Action::Acquire(first),
         Action::Commit(vec![StorageWrite::Delete(fourth)]),
         Action::Restart,
+        Action::AcquireAll,
         Action::Commit(vec![updates(second, 6), checkpoint(third, 9)]),
         Action::Compact,
     ]
@@ -172,6 +174,12 @@ impl Action {
                 model.get_mut(session).unwrap().epoch += 1;
                 states.push(model);
             }
+            Self::AcquireAll => {
+                for records in model.values_mut() {
+                    records.epoch += 1;
+                }
+                states.push(model);
+            }
             Self::Compact | Self::Restart => {}
         }
         states
@@ -183,6 +191,7 @@ impl Action {
         let has_succeeded = match self {
             Self::Commit(writes) => storage.commit(writes).is_ok(),
             Self::Acquire(session) => storage.acquire(*session, NO_TAKEOVER).is_ok(),
+            Self::AcquireAll => storage.acquire_all().is_ok(),
             Self::Compact => compact(storage).is_ok(),
             Self::Restart => {
                 storage.close();
@@ -376,6 +385,7 @@ fn rewrite(storage: &mut FolderStorage, action: &Action, model: &Model) {
     let sessions = match action {
         Action::Commit(writes) => writes.iter().map(StorageWrite::session).collect(),
         Action::Acquire(session) => vec![*session],
+        Action::AcquireAll => model.keys().copied().collect(),
         Action::Compact | Action::Restart => vec![],
     };
 
@@ -421,6 +431,32 @@ fn every_lack_of_room_is_reported_as_a_full_store() {
 }
 
 #[test]
+fn write_that_is_rejected_for_a_full_store_is_never_recovered() {
+    // Some file systems report a lack of space only at the sync.
+    for (first_failure, failures) in (0..6).flat_map(|first| [(first, 1), (first, 100)]) {
+        let folder = scratch_folder();
+        let steps = Arc::new(AtomicUsize::new(1_000));
+        let counter = steps.clone();
+        let mut storage = observed(folder.path(), move |_| {
+            let step = counter.fetch_add(1, Ordering::Relaxed);
+            let fails = (first_failure..first_failure + failures).contains(&step);
+            if fails { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+        });
+        let mut model = Model::new();
+        commit(&mut storage, &mut model, &[checkpoint(id(1), 0)]);
+
+        steps.store(0, Ordering::Relaxed);
+        let result = storage.commit(&[updates(id(1), 1)]);
+        drop(storage.sessions.as_mut().unwrap().wait_for_compaction());
+
+        if result == Err([(id(1), StorageError::Full)].into()) {
+            let context = format!("{failures} failures from step {first_failure}");
+            check_recovery(&image_of(folder.path()), &[model], &context);
+        }
+    }
+}
+
+#[test]
 fn commit_takes_one_sync_for_any_number_of_sessions() {
     for count in [1, 1_000] {
         let folder = tempfile::tempdir().unwrap();
@@ -439,6 +475,89 @@ fn commit_takes_one_sync_for_any_number_of_sessions() {
             storage.commit(&Vec::from_iter((0..count).map(id).map(kind))).unwrap();
             assert_eq!(syncs.load(Ordering::Relaxed), 1);
         }
+    }
+}
+
+#[test]
+fn start_takes_the_same_syncs_for_any_number_of_sessions() {
+    let syncs_for = |count: u128| {
+        let folder = scratch_folder();
+        let writes = Vec::from_iter((0..count).map(|number| checkpoint(id(number), 4)));
+        FolderStorage::open(folder.path()).unwrap().commit(&writes).unwrap();
+
+        let syncs = Arc::new(AtomicUsize::new(0));
+        let counter = syncs.clone();
+        let mut storage = observed(folder.path(), move |step| {
+            let is_compaction = std::thread::current().name() == Some("compaction");
+            let is_awaited_sync = !is_compaction && !matches!(step, Step::Change);
+            counter.fetch_add(usize::from(is_awaited_sync), Ordering::Relaxed);
+            Ok(())
+        });
+        let next_epoch = |storage: &mut FolderStorage, session| {
+            storage.acquire(session, NO_TAKEOVER).unwrap().acquired().unwrap().epoch
+        };
+        for session in storage.acquire_all().unwrap() {
+            assert_eq!(next_epoch(&mut storage, session), 5);
+        }
+        let syncs_of_start = syncs.load(Ordering::Relaxed);
+
+        assert_eq!(next_epoch(&mut storage, id(0)), 6);
+        syncs_of_start
+    };
+
+    assert_eq!(syncs_for(1), syncs_for(300));
+}
+
+/// Returns whether a file in `folder` has a part of a record of `session`.
+fn has_data_of(folder: &Path, session: SessionId) -> bool {
+    let start = format!("<{session} ");
+    image_of(folder).values().any(|file| memchr::memmem::find(file, start.as_bytes()).is_some())
+}
+
+#[test]
+fn deletion_erases_the_records_wherever_a_compaction_has_got_to() {
+    let [deleted, other] = [1, 2].map(id);
+    // One file is replaced and one extended, and then the manifest is saved.
+    let syncs_of_compaction = 6;
+    for syncs_before in 0..syncs_of_compaction {
+        let folder = scratch_folder();
+        let (paused, is_paused) = mpsc::channel();
+        let (resume, resumed) = mpsc::channel();
+        let resumed = Mutex::new(resumed);
+        let syncs_left = Arc::new(AtomicUsize::new(usize::MAX));
+        let countdown = syncs_left.clone();
+        let mut storage = observed(folder.path(), move |step| {
+            let is_compaction = std::thread::current().name() == Some("compaction");
+            let is_sync = is_compaction && !matches!(step, Step::Change);
+            if is_sync && countdown.fetch_sub(1, Ordering::Relaxed) == 0 {
+                paused.send(()).unwrap();
+                resumed.lock().unwrap().recv().unwrap()
+            }
+            Ok(())
+        });
+
+        // The session has a file, and obsolete and current records in a sealed and the active journal.
+        let mut model = Model::new();
+        commit(&mut storage, &mut model, &[checkpoint(deleted, 0), checkpoint(other, 0)]);
+        compact(&mut storage).unwrap();
+        commit(&mut storage, &mut model, &[updates(deleted, 1), updates(other, 1)]);
+        commit(&mut storage, &mut model, &[checkpoint(deleted, 2), updates(other, 2)]);
+        syncs_left.store(syncs_before, Ordering::Relaxed);
+        storage.ensure_open().unwrap().compact_in_background().unwrap();
+        is_paused.recv().unwrap();
+        commit(&mut storage, &mut model, &[updates(deleted, 3), updates(other, 3)]);
+
+        commit(&mut storage, &mut model, &[StorageWrite::Delete(deleted)]);
+        let mut without_indexes = image_of(folder.path());
+        without_indexes.retain(|name, _| !name.ends_with(".index"));
+        resume.send(()).unwrap();
+        storage.ensure_open().unwrap().wait_for_compaction().unwrap();
+
+        let context = format!("after {syncs_before} syncs");
+        assert!(!has_data_of(folder.path(), deleted), "{context}");
+        assert!(folder.path().join("journal-2").exists(), "a deletion needs no compaction");
+        // The erased records must not look like the end of their journals.
+        check_recovery(&without_indexes, &[model], &context);
     }
 }
 
@@ -478,8 +597,8 @@ fn commits_and_reads_proceed_while_a_compaction_waits_for_the_disk() {
 
         resume.send(()).unwrap();
         assert!(found == model);
-        // A compaction ends with three syncs of the folder.
-        if folder_syncs == 3 {
+        // A compaction ends with two syncs of the folder.
+        if folder_syncs == 2 {
             break;
         }
     }
@@ -563,6 +682,204 @@ fn missing_file_is_reported_for_the_sessions_that_need_it() {
         let mut image = intact.clone();
         image.remove(name);
         check_damage(&image, &model, &hit, name);
+    }
+}
+
+/// Asserts that `image` is refused, or that each session is as in `model` or reported as damaged. That
+/// must also hold at the next start. Returns whether it is refused.
+fn check_no_rollback(image: &Image, model: &Model, context: &str) -> bool {
+    let folder = folder_with(image);
+    for _ in 0..2 {
+        let Ok(mut storage) = FolderStorage::open(folder.path()) else {
+            assert!(image_of(folder.path()) == *image, "{context}: the files have changed");
+            return true;
+        };
+        let found = contents(&mut storage);
+        assert!(found.keys().eq(model.keys()), "{context}: sessions have gone or returned");
+        for (session, records) in &found {
+            let is_loud = is_reported_as_damaged(records);
+            assert!(is_loud || *records == model[session], "{context}: {session} is rolled back");
+        }
+    }
+    false
+}
+
+/// Returns a folder with a deletion and several commits in `journal-1`, and one session that has only a
+/// file. It is as a kill leaves it, and as a clean shutdown does.
+fn folders_with_history() -> ([Image; 2], Model) {
+    let folder = scratch_folder();
+    let mut storage = FolderStorage::open(folder.path()).unwrap();
+    let [updated, replaced, deleted, idle, created] = [1, 2, 3, 4, 5].map(id);
+
+    let mut model = Model::new();
+    let first = [updated, replaced, deleted, idle].map(|session| checkpoint(session, 0));
+    commit(&mut storage, &mut model, &first);
+    compact(&mut storage).unwrap();
+    commit(&mut storage, &mut model, &[updates(updated, 1), updates(deleted, 1)]);
+    commit(&mut storage, &mut model, &[checkpoint(replaced, 2), checkpoint(created, 0)]);
+    commit(&mut storage, &mut model, &[StorageWrite::Delete(deleted), updates(created, 1)]);
+    commit(&mut storage, &mut model, &[updates(updated, 2), updates(replaced, 3)]);
+
+    let killed = image_of(folder.path());
+    storage.close();
+    ([killed, image_of(folder.path())], model)
+}
+
+fn flip_used_bit(file: &mut [u8], rng: &mut ChaCha8Rng) {
+    let used_bytes = file.iter().rposition(|byte| *byte != 0).unwrap() + 1;
+    // Headers are short, so half of the flips go to the first one.
+    let end = if rng.random() { Header::BYTES } else { used_bytes };
+    file[rng.random_range(0..end)] ^= 1 << rng.random_range(0..8);
+}
+
+#[test]
+fn flipped_bit_in_a_journal_without_its_index_rolls_nothing_back() {
+    let (images, model) = folders_with_history();
+    let mut rng = ChaCha8Rng::seed_from_u64(4);
+
+    let mut refusals = 0;
+    for round in 0..200 {
+        let mut image = images[round % 2].clone();
+        flip_used_bit(image.get_mut("journal-1").unwrap(), &mut rng);
+        if rng.random() {
+            image.remove("journal-1.index");
+        } else {
+            image.get_mut("journal-1.index").unwrap().clear();
+        }
+        refusals += usize::from(check_no_rollback(&image, &model, &format!("round {round}")));
+    }
+    assert!((1..200).contains(&refusals), "a damaged record affects only its session");
+}
+
+#[test]
+fn flipped_bit_that_the_index_has_not_caught_up_with_rolls_nothing_back() {
+    let ([mut killed, _], model) = folders_with_history();
+    let mut rng = ChaCha8Rng::seed_from_u64(5);
+    killed.get_mut("journal-1.index").unwrap().fill(0);
+
+    // Damage to the last commit is the same on the disk as an interrupted write.
+    let last_record = record(id(1), 2);
+    let last_commit = memchr::memmem::find(&killed["journal-1"], &last_record).unwrap();
+    for round in 0..200 {
+        let mut image = killed.clone();
+        let journal = image.get_mut("journal-1").unwrap();
+        flip_used_bit(&mut journal[..last_commit - Header::BYTES], &mut rng);
+        check_no_rollback(&image, &model, &format!("round {round}"));
+    }
+}
+
+#[test]
+fn removing_or_emptying_any_files_rolls_nothing_back() {
+    let (images, model) = folders_with_history();
+    let names = ["journal-1", "journal-1.index"].map(str::to_owned);
+    let names = [names, [id(1), id(4)].map(|session| session.to_string())].concat();
+
+    for (number, intact) in images.iter().enumerate() {
+        // Each digit to the base 3 says what happens to one file.
+        for case in 0..3_usize.pow(4) {
+            let mut image = intact.clone();
+            for (digit, name) in (0..).zip(&names) {
+                match case / 3_usize.pow(digit) % 3 {
+                    0 => {}
+                    1 => image.get_mut(name).unwrap().clear(),
+                    _ => drop(image.remove(name)),
+                }
+            }
+            let is_refused = check_no_rollback(&image, &model, &format!("{number}, case {case}"));
+            let has_lost_both = case % 3 != 0 && case / 3 % 3 != 0;
+            assert_eq!(is_refused, has_lost_both, "{number}, case {case}");
+        }
+    }
+}
+
+#[test]
+fn journal_and_index_that_are_cut_off_after_a_shutdown_are_refused() {
+    let ([_, mut image], model) = folders_with_history();
+    let first_entry = Header::BYTES + record(id(1), 1).len();
+    image.get_mut("journal-1").unwrap()[first_entry..].fill(0);
+    image.get_mut("journal-1.index").unwrap()[Header::BYTES..].fill(0);
+
+    assert!(check_no_rollback(&image, &model, "cut off"));
+}
+
+#[test]
+fn removal_of_either_journal_during_a_compaction_rolls_nothing_back() {
+    let ([killed, _], model) = folders_with_history();
+    for (step, intact) in images_during_compaction(&killed).into_iter().enumerate() {
+        for journal in ["journal-1", "journal-2"] {
+            let mut image = intact.clone();
+            image.retain(|name, _| !name.starts_with(journal) && !name.ends_with(".new"));
+            check_no_rollback(&image, &model, &format!("step {step}, {journal}"));
+        }
+    }
+}
+
+#[test]
+fn older_copy_of_a_file_is_reported() {
+    let (older, mut model) = folder_to_damage();
+    let folder = folder_with(&older);
+    let mut storage = FolderStorage::open(folder.path()).unwrap();
+    // One file grows, and the other shrinks.
+    commit(&mut storage, &mut model, &[updates(id(1), 4), checkpoint(id(2), 4)]);
+    compact(&mut storage).unwrap();
+
+    let mut image = image_of(folder.path());
+    for name in [id(1), id(2)].map(|session| session.to_string()) {
+        image.insert(name.clone(), older[&name].clone());
+    }
+    check_damage(&image, &model, &[id(1), id(2)], "older copies");
+}
+
+#[test]
+fn damaged_manifest_is_refused_and_a_missing_one_is_written_again() {
+    let ([mut image, _], model) = folders_with_history();
+    image.get_mut("manifest").unwrap()[3] ^= 1;
+    assert!(check_no_rollback(&image, &model, "damaged"));
+
+    image.remove("manifest");
+    check_damage(&image, &model, &[], "missing");
+
+    image.retain(|name, _| !name.starts_with("journal-"));
+    assert!(check_no_rollback(&image, &model, "missing with the journal"));
+}
+
+#[test]
+fn journal_that_is_removed_while_in_use_rolls_nothing_back_after_a_restart() {
+    let (image, mut model) = folder_to_damage();
+    let folder = folder_with(&image);
+    let mut storage = FolderStorage::open(folder.path()).unwrap();
+    storage.ensure_open().unwrap().wait_for_compaction().unwrap();
+    commit(&mut storage, &mut model, &[updates(id(1), 4), StorageWrite::Delete(id(2))]);
+
+    for name in ["journal-2", "journal-2.index"] {
+        fs::remove_file(folder.path().join(name)).unwrap();
+    }
+    commit(&mut storage, &mut model, &[updates(id(3), 4)]);
+    storage.close();
+
+    check_damage(&image_of(folder.path()), &model, &[id(1)], "after the restart");
+}
+
+#[test]
+fn damaged_session_has_all_records_before_the_damage_and_no_later_ones() {
+    let (intact, model) = folder_to_damage();
+    let records = &model[&id(2)].records;
+    let session_file = id(2).to_string();
+
+    for (position, name) in [(1, session_file.as_str()), (2, "journal-1"), (3, "journal-1")] {
+        let start = memchr::memmem::find(&intact[name], &records[position]).unwrap();
+        let mut flipped = intact.clone();
+        flipped.get_mut(name).unwrap()[start] ^= 1;
+        let mut truncated = intact.clone();
+        truncated.get_mut(name).unwrap().truncate(start + 1);
+
+        for image in [flipped, truncated] {
+            let folder = folder_with(&image);
+            let found = contents(&mut FolderStorage::open(folder.path()).unwrap());
+            let mut undamaged = found[&id(2)].records.clone();
+            undamaged.retain(|record| records.contains(record));
+            assert!(undamaged == records[..position], "record {position}");
+        }
     }
 }
 

@@ -3,13 +3,14 @@
 //! `journal-N` has the entries. After each sync, their headers are copied to `journal-N.index`, which
 //! is not synced. The copy serves two purposes:
 //!
-//! - An entry up to the last one in the index was durable, so a wrong checksum means damage. A later
+//! - An entry up to the last one in the index was durable, so a wrong checksum means damage. The index
+//!   can lag or be lost, so the manifest and the start of a later commit prove the same. Any other
 //!   entry with a wrong checksum is a write that a crash interrupted, and ends the journal.
 //! - If one of the files is damaged, the other still says where each entry is and whose it is. The
 //!   damage therefore affects only the sessions whose records it hits.
 //!
-//! After a compaction, the index is renamed to `journal-N.retired`, and only then are the files removed.
-//! A crash therefore never leaves one of them to be replayed without the other.
+//! The records of a deleted session are overwritten with zeros. Their headers stay, so to a recovery
+//! they are damaged entries that the deletion supersedes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,6 +19,7 @@ use weir_policy::ids::SessionId;
 
 use super::disk::{Disk, read_available};
 use super::entry::{Change, Entry, Header};
+use super::manifest::Manifest;
 use super::reserved_file::ReservedFile;
 
 /// Space in both files that only acquisitions and deletions may use: about 1,300 of them. On a full
@@ -30,6 +32,8 @@ pub(super) struct Journal {
     index: ReservedFile,
     /// The entries of each session that are not obsolete, in order. No list is empty.
     sessions: BTreeMap<SessionId, Vec<Location>>,
+    /// The entries of each session that a later checkpoint or deletion has made obsolete.
+    obsolete: BTreeMap<SessionId, Vec<Location>>,
     /// Whether an interrupted write may have left something after the last entry.
     has_tail: bool,
     /// The session whose entry a crash has left incomplete, if its header is readable.
@@ -48,7 +52,8 @@ impl Journal {
         number.strip_suffix(".index").unwrap_or(number).parse().ok()
     }
 
-    /// Returns the number of the journal that the file `name` marks as retired, if any.
+    /// Returns the number of the journal that the file `name` marks as compacted, if any. Only layout 16
+    /// has such files, which the manifest replaces.
     pub(super) fn retired_by(name: &str) -> Option<u64> {
         name.strip_prefix("journal-")?.strip_suffix(".retired")?.parse().ok()
     }
@@ -56,39 +61,43 @@ impl Journal {
     /// Durably creates an empty journal, with its emergency space.
     pub(super) fn create(disk: &Disk, number: u64) -> io::Result<Self> {
         let mut journal = Self::open(disk, number)?;
-        if let Err(error) = journal.reserve(disk, 0, 0).and_then(|()| disk.sync_folder()) {
-            journal.remove_empty(disk)?;
-            return Err(error);
+        // The manifest may list the files of an earlier attempt.
+        let is_new = journal.entries.length() == 0;
+
+        let created = journal
+            .reserve(disk, 0, 0)
+            .and_then(|()| journal.sync(disk))
+            .and_then(|()| disk.sync_folder());
+        if created.is_err() && is_new {
+            Self::remove(disk, number)?;
         }
-        Ok(journal)
+        created.map(|()| journal)
     }
 
     /// Opens the journal of an earlier process, and locates its entries. O(entries).
     ///
     /// # Errors
-    /// Fails if an entry is damaged in both files, because its session is then unknown.
-    pub(super) fn recover(disk: &Disk, number: u64) -> io::Result<Self> {
+    /// Fails if a durable entry may be lost in both files, because its session is then unknown.
+    pub(super) fn recover(disk: &Disk, number: u64, manifest: &Manifest) -> io::Result<Self> {
+        let mut missing = vec![entries_name(number), index_name(number)];
+        missing.retain(|name| !disk.path(name).exists());
+
         let mut journal = Self::open(disk, number)?;
         journal.has_tail = true;
+        let listed_bytes = manifest.journals.get(&number).copied();
+        let needs_clean_end = match listed_bytes {
+            Some(_) => manifest.is_active(number) && journal.index.length() == 0,
+            None => missing.contains(&index_name(number)) && journal.entries.length() > 0,
+        };
 
-        // These entries were durable. A header that is damaged in the index is read from the entries.
-        for copy in journal.read_index()? {
-            let header = match copy {
-                Some(header) => header,
-                None => {
-                    journal.read_next_header()?.ok_or_else(|| journal.unattributable_damage())?
-                }
-            };
-            journal.accept(header);
-        }
-
-        // Any further entries count only up to the first incomplete one.
-        while let Some(header) = journal.read_next_header()? {
-            if !journal.is_next_entry_complete(header)? {
-                journal.interrupted = Some(header.session);
-                break;
-            }
-            journal.accept(header);
+        // Without the index, nothing tells an interrupted last write from a damaged one.
+        let is_whole = journal.accept_indexed()?
+            && journal.accept_unindexed(listed_bytes.unwrap_or(0))?
+            && (!needs_clean_end || journal.ends_with_zeros()?);
+        if !is_whole {
+            // The next attempt must find the folder as this one did.
+            missing.iter().try_for_each(|name| disk.remove(name))?;
+            return Err(lost_journal(&format!("`journal-{number}` and its index are")));
         }
 
         // The earlier process may have died before it synced these entries, or the names of the files.
@@ -146,28 +155,30 @@ impl Journal {
         self.index.reserve(disk, bytes)
     }
 
-    /// Appends `entries` durably. After a failure, a recovery may still find them, unless a later call
-    /// has erased them.
+    /// Appends `entries` durably.
+    ///
+    /// # Errors
+    /// If a recovery may still find some of them, the error has the kind `Other`, whatever its cause.
     pub(super) fn append(&mut self, disk: &Disk, entries: &[Entry]) -> io::Result<()> {
         if self.has_tail {
-            // The index goes first, or a crash could leave it with entries that look damaged.
-            self.index.erase_tail(disk)?;
-            self.entries.erase_tail(disk)?;
+            self.erase_tail(disk)?;
         }
 
         let mut encoded = vec![];
         let mut headers = vec![];
-        for entry in entries {
+        for (position, entry) in entries.iter().enumerate() {
             let start = headers.len();
-            entry.header.encode(&mut headers);
+            Header { starts_commit: position == 0, ..entry.header }.encode(&mut headers);
             encoded.extend(&headers[start..]);
             encoded.extend(entry.record);
         }
 
         self.has_tail = true;
-        self.entries.write(disk, &encoded)?;
-        disk.sync(self.entries.file())?;
-        self.index.write(disk, &headers)?;
+        if let Err(error) = self.write_tail(disk, &encoded, &headers) {
+            let is_unwritten = matches!(self.read_next_header(), Ok(None));
+            let is_undone = is_unwritten || self.erase_tail(disk).is_ok();
+            return Err(if is_undone { error } else { io::Error::other(error) });
+        }
         self.has_tail = false;
 
         for entry in entries {
@@ -176,27 +187,30 @@ impl Journal {
         Ok(())
     }
 
-    /// Removes a journal without entries. Its number may be used again.
-    pub(super) fn remove_empty(self, disk: &Disk) -> io::Result<()> {
-        disk.remove(self.index.name())?;
-        disk.remove(self.entries.name())
+    /// Overwrites all records of `session`, whose deletion must be durable. O(its records).
+    ///
+    /// It takes no sync: if a loss of power brings them back, the next start compacts the journal.
+    pub(super) fn erase(&self, disk: &Disk, session: SessionId) -> io::Result<()> {
+        let locations = self.obsolete.get(&session).into_iter().chain(self.sessions.get(&session));
+        for Location { header, offset } in locations.flatten() {
+            let record = offset + Header::BYTES as u64..offset + header.entry_bytes();
+            self.entries.write_zeros(disk, record)?;
+        }
+        Ok(())
     }
 
-    /// Removes a compacted journal, after the earlier changes of the folder have become durable.
-    pub(super) fn retire(&self, disk: &Disk) -> io::Result<()> {
-        disk.sync_folder()?;
-        disk.rename(self.index.name(), &retired_name(self.number))?;
-        Self::remove_retired(disk, self.number)
+    /// Makes both files durable, so that the manifest can list the journal as active. No crash can
+    /// leave either empty afterward.
+    pub(super) fn sync(&mut self, disk: &Disk) -> io::Result<()> {
+        self.reserve_headers(disk, 1)?;
+        disk.sync(self.entries.file())?;
+        disk.sync(self.index.file())
     }
 
-    /// Removes the files of a retired journal. The one that marks it as retired goes last.
-    pub(super) fn remove_retired(disk: &Disk, number: u64) -> io::Result<()> {
-        disk.sync_folder()?;
+    /// Removes the files of a journal that is empty or compacted.
+    pub(super) fn remove(disk: &Disk, number: u64) -> io::Result<()> {
         disk.remove(&index_name(number))?;
-        disk.remove(&entries_name(number))?;
-
-        disk.sync_folder()?;
-        disk.remove(&retired_name(number))
+        disk.remove(&entries_name(number))
     }
 
     fn open(disk: &Disk, number: u64) -> io::Result<Self> {
@@ -205,21 +219,67 @@ impl Journal {
             entries: ReservedFile::open(disk, entries_name(number))?,
             index: ReservedFile::open(disk, index_name(number))?,
             sessions: BTreeMap::new(),
+            obsolete: BTreeMap::new(),
             has_tail: false,
             interrupted: None,
         })
     }
 
+    fn write_tail(&mut self, disk: &Disk, entries: &[u8], headers: &[u8]) -> io::Result<()> {
+        self.entries.write(disk, entries)?;
+        disk.sync(self.entries.file())?;
+        self.index.write(disk, headers)
+    }
+
+    fn erase_tail(&mut self, disk: &Disk) -> io::Result<()> {
+        // The index goes first, or a crash could leave it with entries that look damaged.
+        self.index.erase_tail(disk)?;
+        self.entries.erase_tail(disk)
+    }
+
     /// Adds the entry that follows the last one.
     fn accept(&mut self, header: Header) {
         let locations = self.sessions.entry(header.session).or_default();
-        if header.change.supersedes() {
-            locations.clear();
+        if header.change.supersedes() && !locations.is_empty() {
+            self.obsolete.entry(header.session).or_default().append(locations);
         }
         locations.push(Location { header, offset: self.entries.end() });
 
         self.entries.accept(header.entry_bytes());
         self.index.accept(Header::BYTES as u64);
+    }
+
+    /// Adds the entries in the index. A header that is damaged there is read from the entries. Returns
+    /// `false` if it is damaged in both.
+    fn accept_indexed(&mut self) -> io::Result<bool> {
+        for copy in self.read_index()? {
+            let header = if copy.is_some() { copy } else { self.read_next_header()? };
+            let Some(header) = header else { return Ok(false) };
+            self.accept(header);
+        }
+        Ok(true)
+    }
+
+    /// Adds the further entries, up to an interrupted write. Returns `false` if they end before the last
+    /// commit, or before the `listed_bytes` of the manifest.
+    fn accept_unindexed(&mut self, listed_bytes: u64) -> io::Result<bool> {
+        let last_commit = self.bytes() + last_commit_in(&self.entries.read_tail()?);
+        let durable_bytes = listed_bytes.max(last_commit);
+
+        while let Some(header) = self.read_next_header()? {
+            if self.bytes() >= durable_bytes && !self.is_next_entry_complete(header)? {
+                self.interrupted = Some(header.session);
+                break;
+            }
+            self.accept(header);
+        }
+        Ok(self.bytes() >= durable_bytes)
+    }
+
+    /// Returns whether the entries are followed by their reserved space, and by nothing else.
+    fn ends_with_zeros(&self) -> io::Result<bool> {
+        let tail = self.entries.read_tail()?;
+        Ok(!tail.is_empty() && tail.iter().all(|byte| *byte == 0))
     }
 
     /// Returns the headers of the index, up to the last one that is intact.
@@ -259,15 +319,23 @@ impl Journal {
         let offset = location.offset + Header::BYTES as u64;
         read_available(self.entries.file(), offset, &mut bytes[start..])
     }
+}
 
-    fn unattributable_damage(&self) -> io::Error {
-        io::Error::other(format!(
-            "`{}` and `{}` in the store folder are damaged at the same entry, so any session may \
-             have lost updates; move the folder away, and restore a backup",
-            self.entries.name(),
-            self.index.name(),
-        ))
-    }
+/// Returns the error for damage that cannot be attributed to sessions. `subject` ends with its verb.
+pub(super) fn lost_journal(subject: &str) -> io::Error {
+    io::Error::other(format!(
+        "{subject} missing or damaged in the store folder, so any session may have lost updates; \
+         put the files back, or move the folder away and restore a backup"
+    ))
+}
+
+/// Returns the offset of the last header in `bytes` that starts a commit, or 0. It tries every offset,
+/// because a damaged header hides where the next entry is.
+fn last_commit_in(bytes: &[u8]) -> u64 {
+    let starts_commit = |window: &[u8]| {
+        window.first_chunk().and_then(Header::decode).is_some_and(|header| header.starts_commit)
+    };
+    bytes.windows(Header::BYTES).rposition(starts_commit).unwrap_or(0) as u64
 }
 
 fn entries_name(number: u64) -> String {
@@ -276,8 +344,4 @@ fn entries_name(number: u64) -> String {
 
 fn index_name(number: u64) -> String {
     format!("journal-{number}.index")
-}
-
-fn retired_name(number: u64) -> String {
-    format!("journal-{number}.retired")
 }

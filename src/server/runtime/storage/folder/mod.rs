@@ -2,7 +2,8 @@
 //!
 //! A commit appends the writes of all its sessions to one `journal`, and syncs that once. In the
 //! background, `compaction` moves them to the `session_files`. Every `entry` has checksums, so damage
-//! is detected, and affects only the sessions whose records it hits.
+//! is detected, and affects only the sessions whose records it hits. The `manifest` lists the files, so
+//! that a missing one is detected too.
 //!
 //! An embedded single-file database (redb 4.6) could crash the process or silently drop acknowledged
 //! updates after one flipped bit.
@@ -13,6 +14,8 @@ mod entry;
 #[cfg(test)]
 mod fault_tests;
 mod journal;
+mod manifest;
+mod recovery;
 mod reserved_file;
 mod session_files;
 mod sessions;
@@ -21,13 +24,11 @@ use std::fs::{DirBuilder, File, TryLockError};
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
-use disk::Disk;
+use disk::{Disk, storage_error};
 use entry::Replay;
 use journal::Journal;
-use session_files::SessionFiles;
 use sessions::Sessions;
 use weir_policy::access::Tenant;
 use weir_policy::ids::SessionId;
@@ -98,13 +99,10 @@ impl FolderStorage {
 
         let sessions = match self.sessions.take() {
             Some(sessions) => sessions,
-            None => {
-                let files = Arc::new(SessionFiles::new(self.disk.clone()));
-                Sessions::open(self.disk.clone(), files).map_err(StorageError::new)?
-            }
+            None => Sessions::open(self.disk.clone()).map_err(StorageError::new)?,
         };
         let sessions = self.sessions.insert(sessions);
-        sessions.reopen_if_changed().map_err(StorageError::new)?;
+        sessions.reopen_if_changed().map_err(storage_error)?;
         Ok(sessions)
     }
 
@@ -126,7 +124,7 @@ impl FolderStorage {
             .recursive(true)
             .mode(0o700)
             .create(folder)
-            .and_then(|()| File::open(folder.join(".."))?.sync_all())
+            .and_then(|()| self.disk.sync_parent())
             .map_err(StorageError::new)?;
         let needs_mark = self.has_format_file && self.layout()? != Some(FOLDER_LAYOUTS.current());
 
@@ -177,8 +175,12 @@ impl Storage for FolderStorage {
         self.ensure_open()?.list().map_err(StorageError::new)
     }
 
+    fn acquire_all(&mut self) -> Result<Vec<SessionId>, StorageError> {
+        self.ensure_open()?.acquire_all().map_err(storage_error)
+    }
+
     fn acquire(&mut self, session: SessionId, _: bool) -> Result<AcquireOutcome, StorageError> {
-        let stored = self.ensure_open()?.acquire(session).map_err(StorageError::new)?;
+        let stored = self.ensure_open()?.acquire(session).map_err(storage_error)?;
         Ok(stored.map_or(AcquireOutcome::Missing, AcquireOutcome::Acquired))
     }
 
@@ -213,7 +215,7 @@ impl Storage for FolderStorage {
 
         if let Some(change) = change {
             roster.apply(change);
-            self.disk.replace(&name, &roster_to_bytes(&roster)).map_err(StorageError::new)?;
+            self.disk.replace(&name, &roster_to_bytes(&roster)).map_err(storage_error)?;
         }
         Ok(roster)
     }
@@ -237,7 +239,8 @@ impl Storage for FolderStorage {
     }
 
     fn close(&mut self) {
-        self.sessions = None;
+        // After a failure, the folder is as a crash would have left it.
+        drop(self.sessions.take().map(Sessions::close));
         self.lock = None;
     }
 }

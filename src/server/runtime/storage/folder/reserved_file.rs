@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 
-use super::disk::Disk;
+use super::disk::{Disk, read_available};
 
 /// The unit in which a file grows. A sync within it need not write the file's length.
 const GROWTH_BYTES: u64 = 16 << 10;
@@ -28,10 +28,6 @@ impl ReservedFile {
         let file = disk.open_or_create(&name)?;
         let length = file.metadata()?.len();
         Ok(Self { name, file, end: 0, length })
-    }
-
-    pub(super) fn name(&self) -> &str {
-        &self.name
     }
 
     pub(super) fn file(&self) -> &File {
@@ -83,7 +79,14 @@ impl ReservedFile {
         disk.sync(&self.file)
     }
 
-    fn write_zeros(&self, disk: &Disk, range: Range<u64>) -> io::Result<()> {
+    /// Returns what follows the contents.
+    pub(super) fn read_tail(&self) -> io::Result<Vec<u8>> {
+        let mut tail = vec![0; self.length.saturating_sub(self.end) as usize];
+        read_available(&self.file, self.end, &mut tail)?;
+        Ok(tail)
+    }
+
+    pub(super) fn write_zeros(&self, disk: &Disk, range: Range<u64>) -> io::Result<()> {
         for offset in range.clone().step_by(MAX_ZEROS_PER_WRITE as usize) {
             let count = MAX_ZEROS_PER_WRITE.min(range.end - offset);
             disk.write(&self.file, offset, &vec![0; count as usize])?;

@@ -3,64 +3,109 @@
 //! A file starts with its valid length, and continues with entries. The length changes only after the
 //! entries are durable. So anything beyond it is ignored, and anything wrong before it is damage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use serde::{Deserialize, Serialize};
 use weir_policy::ids::SessionId;
 
 use super::disk::{Disk, read_available};
-use super::entry::{CHECKSUM_BYTES, Replay, checksum, verified};
+use super::entry::{CHECKSUM_BYTES, Header, Replay, checksum, verified};
 
 /// Size of the valid length at the start of a file, with its checksum.
 const PREFIX_BYTES: usize = 8 + CHECKSUM_BYTES;
 
-/// The expected length of a file that was modified externally. No file has it.
-const MODIFIED: u64 = u64::MAX;
+/// What tells a session's file from an older copy of it.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct FileState {
+    /// The checksum of the first header, which is that of the checkpoint.
+    checkpoint: u64,
+    /// The valid length.
+    length: u64,
+}
+
+impl FileState {
+    /// The state of a file whose entries are lost. No file continues it.
+    const LOST: Self = Self { checkpoint: 0, length: u64::MAX };
+
+    /// Returns the state of a file that begins with `head`, or `None` if its valid length is damaged.
+    fn decode(head: &[u8]) -> Option<Self> {
+        let (prefix, entries) = head.split_at_checked(PREFIX_BYTES)?;
+        let length = u64::from_le_bytes(verified(prefix)?.try_into().ok()?);
+        let checkpoint = u64::from_le_bytes(checksum(entries.get(..Header::BYTES)?));
+        Some(Self { checkpoint, length })
+    }
+
+    /// Returns `None` if the valid length is damaged, or if the file is shorter.
+    fn read(file: &File) -> io::Result<Option<Self>> {
+        let mut head = [0; PREFIX_BYTES + Header::BYTES];
+        read_available(file, 0, &mut head)?;
+
+        let possible = PREFIX_BYTES as u64..=file.metadata()?.len();
+        Ok(Self::decode(&head).filter(|state| possible.contains(&state.length)))
+    }
+
+    /// Returns whether the file has all entries that it had in the state `earlier`.
+    fn continues(self, earlier: Self) -> bool {
+        self.checkpoint == earlier.checkpoint && self.length >= earlier.length
+    }
+}
 
 /// The sessions' files. One thread may write them while another reads them.
 pub(super) struct SessionFiles {
     disk: Disk,
-    /// The valid length of each file as this process last saw it, to detect external modification.
-    /// The lock is held while a valid length is read or changed, but never during a sync.
-    lengths: Mutex<BTreeMap<SessionId, u64>>,
+    /// The durable state of each file, to detect its removal or external modification. The lock is held
+    /// while a valid length is read or changed, but never during a sync.
+    expected: Mutex<BTreeMap<SessionId, FileState>>,
 }
 
 impl SessionFiles {
-    pub(super) fn new(disk: Disk) -> Self {
-        Self { disk, lengths: Mutex::default() }
+    pub(super) fn new(disk: Disk, expected: BTreeMap<SessionId, FileState>) -> Self {
+        Self { disk, expected: Mutex::new(expected) }
     }
 
-    /// Returns the sessions that have a file, in no particular order.
-    pub(super) fn list(&self) -> io::Result<Vec<SessionId>> {
-        Ok(self.disk.names()?.iter().filter_map(|name| name.parse().ok()).collect())
+    /// Returns the files for the manifest. O(sessions).
+    pub(super) fn states(&self) -> BTreeMap<SessionId, FileState> {
+        self.expected().clone()
+    }
+
+    /// Returns the sessions that have a file, or should have one.
+    pub(super) fn list(&self) -> io::Result<BTreeSet<SessionId>> {
+        let mut sessions = BTreeSet::from_iter(self.expected().keys().copied());
+        sessions
+            .extend(self.disk.names()?.iter().filter_map(|name| name.parse::<SessionId>().ok()));
+        Ok(sessions)
     }
 
     /// Returns whether the file of `session` exists, and is as long as this process has left it.
     pub(super) fn is_complete(&self, session: SessionId) -> bool {
-        let lengths = self.lengths();
-        let expected = lengths.get(&session).copied().unwrap_or(0);
+        let expected = self.expected();
+        let length = expected.get(&session).map_or(0, |state| state.length);
         let metadata = fs::metadata(self.disk.path(&session.to_string()));
-        metadata.is_ok_and(|metadata| metadata.len() >= expected)
+        metadata.is_ok_and(|metadata| metadata.len() >= length)
     }
 
-    /// Replays the file of `session`. Returns `None` if there is none.
+    /// Replays the file of `session`, as far as it is intact. Returns `None` if there should be none.
     pub(super) fn read(&self, session: SessionId) -> io::Result<Option<Replay>> {
-        let mut lengths = self.lengths();
-        let Some(file) = self.disk.open(&session.to_string())? else { return Ok(None) };
-        let length = read_valid_length(&file)?;
-        let expected = length.map(|length| *lengths.entry(session).or_insert(length));
-        drop(lengths);
+        let mut expected = self.expected();
+        let Some(file) = self.disk.open(&session.to_string())? else {
+            return Ok(expected.contains_key(&session).then(Replay::damaged));
+        };
+        let found = FileState::read(&file)?;
+        let is_current =
+            found.is_some_and(|found| found.continues(*expected.entry(session).or_insert(found)));
+        drop(expected);
+
+        let length = found.map_or(file.metadata()?.len(), |found| found.length);
+        let mut entries = vec![0; (length as usize).saturating_sub(PREFIX_BYTES)];
+        read_available(&file, PREFIX_BYTES as u64, &mut entries)?;
 
         let mut replay = Replay::default();
-        match length {
-            Some(length) if Some(length) == expected => {
-                let mut entries = vec![0; length as usize - PREFIX_BYTES];
-                read_available(&file, PREFIX_BYTES as u64, &mut entries)?;
-                replay.apply(&entries);
-            }
-            _ => replay.mark_damaged(),
+        replay.apply(&entries);
+        if !is_current {
+            replay.mark_damaged();
         }
         Ok(Some(replay))
     }
@@ -80,61 +125,57 @@ impl SessionFiles {
         let name = session.to_string();
         self.disk.stage(&name, &contents)?;
 
-        let mut lengths = self.lengths();
+        let state = FileState::decode(&contents).expect("the contents begin with a checkpoint");
+        let mut expected = self.expected();
         self.disk.install(&name)?;
-        lengths.insert(session, length);
+        expected.insert(session, state);
         Ok(())
     }
 
-    /// Durably appends the entries that `read_entries` provides. A file without a valid length stays
-    /// as it is, because no entry could make its session readable. A missing one is created empty, so
-    /// that its session is still reported as damaged.
+    /// Durably appends the entries that `read_entries` provides. If the file lacks earlier entries, these
+    /// are dropped too, so the session stays damaged even if its file is put back.
     pub(super) fn append(
         &self,
         session: SessionId,
         read_entries: impl FnOnce(&mut Vec<u8>) -> io::Result<()>,
     ) -> io::Result<()> {
-        let file = self.disk.open_or_create(&session.to_string())?;
-        let Some(old_length) = read_valid_length(&file)? else { return Ok(()) };
+        let file = self.disk.open(&session.to_string())?;
+        let found = file.as_ref().map(FileState::read).transpose()?.flatten();
+        let found = found
+            .filter(|found| found.continues(*self.expected().entry(session).or_insert(*found)));
+        let Some((file, old)) = file.zip(found) else {
+            self.expected().insert(session, FileState::LOST);
+            return Ok(());
+        };
 
         let mut entries = vec![];
         read_entries(&mut entries)?;
-        self.disk.write(&file, old_length, &entries)?;
+        self.disk.write(&file, old.length, &entries)?;
         self.disk.sync(&file)?;
 
-        let new_length = old_length + entries.len() as u64;
-        let mut lengths = self.lengths();
-        self.disk.write(&file, 0, &prefix(new_length))?;
-        let expected = lengths.entry(session).or_insert(old_length);
-        *expected = if *expected == old_length { new_length } else { MODIFIED };
-        drop(lengths);
+        let length = old.length + entries.len() as u64;
+        let lock = self.expected();
+        self.disk.write(&file, 0, &prefix(length))?;
+        drop(lock);
+        self.disk.sync(&file)?;
 
-        self.disk.sync(&file)
+        self.expected().insert(session, FileState { length, ..old });
+        Ok(())
     }
 
     /// Removes the file of `session`, which is durable after the next sync of the folder.
     pub(super) fn remove(&self, session: SessionId) -> io::Result<()> {
         self.disk.remove(&session.to_string())?;
-        self.lengths().remove(&session);
+        self.expected().remove(&session);
         Ok(())
     }
 
-    fn lengths(&self) -> MutexGuard<'_, BTreeMap<SessionId, u64>> {
-        self.lengths.lock().unwrap_or_else(PoisonError::into_inner)
+    fn expected(&self) -> MutexGuard<'_, BTreeMap<SessionId, FileState>> {
+        self.expected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 fn prefix(valid_length: u64) -> Vec<u8> {
     let length = valid_length.to_le_bytes();
     [length, checksum(&length)].concat()
-}
-
-/// Returns `None` if the valid length is damaged, or if the file is shorter.
-fn read_valid_length(file: &File) -> io::Result<Option<u64>> {
-    let mut prefix = [0; PREFIX_BYTES];
-    read_available(file, 0, &mut prefix)?;
-
-    let possible = PREFIX_BYTES as u64..=file.metadata()?.len();
-    let length = verified(&prefix).and_then(|bytes| bytes.try_into().ok()).map(u64::from_le_bytes);
-    Ok(length.filter(|length| possible.contains(length)))
 }

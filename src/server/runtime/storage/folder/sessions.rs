@@ -11,9 +11,11 @@ use std::sync::Arc;
 use weir_policy::ids::SessionId;
 
 use super::compaction::Compaction;
-use super::disk::{Disk, staged_for, storage_error};
+use super::disk::{Disk, storage_error};
 use super::entry::{Change, Entry, Replay};
-use super::journal::Journal;
+use super::journal::{Journal, lost_journal};
+use super::manifest::Manifest;
+use super::recovery::recover_journals;
 use super::session_files::SessionFiles;
 use crate::storage::{StorageError, StorageWrite, StoredSession, WriteFailures};
 
@@ -33,6 +35,8 @@ pub(super) struct Sessions {
     interrupted: BTreeSet<SessionId>,
     /// Sessions that had entries in a journal which is gone, until their next checkpoint or deletion.
     lost: BTreeSet<SessionId>,
+    /// Sessions whose next epoch [`Self::acquire_all`] has started, until they are acquired or written.
+    unclaimed: BTreeSet<SessionId>,
 }
 
 /// The entries of a commit for which the active journal has space.
@@ -45,21 +49,27 @@ struct CommitBatch<'r> {
 
 impl Sessions {
     /// Recovers the journals of a locked folder, and starts to compact them.
-    pub(super) fn open(disk: Disk, files: Arc<SessionFiles>) -> io::Result<Self> {
-        remove_leftovers(&disk)?;
+    ///
+    /// # Errors
+    /// Fails if entries are lost whose sessions are unknown.
+    pub(super) fn open(disk: Disk) -> io::Result<Self> {
+        let manifest = Manifest::load(&disk)?;
+        let files = Arc::new(SessionFiles::new(disk.clone(), manifest.files.clone()));
 
-        let numbers: BTreeSet<_> =
-            disk.names()?.iter().filter_map(|name| Journal::number_of(name)).collect();
-        let journals = numbers.into_iter().map(|number| Journal::recover(&disk, number));
-        let mut journals: Vec<_> = journals.collect::<io::Result<_>>()?;
-        let interrupted = journals.iter().filter_map(Journal::interrupted).collect();
-
-        // If the creation of the last journal was interrupted, only its predecessor has emergency space.
-        let has_predecessor = journals.len() > 1;
-        if let Some(empty) = journals.pop_if(|last| has_predecessor && last.bytes() == 0) {
-            empty.remove_empty(&disk)?;
+        let journals = recover_journals(&disk, &manifest)?;
+        // The first journal is created before any session, and a later one before that is removed.
+        if journals.is_empty() && !files.list()?.is_empty() {
+            return Err(lost_journal("the journal is"));
         }
+        Self::with_journals(disk, files, journals)
+    }
 
+    fn with_journals(
+        disk: Disk,
+        files: Arc<SessionFiles>,
+        mut journals: Vec<Journal>,
+    ) -> io::Result<Self> {
+        let interrupted = journals.iter().filter_map(Journal::interrupted).collect();
         let active = match journals.pop() {
             Some(last) => last,
             None => Journal::create(&disk, 0)?,
@@ -69,11 +79,20 @@ impl Sessions {
             compaction.add(journal);
         }
 
-        let lost = BTreeSet::new();
-        let mut sessions = Self { disk, files, active, compaction, interrupted, lost };
-        // The sessions must be readable on a full disk. A commit reports the failure if it matters.
+        let [lost, unclaimed] = Default::default();
+        let mut sessions = Self { disk, files, active, compaction, interrupted, lost, unclaimed };
+        // The sessions must be readable on a full disk. A commit reports a failure if it matters.
+        if sessions.active.bytes() == 0 {
+            drop(sessions.save_manifest());
+        }
         drop(sessions.start_compaction());
         Ok(sessions)
+    }
+
+    /// Completes the compaction, and records where the journal ends, so that its truncation is detected.
+    pub(super) fn close(mut self) -> io::Result<()> {
+        self.compaction.wait()?;
+        if self.active.was_changed(&self.disk) { Ok(()) } else { self.save_manifest() }
     }
 
     /// Allocates space to acquire every session, and then to delete one.
@@ -83,24 +102,35 @@ impl Sessions {
     }
 
     /// Opens the folder again if another process has removed, replaced or shortened the active journal.
+    /// The sessions that had entries in it are damaged until they are written again in full.
     pub(super) fn reopen_if_changed(&mut self) -> io::Result<()> {
         if !self.active.was_changed(&self.disk) {
             return Ok(());
         }
-
         drop(self.compaction.wait());
-        let mut reopened = Self::open(self.disk.clone(), self.files.clone())?;
-        reopened.lost.append(&mut self.lost);
-        for (session, _) in self.journals().flat_map(Journal::sessions) {
-            reopened.lost.insert(session);
+
+        // This process knows what was lost, so it needs no manifest.
+        let journals = recover_journals(&self.disk, &Manifest::default())?;
+        let mut reopened = Self::with_journals(self.disk.clone(), self.files.clone(), journals)?;
+        reopened.lost.clone_from(&self.lost);
+
+        let mut entries = vec![];
+        for (session, change) in BTreeMap::from_iter(self.journals().flat_map(Journal::sessions)) {
+            if change == Change::Deletion {
+                entries.push(Entry::new(session, change, &[]));
+            } else {
+                entries.push(Entry::damage(session));
+                reopened.lost.insert(session);
+            }
         }
+        reopened.write(&entries)?;
         *self = reopened;
         Ok(())
     }
 
     /// Returns the stored sessions in ascending order.
     pub(super) fn list(&self) -> io::Result<Vec<SessionId>> {
-        let mut sessions = BTreeSet::from_iter(self.files.list()?);
+        let mut sessions = self.files.list()?;
         for (session, change) in self.journals().flat_map(Journal::sessions) {
             if change == Change::Deletion {
                 sessions.remove(&session);
@@ -122,9 +152,6 @@ impl Sessions {
                 (replay, 0)
             }
         };
-        if self.lost.contains(&session) {
-            replay.mark_damaged();
-        }
 
         for journal in self.journals().filter(|journal| journal.number() >= first_journal) {
             let mut entries = vec![];
@@ -134,16 +161,31 @@ impl Sessions {
         Ok(Some(replay))
     }
 
+    /// Starts the next epoch of all sessions with one sync, and returns them in ascending order. The next
+    /// [`acquire`](Self::acquire) of each then writes nothing. O(stored bytes).
+    pub(super) fn acquire_all(&mut self) -> io::Result<Vec<SessionId>> {
+        let sessions = self.list()?;
+        // A session that cannot be read is reported when it is acquired.
+        let acquisition = |&session: &SessionId| {
+            let replay = self.read(session).ok()?.filter(|replay| !replay.is_damaged())?;
+            Some(Entry::new(session, Change::Acquisition { epoch: replay.epoch() + 1 }, &[]))
+        };
+        let entries = Vec::from_iter(sessions.iter().filter_map(acquisition));
+
+        self.write(&entries)?;
+        self.unclaimed.extend(entries.iter().map(|entry| entry.header.session));
+        Ok(sessions)
+    }
+
     /// Reads `session`, and durably starts its next epoch. A damaged session is left as it is.
     pub(super) fn acquire(&mut self, session: SessionId) -> io::Result<Option<StoredSession>> {
         let Some(replay) = self.read(session)? else { return Ok(None) };
         let is_damaged = replay.is_damaged();
         let mut stored = replay.into_session();
-        stored.epoch += 1;
 
-        if !is_damaged {
-            let change = Change::Acquisition { epoch: stored.epoch };
-            self.active.append(&self.disk, &[Entry::new(session, change, &[])])?;
+        if !self.unclaimed.remove(&session) && !is_damaged {
+            stored.epoch += 1;
+            self.write(&[Entry::new(session, Change::Acquisition { epoch: stored.epoch }, &[])])?;
         }
 
         stored.is_truncated = self.interrupted.remove(&session);
@@ -261,7 +303,7 @@ impl Sessions {
         }
     }
 
-    /// Appends `entries` to the active journal, and removes the files of deleted sessions.
+    /// Appends `entries` to the active journal, and erases the sessions that they delete.
     fn write(&mut self, entries: &[Entry]) -> io::Result<()> {
         if entries.is_empty() {
             return Ok(());
@@ -269,37 +311,47 @@ impl Sessions {
         self.active.append(&self.disk, entries)?;
 
         for Entry { header, .. } in entries {
+            self.unclaimed.remove(&header.session);
             if header.change.supersedes() {
                 self.lost.remove(&header.session);
             }
-            // The next compaction may need the file's space. It repeats the removal, and reports a failure.
+            // The next compaction removes whatever a failure leaves, and reports its own.
             if header.change == Change::Deletion {
-                drop(self.files.remove(header.session));
+                drop(self.erase(header.session));
             }
         }
         Ok(())
+    }
+
+    /// Removes the file of a deleted session, and overwrites its records in the journals.
+    fn erase(&self, session: SessionId) -> io::Result<()> {
+        self.compaction.skip(session);
+        self.files.remove(session)?;
+        self.journals().try_for_each(|journal| journal.erase(&self.disk, session))
     }
 
     /// Seals the active journal unless it is empty, and starts to compact the sealed ones.
     fn start_compaction(&mut self) -> io::Result<()> {
         if self.active.bytes() > 0 {
             let next = Journal::create(&self.disk, self.active.number() + 1)?;
+            let mut manifest = self.manifest();
+            manifest.journals.insert(next.number(), next.bytes());
+            manifest.save(&self.disk)?;
             self.compaction.add(std::mem::replace(&mut self.active, next));
         }
         self.compaction.start(&self.active)
     }
-}
 
-/// Removes the files that an interrupted compaction no longer needed, or had not completed.
-fn remove_leftovers(disk: &Disk) -> io::Result<()> {
-    for name in disk.names()? {
-        if let Some(number) = Journal::retired_by(&name) {
-            Journal::remove_retired(disk, number)?;
-        } else if staged_for(&name).is_some_and(|stem| stem.parse::<SessionId>().is_ok()) {
-            disk.remove(&name)?;
-        }
+    /// Describes the folder. No compaction may have been started since the last successful one.
+    fn manifest(&self) -> Manifest {
+        let journals = self.journals().map(|journal| (journal.number(), journal.bytes()));
+        Manifest { journals: journals.collect(), files: self.files.states() }
     }
-    Ok(())
+
+    fn save_manifest(&mut self) -> io::Result<()> {
+        self.active.sync(&self.disk)?;
+        self.manifest().save(&self.disk)
+    }
 }
 
 /// Groups `writes` by session, without those that a later checkpoint or deletion makes obsolete.
@@ -318,7 +370,10 @@ fn entries_by_session(writes: &[StorageWrite]) -> BTreeMap<SessionId, Vec<Entry<
 #[cfg(test)]
 impl Sessions {
     pub(super) fn compact_in_background(&mut self) -> io::Result<()> {
-        drop(self.compaction.wait());
+        if self.compaction.wait().is_err() {
+            self.compaction.start(&self.active)?;
+            self.compaction.wait()?;
+        }
         self.start_compaction()
     }
 
