@@ -1,6 +1,7 @@
 //! What stops a server or a cluster: a signal, or the exit of its parent process.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::os::unix::process::parent_id;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -46,7 +47,7 @@ impl StopSignals {
     fn try_install() -> io::Result<Self> {
         // With SIGXFSZ handled, exceeding the file size limit fails the write instead of killing
         // the process.
-        let _ = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()));
+        let _ = signal(SignalKind::from_raw(libc::SIGXFSZ));
 
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -81,9 +82,12 @@ impl StopSignals {
 }
 
 fn is_hangup_ignored() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    // SIGHUP is the lowest bit.
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .is_some_and(|mask| mask & 1 == 1)
+    let mut action = MaybeUninit::<libc::sigaction>::zeroed();
+    // SAFETY: Without a new action, `sigaction` only writes the current one to `action`. If it fails,
+    // the zeros remain, which are a valid value too.
+    let action = unsafe {
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), action.as_mut_ptr());
+        action.assume_init()
+    };
+    action.sa_sigaction == libc::SIG_IGN
 }
