@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use rand::SeedableRng;
+use rand_chacha::ChaCha8Rng;
 use tempfile::TempDir;
 use weir_node::{Creation, NewSession, Node, Placement};
 use weir_policy::admission::Overload;
@@ -26,8 +28,10 @@ use weir_runtime::stopwatch::WorkCost;
 use weir_runtime::storage::Storage;
 use weir_runtime::timeline::Timeline;
 use weir_session::error::NodeError;
+use weir_simulation::cluster::store::Store;
+use weir_simulation::scenario::StorePlan;
 use weir_solver::advanced::{LinearSystem, Mode, SolverExt};
-use weir_solver::{MethodName, Options, Solver, gallery};
+use weir_solver::{Options, Solver, gallery};
 use weir_stream::frame_channel::ClientSocket;
 
 use crate::shared_storage::SharedStorage;
@@ -49,6 +53,8 @@ struct Machine {
     timeline: Timeline,
     config: NodeConfig,
     storage: Option<SharedStorage>,
+    /// A model of Redis, which replaces `storage`.
+    redis: Option<Store>,
     _folder: TempDir,
 }
 
@@ -59,6 +65,7 @@ impl Machine {
             timeline: Timeline::default(),
             config: NodeConfig::for_cores(1),
             storage: Some(SharedStorage::in_folder(folder.path())),
+            redis: None,
             _folder: folder,
         }
     }
@@ -80,7 +87,7 @@ impl Machine {
 
     fn start(&self) -> Node {
         let id = NodeId::default();
-        let clock = Clock::simulated(&self.timeline, Timestamp { unix_microseconds: 1 << 50 });
+        let clock = self.clock();
         let environment = Environment {
             node: id,
             entropy: Entropy::seeded(clock.now().nanoseconds(), id),
@@ -92,8 +99,13 @@ impl Machine {
             keys: None,
             fault_injector: None,
         };
-        let storage = self.storage.clone().map(|storage| Box::new(storage) as Box<dyn Storage>);
-        Node::start(&self.config, environment, Placement::OneThread, storage)
+        let folder = self.storage.clone().map(|storage| Box::new(storage) as Box<dyn Storage>);
+        let redis = self.redis.as_ref().map(|store| Box::new(store.mount(id)) as Box<dyn Storage>);
+        Node::start(&self.config, environment, Placement::OneThread, redis.or(folder))
+    }
+
+    fn clock(&self) -> Clock {
+        Clock::simulated(&self.timeline, Timestamp { unix_microseconds: 1 << 50 })
     }
 
     async fn sleep(&self, delay: Duration) {
@@ -217,6 +229,30 @@ fn idle_named_session_is_evicted_and_still_matches_its_request() {
 }
 
 #[test]
+fn evicted_session_does_not_expire_while_redis_is_unreachable() {
+    let mut machine = Machine::new();
+    let rng = ChaCha8Rng::seed_from_u64(1);
+    let redis = Store::new(machine.clock(), rng, StorePlan::default(), 2, None);
+    machine.redis = Some(redis.clone());
+    machine.config.max_running_sessions = 1;
+    machine.config.session_idle_timeout = 5 * MINUTE;
+    machine.serve(async |node| {
+        machine.sleep(MINUTE).await;
+        let evicted = open(node, unnamed()).await.unwrap();
+        machine.sleep(MINUTE).await;
+        open(node, persistent()).await.unwrap();
+
+        redis.isolate_primary(NodeId(1)).unwrap();
+        machine.sleep(10 * MINUTE).await;
+        redis.heal();
+        machine.sleep(4 * MINUTE).await;
+        assert_eq!(node.status(evicted).await.unwrap().state, SessionState::Evicted);
+        machine.sleep(2 * MINUTE).await;
+        assert_eq!(node.status(evicted).await, Err(NodeError::UnknownSession(evicted)));
+    });
+}
+
+#[test]
 fn named_and_persistent_sessions_stay_in_memory_without_a_store() {
     let machine = Machine { storage: None, ..Machine::new() };
     machine.serve(async |node| {
@@ -247,28 +283,6 @@ fn named_session_ends_when_its_creator_has_asked_for_that() {
         assert_eq!(end_reason(node, budgeted).await, Some(EndReason::TimeBudget));
         assert_eq!(end_reason(node, example).await, Some(EndReason::SubscriberDisconnected));
         assert_eq!(machine.stored_sessions(), [].into());
-    });
-}
-
-#[test]
-fn unused_session_that_is_still_solving_gets_as_long_as_a_one_time_solve() {
-    let millisecond = Duration::from_millis(1);
-    let mut machine = Machine::new();
-    machine.config.session_idle_timeout = millisecond;
-    machine.config.max_session_duration = 5 * millisecond;
-    machine.serve(async |node| {
-        let method = MethodName::Jacobi;
-        let options =
-            Options { method, damping: 0.01, max_iterations: 1 << 30, ..Options::default() };
-        let system = gallery::poisson_2d(60, 1).unwrap();
-        let solver = Box::new(Solver::open(system, None, None, options, Mode::Live).unwrap());
-        let slow = NewSession { solver, ..request(small_system(), unnamed()) };
-        let session = node.open(slow).await.unwrap().session;
-
-        machine.sleep(3 * millisecond).await;
-        assert_eq!(end_reason(node, session).await, None);
-        machine.sleep(20 * millisecond).await;
-        assert_eq!(end_reason(node, session).await, Some(EndReason::Idle));
     });
 }
 

@@ -122,19 +122,17 @@ async fn load_sessions(node: &Node, backup: Option<&Path>) -> Result<(), ExitCod
 
 /// Logs the result of restoring the persisted sessions.
 fn report_restore(result: Result<RestoreSummary, NodeError>) -> Result<(), ExitCode> {
-    let RestoreSummary { restored, evicted, expired, failed, truncated } =
-        result.map_err(|error| {
-            errln!("weir: {error}");
-            ExitCode::FAILURE
-        })?;
+    let RestoreSummary { restored, evicted, failed, truncated, .. } = result.map_err(|error| {
+        errln!("weir: {error}");
+        ExitCode::FAILURE
+    })?;
 
     let failed = failed.len();
-    if restored + evicted + expired + failed > 0 {
+    if restored + evicted + failed > 0 {
         // The log has the reason for each failure.
         tracing::info!(
             event = "store_loaded",
-            "sessions restored: {restored}, expired: {expired}, unreadable (left in the \
-             store): {failed}"
+            "sessions restored: {restored}, unreadable (left in the store): {failed}"
         );
     }
     for session in truncated {

@@ -135,11 +135,12 @@ pub(crate) struct ServeArguments {
 struct LimitArguments {
     /// Maximum number of concurrently running sessions. With 0, a node of a cluster only relays
     /// and validates
-    #[arg(long, value_name = "COUNT", default_value_t = 1_000, env = "WEIR_MAX_SESSIONS")]
+    #[arg(long, value_name = "COUNT", default_value_t = 2_000, env = "WEIR_MAX_SESSIONS")]
     max_sessions: usize,
-    /// Maximum number of persistent sessions per tenant, in the whole cluster
-    #[arg(long, value_name = "COUNT", default_value_t = 100, env = "WEIR_MAX_PERSISTENT_SESSIONS")]
-    max_persistent_sessions: usize,
+    /// Size of this node's stored sessions at which it rejects new live sessions. Each counts at least
+    /// 256KiB
+    #[arg(long, value_name = "SIZE", default_value = "10GiB", value_parser = parse_bytes, env = "WEIR_MAX_STORED")]
+    max_stored: u64,
     /// Maximum number of active agents per session, up to 4096
     #[arg(long, value_name = "COUNT", default_value_t = DEFAULT_MAX_AGENTS as u16, env = "WEIR_MAX_AGENTS")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=MAX_AGENTS as i64))]
@@ -186,10 +187,10 @@ struct LimitArguments {
     /// --trusted-proxy, nor to localhost if authentication is disabled
     #[arg(long, value_name = "COUNT", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..), env = "WEIR_MAX_CONNECTIONS_PER_ADDRESS")]
     max_connections_per_address: u32,
-    /// Maximum lifetime of a session, unless it is persistent, or live and named
+    /// Maximum duration of a one-time solve. Live sessions have none
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_limit, env = "WEIR_MAX_SESSION_DURATION")]
     max_session_duration: Duration,
-    /// Idle timeout for live sessions. A persistent session is evicted to the store instead
+    /// Idle timeout for live sessions. A named or persistent one is evicted to the store instead
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_limit, env = "WEIR_MAX_IDLE")]
     max_idle: Duration,
     /// Idle time after which a session may be evicted to the store
@@ -228,7 +229,7 @@ impl ServeArguments {
             event_loops: http_threads.unwrap_or(defaults.event_loops),
             max_running_sessions: limits.max_sessions,
             max_streams: limits.max_streams.unwrap_or(memory.streams()),
-            max_persistent_sessions: limits.max_persistent_sessions,
+            max_stored_bytes: limits.max_stored,
             max_agents: limits.max_agents.into(),
             session_idle_timeout: limits.max_idle,
             evictable_after: limits.evictable_after,

@@ -21,7 +21,6 @@ pub struct NodeConfig {
     pub event_loops: u16,
     /// Maximum number of concurrently running sessions.
     pub max_running_sessions: usize,
-    pub max_persistent_sessions: usize,
     /// Size of this node's stored sessions beyond which it rejects new live sessions.
     pub max_stored_bytes: u64,
     /// Maximum number of active agents per session.
@@ -84,7 +83,6 @@ impl NodeConfig {
             heavy_workers: cores,
             event_loops: cores.div_ceil(2).min(8),
             max_running_sessions: 2_000,
-            max_persistent_sessions: 100,
             max_stored_bytes: 10 << 30,
             max_agents: DEFAULT_MAX_AGENTS,
             max_streams: 1_000,

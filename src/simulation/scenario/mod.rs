@@ -157,9 +157,9 @@ pub struct NodePlan {
     pub heartbeat_interval: ScenarioDuration,
     /// How long the solution of an ended session stays readable.
     pub retention: ScenarioDuration,
-    /// Maximum lifetime of a session.
+    /// Maximum duration of a one-time solve.
     pub max_session_duration: ScenarioDuration,
-    /// Time without activity after which a live session ends, or is evicted if it is persistent.
+    /// Time without activity after which a live session ends, or is evicted if it is named or persistent.
     pub idle_timeout: ScenarioDuration,
     /// Memory limit for all sessions of a node, in bytes.
     pub memory_limit: u64,

@@ -15,7 +15,7 @@ use crate::support::deploy::{WORKFLOW, run_workflow, stdout, weir};
 use crate::support::http::access::{ApiKey, access_yaml, problem_code};
 use crate::support::http::client::{Response, get, get_undocumented, request};
 use crate::support::http::process::{OPERATOR_KEY, Process};
-use crate::support::http::systems::{IDENTITY, poisson};
+use crate::support::http::systems::{IDENTITY, long_running, poisson};
 
 #[test]
 fn explanation_covers_every_field() {
@@ -197,7 +197,7 @@ fn streaming_monitoring_and_rate_limits_take_effect() {
     ];
     let server = Settings::new(&edits, "").start("");
 
-    let stream = send(&server, "POST /api/v1/solve-stream", IDENTITY);
+    let stream = send(&server, "POST /api/v1/solve-stream?time_budget_ms=2000", IDENTITY);
     assert!(stream.header("content-type").unwrap().starts_with("text/event-stream"));
     assert_eq!(stream.header("content-encoding"), None);
     assert!(stream.header("ratelimit-policy").unwrap().contains("q=77;w=3600"));
@@ -206,9 +206,9 @@ fn streaming_monitoring_and_rate_limits_take_effect() {
     assert_eq!(rejected("POST /api/v1/sessions"), "tenant-over-quota");
     assert_eq!(rejected("POST /api/v1/solve-stream"), "quota-exceeded");
 
-    let text = stream.text();
-    assert!(text.contains("heartbeat"));
-    assert!(text.contains(r#""reason":"expired""#));
+    assert!(stream.text().contains("heartbeat"));
+    let slow = send(&server, "POST /api/v1/sessions?wait_ms=60000", &long_running(60));
+    assert_eq!(slow.json()["end_reason"], "expired");
 
     let fetch = |path, headers: &[_]| get_undocumented(server.address, path, headers).text();
     let key = user().header();
@@ -304,7 +304,7 @@ fn flags_and_variables_override_the_workflow() {
         max_sessions_and_mebibytes(&format!("{verifier} --max-sessions 7"), &variables),
         (7, 168.0)
     );
-    assert_eq!(max_sessions_and_mebibytes("--max-memory 100MiB", &[]), (1_000, 100.0));
+    assert_eq!(max_sessions_and_mebibytes("--max-memory 100MiB", &[]), (2_000, 100.0));
 }
 
 #[test]

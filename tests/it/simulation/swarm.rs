@@ -224,6 +224,7 @@ fn regression_scenarios_pass() {
         (135, include_str!("../cases/simulations/name-read-from-former-primary-135.yaml")),
         (2466, include_str!("../cases/simulations/superseded-in-two-epochs-2466.yaml")),
         (1, include_str!("../cases/simulations/deletion-with-a-failed-write-1.yaml")),
+        (1, include_str!("../cases/simulations/outage-outlasts-the-idle-timeout-1.yaml")),
         (8352, include_str!("../cases/simulations/deletion-lost-in-a-partition-8352.yaml")),
     ] {
         let outcome = runner::run(&Scenario::from_yaml(text).unwrap(), seed).unwrap();

@@ -102,11 +102,6 @@ impl StreamOptions {
         self.persistent || (self.live && self.name.is_some() && self.linger.is_none())
     }
 
-    /// Returns whether the session's records must not expire in a shared store.
-    pub fn is_long_lived(&self) -> bool {
-        self.is_persistent()
-    }
-
     /// Returns whether a feed has had a gap since the system was created or last replaced.
     pub fn has_missed_feed_updates(&self) -> bool {
         self.feeds.iter().any(|cursor| cursor.gaps > 0)

@@ -241,9 +241,8 @@ impl Machine {
             }
         };
         let message = format!(
-            "restarted with {}, {} expired, {} unreadable",
+            "restarted with {}, {} unreadable",
             counted(restored.restored as u64, "session", "sessions"),
-            restored.expired,
             restored.failed.len()
         );
         self.0.trace.log(self.clock().now(), &self.name(), message);

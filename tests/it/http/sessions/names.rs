@@ -12,6 +12,7 @@ use crate::support::http::names::{
 };
 use crate::support::http::process::Process;
 use crate::support::http::server::TestServer;
+use crate::support::http::systems::{long_running, poisson};
 use crate::support::http::websocket::client::Socket;
 use crate::support::sweep::sample_or_full;
 use crate::support::wait::eventually;
@@ -134,19 +135,6 @@ fn named_live_session_outlives_the_stream_that_created_it() {
 }
 
 #[test]
-fn named_live_session_outlives_the_maximum_lifetime() {
-    let server =
-        TestServer::with_config(|_, node| node.max_session_duration = Duration::from_millis(300));
-    create(server.address, "grid", 5, live());
-    let unnamed = json!({"matrix": [[1]], "vector": [1], "options": live()}).to_string();
-    let end = post_json(server.address, "/api/v1/solve-stream", &unnamed).frames().last().unwrap();
-    assert_eq!(end["reason"], "expired");
-    assert_eq!(add(server.address, "grid").status, 200);
-    let status = status(server.address, "grid");
-    assert!(status["expires_at"].as_str() > status["last_activity"].as_str(), "{status}");
-}
-
-#[test]
 fn retry_with_an_idempotency_key_header_is_applied_once() {
     let server = TestServer::start();
     create(server.address, "grid", 5, live());
@@ -171,7 +159,8 @@ fn retry_with_an_idempotency_key_header_is_applied_once() {
 fn expired_session_cannot_be_read_and_its_name_is_free() {
     let server =
         TestServer::with_config(|_, node| node.session_idle_timeout = Duration::from_millis(300));
-    let first = create(server.address, "grid", 5, live()).json();
+    let first = create(server.address, "grid", 5, json!({"live": true, "linger_ms": 1})).json();
+    assert_eq!(first["persistent"], false);
     eventually("it has ended", || {
         (status(server.address, "grid")["end_reason"] == "idle").then_some(())
     });
@@ -184,6 +173,34 @@ fn expired_session_cannot_be_read_and_its_name_is_free() {
     let second = create(server.address, "grid", 7, live());
     assert_eq!(second.status, 201);
     assert_ne!(second.json()["internal_id"], first["internal_id"]);
+}
+
+#[test]
+fn unused_session_that_is_still_solving_gets_as_long_as_a_one_time_solve() {
+    let server = TestServer::with_config(|_, node| {
+        node.session_idle_timeout = Duration::from_millis(50);
+        node.max_session_duration = Duration::from_millis(500);
+    });
+    let created = post_json(server.address, "/api/v1/sessions?live=true", &long_running(60)).json();
+    let ended = eventually("it has ended", || {
+        let status = status(server.address, created["session_id"].as_str().unwrap());
+        (status["state"] == "ended").then_some(status)
+    });
+    assert_eq!((&ended["end_reason"], &ended["settled"]), (&json!("idle"), &json!(false)));
+    assert!(ended["elapsed_ms"].as_f64().unwrap() >= 500.0, "{ended}");
+}
+
+#[test]
+fn named_session_outlives_a_failed_solve() {
+    let server = TestServer::start();
+    let options = json!({"live": true, "session_id": "grid", "max_iterations": 1});
+    post_json(server.address, "/api/v1/sessions", &poisson(8, "jacobi", options));
+    let stuck = eventually("the solve has failed", || {
+        Some(status(server.address, "grid"))
+            .filter(|status| status["unsolvable_reason"].is_string())
+    });
+    assert_eq!(stuck["end_reason"], Value::Null);
+    assert_eq!(add(server.address, "grid").status, 200);
 }
 
 #[test]
@@ -228,9 +245,6 @@ fn persistent_session_outlives_all_limits_and_restarts_until_it_is_deleted() {
     let mut server = Process::start(&flags);
     let created = create(server.address, "grid", 5, persistent()).json();
     assert_eq!(add(server.address, "grid").status, 200);
-    let unnamed = json!({"matrix": [[1]], "vector": [1], "options": live()}).to_string();
-    let end = post_json(server.address, "/api/v1/solve-stream", &unnamed).frames().last().unwrap();
-    assert_eq!(end["reason"], "expired");
     let evicted = eventually("the idle session is evicted", || {
         Some(status(server.address, "grid")).filter(|status| status["state"] == "evicted")
     });
@@ -271,26 +285,32 @@ fn deletion_is_durable_whatever_the_durability() {
 }
 
 #[test]
-fn persistent_sessions_are_limited_and_need_a_store() {
+fn stored_limit_is_reported_and_a_deletion_makes_room() {
     let folder = tempfile::tempdir().unwrap();
     let store = folder.path().to_str().unwrap();
-    let server = Process::start(&["--store", store, "--max-persistent-sessions", "2"]);
+    let server = Process::start(&["--store", store, "--max-stored", "512KiB"]);
     let unnamed = r#"{"persistent": true, "matrix": [[1]], "vector": [1]}"#;
     let first = post_json(server.address, "/api/v1/sessions", unnamed).json();
-    assert_eq!(create(server.address, "a", 0, persistent()).status, 201);
-    let problem = create(server.address, "b", 0, persistent()).json();
-    assert_eq!(problem_code(&problem), "too-many-persistent-sessions");
-    assert_eq!(list_names(server.address, 10).len(), 2, "the rejected session is gone");
-    assert_eq!(create(server.address, "a", 0, persistent()).status, 200);
-    assert_eq!(delete(server.address, first["session_id"].as_str().unwrap()), 204);
-    assert_eq!(create(server.address, "b", 0, persistent()).status, 201);
-    let conflicting = json!({"persistent": true, "time_budget_ms": 1000});
-    assert_eq!(create(server.address, "c", 0, conflicting).status, 422);
+    assert_eq!(create(server.address, "a", 0, live()).status, 201);
 
-    // A relay always has a store.
+    let problem = create(server.address, "b", 0, live()).json();
+    assert_eq!(problem_code(&problem), "stored-limit-reached");
+    assert_eq!(list_names(server.address, 10).len(), 2);
+    let health = get(server.owner_address(), "/api/v1/health").json();
+    assert_eq!([&health["node"]["stored_mb"], &health["node"]["stored_limit_mb"]], [0.524288; 2]);
+
+    assert_eq!(create(server.address, "a", 0, live()).status, 200);
+    assert_eq!(create(server.address, "once", 0, json!({})).status, 201);
+    assert_eq!(delete(server.address, first["session_id"].as_str().unwrap()), 204);
+    assert_eq!(create(server.address, "b", 0, live()).status, 201);
+}
+
+#[test]
+fn persistent_session_needs_no_store_and_has_no_time_budget() {
     let server = Process::start(&["--store", "none"]);
-    let expected = if crate::support::http::owner::is_relayed() { 201 } else { 422 };
-    assert_eq!(create(server.address, "a", 0, persistent()).status, expected);
+    assert_eq!(create(server.address, "a", 0, persistent()).status, 201);
+    let conflicting = json!({"persistent": true, "time_budget_ms": 1000});
+    assert_eq!(create(server.address, "b", 0, conflicting).status, 422);
 }
 
 #[test]

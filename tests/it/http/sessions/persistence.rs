@@ -191,7 +191,7 @@ fn sessions_and_streams_resume_after_graceful_restart() {
     let summary =
         log.lines().map(Result::unwrap).find(|line| line.contains("store_loaded")).unwrap();
     assert!(
-        summary.contains("sessions restored: 1, expired: 0, unreadable (left in the store): 0"),
+        summary.contains("sessions restored: 1, unreadable (left in the store): 0"),
         "{summary}"
     );
     for transient in &transient_sessions {
@@ -290,7 +290,7 @@ fn corrupt_records_are_reported_and_never_served() {
         .filter(|line| line.contains("store_loaded") || line.contains("ERROR"))
         .take(4)
         .collect();
-    let summary = "restored: 1, expired: 0, unreadable (left in the store): 3";
+    let summary = "restored: 1, unreadable (left in the store): 3";
     assert!(log.iter().any(|line| line.contains(summary)), "{log:?}");
     for (session, error) in [
         (flipped_bit, "invalid checkpoint: checksum mismatch"),

@@ -74,11 +74,10 @@ fn nodes_that_create_one_name_at_once_produce_one_session() {
 #[test]
 fn name_follows_deletion_and_recreation_through_another_node() {
     let redis = Redis::start();
-    let nodes: [Node; 3] = cluster(&redis, "--max-persistent-sessions 1");
+    let nodes: [Node; 3] = cluster(&redis, "");
     for round in 0..6 {
         let [creator, reader, deleter] = [0, 1, 2].map(|role| nodes[(round + role) % 3].address);
         assert_eq!(create(creator, "grid", round as i64, persistent()).status, 201);
-        assert_eq!(create(reader, "other", 0, persistent()).status, 409, "the limit is shared");
         assert_eq!(add(reader, "grid").status, 200);
         assert_eq!(first_entry(deleter, "grid"), round as f64 + 1.0);
         assert_eq!(delete(deleter, "grid"), 204);
@@ -106,18 +105,26 @@ fn persistent_session_never_expires_and_survives_failover_while_evicted() {
 }
 
 #[test]
-fn name_without_a_session_does_not_use_up_the_limit() {
+fn full_node_passes_a_session_on_and_a_takeover_counts_toward_the_stored_limit() {
     let redis = Redis::start();
-    let [node] = cluster(&redis, "--lease 1s --max-persistent-sessions 1");
-    let created = node.retry_on_503(|| create(node.address, "old", 5, persistent())).json();
-    let key = redis.command(&["KEYS", "weir:names:*"]);
-    assert_eq!(delete(node.address, "old"), 204);
-    // A command that timed out during an outage can have this effect.
-    let binding = format!("{} 1 0", created["internal_id"].as_str().unwrap());
-    redis.command(&["HSET", key.trim(), "stale", &binding]);
-    assert_eq!(node.retry_on_503(|| create(node.address, "new", 5, persistent())).status, 201);
-    assert_eq!(create(node.address, "more", 5, persistent()).status, 409);
-    assert_eq!(list_names(node.address, 10), ["new"]);
+    let [mut first, second] = cluster(&redis, "--lease 1s --max-stored 256KiB");
+    for name in ["a", "b"] {
+        assert_eq!(first.retry_on_503(|| create(first.address, name, 5, persistent())).status, 201);
+    }
+    assert_eq!(create(first.address, "c", 5, persistent()).status, 507);
+
+    first.kill();
+    for name in ["a", "b"] {
+        assert_eq!(second.solution(&format!("/api/v1/sessions/{name}")), [5.0, 1.0]);
+    }
+    for name in ["a", "b"] {
+        assert_eq!(
+            second.retry_on_503(|| create(second.address, "c", 5, persistent())).status,
+            507
+        );
+        assert_eq!(delete(second.address, name), 204);
+    }
+    assert_eq!(second.retry_on_503(|| create(second.address, "c", 5, persistent())).status, 201);
 }
 
 #[test]
@@ -175,15 +182,20 @@ fn former_owner_does_not_bind_the_name_of_a_deleted_session() {
 }
 
 #[test]
-fn records_and_name_of_a_named_live_session_do_not_expire() {
+fn no_session_expires_in_redis_and_neither_does_the_name_of_a_persistent_one() {
     let redis = Redis::start();
     let [node] = cluster(&redis, "--durability sync --max-session-duration 1s");
     create(node.address, "grid", 5, json!({"live": true}));
-    let key = |pattern| redis.command(&["KEYS", pattern]).trim().to_owned();
-    let seconds = |pattern| redis.command(&["TTL", &key(pattern)]).trim().parse::<i64>().unwrap();
-    assert_eq!(seconds("weir:session:*:log"), -1);
-    redis.command(&["EXPIRE", &key("weir:names:*:grid"), "300"]);
-    eventually("the name is renewed", || (seconds("weir:names:*:grid") > 300).then_some(()));
+    node.open(IDENTITY);
+    let keys = |pattern| redis.command(&["KEYS", pattern]);
+    let seconds = |key: &str| redis.command(&["TTL", key.trim()]).trim().parse::<i64>().unwrap();
+    let stored = keys("weir:session:*") + &keys("weir:names:*");
+    assert_eq!(Vec::from_iter(stored.lines().map(seconds)), [-1; 5], "{stored}");
+
+    create(node.address, "brief", 5, json!({"live": true, "linger_ms": 1}));
+    let name = keys("weir:names:*:brief");
+    redis.command(&["EXPIRE", name.trim(), "300"]);
+    eventually("the name is renewed", || (seconds(&name) > 300).then_some(()));
 }
 
 #[test]
