@@ -8,11 +8,12 @@ use std::sync::Arc;
 use actix::{Message, Recipient};
 use tokio::sync::oneshot;
 use weir_policy::access::Tenant;
-use weir_policy::admission::{FreeCapacity, MemoryAllowance, Overload};
+use weir_policy::admission::{FreeCapacity, Overload};
 use weir_policy::ids::{SessionId, SessionName, WorkerId};
 use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_policy::roster::{Roster, RosterChange};
 use weir_policy::scheduling::Lane;
+use weir_policy::session_size::SessionSize;
 use weir_policy::stored_bytes::{checkpoint_bytes, network_bytes};
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::status::{NodeStatus, SessionStatus};
@@ -51,10 +52,25 @@ pub(crate) struct OpenSession {
 }
 
 impl OpenSession {
-    /// Returns the memory that the session needs to be admitted.
+    /// Returns the memory that the session needs to be admitted, with that of its checkpoint.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        self.solver.memory_bytes()
-            + self.imported.as_ref().map_or(0, |imported| imported.memory_bytes())
+        let checkpoint_bytes = self.checkpoint.as_ref().map_or(0, |_| self.size().checkpoint_bytes);
+        self.solver.memory_bytes() + self.history_size().checkpoint_bytes + checkpoint_bytes
+    }
+
+    pub(crate) fn size(&self) -> SessionSize {
+        SessionSize::of_matrix(self.solver.order(), self.solver.nonzeros())
+            + SessionSize::of_network(self.solver.network())
+            + self.history_size()
+    }
+
+    /// Returns the size of the idempotency keys and reports of a restored or imported session.
+    fn history_size(&self) -> SessionSize {
+        let restored = self.restored.as_ref().map(|state| (&state.accepted, &state.reports));
+        let imported = self.imported.as_ref().map(|state| (&state.accepted, &state.reports));
+        restored.or(imported).map_or_else(SessionSize::default, |(keys, reports)| {
+            SessionSize::of_keys(keys.memory_bytes()) + SessionSize::of_reports(reports.volume())
+        })
     }
 
     /// Returns what the session counts toward its tenant's `stored_bytes` quota.
@@ -90,12 +106,6 @@ pub(crate) struct CheckCapacity {
     pub tenant: Tenant,
     pub needed_bytes: u64,
 }
-
-/// Node → SessionDirectory: requests the memory that a session can use if its system grows or is
-/// replaced.
-#[derive(Debug, Clone, Copy, Message)]
-#[rtype(result = "MemoryAllowance")]
-pub(crate) struct GetMemoryAllowance(pub SessionId);
 
 /// Node → SessionDirectory: looks up a session by ID.
 #[derive(Debug, Clone, Copy, Message)]

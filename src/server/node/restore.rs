@@ -145,7 +145,6 @@ impl Node {
         let PreparedSession { solver, mut stream, warnings } = prepared;
         let tenant = restored.tenant.clone();
         let takeover = restored.is_takeover.then(|| restored.previous_owner.clone());
-        let needed_bytes = solver.memory_bytes();
         self.restore_name(session, &tenant, &mut stream).await;
         let open = OpenSession {
             tenant: tenant.clone(),
@@ -159,6 +158,7 @@ impl Node {
             checkpoint: Some(checkpoint),
         };
 
+        let needed_bytes = open.memory_bytes();
         let stored_bytes = open.stored_bytes();
         let opened = self.inner.directory.send(open).await.map_err(unreadable)?;
         match opened.map_err(|failure| failure.error) {

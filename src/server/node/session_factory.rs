@@ -86,8 +86,7 @@ impl SessionFactory {
             origin: seed.origin.clone(),
         });
         let links = self.links(thread);
-        let (follower, feeds) =
-            Follower::new(&seed, &self.feeds, self.directory.clone().recipient()).unzip();
+        let (follower, feeds) = Follower::new(&seed, &self.feeds).unzip();
 
         SessionHandle {
             session: seed.session,
@@ -119,6 +118,7 @@ impl SessionFactory {
             setups: self.queue.clone().recipient(),
             ended: self.directory.clone().recipient(),
             memory_changed: self.directory.clone().recipient(),
+            make_room: self.directory.clone().recipient(),
             departed_work_done: self.directory.clone().recipient(),
             idle_changed: self.directory.clone().recipient(),
             eviction_requested: self.directory.clone().recipient(),

@@ -87,6 +87,12 @@ pub enum Overload {
         ByteSize(*needed_bytes), ByteSize(*stored_bytes), ByteSize(*limit_bytes)
     )]
     Stored { needed_bytes: u64, stored_bytes: u64, limit_bytes: u64 },
+    /// A live session is too large to be exported and imported.
+    #[error(
+        "a backup of the session would need {}, but the server's limit for that is {}",
+        ByteSize(*needed_bytes), ByteSize(*limit_bytes)
+    )]
+    Backup { needed_bytes: u64, limit_bytes: u64 },
 }
 
 fn describe_session_limit(limit: usize) -> String {
@@ -107,6 +113,7 @@ impl Overload {
     pub fn is_permanent(self) -> bool {
         match self {
             Self::Memory { needed_bytes, limit_bytes, .. } => needed_bytes > limit_bytes,
+            Self::Backup { .. } => true,
             Self::Quota(error) => error.kind == QuotaKind::Memory && error.is_permanent(),
             Self::Sessions { .. } | Self::Streams { .. } | Self::Stored { .. } => false,
         }
@@ -132,37 +139,11 @@ impl FreeCapacity {
     pub fn rank(self, overload: Overload) -> (u64, u64) {
         match overload {
             Overload::Sessions { .. } | Overload::Streams { .. } => (self.sessions, self.bytes),
-            Overload::Memory { .. } | Overload::Quota(_) | Overload::Stored { .. } => {
-                (self.bytes, self.sessions)
-            }
+            Overload::Memory { .. }
+            | Overload::Backup { .. }
+            | Overload::Quota(_)
+            | Overload::Stored { .. } => (self.bytes, self.sessions),
         }
-    }
-}
-
-/// The memory that one session can use, including what it uses now and what its node can reclaim
-/// from other sessions.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct MemoryAllowance {
-    pub free_bytes: u64,
-    /// The node's memory limit, or the tenant's quota if that leaves less free.
-    pub limit_bytes: u64,
-    pub is_quota: bool,
-}
-
-impl MemoryAllowance {
-    /// Returns the number of bytes that remain after `needed_bytes`.
-    ///
-    /// # Errors
-    /// [`Overload::Memory`] or [`Overload::Quota`] if `needed_bytes` exceeds the allowance.
-    pub fn remaining_after(self, needed_bytes: u64) -> Result<u64, Overload> {
-        let Self { free_bytes, limit_bytes, is_quota } = self;
-        let quota =
-            QuotaError { kind: QuotaKind::Memory, limit: limit_bytes, needed: needed_bytes };
-        free_bytes.checked_sub(needed_bytes).ok_or(if is_quota {
-            Overload::Quota(quota)
-        } else {
-            Overload::Memory { needed_bytes, free_bytes, limit_bytes }
-        })
     }
 }
 
@@ -202,7 +183,7 @@ pub fn admit(load: Load, capacity: Capacity, needed_bytes: u64) -> Admission {
     }
 }
 
-/// The action to take when a running session needs more memory than it was admitted with.
+/// The action to take when a running session has come to use more memory than it had reserved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GrowthDecision {
     Fits,

@@ -25,6 +25,8 @@ pub mod request_memory;
 pub mod residuals;
 pub mod roster;
 pub mod scheduling;
+pub mod session_memory;
+pub mod session_size;
 pub mod slow_iteration;
 pub mod stored_bytes;
 pub mod tenant_quota;

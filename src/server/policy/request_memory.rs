@@ -22,6 +22,14 @@ use crate::tenant_quota::SharedQuotas;
 /// socket buffers, they are bounded by the number of connections.
 pub const UNCHARGED_BYTES: u64 = 64 << 10;
 
+/// Returns the memory that backups may use on a node whose budget is `limit_bytes`.
+///
+/// The text of a session is much larger than the session. Under the default limits, the excess over
+/// the budget fits into the memory that no limit assigns.
+pub fn backup_limit(limit_bytes: u64) -> u64 {
+    (limit_bytes / 2).saturating_mul(5)
+}
+
 /// A node's budget, and the charges against it.
 #[derive(Debug)]
 pub struct RequestMemory {
@@ -51,6 +59,8 @@ pub enum Purpose {
     /// A response and the work for it. Slow readers can hold it for long, so it leaves a quarter of
     /// the budget for input.
     Response,
+    /// An administrator's export or import, which may exceed the budget up to [`backup_limit`].
+    Backup,
 }
 
 /// A group of reservations that share a limit. A reservation is charged to all that apply to it.
@@ -228,7 +238,10 @@ impl Reservation {
 
     /// Returns the accounts that this is charged to, with their limits.
     fn accounts(&self) -> Vec<(Account, u64)> {
-        let node = self.budget.limit_bytes;
+        let node = match self.purpose {
+            Purpose::Input | Purpose::Response => self.budget.limit_bytes,
+            Purpose::Backup => backup_limit(self.budget.limit_bytes),
+        };
         let tenant = &self.caller.tenant;
         // Without authentication, every caller is an administrator.
         let share = if self.caller.can_access_all() { node } else { node / 2 };

@@ -29,8 +29,8 @@ use crate::error::NodeError;
 use crate::labels;
 use crate::messages::{
     ApplyFeed, ApplyUpdates, Ask, Challenge, DeleteStored, DepartedWorkDone, DriftDetected, Evict,
-    EvictionRequested, Expedite, FromCoordinator, Observe, Outdated, OverQuota, Persist,
-    PersistDone, QuantumDone, RequestCertificate, RunQuantum, RunSetup, SessionEnded,
+    EvictionRequested, Expedite, FromCoordinator, MakeRoom, Observe, Outdated, OverQuota, Persist,
+    PersistDone, QuantumDone, RequestCertificate, RoomMade, RunQuantum, RunSetup, SessionEnded,
     SessionGauges, SessionIdleChanged, SessionMemoryChanged, SessionSeed, SetupDone, StaleSince,
     StopSession, StoreWrite, Subscribe, SubscriberGone, ToCoordinator, Verify, WritesQueued,
 };
@@ -54,6 +54,7 @@ pub struct SessionLinks {
     pub setups: Recipient<RunSetup>,
     pub ended: Recipient<SessionEnded>,
     pub memory_changed: Recipient<SessionMemoryChanged>,
+    pub make_room: Recipient<MakeRoom>,
     pub departed_work_done: Recipient<DepartedWorkDone>,
     pub idle_changed: Recipient<SessionIdleChanged>,
     pub eviction_requested: Recipient<EvictionRequested>,
@@ -203,6 +204,8 @@ impl Session {
             Effect::MemoryChanged(memory_bytes) => {
                 self.links.memory_changed.do_send(SessionMemoryChanged { session, memory_bytes });
             }
+            Effect::MakeRoom(demand) => self.links.make_room.do_send(MakeRoom { session, demand }),
+            Effect::DeferFeed(follower, position) => drop(follower.send(position)),
             Effect::DepartedWorkDone => {
                 self.links.departed_work_done.do_send(DepartedWorkDone(session))
             }
@@ -443,5 +446,6 @@ inputs! {
     ApplyFeed: request => Input::Feed(request);
     Outdated: Outdated(outdated_ms) => Input::Outdated(outdated_ms);
     OverQuota: OverQuota(error) => Input::OverQuota(error);
+    RoomMade: RoomMade(result) => Input::RoomMade(result);
     Evict: _ => Input::Evict;
 }

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use weir_policy::correction::Drift;
-use weir_policy::ids::{SubscriptionId, SystemVersion};
+use weir_policy::ids::{FeedPosition, SubscriptionId, SystemVersion};
 use weir_policy::residuals::Observation;
+use weir_policy::session_memory::{MemoryDemand, MemoryDenial};
 use weir_policy::tenant_quota::QuotaError;
 use weir_protocol::stream::frame::EndReason;
 use weir_runtime::event::{Event, LeaveReason};
@@ -82,6 +83,8 @@ pub enum Input {
     SubscriberGone(SubscriptionId, LeaveReason),
     /// The session is about to be stopped, because it has outgrown this quota.
     OverQuota(QuotaError),
+    /// The directory's reply to [`Effect::MakeRoom`].
+    RoomMade(Result<(), MemoryDenial>),
     /// The directory ends the session.
     Stop {
         reason: EndReason,
@@ -148,6 +151,10 @@ pub enum Effect {
     Certify(ToCoordinator),
     /// Reports the session's memory usage to the directory, in bytes.
     MemoryChanged(u64),
+    /// Asks the directory for memory that is not free.
+    MakeRoom(MemoryDemand),
+    /// Reports to a feed's follower the position from which it must send its steps again.
+    DeferFeed(oneshot::Sender<FeedPosition>, FeedPosition),
     /// Reports to the directory that the work of an evicted or moved session has returned.
     DepartedWorkDone,
     /// Reports to the directory whether the session may be evicted.

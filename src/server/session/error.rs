@@ -293,8 +293,12 @@ impl From<NodeError> for Problem {
                     ByteSize(limit_bytes)
                 );
                 Self::new(Kind::InsufficientMemory, detail)
-                    .with_hint("start the server with a larger `--max-memory`")
+                    .with_hint("make the session smaller, or start the server with a larger `--max-memory`")
             }
+            Error::Overloaded(Overload::Backup { .. }) => problem(Kind::InsufficientMemory).with_hint(
+                "make the session smaller, or start the server with a larger `--memory-limit` or \
+                 `--max-request-memory`",
+            ),
             Error::Overloaded(Overload::Memory { .. }) => {
                 temporary(Kind::InsufficientMemory, LONG_RETRY)
             }

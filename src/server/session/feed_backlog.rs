@@ -1,7 +1,6 @@
 //! Applies to a stored session the updates that its feeds have accepted since it was evicted,
 //! without running it. Nothing is solved, so `x` does not change.
 
-use weir_policy::admission::MemoryAllowance;
 use weir_protocol::storage::record::{Checkpoint, SessionRecord};
 use weir_runtime::moment::Moment;
 use weir_solver::advanced::{LinearSystem, NoSuggestions};
@@ -11,12 +10,9 @@ use crate::prepared::PreparedSession;
 use crate::restore::RecoveryError;
 use crate::solve::{Solve, SourcedUpdate, UpdateContent};
 
-/// An export must not omit an update because of its memory. The caller has reserved that.
-const UNLIMITED: MemoryAllowance =
-    MemoryAllowance { free_bytes: u64::MAX, limit_bytes: u64::MAX, is_quota: false };
-
 /// Returns `record` after the steps in `backlog`, which has one list for each of its feeds.
-/// O(nnz + edits), plus the matrix analysis.
+/// No memory limit applies, because an export must not omit an update. O(nnz + edits), plus the
+/// matrix analysis.
 ///
 /// # Errors
 /// Fails if no solver can be built for the stored system.
@@ -41,7 +37,7 @@ pub fn apply_backlog(
             // A feed carries only edits. As in a running session, a rejected update is skipped.
             if let Some(SourcedUpdate { content: UpdateContent::Edits(edits), source, .. }) = update
             {
-                let _ = solve.apply_edits(edits, source, UNLIMITED, now);
+                let _ = solve.apply_edits(edits, source, now);
             }
         }
     }

@@ -114,6 +114,7 @@ impl UpdateVerdict {
             Self::TooOld(_) => "rejected: too old to deduplicate".to_owned(),
             Self::Report(rejection) => format!("rejected: {rejection:?}"),
             Self::Replacement(rejection) => format!("rejected: {rejection:?}"),
+            Self::OutOfMemory(overload) => format!("rejected: {overload}"),
             Self::OverQuota(error) => format!("rejected: {error}"),
             Self::TooManyIds => "rejected: too many recent update IDs".to_owned(),
         }
@@ -170,6 +171,8 @@ pub(crate) fn of_input(input: &Input) -> Option<(Role, Role, Label)> {
             (Role::Node, new("SubscriberGone").detail(variant_name(cause)))
         }
         Input::OverQuota(_) => (Role::Directory, new("OverQuota")),
+        Input::RoomMade(Ok(())) => (Role::Directory, new("RoomMade")),
+        Input::RoomMade(Err(_)) => (Role::Directory, new("RoomMade").detail("denied")),
         Input::Stop { reason, .. } => (Role::Directory, new("StopSession").detail(reason.as_str())),
         Input::Evict => (Role::Directory, new("Evict")),
         Input::Outdated(_)
@@ -214,6 +217,7 @@ pub(crate) fn of_effect(effect: &Effect) -> Option<(Role, Role, Label)> {
         }
         Effect::Observe(_) => (Role::DriftDetector, new("Observe")),
         Effect::Certify(message) => (Role::Coordinator, to_coordinator(message)),
+        Effect::MakeRoom(_) => (Role::Directory, new("MakeRoom")),
         Effect::RequestEviction => (Role::Directory, new("EvictionRequested")),
         Effect::Ended(ended) => {
             let detail = match (&ended.evicted, ended.has_moved) {
@@ -234,6 +238,7 @@ pub(crate) fn of_effect(effect: &Effect) -> Option<(Role, Role, Label)> {
         Effect::Subscribe { .. }
         | Effect::Unsubscribe(_)
         | Effect::MemoryChanged(_)
+        | Effect::DeferFeed(..)
         | Effect::DepartedWorkDone
         | Effect::IdleChanged { .. }
         | Effect::MarkDeparted

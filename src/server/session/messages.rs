@@ -20,6 +20,7 @@ use weir_policy::ids::{
 };
 use weir_policy::reports::Reports;
 use weir_policy::residuals::{Observation, ResidualHistory};
+use weir_policy::session_memory::{MemoryAccount, MemoryDemand, MemoryDenial};
 use weir_policy::stored_bytes::StoredBytes;
 use weir_policy::tenant_quota::QuotaError;
 use weir_protocol::feeds::FeedCursor;
@@ -110,12 +111,6 @@ pub struct ImportedState {
     pub reports: Reports,
 }
 
-impl ImportedState {
-    pub fn memory_bytes(&self) -> u64 {
-        self.accepted.memory_bytes() + self.reports.memory_bytes()
-    }
-}
-
 /// SessionDirectory → session factory: everything needed to create a session.
 pub struct SessionSeed {
     pub session: SessionId,
@@ -131,6 +126,8 @@ pub struct SessionSeed {
     pub checkpoint: Option<Box<Checkpoint>>,
     /// This node's memory limit for the session's factors and preconditioners. It is not persisted.
     pub max_solver_bytes: u64,
+    /// The session's part of the memory of its node and its tenant.
+    pub memory: Weak<MemoryAccount>,
     /// The session's part of its tenant's stored bytes. It exists while the session is persisted.
     pub stored: Weak<StoredBytes>,
 }
@@ -199,6 +196,9 @@ pub struct ApplyFeed {
     /// follows.
     pub cursor: usize,
     pub steps: Vec<FeedStep>,
+    /// Before the reply, receives the position at which the session has stopped, if it has no memory
+    /// for the next update yet. The steps from there on must be sent again.
+    pub deferred_to: oneshot::Sender<FeedPosition>,
     pub reply_to: oneshot::Sender<Result<UpdateVerdicts, NodeError>>,
 }
 
@@ -352,14 +352,29 @@ pub struct SessionEnded {
     pub has_moved: bool,
 }
 
-/// Session → SessionDirectory: the session's memory usage has changed, or will with its next step.
-/// An ended session sends this once, when its in-flight work has returned.
+/// Session → SessionDirectory: the session's memory usage has changed. A running session has set
+/// its account already. An ended one sends this once, when its in-flight work has returned.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct SessionMemoryChanged {
     pub session: SessionId,
     pub memory_bytes: u64,
 }
+
+/// Session → SessionDirectory: asks for memory that is not free. The session runs no quantum until
+/// [`RoomMade`] arrives.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub struct MakeRoom {
+    pub session: SessionId,
+    pub demand: MemoryDemand,
+}
+
+/// SessionDirectory → Session: the reply to [`MakeRoom`]. After a success, the session tries to
+/// reserve the memory again.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub struct RoomMade(pub Result<(), MemoryDenial>);
 
 /// Session → SessionDirectory: the work that was in flight when the session was evicted or moved has
 /// returned, and its memory is freed. By then, another actor may have restored the session.

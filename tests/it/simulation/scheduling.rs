@@ -207,7 +207,7 @@ fn estimates_change_no_bit_of_the_solution() {
 }
 
 #[test]
-fn evicted_session_is_charged_until_its_factorization_has_returned() {
+fn factorization_that_does_not_fit_beside_another_is_never_started() {
     let text = "
 name: room for one factor
 time_limit: 1000 s
@@ -229,12 +229,8 @@ sessions: [{ name: unused, system: { kind: poisson_2d, side: 2 } }]";
         let ((), ended, _open_streams) = select_all(endings).await;
         let charged_mb = node.health().await.unwrap().memory_usage_mb;
         let evicted = node.status(sessions[ended]).await.unwrap();
-        let resident = node.status(sessions[1 - ended]).await.unwrap();
         assert_eq!(evicted.state, SessionState::Evicted);
-
-        // The resident session can only have grown since the node's total was read.
-        let others_mb = charged_mb - resident.memory_usage_mb;
-        assert!(others_mb > 0.25 * evicted.memory_usage_mb, "{charged_mb} MB in all");
+        assert!(charged_mb <= 6.0, "{charged_mb} MB in all");
     });
 }
 
@@ -242,7 +238,9 @@ sessions: [{ name: unused, system: { kind: poisson_2d, side: 2 } }]";
 /// limit is `limit_in_sessions` times the size of one. Returns the errors.
 fn errors_of_two_waiting_sessions(limit_in_sessions: u64) -> Vec<NodeError> {
     let waiting_session = || live_session(gallery::poisson_2d(60, 1).unwrap(), MethodName::Hybrid);
-    let memory_limit = limit_in_sessions * waiting_session().solver.memory_bytes();
+    let solver = waiting_session().solver;
+    let checkpoint = weir_policy::stored_bytes::checkpoint_bytes(solver.order(), solver.nonzeros());
+    let memory_limit = limit_in_sessions * (solver.memory_bytes() + checkpoint);
     let text = format!(
         "
 name: three slots

@@ -93,10 +93,10 @@ impl Node {
         Ok(self.reserve_for_export(bytes)?)
     }
 
-    /// Reserves `bytes`. A backup may use the whole budget, whatever its administrator's quota.
+    /// Reserves `bytes`. A backup may exceed the budget, whatever its administrator's quota.
     pub(crate) fn reserve_for_export(&self, bytes: u64) -> Result<Reservation, MemoryError> {
         let is_backup = self.caller.can_access_all();
-        self.reserve(if is_backup { Purpose::Input } else { Purpose::Response }, bytes)
+        self.reserve(if is_backup { Purpose::Backup } else { Purpose::Response }, bytes)
     }
 
     /// Reserves the copy that a session's owner makes to answer another node's `request`.

@@ -5,22 +5,17 @@ use std::sync::Arc;
 use actix::Recipient;
 use futures_util::future::select_all;
 use tokio::sync::{oneshot, watch};
-use weir_policy::admission::MemoryAllowance;
-use weir_policy::ids::SessionId;
 use weir_runtime::feed_log::FeedId;
 use weir_runtime::tasks::race;
 use weir_session::error::NodeError;
-use weir_session::messages::{ApplyFeed, FeedProgress, FeedProgressEntry, FeedStep, SessionSeed};
+use weir_session::messages::{ApplyFeed, FeedProgress, FeedProgressEntry, SessionSeed};
 
 use crate::feeds::hub::{FeedHub, SLOW_INTERVAL, TailReader};
-use crate::messages::GetMemoryAllowance;
 
 /// The task that reads new updates from the feeds (shared logs of updates) that one session
 /// follows, and delivers them to that session in order.
 pub(crate) struct Follower {
-    session: SessionId,
     hub: Arc<FeedHub>,
-    directory: Recipient<GetMemoryAllowance>,
     progress: watch::Sender<FeedProgress>,
 }
 
@@ -30,7 +25,6 @@ impl Follower {
     pub(crate) fn new(
         seed: &SessionSeed,
         hub: &Arc<FeedHub>,
-        directory: Recipient<GetMemoryAllowance>,
     ) -> Option<(Self, watch::Receiver<FeedProgress>)> {
         if seed.stream.feeds.is_empty() {
             return None;
@@ -41,7 +35,7 @@ impl Follower {
         });
         let (progress, receiver) =
             watch::channel(FeedProgress { feeds: feeds.collect(), stopped: None });
-        Some((Self { session: seed.session, hub: Arc::clone(hub), directory, progress }, receiver))
+        Some((Self { hub: Arc::clone(hub), progress }, receiver))
     }
 
     /// Delivers new updates from a session's feeds to the session, until it stops accepting updates
@@ -86,7 +80,7 @@ impl Follower {
     ) -> Result<bool, NodeError> {
         let FeedProgressEntry { feed, position } = self.progress.borrow().feeds[cursor].clone();
         let cached = tail.borrow_and_update().after(position);
-        let mut steps = match cached {
+        let steps = match cached {
             Some(steps) => steps,
             None => {
                 self.hub.read(&feed, position).await.map_err(|_| NodeError::StoreUnavailable)?
@@ -94,32 +88,21 @@ impl Follower {
         };
         let Some(end) = steps.last().map(|step| step.position) else { return Ok(true) };
 
-        self.allow_growth(&mut steps).await?;
+        let (deferred_to, mut deferral) = oneshot::channel();
         let (reply, response) = oneshot::channel();
-        session.do_send(ApplyFeed { cursor, steps, reply_to: reply });
+        session.do_send(ApplyFeed { cursor, steps, deferred_to, reply_to: reply });
         match response.await.unwrap_or(Err(NodeError::Stopped)) {
             // Updates that were not persisted are still applied here. The next owner would read
             // them from the feed again.
             Ok(_) | Err(NodeError::InDoubt) => {}
             Err(error) => return Err(error),
         }
+        let deferred_at = deferral.try_recv().ok();
+        let end = deferred_at.unwrap_or(end);
         self.progress.send_modify(|progress| progress.feeds[cursor].position = end);
+        if deferred_at.is_some() {
+            self.hub.environment.clock.sleep(SLOW_INTERVAL).await;
+        }
         Ok(false)
-    }
-
-    /// Lets the updates in `steps` grow the system up to the whole memory limit. A feed cannot
-    /// retry, so a rejection would lose them. If memory runs short, the directory makes room.
-    async fn allow_growth(&self, steps: &mut [FeedStep]) -> Result<(), NodeError> {
-        let updates = steps.iter_mut().flat_map(|step| &mut step.update);
-        let growing = Vec::from_iter(updates.filter(|update| update.needs_allowance()));
-        if growing.is_empty() {
-            return Ok(());
-        }
-        let current = self.directory.send(GetMemoryAllowance(self.session)).await;
-        let current = current.map_err(|_| NodeError::Stopped)?;
-        for update in growing {
-            update.allowance = MemoryAllowance { free_bytes: current.limit_bytes, ..current };
-        }
-        Ok(())
     }
 }

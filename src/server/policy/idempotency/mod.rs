@@ -16,8 +16,10 @@ use crate::ids::{SystemVersion, UpdateKey, UpdateSource};
 /// Number of most recent sequence numbers remembered, across all senders. Older ones are covered by
 /// watermarks.
 const MAX_SEQUENCES: usize = 65_536;
-/// Minimum number of recent update IDs that a session remembers to detect duplicates. The maximum
-/// is about twice this.
+/// Number of sequence numbers that a session remembers however short of memory it is.
+const MIN_SEQUENCES: usize = 128;
+/// Minimum number of recent update IDs that a session remembers to detect duplicates, unless its
+/// node is too small for that. The maximum is about twice this.
 pub const MIN_IDS: usize = 1 << 19;
 /// Minimum time for which a session remembers an update ID, so that a retry is recognized as a
 /// duplicate.
@@ -26,6 +28,18 @@ pub const MIN_ID_RETENTION: Duration = Duration::from_secs(10);
 /// is reached, updates from unknown senders are rejected if they carry a sequence number or a
 /// timestamp, because they may have been applied before.
 const MAX_SENDERS: usize = 1 << 20;
+
+/// The approximate memory of one remembered sequence number or sender, and of one update ID.
+const SEQUENCE_BYTES: u64 = 200;
+pub const ID_BYTES: u64 = 50;
+
+/// Returns the most memory that remembering the key of `source` adds to a table.
+pub fn key_bytes(source: &UpdateSource) -> u64 {
+    match source.key {
+        UpdateKey::Sequence(_) => SEQUENCE_BYTES,
+        UpdateKey::Id(_) => ID_BYTES + source.sent_at.map_or(0, |_| SEQUENCE_BYTES),
+    }
+}
 
 /// The idempotency keys of the updates that a session has applied.
 ///
@@ -174,12 +188,19 @@ impl IdempotencyTable {
     /// Returns whether the table has capacity for the key of a new update. A sequence number always
     /// fits.
     ///
-    /// If the key is an ID and the newer generation of IDs is full, this starts a new generation
-    /// and expires the older one. It returns `false` instead if the newer generation was started
-    /// less than [`MIN_ID_RETENTION`] ago.
-    pub fn try_reserve(&mut self, source: &UpdateSource, now: Duration) -> bool {
+    /// If the key is an ID and the newer generation has `generation_ids` already, this starts a new
+    /// generation and expires the older one. It returns `false` instead if the newer generation was
+    /// started less than [`MIN_ID_RETENTION`] ago.
+    pub fn try_reserve(
+        &mut self,
+        source: &UpdateSource,
+        generation_ids: usize,
+        now: Duration,
+    ) -> bool {
         let since = *self.newer_since.get_or_insert(now);
-        if self.ids.newer.applied.len() < MIN_IDS || matches!(source.key, UpdateKey::Sequence(_)) {
+        if self.ids.newer.applied.len() < generation_ids
+            || matches!(source.key, UpdateKey::Sequence(_))
+        {
             return true;
         }
         if now.saturating_sub(since) < MIN_ID_RETENTION {
@@ -215,7 +236,21 @@ impl IdempotencyTable {
         let sender = self.senders.entry(Arc::clone(&sender_name)).or_default();
         sender.sequences.insert(sequence, applied);
         self.sequence_order.push_back((sender_name, sequence));
-        if self.sequence_order.len() > MAX_SEQUENCES
+        self.retain_sequences(MAX_SEQUENCES);
+    }
+
+    /// Forgets the older half of the sequence numbers to free memory, and returns whether it has
+    /// forgotten any. Their retries are then rejected as too old.
+    pub fn forget_older_sequences(&mut self) -> bool {
+        let count = self.sequence_order.len();
+        self.retain_sequences(MIN_SEQUENCES.max(count / 2));
+        self.sequence_order.shrink_to_fit();
+        self.sequence_order.len() < count
+    }
+
+    /// Replaces all but the latest `count` sequence numbers by watermarks.
+    fn retain_sequences(&mut self, count: usize) {
+        while self.sequence_order.len() > count
             && let Some((node, oldest)) = self.sequence_order.pop_front()
         {
             if let Some(sender) = self.senders.get_mut(&node) {
@@ -301,11 +336,10 @@ impl IdempotencyTable {
 
     /// Returns the approximate memory used by the remembered idempotency keys, in bytes.
     pub fn memory_bytes(&self) -> u64 {
-        const SEQUENCE_BYTES: usize = 200;
-        const ID_BYTES: usize = 50;
         let senders =
             self.senders_with_watermark + self.ids.newer.latest.len() + self.ids.older.latest.len();
-        ((self.sequence_order.len() + senders) * SEQUENCE_BYTES + self.ids.len() * ID_BYTES) as u64
+        (self.sequence_order.len() + senders) as u64 * SEQUENCE_BYTES
+            + self.ids.len() as u64 * ID_BYTES
     }
 }
 
@@ -418,7 +452,7 @@ mod tests {
             with_timestamp(index, (!index.is_multiple_of(3)).then_some(index as i64))
         };
         let try_insert = |table: &mut IdempotencyTable, index: usize, now| {
-            let reserved = table.try_reserve(&sent(index), now);
+            let reserved = table.try_reserve(&sent(index), MIN_IDS, now);
             if reserved {
                 table.insert(sent(index), applied_at(index as u64));
             }
@@ -428,7 +462,7 @@ mod tests {
         assert!((0..MIN_IDS).all(|index| try_insert(&mut table, index, Duration::from_secs(1))));
         // The minimum retention time has not elapsed yet.
         assert!(!try_insert(&mut table, MIN_IDS, Duration::from_secs(10)));
-        assert!(table.try_reserve(&with_sequence(1), Duration::from_secs(10)));
+        assert!(table.try_reserve(&with_sequence(1), MIN_IDS, Duration::from_secs(10)));
         assert!((MIN_IDS..MIN_IDS + 10).all(|index| try_insert(
             &mut table,
             index,

@@ -6,6 +6,7 @@
 mod error;
 pub mod membership;
 mod report;
+mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use error::MAX_LISTED_ERRORS;
 pub use error::{CostError, ReportError, ReportedEntry};
 pub use report::{Action, Author, CostReport, MAX_CLOCK_SKEW, MAX_REPORTED_VALUE};
 use serde::{Deserialize, Serialize};
+pub use volume::ReportVolume;
 use weir_solver::{Change, Update};
 
 use crate::cost_merge::{AgentValue, CostAggregation};
@@ -302,13 +304,7 @@ impl Reports {
     /// Returns the approximate memory used by the values that agents have reported, in bytes.
     /// O(agents).
     pub fn memory_bytes(&self) -> u64 {
-        const ROW_BYTES: usize = 80;
-        const AGENT_BYTES: usize = 256;
-        let values = self.value_count();
-        let members = self.members.active() + self.members.departed();
-        let agents = self.slots.len() + self.latest.len() + members;
-        (size_of::<StoredValue>() * values + ROW_BYTES * self.rows.len() + AGENT_BYTES * agents)
-            as u64
+        self.volume().bytes
     }
 
     /// Removes all values of `agent`, and returns their rows.

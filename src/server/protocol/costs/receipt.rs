@@ -154,8 +154,10 @@ impl Receipt {
 
     /// Returns the problem for an update with a new `update_id` when no more IDs can be tracked.
     pub fn too_many_ids(&self) -> Problem {
-        let expected =
-            format!("at most {MIN_IDS} new update IDs in {} s", MIN_ID_RETENTION.as_secs());
+        let expected = format!(
+            "at most {MIN_IDS} new update IDs in {} s, or fewer on a server with little memory",
+            MIN_ID_RETENTION.as_secs()
+        );
         self.key_problem(ProblemKind::TooManyUpdates, expected)
             .with_retry_after(MIN_ID_RETENTION)
             .with_hint("use `sequence` instead of `update_id`; sequence numbers have no such limit")

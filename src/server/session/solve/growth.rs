@@ -1,79 +1,202 @@
-//! The memory for updates that add nodes, edges or outputs. Each is checked against what the session
-//! can use when it arrives. A replay does not repeat the check.
+//! Decides before an update is applied whether its session has the memory for it.
+//!
+//! An upper bound on what the update adds is known in O(1), and while memory is plentiful it is simply
+//! reserved. Otherwise the growth is counted, so that an update that adds nothing always passes. A
+//! replay does not repeat the check.
 
-use weir_policy::admission::{MemoryAllowance, Overload, SESSION_VECTORS};
-use weir_policy::stored_bytes::checkpoint_bytes;
-use weir_solver::advanced::{ByteSize, SolverExt};
-use weir_solver::{NetworkError, NetworkField, Solver, Update};
+use std::collections::BTreeSet;
 
-use crate::solve::stored_size::system_bytes;
-use crate::solve::{ReplacementError, Solve, UpdateVerdict};
+use weir_policy::admission::Overload;
+use weir_policy::idempotency::{KeyStatus, key_bytes};
+use weir_policy::ids::{UpdateKey, UpdateSource};
+use weir_policy::reports::ReportVolume;
+use weir_policy::session_memory::Claim;
+use weir_policy::session_size::SessionSize;
+use weir_solver::advanced::{ByteSize, OutputEdit};
+use weir_solver::{Change, NetworkEdits, NetworkError, NetworkField, Update};
 
-/// The size of a vacant position in a network.
-const POSITION_BYTES: u64 = 64;
-/// Memory per stored byte: the solver's arrays, the copies of the labels, and a checkpoint.
-const EXPANSION: u64 = 6;
+use crate::solve::memory::{Shortage, UNCONDITIONAL_BYTES};
+use crate::solve::{AgentRules, Solve, SourcedUpdate, UpdateContent, UpdateVerdict};
 
-/// The size of a session when its solver was built, before any factorization.
-pub(super) struct InitialSize {
-    stored_bytes: u64,
-    memory_bytes: u64,
-}
+impl Solve {
+    /// Reserves the memory for what `update` adds to the session.
+    pub(super) fn admit_update(
+        &mut self,
+        update: &mut SourcedUpdate,
+        agents: AgentRules,
+    ) -> Result<(), Shortage> {
+        let denial = self.memory.take_denial();
+        let key = SessionSize::of_keys(update.source.as_ref().map_or(0, key_bytes));
+        let upper_bound = self.max_growth(&update.content);
+        let claim = if upper_bound.is_zero() { Claim::Key } else { Claim::UpperBound };
+        let total = upper_bound + key;
+        if total.is_zero() || self.memory.try_grow(total, claim) || self.is_void(update, agents) {
+            return Ok(());
+        }
 
-impl InitialSize {
-    pub(crate) fn of(solver: &Solver) -> Self {
-        let vector_bytes = SESSION_VECTORS * 8 * solver.order() as u64;
-        Self {
-            stored_bytes: system_bytes(solver),
-            memory_bytes: solver.memory_bytes() + vector_bytes,
+        let growth = self.growth(&update.content);
+        if !growth.is_zero() {
+            return self.reserve_growth(growth + key, Claim::Data, denial);
+        }
+        let source = update.source.as_ref().filter(|_| !self.shrinks(&update.content));
+        source.map_or(Ok(()), |source| self.admit_key(source, denial))
+    }
+
+    /// Makes room for the key of an update that adds nothing else.
+    fn admit_key(
+        &mut self,
+        source: &UpdateSource,
+        denial: Option<Overload>,
+    ) -> Result<(), Shortage> {
+        let table_bytes = self.accepted.memory_bytes();
+        if table_bytes < UNCONDITIONAL_BYTES {
+            return Ok(());
+        }
+        let key = SessionSize::of_keys(key_bytes(source));
+        let result = self.reserve_growth(key, Claim::Key, denial);
+
+        // A retry of a forgotten sequence number is rejected, but one of a forgotten ID could be
+        // applied twice.
+        if let (Err(Shortage::Refused(_)), UpdateKey::Sequence(_)) = (&result, &source.key) {
+            self.has_forgotten_keys |= self.accepted.forget_older_sequences();
+            if self.accepted.memory_bytes() < table_bytes {
+                return Ok(());
+            }
+        }
+        result
+    }
+
+    /// Returns whether `update` is a duplicate or has a key or report that is invalid. Its sender
+    /// must learn that: a retry of an applied update must not be reported as rejected.
+    fn is_void(&self, update: &mut SourcedUpdate, agents: AgentRules) -> bool {
+        let status = match (&mut update.content, &update.source) {
+            (UpdateContent::Report(report), _) => {
+                return self.check_report(report, agents).is_err();
+            }
+            (UpdateContent::Edits(edits), Some(source)) => self.accepted.lookup(source, &**edits),
+            (UpdateContent::Replacement(replacement), Some(source)) => {
+                self.accepted.lookup(source, &replacement.content())
+            }
+            (UpdateContent::Edits(_) | UpdateContent::Replacement(_), None) => KeyStatus::New,
+        };
+        status != KeyStatus::New
+    }
+
+    /// Returns the most that `content` can add, without looking at the system.
+    fn max_growth(&self, content: &UpdateContent) -> SessionSize {
+        match content {
+            UpdateContent::Edits(update) => {
+                let entries = if update.edits_matrix() { update.len() } else { 0 };
+                SessionSize::of_matrix(0, entries) + self.network_additions(update)
+            }
+            UpdateContent::Report(report) => {
+                SessionSize::of_reports(ReportVolume::upper_bound(report))
+            }
+            UpdateContent::Replacement(replacement) => replacement.size(),
         }
     }
 
-    /// Estimates the memory of the session once its system has grown to `stored_bytes`.
-    fn memory_at(&self, stored_bytes: u64) -> u64 {
-        self.memory_bytes + EXPANSION * stored_bytes.saturating_sub(self.stored_bytes)
+    /// Returns what `content` adds, less what it replaces.
+    fn growth(&self, content: &UpdateContent) -> SessionSize {
+        match content {
+            UpdateContent::Edits(update) => {
+                let entries = SessionSize::of_matrix(0, self.count_new_entries(update));
+                let added = entries + self.network_additions(update);
+                added.saturating_sub(self.replaced_outputs(update))
+            }
+            UpdateContent::Report(report) => SessionSize::of_reports(self.reports.growth(report)),
+            UpdateContent::Replacement(replacement) => {
+                replacement.size().saturating_sub(self.replaceable_size())
+            }
+        }
+    }
+
+    /// Returns whether `content`, which adds nothing, removes something.
+    fn shrinks(&self, content: &UpdateContent) -> bool {
+        match content {
+            UpdateContent::Edits(update) => update.network_edits().is_some_and(|edits| {
+                !edits.removed_nodes().is_empty() || !edits.structure.remove_edges.is_empty()
+            }),
+            UpdateContent::Report(report) => report.withdraws,
+            UpdateContent::Replacement(replacement) => {
+                replacement.size() != self.replaceable_size()
+            }
+        }
+    }
+
+    /// Returns the size of what a replacement discards: the system, and the values reported for it.
+    fn replaceable_size(&self) -> SessionSize {
+        self.system_size() + SessionSize::of_reports(self.reports.value_volume())
+    }
+
+    /// Returns the size of the nodes, edges and outputs that `update` adds.
+    fn network_additions(&self, update: &Update) -> SessionSize {
+        update.network_edits().map_or_else(SessionSize::default, |edits| {
+            SessionSize::of_network_edits(edits, self.new_positions(edits))
+        })
+    }
+
+    /// Returns the number of unknowns that the system gains by `edits`.
+    pub(super) fn new_positions(&self, edits: &NetworkEdits) -> usize {
+        self.solver.network().map_or(0, |network| network.growth(edits.added_nodes().len()))
+    }
+
+    /// Returns the size of the outputs that `update` replaces. O(network) if there are any.
+    fn replaced_outputs(&self, update: &Update) -> SessionSize {
+        let mut edits = update.network_edits().into_iter().flat_map(|edits| &edits.outputs);
+        let replaces = edits.any(|edit| matches!(edit, OutputEdit::Replace(_)));
+        let Some(network) = self.solver.network().filter(|_| replaces) else {
+            return SessionSize::default();
+        };
+        let outputs = vec![OutputEdit::Replace(network.definition().outputs)];
+        SessionSize::of_network_edits(&NetworkEdits { outputs, ..NetworkEdits::default() }, 0)
+    }
+
+    /// Counts the entries of `A` that are 0, and that the edits of `update` change.
+    pub(super) fn count_new_entries(&self, update: &Update) -> usize {
+        if !update.edits_matrix() {
+            return 0;
+        }
+        let order = self.solver.order();
+        let adds_nodes =
+            update.network_edits().is_some_and(|edits| !edits.added_nodes().is_empty());
+        let indexed = self.solver.network().map(|network| network.index_edits(update));
+
+        let mut added = BTreeSet::new();
+        let mut at_new_nodes = 0;
+        for edit in indexed.as_deref().unwrap_or(update).entries().iter() {
+            let row = edit.position.row;
+            let col = edit.position.col;
+            match edit.change {
+                Change::Set(0.0) | Change::Add(0.0) => {}
+                _ if row.max(col) >= order => at_new_nodes += usize::from(adds_nodes),
+                _ => {
+                    added.extend((self.solver.matrix_entry(row, col) == 0.0).then_some((row, col)))
+                }
+            }
+        }
+        added.len() + at_new_nodes
     }
 }
 
-impl Solve {
-    /// Returns the stored size of the nodes, edges and outputs that `update` adds.
-    pub(super) fn added_bytes(&self, update: &Update) -> u64 {
-        let Some(edits) = update.network_edits() else { return 0 };
-        let new_nodes = edits.added_nodes().len();
-        let growth = self.solver.network().map_or(0, |network| network.growth(new_nodes));
-        edits.added_bytes() + checkpoint_bytes(growth, growth) + POSITION_BYTES * growth as u64
-    }
-
-    /// Checks that the system fits in `allowance` after `update`, and lets the solver use the rest.
-    pub(super) fn admit_growth(
-        &mut self,
-        update: &Update,
-        allowance: MemoryAllowance,
-    ) -> Result<(), UpdateVerdict> {
-        let stored_bytes = system_bytes(&self.solver) + self.added_bytes(update);
-        let spare_bytes = allowance
-            .remaining_after(self.initial_size.memory_at(stored_bytes))
-            .map_err(|overload| rejection(update, overload))?;
-        self.solver.raise_memory_limit(spare_bytes.min(self.requested_options.max_memory_bytes));
-        Ok(())
-    }
-}
-
-/// Returns the verdict on an `update` that does not fit. It is invalid if no retry could succeed.
-fn rejection(update: &Update, overload: Overload) -> UpdateVerdict {
-    match overload {
-        Overload::Memory { needed_bytes, limit_bytes, .. } if overload.is_permanent() => {
-            let adds_nodes =
-                update.network_edits().is_some_and(|edits| !edits.added_nodes().is_empty());
+/// Returns the verdict on an `update` that does not fit. A client's additions to a network are
+/// invalid if no retry could succeed.
+pub(super) fn rejection(update: &SourcedUpdate, overload: Overload) -> UpdateVerdict {
+    let network_edits = update.content.as_edits().and_then(Update::network_edits);
+    let additions = network_edits.filter(|edits| edits.added_bytes() > 0 && !update.is_from_feed);
+    match (overload, additions) {
+        (Overload::Quota(error), _) => UpdateVerdict::OverQuota(error),
+        (
+            Overload::Memory { needed_bytes, limit_bytes, .. }
+            | Overload::Backup { needed_bytes, limit_bytes },
+            Some(edits),
+        ) if overload.is_permanent() => {
+            let adds_nodes = !edits.added_nodes().is_empty();
             let field = if adds_nodes { NetworkField::AddNodes } else { NetworkField::Edges };
             let expected = format!("a system within the memory limit of {}", ByteSize(limit_bytes));
             let found = format!("one that needs {}", ByteSize(needed_bytes));
             UpdateVerdict::Network(NetworkError::new(expected, found).at(field, 0).into())
         }
-        Overload::Memory { .. }
-        | Overload::Quota(_)
-        | Overload::Sessions { .. }
-        | Overload::Stored { .. }
-        | Overload::Streams { .. } => ReplacementError::Memory(overload).into(),
+        _ => UpdateVerdict::OutOfMemory(overload),
     }
 }

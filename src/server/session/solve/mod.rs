@@ -6,6 +6,7 @@
 mod correction;
 mod estimates;
 mod growth;
+mod memory;
 mod publish;
 mod quantum;
 mod queries;
@@ -21,7 +22,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use estimates::Estimator;
-use growth::InitialSize;
+use memory::MemoryBudget;
 pub use quantum::{
     AgentRules, FinishedSetup, Quantum, QuantumInput, RecordOptions, UpdateVerdict, WorkerFailure,
 };
@@ -55,7 +56,9 @@ pub struct Solve {
     reports: Reports,
     /// The system's part of its tenant's stored bytes, if it is persisted.
     stored: Weak<StoredBytes>,
-    initial_size: InitialSize,
+    memory: MemoryBudget,
+    /// Whether idempotency keys have been forgotten that a replay of the log would bring back.
+    has_forgotten_keys: bool,
     /// Whether the final `x` is checked against every row of `A x = b` before it is published.
     verifies_result: bool,
     /// Whether the solve stays live after any failure, unless its memory is corrupted.
@@ -116,7 +119,8 @@ impl Solve {
     pub fn new(mut solver: Solver, x_partial: PartialXLimit, update_every: UpdateEvery) -> Self {
         let initial_x = solver.take_replaced_guess().unwrap_or_else(|| solver.iterate());
         Self {
-            initial_size: InitialSize::of(&solver),
+            memory: MemoryBudget::default(),
+            has_forgotten_keys: false,
             requested_options: solver.options().clone(),
             solver,
             accepted: IdempotencyTable::default(),
@@ -285,8 +289,8 @@ impl Solve {
     /// Stepping stops when `budget` is exhausted, no work remains, the next step belongs in another
     /// lane, `MAX_REPORTS` is reached, a background setup is ready to dispatch, or `cancel` is
     /// triggered, or the solve pauses. At least one step is taken, unless there is
-    /// none, it is too long for this lane, the solve is paused, or the setup or correction has ended
-    /// it. A quantum that replaces the system only publishes its first state.
+    /// none, it is too long for this lane, its memory is not free, the solve is paused, or the setup
+    /// or correction has ended it. A quantum that replaces the system only publishes its first state.
     pub fn run(
         &mut self,
         input: QuantumInput,
@@ -305,7 +309,10 @@ impl Solve {
                     QueryBatch::new(input.queries, input.agents, lanes, QuantumReport::default());
                 return self.query_and_step(batch, budget, stopwatch, cancel);
             }
-            None => UpdateBatch::new(input, Lanes { solve: self.lane(), worker: budget.lane }),
+            None => {
+                self.relax_solver();
+                UpdateBatch::new(input, Lanes { solve: self.lane(), worker: budget.lane })
+            }
         };
 
         if self.last_published.is_none() && batch.verdicts.is_empty() {
@@ -337,7 +344,8 @@ impl Solve {
 
         // A replacement or a growth is recorded as a checkpoint instead of as updates.
         let is_rebuilt = batch.is_replaced || batch.has_grown;
-        if recording.checkpoint || (is_rebuilt && recording.updates) {
+        let outdates_log = take(&mut self.has_forgotten_keys) || is_rebuilt;
+        if recording.checkpoint || (outdates_log && recording.updates) {
             report.checkpoint = Some(Box::new(self.checkpoint()));
             stopwatch.lap(Work { nonzeros: self.copy_work(), flops: 0 });
         }

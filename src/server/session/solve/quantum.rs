@@ -11,7 +11,7 @@ use weir_policy::ids::{SessionId, SystemVersion};
 use weir_policy::reports::ReportError;
 use weir_policy::reports::membership::DEFAULT_MAX_AGENTS;
 use weir_policy::scheduling::{Lane, QueueLength};
-use weir_policy::tenant_quota::QuotaError;
+use weir_policy::tenant_quota::{QuotaError, QuotaKind};
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::moment::Moment;
 use weir_runtime::storage::NodeAddress;
@@ -104,8 +104,7 @@ pub enum UpdateVerdict {
     TooManyIds,
     /// Not applied: an agent's report was rejected, or the update edits entries that agents report.
     Report(ReportError),
-    /// Not applied: the session cannot solve or hold the new system, which is a replacement or has
-    /// grown.
+    /// Not applied: the session cannot solve the system of a replacement.
     Replacement(ReplacementError),
     /// Not applied: the system would outgrow a quota of its tenant.
     OverQuota(QuotaError),
@@ -113,13 +112,19 @@ pub enum UpdateVerdict {
     OutcomeUnknown,
     /// Not applied: the session is owned by the given node, and the update may not be forwarded.
     OwnedElsewhere(SessionId, NodeAddress),
+    /// Not applied: the node has no memory for what the update adds to the session.
+    OutOfMemory(Overload),
 }
 
-impl From<ReplacementError> for UpdateVerdict {
-    fn from(error: ReplacementError) -> Self {
-        match error {
-            ReplacementError::Memory(Overload::Quota(error)) => Self::OverQuota(error),
-            error => Self::Replacement(error),
+impl UpdateVerdict {
+    /// Returns the limit on memory that has rejected the update, if one has.
+    pub(crate) fn memory_overload(&self) -> Option<Overload> {
+        match self {
+            Self::OutOfMemory(overload) => Some(*overload),
+            Self::OverQuota(error) if error.kind == QuotaKind::Memory => {
+                Some(Overload::Quota(*error))
+            }
+            _ => None,
         }
     }
 }

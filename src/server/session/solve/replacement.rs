@@ -8,18 +8,15 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use weir_policy::admission::{MemoryAllowance, Overload, SESSION_VECTORS};
 use weir_policy::idempotency::AppliedUpdate;
 use weir_policy::ids::{SystemVersion, UpdateSource};
-use weir_policy::stored_bytes::network_bytes;
+use weir_policy::session_size::SessionSize;
 use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::queries::system::system_arrays;
 use weir_runtime::moment::Moment;
 use weir_solver::advanced::{Diagnosis, LinearSystem, SolverExt, Work};
 use weir_solver::{Error, Network, Solver};
 
-use crate::error::NodeError;
-use crate::solve::growth::InitialSize;
 use crate::solve::{Solve, UpdateVerdict};
 
 /// Approximate number of passes over a system that analyzing it and building its solver take.
@@ -33,10 +30,6 @@ pub struct Replacement {
     /// The labels, edges and outputs of `system`. Those of the old system are discarded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Arc<Network>>,
-    /// Memory for the copies of `system` that the store and the validators need. Set by the
-    /// session.
-    #[serde(skip)]
-    pub copy_bytes: u64,
 }
 
 /// Why a session rejected the system in a replacement.
@@ -46,7 +39,6 @@ pub enum ReplacementError {
     Unsuitable(String),
     /// The system cannot be solved in live mode, for example because of its magnitude.
     Unsupported(String),
-    Memory(Overload),
 }
 
 impl From<ReplacementError> for Problem {
@@ -59,14 +51,23 @@ impl From<ReplacementError> for Problem {
             }
             ReplacementError::Unsupported(detail) => Self::new(ProblemKind::InvalidSystem, detail)
                 .with_hint("scale the system, or solve it once in a session that is not live"),
-            ReplacementError::Memory(overload) => NodeError::Overloaded(overload).into(),
         }
     }
 }
 
 impl Replacement {
     pub(super) fn new(system: LinearSystem) -> Self {
-        Self { system: Arc::new(system), network: None, copy_bytes: 0 }
+        Self { system: Arc::new(system), network: None }
+    }
+
+    /// Returns what its idempotency key identifies.
+    pub(super) fn content(&self) -> (&LinearSystem, Option<&Network>) {
+        (&self.system, self.network.as_deref())
+    }
+
+    pub(super) fn size(&self) -> SessionSize {
+        SessionSize::of_matrix(self.system.order(), self.system.nonzeros())
+            + SessionSize::of_network(self.network.as_deref())
     }
 
     /// Returns the predicted work of applying the replacement.
@@ -92,54 +93,45 @@ impl Solve {
         &mut self,
         replacement: Replacement,
         source: Option<UpdateSource>,
-        allowance: MemoryAllowance,
         now: Moment,
     ) -> Result<SystemVersion, UpdateVerdict> {
-        let system = &*replacement.system;
-        let network = replacement.network.as_deref();
-        let content = (system, network);
+        let content = replacement.content();
+        let (system, network) = content;
         self.check_key(&content, source.as_ref(), now)?;
         self.reserve_for_system(system, network)?;
 
         let version = SystemVersion(self.solver.version() + 1);
         let key = source.map(|source| (source, AppliedUpdate::new(&content, version)));
-        self.solver = self.build_solver(replacement, allowance)?;
+        self.solver = self.build_solver(replacement).map_err(UpdateVerdict::Replacement)?;
         if let Some((source, applied)) = key {
             self.accepted.insert(source, applied);
         }
 
         // The reported values were for the old `b`, whose rows may now mean something else.
         self.reports.clear_values();
-        self.initial_size = InitialSize::of(&self.solver);
+        self.measure_size();
         self.changes.resize(self.solver.order());
         Ok(version)
     }
 
-    fn build_solver(
-        &mut self,
-        replacement: Replacement,
-        allowance: MemoryAllowance,
-    ) -> Result<Solver, ReplacementError> {
-        let Replacement { system, network, copy_bytes } = replacement;
-        let vector_bytes = SESSION_VECTORS * size_of::<f64>() as u64 * system.order() as u64;
-        let other_bytes = copy_bytes + vector_bytes + self.accepted.memory_bytes();
-        let spare = |bytes: u64| {
-            allowance.remaining_after(bytes + other_bytes).map_err(ReplacementError::Memory)
-        };
+    fn build_solver(&mut self, replacement: Replacement) -> Result<Solver, ReplacementError> {
+        let size = replacement.size() + SessionSize::of_keys(self.accepted.memory_bytes());
+        let Replacement { system, network } = replacement;
 
-        // The method is selected for the memory that remains, so the limit is set twice.
+        // The method is selected for the memory that remains.
         let mut options = self.requested_options.clone();
-        let system_bytes = system.memory_bytes() + network_bytes(network.as_deref());
-        options.max_memory_bytes = options.max_memory_bytes.min(spare(system_bytes)?.max(1));
+        let room_bytes = self.memory.limits.solver_bytes(size, system.order());
+        options.max_memory_bytes = room_bytes.clamp(1, options.max_memory_bytes);
+        let max_solver_bytes = options.max_memory_bytes;
         let mut solver = self.solver.successor(Arc::unwrap_or_clone(system), options)?;
         if let Some(network) = network {
             solver.set_network(Arc::unwrap_or_clone(network))?;
         }
         solver.enable_verification();
 
-        // As in a new session, what is free now limits factorizations, but not later entries.
+        // As in a new session, that memory limits factorizations, but not later entries.
         solver.raise_memory_limit(self.requested_options.max_memory_bytes);
-        solver.limit_memory(spare(solver.memory_bytes())?);
+        solver.limit_memory(max_solver_bytes);
         Ok(solver)
     }
 }

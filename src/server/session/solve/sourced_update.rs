@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize, Serializer};
-use weir_policy::admission::MemoryAllowance;
 use weir_policy::ids::UpdateSource;
 use weir_policy::reports::CostReport;
 use weir_policy::stored_bytes::network_edit_bytes;
@@ -62,9 +61,8 @@ pub struct SourcedUpdate {
     /// update. A report has none, because it names its agent.
     pub source: Option<UpdateSource>,
     pub propagation: Propagation,
-    /// The memory that the session can use. Its owner sets this if the update
-    /// [needs it](Self::needs_allowance).
-    pub allowance: MemoryAllowance,
+    /// Whether the update is from a feed. The session sets this.
+    pub is_from_feed: bool,
 }
 
 impl SourcedUpdate {
@@ -75,12 +73,7 @@ impl SourcedUpdate {
 
     /// Wraps any content, which may be forwarded to the session's owner.
     pub fn from_content(content: UpdateContent, source: Option<UpdateSource>) -> Self {
-        Self {
-            content,
-            source,
-            propagation: Propagation::ToOwner,
-            allowance: MemoryAllowance::default(),
-        }
+        Self { content, source, propagation: Propagation::ToOwner, is_from_feed: false }
     }
 
     /// Wraps an agent's report, which may be forwarded to the session's owner.
@@ -106,15 +99,6 @@ impl SourcedUpdate {
         matches!(self.content, UpdateContent::Replacement(_))
     }
 
-    /// Returns whether this replaces the system, or adds nodes, edges or outputs to it.
-    pub fn needs_allowance(&self) -> bool {
-        match &self.content {
-            UpdateContent::Edits(update) => grows_network(update),
-            UpdateContent::Report(_) => false,
-            UpdateContent::Replacement(_) => true,
-        }
-    }
-
     /// Returns the number of edits in the update or report. Long names and outputs count as further
     /// edits, so that a limit on edits also limits memory.
     pub fn edits(&self) -> usize {
@@ -128,11 +112,6 @@ impl SourcedUpdate {
             UpdateContent::Replacement(_) => 0,
         }
     }
-}
-
-/// Returns whether `update` adds nodes, edges or outputs.
-pub(super) fn grows_network(update: &Update) -> bool {
-    update.network_edits().is_some_and(|edits| edits.added_bytes() > 0)
 }
 
 /// A [`SourcedUpdate`] as nodes send it to each other. `update` is always present, and is empty for

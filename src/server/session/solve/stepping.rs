@@ -53,17 +53,20 @@ impl Solve {
                 || reports.len() >= MAX_REPORTS;
             let is_done =
                 step == StepOutcome::Settled || !self.has_work() || self.setup_job.is_some();
-            let is_over = is_done || self.lane() != lane || !self.may_step(budget);
-            if is_exhausted || is_over || cancel.is_cancelled() {
+            let is_over = is_exhausted || is_done || self.lane() != lane || cancel.is_cancelled();
+            if is_over || !self.may_step(budget) {
                 return None;
             }
         }
     }
 
-    /// Returns whether the current worker may run the solver's next step.
-    pub(super) fn may_step(&self, budget: &QuantumBudget) -> bool {
+    /// Returns whether the current worker may run the solver's next step, and if so reserves
+    /// the memory for it.
+    pub(super) fn may_step(&mut self, budget: &QuantumBudget) -> bool {
         let is_paused = self.pause_iteration.is_some_and(|pause| self.solver.iterations() >= pause);
-        !is_paused && self.solver.next().is_none_or(|next| budget.allows(next.work, next.is_setup))
+        let next = self.solver.next();
+        let is_allowed = next.is_none_or(|next| budget.allows(next.work, next.is_setup));
+        !is_paused && is_allowed && self.reserve_step(next.map_or(0, |next| next.bytes))
     }
 
     fn step(&mut self, stopwatch: &mut Stopwatch, reports: &mut Vec<Report>) -> StepOutcome {

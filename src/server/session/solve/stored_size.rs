@@ -2,17 +2,16 @@
 //! is applied, and corrected afterward. A session is charged for its system, or for its idempotency
 //! keys and agent reports if those are larger.
 
-use std::collections::BTreeSet;
 use std::sync::Weak;
 
 use weir_policy::stored_bytes::{StoredBytes, checkpoint_bytes, network_bytes};
 use weir_solver::advanced::LinearSystem;
-use weir_solver::{Change, Network, Solver, Update};
+use weir_solver::{Network, Solver, Update};
 
 use crate::solve::{Solve, UpdateVerdict};
 
 /// Returns the stored size of the system of `solver`.
-pub(super) fn system_bytes(solver: &Solver) -> u64 {
+fn system_bytes(solver: &Solver) -> u64 {
     checkpoint_bytes(solver.order(), solver.nonzeros()) + network_bytes(solver.network())
 }
 
@@ -24,35 +23,25 @@ impl Solve {
 
     /// Reserves space for the entries that `update` adds to `A`, and for new nodes, edges and outputs.
     pub(super) fn reserve_for_update(&self, update: &Update) -> Result<(), UpdateVerdict> {
-        let order = self.solver.order();
-        let network = self.solver.network();
-        let new_nodes = update.network_edits().map_or(0, |edits| edits.added_nodes().len());
         let added_bytes = self.added_bytes(update);
         let may_grow = update.edits_matrix() || added_bytes > 0;
         if !may_grow || self.stored.upgrade().and_then(|stored| stored.limit()).is_none() {
             return Ok(());
         }
 
-        let indexed = network.map(|network| network.index_edits(update));
-        let mut added = BTreeSet::new();
-        let mut at_new_nodes = 0;
-        for edit in indexed.as_deref().unwrap_or(update).entries().iter() {
-            let row = edit.position.row;
-            let col = edit.position.col;
-            match edit.change {
-                Change::Set(0.0) | Change::Add(0.0) => {}
-                _ if row.max(col) >= order => at_new_nodes += usize::from(new_nodes > 0),
-                _ => {
-                    added.extend((self.solver.matrix_entry(row, col) == 0.0).then_some((row, col)))
-                }
-            }
-        }
+        let entry_bytes = checkpoint_bytes(0, self.count_new_entries(update));
+        self.reserve(system_bytes(&self.solver) + entry_bytes + added_bytes)
+    }
 
-        self.reserve(
-            system_bytes(&self.solver)
-                + checkpoint_bytes(0, added.len() + at_new_nodes)
-                + added_bytes,
-        )
+    /// Returns the stored size of the nodes, edges and outputs that `update` adds.
+    fn added_bytes(&self, update: &Update) -> u64 {
+        /// The size of a vacant position in a network.
+        const POSITION_BYTES: u64 = 64;
+        let Some(edits) = update.network_edits() else { return 0 };
+        let positions = self.new_positions(edits);
+        edits.added_bytes()
+            + checkpoint_bytes(positions, positions)
+            + POSITION_BYTES * positions as u64
     }
 
     /// Checks that there is space for the idempotency keys and reports to grow. The last one that

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use weir_policy::admission::MemoryAllowance;
+use weir_policy::admission::Overload;
 use weir_policy::idempotency::{AppliedUpdate, Content, KeyStatus};
 use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::reports::CostReport;
@@ -17,8 +17,9 @@ use weir_runtime::stopwatch::Stopwatch;
 use weir_solver::advanced::{Applied, Diagnosis, NoSuggestions, SolverExt, UpdateStats, Work};
 use weir_solver::{Id, NetworkError, NetworkField, Update};
 
+use crate::solve::growth::rejection;
+use crate::solve::memory::Shortage;
 use crate::solve::replacement::ANALYSIS_PASSES;
-use crate::solve::sourced_update::grows_network;
 use crate::solve::{
     AgentRules, Lanes, QuantumInput, Report, Solve, SourcedUpdate, UpdateContent, UpdateVerdict,
 };
@@ -42,6 +43,8 @@ pub(super) struct UpdateBatch {
     pub has_grown: bool,
     /// Whether an update had an unknown name. The errors of later ones suggest no similar names.
     has_suggested: bool,
+    /// Why an update from a feed must be sent again later. So must the feed's updates after it.
+    feed_deferral: Option<Overload>,
 }
 
 impl UpdateBatch {
@@ -60,23 +63,47 @@ impl UpdateBatch {
             nodes: vec![],
             has_grown: false,
             has_suggested: false,
+            feed_deferral: None,
         }
+    }
+
+    /// Returns the verdict on an `update` that does not fit.
+    fn refuse(&mut self, update: &SourcedUpdate, overload: Overload) -> UpdateVerdict {
+        if update.is_from_feed && !overload.is_permanent() {
+            self.feed_deferral = Some(overload);
+        }
+        rejection(update, overload)
     }
 }
 
 impl Solve {
-    /// Applies updates in order, at least one, and returns `false` if `budget` ends before they do.
+    /// Applies updates in order. Returns `false` if `budget` ends before they do, or if the next one
+    /// must wait for memory.
     pub(super) fn apply_updates(
         &mut self,
         batch: &mut UpdateBatch,
         budget: &QuantumBudget,
         stopwatch: &mut Stopwatch,
     ) -> bool {
-        while let Some(update) = batch.remaining.next() {
+        while let Some(next) = batch.remaining.as_mut_slice().first_mut() {
             let _guard = batch.has_suggested.then(NoSuggestions::begin);
+            let admitted = match batch.feed_deferral.filter(|_| next.is_from_feed) {
+                Some(overload) => Err(Shortage::Refused(overload)),
+                None => self.admit_update(next, batch.input.agents),
+            };
+            let refusal = match admitted {
+                Ok(()) => None,
+                Err(Shortage::Refused(overload)) => Some(overload),
+                Err(Shortage::Undecided) => return false,
+            };
+
+            let update = batch.remaining.next().expect("the loop has just seen it");
             let edits = update.edits() as u64;
             let mut work = Work { nonzeros: edits, flops: 2 * edits };
-            let result = self.apply_update(update, batch, &mut work);
+            let result = match refusal {
+                None => self.apply_update(update, batch, &mut work),
+                Some(overload) => Err(batch.refuse(&update, overload)),
+            };
 
             batch.has_suggested |=
                 matches!(&result, Err(UpdateVerdict::Network(error)) if error.is_unknown_name);
@@ -93,6 +120,7 @@ impl Solve {
 
         if !batch.verdicts.is_empty() {
             self.record_stored_size();
+            self.measure_size();
             batch.accepted = std::mem::take(&mut self.solver.activity().updates);
             self.has_unpublished_state |= batch.accepted.updates > 0;
         }
@@ -107,12 +135,12 @@ impl Solve {
         batch: &mut UpdateBatch,
         work: &mut Work,
     ) -> Result<SystemVersion, UpdateVerdict> {
-        let SourcedUpdate { content, source, allowance, .. } = update;
+        let SourcedUpdate { content, source, .. } = update;
         let QuantumInput { now, agents, recording, .. } = batch.input;
         let order = self.solver.order();
 
         let (record, nodes) = match content {
-            UpdateContent::Edits(update) => self.apply_edits(update, source, allowance, now)?,
+            UpdateContent::Edits(update) => self.apply_edits(update, source, now)?,
             UpdateContent::Report(report) => {
                 let previous_state = self.members().state(&report.agent);
                 let has_values = !report.costs.is_empty();
@@ -125,7 +153,7 @@ impl Solve {
             }
             UpdateContent::Replacement(replacement) => {
                 *work += replacement.work();
-                let version = self.replace(*replacement, source, allowance, now)?;
+                let version = self.replace(*replacement, source, now)?;
                 batch.is_replaced = true;
                 return Ok(version);
             }
@@ -135,6 +163,7 @@ impl Solve {
             self.changes.resize(self.solver.order());
             *work += self.rebuild_work();
             batch.has_grown = true;
+            self.raise_solver_limit();
         }
         self.changes.relabel(&nodes);
         batch.nodes.extend(nodes);
@@ -182,15 +211,11 @@ impl Solve {
         &mut self,
         update: Arc<Update>,
         source: Option<UpdateSource>,
-        allowance: MemoryAllowance,
         now: Moment,
     ) -> Result<(UpdateRecord, Vec<u32>), UpdateVerdict> {
         self.go_live();
         self.check_key(&*update, source.as_ref(), now)?;
         self.check_unreported(&update)?;
-        if grows_network(&update) {
-            self.admit_growth(&update, allowance)?;
-        }
         self.reserve_for_update(&update)?;
         self.commit(update, None, source)
     }
@@ -296,9 +321,12 @@ impl Solve {
             KeyStatus::New => {
                 let Some(source) = source else { return Ok(()) };
                 self.reserve_for_history()?;
-                if !self.accepted.try_reserve(source, now) {
+                let newer_ids = self.accepted.ids().newer.applied.len();
+                let generation_ids = self.memory.limits.ids_per_generation();
+                if !self.accepted.try_reserve(source, generation_ids, now) {
                     return Err(UpdateVerdict::TooManyIds);
                 }
+                self.has_forgotten_keys |= self.accepted.ids().newer.applied.len() < newer_ids;
                 Ok(())
             }
             KeyStatus::Duplicate(system_version) => {
@@ -311,20 +339,28 @@ impl Solve {
         }
     }
 
+    /// Checks that a report is valid and new, and fills in its rows.
+    pub(super) fn check_report(
+        &self,
+        report: &mut CostReport,
+        rules: AgentRules,
+    ) -> Result<(), UpdateVerdict> {
+        self.locate_report(report).map_err(|error| UpdateVerdict::Network(error.into()))?;
+        let applied_version = self
+            .reports
+            .check(report, self.solver.order(), rules.max_agents)
+            .map_err(UpdateVerdict::Report)?;
+        applied_version
+            .map_or(Ok(()), |system_version| Err(UpdateVerdict::Duplicate { system_version }))
+    }
+
     /// Records an agent's report, and returns the update that merges it into `b`.
     fn merge_report(
         &mut self,
         report: &mut CostReport,
         rules: AgentRules,
     ) -> Result<Update, UpdateVerdict> {
-        self.locate_report(report).map_err(|error| UpdateVerdict::Network(error.into()))?;
-        let applied_version = self
-            .reports
-            .check(report, self.solver.order(), rules.max_agents)
-            .map_err(UpdateVerdict::Report)?;
-        if let Some(system_version) = applied_version {
-            return Err(UpdateVerdict::Duplicate { system_version });
-        }
+        self.check_report(report, rules)?;
         // A departure frees space, so it must succeed over the quota too.
         if report.next_state() == AgentState::Active {
             self.reserve_for_history()?;

@@ -2,16 +2,25 @@
 //!
 //! A cursor advances when the quantum with its batch completes, and is persisted in the same record
 //! as that quantum's updates. The next owner therefore neither repeats nor skips an update.
+//!
+//! A feed's publisher does not retry. So if other sessions hold the memory that an update needs, the
+//! cursor stops before that update, and the follower sends it again later. An update that can never
+//! fit is skipped, and marks the session's solutions as a gap does.
 
+use std::collections::BTreeSet;
+
+use tokio::sync::oneshot;
+use weir_policy::admission::Overload;
 use weir_policy::ids::{FeedName, FeedPosition};
 use weir_protocol::feeds::FeedCursor;
-use weir_protocol::problem::ProblemKind;
+use weir_protocol::problem::{Problem, ProblemKind};
 use weir_protocol::stream::frame::{FrameBody, StreamError};
 use weir_runtime::event::Event;
 
 use crate::effect::Effect;
+use crate::error::NodeError;
 use crate::messages::{ApplyFeed, FeedStep};
-use crate::solve::UpdateVerdict;
+use crate::solve::{SourcedUpdate, UpdateVerdict};
 use crate::state::State;
 
 /// The batch of updates from a feed (a shared update log) that a session is applying, and the error
@@ -22,6 +31,8 @@ pub(crate) struct PendingFeed {
     /// Error frames about missing or rejected feed updates, to publish with the other frames of the
     /// current time slice.
     pub errors: Vec<FrameBody>,
+    /// The index of each feed whose next update waits for memory. Subscribers learn of that once.
+    deferred: BTreeSet<usize>,
 }
 
 struct Batch {
@@ -31,27 +42,37 @@ struct Batch {
     /// The index of its feed among those that the session follows.
     cursor: usize,
     end: FeedPosition,
-    /// For each update in the batch, its position in the feed that it was read from, for reporting
-    /// rejections.
-    positions: Vec<FeedPosition>,
+    /// The place in the feed of each update in the batch.
+    places: Vec<Place>,
     /// Feed positions after which updates may be missing, because entries were skipped, lost or
     /// corrupt.
     gaps: Vec<FeedPosition>,
+    deferred_to: oneshot::Sender<FeedPosition>,
+}
+
+#[derive(Clone, Copy)]
+struct Place {
+    position: FeedPosition,
+    /// The cursor before the update, and the number of the batch's gaps up to there.
+    cursor_before: FeedPosition,
+    gaps_before: usize,
 }
 
 impl State {
-    pub(super) fn on_feed(&mut self, ApplyFeed { cursor, steps, reply_to }: ApplyFeed) {
+    pub(super) fn on_feed(&mut self, request: ApplyFeed) {
+        let ApplyFeed { cursor, steps, deferred_to, reply_to } = request;
         let mut end = self.stream.feeds[cursor].position;
         let mut updates = vec![];
-        let mut positions = vec![];
+        let mut places = vec![];
         let mut gaps = vec![];
         for FeedStep { previous, position, update } in steps {
+            let place = Place { position, cursor_before: end, gaps_before: gaps.len() };
             if previous != end || update.is_none() {
                 gaps.push(end);
             }
             if let Some(update) = update {
-                updates.push(update);
-                positions.push(position);
+                updates.push(SourcedUpdate { is_from_feed: true, ..update });
+                places.push(place);
             }
             end = position;
         }
@@ -60,7 +81,7 @@ impl State {
         let number = self.log.batches_received() + 1;
         self.on_updates(updates, None, reply_to);
         if self.log.batches_received() == number {
-            self.feed.batch = Some(Batch { number, cursor, end, positions, gaps });
+            self.feed.batch = Some(Batch { number, cursor, end, places, gaps, deferred_to });
         }
     }
 
@@ -69,6 +90,24 @@ impl State {
     pub(super) fn advance_cursor(&mut self, verdicts: &[UpdateVerdict]) -> Vec<FeedCursor> {
         let Some(batch) = &self.feed.batch else { return vec![] };
         let Some(verdicts) = self.log.batch_verdicts(batch.number, verdicts) else { return vec![] };
+
+        let mut batch = self.feed.batch.take().expect("it was just borrowed");
+        if let Some((index, overload)) = first_deferral(verdicts) {
+            let Place { position, cursor_before, gaps_before } = batch.places[index];
+            self.effects.push(Effect::DeferFeed(batch.deferred_to, cursor_before));
+            if self.feed.deferred.insert(batch.cursor) {
+                let feed = &self.stream.feeds[batch.cursor].feed;
+                self.feed.errors.push(deferral_frame(feed, position, overload));
+            }
+            if cursor_before == self.stream.feeds[batch.cursor].position {
+                return vec![];
+            }
+            batch.end = cursor_before;
+            batch.gaps.truncate(gaps_before);
+            batch.places.truncate(index);
+        } else {
+            self.feed.deferred.remove(&batch.cursor);
+        }
 
         let cursor = &mut self.stream.feeds[batch.cursor];
         cursor.position = batch.end;
@@ -81,7 +120,9 @@ impl State {
             self.feed.errors.push(gap_frame(&cursor.feed, first_gap));
         }
 
-        let decided = batch.positions.iter().zip(verdicts);
+        let decided = batch.places.iter().map(|place| &place.position).zip(verdicts);
+        let is_too_large = |(_, verdict): &(_, &UpdateVerdict)| verdict.memory_overload().is_some();
+        cursor.gaps += decided.clone().filter(is_too_large).count() as u64;
         let mut rejected =
             decided.filter_map(|(position, verdict)| Some((position, rejection_reason(verdict)?)));
         // Send one frame per batch, because error frames are never conflated.
@@ -91,8 +132,29 @@ impl State {
             self.feed.errors.push(rejection_frame(&cursor.feed, count, *position, &reason));
         }
 
-        self.feed.batch = None;
         self.stream.feeds.clone()
+    }
+}
+
+/// Returns the index of the first update that may fit later, and the limit that keeps it out now.
+fn first_deferral(verdicts: &[UpdateVerdict]) -> Option<(usize, Overload)> {
+    verdicts.iter().enumerate().find_map(|(index, verdict)| {
+        let overload = verdict.memory_overload().filter(|overload| !overload.is_permanent())?;
+        Some((index, overload))
+    })
+}
+
+fn deferral_frame(
+    feed: &FeedName,
+    FeedPosition(next): FeedPosition,
+    overload: Overload,
+) -> FrameBody {
+    FrameBody::Error {
+        problem: StreamError {
+            kind: ProblemKind::InsufficientMemory,
+            detail: format!("the update at position {next} of feed `{feed}` must wait: {overload}"),
+            hint: Some("the session continues with that update once memory is free".to_owned()),
+        },
     }
 }
 
@@ -143,9 +205,8 @@ fn rejection_reason(verdict: &UpdateVerdict) -> Option<String> {
         UpdateVerdict::TooOld(_) => "the update is too old to check for duplicates".to_owned(),
         // A feed carries no reports. The holders of links must not learn the names of the agents.
         UpdateVerdict::Report(_) => "it edits an entry of `b` that agents report".to_owned(),
-        UpdateVerdict::Replacement(_) => {
-            unreachable!("a feed carries no replacements, and may grow a system up to the limit")
-        }
+        UpdateVerdict::Replacement(_) => unreachable!("a feed carries no replacements"),
+        UpdateVerdict::OutOfMemory(overload) => Problem::from(NodeError::from(*overload)).detail,
         UpdateVerdict::OverQuota(error) => format!("{error}; {}", error.hint()),
         UpdateVerdict::TooManyIds => "update IDs are arriving too fast to be tracked".to_owned(),
         UpdateVerdict::OutcomeUnknown | UpdateVerdict::OwnedElsewhere(..) => {

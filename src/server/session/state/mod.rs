@@ -37,7 +37,7 @@ use corrections::Corrections;
 use eviction::EvictionState;
 use latencies::Latencies;
 use lifecycle::Lifecycle;
-use memory::MemoryUsage;
+use memory::{MemoryUsage, ParkedQuantum};
 use queries::PendingQueries;
 use rand_chacha::ChaCha8Rng;
 use reads::{PendingRead, XCache};
@@ -104,6 +104,7 @@ pub struct State {
 
     // The solve, and the work that waits for it.
     lifecycle: Lifecycle,
+    parked: Option<ParkedQuantum>,
     setup: PendingSetup,
     log: UpdateLog,
     feed: PendingFeed,
@@ -271,6 +272,7 @@ impl State {
             imported,
             checkpoint,
             max_solver_bytes,
+            memory,
             stored,
         } = seed;
         let mut restored = restored.map(|restored| *restored);
@@ -298,6 +300,7 @@ impl State {
             published.sequence = restored.initial_sequence;
             published.system_version = resume_solve(&mut solve, restored);
         }
+        solve.charge_to(memory);
         summary.count_agents(solve.members());
 
         let history = match &restored {
@@ -333,6 +336,7 @@ impl State {
             must_evict: false,
             run_costs: RunCostEstimator::default(),
             can_expedite: false,
+            parked: None,
             setup: PendingSetup::None,
             log,
             feed: PendingFeed::default(),
@@ -382,6 +386,7 @@ impl State {
                 self.on_subscriber_gone(subscription, cause)
             }
             Input::OverQuota(error) => self.report_quota(error),
+            Input::RoomMade(result) => self.on_room_made(result),
             Input::Stop { reason, reply_to } => self.on_stop(reason, reply_to),
             Input::Certificate(request) => self.on_certificate_request(request),
             Input::Coordinator(message) => self.on_coordinator_message(message),
@@ -395,6 +400,7 @@ impl State {
             Input::TimerFired(Timer::AgentExpiry) => unreachable!("it arrives as `ExpiryCheck`"),
             Input::ExpiryCheck(node) => self.on_expiry_check(node),
         }
+        self.resume_after_write();
         std::mem::take(&mut self.effects)
     }
 

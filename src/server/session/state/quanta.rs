@@ -119,7 +119,7 @@ impl State {
     /// Copies from the solve what the session must know while a worker holds it.
     fn record_progress(&mut self, solve: &Solve) {
         self.summary.refresh(solve);
-        self.report_memory(solve.memory_bytes() + self.auxiliary_bytes());
+        self.report_memory(self.charge_usage(solve));
         self.published.system_version = solve.system_version();
 
         let is_settled = solve.solver().is_settled();
@@ -160,14 +160,13 @@ impl State {
         let Some(mut solve) = self.lifecycle.take_solve() else { return };
         solve.pause_at(self.verification.pause_iteration(solve.solver().iterations()));
         if !solve.is_retired() {
-            let step_bytes = solve.solver().next().map_or(0, |next| next.bytes);
-            self.report_memory(solve.memory_bytes() + step_bytes + self.auxiliary_bytes());
+            self.report_memory(self.charge_usage(&solve));
         }
 
-        let mut updates = self.dispatch_updates();
+        let updates = self.dispatch_updates();
         let growth = solve.growth_work(&updates);
         let lane = solve.lane().max(growth.map_or(Lane::Short, scheduling::lane_for_step));
-        let lane = self.budget_replacements(&mut updates, lane);
+        let lane = lane_with_replacements(&updates, lane);
 
         // The indices of later queries can be checked only once the new n is known.
         let may_resize = growth.is_some() || updates.iter().any(SourcedUpdate::is_replacement);
@@ -205,17 +204,6 @@ impl State {
         if must_wait { vec![] } else { self.log.dispatch() }
     }
 
-    /// Sets the memory budget of each replacement among `updates`. Returns `lane`, or a heavier one
-    /// if a replacement needs it.
-    fn budget_replacements(&self, updates: &mut [SourcedUpdate], mut lane: Lane) -> Lane {
-        for SourcedUpdate { content, allowance, .. } in updates {
-            let UpdateContent::Replacement(replacement) = content else { continue };
-            self.budget_replacement(replacement, allowance);
-            lane = lane.max(scheduling::lane_for_step(replacement.work()));
-        }
-        lane
-    }
-
     /// Takes the queries for the next quantum.
     fn take_queries(&mut self) -> Vec<Query> {
         self.queries.take(self.log.batches_dispatched(), self.summary.unknowns, &mut self.effects)
@@ -245,9 +233,9 @@ impl State {
         lane: Lane,
         workload: Workload,
     ) {
-        self.can_expedite = matches!(lane, Lane::Short | Lane::Heavy);
+        self.can_expedite = false;
         // The queue stays bounded: each session has at most one quantum in flight.
-        self.effects.push(Effect::RunQuantum(Box::new(Quantum {
+        self.submit(Box::new(Quantum {
             session: self.id,
             solve,
             input,
@@ -256,7 +244,7 @@ impl State {
             pending_edits: self.log.pending_edits_gauge(),
             requested_at: self.now,
             cancel: self.cancel.clone(),
-        })));
+        }));
     }
 
     /// Replies to clients that are waiting for the solution, and sends the solver to a worker for
@@ -274,6 +262,16 @@ impl State {
             self.request_quantum();
         }
     }
+}
+
+/// Returns `lane`, or a heavier one if a replacement among `updates` needs it.
+fn lane_with_replacements(updates: &[SourcedUpdate], mut lane: Lane) -> Lane {
+    for update in updates {
+        if let UpdateContent::Replacement(replacement) = &update.content {
+            lane = lane.max(scheduling::lane_for_step(replacement.work()));
+        }
+    }
+    lane
 }
 
 /// Classifies a time slice whose only inputs are `updates` and `queries`.

@@ -83,6 +83,7 @@ impl TestSession {
             restored,
             checkpoint,
             max_solver_bytes: MAX_SOLVER_BYTES,
+            memory: Default::default(),
             stored: Default::default(),
         };
 
@@ -352,9 +353,7 @@ fn replacement(system: LinearSystem, sequence: Option<u64>) -> SourcedUpdate {
         key: UpdateKey::Sequence(sequence),
         sent_at: None,
     });
-    let mut update = SourcedUpdate::from_system(system, source);
-    update.allowance.free_bytes = MAX_SOLVER_BYTES;
-    update
+    SourcedUpdate::from_system(system, source)
 }
 
 #[test]

@@ -3,4 +3,5 @@
 mod connections;
 mod large_bodies;
 mod request_memory;
+mod session_memory;
 mod stress;

@@ -13,7 +13,7 @@ use crate::support::http::systems::poisson;
 use crate::support::wait::eventually;
 
 /// Enough nodes to need half of the server's memory, by the estimate for growth.
-const MANY_NODES: usize = 2_500;
+const MANY_NODES: usize = 4_500;
 
 /// Starts a server whose memory the live session `other` fills to more than a half.
 fn crowded_server() -> Process {
@@ -109,5 +109,6 @@ fn feed_update_is_not_lost_for_lack_of_free_memory() {
     let mut update = chain(MANY_NODES);
     update["feed"] = json!("topology");
     assert_eq!(post_json(server.address, COSTS, &update.to_string()).status, 200);
+    delete_other(server.address);
     assert_chain_is_solved(&session);
 }

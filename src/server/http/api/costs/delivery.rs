@@ -154,6 +154,7 @@ pub(crate) fn session_outcome(
         }
         Some(UpdateVerdict::TooOld(forgotten)) => reject(receipt.too_old(forgotten)),
         Some(UpdateVerdict::TooManyIds) => reject(receipt.too_many_ids()),
+        Some(UpdateVerdict::OutOfMemory(overload)) => reject(NodeError::from(overload).into()),
         Some(UpdateVerdict::OverQuota(error)) => reject(error.into()),
         Some(UpdateVerdict::Report(error)) => reject(receipt.report_problem(error)),
         Some(UpdateVerdict::Replacement(error)) => reject(error.into()),

@@ -136,7 +136,8 @@ impl RequestDecoder {
     /// the session is admitted or rejected.
     ///
     /// A session can be much larger than the request that created it. So that a backup can be
-    /// restored, an administrator's export is limited only by its usual need for request memory.
+    /// restored, an administrator's export is limited only by its usual need for memory, which
+    /// may exceed the budget for requests.
     ///
     /// # Errors
     /// Fails if the body is invalid or a limit is exceeded.
@@ -152,6 +153,7 @@ impl RequestDecoder {
         let mut bytes_per_value = MAX_BYTES_PER_VALUE;
         let mut body_memory = self.node.reservation(Purpose::Input);
         if self.node.require(Permission::Admin).is_ok() {
+            body_memory = self.node.reservation(Purpose::Backup);
             bytes_per_value = USUAL_BYTES_PER_VALUE;
             if let Some(length) =
                 body::content_length(request).filter(|length| *length > limits.max_bytes)
@@ -166,14 +168,12 @@ impl RequestDecoder {
         let mut meter = BodyMeter::new(request, &limits, &self.node)?;
         let bytes = body::read_to_end(request, payload, &mut meter).await?;
 
-        let body_bytes = body_memory.bytes();
         // With one reservation for both, an error says correctly whether a retry can succeed.
-        let unpack = move |_: &mut Reservation| {
-            drop(body_memory);
+        let unpack = move |memory: &mut Reservation| {
+            *memory = body_memory;
             Ok(bytes)
         };
-        let estimate =
-            move |bytes: &_| body_bytes + import_bytes(AsRef::as_ref(bytes), bytes_per_value);
+        let estimate = move |bytes: &_| import_bytes(AsRef::as_ref(bytes), bytes_per_value);
         self.decode_with(meter, unpack, estimate, move |bytes| prepare(&bytes)).await
     }
 

@@ -10,6 +10,7 @@ use rand::RngExt;
 use tokio::sync::oneshot;
 use weir_policy::admission::{self, Admission, Overload, SESSION_VECTORS};
 use weir_policy::ids::SessionId;
+use weir_policy::session_memory::{Claim, MemoryAccount};
 use weir_policy::stored_bytes::StoredBytes;
 use weir_runtime::cancellable::Cancellable;
 use weir_runtime::event::Event;
@@ -57,10 +58,16 @@ struct QueuedOpen {
     reply: oneshot::Sender<OpenResult>,
 }
 
+/// What an admitted session counts toward the limits.
+struct Charges {
+    memory: Arc<MemoryAccount>,
+    /// Present if the session is persisted.
+    stored: Option<Arc<StoredBytes>>,
+}
+
 /// Whether a new session starts now, waits for capacity, or is rejected.
 enum AdmissionDecision {
-    /// The session starts, with its part of its tenant's stored bytes if it is persisted.
-    Admit(Option<Arc<StoredBytes>>),
+    Admit(Charges),
     /// The new session is queued, because sessions that are ending or being evicted will free
     /// enough capacity in this pool, unless one declines to be evicted.
     Wait(Pool),
@@ -77,11 +84,14 @@ impl SessionDirectory {
 
     /// Makes room for a session within its tenant's quotas, and then within the node's limits.
     fn try_admit(&mut self, open: &OpenSession) -> Result<AdmissionDecision, Overload> {
+        self.check_size(open)?;
         let stored = self.charge_stored_bytes(open)?;
-        if self.environment.has_seeded_bug(SeededBug::IgnoresMemoryLimit) {
-            return Ok(AdmissionDecision::Admit(stored));
-        }
+        let memory = Arc::new(self.memory.open(&open.tenant));
         let needed_bytes = open.memory_bytes();
+        if self.environment.has_seeded_bug(SeededBug::IgnoresMemoryLimit) {
+            memory.set(needed_bytes);
+            return Ok(AdmissionDecision::Admit(Charges { memory, stored }));
+        }
         for pool in self.tenant_pool(&open.tenant).into_iter().chain([Pool::Node]) {
             loop {
                 match admission::admit(self.load(&pool), self.capacity_of(&pool), needed_bytes) {
@@ -93,7 +103,21 @@ impl SessionDirectory {
                 }
             }
         }
-        Ok(AdmissionDecision::Admit(stored))
+        // A running session may have just reserved the memory. It will notify the directory.
+        if !memory.try_add(needed_bytes, Claim::Essential) {
+            return Ok(AdmissionDecision::Wait(Pool::Node));
+        }
+        Ok(AdmissionDecision::Admit(Charges { memory, stored }))
+    }
+
+    /// Checks that this node could run a new live session by itself, and back it up. An imported one
+    /// needs no margin, because it may have grown into that.
+    fn check_size(&self, open: &OpenSession) -> Result<(), Overload> {
+        if !open.stream.live || open.restored.is_some() {
+            return Ok(());
+        }
+        let claim = if open.imported.is_some() { Claim::Essential } else { Claim::Data };
+        self.memory.limits().check(open.size(), claim)
     }
 
     /// Charges the tenant and the node for a session that is to be persisted. Their limits do not
@@ -123,8 +147,9 @@ impl SessionDirectory {
         Err(OpenFailure { error, request: Some(open) })
     }
 
-    fn open(&mut self, open: OpenSession, stored: Option<Arc<StoredBytes>>) -> SessionId {
-        let memory_bytes = open.memory_bytes();
+    fn open(&mut self, open: OpenSession, charges: Charges) -> SessionId {
+        let Charges { memory, stored } = charges;
+        let memory_bytes = memory.bytes();
         let max_solver_bytes = self.max_solver_bytes(&open, memory_bytes);
         let OpenSession {
             tenant,
@@ -155,6 +180,7 @@ impl SessionDirectory {
             imported,
             checkpoint,
             max_solver_bytes,
+            memory: Arc::downgrade(&memory),
             stored: stored.as_ref().map(Arc::downgrade).unwrap_or_default(),
         };
         let handle = Arc::new((self.start_session)(seed));
@@ -163,7 +189,8 @@ impl SessionDirectory {
         let entry = Entry {
             handle,
             open_order: self.opened_total,
-            memory_bytes,
+            memory,
+            reported_bytes: memory_bytes,
             stored,
             ended_at: None,
             is_released: false,
@@ -175,7 +202,6 @@ impl SessionDirectory {
         self.sessions.insert(session, entry);
         self.update_index(session);
         self.running_sessions += 1;
-        self.memory_bytes += memory_bytes;
         // Dropping the entry wakes the restore waiters, whose next lookup finds the session.
         self.evicted.remove(&session);
         session
@@ -213,7 +239,7 @@ impl SessionDirectory {
                 continue;
             }
             let result = match self.decide_admission(&waiting.open) {
-                AdmissionDecision::Admit(stored) => Ok(self.open(*waiting.open, stored)),
+                AdmissionDecision::Admit(charges) => Ok(self.open(*waiting.open, charges)),
                 AdmissionDecision::Wait(pool) => {
                     self.admission_queue.waiting.push_front(QueuedOpen { pool, ..waiting });
                     return;
@@ -263,7 +289,7 @@ impl Handler<OpenSession> for SessionDirectory {
         self.admission_queue.waiting.retain(|waiting| !waiting.reply.is_closed());
         let max_bytes = self.capacity.max_memory_bytes;
         let result = match self.decide_admission(&open) {
-            AdmissionDecision::Admit(stored) => Ok(self.open(open, stored)),
+            AdmissionDecision::Admit(charges) => Ok(self.open(open, charges)),
             AdmissionDecision::Wait(pool)
                 if self.admission_queue.has_room_for(&open, max_bytes) =>
             {

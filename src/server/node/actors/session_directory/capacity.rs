@@ -1,11 +1,11 @@
 //! The load of a node and of each tenant, and the enforcement of their memory limits.
 //!
-//! Under memory pressure, the directory first waits for ended and evicted sessions to release the memory held
-//! by their in-flight work. It then purges ended sessions, oldest first, and evicts idle ones,
-//! largest first. As a last resort it stops the session that grew most recently: a persisted
-//! session waits in the store for a node with capacity, and any other ends with the reason
-//! `memory_budget`. While waiting, the node may exceed its limit by the amount that is about to be
-//! released. The same rules keep each tenant within its quotas.
+//! Sessions reserve what they can predict beforehand (`demands`), and leave a margin for the rest. If
+//! the limit is exceeded nevertheless, as after a quota has been lowered, the directory first waits for
+//! ended and evicted sessions to release their memory. It then purges ended sessions, oldest first, and
+//! evicts idle ones, largest first. As a last resort it stops the session that grew most recently: a
+//! persisted session waits in the store for a node with capacity, and any other ends with the reason
+//! `memory_budget`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use actix::{Handler, MessageResult};
 use weir_policy::access::Tenant;
-use weir_policy::admission::{self, FreeCapacity, GrowthDecision, Load, MemoryAllowance, Overload};
+use weir_policy::admission::{self, FreeCapacity, GrowthDecision, Load, Overload};
 use weir_policy::ids::SessionId;
 use weir_protocol::stream::frame::EndReason;
 use weir_runtime::event::RemovalReason;
@@ -22,7 +22,7 @@ use weir_session::messages::{DepartedWorkDone, OverQuota, StopSession};
 
 use super::SessionDirectory;
 use super::entry::{DepartedWork, Entry};
-use crate::messages::{GetCapacity, GetMemoryAllowance};
+use crate::messages::GetCapacity;
 
 /// A set of sessions that share a capacity. Tenants sort first, so that a tenant's own sessions
 /// make room before those of others.
@@ -44,34 +44,36 @@ impl SessionDirectory {
             // A tenant can reuse the slot of a session as soon as it has deleted it.
             let is_vacated = *pool != Pool::Node && entry.is_deleted;
             load.running_sessions += usize::from(entry.ended_at.is_none() && !is_vacated);
-            load.memory_bytes += entry.memory_bytes;
+            let bytes = entry.memory.bytes();
+            load.memory_bytes += bytes;
             if entry.is_purgeable() {
                 load.ended_sessions += 1;
-                load.purgeable_bytes += entry.memory_bytes;
+                load.purgeable_bytes += bytes;
             } else if entry.is_releasing() {
-                load.releasing_bytes += entry.memory_bytes;
+                load.releasing_bytes += bytes;
             } else if entry.eviction_waiters.is_some() {
                 load.evicting_sessions += 1;
-                load.evicting_bytes += entry.memory_bytes;
+                load.evicting_bytes += bytes;
             } else if entry.is_evictable() {
                 load.idle_sessions += 1;
-                load.idle_bytes += entry.memory_bytes;
+                load.idle_bytes += bytes;
             }
         }
 
         for work in self.departed_work.iter().filter(|work| pool.contains(&work.tenant)) {
-            load.memory_bytes += work.memory_bytes;
-            load.releasing_bytes += work.memory_bytes;
+            let bytes = work.memory.bytes();
+            load.memory_bytes += bytes;
+            load.releasing_bytes += bytes;
         }
         load
     }
 
     /// Moves the memory of a session that is about to lose its entry to the work that still holds it.
     pub(super) fn charge_departed_work(&mut self, session: SessionId) {
-        let Some(entry) = self.sessions.get_mut(&session) else { return };
+        let Some(entry) = self.sessions.get(&session) else { return };
         let tenant = entry.handle.tenant.clone();
-        let memory_bytes = std::mem::take(&mut entry.memory_bytes);
-        self.departed_work.push(DepartedWork { session, tenant, memory_bytes });
+        let memory = Arc::clone(&entry.memory);
+        self.departed_work.push(DepartedWork { session, tenant, memory });
     }
 
     pub(super) fn free_capacity(&self) -> FreeCapacity {
@@ -108,7 +110,8 @@ impl SessionDirectory {
         }
     }
 
-    /// Enforces the memory limit of each pool in which a session has grown.
+    /// Enforces the memory limit of each pool in which a session has grown, and passes on any memory
+    /// that has become free.
     pub(super) fn enforce_memory_limit(&mut self) {
         for (pool, mut grown) in std::mem::take(&mut self.grown_by_pool) {
             self.reduce_memory(&pool, &mut grown);
@@ -116,6 +119,7 @@ impl SessionDirectory {
                 self.grown_by_pool.insert(pool, grown);
             }
         }
+        self.serve_demands();
     }
 
     /// Reduces the memory usage of `pool` toward its limit by purging ended sessions, evicting idle
@@ -124,7 +128,7 @@ impl SessionDirectory {
     fn reduce_memory(&mut self, pool: &Pool, grown: &mut Vec<SessionId>) {
         let capacity = self.capacity_of(pool);
         while let Some(&session) = grown.last() {
-            if self.memory_bytes <= capacity.max_memory_bytes
+            if self.memory.bytes() <= capacity.max_memory_bytes
                 || self.environment.has_seeded_bug(SeededBug::IgnoresMemoryLimit)
             {
                 // Fast path for the common case, because `load` scans all sessions.
@@ -138,16 +142,17 @@ impl SessionDirectory {
                 GrowthDecision::EvictLargestIdle => self.evict_largest_idle(pool),
                 GrowthDecision::EndSession => {
                     grown.pop();
-                    self.stop_for_memory(session, pool);
+                    self.stop_for_memory(session, pool, 0);
                 }
             }
         }
     }
 
-    fn stop_for_memory(&mut self, session: SessionId, pool: &Pool) {
+    /// Stops a session that `pool` cannot hold with `wanted_bytes` more than it has.
+    pub(super) fn stop_for_memory(&mut self, session: SessionId, pool: &Pool, wanted_bytes: u64) {
         let limit_bytes = self.capacity_of(pool).max_memory_bytes;
         let Some(entry) = self.sessions.get_mut(&session) else { return };
-        let needed_bytes = entry.memory_bytes;
+        let needed_bytes = entry.memory.bytes() + wanted_bytes;
         let is_first_stop = entry.stopped_at_bytes.replace(needed_bytes).is_none();
         let overload = pool.error(Overload::Memory { needed_bytes, free_bytes: 0, limit_bytes });
         let handle = Arc::clone(&entry.handle);
@@ -184,7 +189,7 @@ impl Handler<DepartedWorkDone> for SessionDirectory {
     fn handle(&mut self, DepartedWorkDone(session): DepartedWorkDone, _: &mut Self::Context) {
         let position = self.departed_work.iter().position(|work| work.session == session);
         let Some(position) = position else { return };
-        self.memory_bytes -= self.departed_work.remove(position).memory_bytes;
+        self.departed_work.remove(position);
 
         self.enforce_memory_limit();
         self.admit_queued();
@@ -196,33 +201,5 @@ impl Handler<GetCapacity> for SessionDirectory {
 
     fn handle(&mut self, _: GetCapacity, _: &mut Self::Context) -> Self::Result {
         MessageResult(self.free_capacity())
-    }
-}
-
-impl Handler<GetMemoryAllowance> for SessionDirectory {
-    type Result = MessageResult<GetMemoryAllowance>;
-
-    fn handle(&mut self, message: GetMemoryAllowance, _: &mut Self::Context) -> Self::Result {
-        let GetMemoryAllowance(session) = message;
-        // The memory of an idle or ending session already counts as reclaimable.
-        let is_active = |entry: &&Entry| {
-            !entry.is_idle && !entry.is_terminating() && entry.eviction_waiters.is_none()
-        };
-        let entry = self.sessions.get(&session);
-        let own_bytes = entry.filter(is_active).map_or(0, |entry| entry.memory_bytes);
-        let allowance_in = |pool: Pool| {
-            let other_bytes = self.load(&pool).unreclaimable_bytes().saturating_sub(own_bytes);
-            let limit_bytes = self.capacity_of(&pool).max_memory_bytes;
-            let free_bytes = limit_bytes.saturating_sub(other_bytes);
-            MemoryAllowance { free_bytes, limit_bytes, is_quota: pool != Pool::Node }
-        };
-
-        let node = allowance_in(Pool::Node);
-        let tenant =
-            entry.and_then(|entry| self.tenant_pool(&entry.handle.tenant)).map(allowance_in);
-        match tenant {
-            Some(tenant) if tenant.free_bytes < node.free_bytes => MessageResult(tenant),
-            Some(_) | None => MessageResult(node),
-        }
     }
 }

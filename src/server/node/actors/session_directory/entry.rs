@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use weir_policy::access::Tenant;
 use weir_policy::ids::SessionId;
+use weir_policy::session_memory::MemoryAccount;
 use weir_policy::stored_bytes::StoredBytes;
 use weir_runtime::moment::Moment;
 use weir_session::handle::SessionHandle;
@@ -18,7 +19,10 @@ pub(super) struct Entry {
     pub handle: Arc<SessionHandle>,
     /// Larger for a session that was opened or restored later. It breaks ties deterministically.
     pub open_order: u64,
-    pub memory_bytes: u64,
+    /// What the session uses and has reserved. It changes while the directory reads it.
+    pub memory: Arc<MemoryAccount>,
+    /// The usage of which the session has last notified the directory.
+    pub reported_bytes: u64,
     /// The session's part of its tenant's stored bytes, while it is persisted.
     pub stored: Option<Arc<StoredBytes>>,
     pub ended_at: Option<Moment>,
@@ -39,7 +43,7 @@ pub(super) struct Entry {
 pub(super) struct DepartedWork {
     pub session: SessionId,
     pub tenant: Tenant,
-    pub memory_bytes: u64,
+    pub memory: Arc<MemoryAccount>,
 }
 
 impl Entry {
@@ -58,7 +62,12 @@ impl Entry {
         self.ended_at.is_some() && self.is_released && !self.is_deleted
     }
 
+    /// Returns whether the session is neither terminating nor being evicted.
+    pub(super) fn is_staying(&self) -> bool {
+        self.eviction_waiters.is_none() && !self.is_terminating()
+    }
+
     pub(super) fn is_evictable(&self) -> bool {
-        self.is_idle && self.eviction_waiters.is_none() && !self.is_terminating()
+        self.is_idle && self.is_staying()
     }
 }

@@ -81,7 +81,7 @@ impl SessionDirectory {
     /// Starts evicting the idle session of `pool` that uses the most memory.
     pub(super) fn evict_largest_idle(&mut self, pool: &Pool) {
         let idle = self.entries_in(pool).filter(|entry| entry.is_evictable());
-        let largest = idle.max_by_key(|entry| (entry.memory_bytes, entry.open_order));
+        let largest = idle.max_by_key(|entry| (entry.memory.bytes(), entry.open_order));
         if let Some(session) = largest.map(|entry| entry.handle.session) {
             self.evict(session);
         }
@@ -123,7 +123,7 @@ impl SessionDirectory {
         // that much capacity.
         let shortfall = stopped_at_bytes.map(|needed_bytes| {
             let limit_bytes = self.capacity.max_memory_bytes;
-            let free_bytes = limit_bytes.saturating_sub(self.memory_bytes);
+            let free_bytes = limit_bytes.saturating_sub(self.memory.bytes());
             let overload = Overload::Memory { needed_bytes, free_bytes, limit_bytes };
             let stored_bytes = checkpoint_bytes(status.unknowns, status.nonzeros);
             CapacityShortfall {

@@ -3,10 +3,12 @@
 //! shutdown.
 //!
 //! This file handles lookups, ends and removals. `admission_queue` opens sessions, `capacity` and
-//! `quotas` keep them within their limits, and `evicted` tracks those that are only in the store.
+//! `quotas` keep them within their limits, `demands` lets them grow, and `evicted` tracks those that
+//! are only in the store.
 
 mod admission_queue;
 mod capacity;
+mod demands;
 mod entry;
 mod evicted;
 mod quotas;
@@ -18,12 +20,15 @@ use std::time::Duration;
 use actix::{Actor, Context, Handler, MessageResult, Recipient, ResponseFuture};
 use admission_queue::AdmissionQueue;
 use capacity::Pool;
+use demands::WaitingDemand;
 use entry::{DepartedWork, Entry};
 use evicted::EvictedEntry;
 use futures_util::future::join_all;
 use rand_chacha::ChaCha8Rng;
 use weir_policy::admission::Capacity;
 use weir_policy::ids::SessionId;
+use weir_policy::session_memory::MemoryTotals;
+use weir_policy::session_size::SizeLimits;
 use weir_policy::stored_bytes::StoredTotals;
 use weir_policy::tenant_quota::SharedQuotas;
 use weir_protocol::status::NodeStatus;
@@ -32,6 +37,7 @@ use weir_runtime::config::NodeConfig;
 use weir_runtime::environment::Environment;
 use weir_runtime::event::{Event, RemovalReason};
 use weir_runtime::moment::Moment;
+use weir_runtime::seeded_bug::SeededBug;
 use weir_session::handle::SessionHandle;
 use weir_session::messages::{
     ClearResiduals, DeleteStored, SessionEnded, SessionMemoryChanged, SessionSeed, StopSession,
@@ -86,8 +92,10 @@ pub(crate) struct SessionDirectory {
     index: SessionIndex,
     /// The number of those that have not ended.
     running_sessions: usize,
-    /// The sum of their `memory_bytes`, and of those of `departed_work`.
-    memory_bytes: u64,
+    /// The sum of their accounts, and of those of `departed_work`.
+    memory: MemoryTotals,
+    /// Oldest first.
+    demands: Vec<WaitingDemand>,
     /// Sessions that have grown since their pool was last within its memory limit, most recent
     /// last.
     grown_by_pool: BTreeMap<Pool, Vec<SessionId>>,
@@ -118,6 +126,11 @@ impl SessionDirectory {
         index: SessionIndex,
         names: Arc<Names>,
     ) -> Self {
+        let limits = if environment.has_seeded_bug(SeededBug::IgnoresMemoryLimit) {
+            SizeLimits::UNLIMITED
+        } else {
+            SizeLimits::new(config.max_memory_bytes, config.max_request_memory_bytes)
+        };
         Self {
             capacity: Capacity {
                 max_running_sessions: config.max_running_sessions,
@@ -143,7 +156,8 @@ impl SessionDirectory {
             opened_total: 0,
             rejected_total: 0,
             running_sessions: 0,
-            memory_bytes: 0,
+            memory: MemoryTotals::new(limits, config.quotas.clone()),
+            demands: Vec::new(),
             is_draining: false,
             started_at: environment.clock.now(),
             environment,
@@ -183,7 +197,6 @@ impl SessionDirectory {
         let Some(entry) = self.sessions.remove(&session) else { return false };
         self.index.set(session, None);
         entry.handle.clear_residuals.do_send(ClearResiduals(session));
-        self.memory_bytes -= entry.memory_bytes;
         self.running_sessions -= usize::from(entry.ended_at.is_none());
         true
     }
@@ -194,14 +207,6 @@ impl SessionDirectory {
         if self.sessions.get(&session).is_some_and(is_gone) {
             self.remove_entry(session);
         }
-    }
-
-    /// Updates the memory usage of a session and of the node, and returns the session's entry.
-    fn set_memory_bytes(&mut self, session: SessionId, memory_bytes: u64) -> Option<&mut Entry> {
-        let entry = self.sessions.get_mut(&session)?;
-        self.memory_bytes = self.memory_bytes - entry.memory_bytes + memory_bytes;
-        entry.memory_bytes = memory_bytes;
-        Some(entry)
     }
 
     /// Releases the sessions to other nodes once all have ended during a drain, without waiting for
@@ -300,12 +305,13 @@ impl Handler<SessionMemoryChanged> for SessionDirectory {
 
     fn handle(&mut self, message: SessionMemoryChanged, _: &mut Self::Context) {
         let SessionMemoryChanged { session, memory_bytes } = message;
-        let bytes_before = self.memory_bytes;
-        if let Some(entry) = self.set_memory_bytes(session, memory_bytes) {
-            // An ended session reports its memory only once, when its in-flight work has returned.
-            entry.is_released |= entry.ended_at.is_some();
+        let Some(entry) = self.sessions.get_mut(&session) else { return };
+        // An ended session reports its memory only once, when its in-flight work has returned.
+        if entry.ended_at.is_some() {
+            entry.memory.set(memory_bytes);
+            entry.is_released = true;
         }
-        if self.memory_bytes > bytes_before {
+        if std::mem::replace(&mut entry.reported_bytes, memory_bytes) < memory_bytes {
             self.record_growth(session);
         }
 
@@ -321,9 +327,13 @@ impl Handler<SessionEnded> for SessionDirectory {
     fn handle(&mut self, ended: SessionEnded, _: &mut Self::Context) {
         let SessionEnded { session, memory_bytes, is_released, evicted, has_moved } = ended;
         let now = self.environment.clock.now();
-        if let Some(entry) = self.set_memory_bytes(session, memory_bytes)
+        if let Some(entry) = self.sessions.get_mut(&session)
             && entry.ended_at.is_none()
         {
+            // Otherwise the account also has what the work in flight has reserved.
+            if is_released {
+                entry.memory.set(memory_bytes);
+            }
             entry.ended_at = Some(now);
             entry.is_released = is_released;
             // An evicted session stays in the store, so its tenant is still charged for it.
@@ -362,7 +372,7 @@ impl Handler<GetNodeStatus> for SessionDirectory {
             ended_sessions: self.sessions.len() - self.running_sessions,
             idle_sessions: self.load(&Pool::Node).idle_sessions,
             evicted_sessions: self.evicted.len(),
-            memory_usage_mb: self.memory_bytes as f64 / 1e6,
+            memory_usage_mb: self.memory.bytes() as f64 / 1e6,
             memory_limit_mb: self.capacity.max_memory_bytes as f64 / 1e6,
             stored_mb: self.stored_totals.bytes() as f64 / 1e6,
             stored_limit_mb: self.stored_totals.limit_bytes() as f64 / 1e6,

@@ -24,9 +24,13 @@ impl Pool {
     pub(super) fn error(&self, overload: Overload) -> Overload {
         match (self, overload) {
             (Self::Node, _)
-            | (_, Overload::Streams { .. } | Overload::Quota(_) | Overload::Stored { .. }) => {
-                overload
-            }
+            | (
+                _,
+                Overload::Streams { .. }
+                | Overload::Backup { .. }
+                | Overload::Quota(_)
+                | Overload::Stored { .. },
+            ) => overload,
             (Self::Tenant(_), Overload::Sessions { limit }) => {
                 let limit = limit as u64;
                 Overload::Quota(QuotaError { kind: QuotaKind::Sessions, limit, needed: 1 })

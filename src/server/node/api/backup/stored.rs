@@ -85,12 +85,35 @@ impl Node {
         let memory = self.reserve_for_export(REPLAY_EXPANSION * bytes as u64)?;
         let replayed =
             environment.spawn_blocking(move || (replay_records(session, &stored), memory));
-        let (replayed, mut memory) = replayed.await.map_err(|_| NodeError::Stopped)?;
-        let record = match replayed {
-            Ok(replayed) => replayed.record,
-            Err(error) => return Ok(Err(error)),
-        };
+        let (replayed, memory) = replayed.await.map_err(|_| NodeError::Stopped)?;
+        match replayed {
+            Ok(replayed) => self.with_backlog(replayed.record, memory).await,
+            Err(error) => Ok(Err(error)),
+        }
+    }
 
+    /// Applies to the record of a running session the updates that it has yet to read from its feeds.
+    pub(crate) async fn catch_up_record(
+        &self,
+        record: SessionRecord,
+    ) -> Result<SessionRecord, NodeError> {
+        let session = record.session;
+        let memory = self.reserve_for_export(2 * record.checkpoint.encoding_bytes())?;
+        let current = self.with_backlog(record, memory).await?;
+        current.map_err(|error| NodeError::ExportFailed {
+            session,
+            name: None,
+            error: error.to_string(),
+        })
+    }
+
+    /// Applies the updates that `record` lacks from its feeds. `memory` grows by their size.
+    async fn with_backlog(
+        &self,
+        record: SessionRecord,
+        mut memory: Reservation,
+    ) -> Result<Result<SessionRecord, RecoveryError>, NodeError> {
+        let environment = &self.inner.environment;
         let mut backlog = vec![];
         for cursor in &record.stream.feeds {
             let feed = FeedId { tenant: record.tenant.clone(), name: cursor.feed.clone() };

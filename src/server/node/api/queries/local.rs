@@ -25,7 +25,7 @@ use weir_session::solve::SourcedUpdate;
 use weir_swarm::message::{Reply, Response, SessionRequest};
 
 use crate::Node;
-use crate::messages::{GetEvictedStatus, GetMemoryAllowance, ListSessions};
+use crate::messages::{GetEvictedStatus, ListSessions};
 
 /// Timeout for obtaining a copy of a session's system. A node makes few copies at a time, so this
 /// limits how long one session can block the requests for others.
@@ -117,12 +117,6 @@ impl Node {
         let handle = self.find_consistent(Permission::Change, session).await?;
         if handle.is_persisted && !updates.is_empty() {
             self.check_writable(Some(session))?;
-        }
-        if updates.iter().any(SourcedUpdate::needs_allowance) {
-            let allowance = self.inner.directory.send(GetMemoryAllowance(session)).await?;
-            for update in &mut updates {
-                update.allowance = allowance;
-            }
         }
 
         let span =
@@ -320,11 +314,14 @@ impl Node {
         if let Some((export, _memory)) = self.export_stored(session).await? {
             return Ok(export);
         }
-        let copy = async {
-            self.catch_up_local(session).await?;
-            self.ask(session, GetRecord).await
-        };
-        let record = self.within_copy_timeout(copy).await?;
+        let clock = &self.inner.environment.clock;
+        let caught_up =
+            clock.timeout(COPY_TIMEOUT, self.catch_up_local(session)).await.transpose()?;
+        let mut record = self.within_copy_timeout(self.ask(session, GetRecord)).await?;
+        // The session may have no memory for the next update of a feed.
+        if caught_up.is_none() {
+            record = Box::pin(self.catch_up_record(record)).await?;
+        }
         let (export, _memory) = self.encode_export(record).await?;
         Ok(export)
     }
