@@ -12,6 +12,7 @@ mod cli_help;
 mod cli_solve;
 mod deploy;
 mod eviction;
+mod feeds;
 mod files;
 mod fuzz;
 mod http;

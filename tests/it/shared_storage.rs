@@ -3,10 +3,13 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use weir_policy::access::Tenant;
 use weir_policy::ids::SessionId;
 use weir_policy::roster::{Roster, RosterChange};
+use weir_runtime::clock::Clock;
+use weir_runtime::feed_log::FeedLog;
 use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::{
     AcquireOutcome, Storage, StorageError, StorageWrite, StoredSession, WriteFailures, fail_all,
@@ -47,6 +50,10 @@ impl Storage for SharedStorage {
         change: Option<RosterChange>,
     ) -> Result<Roster, StorageError> {
         self.inner.lock().unwrap().roster(tenant, change)
+    }
+
+    fn feeds(&self, clock: &Clock, time_to_live: Duration) -> Box<dyn FeedLog> {
+        self.inner.lock().unwrap().feeds(clock, time_to_live)
     }
 
     fn sessions(&mut self) -> Result<Vec<SessionId>, StorageError> {

@@ -89,6 +89,7 @@ impl Node {
         node.supervise_failover(lease);
         node.watch_lease(lease);
         node.maintain_names();
+        node.maintain_holds();
         node.expire_caches(lease);
         node.settle_name_conflicts(lease);
         node

@@ -1,9 +1,9 @@
-//! The list of feeds, and a session's cursor in a feed. The feed's log is in
+//! The list of feeds, and a session's cursor in a feed and hold on it. The feed's log is in
 //! `runtime::feed_log`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use weir_policy::ids::{FeedName, FeedPosition};
+use weir_policy::ids::{FeedName, FeedPosition, SessionId, SessionName};
 
 /// Maximum number of feeds (named logs of updates that several sessions share) that one session can
 /// follow.
@@ -22,6 +22,21 @@ pub struct FeedCursor {
     /// Number of times that updates may have been lost before the session read them. Replacing the
     /// system resets it.
     pub gaps: u64,
+}
+
+/// A session that follows a feed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FollowerId {
+    pub session: SessionId,
+    /// The `session_id` that clients see, so that an error can name even an unreadable session.
+    pub name: SessionName,
+}
+
+/// A follower's claim on the updates of a feed after `position`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Hold {
+    pub follower: FollowerId,
+    pub position: FeedPosition,
 }
 
 /// The feeds of a tenant, ordered by name.

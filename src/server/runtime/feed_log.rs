@@ -7,20 +7,26 @@
 //!
 //! A deleted feed leaves a tombstone with its head. A reader at that position has missed nothing,
 //! and a later entry follows it without a gap.
+//!
+//! Each follower has a *hold* on its feed, like a replication slot in PostgreSQL: a position that
+//! its durable cursor has reached. An append never drops an entry after a hold, and a feed or a
+//! tombstone with a hold does not expire.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use weir_policy::access::Tenant;
 use weir_policy::ids::{FeedName, FeedPosition};
 use weir_protocol::feeds::FeedSummary;
+pub use weir_protocol::feeds::{FollowerId, Hold};
 
-/// Maximum number of feeds per tenant. A feed expires if it is neither appended to nor followed
-/// for longer than the maximum session duration.
+/// Maximum number of feeds per tenant.
 pub const MAX_FEEDS: usize = 32;
-/// Maximum number of deleted feeds per tenant whose heads are remembered. The tombstone that would
-/// expire first is dropped beyond this number.
+/// Maximum number of deleted feeds without followers per tenant whose heads are remembered. The
+/// tombstone that would expire first is dropped beyond this number.
 pub const MAX_TOMBSTONES: usize = 128;
 /// Maximum size of one feed (a stored log of updates that sessions follow). Its oldest updates are
-/// dropped beyond this size.
+/// dropped beyond this size, once every follower has read them.
 pub const MAX_FEED_BYTES: usize = 16 << 20;
 /// Fixed number of bytes that each update in a feed counts toward the feed's size limit and the
 /// read page size, in addition to its encoded size.
@@ -34,7 +40,7 @@ pub(crate) const PAGE_BYTES: usize = 256 << 10;
 pub trait FeedLog: Send {
     /// Appends `entries` in order, skipping those whose idempotency key is still in the feed.
     /// Creates the feed if necessary. New entries are accepted only if the tenant's feeds then
-    /// take at most `max_bytes` in total.
+    /// take at most `max_bytes` in total, and if no hold covers the entries that they displace.
     ///
     /// # Errors
     /// See [`FeedError`].
@@ -61,11 +67,39 @@ pub trait FeedLog: Send {
     /// Returns [`FeedError::Store`] if the store fails.
     fn heads(&mut self, feeds: &[FeedId]) -> Result<Vec<Option<FeedPosition>>, FeedError>;
 
-    /// Extends the time to live of a feed or its tombstone, if there is one.
+    /// Durably adds the `holds` that are new, and advances the others. A hold never moves back,
+    /// except that a restart may undo an advance. A missing feed gets a tombstone whose head is
+    /// past the holds.
+    ///
+    /// # Errors
+    /// Fails if the store does.
+    fn hold(&mut self, feed: &FeedId, holds: &[Hold]) -> Result<(), FeedError>;
+
+    /// Removes the holds of `followers`. The feed's time to live starts when it has none left.
+    ///
+    /// # Errors
+    /// Fails if the store does.
+    fn release(&mut self, feed: &FeedId, followers: &[FollowerId]) -> Result<(), FeedError>;
+
+    /// Returns the followers that have a hold, for each feed of any tenant that has some.
     ///
     /// # Errors
     /// Returns [`FeedError::Store`] if the store fails.
-    fn keep_alive(&mut self, feed: &FeedId) -> Result<(), FeedError>;
+    fn followers(&mut self) -> Result<BTreeMap<FeedId, Vec<FollowerId>>, FeedError>;
+
+    /// Returns whether the store may have followers without a hold, as one of format 16 does. The
+    /// caller must add their holds and [report that](Self::mark_followers_known) before it appends
+    /// any entry.
+    ///
+    /// # Errors
+    /// Returns [`FeedError::Store`] if the store fails.
+    fn has_unknown_followers(&mut self) -> Result<bool, FeedError>;
+
+    /// Records that every stored follower has a hold.
+    ///
+    /// # Errors
+    /// Fails if the store does.
+    fn mark_followers_known(&mut self) -> Result<(), FeedError>;
 
     /// Returns the feeds of `tenant`, ordered by name.
     ///
@@ -73,12 +107,17 @@ pub trait FeedLog: Send {
     /// Returns [`FeedError::Store`] if the store fails.
     fn list(&mut self, tenant: &Tenant) -> Result<Vec<FeedSummary>, FeedError>;
 
-    /// Replaces a feed with a tombstone, which frees its entries and idempotency keys. Does nothing
-    /// if there is no such feed.
+    /// Replaces a feed with a tombstone, which frees its entries and idempotency keys, but keeps
+    /// its holds. Does nothing if there is no such feed.
     ///
     /// # Errors
     /// Returns [`FeedError::Store`] if the store fails.
     fn delete(&mut self, feed: &FeedId) -> Result<(), FeedError>;
+
+    /// Returns the error of each feed that was found corrupt, and discarded, since the last call.
+    fn take_damage(&mut self) -> Vec<String> {
+        vec![]
+    }
 }
 
 /// The tenant and name that uniquely identify a feed.
@@ -97,6 +136,13 @@ pub struct NewEntry {
     pub content_digest: u64,
     #[serde(with = "serde_bytes")]
     pub record: Vec<u8>,
+}
+
+impl NewEntry {
+    /// Returns the size that counts toward the limits.
+    pub fn bytes(&self) -> usize {
+        self.record.len() + ENTRY_OVERHEAD_BYTES
+    }
 }
 
 /// The result of appending updates to a feed: the feed's new latest position, and whether each
@@ -150,6 +196,23 @@ pub enum FeedError {
     /// The tenant's feeds would take more than `max_bytes`. Nothing was appended.
     #[error("the tenant's feeds would exceed their limit of {max_bytes} bytes")]
     OverQuota { max_bytes: u64 },
+    /// The entries exceed [`MAX_FEED_BYTES`] by themselves. Nothing was appended.
+    #[error("the update takes more than the {} MiB that a feed retains", MAX_FEED_BYTES >> 20)]
+    TooLarge,
+    /// The entries would displace those up to `through`, which the holds of `followers` have not
+    /// reached. Nothing was appended.
+    #[error("the feed is full of updates that its followers have not read")]
+    Held { through: FeedPosition, followers: Vec<FollowerId> },
+    /// The feed is full, and the attempt to let `follower` catch up has failed with `cause`. Nothing
+    /// was appended.
+    #[error(
+        "feed `{feed}` is full of updates that session `{follower}` has not read, and that session \
+         cannot catch up: {cause}"
+    )]
+    FollowerBehind { feed: FeedName, follower: String, cause: String },
+    /// Updates that a new session should have received were dropped before it had a hold.
+    #[error("feed `{0}` dropped updates while the session was being created")]
+    Overrun(FeedName),
     /// The store has no room for the entries. Nothing was appended.
     #[error("the store is full, so nothing was appended to the feed")]
     Full,

@@ -332,6 +332,15 @@ impl From<NodeError> for Problem {
             }
             Error::Feed(FeedError::OverQuota { .. }) => problem(Kind::TooManyFeeds)
                 .with_hint("delete a feed, or ask the operator about the `stored_bytes` quota"),
+            Error::Feed(FeedError::TooLarge) => {
+                problem(Kind::BodyTooLarge).with_hint("split it into several updates")
+            }
+            Error::Feed(FeedError::Held { .. } | FeedError::FollowerBehind { .. }) => {
+                temporary(Kind::FollowerBehind, LONG_RETRY).with_hint(
+                    "retry; if this persists, make room for that session on the server, or delete it",
+                )
+            }
+            Error::Feed(FeedError::Overrun(_)) => temporary(Kind::Busy, SHORT_RETRY),
             Error::Feed(FeedError::Store(_)) => temporary(Kind::StoreUnavailable, LONG_RETRY)
                 .with_hint("retry later; meanwhile, you can read solutions without `settled`"),
             Error::DeleteFailed { .. } => temporary(Kind::StoreUnavailable, LONG_RETRY).with_hint(

@@ -58,6 +58,7 @@ impl Labeled for Response {
             | Self::Picture(_)
             | Self::Export(_)
             | Self::Deleted
+            | Self::Cursor(_)
             | Self::Binding(_)
             | Self::Joined(_)
             | Self::Sessions(_)

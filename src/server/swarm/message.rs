@@ -13,7 +13,9 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use weir_policy::access::{Caller, Permission};
 use weir_policy::admission::FreeCapacity;
-use weir_policy::ids::{FrameSequence, SessionId, SessionName, SystemVersion};
+use weir_policy::ids::{
+    FeedName, FeedPosition, FrameSequence, SessionId, SessionName, SystemVersion,
+};
 use weir_policy::names::Binding;
 use weir_policy::residuals::ResidualHistory;
 use weir_protocol::agents::JoinedSession;
@@ -145,6 +147,11 @@ pub enum SessionRequest {
     Query(Query),
     /// Requests the status once the session has processed everything currently in its feeds.
     CatchUp,
+    /// Requests the session's durable cursor in a feed, once that has reached `through`.
+    PersistCursor {
+        feed: FeedName,
+        through: FeedPosition,
+    },
     /// Requests the residual norms that the session has published most recently.
     Residuals,
     Update(Vec<SourcedUpdate>),
@@ -183,6 +190,8 @@ pub enum Response {
     /// A [backup](weir_protocol::storage::backup) with one session.
     Export(ByteBuf),
     Deleted,
+    /// Answers `PersistCursor`.
+    Cursor(FeedPosition),
     /// Answers `BindName`, and
     /// `ConfirmName`, with `None` if the name is not confirmed.
     Binding(Option<Binding>),
@@ -245,7 +254,7 @@ impl SessionRequest {
     fn name(&self) -> &'static str {
         match self {
             Self::Query(query) => query.name(),
-            Self::CatchUp | Self::DescribeToAgent => "status",
+            Self::CatchUp | Self::PersistCursor { .. } | Self::DescribeToAgent => "status",
             Self::Residuals => "residuals",
             Self::Update(_) => "update",
             Self::Verify(_) => "verify",
@@ -264,6 +273,7 @@ impl SessionRequest {
             Self::Export | Self::Delete | Self::BindName | Self::Abandon => Permission::Solve,
             Self::Query(_)
             | Self::CatchUp
+            | Self::PersistCursor { .. }
             | Self::Residuals
             | Self::Verify(_)
             | Self::Certificate(_)
@@ -281,6 +291,7 @@ impl SessionRequest {
                 true
             }
             Self::Certificate(_)
+            | Self::PersistCursor { .. }
             | Self::Update(_)
             | Self::Delete
             | Self::BindName
@@ -295,6 +306,7 @@ impl SessionRequest {
         match self {
             Self::Query(Query::Status(_))
             | Self::CatchUp
+            | Self::PersistCursor { .. }
             | Self::Delete
             | Self::BindName
             | Self::Abandon

@@ -70,7 +70,11 @@ impl ClientResponse for FrameReceiver {
 
 impl ClientResponse for FeedReceipt {
     fn label(&self) -> Label {
-        let verdicts = Vec::from_iter(self.verdicts.iter().map(variant_name));
+        let names = self.verdicts.iter().map(|verdict| match verdict {
+            Ok(outcome) => variant_name(outcome),
+            Err(error) => variant_name(error),
+        });
+        let verdicts = Vec::from_iter(names);
         Label::new("FeedReceipt").detail(verdicts.join(", "))
     }
 }

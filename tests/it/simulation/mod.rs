@@ -9,6 +9,7 @@ mod capacity;
 mod command;
 mod fairness;
 mod faults;
+mod feeds;
 mod html_report;
 mod latencies;
 mod long_work;

@@ -10,13 +10,16 @@ use weir_runtime::storage::local_feeds::LocalFeeds;
 
 use crate::support::storage::HOUR;
 use crate::support::storage::feeds::{NO_LIMIT, check_feed_contract, check_limits, entry, feed};
+use crate::support::storage::holds::{
+    check_expiry_of_held_feeds, check_held_tombstone, check_holds,
+};
 
 #[test]
 fn compaction_frees_the_space_of_a_deleted_feed() {
     let directory = tempfile::tempdir().unwrap();
     let prices = feed("a", "prices");
     let storage = FolderStorage::open(directory.path()).unwrap();
-    let mut log = storage.feeds(&Clock::system(), HOUR).unwrap();
+    let mut log = storage.feeds(&Clock::system(), HOUR);
     log.append(&prices, vec![entry(1, 1 << 20)], NO_LIMIT).unwrap();
     log.delete(&prices).unwrap();
     drop((log, storage));
@@ -28,17 +31,30 @@ fn compaction_frees_the_space_of_a_deleted_feed() {
 
 #[test]
 fn in_memory_feeds_enforce_the_same_limits() {
-    check_limits(|time_to_live| Box::new(LocalFeeds::new(Clock::system(), time_to_live, None)));
+    check_limits(|time_to_live| Box::new(LocalFeeds::in_memory(Clock::system(), time_to_live)));
 }
 
 fn reopen_feeds(folder: &Path) -> Box<dyn FeedLog> {
-    FolderStorage::open(folder).unwrap().feeds(&Clock::system(), HOUR).unwrap()
+    FolderStorage::open(folder).unwrap().feeds(&Clock::system(), HOUR)
 }
 
 #[test]
 fn folder_satisfies_feed_log_contract() {
     let directory = tempfile::tempdir().unwrap();
     check_feed_contract(|| reopen_feeds(directory.path()));
+}
+
+#[test]
+fn folder_keeps_what_followers_have_not_read() {
+    let directory = tempfile::tempdir().unwrap();
+    check_holds(|| reopen_feeds(directory.path()));
+}
+
+#[test]
+fn local_feed_lasts_as_long_as_it_has_a_follower() {
+    let open = |time_to_live| LocalFeeds::in_memory(Clock::system(), time_to_live);
+    check_expiry_of_held_feeds(|time_to_live| Box::new(open(time_to_live)));
+    check_held_tombstone(&mut open(HOUR));
 }
 
 #[test]
@@ -52,6 +68,8 @@ fn corrupted_feed_reads_as_a_gap() {
     let mut bytes = std::fs::read(&file).unwrap();
     bytes[500] ^= 1;
     std::fs::write(file, bytes).unwrap();
-    let page = open().read(&prices, start).unwrap();
+    let mut log = open();
+    let page = log.read(&prices, start).unwrap();
+    assert_eq!(log.take_damage().len(), 1);
     assert!(page.entries.is_empty() && page.head > start, "{page:?}");
 }

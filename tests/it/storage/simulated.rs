@@ -8,12 +8,15 @@ use tokio::runtime::Runtime;
 use weir_policy::ids::{NodeId, SessionId};
 use weir_protocol::values::timestamp::Timestamp;
 use weir_runtime::clock::Clock;
+use weir_runtime::feed_log::FeedError;
 use weir_runtime::storage::Storage;
 use weir_runtime::timeline::Timeline;
 use weir_simulation::cluster::store::Store;
 use weir_simulation::scenario::StorePlan;
 use weir_simulation::scenario::duration::ScenarioDuration;
 
+use crate::support::storage::feeds::{NO_LIMIT, check_feed_contract, entry, feed};
+use crate::support::storage::holds::check_holds;
 use crate::support::storage::ownership::{ReplicatedStore, ownership_tests};
 use crate::support::storage::{HOUR, check_contract, checkpoint_write};
 
@@ -84,6 +87,31 @@ ownership_tests!(Simulated);
 fn simulated_store_satisfies_storage_contract() {
     let mut store = Simulated::start(1);
     check_contract(1 << 10, || store.open(0));
+}
+
+#[test]
+fn simulated_store_satisfies_feed_log_contract() {
+    let Simulated { store, clock, .. } = Simulated::start(1);
+    let open = || store.mount(NodeId(0)).feeds(&clock, HOUR);
+    check_feed_contract(open);
+    store.lose_all();
+    check_holds(open);
+}
+
+#[test]
+fn unreplicated_feed_update_is_in_doubt_if_writes_wait_for_replicas() {
+    for replicas in [0, 1] {
+        let mut simulated = Simulated::start(replicas);
+        let mut log = simulated.open(0).feeds(&simulated.clock, HOUR);
+        let prices = feed("a", "prices");
+        let head = log.append(&prices, vec![entry(1, 5)], NO_LIMIT).unwrap().head;
+
+        simulated.stall_replica();
+        let appended = log.append(&prices, vec![entry(2, 5)], NO_LIMIT);
+        assert_eq!(matches!(appended, Err(FeedError::Store(_))), replicas > 0);
+        simulated.fail_over();
+        assert_eq!(log.heads(&[prices]).unwrap(), [Some(head)]);
+    }
 }
 
 #[test]

@@ -3,8 +3,11 @@
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
+use weir_runtime::feed_log::MAX_FEED_BYTES;
 
-use crate::support::http::client::{get, request};
+use crate::support::http::access::problem_code;
+use crate::support::http::client::{get, post_json, request};
+use crate::support::wait::eventually;
 
 pub(crate) const COSTS: &str = "/api/v1/swarm/costs";
 
@@ -20,6 +23,63 @@ pub(crate) fn increment(feed: &str, amount: i64, sequence: Option<u64>) -> Value
         "type": "cost_update", "feed": feed, "source_node": "test", "sequence": sequence,
         "delta_costs": {"indices": [0], "values": [amount]},
     })
+}
+
+/// What a [`bulk`] update adds to `b[0]`.
+pub(crate) const BULK_AMOUNT: i64 = 1 << 15;
+/// A number of [`bulk`] updates that do not fit into one feed.
+pub(crate) const OVERFLOWING_UPDATES: i64 = 50;
+
+/// Returns an update of the feed `prices` with the largest possible number of edits.
+pub(crate) fn bulk() -> Value {
+    let edits = BULK_AMOUNT as usize;
+    json!({"feed": "prices", "delta_costs": {"indices": vec![0; edits], "values": vec![1; edits]}})
+}
+
+/// Publishes [`OVERFLOWING_UPDATES`], and retries those that are rejected for a follower.
+pub(crate) fn overflow_feed(address: SocketAddr) {
+    let update = bulk().to_string();
+    for _ in 0..OVERFLOWING_UPDATES {
+        let response = eventually("the followers catch up", || {
+            Some(post_json(address, COSTS, &update)).filter(|response| response.status != 429)
+        });
+        let acknowledgement = response.json();
+        assert_eq!(acknowledgement["status"], "accepted", "{acknowledgement}");
+    }
+    assert_is_full(address);
+}
+
+/// Publishes [`bulk`] updates until one is rejected for `follower`, and returns the number of the others.
+pub(crate) fn publish_until_held_by(address: SocketAddr, follower: &str) -> i64 {
+    let update = bulk().to_string();
+    for accepted in 0..OVERFLOWING_UPDATES {
+        let response = post_json(address, COSTS, &update);
+        if response.status != 200 {
+            let status = response.status;
+            let problem = response.json();
+            assert_eq!((status, &*problem_code(&problem)), (429, "follower-behind"), "{problem}");
+            assert!(problem["detail"].as_str().unwrap().contains(&format!("`{follower}`")));
+            assert_is_full(address);
+            return accepted;
+        }
+    }
+    panic!("the feed has dropped updates that `{follower}` has not read");
+}
+
+/// Asserts that the first feed is within its limit, and has no room for two [`bulk`] updates.
+fn assert_is_full(address: SocketAddr) {
+    let bytes = get(address, "/api/v1/feeds").json()["feeds"][0]["bytes"].as_u64().unwrap();
+    assert!((MAX_FEED_BYTES - (1 << 20)..=MAX_FEED_BYTES).contains(&(bytes as usize)), "{bytes}");
+}
+
+/// Asserts that a session has the solution `x[0] = expected`, and has missed no update.
+pub(crate) fn assert_complete(address: SocketAddr, session: &str, expected: i64) {
+    let solution = eventually("the session is restored", || {
+        let response = get(address, &format!("{session}/solution?settled=1"));
+        (response.status != 503).then(|| response.json())
+    });
+    assert_eq!(solution["x"][0].as_f64().map(f64::round), Some(expected as f64), "{solution}");
+    assert_eq!(solution.get("missed_feed_updates"), None);
 }
 
 /// Returns the problem document in the session's first `error` frame.

@@ -6,8 +6,8 @@ use weir_policy::access::Tenant;
 use weir_policy::ids::{FeedName, FeedPosition};
 use weir_protocol::feeds::FeedSummary;
 use weir_runtime::feed_log::{
-    AppendOutcome, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog, MAX_FEEDS,
-    MAX_TOMBSTONES, NewEntry, Page,
+    AppendOutcome, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog, MAX_FEED_BYTES,
+    MAX_FEEDS, MAX_TOMBSTONES, NewEntry, Page,
 };
 
 use crate::support::storage::HOUR;
@@ -67,6 +67,8 @@ pub(crate) fn check_feed_contract(open: impl Fn() -> Box<dyn FeedLog>) {
     let retained = read_all_after(&mut *log, &prices, two);
     assert_eq!(retained.iter().map(|entry| entry.record[0]).collect::<Vec<_>>(), [5, 6, 7]);
     assert!(retained[0].previous > two);
+    let oversized = log.append(&prices, vec![entry(8, MAX_FEED_BYTES)], NO_LIMIT);
+    assert_eq!(oversized, Err(FeedError::TooLarge));
 
     // If a reader is ahead of the head, the log has lost entries. The head then moves past the
     // reader, so that no position is reused.
@@ -79,7 +81,6 @@ pub(crate) fn check_feed_contract(open: impl Fn() -> Box<dyn FeedLog>) {
     // A deletion survives a restart, and only a reader that was behind sees a gap.
     let head = log.append(&prices, vec![], NO_LIMIT).unwrap().head;
     log.delete(&prices).unwrap();
-    log.keep_alive(&prices).unwrap();
     drop(log);
     let mut log = open();
     assert_eq!(log.list(&prices.tenant).unwrap(), []);

@@ -1,6 +1,7 @@
 //! The contract of every `Storage` backend.
 
 pub(crate) mod feeds;
+pub(crate) mod holds;
 pub(crate) mod ownership;
 
 use std::path::Path;

@@ -2,7 +2,7 @@
 
 use weir_policy::ids::FeedPosition;
 use weir_runtime::clock::Clock;
-use weir_runtime::feed_log::{AppendOutcome, FeedError};
+use weir_runtime::feed_log::{AppendOutcome, FeedError, Hold};
 use weir_runtime::storage::Storage;
 
 use crate::storage::open_storage;
@@ -11,19 +11,32 @@ use crate::support::storage::HOUR;
 use crate::support::storage::feeds::{
     NO_LIMIT, check_feed_contract, check_limits, entry, feed, read_all_after,
 };
+use crate::support::storage::holds::{
+    check_expiry_of_held_feeds, check_held_tombstone, check_holds, follower,
+};
 
 #[test]
 fn redis_satisfies_feed_log_contract() {
     let redis = Redis::start();
     let storage = open_storage(&redis, 1, 1);
-    check_feed_contract(|| storage.feeds(&Clock::system(), HOUR).unwrap());
-    check_limits(|time_to_live| storage.feeds(&Clock::system(), time_to_live).unwrap());
+    check_feed_contract(|| storage.feeds(&Clock::system(), HOUR));
+    check_limits(|time_to_live| storage.feeds(&Clock::system(), time_to_live));
+}
+
+#[test]
+fn redis_keeps_what_followers_have_not_read() {
+    let redis = Redis::start();
+    let storage = open_storage(&redis, 1, 1);
+    let open = |time_to_live| storage.feeds(&Clock::system(), time_to_live);
+    check_holds(|| open(HOUR));
+    check_expiry_of_held_feeds(open);
+    check_held_tombstone(&mut *open(HOUR));
 }
 
 #[test]
 fn full_redis_rejects_only_new_entries() {
     let redis = Redis::start();
-    let mut log = open_storage(&redis, 1, 1).feeds(&Clock::system(), HOUR).unwrap();
+    let mut log = open_storage(&redis, 1, 1).feeds(&Clock::system(), HOUR);
     let [prices, lost] = [feed("a", "prices"), feed("a", "lost")];
     let head = log.append(&prices, vec![entry(1, 5)], NO_LIMIT).unwrap().head;
     redis.command(&["CONFIG", "SET", "maxmemory", "1"]);
@@ -31,7 +44,10 @@ fn full_redis_rejects_only_new_entries() {
     assert_eq!(log.append(&lost, vec![], NO_LIMIT), Err(FeedError::Full));
     let retry = log.append(&prices, vec![entry(1, 5)], NO_LIMIT).unwrap();
     assert_eq!(retry.outcomes, [AppendOutcome::Duplicate(head)]);
-    log.keep_alive(&prices).unwrap();
+    log.hold(&prices, &[Hold { follower: follower(0), position: head }]).unwrap();
+    assert_eq!(log.followers().unwrap()[&prices], [follower(0)]);
+    log.release(&prices, &[follower(0)]).unwrap();
+    log.mark_followers_known().unwrap();
     assert_eq!(read_all_after(&mut *log, &prices, FeedPosition(0)).len(), 1);
     assert!(log.read(&lost, head).unwrap().head > head);
     log.delete(&lost).unwrap();

@@ -307,7 +307,7 @@ fn silent_request_moves_to_the_new_primary_with_the_other_connections() {
     let proxy = Proxy::start(([127, 0, 0, 1], 0).into(), former.socket());
     let url = format!("redis://{},{}", proxy.address(), promoted.socket());
     let mut storage = RedisStorage::open(&url, HOUR, identity(1, 1)).unwrap();
-    let mut feeds = storage.feeds(&Clock::system(), HOUR).unwrap();
+    let mut feeds = storage.feeds(&Clock::system(), HOUR);
     let session = SessionId::from_random_bits(1);
     let has_session = |redis: &Redis| {
         redis.command(&["EXISTS", &Redis::session_key(&session.to_string())]) == "1\n"
@@ -444,7 +444,7 @@ fn redis_cluster_satisfies_storage_contract() {
         sessions.map(|session| checkpoint_write(session, 0)).collect();
     storage.commit(&checkpoints).unwrap();
     assert_eq!(storage.sessions().unwrap().len(), 49);
-    check_feed_contract(|| storage.feeds(&Clock::system(), HOUR).unwrap());
+    check_feed_contract(|| storage.feeds(&Clock::system(), HOUR));
 }
 
 #[test]
@@ -478,7 +478,7 @@ fn the_manuals_acl_suffices() {
     };
     check_contract(CHUNK_BYTES, || Box::new(open()));
     let storage = open();
-    check_feed_contract(|| storage.feeds(&Clock::system(), HOUR).unwrap());
+    check_feed_contract(|| storage.feeds(&Clock::system(), HOUR));
 }
 
 #[test]

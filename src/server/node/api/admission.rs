@@ -6,6 +6,7 @@ use weir_policy::request_memory::{Purpose, Reservation};
 use weir_protocol::problem::warning::Warning;
 use weir_protocol::storage::record::Checkpoint;
 use weir_protocol::stream::options::StreamOptions;
+use weir_runtime::feed_log::FollowerId;
 use weir_runtime::measurement::Measurement;
 use weir_runtime::storage::StorageError;
 use weir_session::error::NodeError;
@@ -66,7 +67,6 @@ impl Node {
         let connect =
             |socket| self.subscriber_channel(&socket, self.reserve_for_follow(&stream.follow())?);
         let (subscriber, frames) = subscriber.map(connect).transpose()?.unzip();
-        self.init_cursors(&mut stream.feeds).await?;
 
         let (solver, imported, checkpoint) = if self.inner.store.is_some() && stream.live {
             // The checkpoint copies the whole system, so build it on the blocking pool.
@@ -80,6 +80,9 @@ impl Node {
             (solver, imported, None)
         };
 
+        self.init_cursors(&mut stream.feeds).await?;
+        let cursors = stream.feeds.clone();
+        let name = stream.name;
         let is_import = imported.is_some();
         let open = OpenSession {
             tenant: self.caller.tenant.clone(),
@@ -105,6 +108,12 @@ impl Node {
                 return Ok(OpenedSession { session: opened?, frames });
             }
         };
+
+        let follower = FollowerId { session, name: name.unwrap_or_else(|| session.into()) };
+        if let Err(error) = Box::pin(self.hold_feeds(follower, &cursors)).await {
+            self.inner.directory.send(DeleteSession(session)).await?;
+            return Err(error);
+        }
 
         if is_import {
             Box::pin(self.persist_import(session)).await?;

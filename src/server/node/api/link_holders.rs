@@ -40,6 +40,7 @@ impl WaitQueue {
                 Freshness::Fresh(_) => (Self::Challenges, coordinator::MAX_WAITING_CHALLENGERS),
             },
             SessionRequest::CatchUp
+            | SessionRequest::PersistCursor { .. }
             | SessionRequest::Residuals
             | SessionRequest::Update(_)
             | SessionRequest::BindName

@@ -5,18 +5,30 @@ use std::sync::Arc;
 use actix::Recipient;
 use futures_util::future::select_all;
 use tokio::sync::{oneshot, watch};
-use weir_runtime::feed_log::FeedId;
+use weir_policy::ids::FeedPosition;
+use weir_runtime::feed_log::{FeedId, FollowerId, Hold};
 use weir_runtime::tasks::race;
 use weir_session::error::NodeError;
-use weir_session::messages::{ApplyFeed, FeedProgress, FeedProgressEntry, SessionSeed};
+use weir_session::messages::{ApplyFeed, FeedProgress, FeedProgressEntry, FeedStep, SessionSeed};
 
 use crate::feeds::hub::{FeedHub, SLOW_INTERVAL, TailReader};
 
 /// The task that reads new updates from the feeds (shared logs of updates) that one session
 /// follows, and delivers them to that session in order.
 pub(crate) struct Follower {
+    id: FollowerId,
     hub: Arc<FeedHub>,
     progress: watch::Sender<FeedProgress>,
+}
+
+/// The state of a follower in one of its feeds.
+struct Source {
+    reader: TailReader,
+    /// The cursor with which the session was created or restored, and which is therefore durable.
+    start: FeedPosition,
+    /// Whether the follower has made sure that it has a hold. A crash during the session's creation
+    /// leaves it without one.
+    has_hold: bool,
 }
 
 impl Follower {
@@ -35,7 +47,9 @@ impl Follower {
         });
         let (progress, receiver) =
             watch::channel(FeedProgress { feeds: feeds.collect(), stopped: None });
-        Some((Self { hub: Arc::clone(hub), progress }, receiver))
+        let name = seed.stream.name.unwrap_or_else(|| seed.session.into());
+        let id = FollowerId { session: seed.session, name };
+        Some((Self { id, hub: Arc::clone(hub), progress }, receiver))
     }
 
     /// Delivers new updates from a session's feeds to the session, until it stops accepting updates
@@ -50,14 +64,23 @@ impl Follower {
 
     async fn follow(&self, session: &Recipient<ApplyFeed>) -> NodeError {
         let feeds = self.progress.borrow().feeds.clone();
-        let mut tails: Vec<_> =
-            feeds.iter().map(|entry| self.hub.follow(&entry.feed, entry.position)).collect();
+        let start = |entry: &FeedProgressEntry| Source {
+            reader: self.hub.follow(&entry.feed, entry.position),
+            start: entry.position,
+            has_hold: false,
+        };
+        let mut sources = Vec::from_iter(feeds.iter().map(start));
         loop {
             let mut is_idle = true;
-            for (cursor, tail) in tails.iter_mut().enumerate() {
-                match self.advance(cursor, tail, session).await {
+            for (cursor, source) in sources.iter_mut().enumerate() {
+                match self.advance(cursor, source, session).await {
                     Ok(was_at_head) => is_idle &= was_at_head,
-                    Err(NodeError::TooManyPending { .. } | NodeError::StoreUnavailable) => {
+                    Err(
+                        NodeError::TooManyPending { .. }
+                        | NodeError::StoreUnavailable
+                        | NodeError::StoreFull
+                        | NodeError::Store(_),
+                    ) => {
                         is_idle = false;
                         self.hub.environment.clock.sleep(SLOW_INTERVAL).await;
                     }
@@ -65,7 +88,7 @@ impl Follower {
                 }
             }
             if is_idle {
-                select_all(tails.iter().map(|tail| Box::pin(tail.changed()))).await;
+                select_all(sources.iter().map(|source| Box::pin(source.reader.changed()))).await;
             }
         }
     }
@@ -75,11 +98,17 @@ impl Follower {
     async fn advance(
         &self,
         cursor: usize,
-        TailReader { tail, .. }: &mut TailReader,
+        source: &mut Source,
         session: &Recipient<ApplyFeed>,
     ) -> Result<bool, NodeError> {
         let FeedProgressEntry { feed, position } = self.progress.borrow().feeds[cursor].clone();
-        let cached = tail.borrow_and_update().after(position);
+        if !source.has_hold {
+            let holds = vec![Hold { follower: self.id, position: source.start }];
+            self.hub.hold(&feed, holds).await.map_err(|_| NodeError::StoreUnavailable)?;
+            source.has_hold = true;
+        }
+
+        let cached = source.reader.tail.borrow_and_update().after(position);
         let steps = match cached {
             Some(steps) => steps,
             None => {
@@ -87,6 +116,8 @@ impl Follower {
             }
         };
         let Some(end) = steps.last().map(|step| step.position) else { return Ok(true) };
+        // A store that has lost updates may have lost the hold too.
+        source.has_hold = !has_gap(position, &steps);
 
         let (deferred_to, mut deferral) = oneshot::channel();
         let (reply, response) = oneshot::channel();
@@ -105,4 +136,12 @@ impl Follower {
         }
         Ok(false)
     }
+}
+
+/// Returns whether updates are missing among the `steps` that were read after `position`.
+fn has_gap(position: FeedPosition, steps: &[FeedStep]) -> bool {
+    let predecessors = std::iter::once(position).chain(steps.iter().map(|step| step.position));
+    let is_gap =
+        |(step, predecessor): (&FeedStep, _)| step.previous != predecessor || step.update.is_none();
+    steps.iter().zip(predecessors).any(is_gap)
 }

@@ -9,21 +9,20 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-use tokio::sync::{Notify, watch};
-use weir_policy::access::Tenant;
-use weir_policy::durability::Persistence;
+use tokio::sync::{Notify, OnceCell, watch};
 use weir_policy::idempotency;
 use weir_policy::ids::{FeedPosition, UpdateKey, UpdateSource};
 use weir_protocol::costs::MAX_NAME_BYTES;
-use weir_protocol::feeds::FeedSummary;
 use weir_protocol::storage::record::{feed_update_from_bytes, feed_update_to_bytes};
 use weir_runtime::environment::Environment;
 use weir_runtime::feed_log::{
-    AppendOutcome, AppendResult, Entry, FeedError, FeedId, FeedLog, NewEntry, Page,
+    AppendOutcome, AppendResult, Entry, FeedError, FeedId, FeedLog, Hold, MAX_FEED_BYTES, NewEntry,
+    Page,
 };
 use weir_runtime::storage::Storage;
 use weir_runtime::storage::local_feeds::LocalFeeds;
 use weir_runtime::tasks::race;
+use weir_runtime::watched::Watched;
 use weir_session::messages::FeedStep;
 use weir_session::solve::SourcedUpdate;
 
@@ -32,11 +31,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Polling interval when only this node can append to feeds, and the delay before retrying a failed
 /// read or delivery.
 pub(crate) const SLOW_INTERVAL: Duration = Duration::from_millis(500);
-/// Time by which an unused feed outlives the maximum session duration.
+/// Time by which a feed without followers outlives the maximum session duration.
 const TTL_GRACE_PERIOD: Duration = Duration::from_secs(600);
-/// Interval at which the time to live of a followed feed is extended, because a persistent session
-/// exceeds it.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(300);
+/// Maximum size of one append, unless a single update is larger. Followers can read one part of a
+/// large batch before the next one displaces it.
+const MAX_APPEND_BYTES: usize = MAX_FEED_BYTES / 4;
 /// Maximum total size of the recent updates that a node caches in memory per feed, counted in edits
 /// to entries of `A` or `b` (about 3 MB).
 const MAX_TAIL_WEIGHT: usize = 1 << 16;
@@ -45,8 +44,13 @@ const MAX_TAIL_WEIGHT: usize = 1 << 16;
 /// followed feed once for all sessions and caches its latest updates.
 pub(crate) struct FeedHub {
     pub environment: Environment,
+    /// Set once every stored follower is known to have a hold.
+    pub followers_known: OnceCell<()>,
+    /// Number of holds of new sessions since those of ended sessions were last released.
+    pub new_holds: Watched<usize>,
+    /// Limits the node to reading one stored session at a time for its cursors.
+    pub record_permit: tokio::sync::Mutex<()>,
     log: Arc<tokio::sync::Mutex<Log>>,
-    persistence: Option<Persistence>,
     interval: Duration,
     followed: Mutex<Followed>,
 }
@@ -100,8 +104,7 @@ pub(crate) struct Tail {
 }
 
 impl FeedHub {
-    /// Creates a hub that persists feeds in `storage` if it supports them, and otherwise holds them
-    /// in memory.
+    /// Creates a hub that persists feeds in `storage`, or holds them in memory if there is none.
     pub(crate) fn new(
         environment: Environment,
         storage: Option<&dyn Storage>,
@@ -109,51 +112,44 @@ impl FeedHub {
     ) -> Self {
         let clock = &environment.clock;
         let time_to_live = max_session_duration + TTL_GRACE_PERIOD;
-        let durable_log = storage.and_then(|storage| storage.feeds(clock, time_to_live));
-        let persistence = storage.map(|_| {
-            if durable_log.is_some() { Persistence::Durable } else { Persistence::NotDurable }
-        });
-        let entries = durable_log
-            .unwrap_or_else(|| Box::new(LocalFeeds::new(clock.clone(), time_to_live, None)));
+        let entries = match storage {
+            Some(storage) => storage.feeds(clock, time_to_live),
+            None => Box::new(LocalFeeds::in_memory(clock.clone(), time_to_live)),
+        };
         let log = Log { entries, key_rng: environment.entropy.stream("names in feeds") };
         let is_shared = storage.and_then(Storage::lease).is_some();
         let interval = if is_shared { POLL_INTERVAL } else { SLOW_INTERVAL };
         Self {
             environment,
+            followers_known: OnceCell::new(),
+            new_holds: Watched::default(),
+            record_permit: tokio::sync::Mutex::default(),
             log: Arc::new(log.into()),
-            persistence,
             interval,
             followed: Mutex::default(),
         }
     }
 
-    /// Returns whether updates appended to feeds survive a restart, or `None` if the server has no
-    /// store.
-    pub(crate) fn persistence(&self) -> Option<Persistence> {
-        self.persistence
-    }
-
-    /// Appends updates to a feed and wakes its followers. See [`FeedLog::append`].
+    /// Appends the updates from index `first` on to a feed, as far as one append takes them, and
+    /// wakes its followers. See [`FeedLog::append`].
     pub(crate) async fn append(
         &self,
         feed: &FeedId,
-        updates: Vec<SourcedUpdate>,
+        updates: Arc<[SourcedUpdate]>,
+        first: usize,
         max_bytes: u64,
     ) -> Result<AppendResult, FeedError> {
         let id = feed.clone();
-        let appended = self.with_log(move |log| log.append(&id, &updates, max_bytes)).await;
+        let appended =
+            self.with_log(move |log| log.append(&id, &updates[first..], max_bytes)).await;
         self.wake(feed);
         appended
     }
 
-    /// See [`FeedLog::list`].
-    pub(crate) async fn list(&self, tenant: Tenant) -> Result<Vec<FeedSummary>, FeedError> {
-        self.with_log(move |log| log.entries.list(&tenant)).await
-    }
-
-    /// See [`FeedLog::delete`].
-    pub(crate) async fn delete(&self, feed: FeedId) -> Result<(), FeedError> {
-        self.with_log(move |log| log.entries.delete(&feed)).await
+    /// See [`FeedLog::hold`].
+    pub(crate) async fn hold(&self, feed: &FeedId, holds: Vec<Hold>) -> Result<(), FeedError> {
+        let feed = feed.clone();
+        self.call(move |log| log.hold(&feed, &holds)).await
     }
 
     /// Returns the latest position in a feed's log of updates, and wakes the feed's reader if it is
@@ -164,7 +160,7 @@ impl FeedHub {
         known: FeedPosition,
     ) -> Result<FeedPosition, FeedError> {
         let id = feed.clone();
-        let head = self.with_log(move |log| log.entries.read(&id, known)).await?.head;
+        let head = self.call(move |log| log.read(&id, known)).await?.head;
         if head > known {
             self.wake(feed);
         }
@@ -214,7 +210,7 @@ impl FeedHub {
             if ids.is_empty() {
                 return;
             }
-            let heads = self.with_log(move |log| log.entries.heads(&ids)).await;
+            let heads = self.call(move |log| log.heads(&ids)).await;
             delay = if heads.is_ok() { self.interval } else { SLOW_INTERVAL };
             // After a failure, each reader tries for itself and logs its error.
             let heads = heads.unwrap_or_else(|_| vec![None; feeds.len()]);
@@ -230,24 +226,14 @@ impl FeedHub {
     async fn fill_tail(self: Arc<Self>, feed: FeedId, followed: Arc<FollowedFeed>) {
         let clock = &self.environment.clock;
         let mut was_failing = false;
-        let mut kept_alive_at = clock.now();
         while !self.remove_if_unfollowed(&feed, &followed) {
-            if clock.now().since(kept_alive_at) >= KEEP_ALIVE_INTERVAL {
-                let id = feed.clone();
-                if self.with_log(move |log| log.entries.keep_alive(&id)).await.is_ok() {
-                    kept_alive_at = clock.now();
-                }
-            }
-
             let end = followed.tail.borrow().end();
             let read = self.read(&feed, end).await;
             let is_first_failure = !was_failing;
             was_failing = read.is_err();
             match read {
                 Ok(steps) if steps.is_empty() => {
-                    let due = KEEP_ALIVE_INTERVAL.saturating_sub(clock.now().since(kept_alive_at));
-                    let woken = race(followed.appended.notified(), followed.tail.closed());
-                    clock.timeout(due.max(SLOW_INTERVAL), woken).await;
+                    race(followed.appended.notified(), followed.tail.closed()).await;
                 }
                 Ok(steps) => {
                     followed.tail.send_modify(|tail| tail.extend(steps));
@@ -286,15 +272,30 @@ impl FeedHub {
         self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs `call` with exclusive access to the storage that holds the feeds. Its I/O blocks, so
-    /// `call` runs on the blocking pool.
+    /// Runs `call` with exclusive access to the storage that holds the feeds.
+    pub(crate) async fn call<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&mut dyn FeedLog) -> Result<T, FeedError> + Send + 'static,
+    ) -> Result<T, FeedError> {
+        self.with_log(move |log| call(&mut *log.entries)).await
+    }
+
+    /// Locks the log, and runs `call` on the blocking pool, because the log's I/O blocks.
     async fn with_log<T: Send + 'static>(
         &self,
         call: impl FnOnce(&mut Log) -> Result<T, FeedError> + Send + 'static,
     ) -> Result<T, FeedError> {
         let mut log = Arc::clone(&self.log).lock_owned().await;
-        let result = self.environment.spawn_blocking(move || call(&mut log)).await;
-        result.map_err(|error| FeedError::Store(error.to_string()))?
+        let run =
+            self.environment.spawn_blocking(move || (call(&mut log), log.entries.take_damage()));
+        let (result, damage) = run.await.map_err(|error| FeedError::Store(error.to_string()))?;
+        for error in damage {
+            tracing::error!(
+                event = "feed_damaged",
+                "a feed is damaged and its updates are lost ({error}); its followers will report a gap"
+            );
+        }
+        result
     }
 }
 
@@ -311,15 +312,22 @@ impl Log {
         updates: &[SourcedUpdate],
         max_bytes: u64,
     ) -> Result<AppendResult, FeedError> {
-        let entries = updates.iter().map(|update| {
+        let mut entries = vec![];
+        let mut bytes = 0;
+        for update in updates {
             let edits = update.content.edits_or_empty();
-            NewEntry {
+            let entry = NewEntry {
                 key: update.source.as_ref().map_or_else(|| self.key_rng.random(), idempotency_key),
                 content_digest: idempotency::Content::digest(&*edits),
                 record: feed_update_to_bytes(&edits, update.source.as_ref()),
+            };
+            bytes += entry.bytes();
+            if bytes > MAX_APPEND_BYTES && !entries.is_empty() {
+                break;
             }
-        });
-        let mut appended = self.entries.append(feed, entries.collect(), max_bytes)?;
+            entries.push(entry);
+        }
+        let mut appended = self.entries.append(feed, entries, max_bytes)?;
 
         // An unkeyed update got a random key, so its duplicate comes from a retried store command.
         for (verdict, update) in appended.outcomes.iter_mut().zip(updates) {

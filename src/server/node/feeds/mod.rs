@@ -3,16 +3,23 @@
 //! Any node can append to the feed's log (`hub`). A session's owner reads the log from the
 //! session's cursor (`follower`). The session persists the cursor together with the updates that it
 //! applied (`session/state/feeds.rs`).
+//!
+//! Each follower has a hold on its feed, so that nothing is dropped before it is read. `holds` creates
+//! the holds, and advances them when a feed is full. `upkeep` releases those of ended sessions.
 
 pub(crate) mod follower;
+mod holds;
 pub(crate) mod hub;
+mod upkeep;
 
-use weir_policy::access::Permission;
+use std::sync::Arc;
+
+use weir_policy::access::{Caller, Permission};
 use weir_policy::durability::Persistence;
 use weir_policy::ids::{FeedName, SessionId};
 use weir_protocol::feeds::{FeedCursor, FeedSummary};
 use weir_protocol::status::SessionStatus;
-use weir_runtime::feed_log::{AppendOutcome, AppendResult, FeedId, MAX_FEED_BYTES, MAX_FEEDS};
+use weir_runtime::feed_log::{AppendOutcome, FeedError, FeedId, MAX_FEED_BYTES, MAX_FEEDS};
 use weir_session::error::NodeError;
 use weir_session::handle::SessionHandle;
 use weir_session::messages::{FeedProgress, FeedProgressEntry};
@@ -20,30 +27,66 @@ use weir_session::query::GetStatus;
 use weir_session::solve::SourcedUpdate;
 
 use crate::Node;
+use crate::feeds::holds::CATCH_UP_TIMEOUT;
 
-/// The reply to publishing updates to a feed (a log of updates that sessions follow): whether each
-/// one, in order, was accepted, a duplicate or a key conflict, and whether they are durable.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The reply to publishing updates to a feed (a log of updates that sessions follow).
+#[derive(Debug, Clone, PartialEq)]
 pub struct FeedReceipt {
-    pub verdicts: Vec<AppendOutcome>,
-    /// Whether the updates just published to a feed will survive a restart; `None` if the server
-    /// has no store.
+    /// The verdict on each update, in order. After [`FeedError::Store`] the update may be in the
+    /// feed, and after any other error it is not.
+    pub verdicts: Vec<Result<AppendOutcome, NodeError>>,
+    /// [`Persistence::Durable`], or `None` if the server has no store.
     pub persistence: Option<Persistence>,
 }
 
 impl Node {
-    /// Appends updates to a feed of the caller's tenant. Costs O(edits) and one write to the store.
+    /// Appends updates to a feed of the caller's tenant. Costs O(edits), and one write to the store
+    /// for every 4 MiB. If the feed is full, waits until its followers have read its oldest updates.
     ///
     /// # Errors
-    /// [`NodeError::Forbidden`], [`NodeError::Feed`].
+    /// [`NodeError::Forbidden`], or an error of the store, in which case nothing was appended.
     pub async fn publish(
         &self,
         feed: FeedName,
         updates: Vec<SourcedUpdate>,
     ) -> Result<FeedReceipt, NodeError> {
         self.require(Permission::Change)?;
-        let verdicts = self.append_to_feed(feed, updates).await?.outcomes;
-        Ok(FeedReceipt { verdicts, persistence: self.inner.feeds.persistence() })
+        self.as_server().hold_unknown_followers().await?;
+
+        let feed = self.feed_id(feed);
+        let updates = Arc::<[SourcedUpdate]>::from(updates);
+        let mut verdicts = vec![];
+        while verdicts.len() < updates.len() {
+            match self.append_part(&feed, &updates, verdicts.len()).await {
+                Ok(outcomes) => verdicts.extend(outcomes.into_iter().map(Ok)),
+                // Such an update is a part by itself.
+                Err(error @ NodeError::Feed(FeedError::TooLarge)) => verdicts.push(Err(error)),
+                Err(error) => verdicts.resize(updates.len(), Err(error)),
+            }
+        }
+        let persistence = self.inner.store.as_ref().map(|_| Persistence::Durable);
+        Ok(FeedReceipt { verdicts, persistence })
+    }
+
+    /// Appends at least one of the updates from index `first` on, and returns the outcomes of those.
+    async fn append_part(
+        &self,
+        feed: &FeedId,
+        updates: &Arc<[SourcedUpdate]>,
+        first: usize,
+    ) -> Result<Vec<AppendOutcome>, NodeError> {
+        let deadline = self.inner.environment.clock.now().after(CATCH_UP_TIMEOUT);
+        let max_bytes = self.max_feed_bytes();
+        loop {
+            match self.inner.feeds.append(feed, Arc::clone(updates), first, max_bytes).await {
+                Ok(appended) => return Ok(appended.outcomes),
+                Err(FeedError::Held { through, followers }) => {
+                    let server = self.as_server();
+                    Box::pin(server.advance_holds(feed, through, followers, deadline)).await?;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
     }
 
     /// Returns the feeds of the caller's tenant, ordered by name.
@@ -56,7 +99,8 @@ impl Node {
         if self.caller.session_scope.is_some() {
             return Err(NodeError::Forbidden(Permission::Read));
         }
-        Ok(self.inner.feeds.list(self.caller.tenant.clone()).await?)
+        let tenant = self.caller.tenant.clone();
+        Ok(self.inner.feeds.call(move |log| log.list(&tenant)).await?)
     }
 
     /// Deletes a feed of the caller's tenant, if it exists. Its followers continue with the updates
@@ -66,29 +110,35 @@ impl Node {
     /// [`NodeError::Forbidden`], [`NodeError::Feed`].
     pub async fn delete_feed(&self, name: FeedName) -> Result<(), NodeError> {
         self.require(Permission::Solve)?;
-        Ok(self.inner.feeds.delete(FeedId { tenant: self.caller.tenant.clone(), name }).await?)
+        let feed = self.feed_id(name);
+        Ok(self.inner.feeds.call(move |log| log.delete(&feed)).await?)
     }
 
-    async fn append_to_feed(
-        &self,
-        name: FeedName,
-        updates: Vec<SourcedUpdate>,
-    ) -> Result<AppendResult, NodeError> {
-        let feed = FeedId { tenant: self.caller.tenant.clone(), name };
+    fn feed_id(&self, name: FeedName) -> FeedId {
+        FeedId { tenant: self.caller.tenant.clone(), name }
+    }
+
+    /// Returns the limit on the total size of the feeds of the caller's tenant.
+    fn max_feed_bytes(&self) -> u64 {
         let quota = self.quotas().stored_bytes.unwrap_or(u64::MAX);
         let is_shared = self.inner.store.as_ref().is_some_and(|store| store.is_shared);
         let limit = if is_shared { u64::MAX } else { self.inner.max_local_feed_bytes };
-        let max_bytes = quota.min(limit).min((MAX_FEEDS * MAX_FEED_BYTES) as u64);
-        Ok(self.inner.feeds.append(&feed, updates, max_bytes).await?)
+        quota.min(limit).min((MAX_FEEDS * MAX_FEED_BYTES) as u64)
+    }
+
+    /// Returns a handle with every permission, because a publisher may be unable to read the followers.
+    fn as_server(&self) -> Self {
+        self.for_caller(Caller::anonymous()).at_least(None)
     }
 
     /// Sets a new session's read position in each feed (a shared log of updates) to the feed's
     /// current end, so that it receives only later updates.
     pub(crate) async fn init_cursors(&self, cursors: &mut [FeedCursor]) -> Result<(), NodeError> {
         for cursor in cursors {
-            // An empty append extends the feed's time to live, so that the feed outlives the
-            // session.
-            cursor.position = self.append_to_feed(cursor.feed.clone(), vec![]).await?.head;
+            // An empty append creates the feed, within the tenant's limit.
+            let feed = self.feed_id(cursor.feed.clone());
+            let appended = self.inner.feeds.append(&feed, Arc::default(), 0, self.max_feed_bytes());
+            cursor.position = appended.await?.head;
         }
         Ok(())
     }

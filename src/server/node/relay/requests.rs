@@ -53,12 +53,14 @@ impl Node {
                     self.request_owner(relay, Owner::ThisNode, session, SessionRequest::Delete)
                         .await
                 }
-                // An export reads the stored records instead.
+                // These requests read the stored records instead.
                 Err(RelayError::Local(NodeError::Overloaded(_)))
-                    if request == SessionRequest::Export =>
+                    if matches!(
+                        request,
+                        SessionRequest::Export | SessionRequest::PersistCursor { .. }
+                    ) =>
                 {
-                    self.request_owner(relay, Owner::ThisNode, session, SessionRequest::Export)
-                        .await
+                    self.request_owner(relay, Owner::ThisNode, session, request.clone()).await
                 }
                 Err(failure) => Err(failure),
             };

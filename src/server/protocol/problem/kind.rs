@@ -255,14 +255,18 @@ problem_kinds! {
          in `GET /api/v1/swarm`.";
     TooManyFeeds, "too-many-feeds", 409, Capacity, "Feed limit reached":
         "The tenant's feeds have reached their maximum number or total size. Delete a feed, or \
-         wait for one to expire. A feed without new updates or followers expires after the maximum \
-         session duration plus ten minutes.";
+         wait for one to expire. A feed without followers expires after the maximum session \
+         duration plus ten minutes without new updates.";
+    FollowerBehind, "follower-behind", 429, Unavailable, "Follower behind":
+        "The feed is full of updates that a session has not read, and the server could not make \
+         that session catch up. The update was not published. Retry after the `Retry-After` \
+         interval. If the error persists, make room for the session that it names, or delete it.";
     FeedUpdateRejected, "feed-update-rejected", 422, Feed, "Feed update rejected":
         "An update from a feed is invalid for this session's system. The session skipped it and \
          continues with the next one; other sessions are not affected. If this session needs the \
          update, send it a corrected one.";
     FeedGap, "feed-gap", 409, Feed, "Gap in feed":
-        "The session may have missed updates, because the feed discarded them before they were \
+        "The session may have missed updates, because the feed was deleted before they were \
          read or its store lost them. The session continues with the remaining updates, and \
          reports `missed_feed_updates` until its system is replaced.";
     Internal, "internal-error", 500, Internal, "Internal server error":

@@ -385,11 +385,9 @@ pub trait Storage: Send {
         Ok(())
     }
 
-    /// Returns the backend's feed log, if it has one. The log is opened on first use. Feeds expire
+    /// Returns the backend's feed log, which is opened on first use. A feed without followers expires
     /// after `time_to_live` without a write.
-    fn feeds(&self, _clock: &Clock, _time_to_live: Duration) -> Option<Box<dyn FeedLog>> {
-        None
-    }
+    fn feeds(&self, clock: &Clock, time_to_live: Duration) -> Box<dyn FeedLog>;
 
     /// Closes the store cleanly. A later call reopens it.
     fn close(&mut self) {}

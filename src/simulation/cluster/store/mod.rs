@@ -16,6 +16,7 @@ mod claims;
 mod connections;
 mod damage;
 mod evidence;
+mod feeds;
 mod leases;
 mod losses;
 mod mounted;
@@ -32,6 +33,7 @@ use std::time::Duration;
 use connections::Outage;
 pub use damage::Damage;
 use evidence::Evidence;
+use feeds::StoredFeeds;
 use losses::Loss;
 pub(crate) use losses::Rollback;
 pub use mounted::MountedStore;
@@ -68,6 +70,7 @@ struct Contents {
     leases: BTreeMap<NodeId, Lease>,
     rosters: BTreeMap<Tenant, Roster>,
     names: NameTable,
+    feeds: StoredFeeds,
     replication: Replication,
     /// The current process number of each node. Earlier processes are dead and may not write.
     processes: BTreeMap<NodeId, u64>,
@@ -201,6 +204,7 @@ impl Store {
             leases: BTreeMap::new(),
             rosters: BTreeMap::new(),
             names: NameTable::default(),
+            feeds: StoredFeeds::default(),
             replication: Replication::new(plan.replica_lag.0),
             processes: BTreeMap::new(),
             commits: vec![],
@@ -245,7 +249,7 @@ impl Store {
         contents.full_until = contents.full_until.max(contents.clock.now().after(duration));
     }
 
-    /// Erases all sessions, leases, rosters and names from the simulated store, like a restart of Redis
+    /// Erases all sessions, leases, rosters, names and feeds from the simulated store, like a restart of Redis
     /// without persistence.
     pub fn lose_all(&self) {
         let mut contents = self.contents();
@@ -253,6 +257,7 @@ impl Store {
         let names = std::mem::take(&mut contents.names);
         contents.leases.clear();
         contents.rosters.clear();
+        contents.feeds = StoredFeeds::default();
         contents.full_until = Moment::default();
         contents.resynchronize();
 

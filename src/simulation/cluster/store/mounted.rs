@@ -8,6 +8,8 @@ use weir_policy::ids::{NodeId, PublicKey, SessionId, SessionName};
 use weir_policy::names::{Binding, NameChange, NameKey};
 use weir_policy::ownership::Ownership;
 use weir_policy::roster::{Roster, RosterChange};
+use weir_runtime::clock::Clock;
+use weir_runtime::feed_log::FeedLog;
 use weir_runtime::moment::Moment;
 use weir_runtime::storage::{
     AcquireOutcome, LeaseStore, Orphans, Storage, StorageError, StorageWrite, StoredSession,
@@ -16,6 +18,7 @@ use weir_runtime::storage::{
 
 use super::claims::Claims;
 use super::connections::Connection;
+use super::feeds::MountedFeeds;
 use super::leases::MountedLeases;
 use super::replication::Undo;
 use super::{ChangeKind, Commit, NO_OWNER, SessionEntry, Store, Writer, node_address};
@@ -297,6 +300,10 @@ impl Storage for MountedStore {
             contents.change_owner(session, SessionEntry { owner: NO_OWNER, ..entry });
         }
         Ok(())
+    }
+
+    fn feeds(&self, _: &Clock, time_to_live: Duration) -> Box<dyn FeedLog> {
+        Box::new(MountedFeeds { store: self.store.clone(), writer: self.writer, time_to_live })
     }
 
     fn lease(&self) -> Option<Duration> {

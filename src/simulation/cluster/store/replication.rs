@@ -19,6 +19,7 @@ use weir_policy::roster::Roster;
 use weir_runtime::moment::Moment;
 use weir_runtime::storage::StorageError;
 
+use super::feeds::StoredFeeds;
 use super::{Commit, Contents, Lease, SessionEntry, Store};
 use crate::scenario::REPLICAS;
 
@@ -35,6 +36,7 @@ pub(super) enum Undo {
     Names(NameTable),
     Lease(NodeId, Option<Lease>),
     Roster(Tenant, Roster),
+    Feeds(StoredFeeds),
 }
 
 /// How far the replicas have followed the primary.
@@ -289,6 +291,7 @@ impl Contents {
         let lost_names = self.names.clone();
         for undo in changes.into_iter().rev() {
             match undo {
+                Undo::Feeds(feeds) => self.feeds = feeds,
                 Undo::Names(names) => self.names = names,
                 Undo::Lease(node, Some(lease)) => _ = self.leases.insert(node, lease),
                 Undo::Lease(node, None) => _ = self.leases.remove(&node),

@@ -53,10 +53,11 @@ fn feed_journal_of_another_format_is_not_deleted() {
         record,
     };
     journal().commit(&[write]).unwrap();
-    let feeds = FolderStorage::open(folder.path())
+    let mut feeds = FolderStorage::open(folder.path())
         .unwrap()
         .feeds(&Clock::system(), Duration::from_secs(60));
-    assert_names_both_formats(&feeds.unwrap().list(&Tenant::default()).unwrap_err().to_string());
+    assert_names_both_formats(&feeds.list(&Tenant::default()).unwrap_err().to_string());
+    drop(feeds);
     let stored = journal().acquire(session, false).unwrap().acquired().unwrap();
     assert_eq!(stored.checkpoint, future_record());
 }

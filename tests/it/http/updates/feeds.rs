@@ -1,17 +1,21 @@
 //! Tests feeds on a single server. See `tests/tools/http/swarm/feeds.rs` for feeds in a cluster.
 
 use std::net::SocketAddr;
+use std::path::Path;
 
 use serde_json::{Value, json};
 
 use crate::support::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
 use crate::support::http::client::{get, post_json, request};
 use crate::support::http::feeds::{
-    COSTS, delete_feed, feed_names, first_error, increment, system_with_feeds,
+    BULK_AMOUNT, COSTS, OVERFLOWING_UPDATES, assert_complete, bulk, delete_feed, feed_names,
+    first_error, increment, overflow_feed, publish_until_held_by, system_with_feeds,
 };
 use crate::support::http::process::Process;
 use crate::support::http::server::TestServer;
+use crate::support::http::systems::IDENTITY;
 use crate::support::http::websocket::client::Socket;
+use crate::support::wait::eventually;
 
 fn open(address: SocketAddr, query: &str, feeds: Value) -> String {
     session_path(
@@ -100,6 +104,70 @@ fn feed_and_its_rejections_survive_a_kill() {
 
     let cursor = &get(server.address, &session).json()["feeds"][0];
     assert_eq!([&cursor["rejected"], &cursor["gaps"]], [1, 0]);
+}
+
+fn start_in(folder: &Path, flags: &[&str]) -> Process {
+    Process::start(&[&["--store", folder.to_str().unwrap()], flags].concat())
+}
+
+#[test]
+fn evicted_follower_is_restored_before_its_feed_drops_an_update() {
+    for durability in ["sync", "interval"] {
+        let dir = tempfile::tempdir().unwrap();
+        let flags =
+            ["--max-sessions", "1", "--evictable-after", "100ms", "--durability", durability];
+        let mut server = start_in(dir.path(), &flags);
+        let session = open(server.address, "?session_id=grid", json!(["prices"]));
+        eventually("another session evicts the follower", || {
+            (post_json(server.address, "/api/v1/sessions", IDENTITY).status < 300).then_some(())
+        });
+        assert_eq!(get(server.address, &session).json()["state"], "evicted");
+
+        overflow_feed(server.address);
+        server.kill();
+        let server = start_in(dir.path(), &[]);
+        assert_complete(server.address, &session, OVERFLOWING_UPDATES * BULK_AMOUNT);
+    }
+}
+
+#[test]
+fn follower_that_cannot_be_restored_holds_its_feed_until_it_is_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = |flags: &[&str]| start_in(dir.path(), flags);
+    let session = open(start(&[]).address, "?session_id=grid&persistent=true", json!(["prices"]));
+    let no_room = ["--max-sessions", "0"];
+    let accepted = publish_until_held_by(start(&no_room).address, "grid");
+    assert_eq!(publish_until_held_by(start(&no_room).address, "grid"), 0);
+
+    // The rejected updates are in no later state.
+    let mut server = start(&["--durability", "sync"]);
+    assert_complete(server.address, &session, accepted * BULK_AMOUNT);
+    server.kill();
+
+    // What the follower has read is dropped without a restore.
+    let server = start(&no_room);
+    assert_eq!(publish_until_held_by(server.address, "grid"), accepted);
+    assert_eq!(request(server.address, &format!("DELETE {session}"), &[], b"").status, 204);
+    assert_eq!(send(server.address, bulk())["status"], "accepted");
+}
+
+#[test]
+fn request_that_is_larger_than_its_feed_reaches_every_running_follower() {
+    let server = TestServer::start();
+    let session = open(server.address, "", json!(["prices"]));
+    let ended = open(server.address, "?time_budget_ms=1", json!(["prices"]));
+    eventually("the session ends", || {
+        (get(server.address, &ended).json()["state"] == "ended").then_some(())
+    });
+
+    // A request has at most 2^20 edits, and those of `A` are large enough to overflow a feed.
+    let ones = vec![1; BULK_AMOUNT as usize - 1];
+    let mut update = increment("prices", 1, None);
+    update["delta_matrix"] = json!({"rows": ones, "cols": ones, "values": ones});
+    assert_eq!(send(server.address, vec![update; 32].into())["accepted"], 32);
+    assert_complete(server.address, &session, 32);
+    let bytes = get(server.address, "/api/v1/feeds").json()["feeds"][0]["bytes"].as_i64().unwrap();
+    assert!(bytes < 32 * 16 * BULK_AMOUNT, "{bytes}");
 }
 
 #[test]

@@ -11,7 +11,8 @@ use crate::support::TestRng;
 use crate::support::http::access::problem_code;
 use crate::support::http::client::{get, post_json, request};
 use crate::support::http::feeds::{
-    COSTS, delete_feed, feed_names, first_error, increment, system_with_feeds,
+    BULK_AMOUNT, COSTS, OVERFLOWING_UPDATES, assert_complete, bulk, delete_feed, feed_names,
+    first_error, increment, overflow_feed, publish_until_held_by, system_with_feeds,
 };
 use crate::support::http::monitoring::Scrape;
 use crate::support::http::systems::IDENTITY;
@@ -131,6 +132,55 @@ fn evicted_session_catches_up_and_reports_feed_gaps() {
     redis.command(&["XTRIM", keys.trim(), "MAXLEN", "1"]);
     assert_eq!(restore_and_read(&session), 4_009.0);
     assert_eq!(node.get(&session).json()["feeds"][0]["gaps"], 1);
+}
+
+fn open_follower(node: &Node) -> String {
+    let mut body: Value = serde_json::from_str(&system_with_feeds(json!(["prices"]))).unwrap();
+    body["session_id"] = json!("grid");
+    node.open(&body.to_string())
+}
+
+#[test]
+fn publisher_restores_a_follower_that_another_node_has_evicted() {
+    let redis = Redis::start();
+    let owner =
+        Node::start(&redis, &format!("{LONG_LEASE} --max-sessions 1 --evictable-after 100ms"));
+    let session = open_follower(&owner);
+    eventually("another session evicts the follower", || {
+        (post_json(owner.address, "/api/v1/sessions", IDENTITY).status < 300).then_some(())
+    });
+    assert_eq!(owner.get(&session).json()["state"], "evicted");
+
+    let publisher = Node::start(&redis, &format!("{LONG_LEASE} --max-sessions 0"));
+    overflow_feed(publisher.address);
+    assert_complete(publisher.address, &session, OVERFLOWING_UPDATES * BULK_AMOUNT);
+}
+
+#[test]
+fn follower_of_a_stopped_node_holds_its_feed_until_it_is_deleted() {
+    let redis = Redis::start();
+    let mut owner = Node::start(&redis, LONG_LEASE);
+    let session = open_follower(&owner);
+    owner.drain();
+    for key in redis.command(&["KEYS", "weir:feeds:*"]).lines() {
+        assert_eq!(redis.command(&["TTL", key]).trim(), "-1", "{key}");
+    }
+
+    let publisher = Node::start(&redis, &format!("{LONG_LEASE} --max-sessions 0"));
+    let accepted = publish_until_held_by(publisher.address, "grid");
+    owner.restart();
+    assert_complete(owner.address, &session, accepted * BULK_AMOUNT);
+    eventually("the session is durable", || {
+        (owner.get(&session).json()["durability"] == "durable").then_some(())
+    });
+    owner.drain();
+
+    assert_eq!(publish_until_held_by(publisher.address, "grid"), accepted);
+    assert_eq!(request(publisher.address, &format!("DELETE {session}"), &[], b"").status, 204);
+    assert_eq!(send(&publisher, &bulk())["status"], "accepted");
+    for key in redis.command(&["KEYS", "weir:feeds:*"]).lines() {
+        assert_ne!(redis.command(&["TTL", key]).trim(), "-1", "{key}");
+    }
 }
 
 #[test]

@@ -13,24 +13,26 @@ pub(crate) fn feed_outcome(
     index: usize,
     result: &Result<FeedReceipt, NodeError>,
 ) -> CostOutcome {
-    let problem = match result {
-        Ok(FeedReceipt { verdicts, persistence }) => match verdicts.get(index).copied() {
-            Some(AppendOutcome::Accepted(position)) => {
-                return CostOutcome::Published(position, *persistence);
-            }
-            Some(AppendOutcome::Duplicate(position)) => {
-                return CostOutcome::AlreadyPublished(position, *persistence);
-            }
-            Some(AppendOutcome::Conflict(position)) => receipt.feed_key_conflict(position),
-            None => Problem::new(
-                ProblemKind::Internal,
-                "the feed returned no result for this update; please report this bug",
-            ),
-        },
-        Err(NodeError::Feed(error @ FeedError::Store(_))) => {
+    let (verdict, persistence) = match result {
+        Ok(FeedReceipt { verdicts, persistence }) => (verdicts.get(index), *persistence),
+        Err(error) => return CostOutcome::Rejected(Box::new(error.clone().into())),
+    };
+    let problem = match verdict {
+        Some(&Ok(AppendOutcome::Accepted(position))) => {
+            return CostOutcome::Published(position, persistence);
+        }
+        Some(&Ok(AppendOutcome::Duplicate(position))) => {
+            return CostOutcome::AlreadyPublished(position, persistence);
+        }
+        Some(&Ok(AppendOutcome::Conflict(position))) => receipt.feed_key_conflict(position),
+        Some(Err(NodeError::Feed(error @ FeedError::Store(_)))) => {
             Problem { detail: error.to_string(), ..NodeError::InDoubt.into() }
         }
-        Err(error) => error.clone().into(),
+        Some(Err(error)) => error.clone().into(),
+        None => Problem::new(
+            ProblemKind::Internal,
+            "the feed returned no result for this update; please report this bug",
+        ),
     };
     CostOutcome::Rejected(Box::new(problem))
 }

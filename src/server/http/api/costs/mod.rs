@@ -74,7 +74,7 @@ pub(crate) const UPDATE_SWARM_COSTS: Endpoint = Endpoint {
         describe(operation)
             .named("updateSwarmCosts", Tag::Updates, "Update several sessions")
             .query::<SwarmParams>()
-            .problems(&[ProblemKind::TooManyFeeds])
+            .problems(&[ProblemKind::TooManyFeeds, ProblemKind::FollowerBehind])
     },
 };
 

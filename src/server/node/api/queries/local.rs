@@ -51,6 +51,9 @@ impl Node {
                 let status = Box::pin(self.catch_up_local(session)).await?;
                 Response::Query(QueryResult::Status(Box::new(self.with_node_status(status))))
             }
+            SessionRequest::PersistCursor { feed, through } => Response::Cursor(
+                Box::pin(self.persist_cursor_local(session, &feed, through)).await?,
+            ),
             SessionRequest::Residuals => {
                 let handle = self.find_consistent(Permission::Read, session).await?;
                 Response::Residuals(handle.residuals.send(GetResiduals(session)).await?)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 use weir_policy::access::Tenant;
-use weir_policy::ids::{FeedName, FeedPosition, UpdateSource};
+use weir_policy::ids::{FeedName, FeedPosition, SessionId, SessionName, UpdateSource};
 use weir_solver::Update;
 
 use super::envelope::{
@@ -14,9 +14,9 @@ use super::envelope::{
 };
 use super::updates::StoredUpdate;
 use super::{RecordError, format_16};
-use crate::feeds::FeedCursor;
+use crate::feeds::{FeedCursor, FollowerId, Hold};
 
-/// Entries that were appended to a feed, and the feed's state after them.
+/// A change of a feed's entries and holds, and the feed's state after it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeedBatch {
     pub tenant: Tenant,
@@ -27,6 +27,12 @@ pub struct FeedBatch {
     /// Time of the write, in microseconds since the Unix epoch.
     pub written_at: u64,
     pub entries: Vec<FeedEntry>,
+    /// The holds that were added or advanced.
+    pub holds: Vec<Hold>,
+    /// The followers whose holds were then removed.
+    pub released: Vec<FollowerId>,
+    /// Whether the feed is from format 16, and its followers may still lack holds.
+    pub has_unknown_followers: bool,
 }
 
 /// An update in a [`FeedBatch`].
@@ -49,6 +55,25 @@ struct StoredBatch<'a> {
     is_deleted: bool,
     written_at: u64,
     entries: Vec<StoredEntry<'a>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    holds: Vec<StoredHold<'a>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    released: Vec<StoredFollower<'a>>,
+    #[serde(default)]
+    has_unknown_followers: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredHold<'a> {
+    #[serde(borrow)]
+    follower: StoredFollower<'a>,
+    position: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredFollower<'a> {
+    session: u128,
+    name: &'a str,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -72,7 +97,17 @@ pub(super) struct StoredCursor<'a> {
 impl FeedBatch {
     /// Encodes the batch as one record. O(bytes).
     pub fn to_bytes(&self) -> Vec<u8> {
-        let Self { tenant, feed, head, is_deleted, written_at, entries } = self;
+        let Self {
+            tenant,
+            feed,
+            head,
+            is_deleted,
+            written_at,
+            entries,
+            holds,
+            released,
+            has_unknown_followers,
+        } = self;
         let stored = StoredBatch {
             tenant: tenant.as_str(),
             feed: feed.as_str(),
@@ -80,6 +115,9 @@ impl FeedBatch {
             is_deleted: *is_deleted,
             written_at: *written_at,
             entries: entries.iter().map(StoredEntry::new).collect(),
+            holds: holds.iter().map(StoredHold::new).collect(),
+            released: released.iter().map(StoredFollower::new).collect(),
+            has_unknown_followers: *has_unknown_followers,
         };
         let entry_bytes: usize = entries.iter().map(|entry| entry.record.len() + 96).sum();
         encode_record(KIND_FEED_BATCH, &Header::default(), &stored, entry_bytes + 256)
@@ -101,6 +139,13 @@ impl FeedBatch {
             is_deleted: stored.is_deleted,
             written_at: stored.written_at,
             entries: stored.entries.into_iter().map(StoredEntry::decode).collect(),
+            holds: stored.holds.iter().map(StoredHold::decode).collect::<Result<_, _>>()?,
+            released: stored
+                .released
+                .iter()
+                .map(StoredFollower::decode)
+                .collect::<Result<_, _>>()?,
+            has_unknown_followers: stored.has_unknown_followers,
         })
     }
 }
@@ -120,6 +165,27 @@ impl<'a> StoredEntry<'a> {
             content_digest: self.digest,
             record: self.record.to_vec(),
         }
+    }
+}
+
+impl<'a> StoredHold<'a> {
+    fn new(hold: &'a Hold) -> Self {
+        Self { follower: StoredFollower::new(&hold.follower), position: hold.position.0 }
+    }
+
+    fn decode(&self) -> Result<Hold, RecordError> {
+        Ok(Hold { follower: self.follower.decode()?, position: FeedPosition(self.position) })
+    }
+}
+
+impl<'a> StoredFollower<'a> {
+    fn new(follower: &'a FollowerId) -> Self {
+        Self { session: follower.session.bits(), name: follower.name.as_str() }
+    }
+
+    fn decode(&self) -> Result<FollowerId, RecordError> {
+        let name = SessionName::try_from(self.name.to_owned()).map_err(RecordError::malformed)?;
+        Ok(FollowerId { session: SessionId::from_bits(self.session), name })
     }
 }
 

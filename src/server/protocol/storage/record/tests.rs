@@ -70,6 +70,9 @@ fn feed_batch() -> FeedBatch {
         is_deleted: true,
         written_at: 901,
         entries: vec![entry],
+        holds: vec![],
+        released: vec![],
+        has_unknown_followers: false,
     }
 }
 
@@ -101,7 +104,11 @@ fn assert_hold_the_samples(records: &Records<impl AsRef<[u8]>>) {
         feed_update_from_bytes(records.feed_update.as_ref()),
         (samples::update(), Some(samples::source())),
     );
-    assert_identical(FeedBatch::from_bytes(records.feed_batch.as_ref()), feed_batch());
+    let has_unknown_followers = records.feed_batch.as_ref()[VERSION_OFFSET] == 16;
+    assert_identical(
+        FeedBatch::from_bytes(records.feed_batch.as_ref()),
+        FeedBatch { has_unknown_followers, ..feed_batch() },
+    );
     assert_identical(roster_from_bytes(records.roster.as_ref()), roster());
 
     let key = SessionRecord::peek_name(id, records.session.as_ref()).unwrap();

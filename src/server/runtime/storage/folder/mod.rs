@@ -232,10 +232,15 @@ impl Storage for FolderStorage {
         Ok(candidate.into())
     }
 
-    fn feeds(&self, clock: &Clock, time_to_live: Duration) -> Option<Box<dyn FeedLog>> {
+    fn feeds(&self, clock: &Clock, time_to_live: Duration) -> Box<dyn FeedLog> {
         let disk = Disk::new(self.disk.path("feeds"));
+        let is_missing = disk.folder().try_exists().is_ok_and(|exists| !exists);
         let journal = Self { has_format_file: false, ..Self::closed(disk) };
-        Some(Box::new(LocalFeeds::new(clock.clone(), time_to_live, Some(Box::new(journal)))))
+        let mut feeds = LocalFeeds::journaled(clock.clone(), time_to_live, Box::new(journal));
+        if is_missing {
+            feeds.assume_empty();
+        }
+        Box::new(feeds)
     }
 
     fn close(&mut self) {

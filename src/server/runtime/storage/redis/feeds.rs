@@ -6,6 +6,9 @@
 //! | `weir:feeds:{TENANT}` | hash: `HEAD EXPIRY BYTES live` or `HEAD EXPIRY 0 deleted`, by feed name |
 //! | `weir:feeds:{TENANT}:NAME:log` | stream: the entries |
 //! | `weir:feeds:{TENANT}:NAME:index` | hash: each entry's content digest and position, by idempotency key |
+//! | `weir:feeds:{TENANT}:NAME:holds` | sorted set: `SESSION NAME` of each follower, scored by position |
+//! | `weir:feed-tenants` | set: the names of the tenants that have had a hold |
+//! | `weir:feed-followers-known` | present once the followers from format 16 have holds |
 //!
 //! `TENANT` is a digest of the tenant's name. It is a hash tag, so Redis Cluster places these keys
 //! on the same node.
@@ -13,25 +16,30 @@
 //! When Redis is out of memory, it rejects a script only if the script's first write allocates. A
 //! script that must work in that state therefore begins with a deletion, and an append does not.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ::redis::{Cmd, cmd};
 use weir_policy::access::Tenant;
-use weir_policy::ids::{FeedName, FeedPosition};
+use weir_policy::ids::{FeedName, FeedPosition, SessionName};
 use weir_protocol::feeds::FeedSummary;
 
 use crate::feed_log::{
     AppendOutcome, AppendResult, ENTRY_OVERHEAD_BYTES, Entry, FeedError, FeedId, FeedLog,
-    MAX_FEED_BYTES, MAX_FEEDS, MAX_TOMBSTONES, NewEntry, PAGE_BYTES, Page,
+    FollowerId, Hold, MAX_FEED_BYTES, MAX_FEEDS, MAX_TOMBSTONES, NewEntry, PAGE_BYTES, Page,
 };
-use crate::storage::redis::connection::{RedisConnection, parse_reply};
+use crate::storage::redis::connection::{RedisConnection, parse_reply, script};
 use crate::storage::redis::hash_tag;
 
-/// Lua code that starts every script. `parse` returns nothing for a missing or expired feed.
+const TENANTS_KEY: &str = "weir:feed-tenants";
+const FOLLOWERS_KNOWN_KEY: &str = "weir:feed-followers-known";
+
+/// Lua code that starts every script. `parse` returns nothing for a missing or expired feed. A feed
+/// with a hold has the expiry `never`, which a Lua number represents exactly.
 const TENANT_PRELUDE: &str = "
 local feeds = KEYS[1]
 local time = redis.call('TIME')
-local now = time[1] * 1e6 + time[2]
+local now, never = time[1] * 1e6 + time[2], 9e15
 local function text(number) return string.format('%.0f', number) end
 local function parse(name, state)
   local head, expiry, bytes, status = string.match(state or '', '(%d+) (%d+) (%d+) (%a+)')
@@ -51,18 +59,32 @@ end
 ";
 
 /// Lua code that follows [`TENANT_PRELUDE`] in the scripts for one feed. `store` writes the feed's
-/// state and extends its time to live. `RedisFeeds::script` supplies the keys and the first three
+/// state and restarts its time to live, or removes that if the feed has a hold. The tenant's hash
+/// lasts as long as any of its feeds. `RedisFeeds::script` supplies the keys and the first three
 /// arguments, so those of each script begin at `ARGV[4]`.
 const FEED_PRELUDE: &str = "
-local log, index = KEYS[2], KEYS[3]
+local log, index, holds = KEYS[2], KEYS[3], KEYS[4]
 local name, time_to_live_ms, entry_bytes = ARGV[1], ARGV[2], tonumber(ARGV[3])
 local feed = parse(name, redis.call('HGET', feeds, name))
+local function is_any_held()
+  for _, state in ipairs(redis.call('HVALS', feeds)) do
+    local other = parse('', state)
+    if other and other.expiry == never then return true end
+  end
+end
 local function store()
-  local state = {text(feed.head), text(now + time_to_live_ms * 1e3), text(feed.bytes), feed.status}
+  local is_held = redis.call('EXISTS', holds) == 1
+  local expiry = is_held and never or now + time_to_live_ms * 1e3
+  local state = {text(feed.head), text(expiry), text(feed.bytes), feed.status}
   redis.call('HSET', feeds, name, table.concat(state, ' '))
+  if is_held then
+    for _, key in ipairs({feeds, log, index}) do redis.call('PERSIST', key) end
+    return
+  end
   redis.call('PEXPIRE', log, time_to_live_ms)
   redis.call('PEXPIRE', index, time_to_live_ms)
-  if redis.call('PTTL', feeds) < tonumber(time_to_live_ms) then
+  local remaining_ms = redis.call('PTTL', feeds)
+  if remaining_ms < tonumber(time_to_live_ms) and (remaining_ms >= 0 or not is_any_held()) then
     redis.call('PEXPIRE', feeds, time_to_live_ms)
   end
 end
@@ -77,11 +99,12 @@ end
 ///
 /// Takes three limits, and then the key, digest and record of each entry. Returns a status, the head,
 /// and for each entry its position, whether its key was known, and whether its digest was the same.
+/// With the status `held`, it returns the last position to drop instead, and the followers before it.
 /// A value in the index is the 8 bytes of the digest, followed by the position.
 const APPEND: &str = "
 local max_feeds, max_feed_bytes, max_bytes = tonumber(ARGV[4]), tonumber(ARGV[5]), tonumber(ARGV[6])
 local all, is_new = load_all(), not feed or feed.status == 'deleted'
-if is_new and #all.live >= max_feeds then return {'too_many', 0, {}} end
+if is_new and #all.live >= max_feeds then return {'too_many', 0, {}, {}} end
 feed = feed or {head = now, bytes = 0}
 feed.status = 'live'
 local head, bytes, found, added, seen = feed.head, feed.bytes, {}, {}, {}
@@ -99,11 +122,26 @@ for at = 7, #ARGV, 3 do
     table.insert(found, {text(head), 0, 0})
   end
 end
+if bytes - feed.bytes > max_feed_bytes then return {'too_large', 0, {}, {}} end
 local total = math.min(bytes, max_feed_bytes)
 for _, other in ipairs(all.live) do
   if other.name ~= name then total = total + other.bytes end
 end
-if #added > 0 and total > max_bytes then return {'over_quota', 0, {}} end
+if #added > 0 and total > max_bytes then return {'over_quota', 0, {}, {}} end
+
+local dropped, through = {}, 0
+while bytes > max_feed_bytes do
+  local oldest = redis.call('XRANGE', log, text(through + 1), '+', 'COUNT', 1)[1]
+  if not oldest then bytes = bytes - feed.bytes break end
+  through = tonumber(oldest[1]:sub(1, -3))
+  table.insert(dropped, {id = oldest[1], key = oldest[2][4]})
+  local freed = #oldest[2][6] + entry_bytes
+  bytes, feed.bytes = bytes - freed, feed.bytes - freed
+end
+if #dropped > 0 then
+  local behind = redis.call('ZRANGEBYSCORE', holds, '-inf', '(' .. text(through))
+  if #behind > 0 then return {'held', text(through), {}, behind} end
+end
 
 if is_new or #added > 0 then store() else store_even_if_full() end
 if is_new then redis.call('DEL', log, index) end
@@ -112,17 +150,16 @@ for _, entry in ipairs(added) do
   redis.call('XADD', log, entry.position .. '-0', 'previous', entry.previous, 'key', entry.key, 'record', entry.record)
   redis.call('HSET', index, entry.key, seen[entry.key])
 end
-while bytes > max_feed_bytes do
-  local oldest = redis.call('XRANGE', log, '-', '+', 'COUNT', 1)[1]
-  if not oldest then bytes = 0 break end
-  redis.call('XDEL', log, oldest[1])
-  redis.call('HDEL', index, oldest[2][4])
-  bytes = bytes - #oldest[2][6] - entry_bytes
+for _, entry in ipairs(dropped) do
+  redis.call('XDEL', log, entry.id)
+  redis.call('HDEL', index, entry.key)
 end
 feed.head, feed.bytes = head, bytes
 store()
-return {'appended', text(head), found}
+return {'appended', text(head), found, {}}
 ";
+
+type AppendReply = (String, u64, Vec<(u64, bool, bool)>, Vec<String>);
 
 /// Returns the head, and the previous position, position and record of the entries after a position,
 /// until a budget of bytes is used. A feed that ends before that position has its head moved past it.
@@ -144,14 +181,46 @@ end
 return {text(feed.head), found}
 ";
 
-/// Extends the time to live of a feed or its tombstone.
-const KEEP_ALIVE: &str = "if feed then store_even_if_full() end";
+/// Adds or advances holds. Takes the follower and the position of each.
+const HOLD: &str = "
+redis.call('ZREM', holds, '')
+local latest = 0
+for at = 4, #ARGV, 2 do
+  local follower, position = ARGV[at], tonumber(ARGV[at + 1])
+  local current = redis.call('ZSCORE', holds, follower)
+  if not current or tonumber(current) < position then
+    redis.call('ZADD', holds, ARGV[at + 1], follower)
+  end
+  latest = math.max(latest, position)
+end
+if not feed then
+  redis.call('DEL', log, index)
+  feed = {head = math.max(now, latest + 1), bytes = 0, status = 'deleted'}
+end
+store()
+";
 
-/// Replaces a feed with a tombstone, and drops the tombstones beyond a limit that expire first.
+/// Removes the holds of the given followers.
+const RELEASE: &str = "
+for at = 4, #ARGV do redis.call('ZREM', holds, ARGV[at]) end
+if feed then store_even_if_full() end
+";
+
+/// Adds a member to a set, even if Redis is out of memory.
+const ADD_MEMBER: &str = "redis.call('SREM', KEYS[1], '') redis.call('SADD', KEYS[1], ARGV[1])";
+
+/// Creates a key, even if Redis is out of memory.
+const CREATE_KEY: &str = "redis.call('DEL', KEYS[1]) redis.call('SET', KEYS[1], '')";
+
+/// Replaces a feed with a tombstone. Of the tombstones without a hold, it drops those beyond a limit
+/// that expire first.
 const DELETE: &str = "
 if not feed or feed.status == 'deleted' then return end
 redis.call('DEL', log, index)
-local tombstones = load_all().deleted
+local tombstones = {}
+for _, other in ipairs(load_all().deleted) do
+  if other.expiry ~= never then table.insert(tombstones, other) end
+end
 table.sort(tombstones, function(a, b) return a.expiry > b.expiry end)
 for at = tonumber(ARGV[4]), #tombstones do redis.call('HDEL', feeds, tombstones[at].name) end
 feed.bytes, feed.status = 0, 'deleted'
@@ -171,19 +240,23 @@ return found
 /// can append to and read them.
 pub(crate) struct RedisFeeds {
     pub connection: RedisConnection,
-    /// Time without a write after which a feed expires.
+    /// Time without a write after which a feed without holds expires.
     pub time_to_live: Duration,
 }
 
 impl RedisFeeds {
     fn script(&self, body: &str, feed: &FeedId) -> Cmd {
-        let feeds = feeds_key(&feed.tenant);
-        let [log, index] = ["log", "index"].map(|part| format!("{feeds}:{}:{part}", feed.name));
+        let [log, index, holds] = ["log", "index", "holds"].map(|part| part_key(feed, part));
         let mut script = cmd("EVAL");
         script.arg([TENANT_PRELUDE, FEED_PRELUDE, body].concat());
-        script.arg(3).arg(feeds).arg(log).arg(index).arg(feed.name.as_str());
+        script.arg(4).arg(feeds_key(&feed.tenant)).arg(log).arg(index).arg(holds);
+        script.arg(feed.name.as_str());
         script.arg(self.time_to_live.as_millis() as u64).arg(ENTRY_OVERHEAD_BYTES);
         script
+    }
+
+    fn strings(&mut self, command: &Cmd) -> Result<Vec<String>, FeedError> {
+        Ok(parse_reply(self.connection.query(command)?)?)
     }
 }
 
@@ -200,11 +273,16 @@ impl FeedLog for RedisFeeds {
             script.arg(&key.to_le_bytes()[..]).arg(&content_digest.to_le_bytes()[..]).arg(record);
         }
 
-        let (status, head, found): (String, u64, Vec<(u64, bool, bool)>) =
+        let (status, head, found, behind): AppendReply =
             parse_reply(self.connection.write(&script)?)?;
         match status.as_str() {
             "too_many" => return Err(FeedError::TooMany(feed.name.clone())),
             "over_quota" => return Err(FeedError::OverQuota { max_bytes }),
+            "too_large" => return Err(FeedError::TooLarge),
+            "held" => {
+                let followers = parse_followers(&behind)?;
+                return Err(FeedError::Held { through: FeedPosition(head), followers });
+            }
             _ => {}
         }
 
@@ -246,8 +324,49 @@ impl FeedLog for RedisFeeds {
         Ok(states.into_iter().map(head).collect())
     }
 
-    fn keep_alive(&mut self, feed: &FeedId) -> Result<(), FeedError> {
-        self.connection.query(&self.script(KEEP_ALIVE, feed))?;
+    fn hold(&mut self, feed: &FeedId, holds: &[Hold]) -> Result<(), FeedError> {
+        let mut add_tenant = script(ADD_MEMBER, &[TENANTS_KEY.to_owned()]);
+        add_tenant.arg(feed.tenant.as_str());
+        let mut add_holds = self.script(HOLD, feed);
+        for Hold { follower, position } in holds {
+            add_holds.arg(member(follower)).arg(position.0);
+        }
+
+        for reply in self.connection.write_all(&[add_tenant, add_holds])? {
+            reply?;
+        }
+        Ok(())
+    }
+
+    fn release(&mut self, feed: &FeedId, followers: &[FollowerId]) -> Result<(), FeedError> {
+        let mut script = self.script(RELEASE, feed);
+        self.connection.query(script.arg(Vec::from_iter(followers.iter().map(member))))?;
+        Ok(())
+    }
+
+    fn followers(&mut self) -> Result<BTreeMap<FeedId, Vec<FollowerId>>, FeedError> {
+        let mut followers = BTreeMap::new();
+        for tenant in self.strings(cmd("SMEMBERS").arg(TENANTS_KEY))? {
+            let tenant = Tenant::new(&tenant);
+            for name in self.strings(cmd("HKEYS").arg(feeds_key(&tenant)))? {
+                let feed = FeedId { tenant: tenant.clone(), name: parse_name(&name)? };
+                let holds = part_key(&feed, "holds");
+                let members = self.strings(cmd("ZRANGE").arg(holds).arg(0).arg(-1))?;
+                if !members.is_empty() {
+                    followers.insert(feed, parse_followers(&members)?);
+                }
+            }
+        }
+        Ok(followers)
+    }
+
+    fn has_unknown_followers(&mut self) -> Result<bool, FeedError> {
+        let reply = self.connection.query(cmd("EXISTS").arg(FOLLOWERS_KNOWN_KEY))?;
+        Ok(!parse_reply::<bool>(reply)?)
+    }
+
+    fn mark_followers_known(&mut self) -> Result<(), FeedError> {
+        self.connection.query(&script(CREATE_KEY, &[FOLLOWERS_KNOWN_KEY.to_owned()]))?;
         Ok(())
     }
 
@@ -257,20 +376,46 @@ impl FeedLog for RedisFeeds {
         let mut found: Vec<(String, u64, u64)> = parse_reply(self.connection.query(&script)?)?;
         found.sort();
         let summaries = found.into_iter().map(|(name, head, bytes)| {
-            let feed = FeedName::new(&name)
-                .ok_or_else(|| FeedError::Store(format!("invalid feed name `{name}`")))?;
-            Ok(FeedSummary { feed, position: FeedPosition(head), bytes })
+            Ok(FeedSummary { feed: parse_name(&name)?, position: FeedPosition(head), bytes })
         });
         summaries.collect()
     }
 
     fn delete(&mut self, feed: &FeedId) -> Result<(), FeedError> {
         let mut script = self.script(DELETE, feed);
-        self.connection.query(script.arg(MAX_TOMBSTONES))?;
+        self.connection.write(script.arg(MAX_TOMBSTONES))?;
         Ok(())
     }
 }
 
 fn feeds_key(tenant: &Tenant) -> String {
     format!("weir:feeds:{}", hash_tag(tenant))
+}
+
+fn part_key(feed: &FeedId, part: &str) -> String {
+    format!("{}:{}:{part}", feeds_key(&feed.tenant), feed.name)
+}
+
+fn parse_name(name: &str) -> Result<FeedName, FeedError> {
+    FeedName::new(name).ok_or_else(|| FeedError::Store(format!("invalid feed name `{name}`")))
+}
+
+/// Returns a follower's member in the sorted set of holds.
+fn member(FollowerId { session, name }: &FollowerId) -> String {
+    format!("{session} {name}")
+}
+
+/// Returns the followers of `members`, in ascending order.
+fn parse_followers(members: &[String]) -> Result<Vec<FollowerId>, FeedError> {
+    let parse = |member: &str| {
+        let (session, name) = member.split_once(' ')?;
+        Some(FollowerId { session: session.parse().ok()?, name: SessionName::new(name)? })
+    };
+    let mut followers = vec![];
+    for member in members {
+        let invalid = || FeedError::Store(format!("invalid follower `{member}`"));
+        followers.push(parse(member).ok_or_else(invalid)?);
+    }
+    followers.sort_unstable();
+    Ok(followers)
 }

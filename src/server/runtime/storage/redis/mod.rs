@@ -9,7 +9,7 @@
 //! | `weir:owned:ADDRESS` | set: the sessions that a node has written; only a hint |
 //! | `weir:owned:none` | set: the sessions that their owners have released |
 //! | `weir:run:…` | a marker on each primary; see `redis/primaries.rs` |
-//! | `weir:feeds:…` | feeds; see `redis/feeds.rs` |
+//! | `weir:feed…` | feeds; see `redis/feeds.rs` |
 //! | `weir:names:…` | session names; see `redis/names.rs` |
 //! | `weir:agents:TENANT` | hash: the public keys of agents, by name |
 //!
@@ -273,8 +273,8 @@ impl Storage for RedisStorage {
         Ok(())
     }
 
-    fn feeds(&self, _: &Clock, time_to_live: Duration) -> Option<Box<dyn FeedLog>> {
-        Some(Box::new(RedisFeeds { connection: self.connection.duplicate(), time_to_live }))
+    fn feeds(&self, _: &Clock, time_to_live: Duration) -> Box<dyn FeedLog> {
+        Box::new(RedisFeeds { connection: self.connection.duplicate(), time_to_live })
     }
 
     fn lease(&self) -> Option<Duration> {

@@ -81,6 +81,9 @@ pub(super) fn decode_feed_batch(bytes: &[u8]) -> Result<FeedBatch, RecordError> 
         is_deleted: batch.is_deleted,
         written_at: batch.written_at,
         entries: entries.collect(),
+        holds: vec![],
+        released: vec![],
+        has_unknown_followers: true,
     })
 }
 
