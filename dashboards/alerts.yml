@@ -36,7 +36,7 @@ groups:
       - alert: WeirUpdatesRejected
         expr: |
           (
-            sum by (job) (rate(weir_updates_rejected_total{reason=~"too-many-updates|too-many-sessions|insufficient-memory|busy|store-unavailable|store-full|lease-expired|owner-unreachable|outcome-unknown|internal-error"}[5m]))
+            sum by (job) (rate(weir_updates_rejected_total{reason=~"too-many-updates|follower-behind|too-many-sessions|insufficient-memory|busy|store-unavailable|store-full|lease-expired|owner-unreachable|outcome-unknown|internal-error"}[5m]))
             > 0.1
           )
           / (sum by (job) (rate(weir_updates_accepted_total[5m])) + sum by (job) (rate(weir_updates_rejected_total[5m])))
