@@ -3,7 +3,7 @@
 name: the store fills up
 time_limit: 20 s
 nodes: 3
-node: { store: { latency: 500us, capacity: 18000, lease: 300 ms } }
+node: { store: { latency: 500us, capacity: 23000, lease: 300 ms } }
 sessions:
   - name: large
     system: { kind: resistor_grid, side: 15 }
