@@ -22,6 +22,7 @@ pub(crate) mod recording;
 pub(crate) mod replacements;
 pub(crate) mod reports;
 pub(crate) mod request_memory;
+pub(crate) mod saved_stores;
 pub(crate) mod server;
 pub(crate) mod specification;
 pub(crate) mod systems;

@@ -1,5 +1,5 @@
-//! Tests that data of an unknown format in Redis is refused and left as it is. `links/` covers
-//! the messages between nodes.
+//! Tests that the Redis keys of earlier versions open whole, and that data of an unknown format is
+//! refused and left as it is. `links/` covers the messages between nodes.
 
 use std::fs;
 use std::process::Command;
@@ -9,8 +9,36 @@ use weir_runtime::storage::layout::{FOLDER_LAYOUTS, REDIS_LAYOUTS};
 
 use crate::http::swarm::node::{LONG_LEASE, Node};
 use crate::support::http::client::{get, post_json, request};
+use crate::support::http::saved_stores::{Saved, assert_continues, assert_has_contents, format_16};
 use crate::support::http::upgrades::{assert_names_both_formats, future_record};
 use crate::support::redis::Redis;
+
+#[test]
+fn redis_of_format_16_opens_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::copy(format_16("dump.rdb"), folder.path().join("dump.rdb")).unwrap();
+    // A Redis that starts with a log ignores the dump.
+    let settings = ["--dir", folder.path().to_str().unwrap(), "--appendonly", "no"];
+    let redis = Redis::with_settings(settings.map(String::from).to_vec());
+    redis.command(&["CONFIG", "SET", "appendonly", "yes"]);
+
+    let node = Node::start(&redis, "");
+    assert_has_contents(node.address, Saved::Redis);
+    assert_continues(node.address);
+    assert_ne!(redis.command(&["GET", "weir:format"]).trim(), "16");
+}
+
+#[test]
+fn store_is_not_upgraded_while_a_node_of_the_earlier_version_runs() {
+    let redis = Redis::start();
+    let _earlier = Node::start(&redis, LONG_LEASE);
+    redis.command(&["SET", "weir:format", "16"]);
+
+    let arguments = ["serve", "--port", "0", "--parent", "0", "--store", &redis.address()];
+    let output = Command::new(env!("CARGO_BIN_EXE_weir")).args(arguments).output().unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert_eq!(redis.command(&["GET", "weir:format"]).trim(), "16");
+}
 
 #[test]
 fn server_marks_its_store_and_refuses_one_of_another_format() {

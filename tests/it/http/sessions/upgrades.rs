@@ -1,4 +1,5 @@
-//! Tests that stored data in an unknown format is refused and left as it is.
+//! Tests that the stores of earlier versions open whole, and that data in an unknown format is refused
+//! and left as it is.
 
 use std::fs;
 use std::time::Duration;
@@ -10,7 +11,38 @@ use weir_runtime::ledger::Ledger;
 use weir_runtime::storage::folder::FolderStorage;
 use weir_runtime::storage::{Storage, StorageWrite};
 
+use crate::support::http::process::Process;
+use crate::support::http::saved_stores::{
+    Saved, assert_continues, assert_has_contents, copy_folder, format_16,
+};
 use crate::support::http::upgrades::{assert_names_both_formats, future_record};
+
+#[test]
+fn folder_of_format_16_opens_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    copy_folder(&format_16("folder"), folder.path());
+    let start = || Process::start(&["--store", folder.path().to_str().unwrap()]);
+
+    let mut server = start();
+    assert_has_contents(server.address, Saved::Folder);
+    // The version that wrote it must refuse it from now on.
+    assert_ne!(fs::read_to_string(folder.path().join("format")).unwrap().trim(), "16");
+
+    server.kill();
+    let server = start();
+    assert_has_contents(server.address, Saved::Folder);
+    assert_continues(server.address);
+}
+
+#[test]
+fn backup_from_format_16_restores_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    let backup = format_16("backup.weir");
+    let [folder_path, backup] = [folder.path(), &backup].map(|path| path.to_str().unwrap());
+    let server = Process::start(&["--store", folder_path, "--restore", backup]);
+    assert_has_contents(server.address, Saved::Backup);
+    assert_continues(server.address);
+}
 
 #[test]
 fn folder_with_sessions_but_no_format_is_refused() {

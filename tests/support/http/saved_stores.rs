@@ -1,0 +1,191 @@
+//! The stores that earlier versions have saved, and the check that a server has all of one.
+//!
+//! They are in `tests/it/cases/stores`, and are never regenerated. `expected.json` has what the version
+//! that saved them reported.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use super::client::{Response, get, post_json};
+use crate::support::wait::eventually;
+
+const NAMES: [&str; 4] = ["named", "network", "agents", "follower"];
+
+/// The forms in which a store is saved. Each has the same sessions.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Saved {
+    Folder,
+    Redis,
+    Backup,
+}
+
+pub(crate) fn format_16(file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/cases/stores/format-16").join(file)
+}
+
+pub(crate) fn copy_folder(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let target = to.join(entry.file_name());
+        if entry.path().is_dir() {
+            copy_folder(&entry.path(), &target);
+        } else {
+            fs::copy(entry.path(), target).unwrap();
+        }
+    }
+}
+
+/// Asserts that the server has every session as it was saved. This changes none of them.
+pub(crate) fn assert_has_contents(server: SocketAddr, saved: Saved) {
+    let expected = expected(saved);
+    let contents = &expected["contents"];
+
+    for (kind, id) in expected["ids"].as_object().unwrap() {
+        let id = match saved {
+            Saved::Backup if kind == "plain" => restored_id_of_unnamed(server),
+            _ => id.as_str().unwrap().to_owned(),
+        };
+        let x = read(server, &format!("sessions/{id}/solution?settled=1")).json()["x"].take();
+        assert_close(&x, &contents[format!("{kind}: x")]);
+
+        let export = export(server, &id);
+        for field in ["name", "persistent", "matrix", "b", "network", "feeds", "reports", "options"]
+        {
+            assert_contains(&export[field], &contents[format!("{kind}: {field}")]);
+        }
+    }
+    assert_eq!(read(server, "sessions/deleted").status, 404);
+
+    // A backup has neither the registered keys nor the feeds, and its versions start over.
+    if saved != Saved::Backup {
+        let agents = read(server, "swarm/agents").json();
+        assert_eq!(agents["agents"][0]["public_key"], contents["registered keys"]["signer"]);
+        assert!(read(server, "feeds").json()["feeds"][0]["bytes"].as_u64() > Some(0));
+        let version = &expected["version_of_named"];
+        assert_eq!(
+            read(server, &format!("sessions/named/solution?at_least={version}")).status,
+            200
+        );
+    }
+}
+
+/// Asserts that retries are recognized, and that reports and feeds continue from the saved state.
+pub(crate) fn assert_continues(server: SocketAddr) {
+    let post = |path: &str, body: &Value| {
+        let response = post_json(server, &format!("/api/v1/{path}"), &body.to_string());
+        assert_eq!(response.status, 200, "{path}: {body}");
+        response.json()
+    };
+    for creation in creations() {
+        post("sessions", &creation);
+    }
+
+    let mut keyed = json!({
+        "source_node": "meter", "sequence": 1, "delta_costs": {"indices": [0], "values": [0.25]}
+    });
+    assert_eq!(post("sessions/named/costs", &keyed)["status"], "duplicate");
+
+    // The saved reports are 4, 5 and 1e6.
+    let costs = json!({"indices": [0], "values": [3]});
+    let report = json!({"type": "cost_report", "node_id": "west", "local_costs": costs});
+    post("sessions/agents/costs", &report);
+    assert_eq!(export(server, "agents")["b"][0], 4.5);
+
+    keyed["feed"] = json!("prices");
+    post("swarm/costs", &keyed);
+    post("swarm/costs", &json!({"feed": "prices", "delta_costs": {"indices": [1], "values": [1]}}));
+    read(server, "sessions/follower/solution?settled=1").json();
+    assert_eq!(export(server, "follower")["b"], json!([3.25, 3.0]));
+}
+
+/// Returns the requests that created the sessions in [`NAMES`].
+fn creations() -> [Value; 4] {
+    let pair = |name: &str, options: Value| {
+        let matrix = json!([[4, -1], [-1, 3]]);
+        json!({"session_id": name, "matrix": matrix, "vector": [3, 2], "options": options})
+    };
+    let named = json!({
+        "session_id": "named",
+        "matrix": [[5, -1, 0], [-1, 5, -1], [0, -1, 5]],
+        "vector": [1, 2, 3],
+        "options": {
+            "persistent": true, "method": "cg", "tolerance": 1e-11, "verification_interval": 40
+        },
+    });
+    let network = json!({
+        "session_id": "network",
+        "labels": ["plant", "city", "mill"],
+        "vector": [0, -90, -20],
+        "ground": ["plant"],
+        "edges": {
+            "name": ["L1", "L2", "L3"],
+            "from": ["plant", "plant", "mill"],
+            "to": ["city", "mill", "city"],
+            "weight": [10, 10, 5],
+            "limit": [60, 60, 30],
+        },
+        "options": {"persistent": true},
+    });
+    let agents = pair("agents", json!({"persistent": true, "cost_aggregation": "median"}));
+    let follower = pair("follower", json!({"persistent": true, "feeds": ["prices"]}));
+    [named, network, agents, follower]
+}
+
+fn expected(saved: Saved) -> Value {
+    let mut all: Value =
+        serde_json::from_slice(&fs::read(format_16("expected.json")).unwrap()).unwrap();
+    let key = match saved {
+        Saved::Folder => "folder",
+        Saved::Redis => "redis",
+        Saved::Backup => "backup",
+    };
+    all[key].take()
+}
+
+fn restored_id_of_unnamed(server: SocketAddr) -> String {
+    let listed = read(server, "sessions").json();
+    let sessions = listed["sessions"].as_array().unwrap();
+    let mut ids = sessions.iter().map(|session| session["session_id"].as_str().unwrap());
+    ids.find(|id| !NAMES.contains(id)).unwrap().to_owned()
+}
+
+/// Retries while the session is being taken over.
+fn read(server: SocketAddr, path: &str) -> Response {
+    eventually(path, || {
+        Some(get(server, &format!("/api/v1/{path}"))).filter(|response| response.status != 503)
+    })
+}
+
+fn export(server: SocketAddr, session: &str) -> Value {
+    let text = read(server, &format!("sessions/{session}/export")).text();
+    serde_json::from_str(text.lines().nth(1).unwrap()).unwrap()
+}
+
+#[track_caller]
+fn assert_close(found: &Value, expected: &Value) {
+    let [found, expected] =
+        [found, expected].map(|x| serde_json::from_value::<Vec<f64>>(x.clone()).unwrap());
+    let is_close = found.iter().zip(&expected).all(|(left, right)| (left - right).abs() < 1e-7);
+    assert!(is_close && found.len() == expected.len(), "{found:?} is not {expected:?}");
+}
+
+/// Compares exactly, except that `found` may have more fields.
+#[track_caller]
+fn assert_contains(found: &Value, expected: &Value) {
+    match (found, expected) {
+        (Value::Object(_), Value::Object(fields)) => {
+            for (name, value) in fields {
+                assert_contains(&found[name], value);
+            }
+        }
+        (Value::Array(found), Value::Array(expected)) if found.len() == expected.len() => {
+            for (found, expected) in found.iter().zip(expected) {
+                assert_contains(found, expected);
+            }
+        }
+        _ => assert_eq!(found, expected),
+    }
+}
