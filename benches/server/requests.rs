@@ -72,7 +72,7 @@ pub(crate) fn persistence(requests: u32) {
     let redis = Process::redis();
     let servers = [
         ("no store", Process::weir(&["--store", "none"])),
-        ("embedded store, sync", Process::weir(&["--store", path, "--durability", "sync"])),
+        ("embedded store, sync", Process::weir(&["--store", path])),
         ("Redis", Process::weir(&["--store", &redis.redis_url()])),
     ];
     let contenders = servers.iter().map(|(name, server)| {

@@ -1,10 +1,10 @@
-//! Tests of a store outage: sessions keep running, report the loss of durability, and are persisted
+//! Tests of a store outage: sessions keep running, acknowledge no update, and are persisted
 //! in full when the store recovers.
 
 use std::sync::atomic::Ordering;
 
 use weir_node::{NewSession, Node, NodeParts};
-use weir_policy::durability::{Durability, Persistence};
+use weir_policy::durability::Persistence;
 use weir_policy::ids::SystemVersion;
 use weir_protocol::storage::record::{SessionRecord, updates_from_bytes};
 use weir_protocol::stream::frame::FrameBody;
@@ -12,8 +12,7 @@ use weir_protocol::stream::options::StreamOptions;
 use weir_runtime::config::NodeConfig;
 use weir_runtime::storage::Storage;
 use weir_session::error::NodeError;
-use weir_session::messages::UpdateVerdicts;
-use weir_session::solve::{SourcedUpdate, UpdateVerdict};
+use weir_session::solve::SourcedUpdate;
 use weir_solver::advanced::{Mode, SolverExt};
 use weir_solver::{Change, Options, Solver, Update, gallery};
 use weir_stream::frame_channel::{ClientSocket, FrameReceiver};
@@ -38,7 +37,7 @@ async fn wait_for_durability(frames: &mut FrameReceiver, expected: bool) -> Opti
 async fn session_survives_store_outage_and_is_fully_persisted_again() {
     let directory = tempfile::tempdir().unwrap();
     let storage = SharedStorage::in_folder(directory.path());
-    let config = NodeConfig { durability: Durability::Sync, ..NodeConfig::for_cores(2) };
+    let config = NodeConfig::for_cores(2);
     let node = Node::launch_with(
         &config,
         NodeParts { storage: Some(Box::new(storage.clone())), ..NodeParts::default() },
@@ -56,44 +55,40 @@ async fn session_survives_store_outage_and_is_fully_persisted_again() {
     let opened = opened.await.unwrap();
     let session = opened.session;
     let mut frames = opened.frames.unwrap();
-    let mut version = 0;
-    let mut add = async |row: usize| {
+    let add = async |row: usize| {
         let mut changes = Update::default();
         changes.edit_b(row, Change::Add(1.5), None);
-        b[row] += 1.5;
-        version += 1;
         let update = SourcedUpdate::new(changes, None);
-        let reply: UpdateVerdicts = node.apply_updates(session, vec![update]).await.unwrap();
-        let system_version = SystemVersion(version);
-        assert_eq!(reply.verdicts, [UpdateVerdict::Accepted { system_version }]);
-        reply.persistence
+        node.apply_updates(session, vec![update]).await.map(|reply| reply.persistence)
     };
     let is_failing = async || node.health().await.unwrap().store.unwrap().failing;
 
-    assert_eq!(add(0).await, Some(Persistence::Durable));
+    assert_eq!(add(0).await, Ok(Some(Persistence::Durable)));
     assert!(!is_failing().await);
     storage.is_full.store(true, Ordering::Relaxed);
-    for row in 1..4 {
-        assert_eq!(add(row).await, Some(Persistence::NotDurable));
+    assert_eq!(add(1).await, Err(NodeError::InDoubt));
+    for row in 2..4 {
+        assert!(matches!(add(row).await, Err(NodeError::Store(_))));
     }
     let detail = wait_for_durability(&mut frames, false).await.unwrap();
     assert!(detail.contains("no space left on device"), "{detail}");
     assert!(is_failing().await);
     storage.is_full.store(false, Ordering::Relaxed);
     assert_eq!(wait_for_durability(&mut frames, true).await, None);
-    assert_eq!(add(4).await, Some(Persistence::Durable));
+    assert_eq!(add(4).await, Ok(Some(Persistence::Durable)));
     assert!(!is_failing().await);
 
     let stored = storage.clone().acquire(session, false).unwrap().acquired().unwrap();
     let record = SessionRecord::from_bytes(session, &stored.checkpoint).unwrap();
     assert_eq!(
         record.checkpoint.version,
-        SystemVersion(4),
-        "the checkpoint includes the updates from the outage"
+        SystemVersion(2),
+        "the checkpoint includes the update in doubt, and no rejected one"
     );
     let [update] = &stored.updates[..] else { panic!("{} records", stored.updates.len()) };
-    assert_eq!(updates_from_bytes(session, update).unwrap().updates[0].version, SystemVersion(5));
-    b[4] -= 1.5;
+    assert_eq!(updates_from_bytes(session, update).unwrap().updates[0].version, SystemVersion(3));
+    b[0] += 1.5;
+    b[1] += 1.5;
     assert_eq!(record.checkpoint.b, b);
 
     storage.is_full.store(true, Ordering::Relaxed);

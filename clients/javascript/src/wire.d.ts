@@ -1144,7 +1144,7 @@ export interface components {
             system_version?: components["schemas"]["SystemVersion"];
             position?: components["schemas"]["FeedPosition"];
             /** @enum {string} */
-            durability?: "durable" | "pending" | "not_durable";
+            durability?: "durable" | "pending";
             /** Format: int64 */
             durable_within_ms?: number;
             problem?: components["schemas"]["Problem"];
@@ -2216,7 +2216,7 @@ export interface components {
             gaps: number;
         };
         /** @enum {string} */
-        SessionDurability: "durable" | "pending" | "not_durable";
+        SessionDurability: "durable" | "pending";
         /** @description What a session has besides `A` and `b`. */
         NetworkStatus: {
             /** @description Whether the unknowns have labels. */
@@ -3251,7 +3251,7 @@ export interface components {
             system_version?: components["schemas"]["SystemVersion"];
             position?: components["schemas"]["FeedPosition"];
             /** @enum {string} */
-            durability?: "durable" | "pending" | "not_durable";
+            durability?: "durable" | "pending";
             /** Format: int64 */
             durable_within_ms?: number;
             problem?: components["schemas"]["Problem"];
@@ -4132,7 +4132,7 @@ export interface components {
             system_version?: components["schemas"]["SystemVersion"];
             position?: components["schemas"]["FeedPosition"];
             /** @enum {string} */
-            durability?: "durable" | "pending" | "not_durable";
+            durability?: "durable" | "pending";
             /** Format: int64 */
             durable_within_ms?: number;
             problem?: components["schemas"]["Problem"];

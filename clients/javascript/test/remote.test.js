@@ -325,7 +325,7 @@ test('a lost update fails every call until the system is replaced', async t => {
   const live = await weir.connect(first.url).live(A, b, { name: 'grid' });
   await first.stop('SIGTERM');
 
-  const second = await restart(t, first, [...flags, '--durability-interval', '10s']);
+  const second = await restart(t, first, [...flags, '--durability', 'interval', '--durability-interval', '10s']);
   const states = live.states();
   await next(states);
   await live.add(0, 2);

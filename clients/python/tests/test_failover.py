@@ -120,7 +120,7 @@ def cluster(redis: str, tmp_path: Path) -> Iterator[Cluster]:
 def behind_nginx(tmp_path: Path) -> Iterator[tuple[SharedServer, weir.server.Server]]:
     """A server that persists its updates late, and a client from which nginx hides its restarts."""
     store = tmp_path / "store"
-    with SharedServer(store, "--durability-interval", "1s") as server:
+    with SharedServer(store, "--durability", "interval", "--durability-interval", "1s") as server:
         nginx = Nginx(tmp_path, [server])
         yield server, weir.connect(nginx.url, context=nginx.context)
         nginx.stop()

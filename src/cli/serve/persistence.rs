@@ -51,7 +51,7 @@ pub(crate) struct PersistenceArguments {
     lease: Duration,
     /// Durability mode: sync persists an update before acknowledging it; interval persists it
     /// within --durability-interval afterward
-    #[arg(long, value_name = "MODE", default_value = "interval", env = "WEIR_DURABILITY")]
+    #[arg(long, value_name = "MODE", default_value = "sync", env = "WEIR_DURABILITY")]
     durability: DurabilityMode,
     /// Maximum time between acknowledging an update and persisting it, in interval mode
     #[arg(long, value_name = "DURATION", default_value = "50ms", value_parser = parse_limit, env = "WEIR_DURABILITY_INTERVAL")]

@@ -89,7 +89,7 @@ impl StoreHandle {
         let health = Arc::clone(&self.health);
         let admits_updates = move |session, now: Moment| {
             let has_lease = health.outdated_for(now.since(Moment::default())).is_none();
-            has_lease && !health.is_full(Some(session))
+            has_lease && health.check_writable(Some(session)).is_ok()
         };
         StoreLink {
             admits_updates: Box::new(admits_updates),
@@ -105,16 +105,11 @@ impl StoreHandle {
         lock(&self.unreadable)
     }
 
-    /// Returns whether writes must be durable before they are acknowledged.
-    pub(crate) fn is_sync(&self) -> bool {
-        self.durability == Durability::Sync
-    }
-
     /// Returns whether a deletion must be committed before it is acknowledged. This holds for
     /// synchronous durability, so that a restart cannot bring the session back, and for a shared
     /// store, where another node may own the session.
     pub(crate) fn flushes_deletes(&self) -> bool {
-        self.is_sync() || self.is_shared
+        self.durability == Durability::Sync || self.is_shared
     }
 }
 

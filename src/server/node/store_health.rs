@@ -1,6 +1,6 @@
 //! What a node knows about its store: whether it works, and which nodes share it.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::mem::discriminant;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,7 +14,10 @@ use weir_runtime::event::Event;
 use weir_runtime::moment::Moment;
 use weir_runtime::recorder::Recorder;
 use weir_runtime::seeded_bug::SeededBug;
-use weir_runtime::storage::{Contact, LeaseRenewal, NodeAddress, Peer, StorageError};
+use weir_runtime::storage::{
+    Contact, LeaseRenewal, NodeAddress, Peer, StorageError, WriteFailures,
+};
+use weir_session::error::NodeError;
 
 use crate::takeovers::RecentTakeovers;
 
@@ -33,8 +36,8 @@ pub(crate) struct StoreHealth {
     membership: Mutex<Option<Membership>>,
     /// Whether the last lease renewal found the store full.
     is_full: AtomicBool,
-    /// The sessions whose last write did not fit into the store.
-    oversized: Mutex<BTreeSet<SessionId>>,
+    /// The sessions whose last write has failed.
+    failed_writes: Mutex<WriteFailures>,
 }
 
 /// The current reasons why the store is not working.
@@ -134,14 +137,22 @@ impl StoreHealth {
         environment.has_seeded_bug(SeededBug::ContinuesAlone) && self.find_peer(|_| true).is_none()
     }
 
-    /// Returns whether the store has no room for new sessions, or for writes of `session`.
-    pub(crate) fn is_full(&self, session: Option<SessionId>) -> bool {
-        self.is_full.load(Ordering::Relaxed)
-            || session.is_some_and(|session| self.oversized().contains(&session))
+    /// Fails if the store is known to reject new sessions, or the writes of `session`. An unreachable
+    /// shared store does not count: updates wait for it, until the node's lease expires.
+    pub(crate) fn check_writable(&self, session: Option<SessionId>) -> Result<(), NodeError> {
+        if self.is_full.load(Ordering::Relaxed) {
+            return Err(NodeError::StoreFull);
+        }
+        match session.and_then(|session| self.failed_writes().get(&session).cloned()) {
+            Some(StorageError::Full) => Err(NodeError::StoreFull),
+            Some(error @ StorageError::Failed(_)) => Err(NodeError::Store(error)),
+            Some(StorageError::Partitioned(_) | StorageError::DataLost | StorageError::Fenced)
+            | None => Ok(()),
+        }
     }
 
-    pub(crate) fn oversized(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
-        self.oversized.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn failed_writes(&self) -> MutexGuard<'_, WriteFailures> {
+        self.failed_writes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Applies `action` to the state of the lease. Returns `None` before the first renewal.

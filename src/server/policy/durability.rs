@@ -2,7 +2,7 @@
 //! numbered, and when to retry or write a checkpoint.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -29,37 +29,47 @@ impl Durability {
     }
 }
 
-/// Whether an accepted update would survive a restart.
+/// From when an accepted update survives a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Persistence {
     Durable,
     /// The update will be durable within this time, unless the store fails first.
     DurableWithin(Duration),
-    /// The store has failed. The update is applied, but only in memory.
-    NotDurable,
 }
 
-/// The start time of the store's current operation, shared so that other threads can detect a
-/// stalled store before they promise durability. Times are measured from the node's start.
+/// The start time of the store's current operation, and whether its writes fail. It is shared so that
+/// other threads can detect a stalled or failing store before they promise durability. Times are
+/// measured from the node's start.
 #[derive(Debug, Clone, Default)]
-pub struct StoreActivity(Arc<AtomicU64>);
+pub struct StoreActivity {
+    busy_since: Arc<AtomicU64>,
+    is_failing: Arc<AtomicBool>,
+}
 
 impl StoreActivity {
     /// The value while no operation runs. Any other is the start time in nanoseconds, plus 1.
     const IDLE: u64 = 0;
 
     pub fn begin(&self, now: Duration) {
-        self.0.store(now.as_nanos() as u64 + 1, Ordering::Relaxed);
+        self.busy_since.store(now.as_nanos() as u64 + 1, Ordering::Relaxed);
     }
 
     pub fn end(&self) {
-        self.0.store(Self::IDLE, Ordering::Relaxed);
+        self.busy_since.store(Self::IDLE, Ordering::Relaxed);
+    }
+
+    pub fn set_failing(&self, is_failing: bool) {
+        self.is_failing.store(is_failing, Ordering::Relaxed);
+    }
+
+    pub fn is_failing(&self) -> bool {
+        self.is_failing.load(Ordering::Relaxed)
     }
 
     /// Returns whether the store has been busy with its current operation for longer than `limit`,
     /// which indicates a stall.
     pub fn exceeds(&self, limit: Duration, now: Duration) -> bool {
-        let since = self.0.load(Ordering::Relaxed);
+        let since = self.busy_since.load(Ordering::Relaxed);
         since != Self::IDLE && now.saturating_sub(Duration::from_nanos(since)) > limit
     }
 }
@@ -96,9 +106,9 @@ pub fn epoch_of(number: u64) -> u64 {
 pub const RETRY_DELAY_WITH_WAITERS: Duration = Duration::from_secs(1);
 
 /// Returns the delay before retrying a store after `failures` consecutive failures: exponential
-/// backoff from 1 s to 30 s.
+/// backoff from 1 s to 4 s. Updates are rejected meanwhile, so it grows no further.
 pub fn retry_backoff(failures: u32) -> Duration {
-    Duration::from_secs(1 << failures.saturating_sub(1).min(5)).min(Duration::from_secs(30))
+    Duration::from_secs(1 << failures.saturating_sub(1).min(2))
 }
 
 /// Returns whether to replace a log of `logged_bytes` with a checkpoint of about
@@ -114,10 +124,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn epochs_are_disjoint_and_backoff_is_capped_at_30_seconds() {
+    fn epochs_are_disjoint_and_backoff_is_capped_at_4_seconds() {
         assert_eq!(epoch_start(2) - epoch_start(1), EPOCH_SIZE);
         assert!(epoch_start(900_000) < 1 << 53);
         let delays = [1, 2, 3, 5, 6, 40].map(|failures| retry_backoff(failures).as_secs());
-        assert_eq!(delays, [1, 2, 4, 16, 30, 30]);
+        assert_eq!(delays, [1, 2, 4, 4, 4, 4]);
     }
 }

@@ -102,7 +102,7 @@ impl NodeConfig {
             ended_session_retention: Duration::from_secs(600),
             linger: Duration::from_secs(60),
             agents: None,
-            durability: Durability::Interval(Duration::from_millis(50)),
+            durability: Durability::Sync,
             drain_timeout: Duration::from_secs(30),
         }
     }

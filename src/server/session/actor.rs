@@ -304,7 +304,7 @@ impl Session {
     fn certify(&self, message: ToCoordinator) {
         match (&self.links.coordinator, message) {
             (Some(coordinator), message) => coordinator.do_send(message),
-            (None, ToCoordinator::Request(request, _)) => {
+            (None, ToCoordinator::Request(request, ..)) => {
                 drop(request.reply_to.send(Err(NodeError::NotCertified)))
             }
             (None, _) => {}

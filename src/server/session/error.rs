@@ -84,7 +84,7 @@ pub enum NodeError {
 
     // The store.
     #[error(
-        "cannot read from the store ({0}); retry later, and if this persists, check the server's \
+        "cannot access the store ({0}); retry later, and if this persists, check the server's \
          `--store`"
     )]
     Store(#[from] StorageError),
@@ -92,7 +92,7 @@ pub enum NodeError {
     StoreUnavailable,
     #[error("the store is full, so nothing was created or applied")]
     StoreFull,
-    /// The store failed, and another node may take over the session without these updates.
+    /// The updates are applied in memory, but the store has failed, so they may or may not survive.
     #[error("the store is unavailable, so the outcome of these updates is unknown")]
     InDoubt,
     #[error(transparent)]
@@ -313,7 +313,7 @@ impl From<NodeError> for Problem {
                 temporary(Kind::TooManyUpdates, SHORT_RETRY)
             }
             Error::StoreFull => problem(Kind::StoreFull)
-                .with_hint("delete sessions or feeds, or raise `maxmemory` in Redis"),
+                .with_hint("delete sessions or feeds, free disk space, or raise `maxmemory` in Redis"),
             Error::Store(StorageError::Full)
             | Error::ImportFailed(StorageError::Full)
             | Error::Feed(FeedError::Full) => Error::StoreFull.into(),

@@ -31,7 +31,6 @@ impl Labeled for UpdateVerdicts {
         let persistence = self.persistence.map(|persistence| match persistence {
             Persistence::Durable => "durable".to_owned(),
             Persistence::DurableWithin(_) => "not yet durable".to_owned(),
-            Persistence::NotDurable => "not durable".to_owned(),
         });
         Label::new("Verdicts").detail(Vec::from_iter(verdicts.chain(persistence)).join(", "))
     }

@@ -454,9 +454,10 @@ pub enum ToCoordinator {
     /// Gives the consensus coordinator an `x` that solves the current system version, for the
     /// validators to certify, and the signal that awaits their vote.
     Settled(Arc<Vec<f64>>, ConvergenceSignal),
-    /// A certificate request. While the coordinator holds the `Arc`, the session counts a waiting
-    /// client and does not become idle.
-    Request(RequestCertificate, Arc<()>),
+    /// A certificate request, with the session's version, which the coordinator may not have yet.
+    /// While the coordinator holds the `Arc`, the session counts a waiting client and does not become
+    /// idle.
+    Request(RequestCertificate, SystemVersion, Arc<()>),
     /// The session has ended. Pending requests fail with this error.
     Ended(NodeError),
 }

@@ -3,9 +3,13 @@
 //! A cluster of n nodes tolerates (n − 1) / 3 of them: one of four, or two of seven.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use weir_policy::ids::SystemVersion;
 use weir_policy::invariants::Invariant;
+use weir_protocol::stream::frame::FrameBody;
 use weir_runtime::event::Event;
+use weir_runtime::moment::Moment;
 use weir_runtime::recorder::Record;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_simulation::runner::{self, RunOutcome};
@@ -13,7 +17,7 @@ use weir_simulation::scenario::Scenario;
 use weir_simulation::scenario::faults::FaultKind;
 use weir_simulation::trace::TraceEntry;
 
-use super::run;
+use super::{frames_of, run};
 use crate::support::simulation::BYZANTINE;
 
 /// The seed of the runs with explicit faults. The times of some faults depend on it.
@@ -279,5 +283,38 @@ fn scenario_with_uncheckable_certificates_is_rejected() {
         let text = BYZANTINE.replace(valid_yaml, invalid_yaml);
         let error = Scenario::from_yaml(&text).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
+    }
+}
+
+/// The owner cannot write from 1 s to 3 s, and solves an update at 1.5 s.
+#[test]
+fn version_is_certified_only_once_it_is_durable() {
+    for fault in ["store_down", "store_hangs"] {
+        let scenario = format!(
+            "
+name: A certificate waits for the store
+time_limit: 60 s
+nodes: 4
+validators: true
+node: {{ store: {{ latency: 500us, lease: 20 s }} }}
+sessions:
+  - name: grid
+    system: {{ kind: resistor_grid, side: 3 }}
+    costs: {{ starts_at: 1500 ms, every: 1 s, updates: 1, costs: 1 }}
+faults: [{{ at: 1 s, kind: {fault}, node: 0, duration: 2 s }}]
+"
+        );
+        let outcome = run(&scenario, SEED);
+        assert_eq!(outcome.findings.violations, []);
+
+        // A certified session signals convergence when the vote is over.
+        let (certified_at, _) = frames_of(&outcome.trace, "grid")
+            .find(|(_, frame)| {
+                matches!(&frame.body, FrameBody::ConvergenceSignal(signal)
+                        if signal.settled_version == Some(SystemVersion(1)))
+            })
+            .unwrap();
+        let elapsed = certified_at.since(Moment::default());
+        assert!(elapsed >= Duration::from_secs(3), "{fault}: {elapsed:?}");
     }
 }

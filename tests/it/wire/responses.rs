@@ -79,7 +79,7 @@ fn cost_outcomes() -> Vec<(Receipt, CostOutcome)> {
         (Receipt::default(), CostOutcome::Accepted(SystemVersion(5), None)),
         (for_session, CostOutcome::Duplicate(SystemVersion(4), Some(Persistence::Durable))),
         (for_feed.clone(), CostOutcome::Published(FeedPosition(9), Some(pending))),
-        (for_feed, CostOutcome::AlreadyPublished(FeedPosition(8), Some(Persistence::NotDurable))),
+        (for_feed, CostOutcome::AlreadyPublished(FeedPosition(8), None)),
         (Receipt::default(), CostOutcome::Rejected(Box::new(problem))),
     ]
 }

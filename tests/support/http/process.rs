@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
 use serde_json::Value;
 
 use crate::support::http::curl::curl;
@@ -206,6 +206,13 @@ fn take_flag<'a>(flag: &str, arguments: &[&'a str]) -> (Option<&'a str>, Vec<&'a
     let value = arguments[index + 1];
     let other_arguments = [&arguments[..index], &arguments[index + 2..]].concat();
     (Some(value), other_arguments)
+}
+
+/// Limits the size of the files that the server writes. `None` restores the hard limit.
+pub(crate) fn limit_file_size(server: &Process, bytes: Option<u64>) {
+    let pid = Pid::from_raw(server.id().cast_signed()).unwrap();
+    let maximum = getrlimit(Resource::Fsize).maximum;
+    prlimit(Some(pid), Resource::Fsize, Rlimit { current: bytes.or(maximum), maximum }).unwrap();
 }
 
 /// Returns the peak resident memory of a process, in bytes.

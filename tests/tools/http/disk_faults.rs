@@ -141,30 +141,26 @@ mod heavy {
         let server = Process::spawn_and_await_listening(&mut command);
         let mounted = Path::new(&format!("/proc/{}/root{disk}", server.id())).to_owned();
 
-        let mut count = 0;
-        let mut durability = || {
-            count += 1;
-            let outcome = post_json(server.address, COSTS, &increment("kept").to_string()).json();
-            outcome["durability"].clone()
-        };
+        let add = || post_json(server.address, COSTS, &increment("kept").to_string()).status;
         open_counter(server.address, "kept");
         open_counter(server.address, "deleted");
 
         let filler = mounted.join("filler");
         fs::write(&filler, vec![1; 1 << 20]).unwrap_err();
-        assert_eq!(durability(), "not_durable");
+        // The first update is in doubt, and is persisted with the recovery.
+        assert_eq!([add(), add()], [503, 507]);
         let deletion = request(server.address, "DELETE /api/v1/sessions/deleted", &[], b"");
         assert_eq!(deletion.status, 204);
 
         fs::remove_file(filler).unwrap();
-        eventually("updates are durable again", || (durability() == "durable").then_some(()));
+        eventually("updates are durable again", || (add() == 200).then_some(()));
 
         // The server must not compact while its files are copied.
         server.signal(rustix::process::Signal::STOP);
         let copy = Command::new("cp").arg("-r").arg(mounted.join("store")).arg(&store).status();
         assert!(copy.unwrap().success());
         let restarted = Process::start(&store_flags(&store));
-        assert_eq!(read_counter(restarted.address, "kept"), count);
+        assert_eq!(read_counter(restarted.address, "kept"), 2);
         assert_eq!(get(restarted.address, "/api/v1/sessions/deleted").status, 404);
     }
 }

@@ -96,7 +96,6 @@ impl Node {
             imported,
         };
         let is_durable = open.checkpoint.is_some();
-        let is_persistent = open.stream.is_persistent();
 
         let session = match self.inner.directory.send(open).await? {
             Ok(session) => session,
@@ -119,7 +118,6 @@ impl Node {
             Box::pin(self.persist_import(session)).await?;
         } else if let Some(store) = &self.inner.store
             && is_durable
-            && (store.is_sync() || is_persistent)
         {
             Box::pin(self.persist_new(store, session)).await?;
         }
@@ -135,20 +133,16 @@ impl Node {
         }
     }
 
-    /// Writes the first checkpoint of a new session, and deletes the session if a shared store fails.
-    /// Other nodes would otherwise report it as missing once this node's lease has expired.
+    /// Writes the first checkpoint of a new session, and deletes the session if that fails.
     async fn persist_new(&self, store: &StoreHandle, session: SessionId) -> Result<(), NodeError> {
         // Once the session replies, it has sent its first checkpoint to the store.
         let _ = self.status_local(session).await;
 
         let error = match store.address.send(ConfirmStored(session)).await? {
+            // A session that has already ended or moved reports that itself.
+            Ok(()) | Err(StorageError::Fenced) => return Ok(()),
             Err(StorageError::Full) => NodeError::StoreFull,
-            Err(error @ StorageError::Partitioned(_)) => NodeError::Store(error),
-            // The session reports these failures itself, and continues or ends.
-            Err(StorageError::Failed(_) | StorageError::DataLost | StorageError::Fenced)
-            | Ok(()) => {
-                return Ok(());
-            }
+            Err(error) => NodeError::Store(error),
         };
         self.inner.directory.send(DeleteSession(session)).await?;
         Err(error)

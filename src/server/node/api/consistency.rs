@@ -71,9 +71,7 @@ impl Node {
     /// Fails if the store cannot accept a new session, or an update of `session`.
     pub(crate) fn check_writable(&self, session: Option<SessionId>) -> Result<(), NodeError> {
         let Some(store) = &self.inner.store else { return Ok(()) };
-        if store.health.is_full(session) {
-            return Err(NodeError::StoreFull);
-        }
+        store.health.check_writable(session)?;
         if session.is_none() && self.outdated_ms().is_some() {
             Err(NodeError::LeaseExpired)
         } else {

@@ -101,7 +101,7 @@ pub struct CostAcknowledgement<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     position: Option<FeedPosition>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(extend("enum" = ["durable", "pending", "not_durable"]))]
+    #[schemars(extend("enum" = ["durable", "pending"]))]
     durability: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     durable_within_ms: Option<u64>,
@@ -133,7 +133,6 @@ impl<'a> CostAcknowledgement<'a> {
         let (durability, delay) = match outcome.persistence() {
             Some(Persistence::Durable) => (Some("durable"), None),
             Some(Persistence::DurableWithin(delay)) => (Some("pending"), Some(delay)),
-            Some(Persistence::NotDurable) => (Some("not_durable"), None),
             None => (None, None),
         };
 

@@ -137,7 +137,7 @@ problem_kinds! {
     UpdateLost, "update-lost", 409, UpdateLost, "Update lost":
         "The version in `at_least` was acknowledged but not yet durable when the session was \
          restored after a crash or failover. The request had no effect. Resend the lost updates in \
-         order. With `--durability sync`, updates are durable before they are acknowledged.";
+         order. Without `--durability interval`, updates are durable before they are acknowledged.";
     VersionNotReached, "version-not-reached", 409, Unavailable, "Version not reached":
         "The version in `at_least` is later than the session's version on this server. The \
          request had no effect. Check that the version belongs to this session, and retry after \
@@ -224,15 +224,15 @@ problem_kinds! {
          interval. Meanwhile, sessions keep running, and their status and solution can still be \
          read.";
     StoreUnavailable, "store-unavailable", 503, Unavailable, "Store unavailable":
-        "The request needs the persistent store, for example to restore an evicted session or to \
-         complete an import or a deletion, but the store is not responding or rejects the write. \
+        "The request needs the persistent store, for example to persist an update or to \
+         restore an evicted session, but the store is not responding or rejects the write. \
          Retry after the `Retry-After` interval.";
     StoreFull, "store-full", 507, Capacity, "Store full":
-        "Redis has reached its `maxmemory`, so nothing was created or applied. Reads and \
-         deletions still work. Delete sessions or feeds, or give Redis more memory.";
+        "The disk is full, or Redis has reached its `maxmemory`, so nothing was created or applied. \
+         Reads and deletions still work. Delete sessions or feeds, or give the store more room.";
     OutcomeUnknown, "outcome-unknown", 503, Unavailable, "Update outcome unknown":
-        "The store or the session's owner did not respond in time, so the update may or may not \
-         have been applied. Retry with the same `sequence` or `update_id`, which guarantees that \
+        "The store has failed, or the session's owner did not respond in time, so the update may or \
+         may not have been applied. Retry with the same `sequence` or `update_id`, which guarantees that \
          it is applied exactly once. Without an idempotency key, a retry could apply it twice.";
     NotSessionOwner, "not-session-owner", 421, Rejected, "Session owned by another node":
         "Nodes normally forward requests to the session's owner. This request cannot be \

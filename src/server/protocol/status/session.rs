@@ -226,10 +226,8 @@ pub enum SessionState {
 #[serde(rename_all = "snake_case")]
 pub enum SessionDurability {
     Durable,
-    /// The latest updates are still being written to the store.
+    /// The latest updates have yet to be written to the store.
     Pending,
-    /// The store has failed, so updates are not being persisted.
-    NotDurable,
 }
 
 /// A shareable link to one session.

@@ -3,6 +3,9 @@
 //!
 //! A certified session signals convergence when the vote on a version is over. Nothing else waits
 //! for a vote, and no frame reports the tally of another version.
+//!
+//! A certificate outlives a crash, so it must name only a version that does too. A solution is
+//! therefore proposed only once its version is durable.
 
 use std::sync::Arc;
 
@@ -19,6 +22,7 @@ use super::State;
 use super::lifecycle::Lifecycle;
 use crate::effect::Effect;
 use crate::messages::{ClosedVote, FromCoordinator, RequestCertificate, ToCoordinator};
+use crate::update_log::StateDurability;
 
 /// A session's progress in getting its solution signed by validators: what its coordinator is
 /// waiting for, the latest voting result, and the waiting clients.
@@ -34,6 +38,7 @@ pub(crate) struct CertificationState {
     /// Whether the current `x` has already been sent to the consensus coordinator for
     /// certification.
     coordinator_has_state: bool,
+    held: Option<HeldProposal>,
     last_vote: Option<ClosedVote>,
     certified_version: Option<SystemVersion>,
     last_signal: SignalRank,
@@ -42,6 +47,18 @@ pub(crate) struct CertificationState {
     /// Counts the clients that are waiting for a certificate: the coordinator holds one clone of
     /// this `Arc` for each.
     waiters: Arc<()>,
+}
+
+/// A solution whose version is not durable yet. The session does not wait with it until it is both
+/// solved and fully persisted, which under a steady stream of updates it may never be.
+#[derive(Debug)]
+struct HeldProposal {
+    /// The write that makes the version durable.
+    ticket: u64,
+    proposal: ToCoordinator,
+    /// The later changes of the system. The coordinator proposes for the version that it has, so they
+    /// must not overtake the proposal.
+    later_changes: Vec<ToCoordinator>,
 }
 
 /// Orders convergence signals by their version, and within a version puts a converged one last.
@@ -156,7 +173,7 @@ impl State {
         if self.certification.is_some() {
             let system = LinearSystem::new(matrix.clone(), b.clone())
                 .expect("the solver has already validated the system");
-            self.effects.push(Effect::Certify(message(*version, system.into())));
+            self.send_change(message(*version, system.into()));
         }
     }
 
@@ -168,7 +185,35 @@ impl State {
             let plain =
                 updates.iter().map(|record| record.translated.as_ref().unwrap_or(&record.delta));
             let accepted = plain.cloned().collect();
-            self.effects.push(Effect::Certify(ToCoordinator::Accepted(accepted)));
+            self.send_change(ToCoordinator::Accepted(accepted));
+        }
+    }
+
+    fn send_change(&mut self, change: ToCoordinator) {
+        match self.certification.as_mut().and_then(|certification| certification.held.as_mut()) {
+            Some(held) => held.later_changes.push(change),
+            None => self.effects.push(Effect::Certify(change)),
+        }
+    }
+
+    /// Sends the held proposal if its version has become durable, and discards it if the store has
+    /// failed. Another one follows once the store has recovered.
+    pub(super) fn resume_certification(&mut self) {
+        let Some(certification) = &mut self.certification else { return };
+        let has_failed = matches!(self.log.state_durability(), StateDurability::Unknown);
+        let is_durable = |held: &HeldProposal| self.log.is_durable_through(held.ticket);
+
+        if let Some(held) = certification.held.take_if(|held| has_failed || is_durable(held)) {
+            if is_durable(&held) {
+                self.effects.push(Effect::Certify(held.proposal));
+            } else {
+                certification.coordinator_wants_state = true;
+                certification.coordinator_has_state = false;
+            }
+            self.effects.extend(held.later_changes.into_iter().map(Effect::Certify));
+        }
+        if certification.coordinator_wants_state && !certification.coordinator_has_state {
+            self.advance();
         }
     }
 
@@ -218,27 +263,42 @@ impl State {
             solve.request_publish();
         }
 
-        if certification.coordinator_wants_state && !certification.coordinator_has_state {
-            certification.coordinator_wants_state = false;
-            certification.coordinator_has_state = true;
-            let residual_norm = match solve.solver().state().settlement {
-                Some(settlement) => settlement.residual_norm,
-                None => solve.residual_and_accuracy().0,
-            };
-            let x = Arc::new(solve.solver_mut().iterate());
-            let signal = self.signal(residual_norm, Some(version));
-            self.effects.push(Effect::Certify(ToCoordinator::Settled(x, signal)));
+        let is_wanted =
+            certification.coordinator_wants_state && !certification.coordinator_has_state;
+        if !is_wanted || certification.held.is_some() {
+            return;
+        }
+        let awaited_write = match self.log.state_durability() {
+            StateDurability::Final => None,
+            StateDurability::AfterWrite { ticket } => Some(ticket),
+            StateDurability::Unknown => return,
+        };
+
+        certification.coordinator_wants_state = false;
+        certification.coordinator_has_state = true;
+        let residual_norm = match solve.solver().state().settlement {
+            Some(settlement) => settlement.residual_norm,
+            None => solve.residual_and_accuracy().0,
+        };
+        let x = Arc::new(solve.solver_mut().iterate());
+        let proposal = ToCoordinator::Settled(x, self.signal(residual_norm, Some(version)));
+        match (awaited_write, &mut self.certification) {
+            (Some(ticket), Some(certification)) => {
+                certification.held = Some(HeldProposal { ticket, proposal, later_changes: vec![] });
+            }
+            _ => self.effects.push(Effect::Certify(proposal)),
         }
     }
 
     pub(super) fn on_certificate_request(&mut self, request: RequestCertificate) {
         self.record_activity();
+        let version = self.published.system_version;
         let token = self
             .certification
             .as_ref()
             .map(|certification| Arc::clone(&certification.waiters))
             .unwrap_or_default();
-        self.effects.push(Effect::Certify(ToCoordinator::Request(request, token)));
+        self.effects.push(Effect::Certify(ToCoordinator::Request(request, version, token)));
     }
 
     pub(super) fn end_certification(&mut self) {

@@ -160,6 +160,7 @@ impl State {
             StoreEvent::Fenced => return self.on_fenced(),
         }
         self.refresh_memory();
+        self.resume_certification();
         self.advance_eviction();
     }
 
@@ -175,8 +176,8 @@ impl State {
         if is_first {
             self.record(Event::DurabilityLost { session: self.id, error: error.to_string() });
             let detail = Some(format!(
-                "writing to the store failed and will be retried: {error}; be ready to resend your \
-                 updates until `durable` is true again"
+                "writing to the store failed and will be retried: {error}; no update is \
+                 acknowledged until `durable` is true again"
             ));
             let changed = DurabilityChanged { durable: false, detail };
             self.publish(vec![FrameBody::Durability(changed)]);

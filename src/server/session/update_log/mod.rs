@@ -7,7 +7,7 @@
 //!    (`solve/updates.rs`). Replaying the accepted updates in order reproduces `A` and `b` bit for
 //!    bit.
 //! 3. It returns with a **verdict**. An accepted update is sent to the store under a ticket.
-//! 4. It is **acknowledged**: immediately, or with `sync` durability once it is persisted.
+//! 4. It is **acknowledged**: once it is persisted, or with `interval` durability immediately.
 //!
 //! A replacement of the whole system goes through the same stages, in a quantum of its own, and is
 //! sent to the store as a checkpoint. It is not dispatched until the queries that arrived before it
@@ -21,7 +21,7 @@ use std::collections::VecDeque;
 use std::mem;
 use std::time::Duration;
 
-pub(crate) use persistence::{FailureResponse, StoreEvent};
+pub(crate) use persistence::{FailureResponse, StateDurability, StoreEvent};
 use persistence::{ReplyTime, StoreState};
 use tokio::sync::oneshot;
 use weir_policy::durability::{Durability, Persistence, StoreActivity};
@@ -232,11 +232,11 @@ impl UpdateLog {
     }
 
     /// Sends the replies that were waiting for the writes up to and including `ticket`.
-    fn reply_through(&mut self, ticket: u64, persistence: Persistence, effects: &mut Vec<Effect>) {
+    fn reply_through(&mut self, ticket: u64, effects: &mut Vec<Effect>) {
         while let Some(deferred) =
             self.awaiting_store.pop_front_if(|deferred| deferred.ticket <= ticket)
         {
-            effects.push(reply(deferred.reply_to, deferred.verdicts, Some(persistence)));
+            effects.push(reply(deferred.reply_to, deferred.verdicts, Some(Persistence::Durable)));
         }
     }
 

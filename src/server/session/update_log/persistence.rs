@@ -3,9 +3,9 @@
 //! The session numbers its writes with *tickets*, from 1. The store's result for a ticket covers
 //! all earlier ones.
 //!
-//! After a failure the store has missed records, so it is sent a full checkpoint. If another node
-//! could take over the session in the meantime, acknowledgements wait for that checkpoint, for a few
-//! seconds at most.
+//! After a failure the store has missed records, so it is sent a full checkpoint. Nothing is
+//! acknowledged before that is stored. The updates in the failed write are already applied, and may
+//! or may not survive, so their senders get `InDoubt`. The node rejects later ones meanwhile.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -31,12 +31,9 @@ use crate::solve::{RecordOptions, UpdateVerdict};
 /// durability.
 const MAX_UNPERSISTED_EDITS: usize = 1 << 20;
 
-/// When a write to a shared store fails, senders that have waited this long get an error instead of
+/// When a shared store is unreachable, senders that have waited this long get an error instead of
 /// waiting for another retry. Every sender thus gets a reply within ten seconds.
 const STORE_WAIT_TIMEOUT: Duration = Duration::from_secs(4);
-
-/// While the store is full, the delay between retries grows for only this many failures.
-const MAX_FULL_BACKOFF_STEPS: u32 = 3;
 
 /// The progress of a session's writes to the store.
 pub(super) struct StoreState {
@@ -50,6 +47,8 @@ pub(super) struct StoreState {
     // Tickets. None of them exceeds `sent_ticket`.
     sent_ticket: u64,
     acked_ticket: u64,
+    /// That of the last write that has succeeded.
+    durable_ticket: u64,
     /// That of the last checkpoint sent; every later record has been sent too. `None` before the
     /// first checkpoint and after a store failure.
     checkpoint_ticket: Option<u64>,
@@ -75,9 +74,6 @@ pub(super) struct StoreState {
     /// Number of consecutive store failures.
     failures: u32,
     is_retry_scheduled: bool,
-    /// Whether acknowledgements wait for the next checkpoint, because a shared store failed or lost
-    /// the session.
-    defers_replies: bool,
 }
 
 struct PendingWrite {
@@ -108,6 +104,16 @@ pub(super) enum ReplyTime {
     AfterWrite {
         ticket: u64,
     },
+}
+
+/// Whether the session's current state would survive a crash.
+pub(crate) enum StateDurability {
+    /// It would, or the session is not persisted at all.
+    Final,
+    /// It will once the write with this ticket has succeeded.
+    AfterWrite { ticket: u64 },
+    /// The store has missed a write, and the checkpoint that makes up for it has yet to be sent.
+    Unknown,
 }
 
 /// What a session must do about a failed write.
@@ -150,15 +156,27 @@ impl UpdateLog {
         checkpoint_ticket.is_some() && acked_ticket == sent_ticket && *failures == 0
     }
 
-    /// Returns whether the session's state is durable, still being written, or not durable because
-    /// the store is failing. `None` if the session is not persisted.
+    /// Returns whether the session's state is durable or has yet to be written. `None` if the session
+    /// is not persisted.
     pub(crate) fn durability(&self) -> Option<SessionDurability> {
         self.store.durability?;
-        Some(match self.store.failures {
-            0 if self.is_fully_persisted() => SessionDurability::Durable,
-            0 => SessionDurability::Pending,
-            _ => SessionDurability::NotDurable,
-        })
+        let is_durable = self.is_fully_persisted();
+        Some(if is_durable { SessionDurability::Durable } else { SessionDurability::Pending })
+    }
+
+    pub(crate) fn state_durability(&self) -> StateDurability {
+        if self.store.durability.is_none() || self.is_fully_persisted() {
+            StateDurability::Final
+        } else if self.store.checkpoint_ticket.is_some() {
+            StateDurability::AfterWrite { ticket: self.store.sent_ticket }
+        } else {
+            StateDurability::Unknown
+        }
+    }
+
+    /// Returns whether the store has the state as of the write with this ticket.
+    pub(crate) fn is_durable_through(&self, ticket: u64) -> bool {
+        ticket <= self.store.durable_ticket
     }
 
     /// Returns whether the store has, or is about to have, a checkpoint to restore from. Updates
@@ -299,7 +317,7 @@ impl UpdateLog {
     /// Fails the replies that are waiting for another checkpoint, which an ended session will never
     /// write.
     pub(crate) fn fail_stranded(&mut self, now: Moment, effects: &mut Vec<Effect>) {
-        if self.store.defers_replies && self.store.checkpoint_ticket.is_none() {
+        if self.store.checkpoint_ticket.is_none() {
             self.fail_in_doubt(Duration::ZERO, now, effects);
         }
     }
@@ -326,70 +344,48 @@ impl UpdateLog {
 
         match result {
             Ok(()) => {
+                store.durable_ticket = store.durable_ticket.max(ticket);
                 let had_failed = is_current && store.failures > 0;
                 if is_current {
                     store.has_checkpoint = true;
                     store.failures = 0;
-                    store.defers_replies = false;
                 }
-                self.reply_through(ticket, Persistence::Durable, effects);
+                self.reply_through(ticket, effects);
                 if had_failed { StoreEvent::Recovered } else { StoreEvent::None }
             }
             Err(StorageError::Fenced) => {
                 self.fail_in_doubt(Duration::ZERO, now, effects);
                 StoreEvent::Fenced
             }
-            Err(error) => self.on_persist_failed(ticket, error, is_current, now, effects),
+            Err(error) => self.on_persist_failed(error, is_current, now, effects),
         }
     }
 
-    /// Handles a failure of the writes up to `ticket`. Unless `is_current`, a later checkpoint
-    /// supersedes them.
+    /// Handles a failed write. Unless `is_current`, an earlier failure has already been handled, or a
+    /// later checkpoint supersedes the write.
     fn on_persist_failed(
         &mut self,
-        ticket: u64,
         error: StorageError,
         is_current: bool,
         now: Moment,
         effects: &mut Vec<Effect>,
     ) -> StoreEvent {
         let store = &mut self.store;
-        // After these errors, the replies wait for a checkpoint instead of reporting `NotDurable`.
-        let defers_replies = matches!(
-            error,
-            StorageError::Partitioned(_) | StorageError::DataLost | StorageError::Full
-        );
-
-        if store.checkpoint_ticket.is_none()
-            && store.defers_replies
-            && error == StorageError::DataLost
-        {
-            // The store is reachable again.
+        if is_current {
+            store.checkpoint_ticket = None;
+        }
+        if error == StorageError::DataLost && store.checkpoint_ticket.is_none() {
+            // The store is reachable, so the checkpoint needs no delay.
             store.wants_checkpoint = true;
             return StoreEvent::DataLost;
         }
         if !is_current {
-            if !defers_replies {
-                self.reply_through(ticket, Persistence::NotDurable, effects);
-            }
             return StoreEvent::None;
         }
 
-        store.checkpoint_ticket = None;
-        store.defers_replies = defers_replies;
-        if error == StorageError::DataLost {
-            store.wants_checkpoint = true;
-            return StoreEvent::DataLost;
-        }
-
-        if !defers_replies {
-            let sent_ticket = store.sent_ticket;
-            self.reply_through(sent_ticket, Persistence::NotDurable, effects);
-        } else if error == StorageError::Full {
-            self.fail_in_doubt(Duration::ZERO, now, effects);
-        } else {
-            self.fail_in_doubt(STORE_WAIT_TIMEOUT, now, effects);
-        }
+        // A failover of a shared store takes seconds, which its senders can wait out.
+        let patience = if error.is_partitioned() { STORE_WAIT_TIMEOUT } else { Duration::ZERO };
+        self.fail_in_doubt(patience, now, effects);
         StoreEvent::Failed(error)
     }
 
@@ -400,13 +396,10 @@ impl UpdateLog {
         store.failures = store.failures.saturating_add(1);
         let was_scheduled = mem::replace(&mut store.is_retry_scheduled, true);
 
-        let backoff = if !store.defers_replies {
-            durability::retry_backoff(store.failures)
-        } else if *error == StorageError::Full {
-            // Updates are rejected meanwhile, and each attempt fills the store for a moment.
-            durability::retry_backoff(store.failures.min(MAX_FULL_BACKOFF_STEPS))
-        } else {
+        let backoff = if error.is_partitioned() {
             durability::RETRY_DELAY_WITH_WAITERS
+        } else {
+            durability::retry_backoff(store.failures)
         };
         FailureResponse { is_first, retry_after: (!was_scheduled).then_some(backoff) }
     }
@@ -433,6 +426,7 @@ impl StoreState {
             has_checkpoint: false,
             sent_ticket: 0,
             acked_ticket: 0,
+            durable_ticket: 0,
             cursor_ticket: 0,
             checkpoint_bytes: 0,
             logged_bytes: 0,
@@ -441,7 +435,6 @@ impl StoreState {
             unpersisted_edits: 0,
             failures: 0,
             is_retry_scheduled: false,
-            defers_replies: false,
         }
     }
 
@@ -456,12 +449,8 @@ impl StoreState {
         }
 
         if self.checkpoint_ticket.is_none() {
-            return if self.defers_replies {
-                // The next ticket will be the checkpoint's.
-                ReplyTime::AfterWrite { ticket: self.sent_ticket + 1 }
-            } else {
-                ReplyTime::Now(Some(Persistence::NotDurable))
-            };
+            // The next ticket will be the checkpoint's.
+            return ReplyTime::AfterWrite { ticket: self.sent_ticket + 1 };
         }
         if self.acked_ticket == self.sent_ticket {
             return ReplyTime::Now(Some(Persistence::Durable));
@@ -480,7 +469,8 @@ impl StoreState {
     fn is_keeping_up(&self, within: Duration, now: Moment) -> bool {
         let is_slow = self.store_activity.exceeds(within, now.since(Moment::default()));
         let is_overdue = |write: &PendingWrite| now.since(write.since) > within;
-        self.failures == 0 && !is_slow && !self.in_flight.front().is_some_and(is_overdue)
+        let is_failing = self.failures > 0 || self.store_activity.is_failing();
+        !is_failing && !is_slow && !self.in_flight.front().is_some_and(is_overdue)
     }
 
     /// Records a write as in flight, and returns its ticket.

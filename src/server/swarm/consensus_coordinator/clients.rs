@@ -30,6 +30,8 @@ pub(super) struct Client {
     reply: oneshot::Sender<Result<Certification, NodeError>>,
     /// The timer that answers the client when its timeout expires or it cancels the request.
     deadline: SpawnHandle,
+    /// The session's version when the request arrived. A challenger gets no earlier one.
+    arrived_at: SystemVersion,
     /// The ballot of a challenger, once a solution is available.
     pub ballot: Option<BallotId>,
     /// Keeps the session from becoming idle.
@@ -52,9 +54,13 @@ impl Client {
 }
 
 impl ConsensusCoordinator {
-    /// Returns the challengers that have no ballot yet, with their nonces.
+    /// Returns the challengers that have no ballot yet and accept the current version, with their
+    /// nonces.
     pub(super) fn nonces_without_ballot(&self) -> Vec<(ClientId, String)> {
-        let waiting = self.clients.iter().filter(|(_, client)| client.ballot.is_none());
+        let waiting = self
+            .clients
+            .iter()
+            .filter(|(_, client)| client.ballot.is_none() && client.arrived_at <= self.version);
         waiting.filter_map(|(id, client)| Some((*id, client.nonce()?.clone()))).collect()
     }
 
@@ -63,12 +69,13 @@ impl ConsensusCoordinator {
     pub(super) fn add_client(
         &mut self,
         message: RequestCertificate,
+        arrived_at: SystemVersion,
         _token: Arc<()>,
         ctx: &mut Context<Self>,
     ) {
         let RequestCertificate { mut request, reply_to: reply, cancelled } = message;
         if request.freshness == Freshness::AtLeast(None) {
-            request.freshness = Freshness::AtLeast(Some(self.version));
+            request.freshness = Freshness::AtLeast(Some(arrived_at));
         }
 
         self.last_client.0 += 1;
@@ -81,7 +88,8 @@ impl ConsensusCoordinator {
         let expiry = race(timeout, async { drop(cancelled.await) }).into_actor(self);
         let deadline =
             ctx.spawn(expiry.map(move |(), coordinator, ctx| coordinator.expire_client(id, ctx)));
-        self.clients.insert(id, Client { request, reply, deadline, ballot: None, _token });
+        self.clients
+            .insert(id, Client { request, reply, deadline, arrived_at, ballot: None, _token });
         self.respond_to_readers(ctx);
 
         let limit = if is_challenger { MAX_WAITING_CHALLENGERS } else { MAX_WAITING_READERS };

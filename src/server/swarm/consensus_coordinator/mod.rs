@@ -232,7 +232,9 @@ impl Handler<ToCoordinator> for ConsensusCoordinator {
             ToCoordinator::Accepted(updates) => self.apply_updates(updates, ctx),
             ToCoordinator::Replaced(version, replica) => self.replace_system(version, replica),
             ToCoordinator::Settled(x, signal) => self.propose(x, signal, ctx),
-            ToCoordinator::Request(message, token) => self.add_client(message, token, ctx),
+            ToCoordinator::Request(message, version, token) => {
+                self.add_client(message, version, token, ctx)
+            }
             ToCoordinator::Ended(reason) => self.end(reason, ctx),
         }
     }

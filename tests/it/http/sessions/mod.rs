@@ -1,5 +1,6 @@
 //! Tests of the names, the status and the persistence of sessions.
 
+mod acknowledgements;
 mod backup;
 mod names;
 mod persistence;

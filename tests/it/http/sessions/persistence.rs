@@ -167,7 +167,7 @@ fn sessions_and_streams_resume_after_graceful_restart() {
     const UPDATES: u64 = 5;
     let dir = tempfile::tempdir().unwrap();
     let store = dir.path().join("sessions");
-    let args = ["--store", path_str(&store)];
+    let args = ["--store", path_str(&store), "--durability", "interval"];
     let system = gallery::diagonally_dominant(ORDER, 1_000, 5).unwrap();
     let mut reference = ReferenceSystem::new(&system);
 

@@ -138,7 +138,14 @@ fn silent_agent_expires_and_returns_with_its_next_report() {
 fn agent_expires_while_writes_wait_for_their_interval() {
     let dir = tempfile::tempdir().unwrap();
     let store = dir.path().to_str().unwrap();
-    let server = Process::start(&["--store", store, "--durability-interval", "1s"]);
+    let server = Process::start(&[
+        "--store",
+        store,
+        "--durability",
+        "interval",
+        "--durability-interval",
+        "1s",
+    ]);
     let session = open_with(server.address, json!({"agent_time_to_live_ms": 2_000}));
     session.assert_accepted(&report("dead", 1, 3.0));
 

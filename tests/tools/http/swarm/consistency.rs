@@ -78,7 +78,8 @@ fn await_durable(node: &Node, session: &str) {
 fn lost_update_fails_every_request_that_requires_it() {
     let redis = Redis::start();
     let dir = ValidatorDir::new(1);
-    let flags = format!("--lease 1s --durability-interval 1s {}", dir.flags(0));
+    let flags =
+        format!("--lease 1s --durability interval --durability-interval 1s {}", dir.flags(0));
     let (mut owner, proxy) = behind_proxy(&redis, &flags);
     let relay = Node::start(&redis, "--lease 1s --max-sessions 0");
     let session = owner.open(&IDENTITY.replace("live", "swarm_enabled"));

@@ -43,7 +43,7 @@ use crate::support::wait::eventually;
 #[allow(clippy::disallowed_methods, reason = "Redis is frozen for a fixed wall-clock time")]
 fn update_is_not_reported_pending_while_redis_is_frozen() {
     let redis = Redis::start();
-    let node = Node::start(&redis, "");
+    let node = Node::start(&redis, "--durability interval");
     let session = node.open(IDENTITY);
     let send = || node.add(&session, json!({})).json()["durability"].clone();
     eventually("the store keeps up", || (send() == "pending").then_some(()));

@@ -280,7 +280,7 @@ class _Acknowledgement(TypedDict):
 
 
 class Acknowledgement(_Acknowledgement, total=False):
-    durability: Literal["durable", "pending", "not_durable"]
+    durability: Literal["durable", "pending"]
     durable_within_ms: int
 
 

@@ -433,7 +433,6 @@ class Session:
         delays = {
             "durable": 0.0,
             "pending": DURABILITY_MARGIN + ack.get("durable_within_ms", 0) / 1e3,
-            "not_durable": float("inf"),
         }
         # A server without a store omits `durability`. It loses whole sessions, so there is nothing to replay.
         update.durable_at = time.monotonic() + delays[ack.get("durability", "durable")]

@@ -1,4 +1,4 @@
-//! The store actor's part in exports and imports.
+//! The store actor's part in exports, and in confirming that a new session is stored.
 
 use actix::{Handler, ResponseFuture};
 use weir_policy::ids::SessionId;
@@ -8,16 +8,16 @@ use super::SessionStore;
 use crate::messages::{ConfirmStored, DeleteLost, ReadStored};
 
 impl SessionStore {
-    /// Fails unless this node owns `session`, and all of its staged writes have succeeded.
+    /// Fails unless this node owns `session`, and all of its staged writes have succeeded. The error
+    /// is [`StorageError::Fenced`] if the session has ended or moved.
     fn check_stored(&self, session: SessionId) -> Result<(), StorageError> {
         if let Some(error) = self.sticky_errors.get(&session) {
             return Err(error.clone());
         }
-        if self.owned.contains_key(&session) && !self.pending.awaits_ack(session) {
-            Ok(())
-        } else {
-            Err(StorageError::new("the session has ended, or this node lost its lease"))
+        if self.pending.awaits_ack(session) {
+            return Err(StorageError::Partitioned("the node's lease has expired".to_owned()));
         }
+        if self.owned.contains_key(&session) { Ok(()) } else { Err(StorageError::Fenced) }
     }
 }
 

@@ -100,6 +100,9 @@ impl SessionStore {
 
         let (deletions, records): (Vec<_>, Vec<_>) =
             batch.into_iter().partition(StorageWrite::is_deletion);
+        if self.lease.is_none() && !records.is_empty() {
+            self.local_failure = failures.values().next().cloned();
+        }
         self.track_checkpoints(records, &failures);
 
         let mut record_failures = failures.clone();
@@ -147,12 +150,10 @@ impl SessionStore {
         let is_failing = !self.sticky_errors.is_empty() || !self.pending.has_only_updates();
         // A retried deletion has its error in `failures` only.
         let first_error = self.sticky_errors.values().chain(failures.values()).next();
-        let error = if is_failing { first_error.cloned() } else { None };
+        let error = first_error.filter(|_| is_failing).or(self.local_failure.as_ref()).cloned();
+        self.store_activity.set_failing(error.is_some());
         self.health.update(&self.environment.recorder, |reasons| reasons.commit = error);
-
-        let oversized =
-            self.sticky_errors.iter().filter(|(_, error)| **error == StorageError::Full);
-        *self.health.oversized() = oversized.map(|(session, _)| *session).collect();
+        self.health.failed_writes().clone_from(&self.sticky_errors);
     }
 
     /// Sends `acks` after the latency of a commit, which is zero unless the store is simulated.

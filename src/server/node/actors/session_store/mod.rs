@@ -78,6 +78,10 @@ pub(crate) struct SessionStore {
     /// Tracks the storage call in progress, so that sessions do not promise durability while the
     /// storage is unresponsive.
     store_activity: StoreActivity,
+    /// The error of the latest commit of records, if the storage is not shared. Without it, a full
+    /// disk would seem healthy as soon as the session whose creation failed is deleted. A shared
+    /// storage has its lease renewals for that.
+    local_failure: Option<StorageError>,
 
     // The path of a write.
     /// Must be staged before anything that depends on the earlier writes of a session.
@@ -147,6 +151,7 @@ impl SessionStore {
             health,
             lease,
             store_activity,
+            local_failure: None,
             queue: WriteQueue::default(),
             pending: PendingWrites::default(),
             timers: Timers::default(),

@@ -8,12 +8,11 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Barrier;
 use std::time::Duration;
 
-use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use serde_json::{Value, json};
 use weir_runtime::clock::Clock;
 
 use crate::support::http::client::{get, post_json};
-use crate::support::http::process::Process;
+use crate::support::http::process::{Process, limit_file_size};
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::poisson;
 use crate::support::http::websocket::client::Socket;
@@ -30,13 +29,6 @@ fn open(address: SocketAddr, system: &Value) -> String {
     let opened = post_json(address, "/api/v1/sessions?wait_ms=10000", &system.to_string());
     assert_eq!(opened.status, 201);
     opened.header("location").unwrap().to_owned()
-}
-
-/// Limits the size of the files that the server writes. `None` restores the hard limit.
-fn limit_file_size(server: &Process, bytes: Option<u64>) {
-    let pid = Pid::from_raw(server.id().cast_signed()).unwrap();
-    let maximum = getrlimit(Resource::Fsize).maximum;
-    prlimit(Some(pid), Resource::Fsize, Rlimit { current: bytes.or(maximum), maximum }).unwrap();
 }
 
 #[test]

@@ -320,13 +320,17 @@ impl StressTest {
         // lost or it could not be persisted.
         let mut may_be_applied = fault != Fault::None && response.is_none();
         self.disk_was_full |= fault == Fault::FullDisk;
+        let is_in_doubt = |response: &Value| {
+            response["type"].as_str().is_some_and(|uri| uri.ends_with("outcome-unknown"))
+        };
         let response = loop {
             match response.take().or_else(|| try_post_json(self.server.address, &path, &body)) {
-                // All slots are taken, and no session is idle enough to evict yet.
-                Some(response) if response["status"] == 503 || response["status"] == 429 => {}
-                Some(response) if self.disk_was_full && response["durability"] == "not_durable" => {
+                Some(response) if self.disk_was_full && is_in_doubt(&response) => {
                     may_be_applied = true;
                 }
+                Some(response) if self.disk_was_full && response["status"] == 507 => {}
+                // All slots are taken, and no session is idle enough to evict yet.
+                Some(response) if response["status"] == 503 || response["status"] == 429 => {}
                 Some(response) => break response,
                 None => {}
             }

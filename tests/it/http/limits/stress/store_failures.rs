@@ -3,16 +3,15 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use weir_runtime::clock::Clock;
 
 use super::{limit_file_size, open};
 use crate::support::http::client::{get, post_json, request};
 use crate::support::http::process::Process;
 use crate::support::http::systems::poisson;
+use crate::support::wait::eventually;
 
 struct UpdateResponse {
     status: u16,
@@ -33,7 +32,7 @@ fn solution(address: SocketAddr, session: &str) -> Value {
 fn durability_recovers_after_full_disk() {
     let dir = tempfile::tempdir().unwrap();
     let store = dir.path().join("store");
-    let args = ["--durability", "sync", "--store", store.to_str().unwrap()];
+    let args = ["--store", store.to_str().unwrap()];
     let mut server = Process::start(&args);
     let system =
         json!({"matrix": [[2.0, -1], [-1, 2.0]], "vector": [1, 1], "options": {"live": true}});
@@ -44,34 +43,25 @@ fn durability_recovers_after_full_disk() {
     // A session that is too large to persist must not affect the others.
     limit_file_size(&server, Some(100_000));
     let large = poisson(120, "hybrid", json!({"live": true}));
-    assert_eq!(post_json(server.address, "/api/v1/sessions", &large).status, 201);
+    assert_eq!(post_json(server.address, "/api/v1/sessions", &large).status, 507);
     for _ in 0..20 {
         assert_eq!(post_update(server.address, &session, &add).body["durability"], "durable");
         update_count += 1.0;
     }
 
+    // The first update is in doubt, and is persisted with the recovery. The others are rejected.
     limit_file_size(&server, Some(0));
+    assert_eq!(post_update(server.address, &session, &add).status, 503);
+    update_count += 1.0;
     for _ in 0..20 {
-        let UpdateResponse { status, body } = post_update(server.address, &session, &add);
-        assert_eq!(status, 200, "{body}");
-        assert_eq!(body["durability"], "not_durable", "{body}");
-        update_count += 1.0;
+        assert_eq!(post_update(server.address, &session, &add).status, 507);
     }
 
     limit_file_size(&server, None);
-    let clock = Clock::system();
-    let start = clock.now();
-    loop {
-        let response = post_update(server.address, &session, &add).body;
-        update_count += 1.0;
-        if response["durability"] == "durable" {
-            break;
-        }
-        assert!(
-            clock.now().since(start) < Duration::from_secs(60),
-            "durability did not recover: {response}"
-        );
-    }
+    eventually("updates are accepted again", || {
+        (post_update(server.address, &session, &add).status == 200).then_some(())
+    });
+    update_count += 1.0;
 
     server.signal(Signal::TERM);
     assert!(server.wait().unwrap().success());
@@ -89,29 +79,22 @@ fn durability_recovers_after_full_disk() {
 fn removed_store_files_are_reported_and_rewritten() {
     let dir = tempfile::tempdir().unwrap();
     let store = dir.path().join("store");
-    let server = Process::start(&["--durability", "sync", "--store", store.to_str().unwrap()]);
+    let server = Process::start(&["--store", store.to_str().unwrap()]);
     let system = json!({"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"live": true}});
     let session = open(server.address, &system);
     let add = json!({"delta_costs": {"indices": [0], "values": [1]}});
-    let durability_of_new_update =
-        || post_update(server.address, &session, &add).body["durability"].clone();
-    assert_eq!(durability_of_new_update(), "durable");
-    let clock = Clock::system();
-    let limit = Duration::from_secs(60);
-    let await_durable = || {
-        let start = clock.now();
-        while durability_of_new_update() != "durable" {
-            assert!(clock.now().since(start) < limit, "durability did not recover");
-        }
-    };
+    let status_of_new_update = || post_update(server.address, &session, &add).status;
+    assert_eq!(status_of_new_update(), 200);
+    let await_durable =
+        || eventually("the store recovers", || (status_of_new_update() == 200).then_some(()));
 
     std::fs::remove_file(store.join("journal-0")).unwrap();
-    assert_eq!(durability_of_new_update(), "not_durable");
+    assert_eq!(status_of_new_update(), 503);
     await_durable();
 
     // Unlike a removal, this is atomic, and so cannot collide with a compaction.
     std::fs::rename(&store, dir.path().join("moved")).unwrap();
-    assert_eq!(durability_of_new_update(), "not_durable");
+    assert_eq!(status_of_new_update(), 503);
     assert_eq!(get(server.address, "/api/v1/health").json()["status"], "degraded");
     std::fs::create_dir(&store).unwrap();
     await_durable();
@@ -126,10 +109,8 @@ fn idle_connections_leave_file_descriptors_for_the_store() {
     const FILES: usize = 200;
     let dir = tempfile::tempdir().unwrap();
     let store = dir.path().to_str().unwrap();
-    let server = Process::start_with_shell_prelude(
-        &format!("ulimit -n {FILES}"),
-        &["--durability", "sync", "--store", store],
-    );
+    let server =
+        Process::start_with_shell_prelude(&format!("ulimit -n {FILES}"), &["--store", store]);
     let system = json!({"matrix": [[4, 1], [1, 3]], "vector": [1, 2], "options": {"live": true}});
     let session = open(server.address, &system);
 
@@ -160,7 +141,7 @@ fn idle_connections_leave_file_descriptors_for_the_store() {
 fn temporarily_singular_session_survives_restart() {
     let dir = tempfile::tempdir().unwrap();
     let store = dir.path().join("store");
-    let args = ["--durability", "sync", "--store", store.to_str().unwrap()];
+    let args = ["--store", store.to_str().unwrap()];
     let mut server = Process::start(&args);
     let system = json!({
         "matrix": [[4, 1, 0], [1, 3, 0], [0, 0, 5]], "vector": [1, 2, 10], "options": {"live": true}

@@ -51,7 +51,14 @@ fn imported_session_survives_an_immediate_crash() {
     create(source.address, "?session_id=pump", IDENTITY);
     let export = read(source.address, "/pump/export").bytes();
     let dir = tempfile::tempdir().unwrap();
-    let flags = ["--store", dir.path().to_str().unwrap(), "--durability-interval", "1m"];
+    let flags = [
+        "--store",
+        dir.path().to_str().unwrap(),
+        "--durability",
+        "interval",
+        "--durability-interval",
+        "1m",
+    ];
     let mut target = Process::start(&flags);
     assert_eq!(import(target.address, "", &export).status, 201);
     target.kill();
