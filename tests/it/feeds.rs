@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
-use weir_node::{NewSession, Node, NodeParts};
+use weir_node::{FeedReceipt, NewSession, Node, NodeParts};
 use weir_policy::durability::Durability;
 use weir_policy::ids::{FeedName, FeedPosition, NodeId, SessionId};
 use weir_protocol::feeds::FeedCursor;
+use weir_protocol::status::SessionState;
 use weir_protocol::stream::options::StreamOptions;
 use weir_runtime::clock::Clock;
 use weir_runtime::config::NodeConfig;
@@ -30,9 +31,13 @@ fn new_store() -> Store {
 }
 
 async fn launch(store: &Store) -> Node {
+    launch_with(store, NodeConfig::for_cores(2)).await
+}
+
+async fn launch_with(store: &Store, config: NodeConfig) -> Node {
     let storage = Some(Box::new(store.mount(NodeId(0))) as _);
     let parts = NodeParts { storage, ..NodeParts::default() };
-    let config = NodeConfig { durability: Durability::Sync, ..NodeConfig::for_cores(2) };
+    let config = NodeConfig { durability: Durability::Sync, ..config };
     let node = Node::launch_with(&config, parts);
     node.restore().await.unwrap();
     node
@@ -42,14 +47,22 @@ fn prices() -> FeedName {
     FeedName::new("prices").unwrap()
 }
 
-async fn open_follower(node: &Node) -> SessionId {
+fn follower() -> NewSession {
     let system = gallery::diagonally_dominant(4, 8, 1).unwrap();
     let solver = Solver::open(system, None, None, Options::default(), Mode::Live).unwrap();
     let cursor = FeedCursor { feed: prices(), position: FeedPosition(0), rejected: 0, gaps: 0 };
     let stream = StreamOptions { live: true, feeds: vec![cursor], ..StreamOptions::default() };
-    let request =
-        NewSession { solver: Box::new(solver), stream, warnings: vec![], subscriber: None };
-    node.open(request).await.unwrap().session
+    NewSession { solver: Box::new(solver), stream, warnings: vec![], subscriber: None }
+}
+
+async fn open_follower(node: &Node) -> SessionId {
+    node.open(follower()).await.unwrap().session
+}
+
+async fn publish(node: &Node) -> FeedReceipt {
+    let mut update = Update::default();
+    update.edit_b(0, Change::Add(1.0), None);
+    node.publish(prices(), vec![SourcedUpdate::new(update, None)]).await.unwrap()
 }
 
 /// Returns the sessions that have a hold in the store.
@@ -92,6 +105,32 @@ fn holds_of_deleted_sessions_do_not_pile_up() {
 }
 
 #[test]
+fn evicted_follower_receives_updates_before_its_idle_timeout() {
+    let store = new_store();
+    TestSystem::new().block_on(async {
+        let config = NodeConfig {
+            max_running_sessions: 1,
+            evictable_after: Duration::from_millis(1),
+            session_idle_timeout: Duration::from_secs(8),
+            ..NodeConfig::for_cores(2)
+        };
+        let node = launch_with(&store, config).await;
+        let session = open_follower(&node).await;
+        let other = eventually_async("it is evicted", async || node.open(follower()).await.ok());
+        node.delete(other.await.session).await.unwrap();
+        assert_eq!(node.status(session).await.unwrap().state, SessionState::Evicted);
+
+        publish(&node).await;
+        let head = node.feeds().await.unwrap()[0].position;
+        // A request for the status does not restore the session.
+        eventually_async("it has read the update", async || {
+            (node.status(session).await.unwrap().feeds[0].position == head).then_some(())
+        })
+        .await;
+    });
+}
+
+#[test]
 fn update_that_a_full_store_rejects_is_not_in_the_feed() {
     let store = new_store();
     TestSystem::new().block_on(async {
@@ -100,10 +139,7 @@ fn update_that_a_full_store_rejects_is_not_in_the_feed() {
         let before = node.feeds().await.unwrap();
 
         store.fill_for(HOUR);
-        let mut update = Update::default();
-        update.edit_b(0, Change::Add(1.0), None);
-        let receipt = node.publish(prices(), vec![SourcedUpdate::new(update, None)]).await.unwrap();
-        assert_eq!(receipt.verdicts, [Err(NodeError::Feed(FeedError::Full))]);
+        assert_eq!(publish(&node).await.verdicts, [Err(NodeError::Feed(FeedError::Full))]);
         assert_eq!(node.feeds().await.unwrap(), before);
     });
 }
