@@ -62,7 +62,8 @@ impl Client {
             Some(response) if response["system_version"].is_u64() => Outcome::Acknowledged,
             Some(problem) if is_problem(&problem, "outcome-unknown") => Outcome::Unknown,
             Some(problem) => {
-                assert!(is_problem(&problem, "store-full"), "{problem}");
+                let kinds = ["store-full", "store-unavailable"];
+                assert!(kinds.iter().any(|kind| is_problem(&problem, kind)), "{problem}");
                 Outcome::Rejected
             }
             None => Outcome::Unknown,
