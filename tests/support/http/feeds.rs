@@ -82,6 +82,17 @@ pub(crate) fn assert_complete(address: SocketAddr, session: &str, expected: i64)
     assert_eq!(solution.get("missed_feed_updates"), None);
 }
 
+/// Asserts that the follower in a saved store has its saved update and `count` [`bulk`] ones.
+pub(crate) fn assert_saved_follower_has(address: SocketAddr, count: i64) {
+    let export = eventually("the session is exported", || {
+        let response = get(address, "/api/v1/sessions/follower/export");
+        (response.status != 503).then(|| response.text())
+    });
+    let session: Value = serde_json::from_str(export.lines().nth(1).unwrap()).unwrap();
+    assert_eq!(session["b"], json!([3.25 + (count * BULK_AMOUNT) as f64, 2.0]));
+    assert_eq!(session["feeds"], json!([{"name": "prices", "missed_updates": false}]));
+}
+
 /// Returns the problem document in the session's first `error` frame.
 pub(crate) fn first_error(address: SocketAddr, session: &str) -> Value {
     let mut frames = get(address, &format!("{session}/stream")).frames();

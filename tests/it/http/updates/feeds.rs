@@ -8,10 +8,12 @@ use serde_json::{Value, json};
 use crate::support::http::access::{ApiKey, AuthServer, UNLIMITED, problem_code};
 use crate::support::http::client::{get, post_json, request};
 use crate::support::http::feeds::{
-    BULK_AMOUNT, COSTS, OVERFLOWING_UPDATES, assert_complete, bulk, delete_feed, feed_names,
-    first_error, increment, overflow_feed, publish_until_held_by, system_with_feeds,
+    BULK_AMOUNT, COSTS, OVERFLOWING_UPDATES, assert_complete, assert_saved_follower_has, bulk,
+    delete_feed, feed_names, first_error, increment, overflow_feed, publish_until_held_by,
+    system_with_feeds,
 };
 use crate::support::http::process::Process;
+use crate::support::http::saved_stores::{copy_folder, format_16};
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::IDENTITY;
 use crate::support::http::websocket::client::Socket;
@@ -140,7 +142,7 @@ fn follower_that_cannot_be_restored_holds_its_feed_until_it_is_deleted() {
     assert_eq!(publish_until_held_by(start(&no_room).address, "grid"), 0);
 
     // The rejected updates are in no later state.
-    let mut server = start(&["--durability", "sync"]);
+    let mut server = start(&[]);
     assert_complete(server.address, &session, accepted * BULK_AMOUNT);
     server.kill();
 
@@ -149,6 +151,19 @@ fn follower_that_cannot_be_restored_holds_its_feed_until_it_is_deleted() {
     assert_eq!(publish_until_held_by(server.address, "grid"), accepted);
     assert_eq!(request(server.address, &format!("DELETE {session}"), &[], b"").status, 204);
     assert_eq!(send(server.address, bulk())["status"], "accepted");
+}
+
+#[test]
+fn follower_from_format_16_holds_its_feed_without_being_restored() {
+    let dir = tempfile::tempdir().unwrap();
+    copy_folder(&format_16("folder"), dir.path());
+    let start_full = || start_in(dir.path(), &["--max-sessions", "0"]);
+    let accepted = publish_until_held_by(start_full().address, "follower");
+    assert_eq!(publish_until_held_by(start_full().address, "follower"), 0);
+
+    let server = start_in(dir.path(), &[]);
+    assert_eq!(send(server.address, bulk())["status"], "accepted");
+    assert_saved_follower_has(server.address, accepted + 1);
 }
 
 #[test]

@@ -11,10 +11,12 @@ use crate::support::TestRng;
 use crate::support::http::access::problem_code;
 use crate::support::http::client::{get, post_json, request};
 use crate::support::http::feeds::{
-    BULK_AMOUNT, COSTS, OVERFLOWING_UPDATES, assert_complete, bulk, delete_feed, feed_names,
-    first_error, increment, overflow_feed, publish_until_held_by, system_with_feeds,
+    BULK_AMOUNT, COSTS, OVERFLOWING_UPDATES, assert_complete, assert_saved_follower_has, bulk,
+    delete_feed, feed_names, first_error, increment, overflow_feed, publish_until_held_by,
+    system_with_feeds,
 };
 use crate::support::http::monitoring::Scrape;
+use crate::support::http::saved_stores::format_16;
 use crate::support::http::systems::IDENTITY;
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;
@@ -181,6 +183,30 @@ fn follower_of_a_stopped_node_holds_its_feed_until_it_is_deleted() {
     for key in redis.command(&["KEYS", "weir:feeds:*"]).lines() {
         assert_ne!(redis.command(&["TTL", key]).trim(), "-1", "{key}");
     }
+}
+
+#[test]
+fn follower_from_format_16_holds_its_feed_without_being_restored() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::copy(format_16("dump.rdb"), folder.path().join("dump.rdb")).unwrap();
+    // A Redis that starts with a log ignores the dump.
+    let settings = ["--dir", folder.path().to_str().unwrap(), "--appendonly", "no"];
+    let redis = Redis::with_settings(settings.map(String::from).to_vec());
+    redis.command(&["CONFIG", "SET", "appendonly", "yes"]);
+
+    let publisher = Node::start(&redis, &format!("{LONG_LEASE} --max-sessions 0"));
+    eventually("the feed no longer expires", || {
+        let keys = redis.command(&["KEYS", "weir:feeds:*"]);
+        let is_permanent = |key| redis.command(&["TTL", key]).trim() == "-1";
+        (keys.contains(":log") && keys.lines().all(is_permanent)).then_some(())
+    });
+    let accepted = publish_until_held_by(publisher.address, "follower");
+
+    let _owner = Node::start(&redis, LONG_LEASE);
+    eventually("the follower catches up", || {
+        (send(&publisher, &bulk())["status"] == "accepted").then_some(())
+    });
+    assert_saved_follower_has(publisher.address, accepted + 1);
 }
 
 #[test]
