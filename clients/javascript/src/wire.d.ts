@@ -182,10 +182,10 @@ export interface components {
         } | unknown | unknown;
         /** @description How to solve a system and what to stream. Unknown fields are ignored, with a warning in the first frame. */
         Options: {
-            /** @description A name for the session, unique within the tenant: a UUID, or up to 64 letters, digits, `_`, `-` or `.`. Repeating the request returns the existing session. By default, the server assigns an ID. */
+            /** @description A name for the session, unique within the tenant: a UUID, or up to 64 letters, digits, `_`, `-` or `.`. Repeating the request returns the existing session. A live session with a name is persistent, unless it has `linger_ms`. By default, the server assigns an ID. */
             session_id?: components["schemas"]["SessionName"] | null;
             /**
-             * @description Whether the session is exempt from the idle and duration limits, and ends only when it is deleted. Implies `live`, and requires a server with a store.
+             * @description Whether the session lasts until it is deleted, even if it has no name. Implies `live`.
              * @default false
              */
             persistent?: boolean | null;
@@ -247,7 +247,7 @@ export interface components {
             flush_interval_ms?: number | null;
             /** @description Names of the feeds (logs of updates that several sessions share) whose updates the session applies. Implies `live`. */
             feeds?: components["schemas"]["FeedName"][] | null;
-            /** @description Time for which a session that was opened by a streaming request waits for its subscriber to reconnect, in milliseconds. */
+            /** @description Time for which a session that was opened by a streaming request waits for its subscriber to reconnect, in milliseconds. With it, a named session ends like an unnamed one. */
             linger_ms?: number | null;
             /**
              * @description How a live session merges the values that agents report for an entry of `b`.
@@ -1168,7 +1168,7 @@ export interface components {
              * @description A URL that explains this kind of problem.
              * @enum {string}
              */
-            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/too-many-persistent-sessions" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
+            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
             title: string;
             /** Format: int64 */
             status: number;
@@ -1317,7 +1317,7 @@ export interface components {
              * @description A URL that explains this kind of problem.
              * @enum {string}
              */
-            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/too-many-persistent-sessions" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
+            type: "/problems/malformed-body" | "/problems/invalid-request" | "/problems/invalid-system" | "/problems/unsuitable-method" | "/problems/invalid-query" | "/problems/unknown-session" | "/problems/unknown-index" | "/problems/unknown-name" | "/problems/not-found" | "/problems/method-not-allowed" | "/problems/not-acceptable" | "/problems/unsupported-media-type" | "/problems/body-too-large" | "/problems/body-timeout" | "/problems/too-many-sessions" | "/problems/busy" | "/problems/draining" | "/problems/insufficient-memory" | "/problems/solution-not-ready" | "/problems/invalid-costs" | "/problems/too-many-entries" | "/problems/stale-costs" | "/problems/idempotency-conflict" | "/problems/update-too-old" | "/problems/update-lost" | "/problems/version-not-reached" | "/problems/reported-costs" | "/problems/unknown-agent" | "/problems/invalid-signature" | "/problems/agent-conflict" | "/problems/too-many-agents" | "/problems/agent-removed" | "/problems/agent-list-read-only" | "/problems/not-live" | "/problems/session-ended" | "/problems/session-exists" | "/problems/stored-limit-reached" | "/problems/too-many-updates" | "/problems/authentication-required" | "/problems/invalid-credentials" | "/problems/insufficient-permissions" | "/problems/quota-exceeded" | "/problems/tenant-over-quota" | "/problems/issuer-unavailable" | "/problems/origin-not-allowed" | "/problems/host-not-allowed" | "/problems/upgrade-required" | "/problems/https-required" | "/problems/too-many-subscriptions" | "/problems/too-many-streams" | "/problems/store-unavailable" | "/problems/store-full" | "/problems/outcome-unknown" | "/problems/not-session-owner" | "/problems/owner-unreachable" | "/problems/lease-expired" | "/problems/not-certified" | "/problems/no-quorum" | "/problems/too-many-feeds" | "/problems/follower-behind" | "/problems/feed-update-rejected" | "/problems/feed-gap" | "/problems/internal-error" | "/problems/max-iterations" | "/problems/breakdown" | "/problems/indefinite" | "/problems/diverged" | "/problems/stagnated" | "/problems/singular" | "/problems/precision-limit" | "/problems/unsuitable-preconditioner" | "/problems/memory-budget" | "/problems/corrupted";
             title: string;
             /** Format: int64 */
             status: number;
@@ -2024,7 +2024,7 @@ export interface components {
             internal_id: components["schemas"]["SessionId"];
             /** @description Whether the session was created to accept updates. */
             live: boolean;
-            /** @description Whether the session ends only when it is deleted. */
+            /** @description Whether the session lasts until it is deleted, or has used up its `time_budget_ms`. */
             persistent: boolean;
             /** @description The tenant that owns the session. Absent for the default tenant. */
             tenant?: string;
@@ -2067,7 +2067,7 @@ export interface components {
             opened_at: components["schemas"]["Timestamp"];
             /** @description Time at which a client last updated, read or subscribed to the session. Status requests do not count. */
             last_activity: components["schemas"]["Timestamp"];
-            /** @description Time at which the session ends by its maximum lifetime or, unless it is used, by its idle timeout. Absent if it is persistent or has ended. */
+            /** @description Time at which the session ends by its time limit or, unless it is used, by its idle timeout. Absent if it has neither, or has ended. */
             expires_at?: components["schemas"]["Timestamp"];
             /** Format: double */
             elapsed_ms: number;
@@ -2781,6 +2781,13 @@ export interface components {
             memory_usage_mb: number;
             /** Format: double */
             memory_limit_mb: number;
+            /**
+             * Format: double
+             * @description Size of the live sessions that this server has in its store. At `stored_limit_mb`, it rejects new ones.
+             */
+            stored_mb: number;
+            /** Format: double */
+            stored_limit_mb: number;
             /** Format: int64 */
             opened_sessions_total: number;
             /** Format: int64 */
@@ -3129,6 +3136,18 @@ export interface components {
             memory_bytes: number;
             /** Format: int64 */
             memory_limit_bytes: number;
+            /**
+             * Format: int64
+             * @description Size of the live sessions that this node has in the store.
+             * @default 0
+             */
+            stored_bytes: number;
+            /**
+             * Format: int64
+             * @description The size at which it rejects new ones.
+             * @default 0
+             */
+            stored_limit_bytes: number;
             /**
              * Format: double
              * @description Age of the oldest update whose solution is not settled, or 0 if there is none.
