@@ -49,9 +49,8 @@ impl MemoryLimit {
         }
     }
 
-    /// Returns the limit for sessions and a validator's replicas together. The rest is for request
-    /// bodies, streams and checkpoints, and for sessions that are being stopped: under overload,
-    /// the process was measured at up to 3 times this limit.
+    /// Returns the limit for sessions and a validator's replicas together. The rest is for requests,
+    /// streams and backups, and for the solvers of sessions that have yet to be admitted.
     pub(crate) fn systems(self) -> u64 {
         (self.0.saturating_sub(RESERVED_BYTES) / 8 * 3).max(self.0 / 8)
     }

@@ -216,7 +216,7 @@ def test_two_systems_evict_each_other_when_only_one_fits_in_memory(tmp_path: Pat
     line = scipy.sparse.diags([-1.0, 2.0, -1.0], [-1, 0, 1], shape=(40, 40))
     A = scipy.sparse.kronsum(line, line, format="csc")
     b = np.ones(1600)
-    with SharedServer(tmp_path, "--max-memory", "1000KiB", "--evictable-after", "100ms") as shared_server:
+    with SharedServer(tmp_path, "--max-memory", "1200KiB", "--evictable-after", "100ms") as shared_server:
         server = shared_server.client
         with server.live(A, b, method="direct") as first, server.live(A, b, method="direct") as second:
             for _ in range(2):

@@ -12,7 +12,7 @@ use crate::support::http::systems::{IDENTITY, poisson};
 use crate::support::redis::Redis;
 use crate::support::wait::eventually;
 
-/// Returns the request for a grid system that needs 0.2 MB at admission and 0.6 MB once it is
+/// Returns the request for a grid system that needs 0.3 MB at admission and 0.8 MB once it is
 /// factorized.
 fn grid(method: &str) -> String {
     poisson(40, method, json!({ "live": true }))
@@ -47,7 +47,7 @@ fn check_solution(node: &Node, session: &SolvedSession) {
 #[test]
 fn sessions_that_outgrow_their_node_move_to_one_with_capacity() {
     let redis = Redis::start();
-    let small = node_with_memory(&redis, LONG_LEASE, "1000KiB");
+    let small = node_with_memory(&redis, LONG_LEASE, "1200KiB");
     let large = Node::start(&redis, LONG_LEASE);
     let x = open_updated_grid(&large, "direct").x;
     let sessions = [(); 4]
@@ -126,7 +126,7 @@ fn oversized_session_reports_error_and_waits_for_a_larger_node() {
 #[test]
 fn oversized_session_is_restored_when_memory_is_freed() {
     let redis = Redis::start();
-    let node = node_with_memory(&redis, LONG_LEASE, "1000KiB");
+    let node = node_with_memory(&redis, LONG_LEASE, "1200KiB");
     let SolvedSession { path: first, x } = open_updated_grid(&node, "direct");
     let second = node.open(&grid("direct"));
     let (waiting, staying) = eventually("one session is out of memory", || {
