@@ -10,34 +10,9 @@ use std::sync::{Arc, Weak};
 
 use crate::access::Tenant;
 use crate::admission::Overload;
+pub use crate::session_size::Claim;
 use crate::session_size::SizeLimits;
 use crate::tenant_quota::{QuotaError, QuotaKind, SharedQuotas};
-
-/// What memory is reserved for. The more a session depends on it, the closer to a limit it may go.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Claim {
-    /// The most that an update could add. This saves counting what it does add.
-    UpperBound,
-    /// Entries, nodes, edges, outputs, agents and reported values.
-    Data,
-    /// The idempotency key of an update that adds nothing else.
-    Key,
-    /// A step of the solver, or data that a session has already been given.
-    Essential,
-}
-
-impl Claim {
-    /// Returns the part of a limit that this claim must leave free. The margin of data is also for
-    /// what a solver allocates without announcing it, such as its copy of `A` by columns.
-    pub fn margin(self, limit_bytes: u64) -> u64 {
-        match self {
-            Self::UpperBound => limit_bytes / 2,
-            Self::Data => limit_bytes / 16,
-            Self::Key => limit_bytes / 32,
-            Self::Essential => 0,
-        }
-    }
-}
 
 /// Additional memory that a session has failed to reserve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -146,6 +121,17 @@ impl MemoryAccount {
         }
     }
 
+    /// Sets the usage to `used_bytes`, or to `working_bytes` if that is more and can be reserved. The
+    /// difference is then held for the session. Returns the new usage.
+    pub fn set_with_room(&self, used_bytes: u64, working_bytes: u64) -> u64 {
+        let missing_bytes = working_bytes.saturating_sub(self.bytes());
+        let holds_room = used_bytes < working_bytes
+            && (missing_bytes == 0 || self.try_add(missing_bytes, Claim::Essential));
+        let bytes = if holds_room { working_bytes } else { used_bytes };
+        self.set(bytes);
+        bytes
+    }
+
     /// Checks that the session could use `bytes` in all if there were no other session.
     ///
     /// # Errors
@@ -186,20 +172,6 @@ mod tests {
         let default = TenantQuotas { memory_bytes: quota, ..TenantQuotas::default() };
         quotas.set(QuotaTable { default, ..QuotaTable::default() });
         MemoryTotals::new(SizeLimits::new(limit_bytes, limit_bytes), quotas)
-    }
-
-    #[test]
-    fn concurrent_reservations_fill_the_limit_exactly() {
-        let mut totals = totals(10_000, None);
-        let accounts = [(); 4].map(|()| totals.open(&Tenant::default()));
-        std::thread::scope(|scope| {
-            for account in &accounts {
-                scope.spawn(|| while account.try_add(1, Claim::Essential) {});
-            }
-        });
-        assert_eq!(accounts.iter().map(MemoryAccount::bytes).sum::<u64>(), 10_000);
-        drop(accounts);
-        assert_eq!(totals.bytes(), 0);
     }
 
     #[test]

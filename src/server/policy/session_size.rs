@@ -13,7 +13,6 @@ use crate::admission::{Overload, SESSION_VECTORS};
 use crate::idempotency::{ID_BYTES, MIN_IDS};
 use crate::reports::ReportVolume;
 use crate::request_memory::backup_limit;
-use crate::session_memory::Claim;
 use crate::stored_bytes::checkpoint_bytes;
 
 /// The memory of a live system without its factor, and with the vectors of its session.
@@ -126,6 +125,12 @@ impl SessionSize {
         Self { checkpoint_bytes: bytes, memory_bytes: 2 * bytes, backup_bytes }
     }
 
+    /// Returns the memory that a running session may use without a reservation, for example for the
+    /// vectors of an iteration. Only one with a store takes checkpoints.
+    pub fn working_bytes(self, is_persisted: bool) -> u64 {
+        if is_persisted { self.memory_bytes } else { self.memory_bytes - self.checkpoint_bytes }
+    }
+
     pub fn is_zero(self) -> bool {
         self == Self::default()
     }
@@ -161,6 +166,31 @@ impl Add for SessionSize {
             checkpoint_bytes: self.checkpoint_bytes + other.checkpoint_bytes,
             memory_bytes: self.memory_bytes + other.memory_bytes,
             backup_bytes: self.backup_bytes + other.backup_bytes,
+        }
+    }
+}
+
+/// What memory is reserved for. The more a session depends on it, the closer to a limit it may go.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Claim {
+    /// The most that an update could add. This saves counting what it does add.
+    UpperBound,
+    /// Entries, nodes, edges, outputs, agents and reported values.
+    Data,
+    /// The idempotency key of an update that adds nothing else.
+    Key,
+    /// A step of the solver, or data that a session has already been given.
+    Essential,
+}
+
+impl Claim {
+    /// Returns the part of a limit that this claim must leave free.
+    pub fn margin(self, limit_bytes: u64) -> u64 {
+        match self {
+            Self::UpperBound => limit_bytes / 2,
+            Self::Data => limit_bytes / 16,
+            Self::Key => limit_bytes / 32,
+            Self::Essential => 0,
         }
     }
 }

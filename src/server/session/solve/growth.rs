@@ -10,8 +10,7 @@ use weir_policy::admission::Overload;
 use weir_policy::idempotency::{KeyStatus, key_bytes};
 use weir_policy::ids::{UpdateKey, UpdateSource};
 use weir_policy::reports::ReportVolume;
-use weir_policy::session_memory::Claim;
-use weir_policy::session_size::SessionSize;
+use weir_policy::session_size::{Claim, SessionSize};
 use weir_solver::advanced::{ByteSize, OutputEdit};
 use weir_solver::{Change, NetworkEdits, NetworkError, NetworkField, Update};
 

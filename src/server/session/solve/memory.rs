@@ -3,11 +3,12 @@
 //! If a reservation fails, the quantum ends with a [`MemoryDemand`]. The session sends that to the
 //! directory, and runs the solve again once the directory has made room or denied it.
 
+use std::cell::Cell;
 use std::sync::Weak;
 
 use weir_policy::admission::Overload;
-use weir_policy::session_memory::{Claim, MemoryAccount, MemoryDemand, MemoryDenial};
-use weir_policy::session_size::{SessionSize, SizeLimits};
+use weir_policy::session_memory::{MemoryAccount, MemoryDemand, MemoryDenial};
+use weir_policy::session_size::{Claim, SessionSize, SizeLimits};
 use weir_solver::advanced::{Mode, SolverExt};
 
 use crate::solve::Solve;
@@ -24,6 +25,8 @@ pub(super) struct MemoryBudget {
     size: SessionSize,
     /// The least `memory_bytes` of any measurement.
     smallest_bytes: u64,
+    /// The part of the account that is held for the session, but that it does not use.
+    spare_bytes: Cell<u64>,
     demand: Option<MemoryDemand>,
     /// The reason why the directory has denied the memory for the next update.
     denial: Option<Overload>,
@@ -38,6 +41,7 @@ impl Default for MemoryBudget {
             account: Weak::new(),
             size: SessionSize::default(),
             smallest_bytes: u64::MAX,
+            spare_bytes: Cell::new(0),
             demand: None,
             denial: None,
             is_solver_constrained: false,
@@ -82,11 +86,13 @@ impl Solve {
         self.measure_size();
     }
 
-    /// Sets the session's account to what it really uses, which releases all reservations.
-    pub(crate) fn record_usage(&self, bytes: u64) {
-        if let Some(account) = self.memory.account.upgrade() {
-            account.set(bytes);
-        }
+    /// Sets the session's account, which releases all reservations, and returns the charge. See
+    /// [`MemoryAccount::set_with_room`].
+    pub(crate) fn record_usage(&self, used_bytes: u64, working_bytes: u64) -> u64 {
+        let Some(account) = self.memory.account.upgrade() else { return used_bytes };
+        let bytes = account.set_with_room(used_bytes, working_bytes);
+        self.memory.spare_bytes.set(bytes - used_bytes);
+        bytes
     }
 
     pub(crate) fn size(&self) -> SessionSize {
@@ -128,7 +134,8 @@ impl Solve {
             return Ok(());
         };
 
-        let lasting_bytes = self.memory_bytes() + self.memory.size.checkpoint_bytes;
+        let SessionSize { checkpoint_bytes, memory_bytes, .. } = self.memory.size;
+        let lasting_bytes = memory_bytes.max(self.memory_bytes() + checkpoint_bytes);
         let bytes = growth.memory_bytes;
         account.check_alone(lasting_bytes + bytes, claim).map_err(Shortage::Refused)?;
         if let Some(overload) = denial {
@@ -145,16 +152,21 @@ impl Solve {
         }
         // A live session that exceeded the node's limit by itself could never be restored.
         let used_bytes = self.memory.account.upgrade().map_or(0, |account| account.bytes());
-        let unused_bytes = self.memory.limits.memory_bytes.saturating_sub(used_bytes);
+        let spare_bytes = self.memory.spare_bytes.get();
+        let unused_bytes =
+            self.memory.limits.memory_bytes.saturating_sub(used_bytes.saturating_sub(spare_bytes));
         let room_bytes = self.solver_room().min(unused_bytes);
         if predicted_bytes > room_bytes && self.solver.state().mode != Mode::Once {
             self.constrain_solver(room_bytes);
         }
 
         // A setup fails before it allocates more than the solver's limit, which is at least 1.
-        let bytes = predicted_bytes.min(self.solver.options().max_memory_bytes - 1);
+        let step_bytes = predicted_bytes.min(self.solver.options().max_memory_bytes - 1);
+        let bytes = step_bytes.saturating_sub(spare_bytes);
         let is_reserved = bytes == 0 || self.memory.try_add(bytes, Claim::Essential);
-        if !is_reserved {
+        if is_reserved {
+            self.memory.spare_bytes.set(spare_bytes.saturating_sub(step_bytes));
+        } else {
             let demand = MemoryDemand { bytes, claim: Claim::Essential, least_bytes: bytes };
             self.memory.demand = Some(demand);
         }
@@ -179,7 +191,7 @@ impl Solve {
                 self.memory.denial = Some(denial.overload);
             }
             Claim::Essential if denial.available_bytes >= demand.least_bytes => {
-                self.constrain_solver(denial.available_bytes);
+                self.constrain_solver(denial.available_bytes + self.memory.spare_bytes.get());
             }
             // The directory is stopping the session.
             Claim::Essential => {}

@@ -1,7 +1,8 @@
 //! A session's memory usage, when the directory learns of it, and the wait for memory that is not free.
 
 use weir_policy::scheduling::Lane;
-use weir_policy::session_memory::{Claim, MemoryDemand, MemoryDenial};
+use weir_policy::session_memory::{MemoryDemand, MemoryDenial};
+use weir_policy::session_size::Claim;
 use weir_policy::stored_bytes::checkpoint_bytes;
 use weir_solver::MethodName;
 
@@ -61,7 +62,7 @@ impl State {
     }
 
     /// Sets the session's account to the memory of `solve`, of setups and checkpoints, of the
-    /// coordinator's replica, and of the labels here and in the publisher. Returns that sum.
+    /// coordinator's replica, and of the labels here and in the publisher. Returns the charge.
     pub(super) fn charge_usage(&self, solve: &Solve) -> u64 {
         // A checkpoint cannot wait for room, because evictions need one. Its room is always held.
         let next_checkpoint = self.log.durability().map_or(0, |_| solve.size().checkpoint_bytes);
@@ -73,8 +74,8 @@ impl State {
             + checkpoint_bytes
             + replica_bytes
             + label_bytes;
-        solve.record_usage(bytes);
-        bytes
+        let working_bytes = solve.size().working_bytes(self.log.durability().is_some());
+        solve.record_usage(bytes, if self.stream.live { working_bytes } else { 0 })
     }
 
     /// Notifies the directory of the memory usage, if that has changed enough.

@@ -6,7 +6,7 @@ node:
   workers: 1
   heavy_workers: 1
   picoseconds_per_nonzero: 100000
-  memory_limit: 42000
+  memory_limit: 46000
   store:
     durability: sync
     latency: 500 us
