@@ -12,6 +12,7 @@ use std::process::ExitCode;
 
 use bytes::Bytes;
 use weir_policy::ids::SessionId;
+use weir_protocol::problem::ProblemKind;
 use weir_protocol::storage::backup::{
     BackupError, BackupHeader, BackupReader, BackupWriter, ManifestEntry, decode_session,
     from_export,
@@ -20,11 +21,20 @@ use weir_runtime::clock::Clock;
 
 use super::server::Server;
 use super::{Error, name_of};
+use crate::cli::api_client::ApiError;
 
 const MAX_ROUNDS: usize = 10;
 
+/// What a backup does with a session that is damaged in the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnDamage {
+    Fail,
+    Salvage,
+}
+
 /// A backup in progress.
 struct Backup<W> {
+    on_damage: OnDamage,
     writer: BackupWriter<W>,
     attempted: BTreeSet<SessionId>,
     /// The name of each session that has been written.
@@ -32,9 +42,9 @@ struct Backup<W> {
     failures: Vec<(ManifestEntry, Error)>,
 }
 
-pub(crate) async fn to_stdout(server: &Server) -> Result<ExitCode, Error> {
+pub(crate) async fn to_stdout(server: &Server, on_damage: OnDamage) -> Result<ExitCode, Error> {
     let sessions = server.sessions().await?;
-    let backup = Backup::write(server, sessions, io::stdout()).await?;
+    let backup = Backup::write(server, sessions, io::stdout(), on_damage).await?;
     if !backup.failures.is_empty() {
         backup.report_failures();
         errln!("error: the backup is incomplete, and cannot be restored");
@@ -45,7 +55,11 @@ pub(crate) async fn to_stdout(server: &Server) -> Result<ExitCode, Error> {
     Ok(ExitCode::SUCCESS)
 }
 
-pub(crate) async fn to_file(server: &Server, path: &Path) -> Result<ExitCode, Error> {
+pub(crate) async fn to_file(
+    server: &Server,
+    path: &Path,
+    on_damage: OnDamage,
+) -> Result<ExitCode, Error> {
     if path.exists() && !path.is_file() {
         return Err(io::Error::other("not a regular file (use - for a pipe)").into());
     }
@@ -56,7 +70,7 @@ pub(crate) async fn to_file(server: &Server, path: &Path) -> Result<ExitCode, Er
 
     let partial = path.with_added_extension("partial");
     let file = create_locked(&partial)?;
-    let backup = Backup::write(server, sessions, &file).await?;
+    let backup = Backup::write(server, sessions, &file, on_damage).await?;
     backup.report_failures();
     backup.writer.finish()?;
     file.sync_all()?;
@@ -90,10 +104,16 @@ impl<W: Write> Backup<W> {
         server: &Server,
         sessions: Vec<ManifestEntry>,
         output: W,
+        on_damage: OnDamage,
     ) -> Result<Self, Error> {
         let writer = BackupWriter::new(output, &BackupHeader::new(Clock::system().wall()))?;
-        let mut backup =
-            Self { writer, attempted: BTreeSet::new(), names: BTreeSet::new(), failures: vec![] };
+        let mut backup = Self {
+            on_damage,
+            writer,
+            attempted: BTreeSet::new(),
+            names: BTreeSet::new(),
+            failures: vec![],
+        };
 
         let mut pending = sessions;
         let mut listed = vec![];
@@ -120,7 +140,7 @@ impl<W: Write> Backup<W> {
 
     async fn add(&mut self, server: &Server, entry: ManifestEntry) -> io::Result<()> {
         self.attempted.insert(entry.internal_id);
-        match download(server, entry.internal_id).await {
+        match download(server, entry.internal_id, self.on_damage).await {
             Ok((name, _)) if self.names.contains(&name) => {
                 self.failures.push((entry, Error::DuplicateName));
             }
@@ -152,8 +172,25 @@ impl<W: Write> Backup<W> {
 }
 
 /// Returns the name and the line of a session, after checking it as `weir restore` will.
-async fn download(server: &Server, session: SessionId) -> Result<(String, Bytes), Error> {
-    let export = server.export(session).await?;
+async fn download(
+    server: &Server,
+    session: SessionId,
+    on_damage: OnDamage,
+) -> Result<(String, Bytes), Error> {
+    let exported = server.export(session).await;
+    let is_damaged = matches!(
+        &exported,
+        Err(ApiError::Problem { code, .. }) if code == ProblemKind::SessionDamaged.code()
+    );
+    let is_salvaged = is_damaged && on_damage == OnDamage::Salvage;
+    let export = if is_salvaged { server.salvage(session).await? } else { exported? };
+
     let line = from_export(&export)?;
-    Ok((name_of(&decode_session(line)?), export.slice_ref(line)))
+    let record = decode_session(line)?;
+    let name = name_of(&record);
+    if is_salvaged {
+        let version = record.checkpoint.version.0;
+        errln!("warning: session {session} ({name}) is damaged; salvaged up to version {version}");
+    }
+    Ok((name, export.slice_ref(line)))
 }

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
+use create::OnDamage;
 use server::Server;
 pub(crate) use startup::restore_at_startup;
 use weir_protocol::storage::backup::{BackupError, qualified_name};
@@ -35,6 +36,10 @@ pub(crate) struct BackupArguments {
     /// URL of any node
     #[arg(default_value = "http://127.0.0.1:3000", env = "WEIR_URL")]
     url: String,
+    /// Include each damaged session at its last intact version, and print that version. Its later
+    /// updates are missing from the backup
+    #[arg(long)]
+    salvage: bool,
 }
 
 /// Load the sessions of a backup into a server, or list them
@@ -87,12 +92,13 @@ impl From<io::Error> for Error {
     }
 }
 
-pub(crate) fn run_backup(BackupArguments { file, url }: &BackupArguments) -> ExitCode {
+pub(crate) fn run_backup(BackupArguments { file, url, salvage }: &BackupArguments) -> ExitCode {
+    let on_damage = if *salvage { OnDamage::Salvage } else { OnDamage::Fail };
     let result = actix::System::new().block_on(async {
         if is_standard_stream(file) {
-            create::to_stdout(&Server::new(url)).await
+            create::to_stdout(&Server::new(url), on_damage).await
         } else {
-            create::to_file(&Server::new(url), file).await
+            create::to_file(&Server::new(url), file, on_damage).await
         }
     });
     exit_code(result, file, "standard output")

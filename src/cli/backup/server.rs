@@ -47,6 +47,12 @@ impl Server {
         retry(&READ_ERRORS, async || self.0.get(&path, MAX_EXPORT_BYTES).await).await
     }
 
+    /// Exports a damaged session at the last version that is intact.
+    pub(crate) async fn salvage(&self, session: SessionId) -> Result<Bytes, ApiError> {
+        let path = format!("/api/v1/sessions/{session}/export?salvage=true");
+        retry(&READ_ERRORS, async || self.0.get(&path, MAX_EXPORT_BYTES).await).await
+    }
+
     pub(crate) async fn import(&self, export: Bytes) -> Result<SessionStatus, ApiError> {
         let send = async || self.0.post("/api/v1/import", EXPORT_MEDIA_TYPE, export.clone()).await;
         retry(&IMPORT_ERRORS, send).await

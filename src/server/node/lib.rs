@@ -18,6 +18,7 @@ mod session_factory;
 mod store_handle;
 mod store_health;
 mod takeovers;
+mod unreadable;
 
 use std::sync::Arc;
 use std::time::Duration;

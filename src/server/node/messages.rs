@@ -28,6 +28,8 @@ use weir_session::messages::{ImportedState, RestoredState, RunQuantum, RunSetup}
 use weir_solver::Solver;
 use weir_stream::frame_channel::FrameSender;
 
+use crate::unreadable::Unreadable;
+
 /// Node → SessionDirectory: starts a new or restored session for a prepared solver, if the node has
 /// capacity. The reply is the session's ID or the rejection.
 #[derive(Message)]
@@ -49,6 +51,16 @@ pub(crate) struct OpenSession {
     pub imported: Option<Box<ImportedState>>,
     /// A snapshot of the solver's system, if the session is to be persisted.
     pub checkpoint: Option<Box<Checkpoint>>,
+    pub demand: Demand,
+}
+
+/// Why a session is opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Demand {
+    /// A client or a failover needs it, so it may wait for idle sessions to be evicted.
+    Requested,
+    /// A standalone node is starting. Evicting another session would gain nothing, and take syncs.
+    Startup,
 }
 
 impl OpenSession {
@@ -195,8 +207,8 @@ pub(crate) enum RestoreError {
     /// The store is temporarily unavailable. The restore can be retried.
     #[error("cannot read from the store ({0}); retry later")]
     Store(StorageError),
-    #[error("{0}")]
-    Unreadable(String),
+    #[error("{}", .0.error)]
+    Unreadable(Unreadable),
     #[error("the session is not in the store; open a new session")]
     Missing,
     #[error("the session is owned by node {0}; send the request to that node")]
@@ -354,10 +366,16 @@ pub(crate) struct IsStoreComplete;
 #[rtype(result = "Result<Vec<(SessionName, Binding)>, StorageError>")]
 pub(crate) struct ListPersistent(pub Tenant);
 
-/// Node → SessionStore: lists the IDs of the stored sessions.
+/// Node → SessionStore: lists the stored sessions, which the node is about to restore. A store that is
+/// not shared starts their next epochs in one commit, and groups their checkpoints until [`EndStartup`].
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "Result<Vec<SessionId>, StorageError>")]
-pub(crate) struct ListStored;
+pub(crate) struct BeginStartup;
+
+/// Node → SessionStore: reports that the node has restored its stored sessions.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub(crate) struct EndStartup;
 
 /// Node → SessionStore: reports that a session's owner has released it for this node.
 #[derive(Debug, Clone, Copy, Message)]

@@ -3,20 +3,24 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use actix::MailboxError;
 use weir_policy::ids::SessionId;
+use weir_policy::names::NameKey;
+use weir_protocol::storage::record::SessionRecord;
 use weir_runtime::event::Event;
 use weir_runtime::origin::Scope;
 use weir_runtime::storage::{AcquireOutcome, StorageError, StoredSession};
 use weir_session::error::NodeError;
 use weir_session::prepared::PreparedSession;
-use weir_session::restore::{self, RestoredSession};
+use weir_session::restore::{self, RecoveryError, RestoredSession};
 
 use crate::Node;
 use crate::messages::{
-    AcquireSession, CapacityShortfall, CheckCapacity, ListStored, OpenSession, RegisterEvicted,
-    ReleaseSession, RestoreError, RestoreFailed,
+    AcquireSession, BeginStartup, CapacityShortfall, CheckCapacity, Demand, EndStartup,
+    OpenSession, RegisterEvicted, ReleaseSession, RestoreError, RestoreFailed,
 };
 use crate::store_handle::StoreHandle;
+use crate::unreadable::Unreadable;
 
 /// Polling interval while waiting for another node's lease to expire.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -83,8 +87,9 @@ impl Node {
         let mut summary = RestoreSummary::default();
         let Some(store) = &self.inner.store else { return Ok(summary) };
 
-        for session in store.address.send(ListStored).await?? {
-            match self.restore_session(store, session).await {
+        let demand = if store.is_shared { Demand::Requested } else { Demand::Startup };
+        for session in store.address.send(BeginStartup).await?? {
+            match self.restore_session(store, session, demand).await {
                 Ok(is_truncated) => {
                     summary.restored += 1;
                     if is_truncated {
@@ -103,32 +108,42 @@ impl Node {
                 Err(RestoreError::Missing | RestoreError::OwnedElsewhere(_)) => {
                     self.inner.names.disown(session)
                 }
-                Err(RestoreError::Unreadable(error)) => {
-                    self.record_unreadable(store, session, &error);
+                Err(RestoreError::Unreadable(Unreadable { error, .. })) => {
                     summary.failed.push((session, error));
                 }
             }
         }
+
+        store.address.do_send(EndStartup);
+        if !store.is_shared {
+            self.reserve_unreadable_names(store).await;
+        }
         Ok(summary)
     }
 
-    fn record_unreadable(&self, store: &StoreHandle, session: SessionId, error: &str) {
-        let event = Event::RestoreFailed { session, error: error.to_owned() };
-        // The session's tenant is in the records that cannot be read.
-        self.record(&Scope { tenant: None, ..self.scope() }, event);
-        store.unreadable().insert(session);
-        store.address.do_send(ReleaseSession(session));
-    }
-
-    /// Converts the error of a restore. A session in an unknown format counts as unavailable instead
-    /// of lost, so that neither a client nor this node replaces it.
-    fn recovery_error(&self, session: SessionId, error: &restore::RecoveryError) -> RestoreError {
-        if !error.is_unsupported_format() {
-            return RestoreError::Unreadable(error.to_string());
-        }
+    /// Reports a session whose records cannot be decoded, and returns the error of its restore. One in an
+    /// unknown format is not damaged, so it is tried again, and stays with this node.
+    fn record_unreadable(
+        &self,
+        store: &StoreHandle,
+        session: SessionId,
+        key: Option<NameKey>,
+        error: &RecoveryError,
+    ) -> RestoreError {
+        let unreadable = Unreadable { key, error: error.to_string() };
+        let tenant = unreadable.key.as_ref().map(|key| key.tenant.clone());
         let event = Event::RestoreFailed { session, error: error.to_string() };
-        self.record(&Scope { tenant: None, ..self.scope() }, event);
-        RestoreError::Store(StorageError::new(error))
+        self.record(&Scope { tenant, ..self.scope() }, event);
+
+        if error.is_unsupported_format() {
+            if !store.is_shared {
+                store.unreadable.insert(session, unreadable);
+            }
+            return RestoreError::Store(StorageError::new(error));
+        }
+        store.unreadable.insert(session, unreadable.clone());
+        store.address.do_send(ReleaseSession(session));
+        RestoreError::Unreadable(unreadable)
     }
 
     /// Acquires a stored session and reopens it. Returns whether its last write was incomplete.
@@ -136,16 +151,28 @@ impl Node {
         &self,
         store: &StoreHandle,
         session: SessionId,
+        demand: Demand,
     ) -> Result<bool, RestoreError> {
-        let stored = self.acquire_stored(store, session).await?;
+        let stored = self.acquire_stored(store, session).await.inspect_err(|error| {
+            // Without the checkpoint, the node does not know the session's name.
+            if demand == Demand::Startup {
+                store
+                    .unreadable
+                    .insert(session, Unreadable { key: None, error: error.to_string() });
+            }
+            if matches!(error, RestoreError::Missing | RestoreError::OwnedElsewhere(_)) {
+                store.unreadable.remove(session);
+            }
+        })?;
         let is_truncated = stored.is_truncated;
-        let ready = self.replay_stored(session, stored).await?;
+        let ready = self.replay_stored(store, session, stored).await?;
 
         let RestoredSession { prepared, restored, checkpoint } = ready;
         let PreparedSession { solver, mut stream, warnings } = prepared;
         let tenant = restored.tenant.clone();
         let takeover = restored.is_takeover.then(|| restored.previous_owner.clone());
         self.restore_name(session, &tenant, &mut stream).await;
+        store.unreadable.remove(session);
         let open = OpenSession {
             tenant: tenant.clone(),
             origin: self.origin.clone(),
@@ -156,11 +183,12 @@ impl Node {
             restored: Some(restored),
             imported: None,
             checkpoint: Some(checkpoint),
+            demand,
         };
 
         let needed_bytes = open.memory_bytes();
         let stored_bytes = open.stored_bytes();
-        let opened = self.inner.directory.send(open).await.map_err(unreadable)?;
+        let opened = self.inner.directory.send(open).await.map_err(stopped)?;
         match opened.map_err(|failure| failure.error) {
             Ok(_) => {}
             Err(NodeError::Overloaded(overload)) => {
@@ -188,7 +216,7 @@ impl Node {
         let clock = &self.inner.environment.clock;
         let started = clock.now();
         loop {
-            let acquired = store.address.send(AcquireSession(session)).await.map_err(unreadable)?;
+            let acquired = store.address.send(AcquireSession(session)).await.map_err(stopped)?;
             let waited = clock.now().since(started);
             match acquired.map_err(RestoreError::Store)? {
                 AcquireOutcome::Acquired(stored) => return Ok(stored),
@@ -206,16 +234,19 @@ impl Node {
     /// Rebuilds a session from its records on the blocking pool.
     async fn replay_stored(
         &self,
+        store: &StoreHandle,
         session: SessionId,
         stored: StoredSession,
     ) -> Result<RestoredSession, RestoreError> {
         let environment = &self.inner.environment;
         let now = environment.clock.wall();
+        let known_key = || self.inner.names.owned(session).map(|name| name.key);
+        let key = SessionRecord::peek_name(session, &stored.checkpoint).or_else(known_key);
+
         let replay = environment.spawn_blocking(move || restore::restore(session, &stored, now));
-        replay
-            .await
-            .map_err(|error| unreadable(format!("panic while restoring the session: {error}")))?
-            .map_err(|error| self.recovery_error(session, &error))
+        let replayed =
+            replay.await.unwrap_or_else(|error| Err(RecoveryError::Panic(error.to_string())));
+        replayed.map_err(|error| self.record_unreadable(store, session, key, &error))
     }
 
     /// Restores an evicted session in the background, even if the caller disconnects.
@@ -231,15 +262,13 @@ impl Node {
                 // The session still does not fit. Acquiring it again would waste a full read and an
                 // epoch.
                 (_, Some(shortfall)) => Err(node.hand_off(session, shortfall).await),
-                (Some(store), None) => node.restore_session(store, session).await.map(drop),
-                (None, None) => Err(RestoreError::Unreadable("no store is configured".to_owned())),
+                (Some(store), None) => {
+                    node.restore_session(store, session, Demand::Requested).await.map(drop)
+                }
+                (None, None) => Err(RestoreError::Missing),
             };
 
             if let Err(error) = result {
-                if let (Some(store), RestoreError::Unreadable(error)) = (&node.inner.store, &error)
-                {
-                    node.record_unreadable(store, session, error);
-                }
                 node.inner.directory.do_send(RestoreFailed { session, error });
             }
         });
@@ -258,6 +287,6 @@ impl Node {
     }
 }
 
-fn unreadable(error: impl std::fmt::Display) -> RestoreError {
-    RestoreError::Unreadable(error.to_string())
+fn stopped(error: MailboxError) -> RestoreError {
+    RestoreError::Rejected(error.into())
 }

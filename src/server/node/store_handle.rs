@@ -1,12 +1,10 @@
 //! A node's connection to its store, and what the store reports about the cluster.
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use actix::Addr;
 use weir_policy::durability::{Durability, StoreActivity};
-use weir_policy::ids::SessionId;
 use weir_runtime::environment::Environment;
 use weir_runtime::moment::Moment;
 use weir_runtime::storage::Storage;
@@ -17,9 +15,9 @@ use crate::Node;
 use crate::actors::lease::{Lease, LeaseRenewer};
 use crate::actors::session_directory::SessionDirectory;
 use crate::actors::session_store::SessionStore;
-use crate::name_registry::lock;
 use crate::placement::Placement;
 use crate::store_health::{Membership, StoreHealth};
+use crate::unreadable::UnreadableSessions;
 
 /// The address, settings and shared state of the node's session store.
 #[derive(Debug, Clone)]
@@ -32,8 +30,7 @@ pub(crate) struct StoreHandle {
     pub store_activity: StoreActivity,
     pub health: Arc<StoreHealth>,
     pub restored: Arc<AtomicUsize>,
-    /// The sessions that this node has failed to restore, and not deleted since.
-    unreadable: Arc<Mutex<BTreeSet<SessionId>>>,
+    pub unreadable: Arc<UnreadableSessions>,
     /// Whether other nodes use the same store.
     pub is_shared: bool,
 }
@@ -99,10 +96,6 @@ impl StoreHandle {
             durability: self.durability,
             store_activity: self.store_activity.clone(),
         }
-    }
-
-    pub(crate) fn unreadable(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
-        lock(&self.unreadable)
     }
 
     /// Returns whether a deletion must be committed before it is acknowledged. This holds for

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use weir_policy::access::Permission;
 use weir_policy::admission::Overload;
 use weir_policy::epochs::VersionError;
-use weir_policy::ids::SessionId;
+use weir_policy::ids::{SessionId, SessionName};
 use weir_policy::names::NameError;
 use weir_policy::request_memory::MemoryError;
 use weir_protocol::problem::{Problem, ProblemKind};
@@ -97,11 +97,10 @@ pub enum NodeError {
     InDoubt,
     #[error(transparent)]
     Feed(#[from] FeedError),
-    #[error("session {session} cannot be restored from the store ({error}); open a new session")]
+    #[error("session {session} is damaged in the store ({error})")]
     RestoreFailed { session: SessionId, error: String },
     #[error(
-        "session {} is unreadable in the store ({error}); an administrator can delete it with \
-         `DELETE /api/v1/sessions/{session}`, and restore it from an earlier backup",
+        "session {} is damaged in the store ({error})",
         name.clone().unwrap_or_else(|| session.to_string())
     )]
     ExportFailed {
@@ -110,6 +109,10 @@ pub enum NodeError {
         name: Option<String>,
         error: String,
     },
+    #[error(
+        "the name `{name}` may belong to session {session}, whose name cannot be read from the store"
+    )]
+    NameUncertain { name: SessionName, session: SessionId },
     #[error(
         "the session was not imported, because it could not be made durable ({0}); check the \
          server's store, and retry"
@@ -154,9 +157,9 @@ impl NodeError {
         matches!(self, Self::OwnedElsewhere { .. } | Self::Evicted)
     }
 
-    /// Returns whether the session was deleted or cannot be restored.
+    /// Returns whether the session does not exist. A damaged one still does.
     pub fn is_gone(&self) -> bool {
-        matches!(self, Self::UnknownSession(_) | Self::RestoreFailed { .. })
+        matches!(self, Self::UnknownSession(_))
     }
 
     /// Returns whether the request failed because the session has lost, for example in a failover,
@@ -200,6 +203,7 @@ impl NodeError {
             Self::RestoreFailed { session, .. } | Self::ExportFailed { session, .. } => {
                 Self::RestoreFailed { session, error: "its records are unreadable".to_owned() }
             }
+            Self::NameUncertain { .. } => Self::StoreUnavailable,
             error => error,
         }
     }
@@ -241,9 +245,17 @@ impl From<NodeError> for Problem {
         match error {
             Error::Forbidden(permission) => Self::forbidden(permission),
             Error::UnknownSession(_)
-            | Error::Name(NameError::Unknown(_))
-            | Error::RestoreFailed { .. }
-            | Error::ExportFailed { .. } => problem(Kind::UnknownSession),
+            | Error::Name(NameError::Unknown(_)) => problem(Kind::UnknownSession),
+            Error::RestoreFailed { session, .. } | Error::ExportFailed { session, .. } => {
+                problem(Kind::SessionDamaged).with_hint(format!(
+                    "save what is intact with `weir backup --salvage`, delete the session (`DELETE \
+                     /api/v1/sessions/{session}`), and restore that file or an earlier backup"
+                ))
+            }
+            Error::NameUncertain { session, .. } => problem(Kind::SessionDamaged).with_hint(format!(
+                "see the server's log for the cause; if that session is damaged, an administrator \
+                 must delete it (`DELETE /api/v1/sessions/{session}`), and restore it from a backup"
+            )),
             Error::Name(NameError::Taken(name)) => problem(Kind::SessionExists).with_hint(format!(
                 "use the existing session, replace its system (`PUT \
                  /api/v1/sessions/{name}/system`, or `Live.replace` in Python), or delete it first \

@@ -40,11 +40,13 @@ pub enum RecoveryError {
     #[error("invalid update record {index}: {error}")]
     Updates { index: usize, error: RecordError },
     #[error("the update log has a gap: version {after} is followed by version {next}")]
-    Missing { after: u64, next: u64 },
+    Missing { index: usize, after: u64, next: u64 },
     #[error("invalid stored system: {0}")]
     System(String),
     #[error("cannot build a solver for the stored system: {0}")]
     Solver(String),
+    #[error("panic while restoring the session: {0}")]
+    Panic(String),
 }
 
 impl From<Vec<SystemError>> for RecoveryError {
@@ -169,6 +171,24 @@ pub fn replay_records(
     Ok(ReplayedRecords { record, has_updates, final_sequence })
 }
 
+/// Works like [`replay_records`], but stops before the first update record that is damaged or missing.
+///
+/// # Errors
+/// Fails if the checkpoint is damaged.
+pub fn replay_intact_prefix(
+    session: SessionId,
+    mut stored: StoredSession,
+) -> Result<SessionRecord, RecoveryError> {
+    let replayed = match replay_records(session, &stored) {
+        Err(RecoveryError::Updates { index, .. } | RecoveryError::Missing { index, .. }) => {
+            stored.updates.truncate(index);
+            replay_records(session, &stored)
+        }
+        replayed => replayed,
+    };
+    Ok(replayed?.record)
+}
+
 fn apply_updates(
     mut checkpoint: Checkpoint,
     updates: Vec<UpdateRecord>,
@@ -224,7 +244,7 @@ fn decode_updates(
         for update in logged.updates {
             let next = update.version.0;
             if after.checked_add(1) != Some(next) {
-                return Err(RecoveryError::Missing { after, next });
+                return Err(RecoveryError::Missing { index, after, next });
             }
             after = next;
             updates.push(update);

@@ -7,6 +7,7 @@ pub(crate) mod connections;
 pub(crate) mod contract;
 pub(crate) mod costs;
 pub(crate) mod curl;
+pub(crate) mod damage;
 pub(crate) mod docs;
 pub(crate) mod feeds;
 pub(crate) mod file_formats;

@@ -4,6 +4,8 @@ use actix_web::http::Method;
 use actix_web::http::header::LOCATION;
 use actix_web::web::{Path, Payload};
 use actix_web::{HttpRequest, HttpResponse};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use serde_json::json;
 use weir_policy::access::{Permission, Tenant};
 use weir_protocol::problem::{Problem, ProblemKind};
@@ -23,6 +25,14 @@ use crate::request::params::{
     TenantParams, at_least_param, params, parse_session_name, path_prefix,
 };
 
+#[derive(Debug, Deserialize, JsonSchema)]
+#[schemars(extend("additionalProperties" = true))]
+struct SalvageParams {
+    /// If the session is damaged in the store, export it at the last version that is intact.
+    #[serde(default)]
+    salvage: bool,
+}
+
 pub(crate) const EXPORT_SESSION: Endpoint = Endpoint {
     method: Method::GET,
     path: "/api/v1/sessions/{id}/export",
@@ -39,6 +49,7 @@ pub(crate) const EXPORT_SESSION: Endpoint = Endpoint {
             )
             .query::<TenantParams>()
             .query::<VersionParams>()
+            .query::<SalvageParams>()
             .response(200, "The exported session")
             .content(200, EXPORT_MEDIA_TYPE, json!({ "type": "string", "format": "binary" }))
             .problems(&[UnknownSession, NotAcceptable, NotLive, SessionEnded, SolutionNotReady])
@@ -52,10 +63,15 @@ async fn export(
     access: Access,
 ) -> Result<HttpResponse, HttpProblem> {
     negotiate(&request, &[EXPORT_MEDIA_TYPE])?;
+    let SalvageParams { salvage } = params(&request)?;
     let access = access.at_least(at_least_param(&request)?).in_requested_tenant(&request)?;
     let session = access.authorize_session(parse_session_name(&path)?).await?;
     let slot = download_slot(&access).await?;
-    let (export, memory) = access.node.export(session).await?;
+    let (export, memory) = if salvage {
+        access.node.salvage(session).await?
+    } else {
+        access.node.export(session).await?
+    };
     access.revalidate().await?;
     let mut head = HttpResponse::Ok();
     head.content_type(EXPORT_MEDIA_TYPE).insert_header(("cache-control", "no-store"));

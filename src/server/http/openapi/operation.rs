@@ -74,6 +74,7 @@ impl<'c> Operation<'c> {
         use ProblemKind::*;
         let mut operation = Self { json: json!({}), problems: vec![], components }
             .problems(&[HttpsRequired, HostNotAllowed, Internal, Draining, StoreUnavailable])
+            .problems(&[SessionDamaged])
             .problems(&[NotSessionOwner, OwnerUnreachable, LeaseExpired, StoreFull]);
 
         if access.is_authenticated {

@@ -16,7 +16,7 @@ use weir_stream::frame_channel::{ClientSocket, FrameReceiver, FrameSender, frame
 use weir_swarm::message::Subscription;
 
 use crate::Node;
-use crate::messages::{ConfirmStored, DeleteSession, OpenSession};
+use crate::messages::{ConfirmStored, DeleteSession, Demand, OpenSession};
 use crate::store_handle::StoreHandle;
 
 /// A request to open a session: the solver with its system `A x = b`, the stream options, warnings
@@ -92,6 +92,7 @@ impl Node {
             warnings,
             subscriber,
             restored: None,
+            demand: Demand::Requested,
             checkpoint,
             imported,
         };

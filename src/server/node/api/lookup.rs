@@ -56,7 +56,12 @@ impl Node {
         loop {
             match self.inner.directory.send(FindSession(session)).await? {
                 SessionLookup::Local(handle) => return Ok(handle),
-                SessionLookup::NotFound => return Err(NodeError::UnknownSession(session)),
+                SessionLookup::NotFound => {
+                    let error = self
+                        .unreadable(session)
+                        .map_or(RestoreError::Missing, RestoreError::Unreadable);
+                    return Err(self.restore_error(session, error));
+                }
                 SessionLookup::Draining => return Err(NodeError::Draining),
                 SessionLookup::InTransit { done, claim } => {
                     if let Some(claim) = claim {
@@ -84,7 +89,7 @@ impl Node {
             }
             RestoreError::Rejected(error) => error,
             RestoreError::Store(error) => error.into(),
-            RestoreError::Unreadable(error) => NodeError::RestoreFailed { session, error },
+            RestoreError::Unreadable(unreadable) => self.unreadable_error(session, unreadable),
         }
     }
 }

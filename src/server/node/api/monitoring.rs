@@ -71,7 +71,7 @@ impl Node {
         let store = self.inner.store.as_ref().map(|store| StoreStatus {
             durability: store.durability.as_str(),
             failing: store.health.is_failing() || self.outdated_ms().is_some(),
-            unreadable_sessions: store.unreadable().len(),
+            unreadable_sessions: store.unreadable.count(),
             restored_sessions: store.restored.load(Ordering::Relaxed),
             warnings: self.store_warnings(),
         });

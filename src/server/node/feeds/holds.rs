@@ -149,11 +149,7 @@ impl Node {
         self.restored().await;
         match self.status(session).await {
             Ok(status) => status.end_reason.is_some_and(|reason| reason != EndReason::Draining),
-            Err(NodeError::UnknownSession(_)) => {
-                let store = self.inner.store.as_ref();
-                !store.is_some_and(|store| store.unreadable().contains(&session))
-            }
-            Err(_) => false,
+            Err(error) => error.is_gone(),
         }
     }
 

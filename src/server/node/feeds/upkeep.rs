@@ -115,7 +115,9 @@ impl Node {
                     }
                     (status.tenant, status.session_id, status.feeds)
                 }
-                Err(error) if error.is_gone() => return Ok(vec![]),
+                Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. }) => {
+                    return Ok(vec![]);
+                }
                 Err(error) => return Err(error),
             },
         };

@@ -151,7 +151,10 @@ impl<'a> OwnerLookup<'a> {
                 Err(error @ NodeError::Store(_)) => {
                     return self.broadcast_find().await?.ok_or(RelayError::Local(error));
                 }
-                Err(error @ NodeError::UnknownSession(_)) => error,
+                // A node that was cut off may still have the session whose records are damaged.
+                Err(error @ (NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. })) => {
+                    error
+                }
                 Err(error) => return Err(RelayError::Local(error)),
             };
 

@@ -75,9 +75,8 @@ problem_kinds! {
         "A query parameter is unknown or has an invalid value. Correct or remove the parameter \
          named in `detail`.";
     UnknownSession, "unknown-session", 404, SessionNotFound, "Session not found":
-        "The session never existed, was deleted, is unreadable in the store, or ended and has \
-         since been purged. A name is looked up only in the caller's tenant. Check the session ID, \
-         or open a new session.";
+        "The session never existed, was deleted, or ended and has since been purged. A name is \
+         looked up only in the caller's tenant. Check the session ID, or open a new session.";
     UnknownIndex, "unknown-index", 404, InvalidData, "Index out of range":
         "The requested entry of the solution does not exist. Use zero-based indices that are less \
          than the number of unknowns.";
@@ -230,6 +229,10 @@ problem_kinds! {
     StoreFull, "store-full", 507, Capacity, "Store full":
         "The disk is full, or Redis has reached its `maxmemory`, so nothing was created or applied. \
          Reads and deletions still work. Delete sessions or feeds, or give the store more room.";
+    SessionDamaged, "session-damaged", 503, Internal, "Session damaged":
+        "The session's stored records are damaged or missing, or the name may belong to such a \
+         session. Nothing was created or applied, and a retry does not help. The operator can save \
+         its intact prefix with `weir backup --salvage`, delete it, and restore that or a backup.";
     OutcomeUnknown, "outcome-unknown", 503, Unavailable, "Update outcome unknown":
         "The store has failed, or the session's owner did not respond in time, so the update may or \
          may not have been applied. Retry with the same `sequence` or `update_id`, which guarantees that \
@@ -434,6 +437,8 @@ mod tests {
             let expected: &[ProblemCategory] = match kind.status() {
                 401 => &[Unauthenticated],
                 403 => &[Forbidden],
+                // Only the operator can end this outage, so a client library must not wait for that.
+                503 if kind == ProblemKind::SessionDamaged => &[Internal],
                 408 | 429 | 503 => &[Unavailable, RateLimited, Capacity],
                 500 => &[Internal],
                 _ => continue,

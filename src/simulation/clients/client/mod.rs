@@ -180,6 +180,19 @@ impl Client {
             return self.on_session_lost("node is shutting down").await;
         }
 
+        // A damaged session holds its name until its operator deletes it.
+        if let NodeError::RestoreFailed { session, .. } | NodeError::NameUncertain { session, .. } =
+            *error
+        {
+            let delete = async {
+                if let Err(NodeError::RestoreFailed { .. }) = process.node.status(session).await {
+                    let _ = process.node.delete(session).await;
+                }
+            };
+            self.machines.call(process, Box::pin(delete)).await;
+            return self.on_session_lost(&format!("rejected: {error}")).await;
+        }
+
         let is_temporary = match error {
             NodeError::StoreFull
             | NodeError::LeaseExpired

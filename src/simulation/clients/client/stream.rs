@@ -144,7 +144,7 @@ impl Client {
                     self.end_connecting();
                     return Ok((process, frames));
                 }
-                Some(Err(NodeError::UnknownSession(_))) => {
+                Some(Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. })) => {
                     self.log("session not found");
                     self.check_storm_updates_survive(session);
                     return Err(ClientOutcome::SessionLost);

@@ -96,7 +96,7 @@ impl CostSender {
                     self.record_check(&[Invariant::StatesAreNotStale], None);
                     return self.verify_converged(process, &state, epoch).await;
                 }
-                Err(NodeError::UnknownSession(_)) => {
+                Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. }) => {
                     return Err(AttemptError::GiveUp(SendError::SessionGone));
                 }
                 Err(NodeError::Unreachable { .. }) => return Err(AttemptError::Retry),
@@ -129,7 +129,7 @@ impl CostSender {
         let request = process.node.status(self.session);
         match self.machines.request(process, Some(self.session), label, request).await {
             Some(Ok(status)) => Ok(status.system_version.0),
-            Some(Err(NodeError::UnknownSession(_))) => {
+            Some(Err(NodeError::UnknownSession(_) | NodeError::RestoreFailed { .. })) => {
                 Err(AttemptError::GiveUp(SendError::SessionGone))
             }
             Some(Err(_)) | None => Err(AttemptError::Retry),

@@ -122,7 +122,10 @@ impl NameClient {
     async fn open(&self) -> SessionId {
         let open = async |node: &Node| {
             let PreparedSession { solver, stream, warnings } = (self.prepare)();
-            node.open(NewSession { solver, stream, warnings, subscriber: None }).await.ok()
+            match node.open(NewSession { solver, stream, warnings, subscriber: None }).await {
+                Ok(opened) => Some(opened),
+                Err(error) => self.delete_if_damaged(node, error).await,
+            }
         };
         self.retry(open).await.session
     }
@@ -185,7 +188,7 @@ impl NameClient {
                 Ok(session) => Some(Some(session)),
                 // An attempt whose response was lost has succeeded, or a lost session has returned.
                 Err(error) if error == NameError::Taken(self.name).into() => Some(None),
-                Err(_) => None,
+                Err(error) => self.delete_if_damaged(node, error).await,
             }
         };
         let session = self.retry(import).await?;
@@ -204,7 +207,7 @@ impl NameClient {
             Ok(()) => Some(true),
             Err(NodeError::UnknownSession(_)) => Some(false),
             Err(error) if error == NameError::Unknown(self.name).into() => Some(false),
-            Err(_) => None,
+            Err(error) => self.delete_if_damaged(node, error).await,
         };
         let is_deleted = self.retry(delete).await;
         self.log(if is_deleted { "deleted the session" } else { "found no session to delete" });
@@ -213,6 +216,19 @@ impl NameClient {
         if is_deleted && was_current && had_name {
             self.history.borrow_mut().deleted.push(session);
         }
+    }
+
+    /// Deletes a damaged session that holds the name, as its operator would. Returns `None`, so that the
+    /// request that failed with `error` is repeated.
+    async fn delete_if_damaged<T>(&self, node: &Node, error: NodeError) -> Option<T> {
+        if let NodeError::RestoreFailed { session, .. } | NodeError::NameUncertain { session, .. } =
+            error
+            && matches!(node.status(session).await, Err(NodeError::RestoreFailed { .. }))
+            && node.delete(session).await.is_ok()
+        {
+            self.log("deleted a damaged session");
+        }
+        None
     }
 
     /// Sends `request` to random nodes until it returns a value.

@@ -2,6 +2,7 @@
 
 mod acknowledgements;
 mod backup;
+mod damage;
 mod names;
 mod persistence;
 mod session_status;

@@ -302,7 +302,7 @@ fn corrupt_records_are_reported_and_never_served() {
     ] {
         let line = log.iter().find(|line| line.contains(session.as_str())).unwrap();
         assert!(line.contains(error), "{line}");
-        assert_unknown(server.address, session);
+        assert_eq!(get(server.address, &format!("/api/v1/status/{session}")).status, 503);
     }
 
     let health = get(server.address, "/api/v1/health").json();

@@ -11,6 +11,9 @@ use crate::support::http::backup::{
     GRID, create, delete, import, listed_names, read, run, session_count, update,
 };
 use crate::support::http::client::{get, post_json};
+use crate::support::http::damage::{
+    assert_counter_is_damaged, counter_value, create_with_updates, salvage_counter,
+};
 use crate::support::http::server::TestServer;
 use crate::support::http::systems::IDENTITY;
 use crate::support::redis::Redis;
@@ -123,7 +126,7 @@ fn backup_names_the_unreadable_sessions_in_redis_and_succeeds_once_they_are_dele
     let errors = run("backup", &file, node.address, 1);
 
     // The first deletion finds its session unreadable, or this read does.
-    assert_eq!(node.get("/api/v1/sessions/grid").status, 404);
+    assert_eq!(get(node.address, "/api/v1/sessions/grid").status, 503);
     for session in [&unnamed, "grid", "intact?tenant=heat"] {
         assert_eq!(delete(node.address, session), 204, "{session}");
     }
@@ -134,6 +137,27 @@ fn backup_names_the_unreadable_sessions_in_redis_and_succeeds_once_they_are_dele
     run("backup", &file, node.address, 0);
     assert_eq!(listed_names(&file), ["default/intact"]);
     assert_eq!(node.get("/health").json()["status"], "ok");
+}
+
+#[test]
+fn damaged_session_in_redis_keeps_its_name_on_every_node_and_is_salvaged() {
+    let redis = Redis::start();
+    let mut owner = Node::start(&redis, &format!("{LEASE} --durability sync"));
+    let session = create_with_updates(owner.address, 3);
+    owner.kill();
+    damage(&redis, &session);
+
+    let nodes = [Node::start(&redis, LEASE), Node::start(&redis, LEASE)];
+    for node in &nodes {
+        eventually("the owner's lease has expired", || {
+            let problem = get(node.address, "/api/v1/sessions/counter").json();
+            (problem_code(&problem) == "session-damaged").then_some(())
+        });
+        assert_counter_is_damaged(node.address);
+    }
+
+    salvage_counter(nodes[0].address, 2);
+    assert_eq!(counter_value(nodes[1].address), 2.0);
 }
 
 /// Runs a backup that must fail and name the `lost` sessions, deletes them, and runs another.

@@ -21,7 +21,7 @@ use weir_session::timer::run_later;
 use weir_solver::MethodName;
 
 use crate::actors::session_directory::{Entry, Pool, SessionDirectory};
-use crate::messages::{OpenFailure, OpenSession};
+use crate::messages::{Demand, OpenFailure, OpenSession};
 use crate::name_registry::NameState;
 
 /// Maximum number of sessions waiting for capacity. Each one already occupies memory.
@@ -97,6 +97,11 @@ impl SessionDirectory {
                 match admission::admit(self.load(&pool), self.capacity_of(&pool), needed_bytes) {
                     Admission::Admit => break,
                     Admission::PurgeOldestEnded => self.purge_oldest_ended(&pool),
+                    Admission::EvictLargestIdle | Admission::AwaitRelease
+                        if open.demand == Demand::Startup =>
+                    {
+                        return Err(self.overload(&pool, needed_bytes));
+                    }
                     Admission::EvictLargestIdle => self.evict_largest_idle(&pool),
                     Admission::AwaitRelease => return Ok(AdmissionDecision::Wait(pool)),
                     Admission::Reject(overload) => return Err(pool.error(overload)),
@@ -161,6 +166,7 @@ impl SessionDirectory {
             restored,
             imported,
             checkpoint,
+            demand: _,
         } = open;
 
         let session = match &restored {

@@ -13,6 +13,7 @@ use weir_session::timer::run_later;
 
 use super::SessionStore;
 use super::pending::{Ack, discard_updates_after_gap};
+use super::startup::STARTUP_COMMIT_DELAY;
 use crate::messages::{DeletionCause, FlushStore};
 
 /// SessionStore → SessionStore: commits the pending writes, after the messages that are already
@@ -30,6 +31,7 @@ impl SessionStore {
         self.timers.is_commit_set = true;
 
         let delay = match self.durability {
+            _ if self.is_starting => STARTUP_COMMIT_DELAY,
             Durability::Sync => Duration::ZERO,
             Durability::Interval(within)
                 if self.environment.has_seeded_bug(SeededBug::PersistsTooLate) =>

@@ -12,6 +12,7 @@
 //! | `unwritten` | retries the last checkpoints of sessions that have left memory |
 //! | `deletion`, `tombstone` | delete sessions, and remember the deletions |
 //! | `acquisition` | acquires and releases sessions, and fences those that were taken over |
+//! | `startup` | keeps the syncs of a start from growing with the number of sessions |
 //! | `repair` | checks the lease, and repairs what a shared store has lost |
 //! | `names` | reads and changes the names in a shared store |
 //! | `backup` | serves exports and imports |
@@ -26,6 +27,7 @@ mod names;
 mod pending;
 mod repair;
 mod staging;
+mod startup;
 mod tombstone;
 mod unwritten;
 
@@ -53,8 +55,7 @@ use weir_session::write_queue::WriteQueue;
 
 use crate::actors::lease::Lease;
 use crate::messages::{
-    CloseStore, ListAllStored, ListPersistent, ListStored, ReleaseAll, StoredSessionChanged,
-    SyncRoster,
+    CloseStore, ListAllStored, ListPersistent, ReleaseAll, StoredSessionChanged, SyncRoster,
 };
 use crate::name_registry::Names;
 use crate::store_health::StoreHealth;
@@ -88,6 +89,8 @@ pub(crate) struct SessionStore {
     pub queue: WriteQueue,
     pending: PendingWrites,
     timers: Timers,
+    /// Whether a standalone node is restoring its sessions.
+    is_starting: bool,
     unwritten: UnwrittenCheckpoints,
     /// The sessions that have staged a write, and have not been deleted, released or fenced since.
     owned: BTreeMap<SessionId, OwnedSession>,
@@ -155,6 +158,7 @@ impl SessionStore {
             queue: WriteQueue::default(),
             pending: PendingWrites::default(),
             timers: Timers::default(),
+            is_starting: false,
             unwritten: UnwrittenCheckpoints::default(),
             owned: BTreeMap::new(),
             deleted: Tombstones::default(),
@@ -245,14 +249,6 @@ impl Handler<ListPersistent> for SessionStore {
     fn handle(&mut self, message: ListPersistent, _: &mut Self::Context) -> Self::Result {
         let ListPersistent(tenant) = message;
         self.storage.persistent_names(&tenant)
-    }
-}
-
-impl Handler<ListStored> for SessionStore {
-    type Result = Result<Vec<SessionId>, StorageError>;
-
-    fn handle(&mut self, _: ListStored, _: &mut Self::Context) -> Self::Result {
-        self.storage.sessions()
     }
 }
 

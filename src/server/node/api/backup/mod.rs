@@ -1,5 +1,6 @@
 //! Listing the sessions for a backup, and exporting and importing a session.
 
+mod salvage;
 mod stored;
 
 use std::collections::BTreeMap;

@@ -19,7 +19,7 @@ use crate::Node;
 use crate::messages::{IsInMemory, IsStoreComplete, ReadStored};
 
 /// Memory for replaying the updates of a session, as a multiple of the size of its records.
-const REPLAY_EXPANSION: u64 = 5;
+pub(super) const REPLAY_EXPANSION: u64 = 5;
 /// Memory of a decoded feed update, and of each of its edits.
 const BYTES_PER_STEP: u64 = 512;
 const BYTES_PER_EDIT: u64 = 128;
@@ -56,7 +56,10 @@ impl Node {
     }
 
     /// Returns the records of a session if they are its latest state.
-    async fn read_stored(&self, session: SessionId) -> Result<Option<StoredSession>, NodeError> {
+    pub(super) async fn read_stored(
+        &self,
+        session: SessionId,
+    ) -> Result<Option<StoredSession>, NodeError> {
         // Only a running session can tell whether it has lost a version.
         let store = self.inner.store.as_ref().filter(|_| self.at_least.is_none());
         let Some(store) = store else { return Ok(None) };

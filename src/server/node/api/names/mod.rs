@@ -108,6 +108,9 @@ impl Node {
     pub(crate) async fn find_binding(&self, key: &NameKey) -> Result<Option<Binding>, NodeError> {
         let names = &self.inner.names;
         let Some(store) = self.inner.store.as_ref().filter(|store| store.is_shared) else {
+            if names.cached(key).is_none() {
+                self.identify_stored(key.name).await?;
+            }
             return Ok(names.cached(key));
         };
 

@@ -8,6 +8,7 @@ use weir_protocol::storage::record::SessionRecord;
 use weir_runtime::seeded_bug::SeededBug;
 use weir_runtime::storage::{AcquireOutcome, StorageError};
 use weir_session::error::NodeError;
+use weir_session::messages::DeleteStored;
 
 use crate::messages::{
     AcquireSession, DeleteLost, DeleteOutcome, DeleteSession, DeletionCause, FlushStore,
@@ -48,22 +49,27 @@ impl Node {
             self.inner.store.as_ref().filter(|store| is_named || store.flushes_deletes());
 
         loop {
-            let is_unreadable = |store: &&StoreHandle| store.unreadable().contains(&session);
-            let unreadable = self.inner.store.as_ref().filter(is_unreadable);
+            let unreadable =
+                self.inner.store.as_ref().filter(|_| self.can_delete_unreadable(session));
 
             match self.inner.directory.send(DeleteSession(session)).await? {
-                // Its tenant is unknown, so only an administrator may delete it.
-                DeleteOutcome::NotFound
-                    if let Some(store) = unreadable.filter(|_| self.caller.can_access_all()) =>
-                {
+                DeleteOutcome::NotFound if let Some(store) = unreadable => {
                     if Box::pin(self.delete_unreadable(store, session)).await? {
                         return Ok(());
                     }
                 }
                 DeleteOutcome::Deleted => {
+                    if let Some(store) = unreadable {
+                        store.unreadable.remove(session);
+                    }
                     // Delete the records now, because the session may take a while to do so itself.
                     let leaks = self.inner.environment.has_seeded_bug(SeededBug::LeaksRecords);
                     let flush = FlushStore { session, deletion: (!leaks).then_some(cause) };
+                    // The session would not delete them at all if a shutdown overtook its end.
+                    let needs_staging = store_to_flush.is_none() && is_persisted && !leaks;
+                    if let Some(store) = self.inner.store.as_ref().filter(|_| needs_staging) {
+                        store.address.do_send(DeleteStored(session));
+                    }
                     // If another node has taken over the session in the meantime, loop to find the
                     // new owner.
                     if self.flush_deletion(store_to_flush, flush).await? {
@@ -96,11 +102,11 @@ impl Node {
     }
 
     /// Checks that the caller can access the session and that this node owns it. Succeeds even if
-    /// there is no capacity to restore it, and for an administrator also if it is unreadable.
+    /// there is no capacity to restore it, and also if it is unreadable.
     async fn find_to_delete(&self, session: SessionId) -> Result<(), NodeError> {
         match self.find(Permission::Solve, session).await {
             Ok(_) | Err(NodeError::Overloaded(_)) => Ok(()),
-            Err(NodeError::RestoreFailed { .. }) if self.caller.can_access_all() => Ok(()),
+            Err(NodeError::RestoreFailed { .. }) if self.can_delete_unreadable(session) => Ok(()),
             Err(error) => Err(error),
         }
     }
@@ -126,7 +132,7 @@ impl Node {
                 SessionRecord::peek_name(session, &stored.checkpoint)
             }
             AcquireOutcome::Missing => {
-                store.unreadable().remove(&session);
+                store.unreadable.remove(session);
                 return Err(NodeError::UnknownSession(session));
             }
             AcquireOutcome::OwnedBy(owner) => {
@@ -141,7 +147,7 @@ impl Node {
         if !self.flush_deletion(Some(store), flush).await? {
             return Ok(false);
         }
-        store.unreadable().remove(&session);
+        store.unreadable.remove(session);
         if let Some(key) = key {
             // If this fails, the next client that creates or deletes the name frees it.
             let _ = self.inner.names.apply(&key, Some(NameChange::Release(session))).await;

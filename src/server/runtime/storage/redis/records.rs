@@ -316,7 +316,10 @@ pub(crate) fn delete_command(
 /// gives a damaged record, which its checksum reveals.
 pub(crate) fn split_log(mut log: &[u8]) -> (Vec<u8>, Vec<Vec<u8>>) {
     let mut records = std::iter::from_fn(|| {
-        let (length, rest) = log.split_first_chunk()?;
+        let Some((length, rest)) = log.split_first_chunk() else {
+            // A length that is cut off becomes an empty record, which no reader accepts.
+            return (!std::mem::take(&mut log).is_empty()).then(Vec::new);
+        };
         let length = u64::from_le_bytes(*length).min(rest.len() as u64);
         let (record, rest) = rest.split_at(length as usize);
         log = rest;

@@ -423,7 +423,7 @@ impl StressTest {
     }
 
     /// Flips one bit of a session's file while the server is down. After the restart, the session
-    /// must be gone and reported as unreadable.
+    /// must be reported as damaged until it is deleted.
     fn corrupt_file(&mut self, index: usize) {
         self.count("corrupted files");
         self.server.kill();
@@ -439,9 +439,10 @@ impl StressTest {
         self.restart();
         let health = get(self.server.address, "/api/v1/health").json();
         assert_eq!(health["node"]["store"]["unreadable_sessions"], 1, "{health}");
-        assert_eq!(get(self.server.address, &session).status, 404);
+        assert_eq!(get(self.server.address, &session).status, 503);
 
-        std::fs::remove_file(file).unwrap();
+        let deletion = request(self.server.address, &format!("DELETE {session}"), &[], b"");
+        assert_eq!(deletion.status, 204);
         self.open_missing();
     }
 

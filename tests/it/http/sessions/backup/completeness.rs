@@ -108,7 +108,7 @@ fn only_an_administrator_deletes_an_unreadable_session_file() {
         let response = request(server.address, &line, &[("authorization", &key.header())], b"");
         (response.status, store.join(&session).exists())
     });
-    assert_eq!(outcomes, [(404, true), (204, false)]);
+    assert_eq!(outcomes, [(503, true), (204, false)]);
 }
 
 /// Forwards requests without a body to `server`, and calls `interfere` before each export.
