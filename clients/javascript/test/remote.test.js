@@ -101,6 +101,15 @@ test('keys and links grant only their permissions', async t => {
   }
 });
 
+test('a session without a name expires if its program never closes it', async () => {
+  const server = weir.connect(shared.url);
+  const live = await server.live(A, b);
+  const listed = (await server.sessions()).find(session => session.internal_id === live.id);
+  assert.equal(listed.persistent, false);
+  assert.ok(listed.expires_at);
+  await live.close();
+});
+
 test('a named session outlives close, until it is deleted', async () => {
   const server = weir.connect(shared.url);
   const created = await server.live(A, b, { name: 'grid' });

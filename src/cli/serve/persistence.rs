@@ -87,7 +87,7 @@ impl PersistenceArguments {
     /// Opens the store given by `--store`, or else the default directory for the requested `port`.
     /// Logs which store that is. Returns `None` for `--store none`.
     ///
-    /// In Redis, sessions expire shortly after `max_duration`. Other nodes learn this node's
+    /// In Redis, the markers of deleted sessions expire shortly after `max_duration`. Other nodes learn this node's
     /// `name`, its address (derived from `bound`, unless `--advertise` is set), whether it uses HTTPS
     /// (`is_encrypted`), and the public `key` of its node-to-node TLS connections.
     ///
@@ -217,5 +217,5 @@ pub(crate) async fn wait_for_redis(url: String, mut reason: String) {
     }
 }
 
-/// Time by which Redis keys outlive the maximum session duration, enough for a server restart.
+/// Time by which expiring Redis keys outlive the maximum session duration.
 const REDIS_GRACE: Duration = Duration::from_secs(600);

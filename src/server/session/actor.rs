@@ -128,8 +128,11 @@ impl Session {
                 .map_or_else(StoreActivity::default, |store| store.store_activity.clone()),
             validators: validators.map(|all| all.map(|info| info.name.clone()).collect()),
             rng: environment.entropy.stream(&format!("checks of {id}")),
-            was_live: (seed.restored.is_some() || seed.imported.is_some())
-                && !environment.has_seeded_bug(SeededBug::EndsRestoredSession),
+            outlives_failures: if seed.restored.is_some() || seed.imported.is_some() {
+                !environment.has_seeded_bug(SeededBug::EndsRestoredSession)
+            } else {
+                seed.stream.is_persistent()
+            },
         };
 
         Self {

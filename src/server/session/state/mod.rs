@@ -251,9 +251,9 @@ pub struct SessionContext<'a> {
     pub validators: Option<Vec<String>>,
     /// The source of randomness for the session's verifications.
     pub rng: ChaCha8Rng,
-    /// Whether the session was live before it was restored or imported. It then waits for an update
-    /// after any failure of its first solve, as it would have before.
-    pub was_live: bool,
+    /// Whether the session waits for an update after any failure of its first solve. A persistent one
+    /// does, and so does one that was live before it was restored or imported.
+    pub outlives_failures: bool,
 }
 
 impl State {
@@ -283,7 +283,7 @@ impl State {
             log = log.restored();
         }
 
-        let mut solve = new_solve(*solver, &stream, context.was_live);
+        let mut solve = new_solve(*solver, &stream, context.outlives_failures);
         // The log and the solve have already copied the options, so this limit applies neither to
         // the next owner nor to a replacement.
         solve.solver_mut().limit_memory(max_solver_bytes);
@@ -480,9 +480,9 @@ impl State {
     }
 }
 
-fn new_solve(solver: Solver, stream: &StreamOptions, was_live: bool) -> Solve {
+fn new_solve(solver: Solver, stream: &StreamOptions, outlives_failures: bool) -> Solve {
     let mut solve = Solve::new(solver, stream.max_x_partial_entries, stream.update_every);
-    if stream.is_persistent() || was_live {
+    if outlives_failures {
         solve = solve.outliving_failures();
     }
     if stream.verification_enabled {

@@ -95,7 +95,7 @@ impl TestSession {
             durability: Some(Durability::Sync),
             store_activity: StoreActivity::default(),
             rng: ChaCha8Rng::seed_from_u64(1),
-            was_live: false,
+            outlives_failures: false,
         };
 
         let mut session = Self {
