@@ -122,7 +122,7 @@ async fn load_sessions(node: &Node, backup: Option<&Path>) -> Result<(), ExitCod
 
 /// Logs the result of restoring the persisted sessions.
 fn report_restore(result: Result<RestoreSummary, NodeError>) -> Result<(), ExitCode> {
-    let RestoreSummary { restored, evicted, failed, truncated, .. } = result.map_err(|error| {
+    let RestoreSummary { restored, evicted, failed, truncated } = result.map_err(|error| {
         errln!("weir: {error}");
         ExitCode::FAILURE
     })?;

@@ -36,7 +36,6 @@ pub struct RestoreSummary {
     /// Sessions left in the store because the node lacked capacity or the store was unavailable.
     /// They are restored on demand.
     pub evicted: usize,
-    pub expired: usize,
     /// Unreadable sessions, each with its error. Their records are left untouched.
     pub failed: Vec<(SessionId, String)>,
     /// Sessions restored without their last write, which was incomplete.

@@ -24,10 +24,10 @@ pub(crate) fn checkpoint_write(session: SessionId, epoch: u64) -> StorageWrite {
     checkpoint_with(session, epoch, vec![9; 4])
 }
 
-/// Returns a checkpoint at version 0 of a session that is not persistent.
+/// Returns a checkpoint at version 0.
 pub(crate) fn checkpoint_with(session: SessionId, epoch: u64, record: Vec<u8>) -> StorageWrite {
     let version = SystemVersion(0);
-    StorageWrite::Checkpoint { session, epoch, version, is_persistent: false, record }
+    StorageWrite::Checkpoint { session, epoch, version, record }
 }
 
 /// Returns the update that produces version `number`. Its record is the low byte of `number`, three

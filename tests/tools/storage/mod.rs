@@ -99,7 +99,6 @@ fn deletion_leaves_only_a_small_marker_that_expires() {
             session,
             epoch: 0,
             version: SystemVersion(0),
-            is_persistent: true,
             record,
         }])
         .unwrap();

@@ -27,15 +27,8 @@ use crate::feed_log::{FeedError, FeedLog};
 /// or deleting it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StorageWrite {
-    /// Replaces all records of the session with a full snapshot, written in `epoch`. The
-    /// records never expire if `is_persistent`.
-    Checkpoint {
-        session: SessionId,
-        epoch: u64,
-        version: SystemVersion,
-        is_persistent: bool,
-        record: Vec<u8>,
-    },
+    /// Replaces all records of the session with a full snapshot, written in `epoch`.
+    Checkpoint { session: SessionId, epoch: u64, version: SystemVersion, record: Vec<u8> },
     /// Appends an encoded group of updates to a session's stored data, after its checkpoint.
     /// `number` must increase from record to record. `version` is that of the last update, if any.
     Updates { session: SessionId, number: u64, version: Option<SystemVersion>, record: Vec<u8> },

@@ -88,6 +88,8 @@ pub struct State {
     /// Whether the session was opened for a subscriber, in which case it ends when the last one
     /// leaves.
     is_attached: bool,
+    /// Whether the session is restored from the store, instead of ended, if its solve stops for good.
+    resumes_after_stop: bool,
     /// Present if this node has taken the session over from another.
     takeover: Option<SessionTakeover>,
     /// Present until [`Input::Started`].
@@ -353,6 +355,7 @@ impl State {
             x_cache: XCache::default(),
             stop_waiters: vec![],
             is_attached: history.is_attached,
+            resumes_after_stop: stream.is_persistent() && context.outlives_failures,
             memory: MemoryUsage::reported(solve.memory_bytes()),
             lifecycle: Lifecycle::Local(Box::new(solve)),
             cancel,

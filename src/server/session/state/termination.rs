@@ -62,7 +62,7 @@ impl State {
                     }]);
                 }
 
-                if self.stream.is_persistent() && self.log.is_stored() {
+                if self.resumes_after_stop && self.log.is_stored() {
                     // The solve may be corrupted, so the session resumes from what is stored.
                     self.lifecycle = Lifecycle::Lost;
                     return self.evict_now();

@@ -426,7 +426,6 @@ mod tests {
                 session,
                 epoch: 0,
                 version: Default::default(),
-                is_persistent: false,
                 record: vec![0],
             },
             _ => {

@@ -231,7 +231,6 @@ fn rewrite(session: SessionId, stored: &StoredSession) -> Vec<StorageWrite> {
         session,
         epoch: 1,
         version: SystemVersion(0),
-        is_persistent: false,
         record: stored.checkpoint.clone(),
     }];
     for (number, record) in (1..).zip(&stored.updates) {

@@ -65,12 +65,10 @@ impl SessionStore {
 
 fn encode_checkpoint(session: SessionId, record: &SessionRecord) -> StorageWrite {
     let version = record.checkpoint.version;
-    let is_persistent = record.stream.is_persistent();
     StorageWrite::Checkpoint {
         session,
         epoch: durability::epoch_of(version.0),
         version,
-        is_persistent,
         record: record.to_bytes(),
     }
 }

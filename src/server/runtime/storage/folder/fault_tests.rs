@@ -52,7 +52,6 @@ fn checkpoint(session: SessionId, number: u64) -> StorageWrite {
         session,
         epoch: number,
         version: SystemVersion(0),
-        is_persistent: false,
         record: record(session, number),
     }
 }
@@ -399,7 +398,6 @@ fn rewrite(storage: &mut FolderStorage, action: &Action, model: &Model) {
             session,
             epoch: *epoch,
             version: SystemVersion(0),
-            is_persistent: false,
             record: records[0].clone(),
         });
         for (number, record) in (1..).zip(&records[1..]) {
@@ -1053,7 +1051,6 @@ fn journal_stays_bounded() {
         session: id(1),
         epoch: 0,
         version: SystemVersion(0),
-        is_persistent: false,
         record: vec![1; 6 * MIB as usize],
     }];
 

@@ -66,7 +66,6 @@ impl Journal {
                     session,
                     epoch: 0,
                     version: SystemVersion(0),
-                    is_persistent: false,
                     record: feed.checkpoint(batch).to_bytes(),
                 };
                 (0, checkpoint)
