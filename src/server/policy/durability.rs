@@ -111,6 +111,15 @@ pub fn retry_backoff(failures: u32) -> Duration {
     Duration::from_secs(1 << failures.saturating_sub(1).min(2))
 }
 
+/// Returns the delay before retrying a local store after `failures` consecutive I/O errors. Such an
+/// error can pass within milliseconds, and updates are rejected until the retry. The delay therefore
+/// starts at 10 ms, and stays near a quarter of the outage so far, up to [`retry_backoff`]'s limit.
+pub fn local_retry_backoff(failures: u32) -> Duration {
+    let grow = |delay: Duration, _| delay + delay / 4;
+    let delay = (1..failures.min(30)).fold(Duration::from_millis(10), grow);
+    delay.min(retry_backoff(u32::MAX))
+}
+
 /// Returns whether to replace a log of `logged_bytes` with a checkpoint of about
 /// `checkpoint_bytes`: the log must exceed both the checkpoint and 4 MiB. This limits write
 /// amplification to a factor of 2.
@@ -129,5 +138,7 @@ mod tests {
         assert!(epoch_start(900_000) < 1 << 53);
         let delays = [1, 2, 3, 5, 6, 40].map(|failures| retry_backoff(failures).as_secs());
         assert_eq!(delays, [1, 2, 4, 4, 4, 4]);
+        let delays = [1, 2, 11, u32::MAX].map(|failures| local_retry_backoff(failures).as_millis());
+        assert_eq!(delays, [10, 12, 93, 4_000]);
     }
 }

@@ -85,7 +85,7 @@ pub enum SeededBug {
     FullStoreRejectsDeletions,
     /// A full store rejects lease renewals.
     FullStoreRejectsRenewals,
-    /// A node that had no peers at its last renewal acts as if its store were not shared.
+    /// A node that had no peers at its last renewal ignores its lease, and the failures of its writes.
     ContinuesAlone,
     /// Outputs are labeled with the system version before the one that they belong to.
     MislabelsOutputs,

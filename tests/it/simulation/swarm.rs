@@ -233,27 +233,26 @@ fn regression_scenarios_pass() {
 }
 
 #[test]
-fn live_session_that_ends_with_its_first_solution_has_exact_subscribers() {
-    // On this slower node, the memory limit is exceeded before the first checkpoint is retried.
+fn live_session_that_ends_during_its_first_solve_has_exact_subscribers() {
+    // Without a store, a session that exceeds the memory limit ends instead of being evicted.
     let text = include_str!("../cases/simulations/memory-limit-during-first-retry-13551.yaml");
-    let outcome = run(&text.replace("nonzero: 40000", "nonzero: 100000"), 13551);
-    assert_eq!(outcome.findings.violations, []);
-    assert!(
-        outcome.trace.contains("session_ended third memory_budget iteration 2"),
-        "{}",
-        outcome.trace
-    );
+    let (without_faults, _) = text.split_once("faults:").unwrap();
+    let store = "  store:\n    durability: sync\n    latency: 500 us\n    bandwidth: 1000000\n";
+    for limit in ["30000", "38000", "42000", "50000"] {
+        let outcome = run(&without_faults.replace(store, "").replace("42000", limit), 13551);
+        assert_eq!(outcome.findings.violations, []);
+        assert!(outcome.trace.contains(" memory_budget iteration"), "{}", outcome.trace);
+    }
 }
 
 #[test]
-fn session_is_evicted_instead_of_ended_while_its_first_checkpoint_is_retried() {
+fn session_whose_first_checkpoint_fails_is_rejected_in_both_modes() {
     let text = include_str!("../cases/simulations/memory-limit-during-first-retry-13551.yaml");
-    let slower = text.replace("nonzero: 40000", "nonzero: 500000");
-    let outcome = run(&slower.replace("durability: sync", "durability: interval"), 13551);
-    assert_eq!(outcome.findings.violations, []);
-
-    let after_failure = outcome.trace.split_once("durability_lost third").unwrap().1;
-    assert!(after_failure.contains("session_evicted third"), "{}", outcome.trace);
+    for mode in ["durability: sync", "durability: interval"] {
+        let outcome = run(&text.replace("durability: sync", mode), 13551);
+        assert_eq!(outcome.findings.violations, []);
+        assert!(outcome.trace.contains("rejected: cannot access the store"), "{}", outcome.trace);
+    }
 }
 
 #[test]

@@ -30,6 +30,8 @@ impl State {
     pub(super) fn request_end(&mut self, reason: EndReason) {
         match &self.lifecycle {
             Lifecycle::Ended { .. } => {}
+            // A drain keeps the session in the store, so it would undo a deletion.
+            Lifecycle::Ending(_) if reason == EndReason::Draining => {}
             Lifecycle::OnWorker(WorkerTask::Iterations) | Lifecycle::Ending(_) => {
                 self.lifecycle = Lifecycle::Ending(reason)
             }

@@ -286,6 +286,17 @@ fn updates_from_disconnected_sender_are_skipped() {
 }
 
 #[test]
+fn drain_does_not_undo_a_deletion_that_waits_for_a_quantum() {
+    let mut session = TestSession::with_system(grid(4), Worker::Succeeds);
+    let (reply_to, _reply) = oneshot::channel();
+    let update = Input::Updates { updates: vec![cost_update(0)], span: None, reply_to };
+    let stop = |reason| Input::Stop { reason, reply_to: oneshot::channel().0 };
+    // The quantum's result is queued behind both requests.
+    session.dispatch([update, stop(EndReason::Deleted), stop(EndReason::Draining)]);
+    assert_eq!(session.state.status().end_reason, Some(EndReason::Deleted));
+}
+
+#[test]
 fn empty_batch_does_not_wait_for_a_running_quantum() {
     let mut session = TestSession::with_system(grid(4), Worker::Succeeds);
     let (reply_to, _reply) = oneshot::channel();

@@ -396,10 +396,13 @@ impl UpdateLog {
         store.failures = store.failures.saturating_add(1);
         let was_scheduled = mem::replace(&mut store.is_retry_scheduled, true);
 
-        let backoff = if error.is_partitioned() {
-            durability::RETRY_DELAY_WITH_WAITERS
-        } else {
-            durability::retry_backoff(store.failures)
+        let backoff = match error {
+            StorageError::Partitioned(_) => durability::RETRY_DELAY_WITH_WAITERS,
+            StorageError::Failed(_) => durability::local_retry_backoff(store.failures),
+            // Each attempt on a full store fills it for a moment.
+            StorageError::Full | StorageError::DataLost | StorageError::Fenced => {
+                durability::retry_backoff(store.failures)
+            }
         };
         FailureResponse { is_first, retry_after: (!was_scheduled).then_some(backoff) }
     }

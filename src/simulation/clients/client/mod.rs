@@ -22,7 +22,6 @@ use weir_policy::invariants::Invariant;
 use weir_protocol::status::cluster::TimedOperation;
 use weir_runtime::clock::Clock;
 use weir_runtime::moment::Moment;
-use weir_runtime::storage::StorageError;
 use weir_runtime::traced_message::Label;
 use weir_session::error::NodeError;
 use weir_session::prepared::PreparedSession;
@@ -194,15 +193,11 @@ impl Client {
         }
 
         let is_temporary = match error {
-            NodeError::StoreFull
-            | NodeError::LeaseExpired
-            | NodeError::Store(StorageError::Partitioned(_)) => true,
+            NodeError::StoreFull | NodeError::LeaseExpired | NodeError::Store(_) => true,
             // A 503 with `Retry-After`. A full node cannot pass a session on while it has no peers.
             NodeError::Overloaded(_) => true,
-            // Binding a name needs the store, and the owner of any session that has it.
-            NodeError::Store(_) | NodeError::Unreachable { .. } => {
-                self.plan.named || self.plan.persistent
-            }
+            // Binding a name needs the owner of any session that has it.
+            NodeError::Unreachable { .. } => self.plan.named || self.plan.persistent,
             _ => false,
         };
         if is_temporary {

@@ -211,8 +211,9 @@ impl<'s> Sender<'s> {
         }
 
         self.is_leaving |= matches!(problem, ProblemKind::Draining | ProblemKind::LeaseExpired);
-        // Too Many Requests, Service Unavailable and Insufficient Storage.
-        let is_temporary = matches!(problem.status(), 429 | 503 | 507);
+        // Too Many Requests, Service Unavailable and Insufficient Storage. Damage needs an operator.
+        let is_temporary =
+            matches!(problem.status(), 429 | 503 | 507) && problem != ProblemKind::SessionDamaged;
         if is_temporary {
             self.retry(attempt);
         } else {

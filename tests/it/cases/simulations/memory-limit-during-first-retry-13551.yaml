@@ -1,5 +1,5 @@
-# Regression case; run with seed 13551. The first checkpoint of `third` fails, and the node exceeds its
-# memory limit during the retry. The session used to end, and still acknowledge its update as durable.
+# Regression case; run with seed 13551. The first checkpoint of `third` fails, on a node that is short
+# of memory. The session used to end, and still acknowledge its update as durable.
 name: sessions outgrow their node's memory
 time_limit: 60 s
 node:

@@ -189,9 +189,7 @@ impl SessionStore {
     /// Reclassifies a storage failure as a partition if another node could take over the session.
     fn classify_error(&self, error: StorageError) -> StorageError {
         match error {
-            StorageError::Failed(reason)
-                if self.lease.is_some() && !self.health.continues_alone(&self.environment) =>
-            {
+            StorageError::Failed(reason) if self.lease.is_some() => {
                 StorageError::Partitioned(reason)
             }
             error => error,
@@ -208,7 +206,8 @@ impl SessionStore {
                 environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
                     || environment.has_seeded_bug(SeededBug::IgnoresStoreDataLoss)
             }
-            StorageError::Failed(_) | StorageError::Partitioned(_) | StorageError::Full => false,
+            StorageError::Failed(_) => self.health.continues_alone(environment),
+            StorageError::Partitioned(_) | StorageError::Full => false,
         }
     }
 
