@@ -5,16 +5,10 @@
 //! damaged session can be *unidentified*. Any name that seems free may then be its name.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use weir_policy::ids::{SessionId, SessionName};
+use weir_policy::ids::SessionId;
 use weir_policy::names::NameKey;
-use weir_protocol::stream::options::StreamOptions;
-use weir_session::error::NodeError;
-
-use crate::Node;
-use crate::name_registry::lock;
-use crate::store_handle::StoreHandle;
 
 /// What is known of a session that could not be restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +23,7 @@ pub(crate) struct Unreadable {
 pub(crate) struct UnreadableSessions {
     sessions: Mutex<BTreeMap<SessionId, Unreadable>>,
     /// Those whose names a standalone node could not read when it started.
-    unidentified: Mutex<BTreeSet<SessionId>>,
+    pub unidentified: Mutex<BTreeSet<SessionId>>,
 }
 
 impl UnreadableSessions {
@@ -46,69 +40,15 @@ impl UnreadableSessions {
         lock(&self.sessions).get(&session).cloned()
     }
 
+    pub(crate) fn all(&self) -> BTreeMap<SessionId, Unreadable> {
+        lock(&self.sessions).clone()
+    }
+
     pub(crate) fn count(&self) -> usize {
         lock(&self.sessions).len()
     }
 }
 
-impl Node {
-    pub(crate) fn unreadable(&self, session: SessionId) -> Option<Unreadable> {
-        self.inner.store.as_ref()?.unreadable.get(session)
-    }
-
-    /// Returns the error that the caller receives for an unreadable session.
-    pub(crate) fn unreadable_error(&self, session: SessionId, unreadable: Unreadable) -> NodeError {
-        let Unreadable { key, error } = unreadable;
-        if key.is_some_and(|key| !self.caller.can_access(session, &key.tenant)) {
-            return NodeError::UnknownSession(session);
-        }
-        NodeError::RestoreFailed { session, error }
-    }
-
-    /// Returns whether `session` is unreadable, and known to be the caller's. Only an administrator has
-    /// access to a session whose tenant is unknown.
-    pub(crate) fn can_delete_unreadable(&self, session: SessionId) -> bool {
-        self.unreadable(session).is_some_and(|unreadable| match unreadable.key {
-            Some(key) => self.caller.can_access(session, &key.tenant),
-            None => self.caller.can_access_all(),
-        })
-    }
-
-    /// Binds the names of a standalone node's unreadable sessions. The readable ones must be bound first,
-    /// so that an intact session keeps a name that both claim.
-    pub(crate) async fn reserve_unreadable_names(&self, store: &StoreHandle) {
-        let sessions = lock(&store.unreadable.sessions).clone();
-        for (session, unreadable) in sessions {
-            match unreadable.key {
-                Some(key) if key.name == session.into() => {}
-                Some(key) => {
-                    let name = Some(key.name);
-                    let mut stream = StreamOptions { name, ..StreamOptions::default() };
-                    self.restore_name(session, &key.tenant, &mut stream).await;
-                }
-                None => {
-                    lock(&store.unreadable.unidentified).insert(session);
-                }
-            }
-        }
-    }
-
-    /// Tries to restore the unidentified sessions of a standalone node, which binds their names.
-    ///
-    /// # Errors
-    /// [`NodeError::NameUncertain`] if one of them may still have `name`.
-    pub(crate) async fn identify_stored(&self, name: SessionName) -> Result<(), NodeError> {
-        let Some(store) = &self.inner.store else { return Ok(()) };
-        let unidentified = &store.unreadable.unidentified;
-
-        let sessions = lock(unidentified).clone();
-        for session in sessions {
-            // This fails at once if the session is damaged, as opposed to a store that was failing.
-            let _ = Box::pin(self.find_or_restore(session)).await;
-            if lock(unidentified).contains(&session) {
-                return Err(NodeError::NameUncertain { name, session });
-            }
-        }
-        Ok(())
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,6 +5,7 @@ pub(crate) mod agents;
 pub(crate) mod backup;
 pub(crate) mod consistency;
 pub(crate) mod creation;
+pub(crate) mod damage;
 pub(crate) mod link_holders;
 pub(crate) mod lookup;
 pub(crate) mod monitoring;
