@@ -120,9 +120,11 @@ impl SessionDirectory {
         let EvictedSession { status, expires_after } = evicted;
         let expires = self.environment.clock.now().after(expires_after);
         // Remember the size that the session grew to, so that it is not restored until a node has
-        // that much capacity.
+        // that much capacity. A size beyond the limit would lock it out for good, although its data was
+        // admitted and a new solver is smaller than one that has grown. The restore then decides.
+        let limit_bytes = self.capacity.max_memory_bytes;
+        let stopped_at_bytes = stopped_at_bytes.filter(|bytes| *bytes <= limit_bytes);
         let shortfall = stopped_at_bytes.map(|needed_bytes| {
-            let limit_bytes = self.capacity.max_memory_bytes;
             let free_bytes = limit_bytes.saturating_sub(self.memory.bytes());
             let overload = Overload::Memory { needed_bytes, free_bytes, limit_bytes };
             let stored_bytes = checkpoint_bytes(status.unknowns, status.nonzeros);

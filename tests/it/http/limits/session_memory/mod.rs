@@ -200,3 +200,31 @@ fn live_session_that_could_not_run_is_not_created() {
     assert_eq!(response.header("retry-after"), None);
     assert_eq!(problem_code(&response.json()), "insufficient-memory");
 }
+
+/// With these sizes, an allocation that the solver does not announce takes the session over the limit.
+#[test]
+fn session_that_its_solver_takes_past_the_limit_keeps_serving() {
+    const HALF: usize = 250;
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path(), "--max-memory 3MiB");
+    let session = Session::open(server.address, &identity("grid", 2 * HALF));
+
+    let mut entries = 0;
+    let mut updates = 0;
+    for step in [500, 125, 31] {
+        loop {
+            let positions = entries..entries + step;
+            let rows = Vec::from_iter(positions.clone().map(|position| position % HALF));
+            let cols = Vec::from_iter(positions.map(|position| HALF + position / HALF));
+            let matrix = json!({"rows": rows, "cols": cols, "values": vec![1e-4; step]});
+            let costs = json!({"indices": [2 * HALF - 1], "values": [1]});
+            let update = json!({"delta_matrix": matrix, "delta_costs": costs});
+            if send(&session, &update).status != 200 {
+                break;
+            }
+            entries += step;
+            updates += 1;
+        }
+        assert_close(solution(&session)[2 * HALF - 1], 1 + updates);
+    }
+}
