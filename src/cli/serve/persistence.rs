@@ -187,8 +187,8 @@ fn open_folder(path: &Path) -> Result<Box<dyn Storage>, OpenError> {
     Ok(Box::new(storage))
 }
 
-const STORE_HINT: &str =
-    "hint: choose another location with --store, or disable persistence with --store none";
+const STORE_HINT: &str = "hint: repair the store to keep its sessions, or start without them: choose another location \
+     with --store, or disable persistence with --store none";
 
 /// Why the store could not be opened.
 pub(crate) enum OpenError {

@@ -196,7 +196,9 @@ pub(crate) fn hint(event: &Event) -> Option<&'static str> {
         Event::QuantumFailed { .. } | Event::SetupFailed { .. } => {
             "report this bug, with the backtrace from the log"
         }
-        Event::RestoreFailed { .. } => "restore the store from a backup, or open a new session",
+        Event::RestoreFailed { .. } => {
+            "save what is intact with `weir backup --salvage`, delete the session, and restore it"
+        }
         Event::StoreFailing { .. } | Event::DurabilityLost { .. } | Event::LeaseExpired => {
             "check that the disk or Redis of --store is reachable and has free space"
         }

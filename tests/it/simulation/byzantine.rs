@@ -301,6 +301,7 @@ sessions:
   - name: grid
     system: {{ kind: resistor_grid, side: 3 }}
     costs: {{ starts_at: 1500 ms, every: 1 s, updates: 1, costs: 1 }}
+    client: {{ reconnects_after: 20 ms }}
 faults: [{{ at: 1 s, kind: {fault}, node: 0, duration: 2 s }}]
 "
         );

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 pub use solution::{ReadResult, ReadSolution, SolutionState, Unknowns};
 use weir_layout::picture::Picture;
-use weir_policy::ids::SystemVersion;
+use weir_policy::ids::{SystemVersion, UpdateSource};
 use weir_policy::verification::Verdict;
 use weir_protocol::json::is_default;
 use weir_protocol::queries::entries::EntriesOptions;
@@ -105,6 +105,10 @@ queries! {
     /// A copy of everything that a live session persists. Not sent between nodes.
     #[serde(skip)]
     "record" Record(GetRecord) -> SessionRecord;
+    /// Whether an update with any of these idempotency keys may have been applied. Not sent between
+    /// nodes.
+    #[serde(skip)]
+    "keys" AnyApplied(Vec<UpdateSource>) -> bool;
 }
 
 pub type QueryReply = Result<QueryResult, NodeError>;

@@ -9,12 +9,14 @@ use std::time::Duration;
 use rand::SeedableRng;
 use rand::seq::index;
 use rand_chacha::ChaCha8Rng;
+use weir_policy::idempotency::KeyStatus;
 use weir_policy::scheduling::QuantumBudget;
 use weir_policy::verification::{PROBE_ROWS, Verdict};
 use weir_protocol::queries::system::SystemSnapshot;
 use weir_protocol::status::AgentStatus;
 use weir_runtime::moment::Moment;
 use weir_runtime::stopwatch::Stopwatch;
+use weir_solver::Update;
 use weir_solver::advanced::entries::Deadline;
 use weir_solver::advanced::{Claim, RowProbe, SolverExt, Work};
 use weir_solver::{CancelToken, Network, OutputSelection};
@@ -79,6 +81,7 @@ impl Solve {
             // The outputs of a system that is not solved may need a factorization.
             Query::Outputs(_) if !self.solver.is_settled() => ANALYSIS_PASSES * self.copy_work(),
             Query::Agents(_) => self.agent_list_work(),
+            Query::AnyApplied(sources) => sources.len() as u64,
             _ => self.copy_work(),
         });
         let nonzeros = reads.sum();
@@ -149,6 +152,13 @@ impl Solve {
                     AgentStatus::list(&self.reports, agents.aggregation, agents.time_to_live);
                 stopwatch.lap(Work { nonzeros: self.agent_list_work(), flops: 0 });
                 Ok(QueryResult::Agents(Box::new(list)))
+            }
+            Query::AnyApplied(sources) => {
+                // The content only tells a duplicate from a conflict, and neither is new.
+                let is_new =
+                    |source| self.accepted.lookup(source, &Update::new()) == KeyStatus::New;
+                stopwatch.lap(Work { nonzeros: sources.len() as u64, flops: 0 });
+                Ok(QueryResult::AnyApplied(Box::new(!sources.iter().all(is_new))))
             }
             Query::System(_) => Ok(QueryResult::System(Box::new(self.copy_system(stopwatch)))),
         })

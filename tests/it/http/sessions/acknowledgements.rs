@@ -199,7 +199,12 @@ fn full_disk_fails_writes_and_degrades_health_in_both_modes() {
         assert_eq!(post_json(address, "/api/v1/sessions", &unnamed.to_string()).status, 507);
         assert_eq!(health(), (200, json!("degraded")), "{mode}");
 
-        assert!(is_problem(&names::add(address, "grid").json(), "outcome-unknown"), "{mode}");
+        let costs = json!({"indices": [0], "values": [1]});
+        let keyed = json!({"source_node": "test", "sequence": 1, "delta_costs": costs}).to_string();
+        for attempt in 0..2 {
+            let response = post_json(address, "/api/v1/sessions/grid/costs", &keyed).json();
+            assert!(is_problem(&response, "outcome-unknown"), "{mode}, {attempt}: {response}");
+        }
         let in_doubt = names::first_entry(address, "grid");
         assert_eq!(names::add(address, "grid").status, 507, "{mode}");
         assert_eq!(names::first_entry(address, "grid"), in_doubt);

@@ -59,6 +59,32 @@ fn damaged_session_keeps_its_name_until_its_intact_prefix_is_restored() {
 }
 
 #[test]
+fn salvaged_follower_has_the_updates_of_its_feed() {
+    let store = tempfile::tempdir().unwrap();
+    let mut server = start(store.path());
+    let follower = r#"{"matrix": [[1]], "vector": [0], "options": {"feeds": ["prices"]}}"#;
+    let created = post_json(server.address, "/api/v1/sessions?session_id=grid", follower).json();
+    let publish = |server: &Process| {
+        let update = r#"{"feed": "prices", "delta_costs": {"indices": [0], "values": [1]}}"#;
+        assert_eq!(post_json(server.address, "/api/v1/swarm/costs", update).status, 200);
+    };
+    publish(&server);
+    assert_eq!(get(server.address, "/api/v1/sessions/grid/solution?settled=1").json()["x"][0], 1.0);
+    // This update changes nothing. Its acknowledgement means that the feed's is stored too.
+    let nothing = r#"{"delta_costs": {"indices": [0], "values": [0]}}"#;
+    assert_eq!(post_json(server.address, "/api/v1/sessions/grid/costs", nothing).status, 200);
+    server.kill();
+    compact_folder(store.path());
+    flip_last_bit(&store.path().join(created["internal_id"].as_str().unwrap()));
+
+    let server = start(store.path());
+    publish(&server);
+    let export = get(server.address, "/api/v1/sessions/grid/export?salvage=true").text();
+    let salvaged: serde_json::Value = serde_json::from_str(export.lines().nth(1).unwrap()).unwrap();
+    assert_eq!(salvaged["b"][0], 2.0);
+}
+
+#[test]
 fn damaged_checkpoint_with_an_intact_name_affects_no_other_name() {
     let store = tempfile::tempdir().unwrap();
     let mut server = start(store.path());

@@ -10,7 +10,7 @@ use crate::Node;
 
 impl Node {
     /// Works like [`export`](Self::export), but exports a damaged session at the last version whose
-    /// records are intact. The export states that version. The store is not changed.
+    /// records are intact, with the later updates of its feeds. The store is not changed.
     ///
     /// # Errors
     /// Any error of [`export`](Self::export); [`NodeError::ExportFailed`] if the checkpoint is damaged.
@@ -24,12 +24,11 @@ impl Node {
 
         let bytes = stored.checkpoint.len() + stored.updates.iter().map(Vec::len).sum::<usize>();
         let memory = self.reserve_for_export(REPLAY_EXPANSION * bytes as u64)?;
-        let replay = move || {
-            let _memory = memory;
-            replay_intact_prefix(session, stored)
-        };
+        let replay = move || (replay_intact_prefix(session, stored), memory);
         let replayed = self.inner.environment.spawn_blocking(replay).await;
-        let record = replayed.map_err(|_| NodeError::Stopped)?.map_err(|_| failure)?;
+        let (prefix, memory) = replayed.map_err(|_| NodeError::Stopped)?;
+        let prefix = prefix.map_err(|_| failure.clone())?;
+        let record = self.with_backlog(prefix, memory).await?.map_err(|_| failure)?;
         self.encode_export(record).await
     }
 }

@@ -111,7 +111,7 @@ impl Node {
     }
 
     /// Applies the updates that `record` lacks from its feeds. `memory` grows by their size.
-    async fn with_backlog(
+    pub(super) async fn with_backlog(
         &self,
         record: SessionRecord,
         mut memory: Reservation,

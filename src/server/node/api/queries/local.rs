@@ -118,8 +118,15 @@ impl Node {
         }
 
         let handle = self.find_consistent(Permission::Change, session).await?;
-        if handle.is_persisted && !updates.is_empty() {
-            self.check_writable(Some(session))?;
+        if handle.is_persisted
+            && !updates.is_empty()
+            && let Err(rejection) = self.check_writable(Some(session))
+        {
+            // A rejection says that the update is in no later state. That is not true of the retry of
+            // one that is applied, such as the update whose write found the store full.
+            let sources = Vec::from_iter(updates.into_iter().filter_map(|update| update.source));
+            let is_retry = !sources.is_empty() && Box::pin(handle.query(sources)).await?;
+            return Err(if is_retry { NodeError::InDoubt } else { rejection });
         }
 
         let span =
