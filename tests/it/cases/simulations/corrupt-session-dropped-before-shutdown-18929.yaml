@@ -84,7 +84,7 @@ faults:
   costs: 0
   entries: 1
   timeout: 0 s
-- at: 68.9 ms
+- at: 70 ms
   kind: worker_panic
 - at: 83 ms
   kind: torn_record

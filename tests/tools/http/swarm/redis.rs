@@ -239,7 +239,8 @@ fn full_redis_rejects_writes_and_can_be_emptied() {
     let limit = redis.statistic("used_memory:") - 1_000_000;
     redis.command(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
     let is_full = |problem: Value| (problem["type"] == "/problems/store-full").then_some(());
-    eventually("an update is rejected", || is_full(other.add(&small, idempotency_key(1)).json()));
+    // The first ones can be applied, or in doubt.
+    eventually("an update is rejected", || is_full(other.add(&small, json!({})).json()));
     eventually("a session is rejected", || {
         is_full(post_json(other.address, "/api/v1/sessions", IDENTITY).json())
     });
@@ -249,10 +250,11 @@ fn full_redis_rejects_writes_and_can_be_emptied() {
     assert_eq!(other.get(&small).json()["owner"], other.name());
     assert_eq!(other.get("/health").status, 200);
     eventually("the session is deleted", || (delete(other.address, &large) == 204).then_some(()));
+    let additions = other.additions(&small);
     eventually("an update is accepted", || {
         (other.add(&small, idempotency_key(1)).status == 200).then_some(())
     });
-    assert_eq!(other.additions(&small), 1);
+    assert_eq!(other.additions(&small), additions + 1);
 }
 
 #[test]

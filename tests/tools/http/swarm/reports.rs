@@ -51,7 +51,7 @@ fn agents_are_shared_by_all_nodes_and_reports_survive_two_failovers() {
 #[test]
 fn redis_outage_gives_503_only_to_signed_reports_of_unknown_agents() {
     let mut redis = Redis::start();
-    let node = Node::start(&redis, "");
+    let node = Node::start(&redis, "--durability interval");
     let session = Session::open(node.address, None);
     join(node.address, "a", 1);
     let [known, unknown] =

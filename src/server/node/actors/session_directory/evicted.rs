@@ -9,6 +9,7 @@ use std::time::Duration;
 use actix::{AsyncContext, Context, Handler, MessageResult};
 use tokio::sync::oneshot;
 use weir_policy::admission::Overload;
+use weir_policy::durability::{epoch_of, epoch_start};
 use weir_policy::ids::SessionId;
 use weir_policy::stored_bytes::{StoredBytes, checkpoint_bytes};
 use weir_protocol::status::SessionStatus;
@@ -120,10 +121,14 @@ impl SessionDirectory {
         let EvictedSession { status, expires_after } = evicted;
         let expires = self.environment.clock.now().after(expires_after);
         // Remember the size that the session grew to, so that it is not restored until a node has
-        // that much capacity. A size beyond the limit would lock it out for good, although its data was
-        // admitted and a new solver is smaller than one that has grown. The restore then decides.
+        // that much capacity. A size beyond the limit locks it out for good. That is wrong if it got
+        // there by updates, which were admitted, because a new solver is smaller than one that has
+        // grown. Without updates, another restore would only end the same way.
         let limit_bytes = self.capacity.max_memory_bytes;
-        let stopped_at_bytes = stopped_at_bytes.filter(|bytes| *bytes <= limit_bytes);
+        let version = status.system_version.0;
+        let was_updated = version > epoch_start(epoch_of(version));
+        let stopped_at_bytes =
+            stopped_at_bytes.filter(|bytes| *bytes <= limit_bytes || !was_updated);
         let shortfall = stopped_at_bytes.map(|needed_bytes| {
             let free_bytes = limit_bytes.saturating_sub(self.memory.bytes());
             let overload = Overload::Memory { needed_bytes, free_bytes, limit_bytes };

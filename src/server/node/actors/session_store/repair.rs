@@ -156,7 +156,8 @@ impl SessionStore {
     /// Returns whether this node knows that no other node serves its sessions.
     pub(super) fn ownership(&self) -> Ownership {
         let is_confirmed = self.health.outdated_for(self.now()).is_none()
-            || self.environment.has_seeded_bug(SeededBug::ContinuesWithoutLease);
+            || self.environment.has_seeded_bug(SeededBug::ContinuesWithoutLease)
+            || self.health.continues_alone(&self.environment);
         if is_confirmed { Ownership::Confirmed } else { Ownership::InDoubt }
     }
 
