@@ -119,9 +119,10 @@ def test_invalid_name_is_rejected(remote: weir.server.Server, name: str) -> None
     assert remote.sessions() == []
 
 
-def test_name_requires_a_store(server: weir.server.Server) -> None:
-    with pytest.raises(weir.errors.InvalidOption, match="store"):
-        server.live(A, b, name="grid")
+def test_name_works_without_a_store(server: weir.server.Server) -> None:
+    with server.live(A, b, name="storeless") as creator, server.open("storeless") as other:
+        assert A @ other.x == pytest.approx(b)
+        creator.delete()
 
 
 @pytest.mark.parametrize("name", ["grid", None])
