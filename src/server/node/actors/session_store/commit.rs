@@ -154,8 +154,9 @@ impl SessionStore {
         let first_error = self.sticky_errors.values().chain(failures.values()).next();
         let error = first_error.filter(|_| is_failing).or(self.local_failure.as_ref()).cloned();
         self.store_activity.set_failing(error.is_some());
-        self.health.update(&self.environment.recorder, |reasons| reasons.commit = error);
+        // This comes first, so that updates are accepted once the health says that they are.
         self.health.failed_writes().clone_from(&self.sticky_errors);
+        self.health.update(&self.environment.recorder, |reasons| reasons.commit = error);
     }
 
     /// Sends `acks` after the latency of a commit, which is zero unless the store is simulated.
