@@ -168,3 +168,12 @@ fn summary_report_and_sweep_state_the_losses() {
     assert_eq!(code, Some(0), "{sweep}");
     assert!(sweep.contains("in 2 runs, but 2 of them lost 18 acknowledged updates."), "{sweep}");
 }
+
+/// In these runs the store issues an epoch twice, and the second owner begins it with a replacement.
+#[test]
+fn replacement_in_a_reissued_epoch_is_not_counted_as_lost() {
+    for seed in [413, 545, 723] {
+        let outcome = run(include_str!("../../../scenarios/randomized/replacements.yaml"), seed);
+        assert_eq!(outcome.findings.violations, [], "seed {seed}");
+    }
+}

@@ -109,7 +109,7 @@ seeded_bugs! {
     renews_lease_behind_data: RenewsLeaseBehindData breaks ClientsAreServed in LARGE_WRITE at 1;
     full_store_rejects_deletions: FullStoreRejectsDeletions breaks ClientsAreServed in FULL_STORE at 1;
     full_store_rejects_renewals: FullStoreRejectsRenewals breaks ClientsAreServed in FULL_STORE at 1;
-    continues_alone: ContinuesAlone breaks SessionsHaveOneOwner in LONE_NODE at 1;
+    continues_alone: ContinuesAlone breaks MinoritiesAreSilent in LONE_NODE at 1;
     mislabels_outputs: MislabelsOutputs breaks OutputsAreCorrect in NETWORK at 2;
     mislabels_system: MislabelsSystem breaks WhatIfsAreCorrect in NETWORK at 1;
     watch_ignores_errors: WatchIgnoresErrors breaks WatchesAreCurrent in NETWORK at 4;

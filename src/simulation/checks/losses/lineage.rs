@@ -105,10 +105,14 @@ impl Lineage {
     pub(super) fn note_version(&mut self, version: SystemVersion) {
         let epoch = epoch_of(version.0);
         let is_known = self.0.iter().any(|residence| residence.reached_at(version).is_some());
-        if !is_known
-            && let Some(residence) = self.0.iter_mut().rfind(|residence| residence.epoch == epoch)
-        {
-            let (at, _) = residence.latest();
+        let Some(residence) = self.0.iter_mut().rfind(|residence| residence.epoch == epoch) else {
+            return;
+        };
+
+        // If the epoch was issued twice, the earlier residence can have reached this version too.
+        let (at, latest) = residence.latest();
+        let is_next = residence.end.is_none() && version.0 == latest.0 + 1;
+        if !is_known || is_next {
             residence.versions.push((at, version));
         }
     }
